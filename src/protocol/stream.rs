@@ -295,19 +295,14 @@ impl Sender {
     /// Returns `bytes` bytes, starting at byte `part` of the piece `index`. Copies them only if they are in several
     /// pieces.
     fn gather(&self, (index, part): (usize, usize), bytes: usize) -> Bytes {
-        let rest = |piece: &Piece, skipped: usize, most: usize| {
-            let end = piece.bytes.len().min(skipped + most);
-            piece.bytes.slice(skipped.min(end)..end)
-        };
-        let mut pieces = self.kept.range(index..);
-        let first = pieces.next().map(|piece| rest(piece, part, bytes)).unwrap_or_default();
-        if first.len() == bytes {
-            return first;
+        let first = &self.kept[index].bytes;
+        if part + bytes <= first.len() {
+            return first.slice(part..part + bytes);
         }
         let mut body = BytesMut::with_capacity(bytes);
-        body.extend_from_slice(&first);
-        for piece in pieces {
-            body.extend_from_slice(&rest(piece, 0, bytes - body.len()));
+        body.extend_from_slice(&first[part..]);
+        for piece in self.kept.range(index + 1..) {
+            body.extend_from_slice(&piece.bytes[..piece.bytes.len().min(bytes - body.len())]);
             if body.len() == bytes {
                 break;
             }
@@ -325,7 +320,8 @@ impl Sender {
             return Err(Violation::AckAhead(ack.seq, ack.offset));
         }
         let forward = point >= self.acked || is_off(Rule::S1);
-        if self.remove_received(point) {
+        if point > self.acked {
+            self.remove_received(point)?;
             self.stalled_since = now;
             self.pace.on_acked(now, self.acked_position, self.sent_position);
         }
@@ -339,8 +335,7 @@ impl Sender {
             return Ok(());
         }
         let known = |(at, when): (_, Moment)| at == point && now.since(when) < RESEND_AFTER;
-        let first_time = !self.gap_at.is_some_and(known);
-        if has_gap && first_time {
+        if has_gap && !self.gap_at.is_some_and(known) {
             self.gap_at = Some((point, now));
             self.rewind();
             // The receiver has dropped everything behind the gap, so it must be sent again.
@@ -352,9 +347,8 @@ impl Sender {
         Ok(())
     }
 
-    /// Removes the bytes before this place, which have arrived. Returns whether there were any.
-    fn remove_received(&mut self, point: Place) -> bool {
-        let is_progress = point > self.acked;
+    /// Removes the bytes before this place, which have arrived.
+    fn remove_received(&mut self, point: Place) -> Result<(), Violation> {
         let was_sent_before = self.sent_before_rewind.is_some() && point > self.place_sent();
         while let Some(piece) = self.kept.pop_front_if(|piece| piece.after() <= point) {
             self.acked_position += piece.cost();
@@ -365,6 +359,10 @@ impl Sender {
             .front_mut()
             .filter(|piece| piece.seq == point.0 && piece.offset < point.1)
         {
+            if point.1 - piece.offset > piece.bytes.len() as u64 {
+                // The message ends before this place.
+                return Err(Violation::AckAhead(point.0, point.1));
+            }
             let received = (point.1 - piece.offset) as usize;
             self.acked_position += piece.cost_of(received);
             let _ = piece.bytes.split_to(received);
@@ -378,7 +376,7 @@ impl Sender {
         if was_sent_before && let Some(place) = self.sent_before_rewind.take() {
             self.skip_to(place);
         }
-        is_progress
+        Ok(())
     }
 
     /// Marks all bytes before this place as sent.
@@ -555,11 +553,10 @@ impl Receiver {
         {
             return Err(Violation::Channel);
         }
-        // Drop the bytes that have arrived before.
         let (seq, offset) = self.next;
-        let _ = bytes.split_to(bytes.len().min(offset.saturating_sub(at.1) as usize));
         if is_repeated {
-            bytes = Bytes::copy_from_slice(&bytes);
+            let known = bytes.len().min(offset.saturating_sub(at.1) as usize);
+            bytes = Bytes::copy_from_slice(&bytes[known..]);
         }
         let piece = Piece {
             seq,

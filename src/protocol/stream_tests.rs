@@ -232,6 +232,24 @@ fn acknowledging_unsent_data_is_a_violation() {
 }
 
 #[test]
+fn acknowledging_bytes_behind_the_end_of_a_message_is_a_violation() {
+    for pieces in [&["x"][..], &["x", "y"], &["x", ""]] {
+        let (mut sender, _) = pair();
+        for (at, piece) in pieces.iter().enumerate() {
+            let is_last = at + 1 == pieces.len();
+            sender.write(Channel::Body, body(piece), is_last.then_some(Status::Ok));
+        }
+        while sender.next_packet(NOW, AckPoint::default()).is_some() {}
+        let behind = AckPoint {
+            seq: 1,
+            offset: 1000,
+            limit: 0,
+        };
+        assert_eq!(sender.on_ack(NOW, behind, false), Err(Violation::AckAhead(1, 1000)));
+    }
+}
+
+#[test]
 fn empty_messages_cost_credit_too() {
     let mut sender = Sender::new(1, FIRST_CREDIT_BYTES);
     let mut count = 0;

@@ -15,3 +15,4 @@ mod hits;
 mod leadership;
 mod recovery;
 mod scale;
+mod streams;
