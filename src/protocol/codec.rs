@@ -70,7 +70,7 @@ impl Write for Header {
 pub(super) fn write(head: &Head, fields: &impl Encode<()>, payload: Option<&dyn Payload>) -> Frames {
     let (inline, second) = payload.map_or((&[][..], None), Payload::split);
     let mut header = Header(Vec::with_capacity(HEAD_BYTES + USUAL_BYTES + inline.len()));
-    head.write(&mut header.0);
+    header.0.extend_from_slice(&head.to_bytes());
     minicbor::encode(fields, &mut header).expect("writing to a Vec cannot fail");
     let mut out = header.0;
     out.extend_from_slice(inline);
@@ -127,7 +127,16 @@ macro_rules! messages {
 
             /// The command with this number.
             pub const fn from_number(number: u8) -> Self {
-                match number { $($number => Self::$name,)+ _ => Self::Unknown(number) }
+                // A broker does this for each message, and a table is faster than a `match`.
+                const BY_NUMBER: [Command; 256] = {
+                    let (mut table, mut at) = ([Command::Unknown(0); 256], 0);
+                    while at < table.len() {
+                        table[at] = match at { $($number => Command::$name,)+ _ => Command::Unknown(at as u8) };
+                        at += 1;
+                    }
+                    table
+                };
+                BY_NUMBER[number as usize]
             }
         }
 

@@ -2,6 +2,7 @@
 //!
 //! They check everything that a peer sends, and allocate no more memory than the frame can fill.
 
+use minicbor::data::Type;
 use minicbor::decode::Error;
 use minicbor::encode::{self, Write};
 use minicbor::{Decode, Decoder, Encode, Encoder};
@@ -30,6 +31,14 @@ pub(super) fn name<C>(d: &mut Decoder<'_>, _: &mut C) -> Result<String, Error> {
     let name = d.str()?;
     check(is_name(name), "invalid name")?;
     Ok(name.to_owned())
+}
+
+/// A value, or null. The library's own reader needs much longer to skip a null.
+pub(super) fn optional<'b, C, T: Decode<'b, C>>(d: &mut Decoder<'b>, ctx: &mut C) -> Result<Option<T>, Error> {
+    match d.datatype()? {
+        Type::Null => d.null().map(|()| None),
+        _ => T::decode(d, ctx).map(Some),
+    }
 }
 
 /// The name of a pool, or null.

@@ -100,6 +100,7 @@ impl Head {
     ///
     /// # Errors
     /// [`FrameError`] if the frame is too short or too long, or has another magic or version.
+    #[inline(never)] // Inlined, it needs a fifth more instructions.
     pub fn peek(frame: &[u8]) -> Result<Self, FrameError> {
         if frame.len() > FRAME_BYTES_MAX {
             return Err(FrameError::TooLarge(frame.len()));
@@ -132,13 +133,14 @@ impl Head {
         Ok(head)
     }
 
-    pub(super) fn write(&self, out: &mut Vec<u8>) {
-        let (command, direction) = (self.command.number(), self.direction as u8);
-        out.extend_from_slice(&MAGIC);
-        out.extend_from_slice(&[PROTOCOL_VERSION, command, direction, 0, 0, 0]);
-        out.extend_from_slice(self.hit.as_bytes());
-        out.extend_from_slice(&self.attach.0.to_be_bytes());
-        out.extend_from_slice(&self.attempt.0.to_be_bytes());
+    pub(super) fn to_bytes(self) -> [u8; HEAD_BYTES] {
+        let mut bytes = [0; HEAD_BYTES];
+        bytes[..2].copy_from_slice(&MAGIC);
+        bytes[2..5].copy_from_slice(&[PROTOCOL_VERSION, self.command.number(), self.direction as u8]);
+        bytes[8..24].copy_from_slice(self.hit.as_bytes());
+        bytes[24..28].copy_from_slice(&self.attach.0.to_be_bytes());
+        bytes[28..].copy_from_slice(&self.attempt.0.to_be_bytes());
+        bytes
     }
 }
 

@@ -11,9 +11,7 @@ fn head() -> Head {
 }
 
 fn bytes() -> Vec<u8> {
-    let mut bytes = Vec::new();
-    head().write(&mut bytes);
-    bytes
+    head().to_bytes().to_vec()
 }
 
 fn with_byte(at: usize, value: u8) -> Result<Head, FrameError> {

@@ -61,7 +61,7 @@ pub struct Open {
     #[n(11)]
     pub tell: bool,
     /// The Hit ends with this process, if it runs on the slot's host.
-    #[n(12)]
+    #[cbor(n(12), decode_with = "fields::optional")]
     pub process: Option<Process>,
     /// The pool.
     #[cbor(n(13), decode_with = "fields::name")]
