@@ -8,6 +8,7 @@ use std::thread::JoinHandle;
 use tracing::warn;
 use zmq::{DONTWAIT, Error, Socket};
 
+use super::polled::Polled;
 use super::{AnySocket, Context, Interest, NetError, Poll};
 use crate::host::{Waker, clock, flood, signals};
 use crate::net::keys::{KeyPair, PublicKey};
@@ -64,7 +65,7 @@ impl KeyChecker {
         let Some(keyring) = context.keyring.clone() else {
             return Ok(None);
         };
-        let socket = context.socket(zmq::REP)?;
+        let socket = Polled::new(context.socket(zmq::REP)?);
         socket.set_linger(0)?;
         socket.bind(ENDPOINT)?;
         let waker = Waker::new()?;
@@ -88,7 +89,7 @@ impl Drop for KeyChecker {
 }
 
 /// Answers questions until `stop` is woken.
-fn answer(socket: &Socket, keyring: &Keyring, stop: &Waker) {
+fn answer(socket: &Polled, keyring: &Keyring, stop: &Waker) {
     loop {
         let mut poll = Poll::new();
         poll.socket(AnySocket(socket), Interest::READ);

@@ -66,7 +66,7 @@ impl Link {
     /// Returns a descriptor that becomes readable when something has happened here. Any use of the connection can clear it, so call
     /// [`watch`](Self::watch) before you wait for it.
     pub fn signal(&self) -> Result<BorrowedFd<'_>, NetError> {
-        Ok(zmq_ext::signal_of(&self.dealer.zmq)?)
+        Ok(self.dealer.zmq.signal()?)
     }
 
     /// Adds the link to a poll, which ends when there is something to read. If `wanted`, it also ends when the link

@@ -15,6 +15,7 @@ mod monitor;
 mod names;
 mod others;
 mod poll;
+mod polled;
 mod records;
 mod remote;
 mod socket;

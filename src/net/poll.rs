@@ -11,6 +11,7 @@ use rustix::event::{PollFd, PollFlags, Timespec};
 use rustix::io::Errno;
 use zmq::PollEvents;
 
+use super::polled::Polled;
 use super::{Dealer, NetError, Router};
 use crate::host::clock;
 
@@ -46,7 +47,7 @@ impl BitOr for Interest {
 pub struct Key(usize);
 
 /// A `&Dealer` or a `&Router` for [`Poll::socket`].
-pub struct AnySocket<'a>(pub(super) &'a zmq::Socket);
+pub struct AnySocket<'a>(pub(super) &'a Polled);
 
 impl<'a> From<&'a Dealer> for AnySocket<'a> {
     fn from(dealer: &'a Dealer) -> Self {
@@ -64,7 +65,7 @@ impl<'a> From<&'a Router> for AnySocket<'a> {
 struct Item<'a> {
     interest: Interest,
     /// `None`: a file descriptor.
-    socket: Option<&'a zmq::Socket>,
+    socket: Option<&'a Polled>,
     /// Its place in [`Poll::fds`]; `None`: the poll ignores it.
     place: Option<usize>,
 }
@@ -92,7 +93,7 @@ impl<'a> Poll<'a> {
     pub fn socket(&mut self, socket: impl Into<AnySocket<'a>>, interest: Interest) -> Key {
         let AnySocket(socket) = socket.into();
         // This fails only if asking the socket fails, too.
-        let signal = zmq_ext::signal_of(socket).ok();
+        let signal = socket.signal().ok();
         let signal = signal.map(|signal| PollFd::from_borrowed_fd(signal, PollFlags::IN));
         self.push(interest, Some(socket), signal)
     }
@@ -110,7 +111,7 @@ impl<'a> Poll<'a> {
         self.push(interest, None, Some(PollFd::new(fd, flags_of(interest))))
     }
 
-    fn push(&mut self, interest: Interest, socket: Option<&'a zmq::Socket>, fd: Option<PollFd<'a>>) -> Key {
+    fn push(&mut self, interest: Interest, socket: Option<&'a Polled>, fd: Option<PollFd<'a>>) -> Key {
         let place = fd.is_some().then_some(self.fds.len());
         self.fds.extend(fd);
         self.items.push(Item {
@@ -147,12 +148,12 @@ impl<'a> Poll<'a> {
 
     /// Waits once, and returns whether something is ready. After a signal, `found` is empty.
     ///
-    /// The descriptor of a libzmq socket reports only that its state has changed since the socket was asked. So this asks each
-    /// socket before the wait, and afterwards only those that have changed. `zmq_poll` makes twice as many system calls.
+    /// The descriptor of a libzmq socket reports only that its state has changed since the socket was asked. So this asks the
+    /// sockets that were used before the wait, and those that have changed afterwards. `zmq_poll` asks all of them twice.
     fn check(&mut self, timeout: Option<Duration>) -> Result<bool, NetError> {
         self.found.clear();
         for item in &self.items {
-            self.found.push(item.ask_socket()?);
+            self.found.push(item.events_by(Polled::events)?);
         }
         let is_ready = self.found.iter().any(|found| !found.is_empty());
         let timeout = if is_ready { Some(Duration::ZERO) } else { timeout };
@@ -172,8 +173,8 @@ impl<'a> Poll<'a> {
             if flags.is_empty() {
                 continue;
             }
-            *found |= match item.socket {
-                Some(_) => item.ask_socket()?,
+            *found = match item.socket {
+                Some(_) => item.events_by(Polled::ask)?,
                 None => events_of(flags, item.interest),
             };
         }
@@ -183,8 +184,8 @@ impl<'a> Poll<'a> {
 
 impl Item<'_> {
     /// The events of a libzmq socket for which the poll waits.
-    fn ask_socket(&self) -> Result<PollEvents, NetError> {
-        match self.socket.map(zmq::Socket::get_events) {
+    fn events_by(&self, ask: fn(&Polled) -> zmq::Result<PollEvents>) -> Result<PollEvents, NetError> {
+        match self.socket.map(ask) {
             None | Some(Err(zmq::Error::EINTR)) => Ok(PollEvents::empty()),
             Some(events) => Ok(events? & self.interest.0),
         }

@@ -17,6 +17,7 @@ use zmq::{DONTWAIT, Error, Message, SNDMORE, Socket};
 
 use super::gate::Keyring;
 use super::monitor::{Monitor, Refusal};
+use super::polled::Polled;
 use super::{Context, NetError, Remote};
 use crate::host::{PlacedFile, clock};
 use crate::net::keys::PublicKey;
@@ -104,7 +105,7 @@ pub struct Incoming {
 
 /// A DEALER: a connection to one ROUTER.
 pub struct Dealer {
-    pub(super) zmq: Socket,
+    pub(super) zmq: Polled,
     context: Context,
     target: Option<Target>,
 }
@@ -264,7 +265,7 @@ impl Dealer {
 
     /// Whether the socket is connected. The connection can break before the next message.
     pub fn has_route(&self) -> bool {
-        self.zmq.get_events().is_ok_and(|events| events.contains(zmq::POLLOUT))
+        self.zmq.ask().is_ok_and(|events| events.contains(zmq::POLLOUT))
     }
 }
 
@@ -276,7 +277,7 @@ impl Drop for Dealer {
 
 /// A ROUTER: many connections, each with its [`Peer`].
 pub struct Router {
-    pub(super) zmq: Socket,
+    pub(super) zmq: Polled,
     /// The socket files of this ROUTER. The next broker can have other files at the same paths.
     bound: Vec<PlacedFile>,
     keyring: Option<Keyring>,
@@ -500,7 +501,7 @@ fn is_own_user(id: &mut Message) -> bool {
 }
 
 /// Creates a socket with the options of both kinds.
-fn make(context: &Context, kind: zmq::SocketType) -> Result<Socket, NetError> {
+fn make(context: &Context, kind: zmq::SocketType) -> Result<Polled, NetError> {
     let zmq = context.socket(kind)?;
     // By default, libzmq would wait forever for unsent messages at the exit.
     zmq.set_linger(i32::try_from(LINGER.as_millis()).unwrap_or(0))?;
@@ -511,7 +512,7 @@ fn make(context: &Context, kind: zmq::SocketType) -> Result<Socket, NetError> {
     zmq.set_reconnect_ivl(context.reconnect_ms)?;
     zmq.set_reconnect_ivl_max(RECONNECT_MS_MAX)?;
     zmq.set_handshake_ivl(HANDSHAKE_MS_MAX)?;
-    Ok(zmq)
+    Ok(Polled::new(zmq))
 }
 
 fn set_frame_max(zmq: &Socket, bytes: usize) -> Result<(), NetError> {

@@ -48,6 +48,8 @@ pub(super) struct Listener<'a> {
     pub(super) answers: Option<Answers>,
     /// Whether slots have returned connections.
     pub(super) has_returned: bool,
+    /// Whether brokers have sent messages.
+    pub(super) has_messages: bool,
     /// When to look next for [workers that do not run](Self::end_stopped).
     pub(super) look_at: Moment,
     spin: Spin,
@@ -97,6 +99,7 @@ impl<'a> Listener<'a> {
             },
             answers,
             has_returned: false,
+            has_messages: false,
             look_at: Moment::ZERO,
             spin: Spin::default(),
             connections: HashMap::new(),
@@ -388,6 +391,7 @@ impl<'a> Listener<'a> {
         }
         self.has_returned |= returned.is_some_and(|key| ready.readable(key));
         for (broker, key) in self.shared.brokers.clients.iter_mut().zip(brokers) {
+            self.has_messages |= ready.readable(key);
             if !broker.has_connected(&ready, key) {
                 continue;
             }

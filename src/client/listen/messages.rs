@@ -45,6 +45,9 @@ impl Listener<'_> {
         if std::mem::take(&mut self.has_returned) {
             self.take_returned()?;
         }
+        if !std::mem::take(&mut self.has_messages) {
+            return Ok(());
+        }
         for at in 0..self.shared.brokers.clients.len() {
             for _ in 0..MESSAGES_PER_TURN_MAX {
                 let broker = &mut self.shared.brokers.clients[at];
