@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::Read as _;
-use std::net::TcpListener;
+use std::net::{Shutdown, TcpListener};
 use std::os::unix::fs::symlink;
 use std::os::unix::net::UnixListener;
 use std::path::Path;
@@ -167,6 +167,9 @@ fn an_address_that_closes_connections_at_once_gets_no_hits() {
         for connection in listener.incoming().flatten() {
             if is_working.load(Ordering::Acquire) {
                 std::thread::spawn(move || answer(connection));
+            } else {
+                // Closing is not enough: while another test starts a process, that process has a copy of the descriptor.
+                let _ = connection.shutdown(Shutdown::Both);
             }
         }
     });
