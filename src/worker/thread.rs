@@ -40,10 +40,6 @@ use super::slot::{Action, End, Next, Slot};
 /// Most bytes that one turn of the loop takes from a handler before it reads messages again (rule A1).
 const TURN_BYTES_MAX: usize = WINDOW_BYTES as usize;
 
-/// Pause before a slot handles the end of a Hit that its server has served alone. The next client has often connected already, and this
-/// work would delay its first request.
-const END_AFTER: Duration = Duration::from_micros(100);
-
 /// The state of the thread.
 pub(super) struct SlotThread {
     worker: Arc<Worker>,
@@ -307,12 +303,6 @@ impl SlotThread {
             self.runner.wait_for(room, &mut poll);
         }
         let ready = self.spin.wait(poll, timeout, expects_message && relayed.is_none())?;
-        if self.lent.is_some() && !ready.is_empty() {
-            // An order of the worker does not wait.
-            let mut pause = Poll::new();
-            pause.fd(&self.waker, Interest::READ);
-            pause.wait(Some(END_AFTER))?;
-        }
         self.end_relay(relayed, ready.is_empty());
         if ready.readable(waker) {
             self.waker.drain();
