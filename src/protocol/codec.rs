@@ -126,6 +126,7 @@ macro_rules! messages {
             }
 
             /// The command with this number.
+            #[expect(clippy::indexing_slicing, reason = "the table has an entry for each byte")]
             pub const fn from_number(number: u8) -> Self {
                 // A broker does this for each message, and a table is faster than a `match`.
                 const BY_NUMBER: [Command; 256] = {

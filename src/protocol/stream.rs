@@ -295,14 +295,13 @@ impl Sender {
     /// Returns `bytes` bytes, starting at byte `part` of the piece `index`. Copies them only if they are in several
     /// pieces.
     fn gather(&self, (index, part): (usize, usize), bytes: usize) -> Bytes {
-        let first = &self.kept[index].bytes;
-        if part + bytes <= first.len() {
-            return first.slice(part..part + bytes);
+        if let Some(first) = self.kept.get(index).filter(|first| part + bytes <= first.bytes.len()) {
+            return first.bytes.slice(part..part + bytes);
         }
-        let mut body = BytesMut::with_capacity(bytes);
-        body.extend_from_slice(&first[part..]);
-        for piece in self.kept.range(index + 1..) {
-            body.extend_from_slice(&piece.bytes[..piece.bytes.len().min(bytes - body.len())]);
+        let (mut body, mut skipped) = (BytesMut::with_capacity(bytes), part);
+        for piece in self.kept.range(index..) {
+            let end = piece.bytes.len().min(skipped + bytes - body.len());
+            body.extend_from_slice(piece.bytes.get(std::mem::take(&mut skipped)..end).unwrap_or_default());
             if body.len() == bytes {
                 break;
             }
@@ -555,8 +554,8 @@ impl Receiver {
         }
         let (seq, offset) = self.next;
         if is_repeated {
-            let known = bytes.len().min(offset.saturating_sub(at.1) as usize);
-            bytes = Bytes::copy_from_slice(&bytes[known..]);
+            let known = offset.saturating_sub(at.1) as usize;
+            bytes = Bytes::copy_from_slice(bytes.get(known..).unwrap_or_default());
         }
         let piece = Piece {
             seq,
