@@ -43,6 +43,9 @@ use crate::term::human::count;
 /// When the listener exits, clients that have connected and sent nothing have this long to send their first byte.
 const FIRST_BYTE_WITHIN: Duration = Duration::from_secs(1);
 
+/// The bit of a socket's mode that lets its group connect.
+const GROUP_MAY_CONNECT: u32 = 0o020;
+
 /// The phases of the process.
 enum Phase {
     Serving,
@@ -121,6 +124,9 @@ pub fn listen(
 fn open_socket(options: &ListenOptions, inherited: Vec<InheritedSocket>) -> Result<Listening, Failure> {
     let address = match &options.address {
         ServerAddress::Path(path) => {
+            if let Some(group) = options.group.as_ref().filter(|_| options.mode & GROUP_MAY_CONNECT == 0) {
+                warn!("the members of group {group} cannot connect to the socket; add --mode 660");
+            }
             return Ok(Listening::new(path, options.mode, options.group.as_deref(), inherited)?);
         }
         ServerAddress::Tcp(address) => own_address(address)?,

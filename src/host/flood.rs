@@ -9,23 +9,35 @@ use crate::protocol::Moment;
 
 /// Most of these lines per second.
 const LINES_MAX: u64 = 5;
+/// The same for lines about clients that got no slot or lost it. If a worker dies, each of its slots can lose one.
+const CLIENT_LINES_MAX: u64 = 1024;
 const SECOND_MICROS: u64 = 1_000_000;
 
 /// One limit for the whole process, because one peer may connect to many of its slots.
-static LIMIT: Mutex<Limit> = Mutex::new(Limit { second: 0, lines: 0 });
+static LIMIT: Mutex<Limit> = Mutex::new(Limit::of(LINES_MAX));
+static CLIENT_LIMIT: Mutex<Limit> = Mutex::new(Limit::of(CLIENT_LINES_MAX));
 
 #[derive(Debug)]
 struct Limit {
+    lines_max: u64,
     second: u64,
     /// Lines of this second, including omitted ones.
     lines: u64,
 }
 
 impl Limit {
+    const fn of(lines_max: u64) -> Self {
+        Self {
+            lines_max,
+            second: 0,
+            lines: 0,
+        }
+    }
+
     /// Counts a line. Returns whether it may be written.
     fn admit(&mut self) -> bool {
         self.lines += 1;
-        self.lines <= LINES_MAX
+        self.lines <= self.lines_max
     }
 
     /// Starts the next second if it is time. Returns how many lines were omitted in the last one.
@@ -34,8 +46,8 @@ impl Limit {
         if second == self.second {
             return 0;
         }
-        let lines = std::mem::replace(self, Self { second, lines: 0 }).lines;
-        lines.saturating_sub(LINES_MAX)
+        self.second = second;
+        std::mem::take(&mut self.lines).saturating_sub(self.lines_max)
     }
 }
 
@@ -52,10 +64,17 @@ pub fn may_log_line(now: Moment) -> bool {
     LIMIT.lock().unwrap_or_else(PoisonError::into_inner).admit()
 }
 
+/// Like [`may_log_line`], for a line about a client that got no slot or lost it.
+pub fn may_log_client(now: Moment) -> bool {
+    log_omitted(now);
+    CLIENT_LIMIT.lock().unwrap_or_else(PoisonError::into_inner).admit()
+}
+
 /// Logs how many lines were omitted. Loops call this in each turn, so that the number appears even if no further line
 /// follows.
 pub fn log_omitted(now: Moment) {
-    let omitted = LIMIT.lock().unwrap_or_else(PoisonError::into_inner).pass(now);
+    let pass = |limit: &Mutex<Limit>| limit.lock().unwrap_or_else(PoisonError::into_inner).pass(now);
+    let omitted = pass(&LIMIT) + pass(&CLIENT_LIMIT);
     if omitted > 0 {
         warn!("omitted {omitted} similar log lines");
     }
@@ -67,7 +86,10 @@ mod tests {
 
     #[test]
     fn a_flood_writes_a_few_lines_a_second_and_a_count() {
-        let mut limit = Limit { second: 7, lines: 0 };
+        let mut limit = Limit {
+            second: 7,
+            ..Limit::of(LINES_MAX)
+        };
         let written = (0..1000).filter(|_| limit.admit()).count();
         assert_eq!(written as u64, LINES_MAX);
         let begin = Moment::from_micros(7 * SECOND_MICROS);

@@ -149,7 +149,8 @@ pub(super) fn how_to_join(base: &Path) -> Option<String> {
     let group = Group::from_gid(Gid::from_raw(found.gid())).ok().flatten()?;
     let user = User::from_uid(Uid::from_raw(geteuid().as_raw())).ok().flatten()?;
     Some(format!(
-        "sudo usermod -aG {} {}, and log in again",
+        "sudo usermod -aG {} {}, and log in again (this makes you an operator; a web server needs only a socket that the user of \
+         the services creates: zhit client --listen PATH --mode 660 --group GROUP)",
         group.name, user.name
     ))
 }

@@ -43,6 +43,8 @@ pub enum ListenError {
     Taken(PathBuf),
     #[error("{} exists and is not a socket; move it away, or choose another path", .0.display())]
     NotASocket(PathBuf),
+    #[error("cannot create the socket {}: user {user} may not write to its directory; choose a directory of this user", path.display())]
+    NotWritable { path: PathBuf, user: String },
     #[error("another program listens on {0}; end it, or choose another port")]
     PortTaken(SocketAddr),
     #[error("cannot listen on {address}: {error}")]
@@ -282,7 +284,13 @@ fn make(path: &Path, new: &Path, mode: u32, group: Option<(&str, u32)>) -> Resul
         rustix::net::bind(&socket, &SocketAddrUnix::new(new)?)?;
         io::Result::Ok(socket)
     };
-    let socket = bind().map_err(cannot_make)?;
+    let socket = bind().map_err(|error| match error.kind() {
+        io::ErrorKind::PermissionDenied => ListenError::NotWritable {
+            path: path.to_owned(),
+            user: own_name(),
+        },
+        _ => cannot_make(error),
+    })?;
     if let Some((name, id)) = group {
         chown(new, None, Some(id)).map_err(|error| match error.kind() {
             io::ErrorKind::PermissionDenied => ListenError::NotAMember {

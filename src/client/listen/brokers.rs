@@ -7,7 +7,7 @@ use tracing::warn;
 
 use crate::client::ListenOptions;
 use crate::client::driver::{Brokers, Driver};
-use crate::host::RuntimeDir;
+use crate::host::{RuntimeDir, other_brokers};
 use crate::net::broker_client::{BrokerClient, hosts_in_turn};
 use crate::net::{Context, Dealer, NetError, Others};
 use crate::session::{Hosts, Outbox, Session};
@@ -18,6 +18,7 @@ pub(super) struct SharedBrokers<'a> {
     context: &'a Context,
     others: Others,
     pub(super) clients: Vec<BrokerClient>,
+    has_logged_others: bool,
 }
 
 impl Brokers for SharedBrokers<'_> {
@@ -43,6 +44,7 @@ impl<'a> SharedBrokers<'a> {
             context,
             others: options.others.clone(),
             clients: Vec::new(),
+            has_logged_others: false,
         };
         brokers.of(None)?;
         Ok(brokers)
@@ -64,6 +66,16 @@ impl<'a> SharedBrokers<'a> {
     /// Path of the socket of this host's broker.
     pub(super) fn home_socket(&self) -> PathBuf {
         self.dir.broker_socket()
+    }
+
+    /// A client has reached no broker. Logs how to use the brokers that run here with other settings. The search reads the list of all
+    /// sockets, so only the first call does this.
+    pub(super) fn log_others(&mut self) {
+        if !std::mem::replace(&mut self.has_logged_others, true)
+            && let Some(advice) = other_brokers(self.dir.place())
+        {
+            warn!("{advice}");
+        }
     }
 
     /// Adds a connection, and returns its index.

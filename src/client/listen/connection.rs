@@ -12,15 +12,16 @@ use tracing::warn;
 
 use super::greeting::{Greeted, Greeting, Options};
 use super::guest::Guest;
-use super::hits::{Token, log_failure};
+use super::hits::Token;
 use super::relayed::Relayed;
 use super::shared::Shared;
 use crate::client::driver::{Driver, WAIT_MIN};
 use crate::client::{HitName, ListenOptions};
+use crate::host::flood;
 use crate::protocol::limits::CALLER_BYTES_MAX;
 use crate::protocol::time::earliest;
 use crate::protocol::{HitKey, Moment, SocketFraming};
-use crate::session::{Config, Leave, Session};
+use crate::session::{Config, Leave, Outcome, Session};
 use crate::sockets::frame::Over;
 use crate::sockets::handover::{self, Handover};
 use crate::sockets::{Leaving, ending};
@@ -246,13 +247,12 @@ impl Silent {
                 shared.end(now, self.fd, Some(&Over::new(Exit::Deadline, text)))
             }
             Greeted::NotYet => {
-                if self.explain_at.take_if(|at| *at <= now).is_some() {
+                if self.explain_at.take_if(|at| *at <= now).is_some() && flood::may_log_line(now) {
                     let silence = SILENCE_EXPLAINED_AFTER.as_secs();
-                    let why = format!(
-                        "connected {silence} s ago and has sent nothing, so it has no slot; if the server speaks first (MariaDB, SMTP), \
-                         start this listener with --server-speaks-first"
+                    warn!(
+                        "a client: connected {silence} s ago and has sent nothing, so it has no slot; if the server speaks first \
+                         (MariaDB, SMTP), start this listener with --server-speaks-first"
                     );
-                    log_failure(now, None, "", &why);
                 }
                 Some(Connection::Silent(self))
             }
@@ -404,6 +404,9 @@ fn seek_slot(now: Moment, waiting: Waiting, mut driver: Box<Driver>, shared: &mu
     let token = session.key().number();
     if session.outcome().is_some() {
         let over = ending(session, &shared.brokers.home_socket());
+        if session.outcome() == Some(&Outcome::NoBroker) {
+            shared.brokers.log_others();
+        }
         shared
             .hits
             .end(now, token, over.as_ref().map(|over| over.text.as_str()));

@@ -249,10 +249,9 @@ impl Hits {
     }
 }
 
-/// Logs why a client got no slot, or has lost it. There may be thousands of them at once, so this writes only some lines
-/// per second, and their number.
+/// Logs why a client got no slot, or has lost it. The lines per second have a limit, and the log counts the others.
 pub(super) fn log_failure(now: Moment, hit: Option<HitKey>, label: &str, why: &str) {
-    if !flood::may_log_line(now) {
+    if !flood::may_log_client(now) {
         return;
     }
     let client = if label.is_empty() {

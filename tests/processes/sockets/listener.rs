@@ -112,7 +112,9 @@ fn other_group() -> u32 {
 #[test]
 fn the_flags_set_the_group_and_mode_of_the_socket() {
     let group = other_group();
-    let site = Site::new(1, &[], &["--mode", "640", "--group", &group.to_string()]);
+    let mut site = Site::new(1, &[], &["--mode", "640", "--group", &group.to_string()]);
+    site.listener
+        .wait_for_stderr("cannot connect to the socket; add --mode 660");
     let found = std::fs::symlink_metadata(site.path()).expect("the socket");
     assert_eq!((found.mode() & 0o777, found.gid()), (0o640, group));
     let path = site.path();
@@ -121,6 +123,39 @@ fn the_flags_set_the_group_and_mode_of_the_socket() {
     assert!(UnixStream::connect(&path).is_ok(), "the first listener still accepts");
     let unknown = site.host.client(&["--listen", "x", "--group", "no-such-group"]).run();
     unknown.code(2).says("there is no group no-such-group");
+    site.stop();
+}
+
+#[test]
+fn the_log_names_each_page_of_a_burst_that_got_no_slot() {
+    let mut site = Site::new(1, &[], &[]);
+    let mut first = site.connect();
+    first.ask(b"t");
+    let labels: Vec<_> = (0..40).map(|number| format!("/order/{number}")).collect();
+    let ask = |label: &String| {
+        let mut page = site.connect();
+        page.choose(&format!("wait=100ms\nlabel={label}"));
+        page.send(b"t");
+        page
+    };
+    let pages: Vec<_> = labels.iter().map(ask).collect();
+    for (mut page, label) in pages.into_iter().zip(&labels) {
+        assert_eq!(page.over().code, 5);
+        site.listener.wait_for_stderr(&format!("{label}: no slot"));
+    }
+    drop(first);
+    site.stop();
+}
+
+#[test]
+fn a_listener_without_a_broker_names_the_one_that_runs_with_other_settings() {
+    let mut site = Site::of(Host::serving(1, &[]), &["--cluster", "mistyped", "--wait", "100ms"]);
+    let mut page = site.connect();
+    page.send(b"t");
+    assert_eq!(page.over().code, 4);
+    site.listener
+        .wait_for_stderr("zhit runs here with other settings; to use them: ");
+    drop(page);
     site.stop();
 }
 
