@@ -3,7 +3,7 @@
 //! | phase | data | ends when |
 //! |---|---|---|
 //! | `Asking` | the step (ask, wait in the queue, or withdraw), the OPENs that may have got a slot, why there is none yet, and since when the client waits | a slot answers: `Open`; the client has waited too long: `Ended` |
-//! | `Open` | when the slot last sent a message, and its last report; since when the oldest request waits for its reply; the direct connection; whether the client must resume the Hit; its end, if the broker has reported it and last bytes are missing | all replies have arrived: `Held` with `--hold`, otherwise `Ended`; the slot has left before anything ran: `Asking` (rules O3 and O6); the Hit is lost: `Ended` |
+//! | `Open` | how long the client has waited for slots; when the slot last sent a message, and its last report; since when the oldest request waits for its reply; the direct connection and its failures; whether the client must resume the Hit; a CLOSED that has overtaken the last reply | all replies have arrived: `Held` with `--hold`, otherwise `Ended`; the slot has left before anything ran: `Asking` (rules O3 and O6); the Hit is lost: `Ended` |
 //! | `Held` | none: the client has finished, and keeps the Hit for others (`--hold`) | the user ends it, or the slot: `Ended` |
 //! | `Ended` | how the Hit has ended, and which requests have run | |
 //!
@@ -35,9 +35,10 @@ pub(super) enum Phase {
 #[derive(Debug, Default)]
 pub(super) struct Asking {
     pub(super) step: Step,
-    /// When the client began to wait for a slot. If it has waited for others before, this is earlier by that time.
+    /// When the client began to wait for a slot. If it starts over, its earlier waits count, too.
     pub(super) began_at: Moment,
-    /// When a broker last gave hope for a slot; at first, when the client began to ask. Without `--wait`, the client waits for a limited time after that.
+    /// When a broker last reported that the pool has slots; at first, when the client began to ask. Without `--wait`, the client
+    /// waits for a limited time after that.
     pub(super) last_hope_at: Moment,
     /// The last reason why there is no slot.
     pub(super) why: NoSlot,
@@ -65,8 +66,8 @@ pub(super) struct Sent {
     /// A broker may have leased a slot since then: since the first OPEN, or since the broker's last message that the client is
     /// in the queue.
     pub(super) since: Moment,
-    /// Whether a slot may have run the request in the first OPEN. Nothing can have run if that OPEN had no request, or if a broker
-    /// has put the Hit into its queue, because it drops the request then. So the client may ask another host (rule O6).
+    /// Whether the first OPEN carried a request that a slot may have got. A broker drops the request when it puts the Hit into its
+    /// queue. While this is true, the client must not ask another host (rule O6).
     pub(super) may_have_run: bool,
 }
 

@@ -11,8 +11,8 @@
 //! | `Ending` | why the Hit is over, and the request, if one still runs | the handler has ended: `Ended` |
 //! | `Ended` | why the Hit is over | |
 //!
-//! All phases share the client, and the number of the newest request. The requests and replies that wait are dropped when the Hit is
-//! over.
+//! All phases share the fields of [`Hit`]: the lease and its answer, the client and the holder with their clocks, the numbers of the
+//! newest request and reply, and whether the Hit was offered or lent. The requests and replies that wait are dropped when the Hit is over.
 
 mod client;
 mod messages;
@@ -62,7 +62,7 @@ pub enum Next {
     Same,
     /// None: the handler of the whole Hit has ended for this reason. The Hit ends, too, when the client has all replies.
     Nothing(String),
-    /// None, as above. And the last request that has started never reached a handler, so it does not count as started.
+    /// None, because no handler could take the last request. That request never ran, and the Hit ends for this reason.
     NotBegun(String),
 }
 
@@ -88,7 +88,7 @@ struct Request {
     started_at: Moment,
     /// State, progress and sizes, for WORKING and `zhit ping`.
     report: State,
-    /// `Some` if the client has left (rule O8) or the Hit is over: the rest of its input. The reply is dropped.
+    /// The rest of the input, after the client has left (rule O8) or the Hit has ended. From then on, the reply is dropped.
     left_input: Option<Receiver>,
 }
 
@@ -146,13 +146,13 @@ pub struct Hit {
     /// Numbers of the newest started and of the newest answered request; 0: none.
     started: u64,
     answered: u64,
-    /// If the client has sent the next request while the server had its connection: when that request began, and the bytes of it and of
-    /// its reply so far.
+    /// The next request has begun while the connection was lent to the server. This has its start, and the sizes of the request and
+    /// of its reply so far.
     begun_on_lent: Option<(Moment, [u64; 2])>,
     /// Whether a listener will pass the client's connection to this slot, or relay it. Until then, a reply would go to the
     /// wrong process.
     pub(super) awaits_connection: bool,
-    /// When the broker must learn of the Hit, which the slot itself has offered (rule O7); `None`: the broker knows it.
+    /// The slot itself has offered the Hit (rule O7), and must report it to the broker at this time. `None`: the broker knows the Hit.
     pub(super) secret_until: Option<Moment>,
     /// When [`check_for_pause`](Self::check_for_pause) was last called.
     checked_at: Moment,
