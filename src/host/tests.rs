@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader};
-use std::os::unix::fs::{PermissionsExt as _, chown, symlink};
+use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::Path;
 use std::{fs, process};
 
@@ -85,18 +85,6 @@ fn symbolic_links_are_refused_at_every_level() {
         RuntimeDir::open(&place(base.path())),
         Err(RuntimeError::Link(_))
     ));
-}
-
-#[test]
-fn a_directory_of_another_user_is_refused() {
-    if !rustix::process::geteuid().is_root() {
-        return;
-    }
-    let base = TempDir::new().unwrap();
-    RuntimeDir::open(&place(base.path())).unwrap();
-    chown(base.path().join("c"), Some(1), None).unwrap();
-    let error = RuntimeDir::open(&place(base.path())).unwrap_err();
-    assert!(matches!(error, RuntimeError::NotOurs(_, 1)), "{error}");
 }
 
 #[test]

@@ -85,4 +85,4 @@ fn advice(error: zmq::Error) -> &'static str {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -42,7 +42,7 @@ fn listener() -> (TempDir, Context, Router, PathBuf) {
 
 /// Waits until the socket is connected (`WRITE`), or has a message (`READ`).
 #[track_caller]
-pub(super) fn wait_for<'a>(socket: impl Into<AnySocket<'a>>, interest: Interest) {
+pub(crate) fn wait_for<'a>(socket: impl Into<AnySocket<'a>>, interest: Interest) {
     let mut poll = Poll::new();
     poll.socket(socket, interest);
     assert!(!poll.wait(Some(LIMIT)).unwrap().is_empty(), "no connection or message");
@@ -340,6 +340,24 @@ fn descriptors_and_sockets_are_polled_together() {
     assert_eq!(recv_by_router(&mut router).1, Received::Frames(frame("hello")));
 }
 
+/// A poll remembers the events of a socket, and a use of the socket clears its signal.
+#[test]
+fn a_poll_finds_messages_that_another_call_has_noticed_first() {
+    let (_dir, context, mut router, path) = listener();
+    let mut dealer = connect(&context, &path);
+    let is_readable = |router: &Router| {
+        let mut poll = Poll::new();
+        poll.socket(router, Interest::READ);
+        poll.check_ready().unwrap()
+    };
+    assert!(!is_readable(&router));
+    assert_eq!(dealer.send(frame("hello")).unwrap(), Sent::Done);
+    wait_until("no message", || router.zmq.get_events().unwrap().contains(zmq::POLLIN));
+    assert!(is_readable(&router));
+    recv_by_router(&mut router);
+    assert!(!is_readable(&router));
+}
+
 #[test]
 fn a_closed_pipe_is_readable_and_failed() {
     let (reader, writer) = io::pipe().unwrap();
@@ -418,6 +436,13 @@ fn a_connection_needs_keys_that_both_sides_know() {
     admit(None);
     assert_eq!(dealer.send(frame("again")).unwrap(), Sent::Done);
     assert_eq!(receive(&mut router), None);
+    // One call drops only a few of them, so the loop of the receiver goes on. Each wait fails if no message is left.
+    for _ in 0..=DROPPED_PER_CALL_MAX * 3 {
+        assert_eq!(dealer.send(frame("flood")).unwrap(), Sent::Done);
+    }
+    for _ in 0..4 {
+        assert_eq!(receive(&mut router), None);
+    }
     drop(gate);
 }
 

@@ -118,3 +118,44 @@ fn bind_port(slot: SlotId, worker: &Worker, router: &mut Router) -> Option<Socke
     warn!(%slot, "no free port in {from}-{to}; clients of other hosts reach this slot only through its broker");
     None
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::net::tests::wait_for;
+    use crate::net::{Context, Dealer, Interest, Sent};
+    use crate::protocol::WorkerId;
+    use crate::protocol::frame::Frames;
+    use crate::protocol::message::Ping;
+
+    /// Otherwise garbage at the slot's port would stop its Hit (rule A1).
+    #[test]
+    fn a_flood_of_invalid_messages_is_read_a_few_at_a_time() {
+        let (dir, context) = (tempfile::tempdir().unwrap(), Context::new().unwrap());
+        let mut listener = DirectListener {
+            slot: SlotId::new(WorkerId(1), 1),
+            router: Router::new(&context).unwrap(),
+            path: dir.path().join("slot"),
+            addresses: Vec::new(),
+            inbox: None,
+            extension: 0,
+        };
+        listener.router.bind(&listener.path).unwrap();
+        let mut dealer = Dealer::new(&context).unwrap();
+        dealer.connect(&listener.path).unwrap();
+        wait_for(&dealer, Interest::WRITE);
+        let garbage = Frames {
+            header: "garbage".into(),
+            body: None,
+        };
+        let flood = std::iter::repeat_n(garbage, DROPPED_PER_CALL_MAX * 3);
+        for frames in flood.chain([Message::Ping(Ping { nonce: 1 }).encode()]) {
+            assert_eq!(dealer.send(frames).unwrap(), Sent::Done);
+        }
+        let calls = std::iter::repeat_with(|| {
+            wait_for(&listener.router, Interest::READ);
+            listener.recv().unwrap()
+        });
+        assert!(calls.take_while(Option::is_none).count() >= 3);
+    }
+}

@@ -4,7 +4,7 @@ use std::fs;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::support::host::{Host, NEVER, Process, Start, eventually};
+use crate::support::host::{Host, NEVER, Process, Start, eventually, signal};
 
 /// Short times, so that a silent process is noticed soon.
 const QUICK: [&str; 4] = ["--interval", "100ms", "--patience", "1s"];
@@ -344,11 +344,6 @@ fn impossible_broadcasts_fail_with_the_reason() {
         .says("longer than 1048576 bytes");
     end(all);
     host.stop();
-}
-
-fn signal(pid: u32, signal: Signal) {
-    let pid = i32::try_from(pid).ok().and_then(Pid::from_raw).expect("a process id");
-    kill_process(pid, signal).expect("the process runs");
 }
 
 /// Rule B1: a new broker also lists workers that hang, or have not registered with it yet.

@@ -5,11 +5,11 @@
 
 use std::fs;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 
 use zhit::host::Stat;
 
-use crate::support::host::{Host, Process, Start, eventually};
+use crate::support::host::{Host, Process, Start, eventually, try_signal};
 use crate::support::site::{Client, listen, text};
 
 /// A handler that writes the number of its request into a file, and then returns the request.
@@ -17,12 +17,6 @@ const LOGS_REQUEST: &str = "echo $ZHIT_SEQ >> $ROOM/notes; cat";
 
 /// Short timeouts, so that the tests notice silent processes soon.
 const SHORT_TIMEOUTS: [&str; 4] = ["--interval", "100ms", "--patience", "500ms"];
-
-fn signal(pid: u32, signal: Signal) {
-    let pid = i32::try_from(pid).ok().and_then(Pid::from_raw).expect("invalid pid");
-    // The process may have ended since.
-    let _ = kill_process(pid, signal);
-}
 
 fn is_stopped(pid: u32) -> bool {
     Stat::of(pid).is_some_and(|stat| stat.state == 'T')
@@ -79,7 +73,7 @@ fn a_hit_survives_a_broker_that_dies_while_its_slot_is_stopped() {
             is_stopped(worker.pid()).then_some(())
         });
         let broker = host.elected_broker().expect("no broker runs");
-        signal(broker, Signal::KILL);
+        try_signal(broker, Signal::KILL);
         eventually("the next broker", || {
             host.elected_broker().filter(|next| *next != broker)
         });
@@ -131,9 +125,9 @@ fn a_client_learns_the_truth_if_worker_and_broker_die_together() {
             is_stopped(worker.pid()).then_some(())
         });
         let broker = host.elected_broker().expect("no broker runs");
-        signal(broker, Signal::STOP);
+        try_signal(broker, Signal::STOP);
         worker.signal(Signal::KILL);
-        signal(broker, Signal::KILL);
+        try_signal(broker, Signal::KILL);
         client.wait().code(6).says("request 1 ran without a complete answer");
         host.stop();
     }

@@ -7,6 +7,7 @@ mod support {
     pub(crate) mod manual;
     pub(crate) mod pages;
     pub(crate) mod relay;
+    pub(crate) mod reports;
     pub(crate) mod rng;
     pub(crate) mod samples;
     pub(crate) mod site;

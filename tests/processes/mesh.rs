@@ -5,10 +5,10 @@ use std::net::{TcpListener, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 
 use crate::support::cluster::{Cluster, addresses, broker_log, layout};
-use crate::support::host::{Host, NEVER, Process, Start, eventually, wait_until_idle};
+use crate::support::host::{Host, NEVER, Process, Start, eventually, signal, wait_until_idle};
 
 /// Starts hosts with this many workers each, which run `script` for a broadcast. Waits until the brokers know each other.
 fn serving(names: &[&str], workers: u32, script: &str) -> Cluster {
@@ -34,11 +34,6 @@ fn broadcast(host: &Host, arguments: &[&str]) -> Start {
 /// A broadcast with endless patience: it ends only when it knows the result of each worker for certain.
 fn patient_broadcast(host: &Host, arguments: &[&str]) -> Start {
     broadcast(host, &[&["--patience", NEVER], arguments].concat())
-}
-
-fn signal(pid: u32, signal: Signal) {
-    let pid = i32::try_from(pid).ok().and_then(Pid::from_raw).expect("a process id");
-    kill_process(pid, signal).expect("the process runs");
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::os::unix::fs::{PermissionsExt as _, chown};
 
 use libtest_mimic::Trial;
 use rustix::process::Signal;
+use zhit::host::{Place, RuntimeDir, RuntimeError};
 
 use crate::support::host::Host;
 use crate::test;
@@ -14,6 +15,7 @@ const OTHER: u32 = 65_534;
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
+        test(&["root"], the_directory_of_a_cluster_is_refused_if_another_user_owns_it),
         test(
             &["root", "setpriv"],
             root_may_run_clients_but_not_workers_in_the_directory_of_another_user,
@@ -23,6 +25,15 @@ pub(crate) fn trials() -> Vec<Trial> {
             members_of_the_group_use_the_services_without_a_setting,
         ),
     ]
+}
+
+fn the_directory_of_a_cluster_is_refused_if_another_user_owns_it() {
+    let base = tempfile::tempdir().expect("a directory");
+    let place = Place::new(Some(base.path()), "c", "h").expect("a place");
+    RuntimeDir::open(&place).expect("a runtime directory");
+    chown(base.path().join("c"), Some(OTHER), None).expect("a new owner");
+    let error = RuntimeDir::open(&place).expect_err("it belongs to another user");
+    assert!(matches!(error, RuntimeError::NotOurs(_, OTHER)), "{error}");
 }
 
 fn root_may_run_clients_but_not_workers_in_the_directory_of_another_user() {

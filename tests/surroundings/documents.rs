@@ -5,6 +5,7 @@ use std::path::Path;
 
 use libtest_mimic::Trial;
 
+use crate::clients::TCL;
 use crate::support::host::{Ended, Host};
 use crate::{name_of, named, test};
 
@@ -36,6 +37,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     let scripts = documents.into_iter().flat_map(|(name, text)| scripts(name, text));
     let others = [
         test(&[], every_recipe_of_the_guide_is_tested),
+        test(&["python3", TCL], the_page_of_the_readme_counts_to_21),
         test(&["php"], the_page_in_php_answers_503_if_no_listener_runs),
         test(
             &["kubectl", "kubernetes-validate"],
@@ -106,6 +108,18 @@ pub(crate) fn bash(host: &Host, script: &str) -> Ended {
     std::os::unix::fs::symlink(examples, host.room().join("examples")).expect("a link");
     let script = format!("cd \"$ROOM\"\n{script}");
     host.run_program("bash", &["-c", &script]).run()
+}
+
+fn the_page_of_the_readme_counts_to_21() {
+    let page = blocks(README).into_iter().find(|block| block.kind == "python");
+    let page = page.expect("a page").text.replace("hit.ask", "reply = hit.ask");
+    let script = format!(
+        "cp examples/clients/zhit.py .; cat > page.py <<'END'\nfrom zhit import Hit\n{page}print(reply)\nEND
+        cc -I/usr/include/tcl examples/c/tcl.c -ltcl -pthread -o tcl
+        zhit worker --server -- ./tcl &
+        zhit client --listen tcl.sock --wait 20s -- python3 page.py"
+    );
+    prints(&script, "b'21'\n");
 }
 
 fn the_page_in_php_answers_503_if_no_listener_runs() {

@@ -6,6 +6,7 @@ mod support {
     pub(crate) mod cluster;
     pub(crate) mod host;
     pub(crate) mod release;
+    pub(crate) mod reports;
     pub(crate) mod site;
 }
 
@@ -24,6 +25,7 @@ mod postgres;
 mod prometheus;
 mod python;
 mod remote;
+mod stacks;
 mod tls;
 mod upgrade;
 mod users;
@@ -56,6 +58,7 @@ fn main() -> ExitCode {
         prometheus::trials(),
         python::trials(),
         remote::trials(),
+        stacks::trials(),
         tls::trials(),
         upgrades,
         users::trials(),
@@ -98,7 +101,8 @@ fn path_of<F>() -> &'static str {
     path.split_once("::").map_or(path, |(_, rest)| rest)
 }
 
-/// The reason if a need is not met: `root`, `containers`, `bridges`, `cgroups`, a flag of the C compiler, a program, or a file by its whole path.
+/// The reason if a need is not met: `root`, `containers`, `bridges`, `cgroups`, `core files` in the working directory, a flag of the C
+/// compiler, a program, or a file by its whole path.
 fn missing(need: &str) -> Option<String> {
     let check = match need {
         "root" => "[ $(id -u) = 0 ]".to_owned(),
@@ -106,6 +110,7 @@ fn missing(need: &str) -> Option<String> {
         "cgroups" => "group=$(findmnt -n -o TARGET -t cgroup2 | head -n 1)/zhit-test.$$ && mkdir $group && ls $group/cgroup.kill && \
                       rmdir $group"
             .to_owned(),
+        "core files" => "! grep -q '[|/%]' /proc/sys/kernel/core_pattern".to_owned(),
         "bridges" => "unshare --net ip link add br0 type bridge".to_owned(),
         flag if flag.starts_with('-') => format!(
             "program=$(mktemp) && trap 'rm $program' EXIT && echo 'int main(void) {{ return 0; }}' | cc {flag} -x c - -o $program && $program"

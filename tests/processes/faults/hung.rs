@@ -2,19 +2,14 @@
 
 use std::fs;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 
 use zhit::host::state::Step;
 use zhit::protocol::{Attach, HitKey, Incarnation};
 
 use super::{QUICK, SECOND, WAITS_FOR_GO};
-use crate::support::host::{Host, NEVER, Process, eventually};
+use crate::support::host::{Host, NEVER, Process, eventually, signal};
 use crate::support::pages;
-
-fn signal(pid: u32, signal: Signal) {
-    let pid = i32::try_from(pid).ok().and_then(Pid::from_raw).expect("a pid");
-    kill_process(pid, signal).expect("the process runs");
-}
 
 /// A host with this many workers, which have started the broker. The first worker runs `script` for each request.
 fn host_with_workers(workers: usize, script: &str) -> Host {

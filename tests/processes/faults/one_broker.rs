@@ -3,19 +3,14 @@
 use std::fs;
 use std::os::unix::fs::FileExt as _;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 
 use super::WAITS_FOR_GO;
-use crate::support::host::{Host, eventually};
+use crate::support::host::{Host, eventually, signal};
 use zhit::protocol::Term;
 
 fn term(host: &Host) -> Term {
     host.broker_state().term
-}
-
-pub(crate) fn signal(pid: u32, signal: Signal) {
-    let pid = i32::try_from(pid).ok().and_then(Pid::from_raw).expect("a pid");
-    kill_process(pid, signal).expect("the process runs");
 }
 
 /// A host whose worker has started its broker.

@@ -10,8 +10,7 @@ use rustix::fs::{FlockOperation, flock};
 use rustix::process::Signal;
 
 use super::WAITS_FOR_GO;
-use super::one_broker::signal;
-use crate::support::host::{Host, eventually};
+use crate::support::host::{Host, eventually, signal};
 
 /// Appends each request to the file `ran`, then answers with it.
 const NOTES_REQUESTS: &str = "read n; echo $n >>$ROOM/ran; echo $n";

@@ -1,9 +1,9 @@
 //! Processes that are stopped (SIGSTOP) and continue later.
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 
 use super::{QUICK, SECOND, WAITS_FOR_GO};
-use crate::support::host::Host;
+use crate::support::host::{Host, signal};
 
 #[test]
 fn a_client_warns_about_a_silent_worker_and_waits() {
@@ -29,7 +29,7 @@ fn a_client_warns_about_a_stopped_handler_and_waits() {
     let host = Host::with_script(1, &QUICK, WAITS_FOR_GO);
     let mut client = host.client(&[&QUICK[..], &["x"]].concat()).start();
     let handler = host.wait_for_file("started");
-    signal(&handler, Signal::STOP);
+    signal(handler.parse().expect("a pid"), Signal::STOP);
     client.wait_for_stderr("the handler on alpha/w1/1 was stopped");
     // Rule A2 (b).
     host.wait_for("the hung slot", |pong| {
@@ -39,7 +39,7 @@ fn a_client_warns_about_a_stopped_handler_and_waits() {
     assert!(shown.text().contains("1 slot hung"), "{}", shown.text());
     host.make_file("go");
     assert!(client.is_running(), "the client still waits");
-    signal(&handler, Signal::CONT);
+    signal(handler.parse().expect("a pid"), Signal::CONT);
     client.wait().code(0).wrote("x\n");
     host.wait_for("no hung slot", |pong| {
         pong.workers.iter().all(|worker| worker.hung == 0)
@@ -113,11 +113,6 @@ fn a_slow_handler_is_not_hung() {
     host.make_file("go");
     client.wait().code(0).quiet().wrote("x\n");
     host.stop();
-}
-
-fn signal(pid: &str, signal: Signal) {
-    let pid = pid.parse().ok().and_then(Pid::from_raw).expect("a pid");
-    kill_process(pid, signal).expect("the handler runs");
 }
 
 #[test]

@@ -1,93 +1,10 @@
-//! Reports about servers that crash or hang.
+//! Reports about servers that crash or hang. The tests of their stacks need gdb, so they are in `surroundings`.
 
 use std::fs;
-use std::path::PathBuf;
-use std::process::Command;
 
-use crate::support::host::{Host, eventually, skipped};
+use crate::support::host::{Host, eventually};
+use crate::support::reports::{report_in, site, stop, wait_for_text};
 use crate::support::site::{Reply, Site, server, text};
-
-/// Whether reports have stacks on this machine: of a running process, or also from a core file.
-fn can_read_stacks(from_core_file: bool) -> bool {
-    let has_gdb = Command::new("gdb").arg("--version").output().is_ok();
-    let pattern = fs::read_to_string("/proc/sys/kernel/core_pattern").expect("a pattern");
-    let can_read = has_gdb && !(from_core_file && pattern.contains(['|', '/', '%']));
-    if !can_read {
-        skipped("stacks in reports: they need gdb, and core files in the working directory");
-    }
-    can_read
-}
-
-/// A site whose servers run in `room`, where the kernel puts their core files. `start` begins the shell command of the server.
-fn site(slots: &str, start: &str) -> Site {
-    let mut host = Host::new();
-    let script = r#"cd "$ROOM" && export PWD && exec "$0" worker --grace 1s --slots "$1" --server -- sh -c "$2" "$3""#;
-    let start = format!("{start} exec \"$0\"");
-    let arguments = ["-c", script, env!("CARGO_BIN_EXE_zhit"), slots, &start, server()];
-    let worker = host.run_program("sh", &arguments).start();
-    host.add_worker(worker);
-    host.wait_for_slots(slots.parse().expect("a number"));
-    Site::of(host, &[])
-}
-
-/// The path that a message names.
-fn report_in(message: &str) -> PathBuf {
-    let (_, rest) = message.split_once("see the report ").expect(message);
-    let path = rest.split([')', ';', '\n']).next().unwrap_or_default();
-    PathBuf::from(path)
-}
-
-#[track_caller]
-fn wait_for_text(report: &PathBuf, expected: &str) -> String {
-    eventually(&format!("{expected:?} in the report"), || {
-        let text = fs::read_to_string(report).ok();
-        text.filter(|text| text.contains(expected))
-    })
-}
-
-/// Stops a site when gdb has read everything for its reports.
-fn stop(site: Site) {
-    let has_gdb = || site.host.commands().iter().any(|command| command.starts_with("gdb "));
-    eventually("the end of gdb", || (!has_gdb()).then_some(()));
-    site.stop();
-}
-
-#[test]
-fn a_crashed_server_leaves_a_report_about_its_threads_and_hits() {
-    let site = site("2", "");
-    let (mut other, mut crashing) = (site.connect(), site.connect());
-    assert!(text(other.ask(b"t")).ends_with("request 1"));
-    crashing.send(b"k");
-    let over = crashing.over();
-    assert!(over.text.contains("has ended (signal 6)"), "{over:?}");
-    let report = report_in(&over.text);
-    assert_eq!(report_in(&other.over().text), report);
-    let has_stacks = can_read_stacks(true);
-    let end = if has_stacks {
-        "in call ("
-    } else {
-        "Stacks are missing: "
-    };
-    let text = wait_for_text(&report, end);
-    let does = |what: &str| {
-        text.lines()
-            .any(|line| line.starts_with("Slot w1/") && line.contains(what))
-    };
-    assert!(
-        does("runs request 1 of Hit") && does("waits after request 1 of Hit"),
-        "{text}"
-    );
-    // gdb lists the thread that has crashed first.
-    let mut threads = text
-        .split(" on thread ")
-        .skip(1)
-        .map(|rest| &rest[..rest.find(',').unwrap_or(0)]);
-    let is_named = threads.any(|thread| text.contains(&format!("Thread 1 (Thread {thread} ")));
-    assert!(is_named || !has_stacks, "{text}");
-    let core_file = site.host.room().join("core.w1");
-    assert_eq!(core_file.exists(), has_stacks, "the core file is renamed");
-    stop(site);
-}
 
 #[test]
 fn a_server_can_forbid_its_core_file() {
@@ -134,28 +51,6 @@ fn a_hung_request_is_named_although_the_page_has_gone_on() {
     let over = page.over();
     let report = wait_for_text(&report_in(&over.text), "hangs\n");
     assert!(report.contains("Slot w1/1 runs request 2 of Hit"), "{report}");
-    stop(site);
-}
-
-/// The server is hung, and no Hit is left, so it would end at once.
-#[test]
-fn the_stacks_of_a_hung_server_are_read_before_it_ends() {
-    let mut site = site("1", "");
-    let pid = text(site.connect().ask(b"i"));
-    let mut stuck = site.connect();
-    stuck.send(b"h");
-    site.host.worker().wait_for_stderr(": hangs");
-    drop(stuck);
-    site.host.worker().wait_for_stderr("counts as hung");
-    site.host
-        .worker()
-        .wait_for_stderr(&format!("the server (pid {pid}) has ended"));
-    let report = site.host.runtime_dir().join(format!("crashes/w1-{pid}.zhit.txt"));
-    let text = fs::read_to_string(report).expect("a report");
-    assert!(text.contains("hangs\nSlot w1/1 runs request 1 of Hit"), "{text}");
-    // On a busy machine, gdb may need too long.
-    let is_read = text.contains("in call (") || text.contains("gdb took longer than 10s");
-    assert!(is_read || !can_read_stacks(false), "{text}");
     stop(site);
 }
 

@@ -8,12 +8,12 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use zhit::host::clock;
 use zhit::protocol::Moment;
 use zhit::sockets::frame::{Frame, Over, head_of_body};
 
-use crate::support::host::{Host, Process, eventually};
+use crate::support::host::{Host, Process, eventually, try_signal};
 use crate::support::rng::Rng;
 use crate::support::site::{Client, listen, server};
 
@@ -172,12 +172,13 @@ impl Victims {
         };
         let Some(pid) = pid else { return };
         if rng.chance(40.0) {
-            signal(pid, Signal::STOP);
+            try_signal(pid, Signal::STOP);
             self.stopped.push((clock::now() + rng.millis(STOPPED_MS), pid));
             return;
         }
         if what == "worker" && rng.chance(30.0) {
-            return signal(pid, Signal::HUP);
+            try_signal(pid, Signal::HUP);
+            return;
         }
         self.stopped.retain(|(_, stopped)| *stopped != pid);
         match what {
@@ -196,7 +197,7 @@ impl Victims {
                 self.listeners
                     .insert(at, listen(&self.host, SOCKETS[at], &["--timeout", TIMEOUT]));
             }
-            _ => signal(pid, Signal::KILL),
+            _ => _ = try_signal(pid, Signal::KILL),
         }
     }
 
@@ -205,17 +206,11 @@ impl Victims {
         self.stopped.retain(|(until, pid)| {
             let is_due = *until <= now;
             if is_due {
-                signal(*pid, Signal::CONT);
+                try_signal(*pid, Signal::CONT);
             }
             !is_due
         });
     }
-}
-
-/// Signals a process, which may have ended.
-fn signal(pid: u32, signal: Signal) {
-    let pid = i32::try_from(pid).ok().and_then(Pid::from_raw).expect("a pid");
-    let _ = kill_process(pid, signal);
 }
 
 /// The last request of each page that has run, according to the servers.

@@ -25,6 +25,19 @@ pub(crate) const NEVER: &str = "1h";
 /// Pause between two checks of a condition.
 const CHECK_PAUSE: Duration = Duration::from_millis(4);
 
+/// Sends a signal to a process that must exist.
+#[track_caller]
+pub(crate) fn signal(pid: u32, signal: Signal) {
+    assert!(try_signal(pid, signal), "process {pid} has ended");
+}
+
+/// Sends a signal. Returns false if the process has ended.
+#[track_caller]
+pub(crate) fn try_signal(pid: u32, signal: Signal) -> bool {
+    let pid = i32::try_from(pid).ok().and_then(Pid::from_raw).expect("a pid");
+    kill_process(pid, signal).is_ok()
+}
+
 /// Stops a process with all its threads. Until the last one stops, the process can still accept and answer something.
 #[track_caller]
 pub(crate) fn stop_process(process: Pid) {
@@ -61,12 +74,6 @@ pub(crate) fn eventually<T>(what: &str, mut check: impl FnMut() -> Option<T>) ->
         );
         std::thread::sleep(CHECK_PAUSE);
     }
-}
-
-/// Prints why a test cannot run on this machine. The test then passes, because the test runner cannot skip it.
-pub(crate) fn skipped(why: &str) {
-    // The test runner captures the output of `eprintln!`, and shows it only if a test fails.
-    let _ = writeln!(io::stderr(), "skipped: {why}");
 }
 
 /// The standard input of a process.

@@ -32,13 +32,13 @@ fn a_context_can_hold_more_sockets_than_the_default() {
     limit.current = limit.maximum;
     setrlimit(Resource::Nofile, limit).expect("cannot raise the soft limit to the hard limit");
     let wanted = SOCKETS_DEFAULT_MAX + 50;
-    if limit
+    let is_enough = limit
         .maximum
-        .is_some_and(|descriptors| descriptors < wanted as u64 + 100)
-    {
-        eprintln!("skipped: the limit of open files is too low for {wanted} sockets");
-        return;
-    }
+        .is_none_or(|descriptors| descriptors >= wanted as u64 + 100);
+    assert!(
+        is_enough,
+        "cannot open {wanted} sockets: raise the limit of open files (ulimit -Hn)"
+    );
 
     let context = zmq_ext::context(4096);
     let sockets: Result<Vec<_>, _> = (0..wanted).map(|_| context.socket(zmq::DEALER)).collect();

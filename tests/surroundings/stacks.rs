@@ -1,0 +1,70 @@
+//! The stacks in reports about servers that crash or hang.
+
+use std::fs;
+
+use libtest_mimic::Trial;
+
+use crate::support::reports::{report_in, site, stop, wait_for_text};
+use crate::support::site::text;
+use crate::test;
+
+pub(crate) fn trials() -> Vec<Trial> {
+    vec![
+        test(
+            &["gdb", "core files"],
+            a_crashed_server_leaves_a_report_about_its_threads_and_hits,
+        ),
+        test(&["gdb"], the_stacks_of_a_hung_server_are_read_before_it_ends),
+    ]
+}
+
+fn a_crashed_server_leaves_a_report_about_its_threads_and_hits() {
+    let site = site("2", "");
+    let (mut other, mut crashing) = (site.connect(), site.connect());
+    assert!(text(other.ask(b"t")).ends_with("request 1"));
+    crashing.send(b"k");
+    let over = crashing.over();
+    assert!(over.text.contains("has ended (signal 6)"), "{over:?}");
+    let report = report_in(&over.text);
+    assert_eq!(report_in(&other.over().text), report);
+    let text = wait_for_text(&report, "in call (");
+    let does = |what: &str| {
+        text.lines()
+            .any(|line| line.starts_with("Slot w1/") && line.contains(what))
+    };
+    assert!(
+        does("runs request 1 of Hit") && does("waits after request 1 of Hit"),
+        "{text}"
+    );
+    // gdb lists the thread that has crashed first.
+    let mut threads = text
+        .split(" on thread ")
+        .skip(1)
+        .map(|rest| &rest[..rest.find(',').unwrap_or(0)]);
+    let is_named = threads.any(|thread| text.contains(&format!("Thread 1 (Thread {thread} ")));
+    assert!(is_named, "{text}");
+    let core_file = site.host.room().join("core.w1");
+    assert!(core_file.exists(), "the core file is renamed");
+    stop(site);
+}
+
+/// The server is hung, and no Hit is left, so it would end at once.
+fn the_stacks_of_a_hung_server_are_read_before_it_ends() {
+    let mut site = site("1", "");
+    let pid = text(site.connect().ask(b"i"));
+    let mut stuck = site.connect();
+    stuck.send(b"h");
+    site.host.worker().wait_for_stderr(": hangs");
+    drop(stuck);
+    site.host.worker().wait_for_stderr("counts as hung");
+    site.host
+        .worker()
+        .wait_for_stderr(&format!("the server (pid {pid}) has ended"));
+    let report = site.host.runtime_dir().join(format!("crashes/w1-{pid}.zhit.txt"));
+    let text = fs::read_to_string(report).expect("a report");
+    assert!(text.contains("hangs\nSlot w1/1 runs request 1 of Hit"), "{text}");
+    // On a busy machine, gdb may need too long.
+    let is_read = text.contains("in call (") || text.contains("gdb took longer than 10s");
+    assert!(is_read, "{text}");
+    stop(site);
+}
