@@ -360,6 +360,7 @@ impl Sender {
         {
             if point.1 - piece.offset > piece.bytes.len() as u64 {
                 // The message ends before this place.
+                self.sent_position = self.sent_position.max(self.acked_position);
                 return Err(Violation::AckAhead(point.0, point.1));
             }
             let received = (point.1 - piece.offset) as usize;
