@@ -66,17 +66,18 @@ def interruptions(socket: str) -> None:
         raise OSError("cannot read the rest")
 
     with zhit.Hit(socket) as hit:
+        assert hit.ask("whole") == b"1 of 1, 0 closed"
         try:
             hit.ask(broken_file())
         except OSError as error:
             assert str(error) == "cannot read the rest"
         assert "interrupted" in str(error_of(hit, "next", zhit.Lost))
     with zhit.Hit(socket) as hit:
-        assert hit.ask("first") == b"1 of 1, 0 closed"
+        assert hit.ask("first") == b"1 of 2, 1 closed"
         next(hit.stream("second"))
         assert "interrupted" in str(error_of(hit, "third", zhit.Lost))
     with zhit.Hit(socket) as hit:
-        assert hit.ask("fourth") == b"1 of 3, 1 closed"
+        assert hit.ask("fourth") == b"1 of 4, 2 closed"
 
 
 def large_bodies(socket: str) -> None:
