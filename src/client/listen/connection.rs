@@ -424,8 +424,8 @@ fn seek_slot(now: Moment, waiting: Waiting, mut driver: Box<Driver>, shared: &mu
             idle_max: options.idle,
             label: shared.hits.label(token).to_owned(),
         };
-        let slot = session.slot().map(|(_, slot)| *slot);
-        let to = slot.and_then(|slot| shared.watch_worker(slot.worker));
+        let worker = session.slot().map(|(_, slot)| slot.worker).unwrap_or_default();
+        let to = (worker, shared.watch_worker(worker));
         match handover::pass(path, fd.as_fd(), &handover) {
             Ok(()) => {
                 // The slot has a copy of the descriptor, so closing it here would not end the events.

@@ -10,7 +10,7 @@ use super::greeting::has_left;
 use super::guest::{Counted, Guest};
 use crate::host::flood;
 use crate::protocol::message::{Closed, ClosedReason, Opened};
-use crate::protocol::{HitKey, Member, Moment, SlotId, SocketFraming};
+use crate::protocol::{HitKey, Member, Moment, SlotId, SocketFraming, WorkerId};
 use crate::session::{Config, describe};
 use crate::sockets::handover;
 use crate::term::one_line;
@@ -32,6 +32,8 @@ struct OpenHit {
     connection: Option<OwnedFd>,
     /// The worker, if this process notices its death.
     passed_to: Option<Member>,
+    /// The worker that has the connection.
+    worker: Option<WorkerId>,
     /// The slot that has offered the Hit.
     offered_by: Option<SlotId>,
     /// Whether the broker knows that this process waits for the end of the Hit.
@@ -52,6 +54,8 @@ impl OpenHit {
 #[derive(Debug, Default)]
 pub(super) struct Hits {
     open: HashMap<Token, OpenHit>,
+    /// How many of their connections each worker has.
+    loads: HashMap<WorkerId, usize>,
     /// Whether one has ended since the last [`take_ended`](Self::take_ended).
     has_ended: bool,
 }
@@ -64,6 +68,19 @@ impl Hits {
     /// The Hits that the broker knows. To a question about another one, it would answer that the Hit has ended.
     pub(super) fn announced(&self) -> impl Iterator<Item = HitKey> {
         self.open.values().filter(|hit| hit.is_announced).map(|hit| hit.key)
+    }
+
+    /// How many connections of this listener a worker serves.
+    pub(super) fn load_of(&self, worker: WorkerId) -> usize {
+        self.loads.get(&worker).copied().unwrap_or(0)
+    }
+
+    fn remove(&mut self, token: Token) -> Option<OpenHit> {
+        let hit = self.open.remove(&token)?;
+        if let Some(load) = hit.worker.and_then(|worker| self.loads.get_mut(&worker)) {
+            *load -= 1;
+        }
+        Some(hit)
     }
 
     pub(super) fn has(&self, key: HitKey) -> bool {
@@ -79,6 +96,7 @@ impl Hits {
             passed: None,
             connection: None,
             passed_to: None,
+            worker: None,
             offered_by: None,
             is_announced: true,
             lost: None,
@@ -100,7 +118,7 @@ impl Hits {
         if let Some(hit) = self.open.get_mut(&token) {
             (hit.offered_by, hit.is_announced) = (Some(opened.slot), false);
         }
-        self.pass(began_at, token, config, connection, worker);
+        self.pass(began_at, token, config, connection, (opened.slot.worker, worker));
     }
 
     /// The Hits that began before this time, and whose end the broker would not report. Returns each one once, as soon as its slot
@@ -119,16 +137,18 @@ impl Hits {
         old.filter_map(announce).collect()
     }
 
-    /// The slot of the Hit has got the connection.
+    /// A slot of this worker has got the connection. `to`: the same worker, if this process notices its death.
     pub(super) fn pass(
         &mut self,
         now: Moment,
         token: Token,
         mut config: Config,
         connection: OwnedFd,
-        to: Option<Member>,
+        (worker, to): (WorkerId, Option<Member>),
     ) {
         if let Some(hit) = self.open.get_mut(&token) {
+            hit.worker = Some(worker);
+            *self.loads.entry(worker).or_default() += 1;
             // If the client needs another slot, the time at this one does not count.
             config.wait = config.wait.map(|wait| wait.saturating_sub(now.since(hit.began_at)));
             hit.connection = Some(connection).filter(|_| to.is_some() || config.timeout.is_some());
@@ -191,7 +211,7 @@ impl Hits {
     /// The slot has returned the connection, because no server has got anything of the Hit. Returns the options for the next
     /// Hit.
     pub(super) fn take_back(&mut self, token: Token) -> Option<(Config, Guest)> {
-        let hit = self.open.remove(&token)?;
+        let hit = self.remove(token)?;
         Some((hit.passed?, hit.guest.guest()))
     }
 
@@ -206,7 +226,7 @@ impl Hits {
 
     /// The Hit has ended. `why`: it has failed for this reason, which the log gets.
     pub(super) fn end(&mut self, now: Moment, token: Token, why: Option<&str>) {
-        let Some(hit) = self.open.remove(&token) else { return };
+        let Some(hit) = self.remove(token) else { return };
         self.has_ended = true;
         if let Some(why) = why {
             log_failure(now, Some(hit.key), &hit.label, why);
@@ -315,7 +335,7 @@ mod tests {
             hit.number(),
             config,
             connection.into(),
-            Some(Member::default()),
+            (WorkerId(1), Some(Member::default())),
         );
         let closed = Closed {
             hit,
@@ -342,7 +362,7 @@ mod tests {
         hits.begin(Moment::ZERO, opened.hit, String::new(), Guest::default());
         let (connection, _) = UnixStream::pair().expect("a pair");
         let passed_at = Moment::ZERO + Duration::from_secs(4);
-        hits.pass(passed_at, token, config, connection.into(), None);
+        hits.pass(passed_at, token, config, connection.into(), (WorkerId(1), None));
         let (config, _) = hits.take_back(token).expect("a Hit");
         assert_eq!(config.wait, Some(Duration::from_secs(6)));
     }

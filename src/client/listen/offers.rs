@@ -1,44 +1,65 @@
 //! The slots that wait for this listener's next clients, because they have served earlier ones (rule O7).
 
+use std::collections::BTreeMap;
 use std::os::fd::{AsFd as _, OwnedFd};
 
 use rustix::event::epoll;
 
 use super::guest::Guest;
 use super::shared::Shared;
-use crate::protocol::Moment;
 use crate::protocol::limits::OFFER_MAX;
 use crate::protocol::message::Opened;
 use crate::protocol::route::handover_path;
+use crate::protocol::{Moment, WorkerId};
 use crate::session::Config;
 use crate::sockets::handover::{self, Handover};
 
 /// More slots seldom wait at the same time. A slot that is forgotten here soon stops waiting.
 const OFFERS_MAX: usize = 64;
 
-/// The answers of these slots, the newest last, with the time when they arrived.
 #[derive(Debug, Default)]
-pub(super) struct Offers(Vec<(Moment, Opened)>);
+pub(super) struct Offers {
+    /// The answers of these slots, the newest last, with the time when they arrived.
+    waiting: Vec<(Moment, Opened)>,
+    /// The workers that have offered slots, with their pools.
+    workers: BTreeMap<WorkerId, String>,
+}
 
 impl Offers {
     pub(super) fn add(&mut self, now: Moment, opened: Opened) {
-        self.0.retain(|(_, other)| other.slot != opened.slot);
-        if self.0.len() >= OFFERS_MAX {
-            self.0.remove(0);
+        let pool = opened
+            .offer
+            .as_ref()
+            .map(|offer| (opened.slot.worker, offer.pool.clone()));
+        self.workers.extend(pool);
+        self.waiting.retain(|(_, other)| other.slot != opened.slot);
+        if self.waiting.len() >= OFFERS_MAX {
+            self.waiting.remove(0);
         }
-        self.0.push((now, opened));
+        self.waiting.push((now, opened));
     }
 
-    /// Takes the newest offer for a client with these options. Other slots have stopped waiting, or do not run.
-    fn take(&mut self, now: Moment, config: &Config) -> Option<Opened> {
-        self.0.retain(|(at, _)| now.since(*at) < OFFER_MAX);
+    /// Takes an offer for a client with these options: the newest one of the worker with the lowest `load`. Older slots have stopped
+    /// waiting, or do not run. If that worker is busy and another one may be idle, the broker must choose, so this returns `None`.
+    fn take(&mut self, now: Moment, config: &Config, load: impl Fn(WorkerId) -> usize) -> Option<Opened> {
+        self.waiting.retain(|(at, _)| now.since(*at) < OFFER_MAX);
         let timeout_ms = config.timeout_ms();
-        let fits = |(_, opened): &(Moment, Opened)| {
+        let fits = |(_, (_, opened)): &(usize, &(Moment, Opened))| {
             let offer = opened.offer.as_ref();
             offer.is_some_and(|offer| (&offer.pool, offer.timeout_ms) == (&config.pool, timeout_ms))
         };
-        let at = self.0.iter().rposition(fits)?;
-        Some(self.0.remove(at).1)
+        let fitting = self.waiting.iter().enumerate().rev().filter(fits);
+        let loads = fitting.map(|(at, (_, opened))| (at, load(opened.slot.worker)));
+        let (at, least) = loads.min_by_key(|(_, load)| *load)?;
+        let is_idle = |(worker, pool): &(&WorkerId, &String)| **pool == config.pool && load(**worker) == 0;
+        if least > 0
+            && let Some((&idle, _)) = self.workers.iter().find(is_idle)
+        {
+            // It may have ended. If it gets the client, it offers a slot again.
+            self.workers.remove(&idle);
+            return None;
+        }
+        Some(self.waiting.remove(at).1)
     }
 }
 
@@ -50,7 +71,7 @@ impl Shared<'_> {
         (fd, guest): (OwnedFd, Guest),
         config: &Config,
     ) -> Result<(), (OwnedFd, Guest)> {
-        while let Some(opened) = self.offers.take(now, config) {
+        while let Some(opened) = self.offers.take(now, config, |worker| self.hits.load_of(worker)) {
             let handover = Handover {
                 hit: opened.hit,
                 framing: self.options.framing,

@@ -15,6 +15,13 @@ fn leases(site: &Site) -> usize {
     file.expect("a broker").leases().0.len()
 }
 
+/// Waits until a listener has read all messages of slots.
+fn wait_until_asleep(listener: &Process) {
+    eventually("the listener waits for clients", || {
+        Stat::of(listener.pid()).filter(|stat| stat.state == 'S')
+    });
+}
+
 /// Makes pages until one gets its slot without a lease. Returns its client, whose Hit is still open.
 fn page_without_lease(site: &Site) -> Client {
     eventually("a page without a lease", || {
@@ -36,6 +43,38 @@ fn a_slot_that_waits_for_a_page_counts_as_idle_and_serves_others() {
         site.host.wait_for_slots(1);
         drop(page_without_lease(&site));
         site.host.client(&["t"]).run().code(0);
+    }
+    site.stop();
+}
+
+/// Slots of the busy worker have offered themselves last.
+#[test]
+fn a_page_gets_an_idle_worker_although_a_busy_one_has_offered_a_slot() {
+    let mut site = Site::new(4, &[], &[]);
+    site.host
+        .start_worker(&["--slots", "4", "--grace", "1s", "--server", "--", server()]);
+    for _ in 0..5 {
+        site.host.wait_for_slots(8);
+        let mut burst: Vec<_> = (0..8).map(|_| site.connect()).collect();
+        let servers: Vec<_> = burst.iter_mut().map(|page| text(page.ask(b"i"))).collect();
+        let mut burst: Vec<_> = servers.into_iter().zip(burst).collect();
+        site.host.wait_for("eight busy slots", |pong| {
+            pong.workers.iter().all(|worker| worker.busy == 4)
+        });
+        burst.sort_by(|(one, _), (other, _)| one.cmp(other));
+        drop(burst.split_off(4));
+        site.host.wait_for("an idle worker", |pong| {
+            pong.workers.iter().any(|worker| worker.busy == 0)
+        });
+        wait_until_asleep(&site.listener);
+        drop(burst);
+        site.host.wait_for_slots(8);
+        wait_until_asleep(&site.listener);
+        let mut long = site.connect();
+        let busy = text(long.ask(b"i"));
+        site.host
+            .wait_for("a busy slot", |pong| pong.workers.iter().any(|worker| worker.busy == 1));
+        assert_ne!(text(site.connect().ask(b"i")), busy);
     }
     site.stop();
 }
@@ -66,9 +105,7 @@ fn a_page_for_the_slot_of_a_replaced_worker_gets_another_one() {
     // From its first Hit on, the new slot takes connections of listeners.
     site.host.client(&["t"]).run().code(0);
     site.listener.signal(Signal::CONT);
-    eventually("the listener waits for clients", || {
-        Stat::of(site.listener.pid()).filter(|stat| stat.state == 'S')
-    });
+    wait_until_asleep(&site.listener);
     assert!(text(site.connect().ask(b"t")).ends_with("request 1"));
     site.stop();
 }
