@@ -138,6 +138,12 @@ impl Config {
         TTL.max(self.silence_max() * BROKER_REPLACED_WITHIN)
     }
 
+    /// How long to wait for the broker of another host before asking the next one. There must be time for that within `--wait`.
+    fn answer_within(&self) -> Duration {
+        self.wait
+            .map_or(self.interval, |wait| (wait / 2).clamp(self.interval / 4, self.interval))
+    }
+
     /// How often a waiting client sends a message.
     fn keep_alive_interval(&self) -> Duration {
         self.interval.min(self.ttl / 3)
@@ -178,12 +184,15 @@ impl Session {
     pub fn open(now: Moment, key: HitKey, mut config: Config) -> Self {
         // Slots accept no shorter ttl.
         config.ttl = config.ttl.max(config.interval);
+        let mut exchange = Exchange::new(1, FIRST_CREDIT_BYTES, config.replies_max);
+        // Other clients may know the host of a Hit that outlives this one, so it should stay there.
+        exchange.requests.keep_beginning(config.leave == Leave::Close);
         Self {
             key,
             attach: Attach(1),
             client: 0,
             attempt: Attempt(0),
-            exchange: Exchange::new(1, FIRST_CREDIT_BYTES, config.replies_max),
+            exchange,
             selector: HostSelector::new(config.hosts.clone()),
             farewell: None,
             checked_at: now,
@@ -539,7 +548,7 @@ impl Session {
             Phase::Asking(asking) if asking.sent.is_some() => match asking.step {
                 Step::Waiting if silent >= silence_max => self.on_route_lost(now),
                 // A broker answers OPEN at once.
-                Step::Opening if silent >= self.config.interval => self.leave_host(now),
+                Step::Opening if silent >= self.opening_patience() => self.leave_host(now),
                 _ => {}
             },
             Phase::Open(hit) if !hit.is_resuming => {
@@ -559,6 +568,12 @@ impl Session {
             self.end(Outcome::Deadline);
         }
         self.flush(now, out);
+    }
+
+    /// How long a broker may need to answer OPEN.
+    fn opening_patience(&self) -> Duration {
+        self.host()
+            .map_or(self.config.interval, |_| self.config.answer_within())
     }
 
     /// The wait for a slot is over. If a broker may have leased a slot, the client must first withdraw its OPEN (rule

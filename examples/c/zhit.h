@@ -120,6 +120,7 @@ struct zhit_hit {
     sem_t *is_taken; /* tells zhit_serve that the thread has a Hit, so that another one must wait */
     int fd, is_cancelled, has_failed, is_answered; /* has_failed: `out` has the error of the request; is_answered: its reply was sent */
     int is_output_closed, is_input_closed; /* the other end reads no more; it sends no more */
+    size_t options_left;          /* bytes of the first frame that must be read alone */
     int is_broadcast;             /* this connection belongs to no Hit */
     char last_type;               /* type of the frame that ends the current request or reply; 0 until it arrives */
     uint64_t request, frame_left; /* number of the request, and how many bytes of the current frame are still to be read */
@@ -291,9 +292,9 @@ static inline void zhit_add_text_(zhit_hit *hit, size_t size, const char *text) 
     hit->out_length = size + length;
 }
 
-/* Receives from the worker, and keeps the connection that it may offer. */
-static inline ssize_t zhit_receive_offer_(zhit_hit *hit, int flags) {
-    struct iovec bytes = {hit->in, sizeof hit->in};
+/* Receives up to `size` bytes from the worker, and keeps the connection that it may offer. */
+static inline ssize_t zhit_receive_offer_(zhit_hit *hit, size_t size, int flags) {
+    struct iovec bytes = {hit->in, size};
     union { struct cmsghdr head; char bytes[CMSG_SPACE(sizeof(int))]; } control;
     struct msghdr message;
     memset(&message, 0, sizeof message);
@@ -336,10 +337,12 @@ static inline size_t zhit_receive_(zhit_hit *hit, char *to, size_t size, int fla
         zhit_send_(hit, MSG_DONTWAIT);
         if (hit->unsent_length > 0 && (poll(&ready, 1, -1) < 0 || !(ready.revents & ~POLLOUT))) continue;
         int may_be_offer = hit->slots && !hit->slot && hit->request == 0;
-        ssize_t count = may_be_offer ? zhit_receive_offer_(hit, flags) : recv(hit->fd, hit->in, sizeof hit->in, flags);
+        size_t most = hit->options_left ? hit->options_left : sizeof hit->in;
+        ssize_t count = may_be_offer ? zhit_receive_offer_(hit, most, flags) : recv(hit->fd, hit->in, most, flags);
         if (count < 0 && errno == EAGAIN) return 0;
         hit->is_input_closed = count == 0 || (count < 0 && errno != EINTR);
         hit->in_start = 0; hit->in_end = count > 0 ? (size_t)count : 0;
+        if (hit->options_left) hit->options_left -= hit->in_end;
         if (hit->slot) ZHIT_ADD_(&hit->slot->in, hit->in_end);
     }
     size_t count = hit->in_end - hit->in_start < size ? hit->in_end - hit->in_start : size;
@@ -593,12 +596,22 @@ static inline void zhit_finish_(zhit_hit *hit) {
     ZHIT_STORE_(&slot->finished, finished + 1);
 }
 
+/* The first request stays in the socket until `open` has returned. If the server dies before, the worker then knows that nothing ran. But
+   options with an offer must be read in one call, because only then the kernel stops behind the offer. */
+static inline void zhit_find_options_(zhit_hit *hit) {
+    ssize_t count;
+    while ((count = recvfrom(hit->fd, hit->in, 256, MSG_PEEK, 0, 0)) < 0 && errno == EINTR) {}
+    size_t size = count >= 5 && hit->in[0] == 'H' ? 5 + (size_t)zhit_get_number_(hit->in + 1, 4) : 0;
+    if (size > 0 && size < (size_t)count && hit->in[size] != 'L') hit->options_left = size;
+}
+
 static inline void *zhit_thread_(void *argument) {
     zhit_hit *hit = (zhit_hit *)argument;
     while ((hit->fd = accept(hit->listener, 0, 0)) < 0)
         if (errno != EINTR) { perror("cannot accept a connection"); poll(0, 0, 100); } /* too many open files? */
     sem_post(hit->is_taken);
     fcntl(hit->fd, F_SETFD, FD_CLOEXEC);
+    zhit_find_options_(hit);
     zhit_next_frame_(hit); /* the options. A client without zhit may begin with its first request */
     int is_probe = hit->is_input_closed; /* zhit only checks whether the server accepts connections */
     void *state = hit->server.open && !is_probe ? hit->server.open(hit->server.context) : hit->server.context;
@@ -666,7 +679,8 @@ static inline int zhit_serve(const zhit_server *server, const char *path) {
     int listener = path ? zhit_socket_(path, 1) : zhit_has_socket_() ? 3 : -1;
     if (listener < 0) {
         if (path) fprintf(stderr, "cannot listen on %s: %s\n", path, strerror(errno));
-        else fprintf(stderr, "cannot serve: there is no socket from zhit; start this program with: zhit worker --server -- PROGRAM\n");
+        else fprintf(stderr, "cannot serve: there is no socket from zhit; start this program with: zhit worker --server -- PROGRAM; "
+                             "a script must start it with exec\n");
         return 1;
     }
     if (!path && !freopen("/dev/null", "r", stdin)) perror("/dev/null"); /* stdin is the same socket, and child processes would inherit it */

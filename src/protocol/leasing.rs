@@ -105,6 +105,9 @@ pub struct Open {
         decode_with = "fields::text::<NAME_BYTES_MAX, _>"
     )]
     pub wanted_host: String,
+    /// The client keeps the beginning of its requests. If no server takes them, it can start over in another slot (rule O3).
+    #[cbor(n(22), skip_if = "fields::is_default")]
+    pub starts_over: bool,
 }
 
 /// Identifies a process, even if its number is used again.

@@ -25,6 +25,9 @@ pub const MESSAGE_COST_BYTES: u64 = 64;
 /// connection has under way.
 pub const WINDOW_BYTES: u64 = 4 * 1024 * 1024;
 
+/// A client keeps this many acknowledged bytes until its first reply begins. If no server reads them, another slot gets them.
+pub const REPEATABLE_BYTES_MAX: u64 = 256 * 1024;
+
 /// Credit of a client until its slot has answered. Every slot grants at least this much.
 pub const FIRST_CREDIT_BYTES: u64 = 64 * 1024;
 

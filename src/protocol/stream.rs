@@ -16,8 +16,8 @@ use bytes::{Bytes, BytesMut};
 
 use super::ids::{Attach, HitKey};
 use super::limits::{
-    ACK_DELAY, ACK_EVERY_BYTES, ACK_SOON_BYTES, CHUNK_BYTES_MAX, INLINE_BYTES_MAX, MESSAGE_COST_BYTES, RESEND_AFTER,
-    SEGMENTS_MAX, WINDOW_BYTES,
+    ACK_DELAY, ACK_EVERY_BYTES, ACK_SOON_BYTES, CHUNK_BYTES_MAX, INLINE_BYTES_MAX, MESSAGE_COST_BYTES,
+    REPEATABLE_BYTES_MAX, RESEND_AFTER, SEGMENTS_MAX, WINDOW_BYTES,
 };
 use super::message::{AckPoint, Channel, Data, Direction, Packet, Segment};
 use super::mutation::{Rule, is_off};
@@ -148,6 +148,8 @@ pub struct Sender {
     /// Set after a rewind: the place behind the last byte sent before it. If the receiver acknowledges more than was
     /// sent since the rewind, nothing was lost. Then the sender continues from this place.
     sent_before_rewind: Option<Place>,
+    /// The acknowledged pieces, for a [restart](Self::restart). `None`: they are not wanted, or too long.
+    beginning: Option<Vec<Piece>>,
 }
 
 impl Sender {
@@ -216,6 +218,16 @@ impl Sender {
         self.position += piece.cost();
         self.next = piece.after();
         self.kept.push_back(piece);
+    }
+
+    /// Sets whether to keep all bytes until more than [`REPEATABLE_BYTES_MAX`] are acknowledged. Switch this on before the first packet.
+    pub fn keep_beginning(&mut self, is_wanted: bool) {
+        self.beginning = is_wanted.then(Vec::new);
+    }
+
+    /// Whether acknowledged bytes are kept, too.
+    pub const fn has_beginning(&self) -> bool {
+        self.beginning.is_some()
     }
 
     /// Returns the next packet to send, with `ack` for the other direction. `None`: all data was sent, or enough is
@@ -320,6 +332,9 @@ impl Sender {
         }
         let forward = point >= self.acked || is_off(Rule::S1);
         if point > self.acked {
+            if self.beginning.is_some() {
+                self.copy_received(point);
+            }
             self.remove_received(point)?;
             self.stalled_since = now;
             self.pace.on_acked(now, self.acked_position, self.sent_position);
@@ -328,7 +343,12 @@ impl Sender {
             self.acked = point;
         }
         // A peer cannot make this side buffer more than a window.
-        let limit = ack.limit.min(self.acked_position + WINDOW_BYTES);
+        let kept_from = if self.beginning.is_some() {
+            0
+        } else {
+            self.acked_position
+        };
+        let limit = ack.limit.min(kept_from + WINDOW_BYTES);
         self.limit = if is_off(Rule::S1) { limit } else { self.limit.max(limit) };
         if !forward {
             return Ok(());
@@ -344,6 +364,22 @@ impl Sender {
             self.pace.slow_down();
         }
         Ok(())
+    }
+
+    /// Adds the bytes before this place to the beginning, or drops the beginning if it gets too long.
+    #[cold]
+    fn copy_received(&mut self, point: Place) {
+        let mut position = self.acked_position;
+        for piece in self.kept.iter().take_while(|piece| (piece.seq, piece.offset) < point) {
+            let mut piece = piece.clone();
+            if piece.after() > point {
+                piece.bytes.truncate((point.1 - piece.offset) as usize);
+                piece.end = None;
+            }
+            position += piece.cost();
+            self.beginning.get_or_insert_default().push(piece);
+        }
+        self.beginning.take_if(|_| position > REPEATABLE_BYTES_MAX);
     }
 
     /// Removes the bytes before this place, which have arrived.
@@ -402,8 +438,12 @@ impl Sender {
     }
 
     /// Begins again with a receiver that knows nothing of the stream. Returns `false` if the earlier receiver has
-    /// acknowledged bytes: they are no longer here.
+    /// acknowledged bytes that are no longer here.
     pub fn restart(&mut self) -> bool {
+        for piece in self.beginning.iter_mut().flat_map(|pieces| pieces.drain(..).rev()) {
+            (self.acked, self.acked_position) = ((piece.seq, piece.offset), 0);
+            self.kept.push_front(piece);
+        }
         let is_whole = self.acked_position == 0;
         if is_whole {
             self.rewind();
@@ -527,11 +567,11 @@ impl Receiver {
             self.next = start;
         }
         let is_repeated = start < self.next;
-        let mut at = start;
-        let mut body = packet.body.clone();
+        let (mut at, mut from) = (start, 0);
         for segment in &packet.segments {
-            let bytes = body.split_to(body.len().min(segment.length as usize));
-            at = self.on_segment(at, *segment, bytes, is_repeated)?;
+            let until = packet.body.len().min(from + segment.length as usize);
+            at = self.on_segment(at, *segment, packet.body.slice(from..until), is_repeated)?;
+            from = until;
         }
         Ok(())
     }
@@ -641,6 +681,11 @@ impl Receiver {
     /// When [`ack_due`](Self::ack_due) next returns something, if no more bytes arrive.
     pub const fn next_deadline(&self) -> Option<Moment> {
         self.ack_at
+    }
+
+    /// Position of the next byte to receive.
+    pub const fn received(&self) -> u64 {
+        self.position
     }
 
     /// Place of the next byte to receive.

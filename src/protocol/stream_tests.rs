@@ -250,6 +250,30 @@ fn acknowledging_bytes_behind_the_end_of_a_message_is_a_violation() {
 }
 
 #[test]
+fn a_sender_that_keeps_its_beginning_restarts_until_too_much_is_acknowledged() {
+    let carry = |sender: &mut Sender, receiver: &mut Receiver| {
+        while !sender.is_all_acked() {
+            receiver.on_packet(NOW, &packet(sender)).expect("within credit");
+            sender.on_ack(NOW, receiver.ack(), false).expect("it was sent");
+        }
+    };
+    for (length, restarts) in [(1000, true), (200_000, true), (REPEATABLE_BYTES_MAX as usize, false)] {
+        let (mut sender, mut receiver) = pair();
+        sender.keep_beginning(true);
+        let body: Vec<u8> = (0..length).map(|at| (at % 251) as u8).collect();
+        sender.write(Channel::Body, body.clone().into(), Some(Status::Ok));
+        carry(&mut sender, &mut receiver);
+        assert_eq!(sender.restart(), restarts);
+        if restarts {
+            let (_, mut next) = pair();
+            carry(&mut sender, &mut next);
+            let bytes: Vec<u8> = texts(&mut next).into_iter().flat_map(|(_, bytes, _)| bytes).collect();
+            assert!(bytes == body && next.next() == (2, 0), "{} bytes", bytes.len());
+        }
+    }
+}
+
+#[test]
 fn empty_messages_cost_credit_too() {
     let mut sender = Sender::new(1, FIRST_CREDIT_BYTES);
     let mut count = 0;

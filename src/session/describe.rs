@@ -143,6 +143,12 @@ fn no_slot(why: &NoSlot, session: &Session) -> String {
                  the queue; wait longer (--wait 1m), add slots, or run zhit ping to find hung ones"
             )
         }
+        NoSlot::Refused(RefusalReason::Leaving) if session.host().is_some() => {
+            format!(
+                "no slot was found {}, and the broker of a host does not answer; run zhit ping",
+                within(session)
+            )
+        }
         NoSlot::Refused(RefusalReason::Leaving) => format!(
             "this host's broker has exited, and no other has replaced it {}; {START_WORKER}",
             within(session)

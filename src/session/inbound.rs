@@ -144,6 +144,9 @@ impl Session {
         let taken = replies.on_packet(now, &data.packet);
         let taken = taken.and_then(|()| requests.on_ack(now, data.packet.ack, data.gap));
         let last = replies.next().0 - 1;
+        if !data.packet.segments.is_empty() {
+            requests.keep_beginning(false);
+        }
         if self.answered() > answered
             && let Some(hit) = self.phase.open_hit_mut()
         {

@@ -200,6 +200,24 @@ fn a_client_that_has_sent_no_request_leaves_a_silent_host() {
 }
 
 #[test]
+fn a_client_with_a_short_wait_has_time_for_the_next_host() {
+    let config = Config {
+        wait: Some(INTERVAL),
+        hosts: bench().hit.config.hosts,
+        ..config()
+    };
+    let now = Moment::from_micros(1_000_000);
+    let (hit, out) = (Session::open(now, key(), config), Vec::new());
+    let mut bench = Bench { hit, now, out };
+    bench.step(Duration::ZERO);
+    bench.receive(refused(1, RefusalReason::NoWorker, &[("beta", 1)]));
+    assert_eq!(bench.hit.host(), Some("beta"));
+    assert_eq!(bench.hit.next_deadline(), Some(bench.now + INTERVAL / 2));
+    bench.pass(INTERVAL / 2);
+    assert_eq!((bench.hit.host(), bench.hit.outcome()), (None, None));
+}
+
+#[test]
 fn a_refused_client_that_then_reaches_no_broker_reports_no_slot() {
     let mut bench = bench();
     bench.out.clear();

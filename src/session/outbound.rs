@@ -42,7 +42,9 @@ impl Session {
             return;
         }
         let is_opener = self.is_opener();
-        let pause = if is_opener {
+        let pause = if self.phase.step() == Some(Step::Opening) && is_opener {
+            self.config.keep_alive_interval().min(self.opening_patience())
+        } else if is_opener {
             self.config.keep_alive_interval()
         } else {
             // No message reports that another client has left the Hit, so ask more often.
@@ -124,6 +126,7 @@ impl Session {
             process: config.process,
             label: config.label.clone(),
             server_speaks_first: config.server_speaks_first,
+            starts_over: self.exchange.requests.has_beginning(),
             packet: packet.unwrap_or_else(|| Packet::of_ack(self.exchange.replies.ack())),
             ..Open::default()
         }
@@ -138,7 +141,12 @@ impl Session {
     /// Sends WITHDRAW, and repeats it until a broker confirms it.
     fn withdraw(&mut self, now: Moment, out: &mut Outbox) {
         // A new broker answers only after the silence limit, when the slots have registered.
-        if now.since(self.silent_since) >= self.config.silence_max() * 2 {
+        let patience = match self.host() {
+            // The host may be unplugged, and the user has waited long enough.
+            Some(_) if !self.may_have_run() => self.opening_patience(),
+            _ => self.config.silence_max() * 2,
+        };
+        if now.since(self.silent_since) >= patience {
             if self.may_have_run() {
                 return self.lose(Lost::Unconfirmed);
             }

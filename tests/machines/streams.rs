@@ -33,7 +33,11 @@ fn a_sender_survives_any_acknowledgement() {
     for seed in 0..SEEDS {
         let (mut rng, mut now) = (Rng::new(seed), Moment::ZERO);
         let mut sender = Sender::new(1, WINDOW_BYTES);
+        sender.keep_beginning(rng.chance(50.0));
         for _ in 0..STEPS {
+            if rng.chance(5.0) {
+                sender.restart();
+            }
             now += rng.millis(0..700);
             if let Some(room) = sender.room() {
                 sender.write(

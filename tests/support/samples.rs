@@ -227,6 +227,7 @@ fn opening() -> Vec<Sample> {
         host: "beta".into(),
         label: "page /orders".into(),
         wanted_host: "gamma".into(),
+        starts_over: true,
         ..open()
     };
     let held = Open {

@@ -147,9 +147,12 @@ impl SlotThread {
         }
     }
 
-    /// Returns the client's connection to its listener, which asks for another slot, if the server has ended before it got
-    /// anything of the Hit. Returns whether this Hit ends therefore.
+    /// Lets the client ask for another slot, if the server has ended before it got anything of the Hit. A passed connection returns to
+    /// its listener. Returns whether this Hit ends therefore.
     pub(super) fn give_client_back(&mut self) -> bool {
+        if self.client.is_none() && self.slot.hit().is_some_and(|hit| hit.client_can_start_over()) {
+            return self.runner.give_back(&mut |_| true);
+        }
         let (Some(client), Some(listener)) = (&self.client, &self.last_opener) else {
             return false;
         };

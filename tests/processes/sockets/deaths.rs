@@ -6,7 +6,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use zhit::host::state::WorkerFile;
 use zhit::host::{Workers, clock};
 
-use crate::support::host::{Host, NEVER, eventually, stop_process};
+use crate::support::host::{Host, NEVER, eventually, signal, stop_process};
 use crate::support::site::{Client, Reply, Site, compile, listen, server, text};
 
 /// Opens this many Hits, and gets the first reply on each.
@@ -68,6 +68,26 @@ fn a_request_that_a_dead_server_has_not_read_runs_on_the_next_one() {
     assert!(text(client.reply()).ends_with("request 1"));
     drop(client);
     site.stop();
+}
+
+/// The slot has acknowledged the request, and its worker cannot start another server. Pages of other hosts take the same way.
+#[test]
+fn a_client_starts_over_if_its_server_dies_before_it_reads_the_request() {
+    let once = r#"mkdir "$ROOM/once" && exec "$0""#;
+    let mut host = Host::serving(1, &["--grace", "1s", "--server", "--", "sh", "-c", once, server()]);
+    let pid = host.client(&["i"]).run().code(0).text();
+    host.wait_for_slots(1);
+    host.make_file("closed");
+    let client = host.client(&["--route", "direct", "--wait", NEVER, "r0"]).start();
+    eventually("the request", || {
+        let ping = host.zhit(&["ping", "alpha/w1/1"]).run().code(0).text();
+        ping.contains("  runs  ").then_some(())
+    });
+    host.start_worker(&["--builtin", "echo"]);
+    signal(pid.trim().parse().expect("a pid"), Signal::KILL);
+    client.wait().code(0).wrote("r0\n");
+    assert!(!host.room().join("notes").exists(), "the first server has run it, too");
+    host.stop();
 }
 
 #[test]

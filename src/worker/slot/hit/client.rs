@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{Hit, Phase};
 use crate::host::state::Step;
-use crate::protocol::limits::{CALLER_BYTES_MAX, WINDOW_BYTES};
+use crate::protocol::limits::{CALLER_BYTES_MAX, REPEATABLE_BYTES_MAX, WINDOW_BYTES};
 use crate::protocol::message::{Close, CloseReason, ClosedReason, Data, KeepAlive, Left, Occupied, Open, Reattach};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::stream::{Receiver, Sender, Violation};
@@ -38,6 +38,12 @@ impl Hit {
     /// Whether the client with this attach number is attached now (rule O8).
     pub(in crate::worker::slot) fn is_attached(&self, attach: Attach) -> bool {
         self.opened.attach == attach && !self.client.has_left
+    }
+
+    /// Whether the client still has all that it has sent, and would ask for another slot (rule O3).
+    pub fn client_can_start_over(&self) -> bool {
+        let is_at_start = self.answered == 0 && self.requests.received() <= REPEATABLE_BYTES_MAX;
+        is_at_start && self.lease.starts_over && self.opened.client == 0
     }
 
     /// Whether the process that opened it holds it for other clients.

@@ -2,7 +2,7 @@
 
 use super::Hit;
 use crate::protocol::message::{Closed, ClosedReason, LastHit, Opened, State, WorkState, Working};
-use crate::protocol::{Attach, Attempt, Message, Moment};
+use crate::protocol::{Attach, Attempt, Message, Moment, Peer};
 use crate::worker::slot::Action;
 
 impl Hit {
@@ -99,7 +99,14 @@ impl Hit {
         let closed = |attach| self.closed(attach, *reason, note);
         let holder = self.has_holder().then(|| Action::Send(closed(Attach(0))));
         let client = closed(self.opened.attach);
-        let direct = self.client.route.map(|peer| Action::SendDirect(peer, client.clone()));
+        // A client that starts over asks the broker, so the broker must learn of this end first (rule O3).
+        let may_start_over =
+            self.started == 0 && matches!(reason, ClosedReason::HandlerEnded | ClosedReason::WorkerLeft);
+        let direct = self
+            .client
+            .route
+            .filter(|peer| *peer == Peer::SAME_THREAD || !may_start_over);
+        let direct = direct.map(|peer| Action::SendDirect(peer, client.clone()));
         let through_broker = (self.secret_until.is_none()).then(|| Action::Send(client));
         holder.into_iter().chain(direct).chain(through_broker).collect()
     }
