@@ -5,16 +5,18 @@ import os
 import shutil
 import statistics
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 
 from harness.build import RAW, ROOT
-from harness.processes import LIMIT_SECONDS, running, wait_for
+from harness.processes import LIMIT_SECONDS, running, status_kib, wait_for
 from harness.rows import Case, Chart, Goal, Row
 from harness.servers import zhit_fleet
 
-SLOTS = 16
+SLOTS = 50
 PAGES = 1000
 BODY_PAGES = 10
 BODY_BYTES = 20_000_000
+PLACES = ("one core", "two cores")
 HAPROXY = """global
   maxconn 4000
 defaults
@@ -45,56 +47,89 @@ def haproxy(bench, name, server):
         yield path
 
 
-def median(program, path, *words):
-    """Returns the median of the microseconds that raw/pages.c prints."""
-    done = subprocess.run([program, path, *map(str, words)], stdout=subprocess.PIPE, text=True, check=True, timeout=LIMIT_SECONDS)
+def median(program, path, *words, before=()):
+    """Returns the median of the microseconds that raw/pages.c prints. `before` is a command that starts the program."""
+    command = [*before, program, path, *map(str, words)]
+    done = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True, timeout=LIMIT_SECONDS)
     return statistics.median(map(float, done.stdout.split()))
 
 
+def on_core(number):
+    """Returns a command that runs a program on the first or the second core; None if the machine has no such core."""
+    cores = sorted(os.sched_getaffinity(0))
+    return ("taskset", "-c", str(cores[number])) if number < len(cores) else None
+
+
 def turn(bench, program, path):
-    """Returns the medians of one round: microseconds, and milliseconds for `body`."""
-    return {"call": median(program, path, "call", bench.args.requests), "page": median(program, path, "page", PAGES),
-            "body": median(program, path, "page", BODY_PAGES, BODY_BYTES) / 1000}
+    """Returns the medians of one round: microseconds, and milliseconds for `body`. The server runs on the first core."""
+    found = {}
+    for number, place in enumerate(PLACES):
+        if before := on_core(number):
+            found[f"call, {place}"] = median(program, path, "call", bench.args.requests, before=before)
+            found[f"page, {place}"] = median(program, path, "page", PAGES, before=before)
+            found[f"body, {place}"] = median(program, path, "page", BODY_PAGES, BODY_BYTES, before=before) / 1000
+    return found
+
+
+def memory(program, path, processes):
+    """Sends a large page to each slot at once. Returns the largest memory of these processes in MiB."""
+    with ThreadPoolExecutor(SLOTS) as clients:
+        list(clients.map(lambda _: median(program, path, "page", 1, BODY_BYTES), range(SLOTS)))
+    return {name: status_kib(process.pid, "VmHWM") / 1024 for name, process in processes.items()}
 
 
 @contextlib.contextmanager
 def serving(bench):
     pages = compiled(bench, RAW / "pages.c", "pages")
-    server = compiled(bench, ROOT / "tests/support/site/server.c", "threads")
+    server = (*on_core(0), compiled(bench, ROOT / "tests/support/site/server.c", "threads"))
     paths = {name: bench.scratch / f"{name}.sock" for name in ("straight", "zhit")}
     with contextlib.ExitStack() as stack:
-        stack.enter_context(running(server, paths["straight"]))
+        stack.enter_context(running(*server, paths["straight"]))
         if shutil.which("haproxy"):
             paths["HAProxy"] = stack.enter_context(haproxy(bench, "pages", paths["straight"]))
         else:
             bench.report_missing("HAProxy", "apt-get install haproxy")
-        worker = ("--slots", str(SLOTS), "--server", "--", str(server))
+        worker = ("--slots", SLOTS, "--server", "--", *server)
         zhit = stack.enter_context(zhit_fleet(bench.zhit, bench.directory("z"), [worker], SLOTS))
-        stack.enter_context(running(bench.zhit, "client", "--listen", paths["zhit"], env=zhit.env))
+        listener = stack.enter_context(running(bench.zhit, "client", "--listen", paths["zhit"], env=zhit.env))
         for name, path in paths.items():
             wait_for(path.exists, f"the socket of {name}")
-        yield {name: lambda path=path: turn(bench, pages, path) for name, path in paths.items()}
+        turns = {name: lambda path=path: turn(bench, pages, path) for name, path in paths.items()}
+        yield turns | {"memory": lambda: memory(pages, paths["zhit"], {"worker": zhit.workers[0], "listener": listener})}
 
 
-def rows(metric, what, unit):
-    return (Row("straight", metric, f"{what}, plain socket", unit),
-            Row("HAProxy", metric, f"{what}, HAProxy", unit),
-            Row("zhit", metric, f"{what}, zhit", unit, ("HAProxy", metric)))
+def rows(kind, what, unit):
+    for place in PLACES:
+        metric = f"{kind}, {place}"
+        yield Row("straight", metric, f"{what}, {place}, plain socket", unit)
+        for subject in ("HAProxy", "zhit"):
+            yield Row(subject, metric, f"{what}, {place}, {subject}", unit, ("straight", metric))
+
+
+def goals(kind, what, against, most):
+    name = "a plain socket" if against == "straight" else against
+    for place in PLACES:
+        metric = f"{kind}, {place}"
+        yield Goal(f"{what}, {place}, compared with {name}", ("zhit", metric), (against, metric), most=most)
 
 
 SOCKETS = Case(
     name="sockets",
     title="A web server's pages and a server with a thread for each connection",
-    how="Client and server are C programs on Unix sockets (`benches/compare/raw/pages.c`, `tests/support/site/server.c`). A call is a "
-        "request of 64 bytes on an open connection. A page connects, makes five calls and closes. zhit also reserves a slot for each "
-        "page, and HAProxy (`mode tcp`) does not. The large page sends one body of 20 MB.",
-    rows=(*rows("call", "a call", "µs"), *rows("page", "a page", "µs"), *rows("body", "a page with 20 MB", "ms")),
+    how="Client and server are C programs on Unix sockets (`benches/compare/raw/pages.c`, `tests/support/site/server.c`). They share one "
+        "core, or have one each; HAProxy and zhit may use any. A call is a request of 64 bytes on an open connection. A page connects, "
+        "makes five calls and closes. zhit also reserves a slot for each page, and HAProxy (`mode tcp`) does not. The large page sends one "
+        f"body of 20 MB. The memory is the largest so far (VmHWM), after {SLOTS} large pages at once.",
+    rows=(*rows("call", "a call", "µs"), *rows("page", "a page", "µs"), *rows("body", "a page with 20 MB", "ms"),
+          *(Row("memory", name, f"memory of the {name}", "MiB") for name in ("worker", "listener"))),
     serving=serving,
     needs_loads=False,
     goals=(
-        Goal("a call, compared with HAProxy", ("zhit", "call"), ("HAProxy", "call"), most=1.3),
-        Goal("a page, compared with HAProxy", ("zhit", "page"), ("HAProxy", "page"), most=1.5),
-        Goal("a page with 20 MB, compared with HAProxy", ("zhit", "body"), ("HAProxy", "body"), most=1.0),
+        *goals("call", "a call", "straight", 1.1),
+        *goals("page", "a page", "straight", 1.6),
+        *goals("page", "a page", "HAProxy", 1.0),
+        *goals("body", "a page with 20 MB", "straight", 1.1),
+        *(Goal(f"memory of the {name}", ("memory", name), most=16, unit="MiB") for name in ("worker", "listener")),
     ),
-    charts=(Chart("sockets", "A page of five calls, and a call", ("call", "page")),),
+    charts=(Chart("sockets", "A page of five calls, and a call", tuple(f"{kind}, {place}" for kind in ("call", "page") for place in PLACES)),),
 )
