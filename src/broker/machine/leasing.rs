@@ -695,9 +695,9 @@ impl Leasing {
         self.end_leases(shared, slot..=slot, true, None);
     }
 
-    /// Whether a slot of this worker has not answered an OPEN yet.
+    /// Whether a slot of this worker has not answered an OPEN yet, or has not said what happened to a lease of an earlier broker.
     pub(super) fn awaits(&self, worker: Member) -> bool {
-        self.leases.has_unanswered(slots_of(worker))
+        self.leases.has_unanswered(slots_of(worker)) || self.recovery.slots().any(|(of, _)| of == worker)
     }
 
     /// Ends the leases of slots that no longer exist. Hits that have not begun get another slot (rule O3).

@@ -735,6 +735,17 @@ fn a_hit_whose_lease_never_arrived_is_leased_again() {
     assert_eq!(closed_of(&mut bench, 2), Some((ClosedReason::Done, 3, 2)));
 }
 
+/// The slot has ended before it could reach the new broker.
+#[test]
+fn a_hit_whose_lease_never_arrived_outlives_a_worker_that_leaves() {
+    let mut bench = successor(&[lease_record(1, 1, 0)], &[worker_state(true, None)]);
+    bench.open("client", open(1, 2));
+    bench.receive("control", Message::Register(register(0, None)));
+    bench.receive("control", deregister(0));
+    bench.end_worker(&worker_state(false, None));
+    assert_eq!(bench.state(), "Waiting");
+}
+
 #[test]
 fn a_hit_whose_slot_was_leased_again_has_ended() {
     let mut bench = successor(
