@@ -138,12 +138,6 @@ impl Config {
         TTL.max(self.silence_max() * BROKER_REPLACED_WITHIN)
     }
 
-    /// How long to wait for the broker of another host before asking the next one. There must be time for that within `--wait`.
-    fn answer_within(&self) -> Duration {
-        self.wait
-            .map_or(self.interval, |wait| (wait / 2).clamp(self.interval / 4, self.interval))
-    }
-
     /// How often a waiting client sends a message.
     fn keep_alive_interval(&self) -> Duration {
         self.interval.min(self.ttl / 3)
@@ -548,7 +542,7 @@ impl Session {
             Phase::Asking(asking) if asking.sent.is_some() => match asking.step {
                 Step::Waiting if silent >= silence_max => self.on_route_lost(now),
                 // A broker answers OPEN at once.
-                Step::Opening if silent >= self.opening_patience() => self.leave_host(now),
+                Step::Opening if silent >= self.answer_within() => self.leave_host(now),
                 _ => {}
             },
             Phase::Open(hit) if !hit.is_resuming => {
@@ -570,10 +564,11 @@ impl Session {
         self.flush(now, out);
     }
 
-    /// How long a broker may need to answer OPEN.
-    fn opening_patience(&self) -> Duration {
-        self.host()
-            .map_or(self.config.interval, |_| self.config.answer_within())
+    /// How long a broker may need to answer OPEN. If the client could ask a third host, there must be time for that within `--wait`.
+    fn answer_within(&self) -> Duration {
+        let interval = self.config.interval;
+        let wait = self.config.wait.filter(|_| self.selector.has_alternative());
+        wait.map_or(interval, |wait| (wait / 2).clamp(interval / 4, interval))
     }
 
     /// The wait for a slot is over. If a broker may have leased a slot, the client must first withdraw its OPEN (rule

@@ -65,6 +65,11 @@ impl HostSelector {
         !self.hosts.others.is_empty()
     }
 
+    /// Whether the client has chosen another host, and there is a third one.
+    pub(super) fn has_alternative(&self) -> bool {
+        self.other_host().is_some() && self.hosts.others.len() > 1
+    }
+
     /// Whether the client has chosen another host without knowing which hosts have idle slots. That host's broker knows it.
     pub(super) fn spreads(&self) -> bool {
         self.other_host().is_some() && self.has_others() && self.hints.is_empty() && !self.joins_queue

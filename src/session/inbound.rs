@@ -187,7 +187,7 @@ impl Session {
 
     pub(super) fn on_closed(&mut self, now: Moment, closed: Closed) {
         let mut ledger = self.ledger();
-        let has_sent_request = ledger.maybe > 0;
+        let has_sent_request = ledger.maybe > 0 || self.config.server_speaks_first;
         if closed.started != u64::MAX {
             ledger.maybe = closed.started.min(ledger.maybe).max(ledger.answered);
             // The slot knows which requests this handler got, but not which of them it has read.

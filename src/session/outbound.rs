@@ -43,7 +43,7 @@ impl Session {
         }
         let is_opener = self.is_opener();
         let pause = if self.phase.step() == Some(Step::Opening) && is_opener {
-            self.config.keep_alive_interval().min(self.opening_patience())
+            self.config.keep_alive_interval().min(self.answer_within())
         } else if is_opener {
             self.config.keep_alive_interval()
         } else {
@@ -143,14 +143,15 @@ impl Session {
         // A new broker answers only after the silence limit, when the slots have registered.
         let patience = match self.host() {
             // The host may be unplugged, and the user has waited long enough.
-            Some(_) if !self.may_have_run() => self.opening_patience(),
+            Some(_) if !self.may_have_run() => self.answer_within(),
             _ => self.config.silence_max() * 2,
         };
         if now.since(self.silent_since) >= patience {
             if self.may_have_run() {
                 return self.lose(Lost::Unconfirmed);
             }
-            // If a slot was leased after all, it has no request to run.
+            // If a slot was leased after all, it has no request to run. CLOSE frees it.
+            self.give_up(out);
             self.end_without_slot();
         } else if self.send_at <= now {
             self.send_at = now + self.config.interval / 4;

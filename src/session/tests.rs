@@ -768,6 +768,29 @@ fn a_client_without_a_request_does_not_start_over_if_the_handler_ends_the_hit() 
     assert_eq!(bench.phase(), "Ended (closed)");
 }
 
+/// The first request has begun without a byte, and no server has taken it.
+#[test]
+fn a_client_of_a_server_that_speaks_first_starts_over_without_a_request() {
+    let mut bench = silent();
+    bench.receive(Message::Opened(bench.opened()));
+    bench.hit.config.server_speaks_first = true;
+    let Message::Closed(closed) = died(1, 0) else {
+        unreachable!()
+    };
+    let reason = ClosedReason::HandlerEnded;
+    bench.receive(Message::Closed(Closed { reason, ..closed }));
+    assert_eq!(bench.phase(), "Opening");
+}
+
+/// A broker that was only slow may still lease a slot.
+#[test]
+fn a_client_closes_its_hit_if_no_broker_confirms_its_withdraw() {
+    let mut bench = silent();
+    bench.pass(WAIT + INTERVAL * 7);
+    assert!(matches!(bench.hit.outcome(), Some(Outcome::NoSlot(_))));
+    assert!(matches!(bench.out.pop(), Some((_, Message::Close(_)))));
+}
+
 /// The slot still waits for its server.
 #[test]
 fn a_client_does_not_start_over_if_an_operator_has_ended_its_hit() {

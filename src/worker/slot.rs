@@ -217,7 +217,8 @@ impl Slot {
             }
             Message::Disconnect(reason) => self.registration.on_disconnect(now, reason),
             Message::Released(Released { hit }) => {
-                if self.last_hit.as_ref().is_some_and(|last| last.key() == hit) {
+                if let Some(last) = self.last_hit.as_ref().filter(|last| last.key() == hit) {
+                    out.extend(last.closed_directly(true));
                     self.report_end_at = None;
                 }
             }

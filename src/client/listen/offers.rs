@@ -39,9 +39,10 @@ impl Offers {
         self.waiting.push((now, opened));
     }
 
-    /// Takes an offer for a client with these options: the newest one of the worker with the lowest `load`. Older slots have stopped
-    /// waiting, or do not run. If that worker is busy and another one may be idle, the broker must choose, so this returns `None`.
+    /// Takes an offer for a client with these options: the newest one of the worker with the lowest `load`. If that worker is busy and
+    /// another one may be idle, the broker must choose, so this returns `None`.
     fn take(&mut self, now: Moment, config: &Config, load: impl Fn(WorkerId) -> usize) -> Option<Opened> {
+        // Slots with older offers have stopped waiting, or do not run.
         self.waiting.retain(|(at, _)| now.since(*at) < OFFER_MAX);
         let timeout_ms = config.timeout_ms();
         let fits = |(_, (_, opened)): &(usize, &(Moment, Opened))| {
@@ -55,7 +56,7 @@ impl Offers {
         if least > 0
             && let Some((&idle, _)) = self.workers.iter().find(is_idle)
         {
-            // It may have ended. If it gets the client, it offers a slot again.
+            // The idle worker may have ended, so forget it. If it gets the client, it offers a slot again.
             self.workers.remove(&idle);
             return None;
         }

@@ -90,25 +90,29 @@ impl Hit {
         (attach < self.opened.attach).then(|| self.closed(attach, ClosedReason::Superseded, ""))
     }
 
-    /// CLOSED for the holder and for the client, on both routes. The broker needs it, too, even if the client has a
-    /// direct connection.
+    /// CLOSED for the holder and for the client. The broker needs it, too, even if the client has a direct connection.
     pub(in crate::worker::slot) fn closed_messages(&self) -> Vec<Action> {
         let Some((reason, note)) = self.why_ended() else {
             return Vec::new();
         };
-        let closed = |attach| self.closed(attach, *reason, note);
-        let holder = self.has_holder().then(|| Action::Send(closed(Attach(0))));
-        let client = closed(self.opened.attach);
-        // A client that starts over asks the broker, so the broker must learn of this end first (rule O3).
-        let may_start_over =
-            self.started == 0 && matches!(reason, ClosedReason::HandlerEnded | ClosedReason::WorkerLeft);
-        let direct = self
-            .client
-            .route
-            .filter(|peer| *peer == Peer::SAME_THREAD || !may_start_over);
-        let direct = direct.map(|peer| Action::SendDirect(peer, client.clone()));
-        let through_broker = (self.secret_until.is_none()).then(|| Action::Send(client));
-        holder.into_iter().chain(direct).chain(through_broker).collect()
+        let closed = |attach| Action::Send(self.closed(attach, *reason, note));
+        let holder = self.has_holder().then(|| closed(Attach(0)));
+        let through_broker = self.secret_until.is_none().then(|| closed(self.opened.attach));
+        holder
+            .into_iter()
+            .chain(self.closed_directly(false))
+            .chain(through_broker)
+            .collect()
+    }
+
+    /// CLOSED on the client's direct connection, if it is due now. A client that may start over would ask the broker for another slot, so
+    /// it gets this message only when the broker has confirmed the end (rule O3). Other clients get it before.
+    pub(in crate::worker::slot) fn closed_directly(&self, is_confirmed: bool) -> Option<Action> {
+        let ((reason, note), peer) = (self.why_ended()?, self.client.route?);
+        let is_slot_gone = matches!(reason, ClosedReason::HandlerEnded | ClosedReason::WorkerLeft);
+        let may_start_over = is_slot_gone && self.started == 0 && peer != Peer::SAME_THREAD;
+        (may_start_over == is_confirmed)
+            .then(|| Action::SendDirect(peer, self.closed(self.opened.attach, *reason, note)))
     }
 
     /// Memory use, which the simulators check: waiting pieces of requests, their bytes, and bytes of replies.

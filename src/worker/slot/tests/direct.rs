@@ -227,3 +227,14 @@ fn a_request_that_has_waited_for_the_server_began_when_it_arrived() {
     bench.flush();
     assert_eq!(bench.hit().running(), Some((1, arrived_at, [0, 0])));
 }
+
+/// Otherwise the next OPEN of the client could reach the broker before the end of this lease.
+#[test]
+fn a_client_that_may_start_over_gets_closed_directly_after_the_broker_has_confirmed_it() {
+    let mut bench = Bench::direct();
+    bench.replied(None, Next::NotBegun("it ended".to_owned()));
+    bench.flush();
+    assert_eq!(bench.done(), ["*record end*", "CLOSED (HandlerEnded)"]);
+    bench.receive(Message::Released(Released { hit: key(1) }));
+    assert_eq!(bench.done(), ["CLOSED direct"]);
+}
