@@ -149,7 +149,7 @@ impl<'a> Poll<'a> {
     /// Waits once, and returns whether something is ready. After a signal, `found` is empty.
     ///
     /// The descriptor of a libzmq socket reports only that its state has changed since the socket was asked. So this asks the
-    /// sockets that were used before the wait, and those that have changed afterwards. `zmq_poll` asks all of them twice.
+    /// used sockets before the wait, and the changed sockets afterwards. `zmq_poll` asks all sockets twice.
     fn check(&mut self, timeout: Option<Duration>) -> Result<bool, NetError> {
         self.found.clear();
         for item in &self.items {
