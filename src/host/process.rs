@@ -246,7 +246,14 @@ impl HeldProcess {
     /// # Errors
     /// As [`open`](Self::open).
     pub fn open_started(pid: u32, start_ticks: u64) -> io::Result<Self> {
-        let process = Self::open(pid)?;
+        // If a thread has the number now, the kernel reports another error than for a free number.
+        let process = Self::open(pid).map_err(|error| {
+            if is_running(pid, start_ticks) {
+                error
+            } else {
+                Errno::SRCH.into()
+            }
+        })?;
         let is_it = process.start_ticks == start_ticks;
         is_it.then_some(process).ok_or_else(|| Errno::SRCH.into())
     }
@@ -424,6 +431,16 @@ impl AsFd for HeldProcess {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_process_has_ended_if_a_thread_has_its_number() {
+        let open = || {
+            let thread = nix::unistd::gettid().as_raw().cast_unsigned();
+            HeldProcess::open_started(thread, start_ticks(thread).unwrap() - 1)
+        };
+        let error = std::thread::spawn(open).join().unwrap().unwrap_err();
+        assert_eq!(error.raw_os_error(), Some(Errno::SRCH.raw_os_error()));
+    }
 
     #[test]
     fn stat_is_parsed_if_the_command_has_parentheses() {

@@ -6,7 +6,7 @@ use super::slots::{self, ServedHit, SlotFile, SlotState};
 use super::{Shape, StateFile, head};
 use crate::host::mapped::Words;
 use crate::host::presence::life_of_worker;
-use crate::host::{Container, Life, RuntimeDir, RuntimeError, Stat};
+use crate::host::{Container, Life, RuntimeDir, RuntimeError, Stat, is_running};
 use crate::protocol::Moment;
 use crate::protocol::ids::{BroadcastId, Incarnation, Member, WorkerId, is_name};
 use crate::protocol::limits::{BROADCASTS_IN_STATE_FILE, INCIDENT_WORDS, NAME_BYTES_MAX, SERVERS_IN_STATE_FILE};
@@ -333,7 +333,11 @@ impl WorkerState {
             state.groups.clear();
             state.slots.iter_mut().for_each(|slot| slot.group = None);
         }
-        let alive = life_of_worker(dir, member) != Life::Ended;
+        let alive = match life_of_worker(dir, member) {
+            // The broker has cleaned up after this worker, and a later one may have its number.
+            Life::Unknown(_) if file.is_in_this_container() => is_running(state.pid, state.start_ticks),
+            life => life != Life::Ended,
+        };
         Some(Self { alive, ..state })
     }
 }
