@@ -77,7 +77,9 @@ fn signals_reach_the_role_and_its_result_is_returned() {
         stop.register(&waker);
         send(Signal::SIGTERM);
         assert!(woken(&waker));
-        send(Signal::SIGINT);
+        // If a script has started this test with `&`, SIGINT stays ignored.
+        let takes_it = handled_signals().contains(&SIGINT);
+        send(if takes_it { Signal::SIGINT } else { Signal::SIGTERM });
         wait.recv().ok()
     });
     assert!(matches!(stuck, Err(Unfinished::Signalled(SIGTERM))));
