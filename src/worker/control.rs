@@ -275,6 +275,17 @@ impl Control {
         self.slots.iter().for_each(|(waker, _)| waker.wake());
     }
 
+    /// Waits for a connection to the broker, at most for an interval. A slot may have connected, and registered this worker, before
+    /// this thread.
+    pub(super) fn wait_for_broker(&mut self) -> Result<(), NetError> {
+        if !self.link.check_connected() {
+            let mut poll = Poll::new();
+            self.link.watch(&mut poll, true);
+            poll.wait(Some(self.interval))?;
+        }
+        Ok(())
+    }
+
     /// Deregisters the worker and all its slots, and waits briefly for the broker's confirmation.
     pub(super) fn deregister(&mut self) -> Result<(), NetError> {
         let register = Register {

@@ -328,6 +328,10 @@ impl Entry {
             }
             control.turn(interval)?;
         }
+        if has_successor && stop.stage() == 0 {
+            // The process goes on, so only this message tells the broker that the entry has ended.
+            control.wait_for_broker()?;
+        }
         worker.presence.file().leave();
         Ok(control.deregister()?)
     }
