@@ -43,6 +43,10 @@ const OWN_CHILDREN: WaitOptions = WaitOptions::from_bits_retain(0x2000_0000);
 /// The signals with handlers. A thread that does not block them can be interrupted.
 const HANDLED: [Signal; 4] = [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP, Signal::SIGCHLD];
 
+/// Locked from the start of a role until the signals have their handlers. Until then, a signal would end the process at once if any
+/// thread unblocked it.
+static WITHOUT_HANDLERS: Mutex<()> = Mutex::new(());
+
 /// Blocks these signals in this thread, and returns the previous signal mask.
 fn block_handled() -> io::Result<SigSet> {
     let handled: SigSet = HANDLED.into_iter().collect();
@@ -187,6 +191,7 @@ where
     signal_hook::flag::register(SIGPIPE, Arc::new(AtomicBool::new(false)))?;
     // Signals that arrive now wait until they are unblocked below.
     let before = block_handled()?;
+    let without_handlers = WITHOUT_HANDLERS.lock();
     let stop = Arc::new(Stop::default());
     let (done, result) = mpsc::channel();
     let (lend, waiting) = mpsc::channel::<Handle>();
@@ -204,6 +209,7 @@ where
         return result.or_else(|panicked| panic::resume_unwind(panicked));
     }
     let mut signals = SignalsInfo::<WithOrigin>::new(handled_signals())?;
+    drop(without_handlers);
     before.thread_set_mask().map_err(io::Error::from)?;
     let handle = signals.handle();
     let _ = lend.send(handle.clone());
@@ -257,6 +263,7 @@ where
 /// # Errors
 /// The errors of `work`.
 pub fn unblocked<T>(work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    drop(WITHOUT_HANDLERS.lock());
     let before = SigSet::empty().thread_swap_mask(SigmaskHow::SIG_SETMASK)?;
     let result = work();
     before.thread_set_mask()?;
