@@ -96,7 +96,8 @@ fn serve(mut router: Router, woken: &Waker, requests: &Sender<()>) {
     }
 }
 
-/// How many turns connections have while one client sends requests, and `others` have idle Hits.
+/// How many turns connections have for each request of one client, while `others` have idle Hits. This is the median, because repeated
+/// answers to OPEN can arrive late, and give their connections one more turn.
 fn turns_beside(others: usize) -> usize {
     const REQUESTS: usize = 20;
     let base = tempfile::tempdir().unwrap();
@@ -128,25 +129,26 @@ fn turns_beside(others: usize) -> usize {
         }
         listener.wait(&waker, &[], None).unwrap();
     }
-    let before = listener.turns;
+    let mut turns = Vec::new();
     let request = [&frame::head_of_body(1, true)[..], b"x"].concat();
     let mut rest = &request[1..];
     for _ in 0..REQUESTS {
+        let before = listener.turns;
         clients[0].write_all(rest).unwrap();
         rest = &request;
         listener.wait(&waker, &[], None).unwrap();
         listener.turn().unwrap();
         requests.recv_timeout(LIMIT).unwrap();
+        turns.push(listener.turns - before);
     }
-    let turns = listener.turns - before;
     end.wake();
     slots.join().unwrap();
-    turns
+    turns.sort_unstable();
+    turns[REQUESTS / 2]
 }
 
 #[test]
 fn idle_hits_do_not_slow_down_a_request() {
     let [few, many] = [1, 100].map(turns_beside);
-    // Late messages may cause some additional turns.
-    assert!(many <= few * 2, "{many} turns beside 100 others, {few} beside one");
+    assert_eq!((few, many), (1, 1), "turns beside one other Hit, and beside 100");
 }
