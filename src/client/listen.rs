@@ -124,10 +124,11 @@ pub fn listen(
 fn open_socket(options: &ListenOptions, inherited: Vec<InheritedSocket>) -> Result<Listening, Failure> {
     let address = match &options.address {
         ServerAddress::Path(path) => {
+            let socket = Listening::new(path, options.mode, options.group.as_deref(), inherited)?;
             if let Some(group) = options.group.as_ref().filter(|_| options.mode & GROUP_MAY_CONNECT == 0) {
                 warn!("the members of group {group} cannot connect to the socket; add --mode 660");
             }
-            return Ok(Listening::new(path, options.mode, options.group.as_deref(), inherited)?);
+            return Ok(socket);
         }
         ServerAddress::Tcp(address) => own_address(address)?,
     };

@@ -61,6 +61,7 @@ pub use services::announce_start;
 pub use temporary::TemporaryBase;
 pub use waker::Waker;
 
+use std::cell::RefCell;
 use std::ffi::OsString;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -128,9 +129,19 @@ impl RuntimeError {
 
 /// A new key for a Hit, which other users cannot guess.
 pub fn random_key() -> Result<HitKey, String> {
-    let mut key = [0; 16];
-    getrandom::fill(&mut key).map_err(|error| format!("cannot get random bytes: {error}"))?;
-    Ok(HitKey::from_bytes(key))
+    /// One system call gets this many keys.
+    const KEYS: usize = 16;
+    thread_local!(static UNUSED: RefCell<Vec<[u8; 16]>> = const { RefCell::new(Vec::new()) });
+    UNUSED.with_borrow_mut(|unused| {
+        if let Some(key) = unused.pop() {
+            return Ok(HitKey::from_bytes(key));
+        }
+        let mut keys = [[0; 16]; KEYS];
+        getrandom::fill(keys.as_flattened_mut()).map_err(|error| format!("cannot get random bytes: {error}"))?;
+        let [key, others @ ..] = keys;
+        unused.extend(others);
+        Ok(HitKey::from_bytes(key))
+    })
 }
 
 /// Places for a configuration file of this name: the user's directory (`$XDG_CONFIG_HOME` or `~/.config`), then `/etc`.

@@ -364,3 +364,9 @@ fn a_path_from_a_file_with_variables_is_read_as_in_a_shell() {
         assert_eq!(typed_path(typed.into()), expected);
     }
 }
+
+#[test]
+fn no_key_comes_twice() {
+    let keys: BTreeSet<_> = (0..100).map(|_| random_key().unwrap().number()).collect();
+    assert_eq!(keys.len(), 100);
+}

@@ -220,6 +220,11 @@ impl Ready {
         self.0.is_empty()
     }
 
+    /// How many items are ready.
+    pub fn count(&self) -> usize {
+        self.0.iter().filter(|found| !found.is_empty()).count()
+    }
+
     /// Whether a read would return something: bytes, a message, the end of input, or an error.
     pub fn readable(&self, key: Key) -> bool {
         self.has(key, zmq::POLLIN)

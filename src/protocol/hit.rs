@@ -83,6 +83,9 @@ pub struct Offer {
     /// Deadline of each request in milliseconds, from its start; 0: none.
     #[n(1)]
     pub timeout_ms: u32,
+    /// The Hit of the listener's last client, which has ended in order. This saves a RELEASED.
+    #[n(2)]
+    pub ended: Option<HitKey>,
 }
 
 /// The requests of earlier clients, when the last of them left the Hit (rule O8).

@@ -80,6 +80,11 @@ impl Acceptor {
         }
     }
 
+    /// Whether only the clients that wait already will be accepted.
+    pub const fn is_closing(&self) -> bool {
+        self.is_closing
+    }
+
     /// Whether no client will be accepted any more.
     pub const fn is_closed(&self) -> bool {
         self.socket.is_none()

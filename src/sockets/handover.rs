@@ -78,6 +78,24 @@ pub fn pass(path: &Path, connection: BorrowedFd<'_>, handover: &Handover) -> io:
     send(path, connection, &handover.to_bytes())
 }
 
+/// A connection to one [`Inbox`], for many clients. The kernel need not look for the path each time.
+#[derive(Debug)]
+pub struct Outlet(UnixDatagram);
+
+impl Outlet {
+    /// Connects to the inbox at `path`.
+    pub fn to(path: &Path) -> io::Result<Self> {
+        let socket = UnixDatagram::unbound()?;
+        socket.connect(path)?;
+        Ok(Self(socket))
+    }
+
+    /// Like [`pass`]. This fails if the inbox was closed, even if another one has its path.
+    pub fn pass(&self, connection: BorrowedFd<'_>, handover: &Handover) -> io::Result<()> {
+        Ok(send_to(&self.0, None, connection, &handover.to_bytes())?)
+    }
+}
+
 /// Whether [`pass`] has failed because the slot takes no more connections at this path.
 pub fn is_closed(error: &io::Error) -> bool {
     use io::ErrorKind::{BrokenPipe, ConnectionRefused, NotFound};
@@ -117,17 +135,9 @@ fn send(path: &Path, connection: BorrowedFd<'_>, bytes: &[u8]) -> io::Result<()>
     /// Creating a socket takes longer than sending.
     static SENDER: OnceLock<UnixDatagram> = OnceLock::new();
     let address = SocketAddrUnix::new(path)?;
-    let send = |socket: &UnixDatagram| {
-        let fds = [connection];
-        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-        let mut rights = SendAncillaryBuffer::new(&mut space);
-        rights.push(SendAncillaryMessage::ScmRights(&fds));
-        let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
-        let bytes = [IoSlice::new(bytes)];
-        retry_on_intr(|| rustix::net::sendmsg_addr(socket, &address, &bytes, &mut rights, flags))
-    };
+    let send = |socket: &UnixDatagram| send_to(socket, Some(&address), connection, bytes);
     match SENDER.get().map(send) {
-        Some(Ok(_)) => return Ok(()),
+        Some(Ok(())) => return Ok(()),
         // What stopped processes have not read can fill the buffer of a socket.
         Some(Err(Errno::AGAIN)) | None => {}
         Some(Err(error)) => return Err(error.into()),
@@ -137,6 +147,25 @@ fn send(path: &Path, connection: BorrowedFd<'_>, bytes: &[u8]) -> io::Result<()>
     // This fails if there is one already.
     let _ = SENDER.set(socket);
     Ok(())
+}
+
+/// Sends a connection to this address, or to the one with which the socket is connected.
+fn send_to(
+    socket: &UnixDatagram,
+    address: Option<&SocketAddrUnix>,
+    connection: BorrowedFd<'_>,
+    bytes: &[u8],
+) -> rustix::io::Result<()> {
+    let fds = [connection];
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+    let mut rights = SendAncillaryBuffer::new(&mut space);
+    rights.push(SendAncillaryMessage::ScmRights(&fds));
+    let (bytes, flags) = ([IoSlice::new(bytes)], SendFlags::DONTWAIT | SendFlags::NOSIGNAL);
+    let sent = retry_on_intr(|| match address {
+        Some(address) => rustix::net::sendmsg_addr(socket, address, &bytes, &mut rights, flags),
+        None => rustix::net::sendmsg(socket, &bytes, &mut rights, flags),
+    });
+    sent.map(drop)
 }
 
 /// Most invalid messages that one call drops, so that the slot's loop turns soon (rule A1).
@@ -280,10 +309,10 @@ impl Answers {
 
     /// The header frame of the next answer; `None`: there is none now.
     pub fn take(&self) -> Option<Bytes> {
-        let mut bytes = [0; ANSWER_BYTES_MAX];
-        let received = retry_on_intr(|| rustix::net::recv(&self.inbox.socket, &mut bytes, RecvFlags::DONTWAIT));
-        let (length, _) = received.ok()?;
-        Some(Bytes::copy_from_slice(&bytes[..length]))
+        let mut space = [MaybeUninit::uninit(); ANSWER_BYTES_MAX];
+        // A call that does not wait is never interrupted.
+        let ((bytes, _), _) = rustix::net::recv(&self.inbox.socket, &mut space, RecvFlags::DONTWAIT).ok()?;
+        Some(Bytes::copy_from_slice(bytes))
     }
 
     /// The next connection that a slot has [returned](give_back), its Hit, and the bytes that were read from it.
@@ -310,21 +339,35 @@ impl AsFd for Answers {
 
 /// Sends messages to the [`Answers`] of listeners.
 #[derive(Debug, Default)]
-pub struct Teller(Option<UnixDatagram>);
+pub struct Teller {
+    socket: Option<UnixDatagram>,
+    /// The process with which the socket is connected.
+    pid: Option<u32>,
+}
 
 impl Teller {
     /// Sends a message to the process with this number, if it listens and has room.
     /// Returns false if it has no room, so that another attempt is useful.
     pub fn tell(&mut self, members: &Path, pid: u32, header: &[u8]) -> bool {
-        if self.0.is_none() {
-            self.0 = UnixDatagram::unbound().ok();
+        if self.socket.is_none() {
+            self.socket = UnixDatagram::unbound().ok();
         }
-        if let (Some(socket), Ok(address)) = (&self.0, SocketAddrUnix::new(members.join(format!("{ANSWERS}{pid}")))) {
-            let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
-            // If this fails, the process gets the message from the broker, if that knows the Hit.
-            return !matches!(rustix::net::sendto(socket, header, flags, &address), Err(Errno::AGAIN));
+        let Some(socket) = &self.socket else { return true };
+        let send = || rustix::net::send(socket, header, SendFlags::DONTWAIT | SendFlags::NOSIGNAL);
+        let mut result = (self.pid == Some(pid)).then(send);
+        // After an error, another process may have this number.
+        if !matches!(result, Some(Ok(_) | Err(Errno::AGAIN))) {
+            let connected = socket.connect(members.join(format!("{ANSWERS}{pid}")));
+            self.pid = connected.ok().map(|()| pid);
+            result = self.pid.map(|_| send());
         }
-        true
+        // After other errors, the process gets the message from the broker, if that knows the Hit.
+        result != Some(Err(Errno::AGAIN))
+    }
+
+    /// Writable when the process of the last message has room.
+    pub const fn socket(&self) -> Option<&UnixDatagram> {
+        self.socket.as_ref()
     }
 }
 

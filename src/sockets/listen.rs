@@ -11,7 +11,6 @@ use std::time::Duration;
 use std::{fs, io};
 
 use nix::unistd::{Group, User};
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{Mode, fchmod};
 use rustix::io::{Errno, ioctl_fionbio};
 use rustix::net::{
@@ -184,11 +183,6 @@ impl Listening {
     /// # Errors
     /// An error of the system. Connections may still be waiting.
     pub fn accept(&self) -> io::Result<Option<OwnedFd>> {
-        // The kernel creates a socket for each accept(2), even if no client waits. That takes several times as long as this poll.
-        let (mut fds, at_once) = ([PollFd::new(&self.socket, PollFlags::IN)], Timespec::default());
-        if poll(&mut fds, Some(&at_once)) == Ok(0) {
-            return Ok(None);
-        }
         loop {
             match accept_with(&self.socket, SocketFlags::CLOEXEC) {
                 Ok(connection) => return Ok(Some(connection)),

@@ -46,8 +46,13 @@ pub struct Stream {
 impl Stream {
     /// Takes a connected socket.
     pub fn new(fd: OwnedFd) -> Self {
+        Self::shared(Arc::new(fd))
+    }
+
+    /// Takes a connected socket that an earlier stream may have [shared](Self::share).
+    pub fn shared(fd: Arc<OwnedFd>) -> Self {
         Self {
-            fd: Arc::new(fd),
+            fd,
             buffer: ReadBuffer::default(),
             output: VecDeque::new(),
             unwritten: 0,
@@ -147,7 +152,8 @@ impl Stream {
         }
     }
 
-    pub(super) fn share(&self) -> Arc<OwnedFd> {
+    /// The socket, for a later use.
+    pub fn share(&self) -> Arc<OwnedFd> {
         Arc::clone(&self.fd)
     }
 
@@ -190,11 +196,19 @@ impl AsFd for Stream {
 
 /// Reads the first bytes that have arrived, and leaves them in the socket.
 pub fn copy_first_bytes(socket: impl AsFd) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(FIRST_READ_BYTES);
-    let buffer = rustix::buffer::spare_capacity(&mut bytes);
+    read_first_bytes(socket, RecvFlags::PEEK)
+}
+
+/// Reads the first bytes that have arrived.
+pub fn take_first_bytes(socket: impl AsFd) -> Bytes {
+    read_first_bytes(socket, RecvFlags::empty()).into()
+}
+
+fn read_first_bytes(socket: impl AsFd, flags: RecvFlags) -> Vec<u8> {
+    let mut space = [MaybeUninit::uninit(); FIRST_READ_BYTES];
     // If nothing has arrived, the result is empty.
-    let _ = rustix::net::recv(socket, buffer, RecvFlags::PEEK | RecvFlags::DONTWAIT);
-    bytes
+    rustix::net::recv(socket, &mut space, flags | RecvFlags::DONTWAIT)
+        .map_or_else(|_| Vec::new(), |((bytes, _), _)| bytes.to_vec())
 }
 
 /// A file or socket for a [`ReadBuffer`].
@@ -233,6 +247,12 @@ impl ReadBuffer {
     /// Reads once, at most `room` bytes and one chunk. Also returns whether the read was full, so that more may follow.
     pub fn read(&mut self, source: &impl Source, room: usize) -> rustix::io::Result<(Bytes, bool)> {
         self.bytes.clear();
+        if self.size == FIRST_READ_BYTES {
+            // Most connections never need memory for a buffer.
+            let space = &mut [MaybeUninit::uninit(); FIRST_READ_BYTES][..room.min(FIRST_READ_BYTES)];
+            let (filled, rest) = source.read(space)?;
+            return Ok(self.grow_if(Bytes::copy_from_slice(filled), rest.is_empty()));
+        }
         let wanted = self.size.min(room);
         if self.bytes.capacity() < wanted {
             self.bytes = Vec::with_capacity(wanted);
@@ -252,10 +272,14 @@ impl ReadBuffer {
             }
         };
         let full = chunk.len() == offered;
+        Ok(self.grow_if(chunk, full))
+    }
+
+    fn grow_if(&mut self, chunk: Bytes, full: bool) -> (Bytes, bool) {
         if full {
             self.size = (self.size * 4).min(CHUNK_BYTES_MAX);
         }
-        Ok((chunk, full))
+        (chunk, full)
     }
 }
 

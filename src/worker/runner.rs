@@ -148,14 +148,16 @@ impl Runner {
         self.feed(hit, 0);
     }
 
-    /// Gets a connection to the server, if the next Hit needs one. Call this again if the answer is [`Reserved::Later`].
-    pub(super) fn reserve(&mut self) -> Reserved {
+    /// Gets a connection to the server, if the next Hit needs one. Call this again if the answer is [`Reserved::Later`]. `client`: the
+    /// framing of the client, if its connection is here.
+    pub(super) fn reserve(&mut self, client: Option<SocketFraming>) -> Reserved {
         if self.connecting.is_none() {
             self.options = self.worker.latest_options();
             if !matches!(self.options.handler, Handler::Server(_)) {
                 return Reserved::Yes;
             }
-            self.connecting = self.worker.servers.connect();
+            let is_for_loan = client == Some(SocketFraming::Zhit) && self.tape.is_none();
+            self.connecting = self.worker.servers.connect(is_for_loan);
         }
         let Some(connecting) = self.connecting.take() else {
             return Reserved::No;
@@ -177,15 +179,17 @@ impl Runner {
     /// Lends the client's connection to the server. Returns the connection if the Hit's requests must pass the slot.
     pub(super) fn lend(&mut self, hit: &Hit, client: OwnedFd, handover: &Handover) -> Result<(), OwnedFd> {
         // Rule O2: from now on, bytes of the connection are read. Until its first request starts here, or a loan ends, the slot does not
-        // know which requests run.
-        self.file.write(Step::Started(u64::MAX));
-        // A recorder needs all bytes, and the server only understands clients with its own framing.
-        let may_lend = self.tape.is_none() && handover.framing == SocketFraming::Zhit;
-        let Some(handler) = self.handler.as_mut().filter(|_| may_lend) else {
+        // know which requests run. With `raw`, there is only one.
+        let framing = handover.framing;
+        self.file
+            .write(Step::Started(if framing == SocketFraming::Raw { 1 } else { u64::MAX }));
+        // A recorder needs all bytes.
+        let Some(handler) = self.handler.as_mut().filter(|_| self.tape.is_none()) else {
             return Err(client);
         };
         let terms = Terms {
             slot: self.slot,
+            framing,
             timeout: hit.timeout().into_iter().chain(self.options.timeout_max).min(),
             idle_max: handover.idle_max,
         };
@@ -208,9 +212,9 @@ impl Runner {
         handler.is_some_and(|handler| handler.give_back(pass))
     }
 
-    /// The current loan.
-    pub(super) fn loan(&self) -> Option<&Loan> {
-        self.handler.as_ref()?.loan()
+    /// The client's connection, while it is lent.
+    pub(super) fn lent_client(&self) -> Option<&OwnedFd> {
+        self.handler.as_ref()?.lent_client()
     }
 
     /// The connection to the server, if the relay may forward its bytes. A recorder needs all bytes.

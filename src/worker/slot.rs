@@ -145,6 +145,7 @@ impl Slot {
         let offer = Offer {
             pool: self.registration.me.pool.clone(),
             timeout_ms: open.timeout_ms,
+            ended: None,
         };
         let opened = Opened {
             offer: Some(offer),

@@ -40,6 +40,14 @@ use super::slot::{Action, End, Next, Slot};
 /// Most bytes that one turn of the loop takes from a handler before it reads messages again (rule A1).
 const TURN_BYTES_MAX: usize = WINDOW_BYTES as usize;
 
+/// Why a wait has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Woken {
+    /// A client has come, and its server has the connection now. A turn would find nothing to do.
+    OnlyToLend,
+    ForTurn,
+}
+
 /// The state of the thread.
 pub(super) struct SlotThread {
     worker: Arc<Worker>,
@@ -147,8 +155,9 @@ impl SlotThread {
             if let Some(hit) = self.slot.hit() {
                 self.runner.check_handler_if_due(hit, &mut self.actions);
             }
-            self.leaving.turn(now);
             self.act(Slot::on_tick)?;
+            self.turn_offer(now)?;
+            self.leaving.turn(now);
             if self.slot.has_left() {
                 if self.permit.take().is_some() {
                     self.disconnect_at = now + self.worker.options.grace;
@@ -161,9 +170,9 @@ impl SlotThread {
             if !self.slot.is_running() {
                 self.runner.keep_warm();
             }
-            self.turn_offer(now)?;
-            self.listeners.repeat();
-            self.wait()?;
+            while self.wait()? == Woken::OnlyToLend {
+                self.runner.file.record_turn(clock::now());
+            }
         }
     }
 
@@ -265,27 +274,32 @@ impl SlotThread {
     }
 
     /// How long to wait for an event. Rule A1: the loop turns at least every quarter of an interval.
-    fn longest_wait(&mut self) -> Duration {
+    fn longest_wait(&mut self, now: Moment) -> Duration {
         let hit = self.slot.hit().map(|hit| &*hit);
         let deadlines = [
             self.runner.next_deadline(hit),
             self.slot.next_deadline(),
             self.client.as_ref().and_then(PassedClient::next_deadline),
-            self.leaving.next_deadline(),
+            self.leaving.next_deadline(now),
         ];
-        let (now, longest) = (clock::now(), self.worker.options.timing.interval / 4);
+        let longest = self.worker.options.timing.interval / 4;
         let next = deadlines.into_iter().flatten().min();
         next.map_or(longest, |at| at.since(now).min(longest))
     }
 
     /// Waits for the next event, and receives what has arrived.
-    fn wait(&mut self) -> Result<(), NetError> {
-        let (relayed, timeout) = (self.relay(), self.longest_wait());
+    fn wait(&mut self) -> Result<Woken, NetError> {
+        let (relayed, now) = (self.relay(), clock::now());
+        let timeout = self.longest_wait(now);
         let room = self.slot.hit().map_or(0, |hit| hit.output_room());
         let is_serving = self.slot.serving().is_some();
         // The client may send its next request within microseconds.
         let expects_message = is_serving && (!self.slot.is_running() || self.client.is_some()) && self.lent.is_none();
+        let waits_for_room = self.listeners.take_full();
         let mut poll = Poll::new();
+        if waits_for_room {
+            self.listeners.wait_for_room(&mut poll);
+        }
         let broker = self.broker.watch(&mut poll, true);
         let listener = self.direct.as_ref();
         let router = listener.map(|listener| poll.socket(&listener.router, Interest::READ));
@@ -296,7 +310,7 @@ impl SlotThread {
         let client = self.client.as_ref();
         let connected = client.filter(|client| relayed.is_none() && !client.caller.has_left());
         let client_key = connected.map(|client| poll.connection(&client.caller, client.interest()));
-        self.leaving.wait_for(&mut poll);
+        self.leaving.wait_for(now, &mut poll);
         let waker = poll.fd(&self.waker, Interest::READ);
         let opener = self.opener.as_ref().map(|opener| poll.fd(opener, Interest::READ));
         if relayed.is_none() {
@@ -335,8 +349,11 @@ impl SlotThread {
             self.receive_direct()?;
         }
         if is_stuck || is_ready(inbox) {
-            self.take_connections()?;
+            self.take_connection()?;
+            if self.lent.is_some() && ready.count() == 1 {
+                return Ok(Woken::OnlyToLend);
+            }
         }
-        Ok(())
+        Ok(Woken::ForTurn)
     }
 }

@@ -340,6 +340,7 @@ fn openings() -> Vec<Sample> {
         offer: Some(Offer {
             pool: "default".into(),
             timeout_ms: 1000,
+            ended: Some(HitKey::from_bytes([9; 16])),
         }),
     };
     let attached = Opened {

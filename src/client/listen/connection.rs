@@ -62,6 +62,8 @@ pub(super) struct Silent {
     /// Who it is, if it has connected over TCP.
     guest: Guest,
     greeting: Greeting,
+    /// Whether the listener gets the events of the connection. That begins after its first turn.
+    is_watched: bool,
     /// Whether it has to wait, because of a limit or because another client uses the Hit that it wants.
     is_postponed: bool,
     /// The options of a client that wants to continue a Hit, and until when it waits for it.
@@ -81,6 +83,7 @@ impl Connection {
             until: guest.is_remote().then(|| now + SILENCE_MAX),
             guest,
             greeting: Greeting::new(key),
+            is_watched: false,
             is_postponed: false,
             wanted: None,
             explain_at: waits_for_byte.then(|| now + SILENCE_EXPLAINED_AFTER),
@@ -254,6 +257,7 @@ impl Silent {
                          (MariaDB, SMTP), start this listener with --server-speaks-first"
                     );
                 }
+                self.is_watched = true;
                 Some(Connection::Silent(self))
             }
         }
@@ -263,6 +267,7 @@ impl Silent {
 impl Silent {
     /// Lets the client wait until a limit has changed.
     fn postpone(mut self, shared: &mut Shared<'_>) -> Connection {
+        self.is_watched = true;
         if !std::mem::replace(&mut self.is_postponed, true) {
             shared.postponed.push_back(self.greeting.key.number());
         }
@@ -288,7 +293,7 @@ impl Silent {
             if until < now + Duration::MAX {
                 requested.wait = Some(until.since(now));
             }
-            return begin(now, (self.fd, self.guest), self.greeting.key, requested, shared);
+            return begin(now, self, requested, shared);
         };
         if until <= now {
             let why = format!("{why}; nothing ran");
@@ -300,13 +305,8 @@ impl Silent {
 }
 
 /// Begins a Hit with the options that the client has requested.
-fn begin(
-    now: Moment,
-    (fd, guest): (OwnedFd, Guest),
-    new: HitKey,
-    requested: Options,
-    shared: &mut Shared<'_>,
-) -> Option<Connection> {
+fn begin(now: Moment, client: Silent, requested: Options, shared: &mut Shared<'_>) -> Option<Connection> {
+    let (fd, guest, new) = (client.fd, client.guest, client.greeting.key);
     if let (Some(ours), Some(theirs)) = (&shared.options.pool, &requested.pool)
         && ours != theirs
     {
@@ -320,7 +320,7 @@ fn begin(
         return shared.refuse(now, fd, &guest.label, Exit::Refused, &why);
     }
     let labels = [requested.label, defaults.label, guest.label.clone()];
-    let mut config = Config {
+    let config = Config {
         label: labels.into_iter().find(|label| !label.is_empty()).unwrap_or_default(),
         pool,
         wait: requested.wait.or(defaults.wait).map(|wait| wait.max(WAIT_MIN)),
@@ -330,9 +330,9 @@ fn begin(
         tell: shared.hears_slots,
         ..defaults
     };
-    let (fd, guest) = match (&requested.hit, requested.ttl) {
-        (None, None) => shared.pass_to_waiting_slot(now, (fd, guest), &config).err()?,
-        _ => (fd, guest),
+    let ((fd, guest), mut config) = match (&requested.hit, requested.ttl) {
+        (None, None) => shared.pass_to_waiting_slot(now, (fd, guest), client.is_watched, config)?,
+        _ => ((fd, guest), config),
     };
     if let Some(ttl) = requested.ttl {
         // The Hit outlives this process, too.

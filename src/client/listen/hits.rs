@@ -156,10 +156,14 @@ impl Hits {
         }
     }
 
-    /// The Hits whose connections this worker has got.
-    pub(super) fn passed_to(&self, worker: Member) -> Vec<Token> {
-        let hits = self.open.values().filter(|hit| hit.passed_to == Some(worker));
-        hits.map(|hit| hit.key.number()).collect()
+    /// This worker has ended. Returns the Hits whose connections it has got. Their slots turn no more, so the broker can be asked now.
+    pub(super) fn on_worker_ended(&mut self, worker: Member) -> Vec<Token> {
+        let hits = self.open.values_mut().filter(|hit| hit.passed_to == Some(worker));
+        let forget_slot = |hit: &mut OpenHit| {
+            hit.offered_by = None;
+            hit.key.number()
+        };
+        hits.map(forget_slot).collect()
     }
 
     /// Closes the copies of connections whose first request has begun. Only Hits with a `--timeout` still need them.
@@ -322,6 +326,17 @@ mod tests {
         assert_eq!(hits.announced().next(), None);
         assert_eq!(hits.announce(Moment::ZERO, |_, _| true), [hit]);
         assert_eq!(hits.announced().next(), Some(hit));
+    }
+
+    #[test]
+    fn the_broker_is_asked_about_the_hit_of_a_worker_that_has_died_before_its_next_turn() {
+        let (_, opened) = offered();
+        let (mut hits, worker) = (Hits::default(), Member::default());
+        let (connection, _client) = UnixStream::pair().expect("a pair");
+        let client = (connection.into(), Guest::default());
+        hits.begin_at(Moment::ZERO, &opened, client, Config::default(), Some(worker));
+        assert_eq!(hits.on_worker_ended(worker), [opened.hit.number()]);
+        assert_eq!(hits.announce(Moment::ZERO, |_, _| false), [opened.hit]);
     }
 
     #[test]

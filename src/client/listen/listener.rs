@@ -39,6 +39,29 @@ const ACCEPTS_PER_TURN_MAX: usize = 64;
 /// How many clients of ended Hits may still read their last replies. Each holds up to some hundred kilobytes.
 const LEAVING_MAX: usize = 64;
 
+/// For so long after a client went to its slot, the answers of slots do not wake the listener, if nobody needs them. The next client
+/// usually does that before.
+const ANSWERS_WAIT: Duration = Duration::from_millis(5);
+
+/// Answers wait only while there are at most so many Hits. By default, ten fit into the socket (`net.unix.max_dgram_qlen`).
+const ANSWERS_WAITING_MAX: usize = 4;
+
+/// What the last wait has found. A turn asks the kernel only for these things.
+#[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
+pub(super) struct Found {
+    /// Events of connections and workers.
+    events: bool,
+    /// Answers of slots.
+    answers: bool,
+    /// A new client.
+    client: bool,
+    /// Connections that slots have returned.
+    pub(super) returned: bool,
+    /// Messages of brokers.
+    pub(super) messages: bool,
+}
+
 pub(super) struct Listener<'a> {
     pub(super) acceptor: Acceptor,
     /// The clients of a TCP port.
@@ -46,10 +69,7 @@ pub(super) struct Listener<'a> {
     pub(super) shared: Shared<'a>,
     /// By which slots of this host answer without the broker.
     pub(super) answers: Option<Answers>,
-    /// Whether slots have returned connections.
-    pub(super) has_returned: bool,
-    /// Whether brokers have sent messages.
-    pub(super) has_messages: bool,
+    pub(super) found: Found,
     /// When to look next for [workers that do not run](Self::end_stopped).
     pub(super) look_at: Moment,
     spin: Spin,
@@ -95,11 +115,11 @@ impl<'a> Listener<'a> {
                 earlier_hits: if predecessor.is_some() { usize::MAX } else { 0 },
                 postponed: VecDeque::new(),
                 expects_answer: false,
+                passed_at: Moment::ZERO,
                 first_byte_until: None,
             },
             answers,
-            has_returned: false,
-            has_messages: false,
+            found: Found::default(),
             look_at: Moment::ZERO,
             spin: Spin::default(),
             connections: HashMap::new(),
@@ -141,9 +161,22 @@ impl<'a> Listener<'a> {
 
     pub(super) fn turn(&mut self) -> Result<(), Failure> {
         // First the clients that leave: one of the new clients may continue their Hit.
-        self.handle_events()?;
-        self.receive_answers();
-        self.accept()?;
+        let has_events = std::mem::take(&mut self.found.events);
+        if has_events {
+            self.handle_events()?;
+        }
+        if std::mem::take(&mut self.found.answers) {
+            self.receive_answers();
+        }
+        self.admit_tcp_clients()?;
+        let (has_client, is_closing) = (std::mem::take(&mut self.found.client), self.acceptor.is_closing());
+        if is_closing || (has_client && has_events) {
+            // Turns with events can be long.
+            self.accept_all()?;
+        } else if has_client {
+            // An accept(2) that finds no client takes longer than a turn.
+            self.accept()?;
+        }
         self.receive()?;
         self.hear_predecessor();
         if self.shared.hits.take_ended() {
@@ -227,29 +260,41 @@ impl<'a> Listener<'a> {
             return Ok(());
         }
         let socket = open_socket(self.shared.options, Vec::new())?;
-        while self.accept()? {}
+        while self.accept_all()? {}
         self.acceptor.change_socket(socket);
         info!("the file of the socket was deleted; created it again");
         Ok(())
     }
 
-    /// Accepts clients that wait. Returns whether there may be more.
-    fn accept(&mut self) -> Result<bool, Failure> {
-        let now = clock::now();
+    /// Begins to serve the TCP clients that have proven who they are.
+    fn admit_tcp_clients(&mut self) -> Result<(), Failure> {
         while let Some(Admitted { fd, guest }) = self.tcp.as_ref().and_then(TcpClients::take) {
-            self.begin(now, fd, guest)?;
+            self.begin(clock::now(), fd, guest)?;
         }
+        Ok(())
+    }
+
+    /// Accepts clients that wait. Returns whether there may be more.
+    fn accept_all(&mut self) -> Result<bool, Failure> {
         for _ in 0..ACCEPTS_PER_TURN_MAX {
-            let has_room = self.tcp.as_ref().is_none_or(TcpClients::has_room);
-            let Some(fd) = has_room.then(|| self.acceptor.accept(now)).flatten() else {
+            if !self.accept()? {
                 return Ok(false);
-            };
-            match &self.tcp {
-                Some(tcp) => tcp.accept(fd),
-                None => self.begin(now, fd, Guest::default())?,
             }
             // Slots may offer themselves for the next client, and few messages fit into the socket (net.unix.max_dgram_qlen).
             self.receive_answers();
+        }
+        Ok(true)
+    }
+
+    /// Accepts a client. Returns whether there was one.
+    fn accept(&mut self) -> Result<bool, Failure> {
+        let (now, has_room) = (clock::now(), self.tcp.as_ref().is_none_or(TcpClients::has_room));
+        let Some(fd) = has_room.then(|| self.acceptor.accept(now)).flatten() else {
+            return Ok(false);
+        };
+        match &self.tcp {
+            Some(tcp) => tcp.accept(fd),
+            None => self.begin(now, fd, Guest::default())?,
         }
         Ok(true)
     }
@@ -360,25 +405,26 @@ impl<'a> Listener<'a> {
         let now = clock::now();
         let longest = now + self.shared.options.timing.interval / 4;
         let due = earliest(self.timetable.next(), self.inquiry_times.map(|(at, _)| at));
-        let due = earliest(due, until).map_or(longest, |due| due.min(longest));
+        let is_needed = !self.connections.is_empty() || self.shared.hits.len() > ANSWERS_WAITING_MAX;
+        let answers_at = Some(self.shared.passed_at + ANSWERS_WAIT).filter(|at| now < *at && !is_needed);
+        let due = earliest(earliest(due, until), answers_at).map_or(longest, |due| due.min(longest));
         let has_room = self.tcp.as_ref().is_none_or(TcpClients::has_room);
         let socket = has_room.then(|| self.acceptor.watched(now)).flatten();
         let mut poll = Poll::new();
         let woken = poll.fd(waker, Interest::READ);
-        poll.fd(&self.shared.epoll, Interest::READ);
+        let events = poll.fd(&self.shared.epoll, Interest::READ);
         for other in others {
             poll.fd(other, Interest::READ);
         }
-        let returned = self.answers.as_ref().map(|answers| {
-            poll.fd(answers, Interest::READ);
-            poll.fd(answers.returned(), Interest::READ)
-        });
+        let answers = self.answers.as_ref();
+        let returned = answers.map(|answers| poll.fd(answers.returned(), Interest::READ));
+        let answers = answers
+            .filter(|_| answers_at.is_none())
+            .map(|answers| poll.fd(answers, Interest::READ));
         if let Some(predecessor) = &self.predecessor {
             poll.fd(predecessor, Interest::READ);
         }
-        if let Some(socket) = &socket {
-            poll.fd(socket, Interest::READ);
-        }
+        let client = socket.as_ref().map(|socket| poll.fd(socket, Interest::READ));
         if let Some(tcp) = &self.tcp {
             poll.fd(tcp, Interest::READ);
         }
@@ -389,9 +435,13 @@ impl<'a> Listener<'a> {
         if ready.readable(woken) {
             waker.drain();
         }
-        self.has_returned |= returned.is_some_and(|key| ready.readable(key));
+        let is_ready = |key: Option<_>| key.is_some_and(|key| ready.readable(key));
+        self.found.events |= ready.readable(events);
+        self.found.answers |= is_ready(answers) || answers_at.is_some();
+        self.found.client |= is_ready(client);
+        self.found.returned |= is_ready(returned);
         for (broker, key) in self.shared.brokers.clients.iter_mut().zip(brokers) {
-            self.has_messages |= ready.readable(key);
+            self.found.messages |= ready.readable(key);
             if !broker.has_connected(&ready, key) {
                 continue;
             }

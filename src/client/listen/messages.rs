@@ -42,10 +42,10 @@ impl Listener<'_> {
     /// Receives messages of brokers, and connections that slots return.
     pub(super) fn receive(&mut self) -> Result<(), Failure> {
         let mut changed = BTreeSet::new();
-        if std::mem::take(&mut self.has_returned) {
+        if std::mem::take(&mut self.found.returned) {
             self.take_returned()?;
         }
-        if !std::mem::take(&mut self.has_messages) {
+        if !std::mem::take(&mut self.found.messages) {
             return Ok(());
         }
         for at in 0..self.shared.brokers.clients.len() {
@@ -103,7 +103,12 @@ impl Listener<'_> {
         // The slot has the connection.
         let (now, hits) = (clock::now(), &mut self.shared.hits);
         match message {
-            Message::Opened(opened) if opened.offer.is_some() => self.shared.offers.add(now, opened),
+            Message::Opened(opened) => {
+                if let Some(ended) = opened.offer.as_ref()?.ended {
+                    hits.end(now, ended.number(), None);
+                }
+                self.shared.offers.add(now, opened);
+            }
             Message::Closed(closed) => hits.on_closed(now, token, &closed, self.shared.options.framing),
             Message::Released(_) => hits.end(now, token, None),
             _ => {}

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::os::fd::{AsFd as _, OwnedFd};
+use std::path::PathBuf;
 
 use rustix::event::epoll;
 
@@ -10,9 +11,9 @@ use super::shared::Shared;
 use crate::protocol::limits::OFFER_MAX;
 use crate::protocol::message::Opened;
 use crate::protocol::route::handover_path;
-use crate::protocol::{Moment, WorkerId};
+use crate::protocol::{Member, Moment, SlotId, WorkerId};
 use crate::session::Config;
-use crate::sockets::handover::{self, Handover};
+use crate::sockets::handover::{Handover, Outlet};
 
 /// More slots seldom wait at the same time. A slot that is forgotten here soon stops waiting.
 const OFFERS_MAX: usize = 64;
@@ -23,20 +24,37 @@ pub(super) struct Offers {
     waiting: Vec<(Moment, Opened)>,
     /// The workers that have offered slots, with their pools.
     workers: BTreeMap<WorkerId, String>,
+    /// The slots that have got clients since the last [`forget_routes`](Self::forget_routes).
+    routes: BTreeMap<SlotId, Route>,
+}
+
+/// The way to a slot.
+#[derive(Debug)]
+struct Route {
+    path: PathBuf,
+    outlet: Outlet,
+    /// The slot's worker, if this process notices its death.
+    worker: Option<Member>,
 }
 
 impl Offers {
     pub(super) fn add(&mut self, now: Moment, opened: Opened) {
-        let pool = opened
-            .offer
-            .as_ref()
-            .map(|offer| (opened.slot.worker, offer.pool.clone()));
-        self.workers.extend(pool);
+        if let Some(offer) = &opened.offer {
+            self.workers
+                .entry(opened.slot.worker)
+                .or_default()
+                .clone_from(&offer.pool);
+        }
         self.waiting.retain(|(_, other)| other.slot != opened.slot);
         if self.waiting.len() >= OFFERS_MAX {
             self.waiting.remove(0);
         }
         self.waiting.push((now, opened));
+    }
+
+    /// Closes the connections to slots, so that an idle listener has none.
+    pub(super) fn forget_routes(&mut self) {
+        self.routes.clear();
     }
 
     /// Takes an offer for a client with these options: the newest one of the worker with the lowest `load`. If that worker is busy and
@@ -65,30 +83,56 @@ impl Offers {
 }
 
 impl Shared<'_> {
-    /// Passes a client to a slot that waits for it. Returns the connection if there is none.
+    /// Passes a client to a slot that waits for it. Returns the client if there is none. `is_watched`: the listener gets the
+    /// events of the connection.
     pub(super) fn pass_to_waiting_slot(
         &mut self,
         now: Moment,
         (fd, guest): (OwnedFd, Guest),
-        config: &Config,
-    ) -> Result<(), (OwnedFd, Guest)> {
-        while let Some(opened) = self.offers.take(now, config, |worker| self.hits.load_of(worker)) {
+        is_watched: bool,
+        config: Config,
+    ) -> Option<((OwnedFd, Guest), Config)> {
+        while let Some(opened) = self.offers.take(now, &config, |worker| self.hits.load_of(worker)) {
             let handover = Handover {
                 hit: opened.hit,
                 framing: self.options.framing,
                 idle_max: self.options.idle,
                 label: config.label.clone(),
             };
-            let worker = self.watch_worker(opened.slot.worker);
-            let path = opened.endpoints.iter().find_map(|one| handover_path(one));
             // This fails if the slot has got another Hit, or has ended.
-            if path.is_some_and(|path| handover::pass(path, fd.as_fd(), &handover).is_ok()) {
+            let Some(route) = self
+                .route_to(&opened)
+                .filter(|route| route.outlet.pass(fd.as_fd(), &handover).is_ok())
+            else {
+                continue;
+            };
+            if is_watched {
                 // The slot has a copy of the descriptor, so closing it here would not end the events.
                 let _ = epoll::delete(&self.epoll, &fd);
-                self.hits.begin_at(now, &opened, (fd, guest), config.clone(), worker);
-                return Ok(());
             }
+            self.hits.begin_at(now, &opened, (fd, guest), config, route.worker);
+            if self.offers.routes.len() < OFFERS_MAX {
+                self.offers.routes.insert(opened.slot, route);
+            }
+            self.passed_at = now;
+            return None;
         }
-        Err((fd, guest))
+        Some(((fd, guest), config))
+    }
+
+    /// The way to the slot that has made this offer; `None`: it has ended, or no descriptor is free.
+    fn route_to(&mut self, opened: &Opened) -> Option<Route> {
+        let path = opened.endpoints.iter().find_map(|one| handover_path(one))?;
+        // An outlet reaches only the process with which it was connected.
+        let is_right = |route: &Route| {
+            route.path.as_os_str() == path.as_os_str() && route.worker.is_some_and(|worker| self.workers.has(worker))
+        };
+        self.offers.routes.remove(&opened.slot).filter(is_right).or_else(|| {
+            Some(Route {
+                worker: self.watch_worker(opened.slot.worker),
+                outlet: Outlet::to(path).ok()?,
+                path: path.to_owned(),
+            })
+        })
     }
 }

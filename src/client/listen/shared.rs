@@ -36,6 +36,8 @@ pub(super) struct Shared<'a> {
     pub(super) postponed: VecDeque<Token>,
     /// Whether a slot may answer within microseconds.
     pub(super) expects_answer: bool,
+    /// When a client last went to a slot that had offered itself.
+    pub(super) passed_at: Moment,
     /// When clients that have sent nothing are disconnected, because the listener exits.
     pub(super) first_byte_until: Option<Moment>,
 }

@@ -41,6 +41,7 @@ impl Listener<'_> {
         let unknown = self.shared.hits.announce(now.before(timing.interval), has_turned);
         self.ask_about(unknown);
         self.shared.hits.close_copies();
+        self.shared.offers.forget_routes();
         let Shared { hits, options, .. } = &mut self.shared;
         hits.end_lost(now, now.before(options.timing.interval), options.framing);
         let timing = &options.timing;

@@ -36,6 +36,13 @@ pub(super) struct WatchedWorkers {
     unwatched: BTreeSet<(WorkerId, u32)>,
 }
 
+impl WatchedWorkers {
+    /// Whether this process will notice the end of this worker.
+    pub(super) fn has(&self, worker: Member) -> bool {
+        self.readers.iter().any(|one| one.worker == worker)
+    }
+}
+
 impl Shared<'_> {
     /// The worker that has this number now, if this process can notice its death. That is impossible for workers in other
     /// containers.
@@ -104,7 +111,7 @@ impl Listener<'_> {
                 self.shared.workers.readers.push(Reader { worker, file, process });
                 continue;
             }
-            for token in self.shared.hits.passed_to(worker) {
+            for token in self.shared.hits.on_worker_ended(worker) {
                 let Some(connection) = self.shared.hits.take_connection(token) else {
                     continue;
                 };

@@ -5,6 +5,7 @@
 //! server does not reply, read on, or close the connection of an ended Hit within the grace, it counts as hung, and the
 //! connection is given up.
 
+mod exchange;
 mod lent;
 
 use std::fmt::Display;
@@ -15,6 +16,7 @@ use bytes::{Buf, Bytes};
 use humantime::format_duration;
 use rustix::io::Errno;
 
+use self::exchange::Exchange;
 use super::{Done, Instance, RequestContext, TURN_BYTES_MAX};
 use crate::host::clock;
 use crate::net::{Interest, Poll};
@@ -100,12 +102,16 @@ enum Phase {
     Idle,
     /// The server serves the client's own connection.
     Lent(Box<Loan>),
+    /// The server has the first bytes of a `raw` client, and its reply goes straight to the client's connection.
+    Exchange(Exchange),
     /// The server has a request, and replies.
     Replying(Request),
     /// The request has this result, and the server reads the rest of it.
     ReadingRest(Reply),
     /// The Hit is over.
     Retiring,
+    /// The server has ended a loan and its Hit in order. The connection can serve another Hit.
+    Finished,
 }
 
 /// The request that the server serves.
@@ -224,8 +230,8 @@ impl Connection {
     fn is_watched(&self) -> bool {
         match self.phase {
             Phase::Idle => self.framing == SocketFraming::Zhit,
-            Phase::Retiring | Phase::Lent(_) => true,
-            Phase::Replying(_) | Phase::ReadingRest(_) => false,
+            Phase::Retiring | Phase::Lent(_) | Phase::Exchange(_) => true,
+            Phase::Replying(_) | Phase::ReadingRest(_) | Phase::Finished => false,
         }
     }
 
@@ -520,6 +526,7 @@ impl Instance for Connection {
         self.phase = Phase::Replying(Request {
             timeout: context.timeout,
             timeout_at: context.timeout.map(|timeout| began_at + timeout),
+            has_reply_begun: self.framing == SocketFraming::Raw && self.has_next && self.has_replied,
             ..Request::default()
         });
     }
@@ -587,6 +594,10 @@ impl Instance for Connection {
                 self.phase = self.turn_lent(*loan, now, done);
                 None
             }
+            Phase::Exchange(exchange) => {
+                self.phase = self.turn_exchange(exchange, now, done);
+                None
+            }
             phase => {
                 self.phase = phase;
                 self.turn_idle(now).map(lost)
@@ -615,7 +626,7 @@ impl Instance for Connection {
                 self.phase = Phase::Replying(request);
             }
             Phase::ReadingRest(reply) => self.phase = Phase::ReadingRest(reply),
-            Phase::Idle | Phase::Retiring | Phase::Lent(_) => self.retire(now),
+            Phase::Idle | Phase::Retiring | Phase::Finished | Phase::Lent(_) | Phase::Exchange(_) => self.retire(now),
         }
         self.give_up_at = earliest(self.give_up_at, Some(now + grace));
     }
@@ -625,6 +636,7 @@ impl Instance for Connection {
             _ if self.reads_left == 0 => Some(Moment::ZERO),
             Phase::Replying(request) if !request.is_stopped => request.timeout_at,
             Phase::Lent(loan) => Some(loan.next_look()),
+            Phase::Exchange(exchange) => Some(exchange.until),
             _ => None,
         };
         let search_at = self.search.map(|(at, _)| at).filter(|_| self.stream.has_ended());
@@ -638,15 +650,21 @@ impl Instance for Connection {
         };
         let reads = Interest::READ.when(listens && !self.stream.has_ended());
         poll.fd(&self.stream, reads | Interest::WRITE.when(self.stream.unwritten() > 0));
-        if let Phase::Lent(loan) = &self.phase
-            && let Some(client) = loan.watched()
-        {
-            poll.connection(client, Interest::NONE);
+        match &self.phase {
+            Phase::Lent(loan) => _ = loan.watched().map(|client| poll.connection(client, Interest::NONE)),
+            Phase::Exchange(exchange) => _ = poll.fd(&exchange.client, Interest::READ),
+            _ => {}
         }
     }
 
     fn lend(&mut self, now: Moment, client: OwnedFd, terms: Terms) -> Result<(), OwnedFd> {
-        self.lend_to_server(now, client, terms)
+        let is_unused = self.requests_sent == 0 && !self.has_replied && !self.stream.has_written();
+        match self.framing {
+            // The server only understands clients with its own framing.
+            framing if framing != terms.framing || !is_unused => Err(client),
+            SocketFraming::Zhit => self.lend_to_server(now, client, terms),
+            SocketFraming::Raw => self.begin_exchange(now, client, terms),
+        }
     }
 
     fn late(&self) -> Option<(u32, Moment)> {
@@ -656,6 +674,14 @@ impl Instance for Connection {
     fn loan(&self) -> Option<&Loan> {
         match &self.phase {
             Phase::Lent(loan) => Some(loan),
+            _ => None,
+        }
+    }
+
+    fn lent_client(&self) -> Option<&OwnedFd> {
+        match &self.phase {
+            Phase::Lent(loan) => Some(loan.client()),
+            Phase::Exchange(exchange) => Some(&exchange.client),
             _ => None,
         }
     }
@@ -684,6 +710,7 @@ impl Instance for Connection {
     fn recall(&mut self) -> Option<Returned> {
         match std::mem::replace(&mut self.phase, Phase::Idle) {
             Phase::Lent(loan) => Some(self.end_loan(loan.recall(clock::now()))),
+            Phase::Exchange(exchange) => Some(self.end_exchange(exchange, clock::now())),
             phase => {
                 self.phase = phase;
                 None

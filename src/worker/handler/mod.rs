@@ -144,6 +144,11 @@ pub trait Instance: Send {
         None
     }
 
+    /// The client's connection, while it is lent.
+    fn lent_client(&self) -> Option<&OwnedFd> {
+        None
+    }
+
     /// Ends the loan at once, if there is one.
     fn recall(&mut self) -> Option<Returned> {
         None

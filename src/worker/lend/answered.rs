@@ -42,6 +42,17 @@ pub struct Answered {
     pub lines: Vec<Line>,
 }
 
+impl From<Line> for Answered {
+    fn from(line: Line) -> Self {
+        Self {
+            requests: 1,
+            failed: (line.code != 0).into(),
+            bytes: line.bytes,
+            lines: vec![line],
+        }
+    }
+}
+
 /// What was read of a loan.
 #[derive(Debug)]
 pub(super) struct Reader {
@@ -91,25 +102,22 @@ impl Reader {
 
     /// The lines of new requests up to this one, in order.
     fn lines(&self, now: Moment, page: &Page, answered: u64) -> Vec<Line> {
+        let is_new = |Word { loan, request, phase }| {
+            loan == self.loan && phase == Phase::Idle && request > self.counted && request <= answered
+        };
         let mut lines: Vec<Line> = (0..LINES)
-            .filter_map(|place| {
-                let [word, began, ended, bytes_in, bytes_out, code] = page.line(place)?;
-                let Word {
-                    loan,
-                    request: seq,
-                    phase,
-                } = word.into();
-                let is_new = loan == self.loan && phase == Phase::Idle && seq > self.counted && seq <= answered;
+            .filter_map(|place| page.line(place, is_new))
+            .map(|(word, [began, ended, bytes_in, bytes_out, code])| {
                 let [began_at, ended_at] =
                     [began, ended].map(|at| Moment::from_micros(at).max(self.offered_at).min(now));
                 let took = ended_at.since(began_at);
-                is_new.then(|| Line {
-                    seq,
+                Line {
+                    seq: word.request,
                     ended_at,
                     took,
                     bytes: [bytes_in, bytes_out].map(|bytes| possible(bytes, took.as_micros() as u64 + 1)),
                     code: u32::try_from(code).unwrap_or(u32::MAX),
-                })
+                }
             })
             .collect();
         lines.sort_unstable_by_key(|line| line.seq);

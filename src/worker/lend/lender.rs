@@ -17,7 +17,7 @@ use std::time::Duration;
 use crate::protocol::Moment;
 
 /// The slot looks at least this often.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+pub(super) const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// After a deadline, a thread has this long to write a frame, or to return the bytes that it has not used. Meanwhile, the slot
 /// looks often, because a busy thread is seldom in another phase.
@@ -238,6 +238,18 @@ impl Lender {
             has_paused: false,
             timeout,
             idle_max,
+        }
+    }
+
+    /// The client's first request, of so many bytes, has arrived before the offer.
+    pub(super) const fn on_first_request(&mut self, bytes: usize) {
+        (self.moved, self.stuck_since) = ((bytes as u64, 0), Some(self.looked_at));
+    }
+
+    /// The thread has ended the loan with this word.
+    pub(super) fn on_finished(&mut self, now: Moment, word: Word, times: (Moment, Moment)) {
+        if self.follow(now, word, times) {
+            self.output_at = Some(self.since);
         }
     }
 

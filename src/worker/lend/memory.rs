@@ -94,6 +94,7 @@ impl Memory {
             page.0.store(index, 0);
         }
         page.0.store(REPORTS, 0);
+        page.0.store(THREAD, 0);
         page.0.store(WORD, word.into());
         (page, word)
     }
@@ -106,6 +107,11 @@ pub(super) struct Page(Words);
 impl Page {
     pub(super) fn word(&self) -> Word {
         self.0.load(WORD).into()
+    }
+
+    /// Whether a thread has read the offer, and has not ended.
+    pub(super) fn has_thread(&self) -> bool {
+        self.0.load(THREAD) != 0
     }
 
     /// Changes the word, unless the thread was faster.
@@ -143,13 +149,14 @@ impl Page {
         [0, 1, 2].map(|index| self.0.load(TOTALS + index))
     }
 
-    /// One of the last requests: its word, when it began and ended, its bytes in and out, and its code. `None`: the thread is just
-    /// writing it.
-    pub(super) fn line(&self, place: usize) -> Option<[u64; LINE_WORDS]> {
+    /// One of the last requests, if its word `is_wanted`: that word, when it began and ended, its bytes in and out, and its code. Also
+    /// `None` if the thread is just writing it.
+    pub(super) fn line(&self, place: usize, is_wanted: impl Fn(Word) -> bool) -> Option<(Word, [u64; LINE_WORDS - 1])> {
         let first = REQUESTS + place * LINE_WORDS;
-        let line = [0, 1, 2, 3, 4, 5].map(|index| self.0.load(first + index));
+        let word = Some(self.0.load(first)).filter(|word| is_wanted(Word::from(*word)))?;
+        let line = [1, 2, 3, 4, 5].map(|index| self.0.load(first + index));
         // The thread writes the word first.
-        (self.0.load(first) == line[0]).then_some(line)
+        (self.0.load(first) == word).then(|| (word.into(), line))
     }
 
     /// The progress of the current request, if the server has reported any.

@@ -19,11 +19,11 @@ use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, Shutdown
 use self::answered::Reader;
 pub use self::answered::{Answered, Line};
 pub use self::lender::{Cause, End, Next, Phase};
-use self::lender::{Lender, View, Word, end, given};
+use self::lender::{LOOK_EVERY, Lender, View, Word, end, given};
 pub use self::memory::Memory;
 use self::memory::Page;
 use crate::protocol::message::{Progress, State, WorkState};
-use crate::protocol::{Moment, SlotId};
+use crate::protocol::{Moment, SlotId, SocketFraming};
 use crate::sockets::{copy_first_bytes, frame};
 use crate::worker::server::Claim;
 
@@ -35,6 +35,8 @@ const TRIES_MAX: usize = 8;
 pub struct Terms {
     /// The slot.
     pub slot: SlotId,
+    /// The framing of the client.
+    pub framing: SocketFraming,
     /// The longest time for a request.
     pub timeout: Option<Duration>,
     /// The longest time without a request.
@@ -52,6 +54,8 @@ pub struct Loan {
     progress: Option<Progress>,
     /// Whether the client has closed its connection.
     has_left: bool,
+    /// Whether the slot must look at once, because it does not know what the client has sent.
+    is_due: bool,
 }
 
 /// A connection after its loan.
@@ -79,6 +83,8 @@ pub struct Returned {
     pub output_at: Option<Moment>,
     /// Whether the server had taken the connection.
     pub is_taken: bool,
+    /// Whether client and server have both ended the Hit in order. Then nothing is left to do.
+    pub is_finished: bool,
     /// Why the worker must end the Hit, although the server may still use it.
     pub why_lost: Option<String>,
 }
@@ -100,7 +106,8 @@ impl Loan {
         // If the first request is a single short frame, the thread gets a copy. It removes the request from the connection when it begins.
         // Until then, another server can still get it.
         let mut first = copy_first_bytes(&client);
-        if !frame::is_one_request(&first) {
+        let is_due = !frame::is_one_request(&first);
+        if is_due {
             first.clear();
         }
         let fds = [client.as_fd()];
@@ -113,19 +120,31 @@ impl Loan {
         if rustix::net::sendmsg(line, &pieces, &mut rights, flags).is_err() {
             return Err(client);
         }
+        let mut lender = Lender::new(now, word, terms.timeout, terms.idle_max);
+        if !is_due {
+            lender.on_first_request(first.len());
+        }
         Ok(Self {
             client,
             reader,
             page,
-            lender: Lender::new(now, word, terms.timeout, terms.idle_max),
+            lender,
             progress: None,
             has_left: false,
+            is_due,
         })
+    }
+
+    /// Whether no thread has read the offer, although it had time.
+    pub fn is_ignored(&self, now: Moment) -> bool {
+        let is_unread = self.page.word().phase == Phase::Offered && !self.page.has_thread();
+        is_unread && now.since(self.lender.since()) >= LOOK_EVERY
     }
 
     /// Looks at the loan, and ends it if necessary. `has_line_ended`: the thread has closed its connection to the worker, or
     /// has died.
     pub fn turn(mut self, now: Moment, has_line_ended: bool, server: &Claim) -> ControlFlow<Returned, Self> {
+        self.is_due = false;
         self.has_left |= has_hung_up(&self.client);
         for _ in 0..TRIES_MAX {
             let word = self.page.word();
@@ -172,6 +191,17 @@ impl Loan {
         ControlFlow::Continue(self)
     }
 
+    /// The thread has answered all requests of the client, and has ended the Hit.
+    fn finish(mut self, now: Moment, word: Word) -> Returned {
+        let (_, end) = end(word, Cause::ClientLeft);
+        self.lender.on_finished(now, word, self.page.times());
+        let returned = self.returned(now, word, Some(Cause::ClientLeft), end, Bytes::new());
+        Returned {
+            is_finished: true,
+            ..returned
+        }
+    }
+
     /// Ends the loan, because the worker needs the Hit.
     pub fn recall(mut self, now: Moment) -> Returned {
         for tries in 0.. {
@@ -193,12 +223,16 @@ impl Loan {
         self.end_unknown(now)
     }
 
-    /// The thread has given the connection back: its phase in one byte, and the bytes that it has not used.
+    /// The thread has given the connection back, or has finished: its phase in one byte, and the bytes that it has not used.
     pub fn take(mut self, now: Moment, mut bytes: Bytes) -> Returned {
         let word = self.page.word();
         let phase = Word::from(u64::from(bytes.try_get_u8().unwrap_or(0))).phase;
-        if !self.lender.is_possible(word) || word.phase != Phase::Given {
+        let is_finished = (word.phase, phase) == (Phase::Over, Phase::Over);
+        if !self.lender.is_possible(word) || !(is_finished || word.phase == Phase::Given) {
             return self.end_unknown(now);
+        }
+        if is_finished {
+            return self.finish(now, word);
         }
         self.lender.follow(now, word.with(phase), self.page.times());
         self.returned(now, word, None, given(word, phase), bytes)
@@ -216,7 +250,7 @@ impl Loan {
 
     fn returned(mut self, now: Moment, last: Word, cause: Option<Cause>, end: End, unread: Bytes) -> Returned {
         let (bytes_in, bytes_out) = self.page.bytes();
-        if end.next != Next::GoesOn {
+        if end.next != Next::GoesOn && (last.phase, end.next) != (Phase::Over, Next::Done) {
             // Wakes the thread, if it waits for the client. This fails if the client has disconnected.
             let _ = rustix::net::shutdown(&self.client, Shutdown::Read);
         }
@@ -232,6 +266,7 @@ impl Loan {
             active_at: self.lender.active_at(),
             unread,
             is_taken: last.phase != Phase::Offered,
+            is_finished: false,
             why_lost: None,
         }
     }
@@ -260,7 +295,11 @@ impl Loan {
 
     /// When to look again at the latest.
     pub fn next_look(&self) -> Moment {
-        self.lender.next_look()
+        if self.is_due {
+            Moment::ZERO
+        } else {
+            self.lender.next_look()
+        }
     }
 
     /// The client's connection, if only the slot would notice its end at once. Between two requests, the thread does.
@@ -338,6 +377,7 @@ mod tests {
                 worker: WorkerId(1),
                 number: 1,
             },
+            framing: SocketFraming::Zhit,
             timeout: Some(TIMEOUT),
             idle_max: None,
         };

@@ -12,8 +12,8 @@ use tracing::warn;
 
 use super::debugger::Debugger;
 use super::fleet::ServerId;
-use super::{Servers, dial, probe};
-use crate::host::{Debugged, Stat, clock};
+use super::{Entry, Servers, dial, probe};
+use crate::host::{Debugged, Stat, clock, flood};
 #[cfg(test)]
 use crate::layout::{Handler, ServerAddress};
 use crate::layout::{Server, ServerSource};
@@ -26,7 +26,7 @@ use crate::worker::lend::Memory;
 
 /// A connection of a Hit to its server, which may not stand yet.
 pub struct Connecting {
-    pub(super) connection: OwnedFd,
+    pub(super) connection: Arc<OwnedFd>,
     pub(super) claim: Claim,
     pub(super) give_up_at: Moment,
     /// Whether it is known that the connection stands.
@@ -51,7 +51,7 @@ impl Connecting {
     /// The handler that uses the established connection.
     pub fn into_handler(self, grace: Duration) -> Connection {
         let framing = self.claim.server.framing;
-        Connection::new(Stream::new(self.connection), framing, self.claim, grace)
+        Connection::new(Stream::shared(self.connection), framing, self.claim, grace)
     }
 
     /// The server's process id, and its start in clock ticks; zeros if it is not a process of this worker.
@@ -85,6 +85,8 @@ pub struct Claim {
     pub(super) silence: Arc<Silence>,
     /// The memory that it shares with the server, if it may borrow connections.
     pub(super) memory: Option<Arc<Memory>>,
+    /// Whether the connection has served an earlier Hit.
+    pub(super) is_reused: bool,
 }
 
 /// How long a server process has been silent although it had requests. All its Hits share this.
@@ -135,6 +137,7 @@ impl Claim {
             server: Arc::new(server),
             silence: Arc::default(),
             memory: None,
+            is_reused: false,
         }
     }
 
@@ -193,6 +196,22 @@ impl Claim {
         self.memory.as_deref()
     }
 
+    /// Whether the connection has served an earlier Hit. Then it does not show whether the server still accepts connections.
+    pub const fn is_reused(&self) -> bool {
+        self.is_reused
+    }
+
+    /// The server has ended the Hit in order, and a new thread waits at this connection. The next loan uses it.
+    pub fn keep_line(&self, line: Arc<OwnedFd>) {
+        let (Some(servers), Some(memory)) = (&self.servers, &self.memory) else {
+            return;
+        };
+        let is_same_process = |entry: &&mut Entry| entry.memory.as_ref().is_some_and(|its| Arc::ptr_eq(its, memory));
+        if let Some(entry) = servers.lock().entries.get_mut(&self.id).filter(is_same_process) {
+            entry.lines.push((line, clock::now()));
+        }
+    }
+
     /// Whether a signal has stopped the server. A debugger stops it in another way.
     pub fn is_stopped(&self) -> bool {
         Stat::of(self.process().0).is_some_and(|stat| stat.state == 'T')
@@ -206,8 +225,8 @@ impl Claim {
 
     /// Connects to the server that gets new Hits now; `None`: there is none with this framing.
     pub fn connect_again(&self, framing: SocketFraming) -> Option<(Stream, Self)> {
-        let Connecting { connection, claim, .. } = self.servers.as_ref()?.connect()?;
-        (claim.server.framing == framing).then(|| (Stream::new(connection), claim))
+        let Connecting { connection, claim, .. } = self.servers.as_ref()?.connect(false)?;
+        (claim.server.framing == framing).then(|| (Stream::shared(connection), claim))
     }
 
     /// Whether no other server will work, because the worker exits or has another handler.
@@ -305,6 +324,10 @@ impl Claim {
         } else if servers.tell(servers.lock(), |fleet, now, out| fleet.on_hung(now, self.id, out)) {
             let text = format!("{name} counts as hung: it has not ended a Hit for {span}; look into its log");
             servers.report(ServerState::Failed, with_report(text, report.as_deref()));
+        } else if flood::may_log_line(now) {
+            // The server gets no new Hits anyway.
+            let text = format!("{name} has not ended a Hit for {span}; look into its log");
+            warn!("{}", with_report(text, report.as_deref()));
         }
         report
     }

@@ -121,6 +121,8 @@ struct Entry {
     silence: Arc<Silence>,
     /// An unused connection to the address, and since when it is unused.
     spare: Option<(OwnedFd, Moment)>,
+    /// Connections to the process whose loans have ended in order, and since when. The newest is the last.
+    lines: Vec<(Arc<OwnedFd>, Moment)>,
     /// Since when connections wait, and the newest of them then.
     waiting_since: (Moment, u64),
     broadcast: Option<LastBroadcast>,
@@ -146,6 +148,7 @@ impl Entry {
             answered: 0,
             silence: Arc::default(),
             spare: None,
+            lines: Vec::new(),
             waiting_since: (now, 0),
             broadcast: None,
         }
@@ -165,6 +168,18 @@ impl Entry {
         let connection = socket.connect()?;
         self.connected += 1;
         Ok(connection)
+    }
+
+    /// Connects a Hit to the process, and returns whether an earlier Hit has used the connection.
+    fn connect_hit(&mut self, is_for_loan: bool) -> (io::Result<Arc<OwnedFd>>, bool) {
+        // An unwanted line is closed, so that the server never has more of them than the worker has slots.
+        match self.lines.pop().filter(|_| is_for_loan) {
+            Some((line, _)) => {
+                self.connected += 1;
+                (Ok(line), true)
+            }
+            None => (self.connect().map(Arc::new), false),
+        }
     }
 
     /// Connects a broadcast to the process, and numbers the connection. Or says why the broadcast must wait. So a process that
@@ -262,8 +277,9 @@ impl Servers {
         self.tell(state, |fleet, now, out| fleet.renew(now, policy, out));
     }
 
-    /// Begins to connect a Hit to a server; `None`: no server works.
-    pub fn connect(self: &Arc<Self>) -> Option<Connecting> {
+    /// Begins to connect a Hit to a server; `None`: no server works. `is_for_loan`: the slot will lend a client's connection to the
+    /// server, if that takes loans.
+    pub fn connect(self: &Arc<Self>, is_for_loan: bool) -> Option<Connecting> {
         let mut guard = self.lock();
         let state = &mut *guard;
         let now = clock::now();
@@ -273,8 +289,13 @@ impl Servers {
             self.waker.wake();
         }
         let spare = entry.spare.take().map(|(connection, _)| connection);
-        let to_process = entry.address().is_none().then(|| entry.connect());
-        let stands = to_process.is_some();
+        let (to_process, is_reused) = entry
+            .address()
+            .is_none()
+            .then(|| entry.connect_hit(is_for_loan))
+            .unzip();
+        // Only TCP needs time to connect.
+        let stands = !matches!(entry.address(), Some(ServerAddress::Tcp(_)));
         let claim = Claim {
             servers: Some(Arc::clone(self)),
             id,
@@ -283,6 +304,7 @@ impl Servers {
             server: Arc::clone(&entry.server),
             silence: Arc::clone(&entry.silence),
             memory: entry.memory.clone(),
+            is_reused: is_reused == Some(true),
         };
         // Dropping the claim locks the state again.
         drop(guard);
@@ -294,7 +316,7 @@ impl Servers {
             begun.ok_or_else(|| probe::timed_out(false))
         };
         let unused = spare.filter(|spare| dial::is_open(spare)).map(Ok);
-        match to_process.or(unused).unwrap_or_else(to_address) {
+        match to_process.unwrap_or_else(|| unused.unwrap_or_else(to_address).map(Arc::new)) {
             Ok(connection) => Some(Connecting {
                 connection,
                 claim,
@@ -338,6 +360,7 @@ impl Servers {
                 server,
                 silence: Arc::default(),
                 memory: None,
+                is_reused: false,
             })
         };
         ids.filter_map(claim).collect()

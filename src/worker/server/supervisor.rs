@@ -21,6 +21,7 @@ use super::{Entry, SPARE_MAX, dial};
 use crate::host::{Debugged, clock, start_ticks};
 use crate::layout::{Handler, ServerAddress, ServerSource};
 use crate::net::{Interest, Poll};
+use crate::protocol::limits::OFFER_MAX;
 use crate::protocol::message::ServerState;
 use crate::protocol::time::earliest;
 use crate::protocol::{Moment, SocketFraming, Status};
@@ -206,6 +207,7 @@ impl Supervisor {
                 .for_each(|memory| reports.on_start(pid, Arc::clone(memory)));
             entry.waiting_since = (now, entry.connected);
             entry.silence = Arc::default();
+            entry.lines.clear();
         }
         self.processes.insert(id, process);
         Ok(connection)
@@ -289,6 +291,7 @@ impl Supervisor {
                 let _ = name.addresses();
             }
             entry.spare.take_if(|(_, since)| now.since(*since) >= SPARE_MAX);
+            entry.lines.retain(|(_, since)| now.since(*since) < OFFER_MAX);
             // Without a reader, a server would wait with its late answer, perhaps with a lock that pages need.
             if let Some(last) = entry.broadcast.as_ref().filter(|last| last.is_over) {
                 dial::discard(&last.connection);

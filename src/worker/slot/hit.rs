@@ -452,6 +452,14 @@ impl Hit {
         };
     }
 
+    /// Client and handler have both ended the Hit in order, while the connection was lent.
+    pub fn finish(&mut self) {
+        self.phase = match self.phase.take() {
+            Phase::Ending(over, _) | Phase::Ended(over) => Phase::Ended(over),
+            Phase::Idle(_) | Phase::Running(_) => Phase::Ended((ClosedReason::Done, String::new())),
+        };
+    }
+
     /// Sends packets and acknowledgements that are due. If the handler of the whole Hit has ended, ends the Hit when the client has
     /// all replies.
     pub(super) fn flush(&mut self, now: Moment, out: &mut Vec<Action>) {

@@ -9,69 +9,74 @@ use crate::host::{HeldProcess, clock};
 use crate::net::NetError;
 use crate::protocol::limits::MESSAGES_PER_TURN_MAX;
 use crate::protocol::message::Released;
-use crate::protocol::{Message, Moment, Peer};
+use crate::protocol::{HitKey, Message, Moment, Peer, SocketFraming};
+use crate::sockets::Leaving;
 use crate::sockets::handover::{Handover, Inbox};
 use crate::sockets::relay::{self, Relayed};
 use crate::worker::lend::Cause;
 use crate::worker::passed::{self, PassedClient};
 use crate::worker::runner::Reserved;
-use crate::worker::slot::{End, Next};
+use crate::worker::slot::{End, Next, Slot};
 
 impl SlotThread {
-    /// Takes connections that listeners have passed to this slot. If the Hit of a connection has ended, its client gets another
-    /// slot.
+    /// Takes all connections that listeners have passed to this slot.
     pub(super) fn take_connections(&mut self) -> Result<(), NetError> {
         for _ in 0..MESSAGES_PER_TURN_MAX {
-            let inbox = self.direct.as_mut().and_then(|listener| listener.inbox.as_mut());
-            let next = self.waiting_client.take().or_else(|| inbox.and_then(Inbox::take));
-            let Some((connection, handover)) = next else { break };
-            let now = clock::now();
-            let is_first = self.client.is_none() && self.lent.is_none();
-            let hit = if is_first {
-                self.slot.on_client_came(now, handover.hit, &mut self.actions)
-            } else {
-                None
-            };
-            if hit.is_none() {
-                self.return_client(now, connection, &handover);
-                continue;
+            if !self.take_connection()? {
+                break;
             }
-            self.may_offer = true;
-            self.perform()?;
-            let Some(hit) = self.slot.hit() else { continue };
-            if !self.runner.has_handler() {
-                // The slot has offered the Hit.
-                match self.runner.reserve() {
-                    Reserved::Yes if self.runner.has_handler() => hit.on_handler_ready(),
-                    Reserved::Yes => {}
-                    Reserved::Later => {
-                        self.waiting_client = Some((connection, handover));
-                        break;
-                    }
-                    Reserved::No => {
-                        self.may_offer = false;
-                        self.runner.requests.on_moved();
-                        // Before the Hit ends: then its listener forgets it.
-                        self.return_client(now, connection, &handover);
-                        self.end_unbegun();
-                        continue;
-                    }
-                }
-            }
-            hit.on_client_passed(&handover.label);
-            match self.runner.lend(hit, connection, &handover) {
-                Ok(()) => self.lent = Some(handover),
-                Err(connection) => {
-                    let client = PassedClient::new(now, connection, &handover, &self.worker.options, hit.as_opened());
-                    self.client = Some(client);
-                }
-            }
-            // From now on, the connection shows whether the client lives. The opener is only the listener that accepted
-            // it.
-            self.last_opener = self.opener.take().or(self.last_opener.take());
-            self.record_client();
         }
         Ok(())
+    }
+
+    /// Takes a connection that a listener has passed to this slot. If its Hit has ended, the client gets another slot. Returns whether
+    /// the slot can take the next one.
+    pub(super) fn take_connection(&mut self) -> Result<bool, NetError> {
+        let inbox = self.direct.as_mut().and_then(|listener| listener.inbox.as_mut());
+        let next = self.waiting_client.take().or_else(|| inbox.and_then(Inbox::take));
+        let Some((connection, handover)) = next else {
+            return Ok(false);
+        };
+        let now = clock::now();
+        let is_first = self.client.is_none() && self.lent.is_none();
+        if !is_first || self.slot.on_client_came(now, handover.hit, &mut self.actions).is_none() {
+            self.return_client(now, connection, &handover);
+            return Ok(true);
+        }
+        self.may_offer = true;
+        self.perform()?;
+        let Some(hit) = self.slot.hit() else { return Ok(true) };
+        if !self.runner.has_handler() {
+            // The slot has offered the Hit.
+            match self.runner.reserve(Some(handover.framing)) {
+                Reserved::Yes if self.runner.has_handler() => hit.on_handler_ready(),
+                Reserved::Yes => {}
+                Reserved::Later => {
+                    self.waiting_client = Some((connection, handover));
+                    return Ok(false);
+                }
+                Reserved::No => {
+                    self.may_offer = false;
+                    self.runner.requests.on_moved();
+                    // Before the Hit ends: then its listener forgets it.
+                    self.return_client(now, connection, &handover);
+                    self.end_unbegun();
+                    return Ok(true);
+                }
+            }
+        }
+        hit.on_client_passed(&handover.label);
+        match self.runner.lend(hit, connection, &handover) {
+            Ok(()) => self.lent = Some(handover),
+            Err(connection) => {
+                let client = PassedClient::new(now, connection, &handover, &self.worker.options, hit.as_opened());
+                self.client = Some(client);
+            }
+        }
+        // From now on, the connection shows whether the client lives. The opener is only the listener that accepted it.
+        self.last_opener = self.opener.take().or(self.last_opener.take());
+        self.record_client();
+        Ok(true)
     }
 
     /// Ends the Hit whose client has got back to its listener, because no server works.
@@ -113,10 +118,24 @@ impl SlotThread {
             return Ok(false);
         };
         let (end, has_died) = (returned.end, returned.cause == Some(Cause::LineEnded));
-        let begun = end.begun.map(|_| (returned.since, returned.moved));
+        // One byte stands for the part of a request that the server has got, and counts later.
+        let [bytes_in, bytes_out] = returned.moved;
+        let moved = |is_complete: bool| [bytes_in.saturating_sub((!is_complete).into()), bytes_out];
+        let begun = end.begun.map(|is_complete| (returned.since, moved(is_complete)));
         let next = begun.or_else(|| Some((returned.asked_at?, [0, 0])));
         let started = end.answered + u64::from(begun.is_some());
         hit.continue_after([started, end.answered], returned.since, next, &mut self.actions);
+        if returned.is_finished {
+            // Most Hits end like this.
+            hit.finish();
+            self.report_end(handover.hit);
+            if handover.framing == SocketFraming::Raw {
+                let leaving = Leaving::refused(now, returned.client, handover.framing, None);
+                self.leaving.keep(self.slot.id(), leaving);
+            }
+            self.act(Slot::flush)?;
+            return Ok(false);
+        }
         let client = PassedClient::after_loan(now, returned, &handover, &self.worker.options, hit.as_opened());
         let has_begun = client.has_begun();
         self.client = Some(client);
@@ -193,14 +212,18 @@ impl SlotThread {
         // Its client knows that the Hit is over, so no other slot may get the connection.
         client.begin();
         self.runner.requests.on_hit_end(client.caller.reason());
-        let hit = client.session.key();
+        self.report_end(client.session.key());
+        self.leaving.keep(self.slot.id(), client.caller.leave(clock::now()));
+    }
+
+    /// Tells the listener in this turn that its client needs the slot no more.
+    fn report_end(&mut self, hit: HitKey) {
         // One message is enough. Few fit into the socket of a busy listener.
         let closed = self.closed.take().filter(|closed| closed.head().hit == hit);
         let end = closed.unwrap_or(Message::Released(Released { hit }));
         if let Some(listener) = &self.last_opener {
-            self.listeners.tell_end(listener.pid(), end);
+            self.listeners.add_end(listener.pid(), end);
         }
-        self.leaving.keep(self.slot.id(), client.caller.leave(clock::now()));
     }
 
     /// Lets the relay forward the bytes while this thread waits, if client and server are busy.

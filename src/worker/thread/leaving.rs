@@ -1,5 +1,7 @@
 //! Clients of ended Hits that still read their last replies.
 
+use std::time::Duration;
+
 use tracing::warn;
 
 use crate::net::Poll;
@@ -9,6 +11,9 @@ use crate::worker::passed;
 
 /// How many there may be. Each holds up to some hundred kilobytes.
 const LEAVING_MAX: usize = 16;
+
+/// A client that has got everything does not wake the slot for this long. The next client usually does that before.
+const QUIET_FOR: Duration = Duration::from_millis(5);
 
 #[derive(Default)]
 pub(super) struct LeavingClients(Vec<Leaving>);
@@ -37,13 +42,19 @@ impl LeavingClients {
         self.0.is_empty()
     }
 
-    pub(super) fn next_deadline(&self) -> Option<Moment> {
-        self.0.iter().filter_map(Leaving::next_deadline).min()
+    pub(super) fn next_deadline(&self, now: Moment) -> Option<Moment> {
+        let due = |leaving| quiet_until(leaving, now).or_else(|| leaving.next_deadline());
+        self.0.iter().filter_map(due).min()
     }
 
-    pub(super) fn wait_for<'a>(&'a self, poll: &mut Poll<'a>) {
-        for leaving in &self.0 {
+    pub(super) fn wait_for<'a>(&'a self, now: Moment, poll: &mut Poll<'a>) {
+        for leaving in self.0.iter().filter(|leaving| quiet_until(leaving, now).is_none()) {
             poll.fd(leaving, passed::interest(leaving.interests()));
         }
     }
+}
+
+/// Until when this client does not wake the slot; `None`: it does.
+fn quiet_until(leaving: &Leaving, now: Moment) -> Option<Moment> {
+    Some(leaving.silent_since() + QUIET_FOR).filter(|until| now < *until && !leaving.is_unread())
 }

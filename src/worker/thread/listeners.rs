@@ -3,6 +3,8 @@
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 
+use crate::net::{Interest, Poll};
+use crate::protocol::message::{Opened, Released};
 use crate::protocol::{HitKey, Message};
 use crate::sockets::handover::{self, Teller};
 
@@ -14,8 +16,10 @@ pub(super) struct Listeners {
     /// The directory with their sockets.
     members: PathBuf,
     teller: Teller,
-    /// Ends of Hits for listeners that had no room for them.
+    /// Ends of Hits that their listeners do not know yet.
     untold: Vec<(u32, Message)>,
+    /// Whether the listener of the last message had no room.
+    is_full: bool,
 }
 
 impl Listeners {
@@ -25,32 +29,111 @@ impl Listeners {
             members: socket.parent().unwrap_or(socket).to_owned(),
             teller: Teller::default(),
             untold: Vec::new(),
+            is_full: false,
         }
     }
 
     /// Sends a message. If the process does not listen, it gets the same message from the broker. Returns false if the process must
     /// first read others.
     pub(super) fn tell(&mut self, pid: u32, message: &Message) -> bool {
-        self.teller.tell(&self.members, pid, &message.encode().header)
+        self.is_full = !self.teller.tell(&self.members, pid, &message.encode().header);
+        !self.is_full
     }
 
-    /// Reports the end of a Hit that the broker may not know. If the process must first read other messages, [`repeat`](Self::repeat)
-    /// sends this one.
-    pub(super) fn tell_end(&mut self, pid: u32, end: Message) {
-        if !self.tell(pid, &end) && self.untold.len() < UNTOLD_MAX {
+    /// Sends an offer, like [`tell`](Self::tell). It also reports the end of the process's last Hit, because few messages fit into the
+    /// socket of a busy listener (`net.unix.max_dgram_qlen`).
+    pub(super) fn offer(&mut self, pid: u32, mut message: Message) -> bool {
+        let ended = match self.untold.last() {
+            Some((to, Message::Released(Released { hit }))) if *to == pid => Some(*hit),
+            _ => None,
+        };
+        if let Message::Opened(Opened { offer: Some(offer), .. }) = &mut message {
+            offer.ended = ended;
+        }
+        let is_told = self.tell(pid, &message);
+        if is_told && ended.is_some() {
+            self.untold.pop();
+        }
+        is_told
+    }
+
+    /// Remembers the end of a Hit that the broker may not know. The next [`offer`](Self::offer) or [`tell_ends`](Self::tell_ends)
+    /// reports it.
+    pub(super) fn add_end(&mut self, pid: u32, end: Message) {
+        if self.untold.len() < UNTOLD_MAX {
             self.untold.push((pid, end));
         }
     }
 
-    /// Sends the messages for which there was no room.
-    pub(super) fn repeat(&mut self) {
+    /// Reports the ends of Hits to the listeners that have room.
+    pub(super) fn tell_ends(&mut self) {
         for (pid, end) in std::mem::take(&mut self.untold) {
-            self.tell_end(pid, end);
+            if !self.tell(pid, &end) {
+                self.untold.push((pid, end));
+            }
+        }
+    }
+
+    /// Whether a message has found no room since the last call.
+    pub(super) const fn take_full(&mut self) -> bool {
+        std::mem::replace(&mut self.is_full, false)
+    }
+
+    /// Ends the wait when the listener of the last message has room.
+    pub(super) fn wait_for_room<'a>(&'a self, poll: &mut Poll<'a>) {
+        if let Some(socket) = self.teller.socket() {
+            poll.fd(socket, Interest::WRITE);
         }
     }
 
     /// Returns a client's connection, with all that was read from it. Returns whether the process has got it.
     pub(super) fn give_back(&self, pid: u32, connection: BorrowedFd<'_>, hit: HitKey, read: &[u8]) -> bool {
         handover::give_back(&self.members, pid, connection, hit, read).is_ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::protocol::message::Offer;
+    use crate::sockets::handover::Answers;
+
+    #[test]
+    fn an_offer_reports_the_last_end_as_soon_as_the_listener_has_room() {
+        let (dir, pid, hit) = (
+            tempfile::tempdir().unwrap(),
+            std::process::id(),
+            HitKey::from_bytes([7; 16]),
+        );
+        let answers = Answers::new(dir.path()).unwrap();
+        let mut listeners = Listeners::beside(&dir.path().join("slot"));
+        let offer = |ended| {
+            let offer = Offer {
+                pool: "default".to_owned(),
+                timeout_ms: 0,
+                ended,
+            };
+            Message::Opened(Opened {
+                hit: HitKey::from_bytes([8; 16]),
+                host: "alpha".to_owned(),
+                offer: Some(offer),
+                ..Opened::default()
+            })
+        };
+        let has_room = |listeners: &Listeners| {
+            let mut poll = Poll::new();
+            listeners.wait_for_room(&mut poll);
+            !poll.wait(Some(Duration::ZERO)).unwrap().is_empty()
+        };
+        while listeners.offer(pid, offer(None)) {}
+        listeners.add_end(pid, Message::Released(Released { hit }));
+        assert!(!listeners.offer(pid, offer(None)) && listeners.take_full() && !has_room(&listeners));
+        while answers.take().is_some() {}
+        assert!(has_room(&listeners) && listeners.offer(pid, offer(None)));
+        listeners.tell_ends();
+        assert_eq!(answers.take(), Some(offer(Some(hit)).encode().header));
+        assert_eq!(answers.take(), None);
     }
 }

@@ -9,7 +9,7 @@ use crate::host::{clock, program_name, user_name, user_of};
 use crate::net::{NetError, Sent};
 use crate::protocol::limits::MESSAGES_PER_TURN_MAX;
 use crate::protocol::message::{Close, DeclineReason, Disconnect, Open, Probe};
-use crate::protocol::{Message, Peer};
+use crate::protocol::{Message, Peer, SocketFraming};
 use crate::worker::direct::DirectListener;
 use crate::worker::runner::Reserved;
 
@@ -77,7 +77,7 @@ impl SlotThread {
         if self.slot.would_accept(&open) {
             // Only a listener's client never asks for its Hit again. After other clients, the next broker needs the lease.
             self.may_offer = false;
-            match self.runner.reserve() {
+            match self.runner.reserve(None) {
                 Reserved::Yes => {}
                 Reserved::Later => {
                     self.waiting_open = Some(open);
@@ -139,6 +139,14 @@ impl SlotThread {
 
     /// Answers a question about what the slot does.
     fn on_probe(&mut self, probe: Probe) -> Result<(), NetError> {
+        if self
+            .lent
+            .as_ref()
+            .is_some_and(|lent| lent.framing == SocketFraming::Raw)
+        {
+            // Only then does the state machine know the request.
+            self.take_returned(Some(""))?;
+        }
         if let Some(hit) = self.slot.hit() {
             self.runner.check_handler(hit, &mut self.actions);
         }

@@ -9,20 +9,23 @@ use crate::sockets::handover::Inbox;
 
 impl SlotThread {
     /// Offers this slot to the listener whose client it has served last, for some time (rule O7).
+    /// Reports the ends of Hits to listeners.
     pub(super) fn turn_offer(&mut self, now: Moment) -> Result<(), NetError> {
         if self.may_offer
             && let Some(opened) = self.slot.offer(|| random_key().ok())
         {
             let listener = self.last_opener.as_ref().map(HeldProcess::pid);
-            if listener.is_none_or(|listener| self.listeners.tell(listener, &opened)) {
+            if listener.is_none_or(|listener| self.listeners.offer(listener, opened)) {
                 (self.may_offer, self.offered_at) = (false, now);
             } else {
-                // The next turn tries again.
+                // The slot tries again when the listener has room.
                 self.slot.withdraw_offer();
+                return Ok(());
             }
         } else if self.slot.has_offered() && now.since(self.offered_at) >= OFFER_MAX {
             self.withdraw_offer()?;
         }
+        self.listeners.tell_ends();
         Ok(())
     }
 

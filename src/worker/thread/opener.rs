@@ -1,6 +1,6 @@
 //! The process that has opened the Hit, and the process of its client.
 
-use std::os::fd::AsFd as _;
+use std::os::fd::AsFd;
 
 use super::SlotThread;
 use crate::host::{HeldProcess, has_ended};
@@ -43,7 +43,7 @@ impl SlotThread {
 
     /// The process of the Hit's client, or 0, as for clients on other hosts. Its user, too, if the connection tells it.
     pub(super) fn client_process(&self) -> (u32, Option<u32>) {
-        let lent = self.runner.loan().map(|loan| loan.client().as_fd());
+        let lent = self.runner.lent_client().map(AsFd::as_fd);
         let passed = || self.client.as_ref().map(|client| client.caller.as_fd());
         if let Some(connection) = lent.or_else(passed) {
             return passed::process_of(connection);

@@ -6,7 +6,7 @@ use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, prlimit};
 use zhit::host::state::BrokerFile;
 use zhit::host::{Stat, Workers, remove_state_file};
 
-use crate::support::host::{Host, Process, eventually, wait_until_idle};
+use crate::support::host::{Host, Process, eventually, try_signal, wait_until_idle};
 use crate::support::site::{Client, Reply, Site, server, text};
 
 /// Number of leases that the broker has recorded.
@@ -44,6 +44,45 @@ fn a_slot_that_waits_for_a_page_counts_as_idle_and_serves_others() {
         drop(page_without_lease(&site));
         site.host.client(&["t"]).run().code(0);
     }
+    site.stop();
+}
+
+/// Makes pages until one uses the line of the page before it. Returns the process id of the server.
+fn page_on_old_line(site: &Site) -> u32 {
+    let mut last = (String::new(), String::new());
+    eventually("a page on the line of the last one", || {
+        let mut client = site.connect();
+        let (thread, line) = (text(client.ask(b"t")), text(client.ask(b"L")));
+        let (last_thread, last_line) = std::mem::replace(&mut last, (thread, line));
+        assert!(
+            last.0.ends_with("request 1") && last.0 != last_thread,
+            "each Hit has a new thread: {last:?}"
+        );
+        (last.1 == last_line && !last_line.is_empty()).then(|| text(client.ask(b"i")).parse().expect("a number"))
+    })
+}
+
+#[test]
+fn pages_that_follow_each_other_share_a_line_until_none_comes() {
+    let site = Site::new(1, &[], &[]);
+    let server = page_on_old_line(&site);
+    // The main thread, and the one that waits at the socket.
+    eventually("two threads", || {
+        (fs::read_dir(format!("/proc/{server}/task")).expect("a server").count() == 2).then_some(())
+    });
+    site.stop();
+}
+
+/// The worker notices this by connections that the server does not accept, and an old line is not one of these.
+#[test]
+fn a_page_on_an_old_line_outlives_a_stopped_server() {
+    let site = Site::new(1, &["--interval", "100ms", "--patience", "500ms"], &[]);
+    let server = page_on_old_line(&site);
+    site.host.wait_for_slots(1);
+    try_signal(server, Signal::STOP);
+    eventually("a stopped server", || Stat::of(server).filter(|stat| stat.state == 'T'));
+    assert_ne!(text(site.connect().ask(b"i")), server.to_string());
+    try_signal(server, Signal::CONT);
     site.stop();
 }
 

@@ -170,6 +170,50 @@ fn a_busy_connection_loses_no_byte() {
     site.stop();
 }
 
+/// Short replies pass the slot in another way than long ones, and the two can follow each other.
+#[test]
+fn each_reply_arrives_whole_and_is_logged_once() {
+    const SIZES: [usize; 6] = [1, 4096, 4097, 100_000, 3_000_000, 7];
+    let mut host = Host::new();
+    let [path, log] = ["server", "log"].map(|name| host.room().join(name).to_str().expect("a path").to_owned());
+    let server = UnixListener::bind(&path).expect("a socket");
+    let reply = |size: usize| (0..size).map(|at| (at % 251) as u8).collect::<Vec<u8>>();
+    thread::spawn(move || {
+        for client in server.incoming() {
+            let (mut client, mut size) = (client.expect("a client"), [0; 8]);
+            if client.read_exact(&mut size).is_ok() {
+                client
+                    .write_all(&reply(usize::from_be_bytes(size)))
+                    .expect("the worker");
+            }
+        }
+    });
+    host.start_broker(&[]);
+    host.start_worker(&["--access-log", &log, "--framing", "raw", "--connect", &path]);
+    host.wait_for_slots(1);
+    let site = Site::of(host, &["--framing", "raw"]);
+    for size in SIZES {
+        let mut client = connect(&site.host);
+        client.write_all(&size.to_be_bytes()).expect("the listener");
+        let mut got = Vec::new();
+        client.read_to_end(&mut got).expect("a reply");
+        assert!(got == reply(size), "{} of {size} bytes", got.len());
+    }
+    let lines = eventually("a line for each request", || {
+        let text = fs::read_to_string(&log).ok()?;
+        let lines = text.lines().map(|line| serde_json::from_str(line).ok());
+        lines
+            .collect::<Option<Vec<serde_json::Value>>>()
+            .filter(|lines| lines.len() >= SIZES.len())
+    });
+    let logged: Vec<_> = lines
+        .iter()
+        .map(|line| (line["bytes_in"].as_u64(), line["bytes_out"].as_u64()))
+        .collect();
+    assert_eq!(logged, SIZES.map(|size| (Some(8), Some(size as u64))), "{lines:#?}");
+    site.stop();
+}
+
 /// The bytes wait in the sockets, and do not fill the worker's memory.
 #[test]
 fn a_client_waits_for_a_server_that_does_not_read() {

@@ -102,6 +102,11 @@ static void call(void *state, zhit_hit *hit) {
         say(hit, "not cancelled", 0, 0);
         break;
     case 'm': say(hit, "%ld", __sync_add_and_fetch(&open_most, 0), 0); break; /* return the highest number of open connections so far */
+    case 'L': { /* return the inode of the connection to the worker */
+        struct stat line;
+        if (hit->slot && !fstat(hit->line, &line)) say(hit, "%ld", (long)line.st_ino, 0);
+        break;
+    }
     case 'i': say(hit, "%ld", getpid(), 0); break;
     case 'h':
         fprintf(stderr, "hangs\n");
@@ -140,15 +145,15 @@ static void answer_broadcast(void *context, zhit_hit *hit) {
 
 /* Serves one connection at a time, on the main thread. */
 static void serve_alone(const zhit_server *server) {
-    sem_t is_taken;
-    sem_init(&is_taken, 0, 0);
+    zhit_needs_ needs;
+    sem_init(&needs.count, 0, 0);
     while (1) {
         zhit_hit *hit = (zhit_hit *)calloc(1, sizeof *hit);
         hit->server = *server;
         hit->listener = 3;
-        hit->is_taken = &is_taken;
+        hit->needs = &needs;
         hit->out_size = ZHIT_PIECE_;
-        hit->offered = -1;
+        hit->fd = hit->offered = -1;
         zhit_thread_(hit);
     }
 }

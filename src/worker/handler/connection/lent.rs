@@ -4,8 +4,8 @@ use std::ops::ControlFlow;
 use std::os::fd::OwnedFd;
 
 use super::{Connection, Phase};
+use crate::protocol::Moment;
 use crate::protocol::limits::CALLER_BYTES_MAX;
-use crate::protocol::{Moment, SocketFraming};
 use crate::sockets::frame::Frame;
 use crate::worker::handler::Done;
 use crate::worker::lend::{Cause, Loan, Next, Returned, Terms};
@@ -13,9 +13,7 @@ use crate::worker::lend::{Cause, Loan, Next, Returned, Terms};
 impl Connection {
     /// Lends the client's connection to the server, if the server takes loans. Otherwise returns it.
     pub(super) fn lend_to_server(&mut self, now: Moment, client: OwnedFd, terms: Terms) -> Result<(), OwnedFd> {
-        let is_unused = self.requests_sent == 0 && !self.has_replied && !self.stream.has_written();
-        let memory = self.claim.memory().filter(|memory| memory.is_used());
-        match memory.filter(|_| is_unused && self.framing == SocketFraming::Zhit) {
+        match self.claim.memory().filter(|memory| memory.is_used()) {
             Some(memory) => {
                 let loan = Loan::offer(now, &self.stream, memory, client, terms)?;
                 self.phase = Phase::Lent(Box::new(loan));
@@ -34,9 +32,11 @@ impl Connection {
                 Ok(None) | Err(_) => break None,
             }
         };
+        // If the server is stopped, the client needs a new connection: only that shows the worker what is wrong.
+        let has_line_ended = self.stream.has_ended() || (self.claim.is_reused() && loan.is_ignored(now));
         let returned = match unread {
             Some(unread) => loan.take(now, unread),
-            None => match loan.turn(now, self.stream.has_ended(), &self.claim) {
+            None => match loan.turn(now, has_line_ended, &self.claim) {
                 ControlFlow::Continue(mut loan) => {
                     if let Some(at) = loan.take_output() {
                         self.report_output(at);
@@ -50,8 +50,13 @@ impl Connection {
                 ControlFlow::Break(returned) => returned,
             },
         };
+        let next = if returned.is_finished {
+            Phase::Finished
+        } else {
+            Phase::Idle
+        };
         done.returned = Some(self.end_loan(returned));
-        Phase::Idle
+        next
     }
 
     /// The server goes on with the requests that come over this connection, or the Hit ends.
@@ -76,5 +81,13 @@ impl Connection {
         returned.why_lost = why_lost.map(|why| self.reason(why));
         self.has_next = returned.end.begun.is_some();
         returned
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        if matches!(self.phase, Phase::Finished) && self.stream.is_quiet() && self.input.is_empty() {
+            self.claim.keep_line(self.stream.share());
+        }
     }
 }
