@@ -17,6 +17,7 @@ mod servers;
 mod storm;
 mod supervision;
 mod tcp;
+mod under_load;
 
 use std::fs;
 
