@@ -15,6 +15,7 @@ from .sockets import BODY_BYTES, BODY_PAGES, compiled, haproxy, median
 
 CLIENTS = 50
 SLOTS = CLIENTS + 2  # redis-benchmark first asks for the settings of the server.
+BARE = {"threads": "a thread for each slot", "loop": "one loop"}
 WEB_SERVER = """global
   maxconn 4000
 defaults
@@ -73,12 +74,16 @@ def serving(bench):
         zhit = stack.enter_context(zhit_fleet(bench.zhit, bench.directory("z"), workers, SLOTS * len(workers)))
         paths = {}
         for name, path in servers.items():
-            paths["HAProxy", name] = stack.enter_context(haproxy(bench, name, path))
+            paths["HAProxy", name], _ = stack.enter_context(haproxy(bench, name, path))
             paths["zhit", name] = bench.scratch / f"{name}.zhit"
             listener = ("client", "--pool", name, "--framing", "raw", "--listen", paths["zhit", name])
             stack.enter_context(running(bench.zhit, *listener, env=zhit.env))
         frames = bench.scratch / "frames.zhit"
         stack.enter_context(running(bench.zhit, "client", "--pool", "frames", "--listen", frames, env=zhit.env))
+        bare = compiled(bench, RAW / "handover.c", "handover")
+        for way in BARE:
+            paths[way, "web"] = bench.scratch / f"{way}.bare"
+            stack.enter_context(running(bare, way, paths[way, "web"], servers["web"]))
         for path in (*paths.values(), frames):
             wait_for(path.exists, path.name)
 
@@ -89,7 +94,8 @@ def serving(bench):
             return {"redis": redis(bench, paths[subject, "redis"]), "web": ab(bench, shim, paths[subject, "web"]),
                     "body": body(paths[subject, "body"])}
 
-        yield {"HAProxy": lambda: turn("HAProxy"), "zhit": lambda: turn("zhit") | {"frames": body(frames)}}
+        turns = {way: lambda way=way: {"web": ab(bench, shim, paths[way, "web"])} for way in BARE}
+        yield turns | {"HAProxy": lambda: turn("HAProxy"), "zhit": lambda: turn("zhit") | {"frames": body(frames)}}
 
 
 def rows(metric, what, unit):
@@ -102,9 +108,11 @@ FORWARDED = Case(
     title="Programs that know nothing of zhit",
     how=f"The worker connects to a server that already runs (`--connect`), so all bytes pass the worker, as they pass HAProxy (`mode "
         f"tcp`). `redis-benchmark` sends requests over {CLIENTS} connections. `ab` opens a connection for each page, {CLIENTS} at a time, "
-        "and zhit reserves a slot for each. The body of 20 MB goes to a server with a thread for each connection, once with `--framing "
+        "and zhit reserves a slot for each. *Bare C* only passes connections from one process to another, which forwards their bytes "
+        "(`benches/compare/raw/handover.c`). The body of 20 MB goes to a server with a thread for each connection, once with `--framing "
         "raw`, and once in the frames of zhit.",
     rows=(*rows("redis", "a request of redis-benchmark", "µs"), *rows("web", "a page of ab", "µs"),
+          *(Row(way, "web", f"a page of ab, bare C, {how}", "µs", ("HAProxy", "web")) for way, how in BARE.items()),
           *rows("body", "a body of 20 MB", "ms"),
           Row("zhit", "frames", "a body of 20 MB, zhit, in frames", "ms", ("HAProxy", "body"))),
     serving=serving,

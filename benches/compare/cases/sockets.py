@@ -40,11 +40,11 @@ def compiled(bench, source, name, *words):
 
 @contextlib.contextmanager
 def haproxy(bench, name, server):
-    """Runs HAProxy in front of a server's Unix socket. Yields the path of its own socket."""
+    """Runs HAProxy in front of a server's Unix socket. Yields the path of its own socket, and its process."""
     path, settings = bench.scratch / f"{name}.haproxy", bench.scratch / f"{name}.cfg"
     settings.write_text(HAPROXY.format(ours=path, theirs=server))
-    with running("haproxy", "-db", "-f", settings):
-        yield path
+    with running("haproxy", "-db", "-f", settings) as process:
+        yield path, process
 
 
 def median(program, path, *words, before=()):
@@ -60,11 +60,22 @@ def on_core(number):
     return ("taskset", "-c", str(cores[number])) if number < len(cores) else None
 
 
-def turn(bench, program, path):
-    """Returns the medians of one round: microseconds, and milliseconds for `body`. The server runs on the first core."""
+def confine(processes, cores):
+    """Lets all threads of these processes run only on these cores."""
+    for process in processes:
+        for thread in os.listdir(f"/proc/{process.pid}/task"):
+            with contextlib.suppress(ProcessLookupError):
+                os.sched_setaffinity(int(thread), cores)
+
+
+def turn(bench, program, path, between):
+    """Returns the medians of one round: microseconds, and milliseconds for `body`. The server runs on the first core. `between`: the
+    processes between client and server."""
     found = {}
+    cores = sorted(os.sched_getaffinity(0))
     for number, place in enumerate(PLACES):
         if before := on_core(number):
+            confine(between, cores[:number + 1])
             found[f"call, {place}"] = median(program, path, "call", bench.args.requests, before=before)
             found[f"page, {place}"] = median(program, path, "page", PAGES, before=before)
             found[f"body, {place}"] = median(program, path, "page", BODY_PAGES, BODY_BYTES, before=before) / 1000
@@ -83,18 +94,21 @@ def serving(bench):
     pages = compiled(bench, RAW / "pages.c", "pages")
     server = (*on_core(0), compiled(bench, ROOT / "tests/support/site/server.c", "threads"))
     paths = {name: bench.scratch / f"{name}.sock" for name in ("straight", "zhit")}
+    between = {"straight": []}
     with contextlib.ExitStack() as stack:
         stack.enter_context(running(*server, paths["straight"]))
         if shutil.which("haproxy"):
-            paths["HAProxy"] = stack.enter_context(haproxy(bench, "pages", paths["straight"]))
+            paths["HAProxy"], process = stack.enter_context(haproxy(bench, "pages", paths["straight"]))
+            between["HAProxy"] = [process]
         else:
             bench.report_missing("HAProxy", "apt-get install haproxy")
         worker = ("--slots", SLOTS, "--server", "--", *server)
         zhit = stack.enter_context(zhit_fleet(bench.zhit, bench.directory("z"), [worker], SLOTS))
         listener = stack.enter_context(running(bench.zhit, "client", "--listen", paths["zhit"], env=zhit.env))
+        between["zhit"] = [zhit.broker, *zhit.workers, listener]
         for name, path in paths.items():
             wait_for(path.exists, f"the socket of {name}")
-        turns = {name: lambda path=path: turn(bench, pages, path) for name, path in paths.items()}
+        turns = {name: lambda name=name: turn(bench, pages, paths[name], between[name]) for name in paths}
         yield turns | {"memory": lambda: memory(pages, paths["zhit"], {"worker": zhit.workers[0], "listener": listener})}
 
 
@@ -117,7 +131,7 @@ SOCKETS = Case(
     name="sockets",
     title="A web server's pages and a server with a thread for each connection",
     how="Client and server are C programs on Unix sockets (`benches/compare/raw/pages.c`, `tests/support/site/server.c`). They share one "
-        "core, or have one each; HAProxy and zhit may use any. A call is a request of 64 bytes on an open connection. A page connects, "
+        "core, or have one each; HAProxy and zhit run on the same cores. A call is a request of 64 bytes on an open connection. A page connects, "
         "makes five calls and closes. zhit also reserves a slot for each page, and HAProxy (`mode tcp`) does not. The large page sends one "
         f"body of 20 MB. The memory is the largest so far (VmHWM), after {SLOTS} large pages at once.",
     rows=(*rows("call", "a call", "µs"), *rows("page", "a page", "µs"), *rows("body", "a page with 20 MB", "ms"),
