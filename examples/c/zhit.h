@@ -112,7 +112,7 @@ typedef struct zhit_slot_ zhit_slot_;
 typedef struct zhit_needs_ {
     sem_t count;
     pthread_mutex_t lock;
-    zhit_hit *ended; /* Hits whose lines need a thread. Otherwise the socket needs one */
+    zhit_hit *ended; /* Hits whose lines need a thread. If there is none, the thread is for the listening socket */
 } zhit_needs_;
 
 struct zhit_hit {
@@ -153,7 +153,7 @@ enum {
     ZHIT_BACK_,    /* the worker has taken the connection back */
     ZHIT_GIVEN_    /* the thread has given it back. A frame on the line has the bytes that the thread did not use */
 };
-#define ZHIT_MEMORY_ 0x33646e656c74697aull /* the first number of the shared memory */
+#define ZHIT_MEMORY_ 0x34646e656c74697aull /* the first number of the shared memory */
 #define ZHIT_LENT_PIECE_ 32763 /* the kernel takes such a frame as a whole or not at all, so a killed server leaves no part of one */
 #define ZHIT_ROOM_WITHIN_ 100  /* give the connection back if the client reads nothing for so many milliseconds */
 
@@ -632,7 +632,11 @@ static inline void *zhit_thread_(void *argument) {
             if (errno != EINTR) { perror("cannot accept a connection"); poll(0, 0, 100); } /* too many open files? */
         sem_post(&hit->needs->count);
         fcntl(hit->fd, F_SETFD, FD_CLOEXEC);
-        zhit_find_options_(hit); /* the line of an earlier Hit begins with an offer */
+        zhit_find_options_(hit);
+    } else { /* the line of an earlier Hit. An offer comes next; if the worker has closed the line since, another thread has the Hit */
+        struct pollfd line = {hit->fd, POLLIN, 0};
+        while (poll(&line, 1, -1) < 0 && errno == EINTR) {}
+        hit->is_input_closed = (line.revents & POLLHUP) != 0;
     }
     zhit_next_frame_(hit); /* the options. A client without zhit may begin with its first request */
     int is_probe = hit->is_input_closed; /* zhit only checks whether the server accepts connections */

@@ -11,6 +11,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use nix::unistd::{Group, User};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{Mode, fchmod};
 use rustix::io::{Errno, ioctl_fionbio};
 use rustix::net::{
@@ -188,9 +189,18 @@ impl Listening {
                 Ok(connection) => return Ok(Some(connection)),
                 Err(Errno::AGAIN) => return Ok(None),
                 Err(Errno::INTR | Errno::CONNABORTED) => {}
+                // Without a free descriptor, accept(2) fails even if no client waits.
+                Err(_) if !self.has_waiting() => return Ok(None),
                 Err(errno) => return Err(errno.into()),
             }
         }
+    }
+
+    fn has_waiting(&self) -> bool {
+        poll(
+            &mut [PollFd::new(&self.socket, PollFlags::IN)],
+            Some(&Timespec::default()),
+        ) != Ok(0)
     }
 
     /// Refuses new connections. Connections that wait already can still be accepted. A socket of the service manager stays

@@ -176,15 +176,17 @@ impl Runner {
         }
     }
 
-    /// Lends the client's connection to the server. Returns the connection if the Hit's requests must pass the slot.
+    /// Lends the client's connection to the server; with `raw`, to the handler, for an exchange. Returns the connection if the Hit's
+    /// requests must pass the state machine.
     pub(super) fn lend(&mut self, hit: &Hit, client: OwnedFd, handover: &Handover) -> Result<(), OwnedFd> {
         // Rule O2: from now on, bytes of the connection are read. Until its first request starts here, or a loan ends, the slot does not
         // know which requests run. With `raw`, there is only one.
         let framing = handover.framing;
         self.file
             .write(Step::Started(if framing == SocketFraming::Raw { 1 } else { u64::MAX }));
-        // A recorder needs all bytes.
-        let Some(handler) = self.handler.as_mut().filter(|_| self.tape.is_none()) else {
+        // A recorder needs all bytes. If the server speaks first, the Hit itself starts the request.
+        let starts_itself = framing == SocketFraming::Raw && hit.lease().server_speaks_first;
+        let Some(handler) = self.handler.as_mut().filter(|_| self.tape.is_none() && !starts_itself) else {
             return Err(client);
         };
         let terms = Terms {

@@ -68,7 +68,7 @@ pub(super) struct SlotThread {
     client: Option<PassedClient>,
     /// Why the slot has ended the Hit of this client. The listener logs it if the client has lost the Hit.
     closed: Option<Message>,
-    /// The description of the client's connection, while it is lent to the server.
+    /// The description of the client's connection, while it is lent to the server, or to the handler for an exchange.
     lent: Option<Handover>,
     leaving: LeavingClients,
     /// The process that opened the Hit, until the Hit ends or the client's connection arrives here.
@@ -295,7 +295,7 @@ impl SlotThread {
         let is_serving = self.slot.serving().is_some();
         // The client may send its next request within microseconds.
         let expects_message = is_serving && (!self.slot.is_running() || self.client.is_some()) && self.lent.is_none();
-        let waits_for_room = self.listeners.take_full();
+        let waits_for_room = self.listeners.take_no_room();
         let mut poll = Poll::new();
         if waits_for_room {
             self.listeners.wait_for_room(&mut poll);
@@ -350,7 +350,7 @@ impl SlotThread {
         }
         if is_stuck || is_ready(inbox) {
             self.take_connection()?;
-            if self.lent.is_some() && ready.count() == 1 {
+            if self.lent.is_some() && ready.count() == 1 && !is_stuck && !waits_for_room {
                 return Ok(Woken::OnlyToLend);
             }
         }

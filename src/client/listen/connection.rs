@@ -3,6 +3,7 @@
 //! If the slot is on this host, it gets the connection itself, and the Hit no longer needs the listener. The listener
 //! relays the requests and replies of all other Hits.
 
+use std::ops::ControlFlow;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::time::Duration;
 
@@ -331,7 +332,10 @@ fn begin(now: Moment, client: Silent, requested: Options, shared: &mut Shared<'_
         ..defaults
     };
     let ((fd, guest), mut config) = match (&requested.hit, requested.ttl) {
-        (None, None) => shared.pass_to_waiting_slot(now, (fd, guest), client.is_watched, config)?,
+        (None, None) => match shared.pass_to_waiting_slot(now, (fd, guest), client.is_watched, config) {
+            ControlFlow::Break(()) => return None,
+            ControlFlow::Continue(unserved) => unserved,
+        },
         _ => ((fd, guest), config),
     };
     if let Some(ttl) = requested.ttl {

@@ -1,6 +1,7 @@
 //! The slots that wait for this listener's next clients, because they have served earlier ones (rule O7).
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::path::PathBuf;
 
@@ -91,7 +92,7 @@ impl Shared<'_> {
         (fd, guest): (OwnedFd, Guest),
         is_watched: bool,
         config: Config,
-    ) -> Option<((OwnedFd, Guest), Config)> {
+    ) -> ControlFlow<(), ((OwnedFd, Guest), Config)> {
         while let Some(opened) = self.offers.take(now, &config, |worker| self.hits.load_of(worker)) {
             let handover = Handover {
                 hit: opened.hit,
@@ -115,9 +116,9 @@ impl Shared<'_> {
                 self.offers.routes.insert(opened.slot, route);
             }
             self.passed_at = now;
-            return None;
+            return ControlFlow::Break(());
         }
-        Some(((fd, guest), config))
+        ControlFlow::Continue(((fd, guest), config))
     }
 
     /// The way to the slot that has made this offer; `None`: it has ended, or no descriptor is free.

@@ -510,6 +510,7 @@ fn lost(why: String) -> End {
 
 impl Instance for Connection {
     fn begin(&mut self, context: &RequestContext<'_>, began_at: Moment) {
+        debug_assert!(self.lent_client().is_none(), "a request starts after the loan");
         if self.requests_sent == 0 && self.framing == SocketFraming::Zhit {
             // A server that runs elsewhere may be a listener, which refuses options that it does not know.
             let slot = self.claim.is_of_process().then(|| format!("slot={}", context.slot));

@@ -246,13 +246,6 @@ impl Lender {
         (self.moved, self.stuck_since) = ((bytes as u64, 0), Some(self.looked_at));
     }
 
-    /// The thread has ended the loan with this word.
-    pub(super) fn on_finished(&mut self, now: Moment, word: Word, times: (Moment, Moment)) {
-        if self.follow(now, word, times) {
-            self.output_at = Some(self.since);
-        }
-    }
-
     /// When the server has last sent something, if it has done so since the last call.
     pub(super) const fn take_output(&mut self) -> Option<Moment> {
         self.output_at.take()

@@ -16,7 +16,7 @@ use crate::protocol::message::Progress;
 const PAGE_WORDS: usize = 512;
 
 /// The first page: a mark by which the server knows the memory, and 1 if the server takes loans.
-const MARK: u64 = 0x3364_6e65_6c74_697a;
+const MARK: u64 = 0x3464_6e65_6c74_697a;
 const TAKES_LOANS: usize = 1;
 
 /// The page of a slot.

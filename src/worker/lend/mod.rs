@@ -55,7 +55,7 @@ pub struct Loan {
     /// Whether the client has closed its connection.
     has_left: bool,
     /// Whether the slot must look at once, because it does not know what the client has sent.
-    is_due: bool,
+    must_look: bool,
 }
 
 /// A connection after its loan.
@@ -106,8 +106,8 @@ impl Loan {
         // If the first request is a single short frame, the thread gets a copy. It removes the request from the connection when it begins.
         // Until then, another server can still get it.
         let mut first = copy_first_bytes(&client);
-        let is_due = !frame::is_one_request(&first);
-        if is_due {
+        let must_look = !frame::is_one_request(&first);
+        if must_look {
             first.clear();
         }
         let fds = [client.as_fd()];
@@ -121,7 +121,7 @@ impl Loan {
             return Err(client);
         }
         let mut lender = Lender::new(now, word, terms.timeout, terms.idle_max);
-        if !is_due {
+        if !must_look {
             lender.on_first_request(first.len());
         }
         Ok(Self {
@@ -131,20 +131,14 @@ impl Loan {
             lender,
             progress: None,
             has_left: false,
-            is_due,
+            must_look,
         })
-    }
-
-    /// Whether no thread has read the offer, although it had time.
-    pub fn is_ignored(&self, now: Moment) -> bool {
-        let is_unread = self.page.word().phase == Phase::Offered && !self.page.has_thread();
-        is_unread && now.since(self.lender.since()) >= LOOK_EVERY
     }
 
     /// Looks at the loan, and ends it if necessary. `has_line_ended`: the thread has closed its connection to the worker, or
     /// has died.
     pub fn turn(mut self, now: Moment, has_line_ended: bool, server: &Claim) -> ControlFlow<Returned, Self> {
-        self.is_due = false;
+        self.must_look = false;
         self.has_left |= has_hung_up(&self.client);
         for _ in 0..TRIES_MAX {
             let word = self.page.word();
@@ -154,6 +148,9 @@ impl Loan {
             self.progress = self.page.progress(word);
             let may_be_stuck = word.phase == Phase::Idle && self.lender.has_timeout();
             let is_offered = word.phase == Phase::Offered;
+            // The server may be stopped, and only a new connection shows that. So the slot gives up an old line whose offer nobody reads.
+            let is_old = server.is_reused() && now.since(self.lender.since()) >= LOOK_EVERY;
+            let is_ignored = is_old && is_offered && !self.page.has_thread();
             let unread = count_unread(&self.client);
             let compare = || frame::compare_with_request(&copy_first_bytes(&self.client), unread);
             let (has_unread, first_request) = (unread > 0, is_offered.then(compare));
@@ -165,7 +162,7 @@ impl Loan {
                 } else {
                     self.page.moved()
                 },
-                has_line_ended,
+                has_line_ended: has_line_ended || is_ignored,
                 has_client_left: self.has_left,
                 has_unread: has_unread || (may_be_stuck && server.is_stopped()),
                 needs_worker: match word.phase {
@@ -194,7 +191,7 @@ impl Loan {
     /// The thread has answered all requests of the client, and has ended the Hit.
     fn finish(mut self, now: Moment, word: Word) -> Returned {
         let (_, end) = end(word, Cause::ClientLeft);
-        self.lender.on_finished(now, word, self.page.times());
+        self.lender.follow(now, word, self.page.times());
         let returned = self.returned(now, word, Some(Cause::ClientLeft), end, Bytes::new());
         Returned {
             is_finished: true,
@@ -295,7 +292,7 @@ impl Loan {
 
     /// When to look again at the latest.
     pub fn next_look(&self) -> Moment {
-        if self.is_due {
+        if self.must_look {
             Moment::ZERO
         } else {
             self.lender.next_look()

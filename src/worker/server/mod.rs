@@ -53,6 +53,9 @@ use crate::worker::lend::Memory;
 /// How long an unused connection to an address waits for a Hit. Some servers have few places.
 const SPARE_MAX: Duration = Duration::from_secs(10);
 
+/// How long the line of an ended Hit waits for the next loan. A thread of the server waits with it.
+const LINE_MAX: Duration = Duration::from_secs(1);
+
 /// How many ended processes to remember for the Hits that they have left.
 const ENDS_MAX: usize = 16;
 
@@ -172,13 +175,13 @@ impl Entry {
 
     /// Connects a Hit to the process, and returns whether an earlier Hit has used the connection.
     fn connect_hit(&mut self, is_for_loan: bool) -> (io::Result<Arc<OwnedFd>>, bool) {
-        // An unwanted line is closed, so that the server never has more of them than the worker has slots.
-        match self.lines.pop().filter(|_| is_for_loan) {
-            Some((line, _)) => {
+        match self.lines.pop() {
+            Some((line, _)) if is_for_loan => {
                 self.connected += 1;
                 (Ok(line), true)
             }
-            None => (self.connect().map(Arc::new), false),
+            // This closes the old line, so that the server never has more connections than the worker has slots.
+            _ => (self.connect().map(Arc::new), false),
         }
     }
 

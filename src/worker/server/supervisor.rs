@@ -17,11 +17,10 @@ use super::fleet::{Action, Fleet, ServerId};
 use super::probe::{Finding, Probe};
 use super::process::{self, Process};
 use super::socket::ServerSocket;
-use super::{Entry, SPARE_MAX, dial};
+use super::{Entry, LINE_MAX, SPARE_MAX, dial};
 use crate::host::{Debugged, clock, start_ticks};
 use crate::layout::{Handler, ServerAddress, ServerSource};
 use crate::net::{Interest, Poll};
-use crate::protocol::limits::OFFER_MAX;
 use crate::protocol::message::ServerState;
 use crate::protocol::time::earliest;
 use crate::protocol::{Moment, SocketFraming, Status};
@@ -291,7 +290,7 @@ impl Supervisor {
                 let _ = name.addresses();
             }
             entry.spare.take_if(|(_, since)| now.since(*since) >= SPARE_MAX);
-            entry.lines.retain(|(_, since)| now.since(*since) < OFFER_MAX);
+            entry.lines.retain(|(_, since)| now.since(*since) < LINE_MAX);
             // Without a reader, a server would wait with its late answer, perhaps with a lock that pages need.
             if let Some(last) = entry.broadcast.as_ref().filter(|last| last.is_over) {
                 dial::discard(&last.connection);

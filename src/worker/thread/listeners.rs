@@ -19,7 +19,7 @@ pub(super) struct Listeners {
     /// Ends of Hits that their listeners do not know yet.
     untold: Vec<(u32, Message)>,
     /// Whether the listener of the last message had no room.
-    is_full: bool,
+    had_no_room: bool,
 }
 
 impl Listeners {
@@ -29,15 +29,15 @@ impl Listeners {
             members: socket.parent().unwrap_or(socket).to_owned(),
             teller: Teller::default(),
             untold: Vec::new(),
-            is_full: false,
+            had_no_room: false,
         }
     }
 
     /// Sends a message. If the process does not listen, it gets the same message from the broker. Returns false if the process must
     /// first read others.
     pub(super) fn tell(&mut self, pid: u32, message: &Message) -> bool {
-        self.is_full = !self.teller.tell(&self.members, pid, &message.encode().header);
-        !self.is_full
+        self.had_no_room = !self.teller.tell(&self.members, pid, &message.encode().header);
+        !self.had_no_room
     }
 
     /// Sends an offer, like [`tell`](Self::tell). It also reports the end of the process's last Hit, because few messages fit into the
@@ -75,8 +75,8 @@ impl Listeners {
     }
 
     /// Whether a message has found no room since the last call.
-    pub(super) const fn take_full(&mut self) -> bool {
-        std::mem::replace(&mut self.is_full, false)
+    pub(super) const fn take_no_room(&mut self) -> bool {
+        std::mem::replace(&mut self.had_no_room, false)
     }
 
     /// Ends the wait when the listener of the last message has room.
@@ -129,7 +129,7 @@ mod tests {
         };
         while listeners.offer(pid, offer(None)) {}
         listeners.add_end(pid, Message::Released(Released { hit }));
-        assert!(!listeners.offer(pid, offer(None)) && listeners.take_full() && !has_room(&listeners));
+        assert!(!listeners.offer(pid, offer(None)) && listeners.take_no_room() && !has_room(&listeners));
         while answers.take().is_some() {}
         assert!(has_room(&listeners) && listeners.offer(pid, offer(None)));
         listeners.tell_ends();

@@ -83,6 +83,27 @@ fn a_server_that_speaks_first_ends_its_connection_in_order() {
     host.stop();
 }
 
+/// The client's first bytes reach the slot together with its connection, as with SSH.
+#[test]
+fn a_client_need_not_wait_for_a_server_that_speaks_first() {
+    let mut host = Host::new();
+    let (server, received) = greet(&host, 5);
+    host.start_broker(&[]);
+    host.start_worker(&["--framing", "raw", "--connect", &server]);
+    host.wait_for_slots(1);
+    let mut site = Site::of(host, &["--framing", "raw", "--server-speaks-first"]);
+    site.listener.signal(rustix::process::Signal::STOP);
+    let mut client = connect(&site.host);
+    client.write_all(b"qu").expect("the listener");
+    site.listener.signal(rustix::process::Signal::CONT);
+    assert_eq!(read(&mut client, 6), "hello\n");
+    client.write_all(b"it\n").expect("the listener");
+    assert_eq!(read_all(&mut client), "bye\n");
+    assert_eq!(received.recv().expect("a client"), "quit\n");
+    site.host.wait_for_slots(1);
+    site.stop();
+}
+
 #[test]
 fn a_server_on_another_host_speaks_first() {
     let mut cluster = Cluster::new(&["alpha", "beta"]);

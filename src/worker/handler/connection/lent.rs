@@ -32,11 +32,9 @@ impl Connection {
                 Ok(None) | Err(_) => break None,
             }
         };
-        // If the server is stopped, the client needs a new connection: only that shows the worker what is wrong.
-        let has_line_ended = self.stream.has_ended() || (self.claim.is_reused() && loan.is_ignored(now));
         let returned = match unread {
             Some(unread) => loan.take(now, unread),
-            None => match loan.turn(now, has_line_ended, &self.claim) {
+            None => match loan.turn(now, self.stream.has_ended(), &self.claim) {
                 ControlFlow::Continue(mut loan) => {
                     if let Some(at) = loan.take_output() {
                         self.report_output(at);
