@@ -40,7 +40,7 @@ def compiled(bench, source, name, *words):
 
 @contextlib.contextmanager
 def haproxy(bench, name, server):
-    """Runs HAProxy in front of a server's Unix socket. Yields the path of its own socket, and its process."""
+    """Runs HAProxy in front of a server's Unix socket. Yields the path of HAProxy's socket, and its process."""
     path, settings = bench.scratch / f"{name}.haproxy", bench.scratch / f"{name}.cfg"
     settings.write_text(HAPROXY.format(ours=path, theirs=server))
     with running("haproxy", "-db", "-f", settings) as process:

@@ -39,14 +39,14 @@ const ACCEPTS_PER_TURN_MAX: usize = 64;
 /// How many clients of ended Hits may still read their last replies. Each holds up to some hundred kilobytes.
 const LEAVING_MAX: usize = 64;
 
-/// For so long after a client went to its slot, the answers of slots do not wake the listener, if nobody needs them. The next client
+/// For so long after a client went to its slot, the answers of slots do not wake the listener, if no client needs them. The next client
 /// usually does that before.
 const ANSWERS_WAIT: Duration = Duration::from_millis(5);
 
 /// Answers wait only while there are at most so many Hits. By default, ten fit into the socket (`net.unix.max_dgram_qlen`).
 const ANSWERS_WAITING_MAX: usize = 4;
 
-/// What the last wait has found. A turn asks the kernel only for these things.
+/// The events of the last wait. A turn asks the kernel only for these things.
 #[derive(Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Found {

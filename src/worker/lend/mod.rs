@@ -148,7 +148,7 @@ impl Loan {
             self.progress = self.page.progress(word);
             let may_be_stuck = word.phase == Phase::Idle && self.lender.has_timeout();
             let is_offered = word.phase == Phase::Offered;
-            // The server may be stopped, and only a new connection shows that. So the slot gives up an old line whose offer nobody reads.
+            // The server may be stopped, and only a new connection shows that. So the slot gives up an old line whose offer no thread reads.
             let is_old = server.is_reused() && now.since(self.lender.since()) >= LOOK_EVERY;
             let is_ignored = is_old && is_offered && !self.page.has_thread();
             let unread = count_unread(&self.client);

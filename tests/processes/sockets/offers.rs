@@ -66,7 +66,7 @@ fn page_on_old_line(site: &Site) -> u32 {
 fn pages_that_follow_each_other_share_a_line_until_none_comes() {
     let site = Site::new(1, &[], &[]);
     let server = page_on_old_line(&site);
-    // The main thread, and the one that waits at the socket.
+    // The main thread, and the thread that waits at the socket.
     eventually("two threads", || {
         (fs::read_dir(format!("/proc/{server}/task")).expect("a server").count() == 2).then_some(())
     });
