@@ -153,8 +153,11 @@ impl Lease {
         }
     }
 
-    /// Stores that a client wants to withdraw its OPEN. This is too late: the slot answers the client with OPENED.
+    /// Stores that a client wants to withdraw its OPEN. This is too late, unless the slot declines it.
     pub(super) fn withdraw(&mut self, client: Peer, attempt: Attempt) {
+        if let State::Asked(pending) = &mut self.state {
+            pending.is_withdrawn |= attempt >= self.attempt;
+        }
         self.attempt = self.attempt.max(attempt);
         if self.attach() <= Attach(1) {
             self.client = Some((Attach(1), client));

@@ -399,6 +399,10 @@ impl Leasing {
         let (hit, pool, queue) = (pending.open.hit, pending.open.pool.clone(), pending.open.queue);
         Self::revoke(shared, hit);
         self.ended_hits.remove(hit);
+        if pending.is_withdrawn {
+            // The client's CLOSE has gone to the first slot, so the next one would wait for the ttl.
+            return self.redirect(shared, &pending, RefusalReason::Withdrawn);
+        }
         if self.is_stopping {
             return self.redirect(shared, &pending, RefusalReason::Leaving);
         }
@@ -500,6 +504,11 @@ impl Leasing {
         let to = lease.and_then(|lease| lease.route_to_client(head));
         if head.command == Command::Opened && is_leased {
             shared.registry.occupy(slot, head.hit);
+        } else if head.command == Command::Opened
+            && matches!(self.ended_hits.get(head.hit), Some(Outcome::Withdrawn(_)))
+        {
+            // The slot has declined an OPEN, and has accepted its repetition. No client will come.
+            shared.abandon(slot, head.hit, head.attach, String::new());
         }
         // A slot sends CLOSED to the holder first (attach number 0), and then to the attached client. The second one
         // ends the lease.

@@ -32,6 +32,8 @@ pub(super) struct PendingOpen {
     pub(super) open: Open,
     /// Whether the OPEN had a request, and was forwarded to a slot, which may run it.
     pub(super) may_run: bool,
+    /// Whether the client has withdrawn it while a slot had it. If that slot does not take it, no other one gets it.
+    pub(super) is_withdrawn: bool,
     received_at: Moment,
     ticket: Ticket,
 }
@@ -57,6 +59,7 @@ impl PendingOpen {
             ticket: (now.before(Duration::from_millis(open.waited_ms.into())), 0),
             open,
             may_run,
+            is_withdrawn: false,
             received_at: now,
         }
     }

@@ -958,6 +958,29 @@ fn add_worker(bench: &mut Bench, number: u32) {
     bench.receive(&format!("worker{number}"), register);
 }
 
+/// A slot declines if it has just got a client by its own offer.
+#[test]
+fn a_withdrawn_hit_gets_no_other_slot_if_its_slot_declines() {
+    let mut bench = in_state("Asked");
+    bench.receive("client", withdraw(1));
+    bench.out.clear();
+    bench.receive("slot", declined(1, DeclineReason::Busy, Some(key(8))));
+    assert_eq!(bench.sent(), ["PLACEMENT (Withdrawn) to client"]);
+    bench.route("slot", Command::Opened, 1);
+    assert_eq!(bench.sent(), ["CLOSE to slot"], "it has accepted the repeated OPEN");
+}
+
+#[test]
+fn a_hit_that_was_opened_again_after_its_withdrawal_gets_another_slot() {
+    let mut bench = in_state("Asked");
+    bench.receive("client", withdraw(1));
+    bench.open("client", open(1, 2));
+    bench.receive("client", withdraw(1));
+    bench.out.clear();
+    bench.receive("slot", declined(2, DeclineReason::Busy, Some(key(8))));
+    assert_eq!(bench.sent(), ["OPEN to idle"]);
+}
+
 /// Rule O3: the OPEN was on its way when the worker left.
 #[test]
 fn a_hit_gets_another_slot_if_its_slot_leaves_before_it_has_answered() {
