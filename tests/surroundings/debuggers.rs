@@ -3,6 +3,7 @@
 use std::fs;
 
 use libtest_mimic::Trial;
+use serde_json::Value;
 
 use crate::support::host::eventually;
 use crate::support::site::{Site, text};
@@ -18,7 +19,7 @@ pub(crate) fn trials() -> Vec<Trial> {
 
 /// The page waits longer than its deadline, if it has one, and the grace of the server.
 fn a_page_at_a_breakpoint_keeps_its_server() {
-    for listener in [&["--timeout", "200ms"][..], &[]] {
+    for listener in [&["--timeout", "1s"][..], &[]] {
         stop_at_a_breakpoint(listener);
     }
 }
@@ -44,6 +45,14 @@ fn stop_at_a_breakpoint(listener: &[&str]) {
     page.send(b"i");
     assert_eq!(page.progress(), (0, 0, "held by a debugger".to_owned()));
     assert_ne!(text(site.connect().ask(b"i")), pid, "a new Hit gets another server");
+    eventually(
+        "a request that is older than its deadline and the grace together",
+        || {
+            let hits = site.host.zhit(&["ping", "--hits", "--format", "json"]).run().text();
+            let is_old = |line| serde_json::from_str::<Value>(line).expect("JSON")["elapsed_ms"].as_u64() > Some(2_000);
+            hits.lines().any(is_old).then_some(())
+        },
+    );
     site.host.make_file("go");
     assert_eq!(text(page.reply()), pid);
     gdb.wait().code(0);

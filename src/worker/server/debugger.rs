@@ -12,6 +12,9 @@ use crate::protocol::Moment;
 /// How long a look stays valid. So many slots cost no more than one.
 pub(super) const LOOK_EVERY: Duration = Duration::from_millis(250);
 
+/// How long a look stays valid when a time is over. An older one would miss a breakpoint shortly before a deadline.
+const LAST_LOOK_AGE_MAX: Duration = Duration::from_millis(10);
+
 /// A server process, and its debuggers.
 #[derive(Debug)]
 pub(super) struct Debugger {
@@ -50,8 +53,12 @@ impl Debugger {
 
     /// Looks at the server.
     pub(super) fn look(&self, now: Moment) -> Debugged {
+        self.look_unless_newer(now, LOOK_EVERY)
+    }
+
+    fn look_unless_newer(&self, now: Moment, age_max: Duration) -> Debugged {
         let looks = &mut *self.looks();
-        if looks.looked_at.is_none_or(|at| now.since(at) >= LOOK_EVERY) {
+        if looks.looked_at.is_none_or(|at| now.since(at) >= age_max) {
             looks.looked_at = Some(now);
             if !looks.is_ready {
                 looks.find_started(self.pid);
@@ -64,9 +71,9 @@ impl Debugger {
         looks.found
     }
 
-    /// When a debugger last held the server, according to this look and all earlier ones.
+    /// When a debugger last held the server, according to a new look and all earlier ones.
     pub(super) fn held_at(&self, now: Moment) -> Option<Moment> {
-        self.look(now);
+        self.look_unless_newer(now, LAST_LOOK_AGE_MAX);
         self.looks().held_at
     }
 
@@ -87,5 +94,23 @@ impl Looks {
     fn find_started(&mut self, pid: u32) {
         self.started = family::started_by(pid);
         self.is_tool = Debugged::of(&self.started) != Debugged::No;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn slots_share_a_look_but_a_deadline_gets_a_new_one() {
+        let debugger = Debugger::new(std::process::id());
+        let (first, deadline) = (Moment::ZERO, Moment::ZERO + LOOK_EVERY / 2);
+        debugger.look(first);
+        debugger.look(deadline);
+        assert_eq!(debugger.looks().looked_at, Some(first));
+        assert_eq!(debugger.held_at(deadline), None);
+        assert_eq!(debugger.looks().looked_at, Some(deadline));
+        debugger.held_at(deadline + LAST_LOOK_AGE_MAX / 2);
+        assert_eq!(debugger.looks().looked_at, Some(deadline), "for the next slot");
     }
 }
