@@ -6,9 +6,9 @@ use std::process::Command;
 use std::sync::OnceLock;
 
 use libtest_mimic::Trial;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 
-use crate::support::host::{Ended, Host, Process, Start, eventually};
+use crate::support::host::{Ended, Host, Process, Start, eventually, signal};
 use crate::support::site::{Client, Reply, Site, compile, listen, text};
 use crate::{named, test};
 
@@ -423,7 +423,8 @@ impl Web {
 
 fn pages_of_a_threaded_web_server_ask_the_tcl_library() {
     let tcl = compile("cc", "examples/c/tcl.c", &["-I/usr/include/tcl", "-ltcl"]);
-    let worker = ["--grace", "1s", "--server", "--", &tcl];
+    let library = concat!("TCL_LIBRARY=", env!("CARGO_MANIFEST_DIR"), "/tests/surroundings/tcl");
+    let worker = ["--grace", "1s", "--server", "--", "env", library, &tcl];
     let mut host = Host::serving(1, &worker);
     let web = Web::start(&host);
     let counted = "13 bytes, 3 words, 2 lines\n200 ";
@@ -432,20 +433,10 @@ fn pages_of_a_threaded_web_server_ask_the_tcl_library() {
     let page = web.ask(&host, large.as_bytes());
     assert_eq!(page, "20000000 bytes, 4000000 words, 1000000 lines\n200 ");
 
-    // The server is killed after it has taken the connection of a page. Without that, the next server would count.
-    let path = host.room().join("page.sock");
-    let pid = text(Client::connect(&path).ask(b"pid"))
-        .parse()
-        .ok()
-        .and_then(Pid::from_raw);
-    let pid = pid.expect("the pid of the server");
-    host.wait_for_slots(1);
-    let page = web.start_request(&host, large.as_bytes());
-    eventually("a request of the page", || {
-        let slot = host.zhit(&["ping", "--format", "json", "alpha/w1/1"]).run();
-        slot.text().contains(r#""state":"runs""#).then_some(())
-    });
-    kill_process(pid, Signal::KILL).expect("the server is killed");
+    // The server is killed while it counts.
+    let page = web.start_request(&host, b"wait");
+    let pid = host.wait_for_file("counting").parse();
+    signal(pid.expect("the pid of the server"), Signal::KILL);
     let page = page.wait().code(0).text();
     assert_eq!(page, "The server crashed while it counted. Please try again.\n502 ");
     eventually("the next server", || {
@@ -453,6 +444,7 @@ fn pages_of_a_threaded_web_server_ask_the_tcl_library() {
     });
 
     // Another client has the only slot; then a second worker starts.
+    let path = host.room().join("page.sock");
     let mut other = Client::connect(&path);
     text(other.ask(b"pid"));
     let page = web.ask(&host, b"a text");
@@ -463,17 +455,9 @@ fn pages_of_a_threaded_web_server_ask_the_tcl_library() {
     });
     drop(other);
     let ended = web.app.end_by(Signal::TERM).died_by(Signal::TERM);
-    // How much of the request the server had read decides which of these is true.
-    let truths = [
-        "request 1 may have run without a complete answer",
-        "request 1 and later never ran",
-    ];
-    assert!(
-        truths.iter().any(|truth| ended.stderr.contains(truth)),
-        "{}",
-        ended.stderr
-    );
-    ended.says("cannot count the text: the Hit was lost: ");
+    ended
+        .says("cannot count the text: the Hit was lost: ")
+        .says("request 2 may have run without a complete answer");
     assert!(!path.exists(), "the listener removes its socket");
     host.stop();
 }
