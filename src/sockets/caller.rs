@@ -132,7 +132,10 @@ impl Caller {
         if session.outcome().is_none() && self.idle_at(session).is_some_and(|at| at <= now) {
             session.abandon(out);
             let idle = humantime::format_duration(self.idle_max.unwrap_or_default());
-            let text = format!("the Hit is over: the client sent no request for {idle}");
+            let text = match self.framing {
+                SocketFraming::Zhit => format!("the Hit is over: the client sent no request for {idle}"),
+                SocketFraming::Raw => format!("the Hit is over: neither client nor server sent anything for {idle}"),
+            };
             self.end(&over(session, Exit::Deadline, text));
         }
         if !self.is_over && (self.has_whole_reply(session) || self.last_bytes_until().is_some_and(|at| at <= now)) {

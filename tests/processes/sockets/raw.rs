@@ -287,3 +287,26 @@ fn the_log_explains_why_a_server_that_speaks_first_is_silent() {
     site.host.wait_for_slots(1);
     site.stop();
 }
+
+#[test]
+fn idle_ends_a_hit_in_which_both_sides_are_silent() {
+    let mut host = Host::new();
+    let (server, _received) = greet(&host, u64::MAX);
+    let log = host.room().join("log");
+    let log_text = log.to_str().expect("a path");
+    host.start_broker(&[]);
+    host.start_worker(&["--access-log", log_text, "--framing", "raw", "--connect", &server]);
+    host.wait_for_slots(1);
+    let site = Site::of(host, &["--framing", "raw", "--idle", "200ms"]);
+    let mut client = connect(&site.host);
+    client.write_all(b"x").expect("the listener");
+    read_all(&mut client);
+    eventually("the reason in the access log", || {
+        let lines = fs::read_to_string(&log).ok()?;
+        lines
+            .contains("neither client nor server sent anything for 200ms")
+            .then_some(())
+    });
+    site.host.wait_for_slots(1);
+    site.stop();
+}
