@@ -1,6 +1,7 @@
 //! `zhit client --listen`: its socket and options, and clients and servers that break the rules.
 
-use std::os::unix::fs::MetadataExt as _;
+use std::fs;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::os::unix::net::UnixStream;
 
 use rustix::process::{Gid, getegid, geteuid, getgroups};
@@ -115,7 +116,7 @@ fn the_flags_set_the_group_and_mode_of_the_socket() {
     let mut site = Site::new(1, &[], &["--mode", "640", "--group", &group.to_string()]);
     site.listener
         .wait_for_stderr("cannot connect to the socket; add --mode 660");
-    let found = std::fs::symlink_metadata(site.path()).expect("the socket");
+    let found = fs::symlink_metadata(site.path()).expect("the socket");
     assert_eq!((found.mode() & 0o777, found.gid()), (0o640, group));
     let path = site.path();
     let second = site.host.client(&["--listen", path.to_str().expect("a path")]).run();
@@ -124,6 +125,31 @@ fn the_flags_set_the_group_and_mode_of_the_socket() {
     let unknown = site.host.client(&["--listen", "x", "--group", "no-such-group"]).run();
     unknown.code(2).says("there is no group no-such-group");
     site.stop();
+}
+
+#[test]
+fn a_listener_says_why_it_cannot_create_its_socket() {
+    let host = Host::new();
+    let [file, dir] = ["notes", "closed"].map(|name| format!("{}/{name}", host.room().display()));
+    fs::write(&file, "my notes").expect("a file");
+    let refused = host.client(&["--listen", &file]).run();
+    refused.code(2).says("notes exists and is not a socket; move it away");
+    assert_eq!(fs::read_to_string(&file).expect("the file"), "my notes");
+
+    fs::DirBuilder::new().mode(0o500).create(&dir).expect("a directory");
+    let words = [
+        env!("CARGO_BIN_EXE_zhit"),
+        "client",
+        "--listen",
+        &format!("{dir}/socket"),
+    ];
+    // With this capability, root may write to any directory.
+    let without = ["--bounding-set=-dac_override", "--inh-caps=-dac_override"];
+    let without = if geteuid().is_root() { &without[..] } else { &[] };
+    let refused = host.run_program("setpriv", &[without, &words].concat()).run();
+    refused
+        .code(2)
+        .says("may not write to its directory; choose a directory of this user");
 }
 
 #[test]

@@ -23,23 +23,42 @@ fn make_pages(path: &Path, servers: &Mutex<BTreeSet<String>>, goes_on: &Receiver
     }
 }
 
-#[test]
-fn trouble_with_one_page_disturbs_no_other() {
-    let mut site = Site::new(CLIENTS + 2, &["--max-hits", "200"], &[]);
-    let strict = listen(&site.host, "strict", &["--idle", "200ms"]);
-    let (path, servers) = (site.path(), Mutex::default());
+/// Makes pages while `act` runs. Its argument returns how many servers have answered so far.
+fn under_load(path: &Path, act: impl FnOnce(&dyn Fn() -> usize)) {
+    let servers = &Mutex::default();
     std::thread::scope(|scope| {
         let start = |_| {
             let (sender, receiver) = channel();
-            let (path, servers) = (&path, &servers);
             scope.spawn(move || make_pages(path, servers, &receiver));
             sender
         };
         let _clients: Vec<_> = (0..CLIENTS).map(start).collect();
+        act(&|| servers.lock().expect("a lock").len());
+    });
+}
+
+#[test]
+fn each_sighup_replaces_the_server_and_disturbs_no_page() {
+    let mut site = Site::new(CLIENTS, &[], &[]);
+    under_load(&site.path(), |servers| {
+        eventually("the first server", || (servers() == 1).then_some(()));
+        for expected in 2..=4 {
+            site.host.worker().signal(Signal::HUP);
+            eventually("one more server", || (servers() == expected).then_some(()));
+        }
+    });
+    site.host.wait_for_slots(CLIENTS);
+    site.stop();
+}
+
+#[test]
+fn trouble_with_one_page_disturbs_no_other() {
+    let mut site = Site::new(CLIENTS + 2, &["--max-hits", "200"], &[]);
+    let strict = listen(&site.host, "strict", &["--idle", "200ms"]);
+    under_load(&site.path(), |servers| {
         let wait_for_servers = |why: &str| {
-            let count = || servers.lock().expect("a lock").len();
-            let before = count();
-            eventually(why, || (count() > before + 1).then_some(()));
+            let before = servers();
+            eventually(why, || (servers() > before + 1).then_some(()));
         };
         wait_for_servers("new servers after --max-hits");
 
@@ -65,7 +84,7 @@ fn trouble_with_one_page_disturbs_no_other() {
         assert_eq!((over.code, over.answered, over.maybe), (124, 1, 1), "{over:?}");
 
         site.host.worker().signal(Signal::HUP);
-        wait_for_servers("new servers after SIGHUP");
+        wait_for_servers("new servers after --max-hits, also during a reload");
     });
     site.host.wait_for_slots(CLIENTS + 2);
     strict.end_by(Signal::TERM).code(0);
