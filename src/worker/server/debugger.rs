@@ -58,6 +58,12 @@ impl Debugger {
 
     fn look_unless_newer(&self, now: Moment, age_max: Duration) -> Debugged {
         let looks = &mut *self.looks();
+        // A look at a held server takes long, and ends nothing.
+        let age_max = if looks.found == Debugged::Held {
+            LOOK_EVERY
+        } else {
+            age_max
+        };
         if looks.looked_at.is_none_or(|at| now.since(at) >= age_max) {
             looks.looked_at = Some(now);
             if !looks.is_ready {
@@ -71,7 +77,7 @@ impl Debugger {
         looks.found
     }
 
-    /// When a debugger last held the server, according to a new look and all earlier ones.
+    /// When a debugger last held the server, according to this look and all earlier ones.
     pub(super) fn held_at(&self, now: Moment) -> Option<Moment> {
         self.look_unless_newer(now, LAST_LOOK_AGE_MAX);
         self.looks().held_at
