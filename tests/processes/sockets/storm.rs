@@ -154,32 +154,39 @@ impl Victims {
         command.starts_with(server()).then_some(pid)
     }
 
+    fn worker(&mut self, is_first: bool) -> &mut Process {
+        if is_first {
+            self.host.first_worker()
+        } else {
+            self.host.worker()
+        }
+    }
+
     fn disturb(&mut self, rng: &mut Rng) {
         let is_first = rng.chance(50.0);
         let what = rng.pick(&[(5, "server"), (2, "worker"), (2, "listener"), (1, "broker")]);
         let pid = match what {
             "server" => self.last_server(),
-            "worker" => Some(
-                if is_first {
-                    self.host.first_worker()
-                } else {
-                    self.host.worker()
-                }
-                .pid(),
-            ),
+            "worker" => Some(self.worker(is_first).pid()),
             "listener" => Some(self.listeners[usize::from(is_first)].pid()),
             _ => self.host.elected_broker(),
         };
         let Some(pid) = pid else { return };
         if rng.chance(40.0) {
+            eprintln!("SIGSTOP for the {what} {pid}");
             try_signal(pid, Signal::STOP);
             self.stopped.push((clock::now() + rng.millis(STOPPED_MS), pid));
             return;
         }
         if what == "worker" && rng.chance(30.0) {
-            try_signal(pid, Signal::HUP);
+            // Like every program, a worker that has just started dies of SIGHUP, because it has no handlers for signals yet.
+            if self.worker(is_first).has_logged() {
+                eprintln!("SIGHUP for the {what} {pid}");
+                try_signal(pid, Signal::HUP);
+            }
             return;
         }
+        eprintln!("SIGKILL for the {what} {pid}");
         self.stopped.retain(|(_, stopped)| *stopped != pid);
         match what {
             "worker" => {

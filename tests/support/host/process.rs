@@ -22,6 +22,9 @@ pub(crate) const SLACK: Duration = Duration::from_secs(4);
 /// A timeout for flags that is longer than any test. So if a process ends, it has another reason.
 pub(crate) const NEVER: &str = "1h";
 
+/// A timeout for flags that passes in a test, but that healthy processes must meet, also on a busy machine.
+pub(crate) const AMPLE: &str = "2s";
+
 /// Pause between two checks of a condition.
 const CHECK_PAUSE: Duration = Duration::from_millis(4);
 
@@ -281,6 +284,10 @@ impl Process {
                 _ => kill_process(pid, signal).expect("cannot signal a child process"),
             }
         }
+    }
+
+    pub(crate) fn has_logged(&self) -> bool {
+        self.stderr.output().count > 0
     }
 
     /// Waits until stderr contains this text.
