@@ -11,9 +11,9 @@ const TOP: &str = env!("CARGO_MANIFEST_DIR");
 /// The name of the previous program. Both programs are in one directory, so the names must differ.
 const NAME: &str = "zhit-previous";
 
-/// The tests in our Cargo.toml. The previous release gets empty ones: if a test is built, its libraries have the same
+/// The test that our Cargo.toml names. The previous release gets an empty one: if a test is built, its libraries have the same
 /// features as here, and are not compiled again.
-const TESTS: [&str; 2] = ["fault_points", "surroundings"];
+const TEST: &str = "surroundings";
 
 /// Returns the path of the previous program, or the reason why this machine cannot build it.
 ///
@@ -81,9 +81,7 @@ fn sources(commit: &str) -> Result<PathBuf, String> {
     symlink(Path::new(TOP).join("libzmq"), tree.join("libzmq")).expect("cannot link libzmq");
     fs::remove_dir_all(tree.join("tests")).expect("cannot remove the tests of the previous release");
     fs::create_dir(tree.join("tests")).expect("cannot create a directory");
-    for test in TESTS {
-        fs::write(tree.join(format!("tests/{test}.rs")), "fn main() {}").expect("cannot write an empty test");
-    }
+    fs::write(tree.join(format!("tests/{TEST}.rs")), "fn main() {}").expect("cannot write an empty test");
     fs::rename(tree, &place).expect("cannot rename the source directory");
     Ok(place)
 }
