@@ -24,6 +24,7 @@ pub(crate) fn trials() -> Vec<Trial> {
             &["root", "setpriv"],
             members_of_the_group_use_the_services_without_a_setting,
         ),
+        test(&["root", "setpriv"], a_listener_says_that_it_may_not_create_its_socket),
     ]
 }
 
@@ -113,4 +114,19 @@ fn members_of_the_group_use_the_services_without_a_setting() {
     let expected =
         "World\nWorld\nWorld\n1\n1\n1\nanother user: 4\nafter chmod: 4\nWorld\nmine\nno broker is running there\n";
     assert_eq!(ended.text(), expected, "{}", ended.stderr);
+}
+
+fn a_listener_says_that_it_may_not_create_its_socket() {
+    let host = Host::new();
+    let dir = host.room().join("theirs");
+    fs::create_dir(&dir).expect("a directory");
+    chown(&dir, Some(OTHER), Some(OTHER)).expect("another owner");
+    // With this capability, root may write to any directory.
+    let without = ["--bounding-set=-dac_override", "--inh-caps=-dac_override"];
+    let words = [&without[..], &[env!("CARGO_BIN_EXE_zhit"), "client", "--listen"]].concat();
+    let refused = host.run_program("setpriv", &words).arg(dir.join("socket")).run();
+    refused
+        .code(2)
+        .says("may not write to its directory; choose a directory of this user");
+    host.stop();
 }

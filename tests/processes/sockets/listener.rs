@@ -1,7 +1,7 @@
 //! `zhit client --listen`: its socket and options, and clients and servers that break the rules.
 
 use std::fs;
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::net::UnixStream;
 
 use rustix::process::{Gid, getegid, geteuid, getgroups};
@@ -128,28 +128,14 @@ fn the_flags_set_the_group_and_mode_of_the_socket() {
 }
 
 #[test]
-fn a_listener_says_why_it_cannot_create_its_socket() {
+fn a_listener_does_not_replace_a_file() {
     let host = Host::new();
-    let [file, dir] = ["notes", "closed"].map(|name| format!("{}/{name}", host.room().display()));
+    let file = host.room().join("notes");
     fs::write(&file, "my notes").expect("a file");
-    let refused = host.client(&["--listen", &file]).run();
+    let refused = host.client(&["--listen"]).arg(&file).run();
     refused.code(2).says("notes exists and is not a socket; move it away");
     assert_eq!(fs::read_to_string(&file).expect("the file"), "my notes");
-
-    fs::DirBuilder::new().mode(0o500).create(&dir).expect("a directory");
-    let words = [
-        env!("CARGO_BIN_EXE_zhit"),
-        "client",
-        "--listen",
-        &format!("{dir}/socket"),
-    ];
-    // With this capability, root may write to any directory.
-    let without = ["--bounding-set=-dac_override", "--inh-caps=-dac_override"];
-    let without = if geteuid().is_root() { &without[..] } else { &[] };
-    let refused = host.run_program("setpriv", &[without, &words].concat()).run();
-    refused
-        .code(2)
-        .says("may not write to its directory; choose a directory of this user");
+    host.stop();
 }
 
 #[test]
