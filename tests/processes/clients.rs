@@ -42,14 +42,13 @@ fn a_queued_client_reports_that_nothing_ran_if_its_broker_exits() {
 /// In `zhit client x | less`, the reply has arrived long before the user reads it.
 #[test]
 fn a_client_prints_a_received_reply_after_its_slot_and_broker_have_exited() {
-    let mut host = Host::with_script(1, &["--grace", "0s"], "head -c 3000000 /dev/zero");
+    let script = "echo started > $ROOM/started; head -c 3000000 /dev/zero";
+    let mut host = Host::with_script(1, &["--grace", "0s"], script);
     let reads = "set -o pipefail; $0 client --ttl 1s x | { until [ -e $ROOM/read ]; do sleep 0.05; done; wc -c; }";
     let reader = host
         .run_program("bash", &["-c", reads, env!("CARGO_BIN_EXE_zhit")])
         .start();
-    host.wait_for("a leased slot", |pong| {
-        pong.workers.iter().any(|worker| worker.busy == 1)
-    });
+    host.wait_for_file("started");
     host.wait_for_slots(1);
     host.take_worker().end_by(Signal::TERM).code(0);
     host.take_broker().end_by(Signal::TERM).code(0);

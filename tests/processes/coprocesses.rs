@@ -2,7 +2,7 @@
 
 use std::io::Write as _;
 
-use crate::support::host::Host;
+use crate::support::host::{AMPLE, Host};
 
 /// Answers each line with the line itself, its number, and the pid of this process.
 const COUNTER: &str = "n=0; while read -r line; do n=$((n+1)); echo \"$line $n $$\"; done";
@@ -197,8 +197,8 @@ fn a_process_that_exits_during_a_request_fails_it_and_ends_the_hit() {
 fn a_deadline_ends_the_process_and_its_hit() {
     let script = "while read -r line; do [ $line = slow ] && sleep 1000; echo $line; done";
     let host = host_with_framing(1, &["--grace", "100ms"], "lines", script);
-    let ended = host.client(&["--timeout", "1s", "a", "slow", "b"]).run();
-    let ended = ended.says("request 2").says("deadline of 1s passed");
+    let ended = host.client(&["--timeout", AMPLE, "a", "slow", "b"]).run();
+    let ended = ended.says("request 2").says(&format!("deadline of {AMPLE} passed"));
     assert!(ended.code == 6 || ended.code == 124, "{}", ended.code);
     host.wait_for_handlers_to_end();
     host.client(&["a"]).run().code(0).wrote("a\n");

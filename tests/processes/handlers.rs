@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::support::host::{Host, Process, eventually};
+use crate::support::host::{AMPLE, Host, Process, eventually};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -180,7 +180,7 @@ fn a_deadline_ends_the_handler_and_gives_exit_code_124() {
 #[test]
 fn each_request_has_its_own_deadline() {
     let host = Host::with_script(1, &[], "[ $ZHIT_SEQ != 2 ] || exec sleep 100; cat");
-    let ended = host.client(&["--timeout", "1s", "a", "b", "c"]).run().code(124);
+    let ended = host.client(&["--timeout", AMPLE, "a", "b", "c"]).run().code(124);
     ended.wrote("a\nc\n").says("request 2");
     host.stop();
 }
@@ -189,7 +189,7 @@ fn each_request_has_its_own_deadline() {
 fn a_handler_that_ignores_sigterm_is_killed_after_the_grace() {
     let script = "trap '' TERM; echo started > $ROOM/started; while :; do sleep 0.05; done";
     let host = Host::with_script(1, &["--grace", "500ms"], script);
-    let ended = host.client(&["--timeout", "500ms", "x"]).run().code(124).wrote("");
+    let ended = host.client(&["--timeout", AMPLE, "x"]).run().code(124).wrote("");
     ended.says("asked to stop, killed 500ms later");
     host.wait_for_handlers_to_end();
     host.wait_for_slots(1);

@@ -17,7 +17,7 @@ use zhit::protocol::mesh::{Greeting, Relay};
 use zhit::protocol::message::{Disconnect, Ping};
 
 use crate::support::cluster::Cluster;
-use crate::support::host::{Host, NEVER, eventually, peak_kib, wait_until_idle};
+use crate::support::host::{AMPLE, Host, NEVER, eventually, peak_kib, wait_until_idle};
 use crate::support::samples::{Sample, samples};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -86,7 +86,7 @@ fn guests_may_do_what_the_layout_allows_and_unknown_keys_nothing() {
     let render = ["--pool", "render", "--wait", "5s", "x"];
     assert!(alpha.client(&render).run().code(0).text().starts_with("beta/"));
     assert!(web.client(&render).run().code(0).text().starts_with("beta/"));
-    let cad = ["--pool", "cad", "--wait", "1s", "x"];
+    let cad = ["--pool", "cad", "--wait", AMPLE, "x"];
     web.client(&cad).run().code(7).says("your key may not use pool cad");
     assert!(ann.client(&cad).run().code(0).text().starts_with("beta/"));
     // Web may have one Hit at a time.

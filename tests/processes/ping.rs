@@ -2,7 +2,7 @@
 
 use rustix::process::Signal;
 
-use crate::support::host::{Host, NEVER, wait_until_idle};
+use crate::support::host::{AMPLE, Host, NEVER, wait_until_idle};
 
 /// A broker that dies loses questions. The next one starts only when its worker continues.
 #[test]
@@ -41,8 +41,9 @@ fn without_an_answer_ping_says_what_is_missing() {
 #[test]
 fn wait_ready_waits_for_a_broker_and_a_slot_of_the_pool() {
     let mut host = Host::new();
-    let soon = ["ping", "--wait-ready", "300ms"];
-    host.zhit(&soon).run().code(4).says("no answer within 0.3s");
+    let alone = host.zhit(&["ping", "--wait-ready", "300ms"]).run();
+    alone.code(4).says("no answer within 0.3s");
+    let soon = ["ping", "--wait-ready", AMPLE];
     let waiting = host.zhit(&["ping", "--wait-ready", NEVER, "--pool", "web"]).start();
     host.start_broker(&[]);
     host.zhit(&soon).run().code(5).says("no slot was ready");

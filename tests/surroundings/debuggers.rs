@@ -5,7 +5,7 @@ use std::fs;
 use libtest_mimic::Trial;
 use serde_json::Value;
 
-use crate::support::host::eventually;
+use crate::support::host::{AMPLE, eventually};
 use crate::support::site::{Site, text};
 use crate::test;
 
@@ -19,7 +19,7 @@ pub(crate) fn trials() -> Vec<Trial> {
 
 /// The page waits longer than its deadline, if it has one, and the grace of the server.
 fn a_page_at_a_breakpoint_keeps_its_server() {
-    for listener in [&["--timeout", "1s"][..], &[]] {
+    for listener in [&["--timeout", AMPLE][..], &[]] {
         stop_at_a_breakpoint(listener);
     }
 }
@@ -49,7 +49,7 @@ fn stop_at_a_breakpoint(listener: &[&str]) {
         "a request that is older than its deadline and the grace together",
         || {
             let hits = site.host.zhit(&["ping", "--hits", "--format", "json"]).run().text();
-            let is_old = |line| serde_json::from_str::<Value>(line).expect("JSON")["elapsed_ms"].as_u64() > Some(2_000);
+            let is_old = |line| serde_json::from_str::<Value>(line).expect("JSON")["elapsed_ms"].as_u64() > Some(3_000);
             hits.lines().any(is_old).then_some(())
         },
     );

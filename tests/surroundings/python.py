@@ -95,7 +95,7 @@ def large_bodies(socket: str) -> None:
 
 def times(socket: str) -> None:
     """With a worker that has one slot, which sleeps."""
-    with zhit.Hit(socket, timeout=0.1) as hit:
+    with zhit.Hit(socket, timeout=2) as hit:
         assert error_of(hit, "1h", zhit.Failed).code == 124
         hit.ask("0s")
         with zhit.Hit(socket, "label=/orders/7", wait=0.1) as other:

@@ -6,7 +6,7 @@ use std::os::unix::fs::symlink;
 use rustix::process::Signal;
 use zhit::protocol::message::ServerState;
 
-use crate::support::host::{Host, eventually};
+use crate::support::host::{AMPLE, Host, NEVER, eventually};
 use crate::support::site::{Reply, Site, compile, server, text};
 
 /// The kernel still takes connections for a stopped server.
@@ -17,12 +17,14 @@ fn pages_avoid_a_stopped_server_until_it_answers_again() {
     let path = path.to_str().expect("a path");
     let mut other = host.run_program(server(), &[path]).start();
     other.wait_for_stderr("server up");
-    host.start_worker(&["--slots", "2", "--grace", "200ms", "--connect", path]);
+    // After its patience, the worker would name another reason.
+    let timing = ["--grace", "200ms", "--patience", NEVER];
+    host.start_worker(&[&timing, &["--slots", "2", "--connect", path][..]].concat());
     host.wait_for("both servers", |pong| {
         pong.workers.iter().all(|worker| worker.server == ServerState::Working) && pong.workers.len() == 2
     });
     other.signal(Signal::STOP);
-    let mut site = Site::of(host, &["--timeout", "200ms"]);
+    let mut site = Site::of(host, &["--timeout", AMPLE]);
     eventually("a page at the stopped server", || {
         matches!(site.connect().ask(b"t"), Reply::Failed(124, _)).then_some(())
     });

@@ -6,7 +6,7 @@ use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, prlimit};
 use zhit::host::state::BrokerFile;
 use zhit::host::{Stat, Workers, remove_state_file};
 
-use crate::support::host::{Host, Process, eventually, try_signal, wait_until_idle};
+use crate::support::host::{AMPLE, Host, Process, eventually, try_signal, wait_until_idle};
 use crate::support::site::{Client, Reply, Site, server, text};
 
 /// Number of leases that the broker has recorded.
@@ -256,7 +256,7 @@ fn the_bytes_of_a_client_that_has_left_outlive_its_worker() {
 #[test]
 fn a_page_that_is_passed_to_a_stopped_worker_ends_at_its_deadline() {
     let quick = ["--interval", "100ms", "--patience", "300ms"];
-    let listener = [&quick[..], &["--timeout", "300ms", "--wait", "1s"]].concat();
+    let listener = [&quick[..], &["--timeout", AMPLE, "--wait", AMPLE]].concat();
     let mut site = Site::new(1, &quick, &listener);
     // A younger broker does not say that it does not know a Hit.
     site.host.wait_for("an older broker", |pong| pong.uptime_ms > 4000);

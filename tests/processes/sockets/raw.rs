@@ -8,7 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 use crate::support::cluster::Cluster;
-use crate::support::host::{Host, eventually};
+use crate::support::host::{AMPLE, Host, eventually};
 use crate::support::site::{Site, listen};
 
 /// Starts a server that greets each client, reads `wanted` bytes or up to the end, and says goodbye. The receiver gets
@@ -297,14 +297,14 @@ fn idle_ends_a_hit_in_which_both_sides_are_silent() {
     host.start_broker(&[]);
     host.start_worker(&["--access-log", log_text, "--framing", "raw", "--connect", &server]);
     host.wait_for_slots(1);
-    let site = Site::of(host, &["--framing", "raw", "--idle", "200ms"]);
+    let site = Site::of(host, &["--framing", "raw", "--idle", AMPLE]);
     let mut client = connect(&site.host);
     client.write_all(b"x").expect("the listener");
     read_all(&mut client);
     eventually("the reason in the access log", || {
         let lines = fs::read_to_string(&log).ok()?;
         lines
-            .contains("neither client nor server sent anything for 200ms")
+            .contains(&format!("neither client nor server sent anything for {AMPLE}"))
             .then_some(())
     });
     site.host.wait_for_slots(1);

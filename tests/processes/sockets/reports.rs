@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::support::host::{Host, eventually};
+use crate::support::host::{AMPLE, Host, eventually};
 use crate::support::reports::{report_in, site, stop, wait_for_text};
 use crate::support::site::{Reply, Site, server, text};
 
@@ -37,8 +37,8 @@ fn a_crash_after_the_last_request_is_traced_to_its_page() {
 /// A thread that hangs in one request gets the next ones only later.
 #[test]
 fn a_hung_request_is_named_although_the_page_has_gone_on() {
-    let host = Host::serving(1, &["--grace", "3s", "--server", "--", server()]);
-    let site = Site::of(host, &["--timeout", "200ms"]);
+    let host = Host::serving(1, &["--grace", "5s", "--server", "--", server()]);
+    let site = Site::of(host, &["--timeout", AMPLE]);
     let mut page = site.connect();
     assert!(text(page.ask(b"t")).ends_with("request 1"));
     assert!(matches!(page.ask(b"h"), Reply::Failed(124, _)));

@@ -8,7 +8,7 @@ use std::net::TcpListener;
 use rustix::process::{Pid, Signal, kill_process};
 use zhit::protocol::message::ServerState;
 
-use crate::support::host::{Host, NEVER, eventually};
+use crate::support::host::{AMPLE, Host, NEVER, eventually};
 use crate::support::site::{Client, Reply, Site, server, text};
 
 #[test]
@@ -51,11 +51,11 @@ fn a_signal_for_the_server_starts_no_thread() {
 
 #[test]
 fn a_deadline_ends_a_call_and_a_hung_call_ends_its_hit() {
-    let site = Site::new(1, &[], &["--timeout", "500ms"]);
+    let site = Site::new(1, &[], &["--timeout", AMPLE]);
     let mut client = site.connect();
     assert!(text(client.ask(b"t")).ends_with("request 1"));
     // After the deadline, zhit cancels the request, and the server stops.
-    let late = Reply::Failed(124, "the deadline of 500ms passed".to_owned());
+    let late = Reply::Failed(124, format!("the deadline of {AMPLE} passed"));
     assert_eq!(client.ask(b"c"), late);
     assert!(text(client.ask(b"t")).ends_with("request 3"));
     // This call does not stop.
@@ -163,7 +163,7 @@ fn a_worker_can_connect_to_a_running_server() {
 
 #[test]
 fn an_idle_hit_ends_and_a_silent_connection_has_no_slot() {
-    let site = Site::new(1, &[], &["--idle", "300ms"]);
+    let site = Site::new(1, &[], &["--idle", AMPLE]);
     let _silent = site.connect();
     let mut client = site.connect();
     assert!(text(client.ask(b"t")).ends_with("request 1"));
@@ -188,13 +188,13 @@ fn progress_reaches_the_client() {
 /// One client exceeds its deadline in the middle of a request, one closes its connection, and one closes its writing side.
 #[test]
 fn an_incomplete_request_never_runs() {
-    let mut site = Site::new(2, &[], &["--timeout", "300ms"]);
+    let mut site = Site::new(2, &[], &["--timeout", AMPLE]);
     let part = b"D\0\0\0\x06lwrong";
     let mut late = site.connect();
     late.write_raw(part);
     assert_eq!(
         late.reply(),
-        Reply::Failed(124, "the deadline of 300ms passed".to_owned())
+        Reply::Failed(124, format!("the deadline of {AMPLE} passed"))
     );
     assert_eq!(late.over().code, 6);
     let mut disconnected = site.connect();
@@ -213,7 +213,7 @@ fn an_incomplete_request_never_runs() {
 
 #[test]
 fn silent_connections_do_not_count_towards_the_limit() {
-    let site = Site::new(2, &[], &["--limit", "1", "--idle", "300ms"]);
+    let site = Site::new(2, &[], &["--limit", "1", "--idle", AMPLE]);
     let _silent: Vec<Client> = (0..5).map(|_| site.connect()).collect();
     let mut first = site.connect();
     assert!(text(first.ask(b"t")).ends_with("request 1"));

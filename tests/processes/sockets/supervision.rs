@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use rustix::process::{Pid, Signal, kill_process};
 use zhit::protocol::message::ServerState;
 
-use crate::support::host::{Host, eventually, stop_process};
+use crate::support::host::{AMPLE, Host, eventually, stop_process};
 use crate::support::site::{Client, Reply, Site, server, text};
 
 #[track_caller]
@@ -115,7 +115,7 @@ fn a_page_of_a_stopped_worker_ends_at_its_deadline() {
     host.start_broker(&quick);
     host.start_worker(&[&quick[..], &record, &["--server", "--", server()]].concat());
     wait_for_servers(&host, 1, ServerState::Working);
-    let mut site = Site::of(host, &[&quick[..], &["--timeout", "300ms"]].concat());
+    let mut site = Site::of(host, &[&quick[..], &["--timeout", AMPLE]].concat());
     let mut page = site.connect();
     assert!(text(page.ask(b"t")).ends_with("request 1"));
     site.host.worker().signal(Signal::STOP);

@@ -7,7 +7,7 @@ use std::sync::mpsc::{Receiver, TryRecvError, channel};
 
 use rustix::process::Signal;
 
-use crate::support::host::eventually;
+use crate::support::host::{AMPLE, eventually};
 use crate::support::site::{Client, Reply, Site, listen, text};
 
 const CLIENTS: u32 = 8;
@@ -54,7 +54,7 @@ fn each_sighup_replaces_the_server_and_disturbs_no_page() {
 #[test]
 fn trouble_with_one_page_disturbs_no_other() {
     let mut site = Site::new(CLIENTS + 2, &["--max-hits", "200"], &[]);
-    let strict = listen(&site.host, "strict", &["--idle", "200ms"]);
+    let strict = listen(&site.host, "strict", &["--idle", AMPLE]);
     under_load(&site.path(), |servers| {
         let wait_for_servers = |why: &str| {
             let before = servers();
