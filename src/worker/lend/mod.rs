@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
 use rustix::event::{PollFd, PollFlags, Timespec};
+use rustix::io::Errno;
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, Shutdown};
 
 use self::answered::Reader;
@@ -116,9 +117,11 @@ impl Loan {
         rights.push(SendAncillaryMessage::ScmRights(&fds));
         let pieces = [&options[..], &offer, &first].map(IoSlice::new);
         let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
-        // This fails if the server has died, or if too many connections wait for it.
-        if rustix::net::sendmsg(line, &pieces, &mut rights, flags).is_err() {
-            return Err(client);
+        match rustix::net::sendmsg(line, &pieces, &mut rights, flags) {
+            // If the server has died, the loan ends with the line. So the request stays in the connection, and can move to another server.
+            Ok(_) | Err(Errno::PIPE | Errno::CONNRESET) => {}
+            // For example, too many connections wait for the server.
+            Err(_) => return Err(client),
         }
         let mut lender = Lender::new(now, word, terms.timeout, terms.idle_max);
         if !must_look {
@@ -369,6 +372,10 @@ mod tests {
     /// A loan that begins now. Its server does nothing.
     fn loan(now: Moment, memory: &Memory, client: UnixStream) -> Loan {
         let (line, _server) = UnixStream::pair().unwrap();
+        loan_over(&line, now, memory, client)
+    }
+
+    fn loan_over(line: &UnixStream, now: Moment, memory: &Memory, client: UnixStream) -> Loan {
         let terms = Terms {
             slot: SlotId {
                 worker: WorkerId(1),
@@ -378,7 +385,7 @@ mod tests {
             timeout: Some(TIMEOUT),
             idle_max: None,
         };
-        Loan::offer(now, &line, memory, client.into(), terms).unwrap()
+        Loan::offer(now, line, memory, client.into(), terms).unwrap()
     }
 
     /// Otherwise its deadline would count from the last request, and could be over already.
@@ -390,6 +397,21 @@ mod tests {
         memory::tests::begin_and_give_back(&memory, 1, at(20));
         let returned = loan.take(at(21), Bytes::from_static(&[Phase::Run as u8]));
         assert_eq!((returned.end.begun, returned.since), (Some(true), at(20)));
+    }
+
+    /// A slot can get the old line of a server before the worker has noticed that server's death.
+    #[test]
+    fn an_offer_to_a_dead_server_leaves_the_request_in_the_connection() {
+        let (memory, _descriptor) = Memory::new(1).unwrap();
+        let (client, mut peer) = UnixStream::pair().unwrap();
+        peer.write_all(b"E\0\0\0\x01t").unwrap();
+        let (line, thread) = UnixStream::pair().unwrap();
+        thread.shutdown(std::net::Shutdown::Both).unwrap();
+        let server = Claim::elsewhere(ServerAddress::Path("/run/server".into()));
+        let loan = loan_over(&line, at(10), &memory, client);
+        let returned = loan.turn(at(10), true, &server).break_value().unwrap();
+        assert_eq!((returned.cause, returned.is_taken), (Some(Cause::LineEnded), false));
+        assert_eq!(copy_first_bytes(&returned.client).len(), 6, "nothing was read");
     }
 
     #[test]
