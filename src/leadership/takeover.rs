@@ -11,10 +11,14 @@ use crate::host::signals::Stop;
 use crate::host::state::BrokerState;
 use crate::host::{HeldProcess, HeldRole, HostLock, Role, RuntimeDir, RuntimeError, Waker, clock};
 use crate::net::{Interest, Poll};
+use crate::protocol::Term;
 use crate::term::exit::Failure;
 
 /// How long the current broker may take to exit after a signal. It does not wait for Hits, so milliseconds suffice.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Most brokers that one takeover ends. There is more than one only if a worker has started another one meanwhile (rule L4).
+const ENDED_MAX: usize = 3;
 
 /// Pause between two attempts to lock a byte of the lock file.
 const RETRY_PAUSE: Duration = Duration::from_millis(2);
@@ -55,11 +59,11 @@ pub fn become_broker(
     };
     let began_at = clock::now();
     // The kernel does not report when another process releases a lock, so this polls.
-    let wait = |reason: String| -> Result<(), Failure> {
+    let wait = |waited: Duration, reason: String| -> Result<(), Failure> {
         if stop.stage() > 0 {
             return Err("cannot become the broker: stopped by a signal before the current broker has exited".into());
         }
-        if clock::now().since(began_at) >= EXIT_TIMEOUT {
+        if waited >= EXIT_TIMEOUT {
             let advice = "to kill the current broker: zhit broker --takeover --force";
             return Err(format!("cannot become the broker: {reason}; {advice}").into());
         }
@@ -68,28 +72,37 @@ pub fn become_broker(
         poll.wait(Some(RETRY_PAUSE))?;
         Ok(())
     };
-    // While this process has a starter's byte, no worker starts a broker.
+    // While this process has a starter's byte, workers do not start a broker at once.
     let _starter_byte = loop {
-        match lock.try_starter_byte(clock::now().since(began_at).as_secs())? {
+        let waited = clock::now().since(began_at);
+        match lock.try_starter_byte(waited.as_secs())? {
             Some(byte) => break byte,
-            None => wait("another process is starting a broker".to_owned())?,
+            None => wait(waited, "another process is starting a broker".to_owned())?,
         }
     };
-    let mut has_signalled = false;
+    let mut ended: Vec<(u32, Option<Term>)> = Vec::new();
+    let mut signalled_at = began_at;
     loop {
+        let now = clock::now();
         if let Some(role) = lock.try_take(Role::BROKER)? {
             return Ok(Some(role));
         }
-        has_signalled = has_signalled || end_broker(takeover, dir, lock)?;
-        wait(format!("the current broker has not exited ({})", describe(dir)?.0))?;
+        // Only after a new broker has recorded its term does the state file show whether it was started by hand.
+        let term = BrokerState::read(dir)?.map(|state| state.term);
+        let is_new = |pid: &u32| ended.len() < ENDED_MAX && ended.iter().all(|old| old.0 != *pid && old.1 != term);
+        if let Some(pid) = lock.process_with(Role::BROKER)?.filter(is_new)
+            && end_broker(pid, takeover, dir, lock)?
+        {
+            ended.push((pid, term));
+            signalled_at = clock::now();
+        }
+        let reason = format!("the current broker has not exited ({})", describe(dir)?.0);
+        wait(now.since(signalled_at), reason)?;
     }
 }
 
-/// Sends a signal to the current broker. Returns `false` if there is none.
-fn end_broker(takeover: Takeover, dir: &RuntimeDir, lock: HostLock) -> Result<bool, Failure> {
-    let Some(pid) = lock.process_with(Role::BROKER)? else {
-        return Ok(false);
-    };
+/// Sends a signal to the broker with this process number. Returns `false` if that process is no longer the broker.
+fn end_broker(pid: u32, takeover: Takeover, dir: &RuntimeDir, lock: HostLock) -> Result<bool, Failure> {
     let process = match pid {
         0 => Err(io::Error::other("it runs in another container")),
         pid => HeldProcess::open(pid),

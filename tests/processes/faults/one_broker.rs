@@ -3,10 +3,10 @@
 use std::fs;
 use std::os::unix::fs::FileExt as _;
 
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal};
 
 use super::WAITS_FOR_GO;
-use crate::support::host::{Host, eventually, signal};
+use crate::support::host::{Host, eventually, signal, stop_process};
 use zhit::protocol::Term;
 
 fn term(host: &Host) -> Term {
@@ -75,20 +75,40 @@ fn only_force_replaces_a_stopped_broker() {
     host.stop();
 }
 
-/// Rule L6: otherwise workers would start a broker a few milliseconds after the kill.
+/// Rule L6: otherwise workers would start a broker a few milliseconds after the kill. Each round has a new host, because workers pause
+/// after several deaths.
 #[test]
 fn a_forced_takeover_leaves_no_time_for_another_broker() {
-    let mut host = host_with_elected_broker("cat");
-    host.start_worker(&["--slots", "1", "--", "cat"]);
-    host.start_worker(&["--slots", "1", "--", "cat"]);
     for _ in 0..5 {
-        let mut forced = host.zhit(&["broker", "--takeover", "--force"]).start();
+        let mut host = host_with_elected_broker("cat");
+        host.start_worker(&["--slots", "1", "--", "cat"]);
+        host.start_worker(&["--slots", "1", "--", "cat"]);
+        host.wait_for_slots(4);
+        let forced = host.zhit(&["broker", "--takeover", "--force"]).start();
         let pid = forced.pid();
         host.wait_for("the broker that has taken over", |pong| pong.pid == pid);
-        forced.signal(Signal::KILL);
-        forced.wait().code(137);
+        let log = forced.end_by(Signal::KILL).stderr;
+        assert_eq!(log.matches("ending the current broker").count(), 1, "{log}");
         host.wait_for("an elected broker", |pong| pong.pid != pid);
+        host.stop();
     }
+}
+
+/// By rule L4, a worker does not wait for a takeover that is slow.
+#[test]
+fn a_takeover_also_ends_a_broker_that_has_started_meanwhile() {
+    let host = host_with_elected_broker("cat");
+    let first = host.elected_broker().expect("a broker");
+    stop_process(Pid::from_raw(first.cast_signed()).expect("a pid"));
+    let mut takeover = host.zhit(&["broker", "--takeover"]).start();
+    let pid = takeover.pid();
+    takeover.wait_for_stderr("ending the current broker");
+    stop_process(Pid::from_raw(pid.cast_signed()).expect("a pid"));
+    signal(first, Signal::KILL);
+    host.wait_for("the worker's next broker", |pong| pong.pid != first);
+    takeover.signal(Signal::CONT);
+    host.wait_for("the broker that has taken over", |pong| pong.pid == pid);
+    takeover.end_by(Signal::TERM).code(0);
     host.stop();
 }
 
