@@ -7,6 +7,7 @@ use rustix::process::{Pid, Signal};
 
 use super::WAITS_FOR_GO;
 use crate::support::host::{Host, eventually, signal, stop_process};
+use zhit::host::HostLock;
 use zhit::protocol::Term;
 
 fn term(host: &Host) -> Term {
@@ -104,6 +105,8 @@ fn a_takeover_also_ends_a_broker_that_has_started_meanwhile() {
     let pid = takeover.pid();
     takeover.wait_for_stderr("ending the current broker");
     stop_process(Pid::from_raw(pid.cast_signed()).expect("a pid"));
+    let lock = HostLock::open(&host.open_dir()).expect("the lock file");
+    assert!(lock.has_starter().expect("its locks"), "rule L6");
     signal(first, Signal::KILL);
     host.wait_for("the worker's next broker", |pong| pong.pid != first);
     takeover.signal(Signal::CONT);
