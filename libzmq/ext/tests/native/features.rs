@@ -232,8 +232,8 @@ fn descriptors_are_closed_on_exec_and_eventfds_are_used() {
         })
         .collect();
 
-    let mut kinds = BTreeSet::new();
-    for (number, target) in descriptors().difference(&inherited) {
+    let open = descriptors();
+    for (number, target) in open.difference(&inherited) {
         let Ok(info) = fs::read_to_string(format!("/proc/self/fdinfo/{number}")) else {
             continue; // Closed since: it belonged to another test, or to the listing of the directory.
         };
@@ -245,15 +245,13 @@ fn descriptors_are_closed_on_exec_and_eventfds_are_used() {
             .trim();
         let flags = u32::from_str_radix(flags, 8).expect("the flags are not an octal number");
         assert_eq!(flags & O_CLOEXEC, O_CLOEXEC, "{number} is {target}, flags {flags:o}");
-        // The targets are `socket:[123]`, with the number of the socket, or a kind such as `anon_inode:[eventfd]`.
-        kinds.insert(if target.starts_with("socket:") {
-            "socket".to_owned()
-        } else {
-            target
-        });
     }
-    for wanted in ["socket", "anon_inode:[eventfd]", "anon_inode:[eventpoll]"] {
-        assert!(kinds.contains(wanted), "no {wanted} in {kinds:?}");
+    // This looks at all descriptors: a new eventfd can have the number and the target of one that another test has closed.
+    for kind in ["socket:", "anon_inode:[eventfd]", "anon_inode:[eventpoll]"] {
+        let has_kind = open
+            .iter()
+            .any(|(_, target)| target.to_string_lossy().starts_with(kind));
+        assert!(has_kind, "no {kind} in {open:?}");
     }
     drop(dealers);
 }
