@@ -7,7 +7,10 @@
 //! the handler whose pipes it holds, or to the only handler that can have started it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::Read as _;
 use std::os::fd::BorrowedFd;
+use std::os::unix::fs::FileExt as _;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
@@ -30,6 +33,9 @@ const OWNER: &str = "ZHIT_OWNER";
 
 /// How long to wait for killed processes. Slots do this in their loop (rule A1).
 const END_WAIT: Duration = Duration::from_millis(50);
+
+/// How long to wait for the environment of a program that is just starting. This takes a millisecond, unless the machine is busy.
+const START_WAIT: Duration = Duration::from_millis(200);
 
 /// A process with this variable outlives its handler, with everything that it starts.
 pub const KEEP: &str = "ZHIT_KEEP";
@@ -156,29 +162,42 @@ impl Marks {
     /// `None`: the process has ended, or its environment cannot be read: it belongs to another user, or protects its memory
     /// (`PR_SET_DUMPABLE`). Programs that overwrite their environment have no marks.
     fn of(pid: u32) -> Option<Self> {
-        let variables = fs::read(format!("/proc/{pid}/environ")).ok()?;
-        let value = |name: &str| {
-            let mut variables = variables.split(|byte| *byte == 0);
-            variables.find_map(|variable| variable.strip_prefix(name.as_bytes())?.strip_prefix(b"="))
-        };
-        Some(Self {
-            owner: String::from_utf8_lossy(value(OWNER).unwrap_or_default()).into_owned(),
-            keep: value(KEEP).is_some_and(|value| !value.is_empty()),
-        })
+        Some(Self::parse(&read_variables(pid)?))
     }
 
     /// The same, but if the process is just starting a program, waits briefly until that has an environment.
     fn of_started(pid: u32) -> Option<Self> {
-        let is_empty = |file: &str| fs::read(format!("/proc/{pid}/{file}")).is_ok_and(|text| text.is_empty());
-        let is_starting = || is_empty("environ") && is_empty("cmdline");
-        for _ in 0..TRIES {
-            if !is_starting() || Stat::of(pid).is_none_or(|stat| stat.has_ended()) {
-                break;
+        let until = clock::now() + START_WAIT;
+        loop {
+            let is_late = clock::now() >= until;
+            let variables = read_variables(pid)?;
+            let has_none = || Stat::of(pid).is_none_or(|stat| stat.is_exiting || stat.has_no_variables);
+            if !variables.is_empty() || is_late || has_none() {
+                return Some(Self::parse(&variables));
             }
             pause();
         }
-        Self::of(pid)
     }
+
+    fn parse(variables: &[u8]) -> Self {
+        let value = |name: &str| {
+            let mut variables = variables.split(|byte| *byte == 0);
+            variables.find_map(|variable| variable.strip_prefix(name.as_bytes())?.strip_prefix(b"="))
+        };
+        Self {
+            owner: String::from_utf8_lossy(value(OWNER).unwrap_or_default()).into_owned(),
+            keep: value(KEEP).is_some_and(|value| !value.is_empty()),
+        }
+    }
+}
+
+/// The environment of a process. It is empty if the process starts another program meanwhile.
+fn read_variables(pid: u32) -> Option<Vec<u8>> {
+    let (mut file, mut variables) = (File::open(format!("/proc/{pid}/environ")).ok()?, Vec::new());
+    file.read_to_end(&mut variables).ok()?;
+    // The file belongs to one program. When that is replaced, the file ends at once, also in the middle.
+    let is_whole = file.read_at(&mut [0], 0).ok()? > 0;
+    Some(if is_whole { variables } else { Vec::new() })
 }
 
 /// Whether the group of a handler that has exited has more processes.
@@ -343,7 +362,7 @@ impl Family {
     fn kill(&mut self) -> (Vec<Signalled>, Option<KilledGroup>) {
         // A shell starts a process first, and then gives it the variables of its command.
         self.found
-            .retain(|(pid, _), _| Marks::of(*pid).is_none_or(|marks| !marks.keep));
+            .retain(|(pid, _), _| Marks::of_started(*pid).is_none_or(|marks| !marks.keep));
         let found: Vec<_> = self.found.keys().copied().collect();
         let signalled = found.into_iter().filter_map(|one| self.signal_one(one, Signal::KILL));
         let (refused, mut ending): (Vec<_>, Vec<_>) = signalled.partition(|process| process.refusal.is_some());
@@ -388,6 +407,17 @@ mod tests {
     use std::cell::Cell;
 
     use super::*;
+
+    #[test]
+    fn a_process_keeps_its_mark_while_it_starts_other_programs() {
+        let again = r#"exec /bin/sh -c "$0" "$0""#;
+        let mut command = Command::new("/bin/sh");
+        let mut process = command.args(["-c", again, again]).env(KEEP, "1").spawn().unwrap();
+        let missed = (0..500).filter(|_| !outlives_handler(process.id())).count();
+        process.kill().unwrap();
+        process.wait().unwrap();
+        assert_eq!(missed, 0);
+    }
 
     #[test]
     fn a_list_of_children_is_complete_if_the_next_one_has_them_all() {

@@ -59,6 +59,9 @@ pub struct Stat {
     /// Whether the process is ending, and runs no more code.
     #[serde(skip)]
     pub is_exiting: bool,
+    /// Whether its program has started without any variable. While a program starts, its variables only seem to be missing.
+    #[serde(skip)]
+    pub has_no_variables: bool,
 }
 
 /// `PF_EXITING` of the kernel.
@@ -98,6 +101,8 @@ impl Stat {
             threads: number(20)? as u32,
             start_ticks: number(22)?,
             is_exiting: number(9)? & EXITING != 0,
+            // The kernel sets the end of the code after the start and the end of the variables.
+            has_no_variables: number(27) != Some(0) && number(50) == number(51),
         })
     }
 
