@@ -3,7 +3,7 @@
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::support::host::{Ended, Host, Process, Start, eventually};
+use crate::support::host::{AMPLE, Ended, Host, Process, Start, eventually};
 
 /// More rounds than fit into a test, so the command ends for another reason.
 const MANY: [&str; 4] = ["--count", "1000000", "--format", "json"];
@@ -196,7 +196,8 @@ fn the_measurement_continues_with_the_next_broker() {
     let mut host = Host::new();
     host.start_worker(&["--", "sh", "-c", "echo > $ROOM/ran; cat"]);
     host.wait_for_slots(1);
-    let process = start_measuring(&host, &["--wait", "1s"]);
+    // Three rounds must last longer than the silence limit, after which the client resumes its Hit.
+    let process = start_measuring(&host, &["--wait", AMPLE]);
     let first = host.elected_broker().expect("a broker");
     let pid = i32::try_from(first).ok().and_then(Pid::from_raw).expect("a pid");
     kill_process(pid, Signal::KILL).expect("the broker runs");
