@@ -246,7 +246,7 @@ fn descriptors_are_closed_on_exec_and_eventfds_are_used() {
         let flags = u32::from_str_radix(flags, 8).expect("the flags are not an octal number");
         assert_eq!(flags & O_CLOEXEC, O_CLOEXEC, "{number} is {target}, flags {flags:o}");
     }
-    // This looks at all descriptors: a new eventfd can have the number and the target of one that another test has closed.
+    // This looks at all descriptors: a new eventfd can have the number of an eventfd that another test has closed.
     for kind in ["socket:", "anon_inode:[eventfd]", "anon_inode:[eventpoll]"] {
         let has_kind = open
             .iter()
