@@ -89,8 +89,11 @@ pub fn become_broker(
         }
         // Only after a new broker has recorded its term does the state file show whether it was started by hand.
         let term = BrokerState::read(dir)?.map(|state| state.term);
-        let is_new = |pid: &u32| ended.len() < ENDED_MAX && ended.iter().all(|old| old.0 != *pid && old.1 != term);
-        if let Some(pid) = lock.process_with(Role::BROKER)?.filter(is_new)
+        if let Some(pid) = lock.process_with(Role::BROKER)?
+            && ended.len() < ENDED_MAX
+            && ended
+                .iter()
+                .all(|&(old_pid, old_term)| old_pid != pid && old_term != term)
             && end_broker(pid, takeover, dir, lock)?
         {
             ended.push((pid, term));

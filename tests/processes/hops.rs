@@ -196,7 +196,7 @@ fn the_measurement_continues_with_the_next_broker() {
     let mut host = Host::new();
     host.start_worker(&["--", "sh", "-c", "echo > $ROOM/ran; cat"]);
     host.wait_for_slots(1);
-    // Three rounds must last longer than the silence limit, after which the client resumes its Hit.
+    // The command ends after three rounds without an answer. They must last longer than the silence limit: only then it resumes its Hit.
     let process = start_measuring(&host, &["--wait", AMPLE]);
     let first = host.elected_broker().expect("a broker");
     let pid = i32::try_from(first).ok().and_then(Pid::from_raw).expect("a pid");

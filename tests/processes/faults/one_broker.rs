@@ -88,7 +88,7 @@ fn a_forced_takeover_leaves_no_time_for_another_broker() {
         let forced = host.zhit(&["broker", "--takeover", "--force"]).start();
         let pid = forced.pid();
         host.wait_for("the broker that has taken over", |pong| pong.pid == pid);
-        let log = forced.end_by(Signal::KILL).stderr;
+        let log = forced.end_by(Signal::KILL).code(137).stderr;
         assert_eq!(log.matches("ending the current broker").count(), 1, "{log}");
         host.wait_for("an elected broker", |pong| pong.pid != pid);
         host.stop();
