@@ -87,14 +87,13 @@ pub fn become_broker(
         if let Some(role) = lock.try_take(Role::BROKER)? {
             return Ok(Some(role));
         }
-        // Only after a new broker has recorded its term does the state file show whether it was started by hand.
         let term = BrokerState::read(dir)?.map(|state| state.term);
+        // Until a new broker has recorded its term, the state file describes the previous broker.
+        let is_starting = ended.iter().any(|&(_, old_term)| old_term == term);
         if let Some(pid) = lock.process_with(Role::BROKER)?
             && ended.len() < ENDED_MAX
-            && ended
-                .iter()
-                .all(|&(old_pid, old_term)| old_pid != pid && old_term != term)
-            && end_broker(pid, takeover, dir, lock)?
+            && ended.iter().all(|&(old_pid, _)| old_pid != pid)
+            && end_broker((pid, is_starting), takeover, dir, lock)?
         {
             ended.push((pid, term));
             signalled_at = clock::now();
@@ -104,8 +103,14 @@ pub fn become_broker(
     }
 }
 
-/// Sends a signal to the broker with this process number. Returns `false` if that process is no longer the broker.
-fn end_broker(pid: u32, takeover: Takeover, dir: &RuntimeDir, lock: HostLock) -> Result<bool, Failure> {
+/// Sends a signal to the broker with this process number. Returns `false` if that process is no longer the broker, or if
+/// it is not yet known whether it may be ended.
+fn end_broker(
+    (pid, is_starting): (u32, bool),
+    takeover: Takeover,
+    dir: &RuntimeDir,
+    lock: HostLock,
+) -> Result<bool, Failure> {
     let process = match pid {
         0 => Err(io::Error::other("it runs in another container")),
         pid => HeldProcess::open(pid),
@@ -115,8 +120,13 @@ fn end_broker(pid: u32, takeover: Takeover, dir: &RuntimeDir, lock: HostLock) ->
     if lock.process_with(Role::BROKER)? != Some(pid) {
         return Ok(false);
     }
-    let (who, elected) = describe(dir)?;
+    let (who, elected) = if is_starting {
+        (format!("pid {pid}, just starting"), false)
+    } else {
+        describe(dir)?
+    };
     let signal = match takeover {
+        Takeover::Refuse if is_starting => return Ok(false),
         Takeover::Refuse if !elected => {
             let advice = "a host needs only one; to replace it: zhit broker --takeover";
             return Err(format!("cannot start a broker: this host already has one ({who}); {advice}").into());

@@ -182,6 +182,33 @@ fn a_broker_that_stops_or_dies_before_releasing_the_lock_is_replaced() {
     }
 }
 
+/// The state file still describes the first broker, because the second one stops before it writes there.
+#[test]
+fn a_takeover_also_ends_a_second_broker_that_stops_at_its_start() {
+    let mut host = Host::new();
+    host.start_broker(&[]);
+    let mut first = host.take_broker();
+    first.signal(Signal::STOP);
+    let mut takeover = host.zhit(&["broker", "--takeover"]).start();
+    takeover.wait_for_stderr("ending the current broker");
+    takeover.signal(Signal::STOP);
+    first.end_by(Signal::KILL);
+    let mut second = start_with_fault(&host, host.zhit(&["broker"]), "Locked", "stop");
+    eventually("a broker that is stopped at its start", || {
+        is_stopped(second.pid()).then_some(())
+    });
+    takeover.signal(Signal::CONT);
+    takeover.wait_for_stderr(&format!(
+        "ending the current broker: pid {}, just starting",
+        second.pid()
+    ));
+    second.signal(Signal::CONT);
+    second.wait().code(0);
+    takeover.wait_for_stderr("serves (pid");
+    takeover.end_by(Signal::TERM).code(0);
+    host.stop();
+}
+
 /// Rule L14: workers do not kill a broker that has started to serve shortly before.
 #[test]
 fn a_slow_broker_that_starts_to_serve_is_not_killed() {
