@@ -315,8 +315,9 @@ impl Family {
 
     fn end_all(&mut self, leader: Option<u32>, pipes: &[BorrowedFd<'_>]) -> bool {
         let until = clock::now() + END_WAIT;
-        loop {
-            self.find_orphans(leader, pipes);
+        self.find_orphans(leader, pipes);
+        while !self.found.is_empty() {
+            let count = self.found.len();
             let (killed, group) = self.kill();
             for process in &killed {
                 process.ends_within(until.since(clock::now()));
@@ -326,11 +327,16 @@ impl Family {
                 reap(*pid, *started);
                 is_running(*pid, *started)
             });
-            // The children of the killed processes are orphans now.
-            if killed.is_empty() || clock::now() >= until {
-                return self.found.is_empty();
+            if killed.is_empty() && self.found.len() == count {
+                break;
+            }
+            // The children of the ended processes are orphans now. If the time is over, the next attempt kills them.
+            self.find_orphans(leader, pipes);
+            if clock::now() >= until {
+                break;
             }
         }
+        self.found.is_empty()
     }
 
     /// Finds adopted processes of this handler.

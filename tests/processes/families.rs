@@ -144,6 +144,21 @@ fn a_process_without_traces_ends_with_the_last_request_that_can_have_started_it(
     host.stop();
 }
 
+/// The slot finds one generation after the other, and needs several attempts for so many.
+#[test]
+fn a_finished_request_ends_a_long_chain_of_processes() {
+    let link = "if [ $1 = 0 ]; then echo $$ > $ROOM/last; exec sleep 1000; fi; sh -c \"$0\" \"$0\" $(($1 - 1)); :";
+    let script = format!(
+        "link='{link}'; setsid --fork sh -c \"$link\" \"$link\" 250 >/dev/null 2>&1
+         until [ -s $ROOM/last ]; do sleep 0.01; done"
+    );
+    let host = Host::with_script(1, &[], &script);
+    host.patient_client(&["x"]).run().code(0);
+    wait_for_end(&host, "last");
+    host.wait_for_slots(1);
+    host.stop();
+}
+
 #[test]
 fn the_broker_ends_all_processes_of_a_dead_worker() {
     let script = "(setsid sh -c 'echo $$ > $ROOM/daemon; sleep 1000; :' &); exec sleep 1000";
