@@ -99,6 +99,7 @@ fn has_handlers(name: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Read as _;
     use std::os::unix::fs::{chown, symlink};
     use std::process::{Command, Stdio};
 
@@ -161,11 +162,15 @@ mod tests {
         let room = parent.path().join(format!("{PREFIX}{}", GONE + std::process::id()));
         let scratch = room.join("c/h/scratch/w1");
         fs::create_dir_all(&scratch).unwrap();
-        let mut handler = Command::new("cat")
+        let mut handler = Command::new("sh")
+            .args(["-c", "echo; read line"])
             .env("ZHIT_DIR", &scratch)
             .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
             .spawn()
             .unwrap();
+        // The variables of a process are not visible until its program runs.
+        handler.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
         drop(TemporaryBase::make(parent.path()).unwrap());
         assert!(scratch.exists());
         handler.kill().unwrap();
