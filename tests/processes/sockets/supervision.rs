@@ -234,6 +234,7 @@ fn the_old_server_stays_in_use_until_a_new_version_works() {
     site.host.wait_for("the problem", |pong| {
         pong.workers.iter().any(|worker| !worker.trouble.is_empty())
     });
+    site.host.wait_for_slots(1);
     let ping = site.host.zhit(&["ping"]).run().code(3).text();
     assert!(
         ping.contains("1 slot: 1 idle") && ping.contains("stays in use"),
