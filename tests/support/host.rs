@@ -279,6 +279,15 @@ impl Host {
         self.assert_nothing_left();
     }
 
+    /// Writes a program into the room, and returns its path. Another process writes the file: a child of another test could inherit the
+    /// descriptor from this process, and the kernel runs no file that is open for writing.
+    pub(crate) fn write_program(&self, name: &str, mode: &str, content: impl Into<Vec<u8>>) -> PathBuf {
+        let program = self.room().join(name);
+        let arguments = ["-m", mode, "/dev/stdin", program.to_str().expect("a path")];
+        Start::new("install", &arguments).stdin(content).run().code(0);
+        program
+    }
+
     /// Opens the runtime directory as a process of this host does.
     pub(crate) fn open_dir(&self) -> RuntimeDir {
         let place = Place::new(Some(&self.runtime_base()), "default", &self.name).expect("invalid name");

@@ -181,8 +181,11 @@ pub(crate) fn assert_reports(ended: &Ended, outcome: &str, reason: &str) {
 
 /// A port that no program uses now.
 pub(crate) fn free_port() -> u16 {
-    let free = TcpListener::bind("127.0.0.1:0").and_then(|socket| socket.local_addr());
-    free.expect("a port").port()
+    let socket = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let port = socket.local_addr().expect("a port").port();
+    // Closing is not enough: while another test starts a process, that process has a copy of the descriptor.
+    rustix::net::shutdown(&socket, rustix::net::Shutdown::Both).expect("an open port");
+    port
 }
 
 /// C99, C11 and C++17.

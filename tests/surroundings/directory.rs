@@ -48,8 +48,7 @@ fn root_may_run_clients_but_not_workers_in_the_directory_of_another_user() {
         .says("set ZHIT_RUNTIME_DIR");
 
     // The other user may not be able to enter the checkout.
-    let program = host.room().join("zhit");
-    fs::copy(env!("CARGO_BIN_EXE_zhit"), &program).expect("a copy of zhit");
+    let program = host.write_program("zhit", "755", fs::read(env!("CARGO_BIN_EXE_zhit")).expect("zhit"));
     let base = host.room().parent().expect("the parent of the room").to_owned();
     fs::set_permissions(base, fs::Permissions::from_mode(0o755)).expect("a mode");
     let ids = [format!("--reuid={OTHER}"), format!("--regid={OTHER}")];

@@ -1,7 +1,7 @@
 //! Handlers that run as another user than their worker, who may not send signals to them.
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::{PermissionsExt as _, chown};
+use std::fs;
+use std::os::unix::fs::chown;
 use std::path::{Path, PathBuf};
 
 use libtest_mimic::Trial;
@@ -38,9 +38,7 @@ fn host() -> Host {
     for dir in [room.parent().expect("a directory"), &room] {
         chown(dir, Some(USER), Some(USER)).expect("a new owner");
     }
-    let program = room.join("as-root");
-    fs::copy("/usr/bin/setpriv", &program).expect("a copy");
-    fs::set_permissions(&program, Permissions::from_mode(0o4755)).expect("a new mode");
+    host.write_program("as-root", "4755", fs::read("/usr/bin/setpriv").expect("setpriv"));
     host
 }
 

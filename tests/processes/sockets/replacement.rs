@@ -100,16 +100,10 @@ fn sighup_creates_a_deleted_socket_again() {
     host.stop();
 }
 
-/// Installs a program as the `zhit` of a host. Another process writes the file: a process that another test starts meanwhile would inherit
-/// it from this one, and the kernel runs no file that is open for writing.
+/// Installs a program as the `zhit` of a host.
 fn install(host: &mut Host, content: &[u8]) {
     let program = host.room().join("zhit");
-    let new = program.with_extension("new");
-    let new_path = new.to_str().expect("a path");
-    host.run_program("install", &["-m", "755", "/dev/stdin", new_path])
-        .stdin(content)
-        .run()
-        .code(0);
+    let new = host.write_program("zhit.new", "755", content);
     fs::rename(&new, &program).expect("a program");
     host.install(program.to_str().expect("a path"));
 }

@@ -4,8 +4,11 @@ use std::io::{PipeReader, PipeWriter, Read, Write as _};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 
+use rustix::event::{PollFd, PollFlags, poll};
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use xxhash_rust::xxh3::Xxh3;
+
+use super::process::eventually;
 
 /// Returns a pipe that is full.
 pub(super) fn full_pipe() -> (PipeReader, PipeWriter) {
@@ -15,6 +18,18 @@ pub(super) fn full_pipe() -> (PipeReader, PipeWriter) {
     while writer.write(&[b'.'; 4096]).is_ok() {}
     fcntl_setfl(&writer, flags).expect("cannot change the flags of the pipe");
     (reader, writer)
+}
+
+/// Returns a pipe that has no reader.
+pub(super) fn closed_pipe() -> PipeWriter {
+    let (_, writer) = std::io::pipe().expect("cannot create a pipe");
+    // While another test starts a process, that process has a copy of the reader.
+    eventually("a pipe without a reader", || {
+        let mut fds = [PollFd::new(&writer, PollFlags::OUT)];
+        poll(&mut fds, None).ok()?;
+        fds[0].revents().contains(PollFlags::ERR).then_some(())
+    });
+    writer
 }
 
 /// The output so far.

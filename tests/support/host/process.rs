@@ -10,7 +10,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use zhit::host::{Stat, clock};
 use zhit::protocol::Moment;
 
-use super::capture::{Captured, full_pipe};
+use super::capture::{Captured, closed_pipe, full_pipe};
 use super::ended::Ended;
 
 /// Longest wait of a test. A process that takes longer hangs.
@@ -188,7 +188,6 @@ impl Start {
             Input::Nothing => Stdio::null(),
             Input::Bytes(_) | Input::Held => Stdio::piped(),
         });
-        let closed;
         let mut nonblocking = None;
         self.command.stderr(Stdio::piped());
         let full = self.stderr_full.then(full_pipe).map(|(reader, writer)| {
@@ -196,10 +195,7 @@ impl Start {
             reader
         });
         if let Output::Closed = self.output {
-            let (reader, writer) = io::pipe().expect("cannot create a pipe");
-            drop(reader);
-            closed = writer;
-            self.command.stdout(closed);
+            self.command.stdout(closed_pipe());
         } else if let Output::NonBlocking = self.output {
             let (reader, writer) = io::pipe().expect("cannot create a pipe");
             rustix::io::ioctl_fionbio(&writer, true).expect("cannot change the flags of the pipe");
