@@ -58,9 +58,12 @@ fn stop_request(host: &mut Host, group: Option<&Path>) -> Pid {
     let worker = zhit(host, group, &format!("worker --grace 0s -- sh -c {handler}")).start();
     host.add_worker(worker);
     let client: Process = zhit(host, None, "client --wait 30s x").start();
-    let pid = host.wait_for_file("pid").parse().ok().and_then(Pid::from_raw);
+    let pid = host.wait_for_file("pid");
+    eventually("the program that the worker will name", || {
+        (fs::read_to_string(format!("/proc/{pid}/comm")).ok()? == "sleep\n").then_some(())
+    });
     client.end_by(Signal::TERM);
-    pid.expect("a process id")
+    pid.parse().ok().and_then(Pid::from_raw).expect("a process id")
 }
 
 fn an_exiting_worker_names_a_process_that_it_cannot_kill() {
@@ -69,6 +72,7 @@ fn an_exiting_worker_names_a_process_that_it_cannot_kill() {
     let ended = host.take_worker().end_by(Signal::TERM).code(0);
     ended.says("cannot kill processes that a handler or server has started: sleep (pid ");
     kill_process(pid, Signal::KILL).expect("the process runs");
+    host.wait_for_handlers_to_end();
     host.stop();
 }
 
