@@ -4,7 +4,7 @@ use std::io::Write as _;
 
 use rustix::process::Signal;
 
-use crate::support::host::{Host, Start, eventually};
+use crate::support::host::{AMPLE, Host, Start, eventually};
 
 /// Answers each line with the line itself, its number, and the pid of this process.
 const COUNTER: &str = "n=0; while read -r line; do n=$((n+1)); echo \"$line $n $$\"; done";
@@ -313,8 +313,8 @@ fn a_deadline_ends_a_request_but_not_the_shared_hit() {
 
 #[test]
 fn a_hit_has_the_ttl_of_its_current_client() {
-    let host = Host::with_script(1, &[], "sleep 2.5; echo $ZHIT_SEQ");
-    let name = open(&host, &["--ttl", "1s"]);
+    let host = Host::with_script(1, &[], "sleep 3.5; echo $ZHIT_SEQ");
+    let name = open(&host, &["--ttl", AMPLE]);
     host.client(&["--hit", &name, "x"]).run().code(0).quiet().wrote("1\n");
     wait_for_idle(&host);
     host.stop();

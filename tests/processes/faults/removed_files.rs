@@ -218,7 +218,10 @@ fn a_hit_outlives_its_broker_and_the_removal_of_its_workers_files() {
         remove(&host, removed);
         let first = host.elected_broker().expect("a broker");
         signal(first, Signal::KILL);
-        host.wait_for("the next broker", |pong| pong.pid != first && pong.workers.len() == 1);
+        // The worker soon registers anew, and then appears twice.
+        host.wait_for("the Hit at the next broker", |pong| {
+            pong.pid != first && pong.workers.iter().any(|worker| worker.busy == 1)
+        });
         host.make_file("go");
         client.wait().code(0).wrote("x\ny\n");
         host.stop();

@@ -146,18 +146,25 @@ fn unanswered_request(error: &str) -> Option<u64> {
 
 #[test]
 fn clients_of_a_killed_worker_report_exactly_what_ran() {
+    // No Hit may end before the worker is killed.
+    let script = format!("[ $ZHIT_SEQ != 40 ] || until [ -e $ROOM/go ]; do sleep 0.01; done; {NOTES}");
     let mut host = Host::new();
     for _ in 0..2 {
-        host.start_worker(&["--slots", "3", "--", "sh", "-c", NOTES]);
+        host.start_worker(&["--slots", "3", "--", "sh", "-c", &script]);
     }
     host.wait_for_slots(6);
     let clients = start_clients(&host, 6, 40, &[]);
+    eventually("a request of each client", || {
+        let begun: BTreeSet<_> = notes(&host).iter().map(|note| note.client).collect();
+        (begun.len() == 6).then_some(())
+    });
     kill_the_broker(&host, 60);
     // Kills the first worker and the broker at the same time.
     let broker = eventually("a broker", || host.elected_broker());
     let first = host.take_first_worker();
     first.end_by(Signal::KILL);
     kill(broker);
+    host.make_file("go");
     let ends = clients.into_iter().map(Process::wait).enumerate();
     let (served, failed): (Vec<_>, Vec<_>) = ends.partition(|(_, ended)| ended.code == 0);
     let ran = each_ran_once(&notes(&host));
