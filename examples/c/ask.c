@@ -3,7 +3,8 @@
 #include "zhit.h"
 
 int main(int count, char **words) {
-    zhit_client *client = count > 1 ? zhit_connect(words[1], "wait=5s") : 0;
+    zhit_options options = {.size = sizeof options, .wait = "5s"};
+    zhit_client *client = count > 1 ? zhit_connect_with(words[1], &options) : 0;
     if (!client) return perror(count > 1 ? words[1] : "usage: ask SOCKET REQUEST..."), 4;
     for (int i = 2; i < count; i++) {
         zhit_answer answer = zhit_ask(client, words[i], strlen(words[i]));

@@ -1,7 +1,7 @@
 /* zhit.h: a server or client of zhit in C99 or C++, for Linux. Copy this file into your program, and compile with -pthread.
    A Hit is one unit of work, such as a web page. All requests of a Hit run on the same thread (docs/sockets.md).
    Server: fill in a zhit_server, and call zhit_serve. Example: tcl.c; start it with `zhit worker --slots 16 --server -- ./tcl`.
-   Client: call zhit_connect, zhit_ask and zhit_close. Example: ask.c; `zhit client --wait 5s --listen tcl.sock` creates the socket. */
+   Client: call zhit_connect_with, zhit_ask and zhit_close. Example: ask.c; `zhit client --wait 5s --listen tcl.sock` creates the socket. */
 #ifndef ZHIT_H
 #define ZHIT_H
 
@@ -76,7 +76,18 @@ static inline int zhit_cancelled(zhit_hit *hit);
 static inline char *zhit_broadcast(zhit_hit *hit, const char *request, int *exit_code);
 
 /* ==== Client ==== */
-typedef struct zhit_hit zhit_client; /* a connection, which is one Hit; use it on one thread at a time */
+typedef struct zhit_hit zhit_client; /* a connection, which is one Hit */
+
+/* The options of a Hit. Each text may be 0. Times have a unit, as in "2s" or "250ms". */
+typedef struct zhit_options {
+    size_t size;         /* always sizeof (zhit_options), because later versions add fields at the end */
+    const char *label;   /* a name for `zhit ping` and the logs. It may be a visitor's text: zhit.h cleans it, and cuts it to 256 bytes */
+    const char *pool;    /* the pool, unless the listener has one */
+    const char *ttl;     /* keep the Hit for this long after the connection */
+    const char *hit;     /* continue the Hit with this key */
+    const char *wait;    /* how long to wait for a slot */
+    const char *timeout; /* the deadline of each request */
+} zhit_options;
 
 typedef enum zhit_outcome {
     ZHIT_ANSWERED, /* `text` is the reply */
@@ -93,18 +104,29 @@ typedef struct zhit_answer {
     uint64_t answered, may_have_run; /* numbers of the last request with a reply, and of the last one that may have run; from 1 */
 } zhit_answer;
 
-/* Connects to the socket of `zhit client --listen`. `options` has one on each line, such as "wait=2s\ntimeout=10s", or is 0.
-   Returns 0 and sets errno if it cannot connect. */
+/* Connects to the socket of `zhit client --listen`. `options` may be 0. Returns 0 and sets errno if it cannot connect. EINVAL means that
+   an option other than the label has a line break, or more than 256 bytes. */
+static inline zhit_client *zhit_connect_with(const char *path, const zhit_options *options);
+
+/* The same, with one option on each line of a text, such as "wait=2s\ntimeout=10s". Never put a visitor's text there: it could add lines. */
 static inline zhit_client *zhit_connect(const char *path, const char *options);
 
-/* Sends a request of less than 2 GiB, and waits for the reply. After ZHIT_BUSY or ZHIT_LOST, it only returns the same answer again. */
+/* Sends a request of less than 2 GiB, and waits for the reply. After ZHIT_BUSY or ZHIT_LOST, it only returns the same answer again.
+   Threads and forked processes must take turns. While one of them waits for its reply, the others get ZHIT_FAILED with code 126. */
 static inline zhit_answer zhit_ask(zhit_client *client, const void *request, size_t length);
 
 /* Ends the Hit, and frees the client. */
 static inline void zhit_close(zhit_client *client);
 
 /* ==== Implementation: do not use the names below ==== */
-#define ZHIT_PIECE_ 65536 /* small writes are collected up to this size */
+#define ZHIT_PIECE_ 65536    /* small writes are collected up to this size */
+#define ZHIT_OPTION_MAX_ 256 /* the longest value of an option, in bytes */
+
+/* What all users of a client share, also after a fork. */
+typedef struct zhit_turn_ {
+    int is_taken;      /* a request waits for its reply */
+    uint64_t answered; /* the number of the last request with a reply */
+} zhit_turn_;
 
 typedef struct zhit_slot_ zhit_slot_;
 
@@ -136,6 +158,7 @@ struct zhit_hit {
     size_t unsent_length, in_start, in_end, out_length, out_size, length, size; /* out_size: most bytes of a frame */
     char *body; /* a whole request or reply: `length` bytes, in memory for `size` bytes */
     zhit_answer answer;
+    zhit_turn_ *turn; /* only clients have one */
     char in[ZHIT_PIECE_ - 16], out[5 + ZHIT_PIECE_]; /* `out` begins with 5 bytes for the head of a frame */
 };
 
@@ -154,6 +177,7 @@ enum {
     ZHIT_GIVEN_    /* the thread has given it back. A frame on the line has the bytes that the thread did not use */
 };
 #define ZHIT_MEMORY_ 0x34646e656c74697aull /* the first number of the shared memory */
+#define ZHIT_LOANS_ 2          /* the second number: the version of loans. The worker lends only to its own version */
 #define ZHIT_LENT_PIECE_ 32763 /* the kernel takes such a frame as a whole or not at all, so a killed server leaves no part of one */
 #define ZHIT_ROOM_WITHIN_ 100  /* give the connection back if the client reads nothing for so many milliseconds */
 
@@ -300,6 +324,9 @@ static inline void zhit_add_text_(zhit_hit *hit, size_t size, const char *text) 
     hit->out_length = size + length;
 }
 
+/* Only the worker sends an offer, and only before the first request. */
+static inline int zhit_may_get_offer_(const zhit_hit *hit) { return hit->slots && !hit->slot && hit->request == 0; }
+
 /* Receives up to `size` bytes from the worker, and keeps the connection that it may offer. */
 static inline ssize_t zhit_receive_offer_(zhit_hit *hit, size_t size, int flags) {
     struct iovec bytes = {hit->in, size};
@@ -344,9 +371,8 @@ static inline size_t zhit_receive_(zhit_hit *hit, char *to, size_t size, int fla
         struct pollfd ready = {hit->fd, POLLIN | POLLOUT, 0};
         zhit_send_(hit, MSG_DONTWAIT);
         if (hit->unsent_length > 0 && (poll(&ready, 1, -1) < 0 || !(ready.revents & ~POLLOUT))) continue;
-        int may_be_offer = hit->slots && !hit->slot && hit->request == 0;
         size_t most = hit->options_left ? hit->options_left : sizeof hit->in;
-        ssize_t count = may_be_offer ? zhit_receive_offer_(hit, most, flags) : recv(hit->fd, hit->in, most, flags);
+        ssize_t count = zhit_may_get_offer_(hit) ? zhit_receive_offer_(hit, most, flags) : recv(hit->fd, hit->in, most, flags);
         if (count < 0 && errno == EAGAIN) return 0;
         hit->is_input_closed = count == 0 || (count < 0 && errno != EINTR);
         hit->in_start = 0; hit->in_end = count > 0 ? (size_t)count : 0;
@@ -408,13 +434,13 @@ static inline void zhit_take_options_(zhit_hit *hit) {
 
 /* Reads the head of the next frame. Frames other than requests and replies are read as a whole. */
 static inline void zhit_next_frame_(zhit_hit *hit) {
-    char head[5] = {0};
-    zhit_receive_all_(hit, head, 5);
+    char head[5];
+    if (!zhit_receive_all_(hit, head, 5)) { hit->is_input_closed = 1; return; }
     if (hit->slot && (hit->word & 7) == ZHIT_READ_) ZHIT_ADD_(&hit->slot->in, (uint64_t)-5); /* only the bytes of the request count */
     size_t length = (size_t)zhit_get_number_(head + 1, 4);
     int ends_reply = !hit->server.call && (head[0] == 'F' || head[0] == 'X');
     if (ends_reply) hit->length = 0; /* an error makes the earlier part of the reply invalid */
-    if (hit->slot && !hit->is_answered && !hit->is_input_closed && ((head[0] != 'D' && head[0] != 'E') || length > INT32_MAX)) {
+    if (hit->slot && !hit->is_answered && ((head[0] != 'D' && head[0] != 'E') || length > INT32_MAX)) {
         zhit_give_back_(hit, head);
         return;
     }
@@ -422,7 +448,7 @@ static inline void zhit_next_frame_(zhit_hit *hit) {
     if (ends_reply || head[0] == 'E' || head[0] == 'D') hit->frame_left = length;
     else if (!zhit_receive_body_(hit, length)) hit->is_input_closed = 1;
     else if (head[0] == 'H' && hit->server.call && hit->request == 0) zhit_take_options_(hit);
-    else if (head[0] == 'L' && length == 12 && hit->server.call) zhit_take_(hit);
+    else if (head[0] == 'L' && length == 12 && zhit_may_get_offer_(hit)) zhit_take_(hit);
 }
 
 /* Returns how many bytes of the current frame are left, or else of the next one. 0: the request or reply has ended, or the input has. */
@@ -506,7 +532,7 @@ static inline int zhit_cancelled(zhit_hit *hit) {
         if (type == 'D' || type == 'E') { hit->in_start--; return 0; } /* this is the next request */
         uint64_t number = 0, left = zhit_receive_all_(hit, rest, 4) ? zhit_get_number_(rest, 4) : 0;
         for (; left > 0 && zhit_receive_all_(hit, rest, 1); left--) number = number << 8 | (unsigned char)rest[0];
-        hit->is_cancelled = type == 'C' && number == hit->request;
+        hit->is_cancelled = type == 'C' && left == 0 && number == hit->request;
     }
     /* A client that only sends no more requests still waits for this reply. */
     end.fd = hit->fd; end.events = 0;
@@ -703,7 +729,7 @@ static inline zhit_slot_ *zhit_lend_(size_t *count) {
     close(atoi(fd));
     *count = (size_t)file.st_size / sizeof *first;
     if (!zhit_now_()) return 0;
-    ZHIT_STORE_(&first->began, 1);
+    ZHIT_STORE_(&first->began, ZHIT_LOANS_);
     return first;
 }
 
@@ -740,18 +766,68 @@ static inline int zhit_serve(const zhit_server *server, const char *path) {
     }
 }
 
+/* Returns zeros in memory that forked processes share, or 0. */
+static inline zhit_turn_ *zhit_new_turn_(void) {
+#ifdef MAP_ANONYMOUS
+    void *memory = mmap(0, sizeof(zhit_turn_), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+#else /* with -std=c99 or -std=c11 */
+    int zeros = open("/dev/zero", O_RDWR);
+    void *memory = zeros < 0 ? MAP_FAILED : mmap(0, sizeof(zhit_turn_), PROT_READ | PROT_WRITE, MAP_SHARED, zeros, 0);
+    if (zeros >= 0) close(zeros);
+#endif
+    return memory == MAP_FAILED ? 0 : (zhit_turn_ *)memory;
+}
+
 static inline zhit_client *zhit_connect(const char *path, const char *options) {
     int fd = zhit_socket_(path, 0);
     zhit_client *client = fd < 0 ? 0 : (zhit_client *)calloc(1, sizeof *client);
     if (!client) { if (fd >= 0) close(fd); return 0; }
     client->fd = fd; client->out_size = ZHIT_PIECE_;
     if (options) { zhit_add_text_(client, 0, options); zhit_send_frame_(client, 'H', 0, 0); }
+    client->turn = zhit_new_turn_();
+    if (!client->turn) { close(fd); free(client); return 0; }
     return client;
 }
 
-static inline zhit_answer zhit_ask(zhit_client *client, const void *request, size_t length) {
+/* Copies a label, with a space for each control character. Cuts a long one between two characters of UTF-8. */
+static inline void zhit_clean_label_(char to[ZHIT_OPTION_MAX_ + 1], const char *label) {
+    const unsigned char *from = (const unsigned char *)label;
+    size_t length = 0;
+    while (*from) {
+        size_t size = 1;
+        while (size < 4 && *from >= 0xc0 && (from[size] & 0xc0) == 0x80) size++;
+        int is_control = *from < 0x20 || *from == 0x7f || (size == 2 && *from == 0xc2 && from[1] < 0xa0);
+        size_t needed = is_control ? 1 : size;
+        if (length + needed > ZHIT_OPTION_MAX_) break;
+        memcpy(to + length, is_control ? " " : (const char *)from, needed);
+        length += needed; from += size;
+    }
+    to[length] = 0;
+}
+
+static inline zhit_client *zhit_connect_with(const char *path, const zhit_options *options) {
+    zhit_options known;
+    memset(&known, 0, sizeof known);
+    if (options) memcpy(&known, options, options->size > 0 && options->size < sizeof known ? options->size : sizeof known);
+    char label[ZHIT_OPTION_MAX_ + 1], text[6 * (sizeof "timeout=\n" + ZHIT_OPTION_MAX_)];
+    zhit_clean_label_(label, known.label ? known.label : "");
+    const char *lines[6][2] = {{"label", label},   {"pool", known.pool}, {"ttl", known.ttl},
+                               {"hit", known.hit}, {"wait", known.wait}, {"timeout", known.timeout}};
+    size_t length = 0;
+    for (int i = 0; i < 6; i++) {
+        const char *value = lines[i][1];
+        if (!value || !*value) continue;
+        if (strlen(value) > ZHIT_OPTION_MAX_ || strpbrk(value, "\r\n")) { errno = EINVAL; return 0; }
+        length += (size_t)snprintf(text + length, sizeof text - length, "%s=%s\n", lines[i][0], value);
+    }
+    return zhit_connect(path, length > 0 ? text : 0);
+}
+
+/* Sends a request, and reads its reply. The caller has the turn. */
+static inline zhit_answer zhit_exchange_(zhit_client *client, const void *request, size_t length) {
     zhit_answer *answer = &client->answer;
     if (answer->outcome == ZHIT_BUSY || answer->outcome == ZHIT_LOST) return *answer;
+    answer->answered = client->turn->answered;
     struct pollfd connection = {client->fd, 0, 0};
     int has_ended = poll(&connection, 1, 0) > 0; /* then this request does not run */
     int is_short = length < ZHIT_PIECE_ && zhit_write(client, request, length) == 0;
@@ -763,7 +839,7 @@ static inline zhit_answer zhit_ask(zhit_client *client, const void *request, siz
     zhit_send_(client, 0); /* the reply can arrive before the whole request is sent */
     free(before);
     size_t numbers = client->last_type == 'X' ? 20 : client->last_type == 'F' ? 4 : 0;
-    answer->may_have_run += !has_ended;
+    answer->may_have_run = client->turn->answered + !has_ended;
     if (!body || answer->length < numbers) {
         answer->outcome = ZHIT_LOST; answer->code = 6;
         answer->text = "the connection ended, or the reply is too long"; answer->length = strlen(answer->text);
@@ -773,13 +849,23 @@ static inline zhit_answer zhit_ask(zhit_client *client, const void *request, siz
     answer->code = numbers ? (uint32_t)zhit_get_number_(body, 4) : 0;
     answer->outcome = numbers == 0 ? ZHIT_ANSWERED : ZHIT_FAILED;
     answer->answered = numbers == 20 ? zhit_get_number_(body + 4, 8) : answer->may_have_run;
-    if (numbers < 20) return *answer;
+    if (numbers < 20) { client->turn->answered = answer->answered; return *answer; }
     answer->outcome = answer->code == 4 || answer->code == 5 ? ZHIT_BUSY : ZHIT_LOST;
     answer->may_have_run = zhit_get_number_(body + 12, 8);
     return *answer;
 }
 
+static inline zhit_answer zhit_ask(zhit_client *client, const void *request, size_t length) {
+    static const char refusal[] = "cannot send the request: another thread or process waits for a reply of this Hit; give each its own Hit";
+    zhit_answer answer = {ZHIT_FAILED, 126, refusal, sizeof refusal - 1, 0, 0};
+    if (__sync_lock_test_and_set(&client->turn->is_taken, 1)) return answer;
+    answer = zhit_exchange_(client, request, length);
+    __sync_lock_release(&client->turn->is_taken);
+    return answer;
+}
+
 static inline void zhit_close(zhit_client *client) {
+    munmap(client->turn, sizeof *client->turn);
     shutdown(client->fd, SHUT_RDWR); close(client->fd); /* shutdown: a child process may have inherited the socket */
     free(client->body); free(client);
 }

@@ -10,7 +10,7 @@ use rustix::process::Signal;
 use crate::support::cluster::Cluster;
 use crate::support::host::{Host, Process, eventually};
 use crate::support::release;
-use crate::support::site::compile;
+use crate::support::site::{Site, compile, server, text};
 use crate::{path_of, prepared};
 
 /// This release.
@@ -34,12 +34,18 @@ pub(crate) fn trials() -> Vec<Trial> {
         upgrade(a_new_broker_follows_an_old_one_that_is_killed),
         upgrade(an_old_broker_follows_a_new_one_that_is_killed),
         upgrade(hosts_of_both_releases_are_one_cluster),
-        upgrade(hits_of_an_old_host_are_listed_and_end_by_their_key),
+        upgrade(hits_of_an_old_host_are_listed_and_end_by_their_id),
         prepared(
             "upgrade::servers_of_the_previous_release_serve",
             || release::previous_sources().map_err(str::to_owned),
             servers_of_the_previous_release_serve,
         ),
+        prepared(
+            "upgrade::servers_of_the_previous_release_get_no_loans",
+            || release::previous_sources().map_err(str::to_owned),
+            servers_of_the_previous_release_get_no_loans,
+        ),
+        upgrade(an_old_worker_serves_with_the_new_header),
     ]
 }
 
@@ -180,8 +186,7 @@ fn hosts_of_both_releases_are_one_cluster(old: &str) {
     cluster.hosts.into_iter().for_each(Host::stop);
 }
 
-/// Its broker knows neither which slots are busy, nor how to end a Hit by its id.
-fn hits_of_an_old_host_are_listed_and_end_by_their_key(old: &str) {
+fn hits_of_an_old_host_are_listed_and_end_by_their_id(old: &str) {
     let mut cluster = Cluster::new(&["alpha", "beta"]);
     for (host, program) in cluster.hosts.iter_mut().zip([NEW, old]) {
         host.install(program);
@@ -190,15 +195,14 @@ fn hits_of_an_old_host_are_listed_and_end_by_their_key(old: &str) {
     start_workers(&mut cluster.hosts[1], 1, "cat");
     cluster.hosts[1].wait_for_slots(SLOTS);
     let opened = cluster.hosts[1].client(&["--open"]).run().code(0).text();
-    let (key, id) = (opened.trim_end(), &opened["beta/".len()..][..16]);
+    let id = &opened["beta/".len()..][..16];
     let alpha = &cluster.hosts[0];
     eventually("the Hit in the list", || {
         let listed = alpha.zhit(&["ping", "--hits"]).run().text();
         listed.contains(id).then_some(())
     });
-    let refused = alpha.client(&["--close", id]).run().code(2);
-    refused.says("beta has an older release of zhit, which closes Hits only by their KEY");
-    alpha.client(&["--close", key]).run().code(0).quiet();
+    alpha.client(&["--close", id]).run().code(0);
+    cluster.hosts[1].wait_for_slots(SLOTS);
     cluster.hosts.into_iter().for_each(Host::stop);
 }
 
@@ -218,4 +222,37 @@ fn servers_of_the_previous_release_serve(sources: &Path) {
     let sums = ask("python", ["20", "1"]);
     assert!(sums.starts_with("20, says") && sums.contains("\n21, says"), "{sums}");
     host.stop();
+}
+
+/// Their `zhit.h` runs a request whose client has left within the head of a frame.
+fn servers_of_the_previous_release_get_no_loans(sources: &Path) {
+    let program = compile("cc", &format!("{}/tests/support/site/server.c", sources.display()), &[]);
+    let mut site = Site::of(Host::serving(1, &["--server", "--", &program]), &[]);
+    for length in 0..5 {
+        let mut client = site.connect();
+        assert_eq!(text(client.ask(b"L")), "", "there is no loan");
+        client.write_raw(&[b"D\0\0\0\x11r0 DELETE FROM t\n", &b"E\0\0\0\x0b"[..length]].concat());
+        client.finish_raw();
+    }
+    let pid = text(site.connect().ask(b"i"));
+    assert!(!site.host.room().join("notes").exists(), "a cut request has run");
+    site.host.worker().signal(Signal::HUP);
+    eventually("the next server", || {
+        (text(site.connect().ask(b"i")) != pid).then_some(())
+    });
+    let log = site.host.take_worker().end_by(Signal::TERM).code(0).stderr;
+    assert_eq!(log.matches("compile it again").count(), 1, "{log}");
+    site.stop();
+}
+
+fn an_old_worker_serves_with_the_new_header(old: &str) {
+    let mut host = Host::new();
+    host.install(old);
+    host.start_worker(&["--server", "--", server()]);
+    let site = Site::of(host, &[]);
+    let mut client = site.connect();
+    assert_eq!(text(client.ask(b"L")), "", "there is no loan");
+    assert!(text(client.ask(b"t")).ends_with("request 2"));
+    drop(client);
+    site.stop();
 }

@@ -15,9 +15,15 @@ use crate::protocol::message::Progress;
 
 const PAGE_WORDS: usize = 512;
 
-/// The first page: a mark by which the server knows the memory, and 1 if the server takes loans.
+/// The first page: a mark by which the server knows the memory, and the version of loans that the server takes.
 const MARK: u64 = 0x3464_6e65_6c74_697a;
-const TAKES_LOANS: usize = 1;
+const VERSION: usize = 1;
+
+/// `ZHIT_LOANS_` in `zhit.h`.
+const LOANS: u64 = 2;
+
+/// The `zhit.h` of release 0.2.0. If a client disconnects within the head of a frame, it runs the incomplete request.
+const UNSAFE_LOANS: u64 = 1;
 
 /// The page of a slot.
 const WORD: usize = 0;
@@ -69,7 +75,12 @@ impl Memory {
 
     /// Whether the server takes loans.
     pub fn is_used(&self) -> bool {
-        self.words.load(TAKES_LOANS) == 1
+        self.words.load(VERSION) == LOANS
+    }
+
+    /// Whether the server would take loans, but must not get any.
+    pub fn has_old_header(&self) -> bool {
+        self.words.load(VERSION) == UNSAFE_LOANS
     }
 
     /// The last request of a slot whose connection is lent, and whether it runs.

@@ -85,8 +85,9 @@ impl Client {
         self.write_raw(&frame::options(options));
     }
 
-    pub(crate) fn write_raw(&mut self, bytes: &[u8]) {
-        let _ = self.stream.write_all(bytes);
+    /// Returns whether the connection has taken the bytes.
+    pub(crate) fn write_raw(&mut self, bytes: &[u8]) -> bool {
+        self.stream.write_all(bytes).is_ok()
     }
 
     /// Closes the connection for writing.

@@ -71,6 +71,11 @@ static void call(void *state, zhit_hit *hit) {
         zhit_write(hit, "early", 5);
         return;
     }
+    if (what == 'g') { /* read no more until the file `go` exists */
+        char go[256];
+        snprintf(go, sizeof go, "%s/go", getenv("ROOM"));
+        while (access(go, F_OK)) poll(0, 0, 1);
+    }
     if (what == 'e') { /* return each piece of the request at once */
         char echo[65536];
         for (echo[0] = what; count > 0; count = zhit_read(hit, echo, sizeof echo)) zhit_write(hit, echo, (size_t)count);
@@ -87,6 +92,13 @@ static void call(void *state, zhit_hit *hit) {
             zhit_write(hit, piece, left < (long)sizeof piece ? (size_t)left : sizeof piece);
         break;
     case 'r': note(hit, rest); break;
+    case 'd': /* reply in two frames */
+        zhit_write(hit, "par", 3);
+        zhit_progress(hit, 1, 2, "half");
+        zhit_write(hit, "ts", 2);
+        break;
+    case 's': /* go on with the reply for ever */
+        for (;; poll(0, 0, 1)) zhit_progress(hit, 1, 2, "half");
     case 'f':
         zhit_write(hit, "void", 4);
         zhit_fail(hit, 70000, "as you asked");

@@ -1,0 +1,22 @@
+/* A client for c_client.rs. Arguments: the socket, and what to do. */
+#include "../../../examples/c/zhit.h"
+
+static void ask(zhit_client *client, const char *request) {
+    zhit_answer answer = zhit_ask(client, request, strlen(request));
+    printf("%d %d %s\n", (int)answer.code, (int)answer.answered, answer.text);
+    fflush(stdout);
+}
+
+/* The child asks at once, and the parent after each line of its input. */
+static int share(const char *path) {
+    zhit_client *client = zhit_connect_with(path, 0);
+    if (!fork()) { ask(client, "child"); _exit(0); }
+    for (char line[8]; fgets(line, sizeof line, stdin);) ask(client, "parent");
+    return wait(0) < 0;
+}
+
+int main(int count, char **words) {
+    if (count == 2) return share(words[1]);
+    zhit_options options = {.size = sizeof options, .label = words[2], .wait = words[3]};
+    return zhit_connect_with(words[1], &options) ? 0 : errno;
+}

@@ -1,0 +1,63 @@
+//! The client of `zhit.h`: its options, and its use after a fork. The test is the server.
+
+use std::io::{Read as _, Write as _};
+use std::os::unix::net::UnixListener;
+
+use rustix::io::Errno;
+use zhit::sockets::frame;
+
+use crate::support::host::{Host, Start};
+use crate::support::site::{Client, compile, text};
+
+/// A socket, and the client's command with its path.
+fn client(host: &Host, program: &str) -> (UnixListener, Start) {
+    let path = host.room().join("socket");
+    let socket = UnixListener::bind(&path).expect("a socket");
+    (socket, host.run_program(program, &[]).arg(path))
+}
+
+fn program(flags: &[&str]) -> String {
+    compile("cc", "tests/processes/sockets/c_client.c", flags)
+}
+
+#[test]
+fn a_label_stays_one_line() {
+    let program = program(&[]);
+    let (long, cut) = ("€".repeat(100), "€".repeat(85));
+    for (label, clean) in [("/x\nttl=1h\r\u{85}é", "/x ttl=1h  é"), (&long, &cut)] {
+        let host = Host::new();
+        let (socket, client) = client(&host, &program);
+        client.arg(label).arg("2s").run().code(0);
+        let (mut connection, mut sent) = (socket.accept().expect("a client").0, Vec::new());
+        connection.read_to_end(&mut sent).expect("the options");
+        assert_eq!(sent, frame::options(&format!("label={clean}\nwait=2s\n")));
+    }
+}
+
+#[test]
+fn another_option_with_a_line_break_is_an_error() {
+    let host = Host::new();
+    let (_socket, client) = client(&host, &program(&[]));
+    client.arg("").arg("2s\nttl=1h").run().code(Errno::INVAL.raw_os_error());
+}
+
+#[test]
+fn processes_take_turns_with_a_hit() {
+    for flags in [&[][..], &["-std=c99"]] {
+        let host = Host::new();
+        let (socket, client) = client(&host, &program(flags));
+        let mut page = client.hold_stdin().start();
+        let mut input = page.stdin.take().expect("a pipe");
+        let mut server = Client::on(socket.accept().expect("a client").0);
+        assert_eq!(text(server.reply()), "child");
+        writeln!(input).expect("the page reads");
+        page.wait_for_line("126 0 cannot send the request: another thread or process waits");
+        server.send(b"for the child");
+        page.wait_for_line("0 1 for the child");
+        writeln!(input).expect("the page reads");
+        assert_eq!(text(server.reply()), "parent");
+        server.send(b"for the parent");
+        drop(input);
+        assert!(page.wait().code(0).text().ends_with("0 2 for the parent\n"));
+    }
+}

@@ -1,0 +1,117 @@
+//! A conversation with `zhit.h` ends after each of its bytes. No part of a request runs, and no part of a reply counts as the whole.
+
+use std::fs;
+use std::io::{self, Read as _, Write as _};
+use std::net::Shutdown;
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::Path;
+
+use bytes::Bytes;
+use zhit::sockets::frame::{self, Decoder, Frame};
+
+use crate::support::host::{Host, eventually};
+use crate::support::site::{Client, Site, compile, server, text};
+
+/// Calls `check` with the socket of a server without zhit, of a server that gets loans, and of a server whose requests pass the worker.
+fn on_each_route(check: impl Fn(&Host, &Path, bool)) {
+    let host = Host::new();
+    let path = host.room().join("socket");
+    let _alone = host.run_program(server(), &[]).arg(&path).start();
+    drop(Client::connect(&path));
+    check(&host, &path, false);
+    let records = host.room().join("records");
+    for worker in [&[][..], &["--record", records.to_str().expect("a path")]] {
+        let site = Site::new(1, worker, &[]);
+        check(&site.host, &site.path(), worker.is_empty());
+        site.stop();
+    }
+}
+
+#[test]
+fn a_server_runs_no_request_that_is_cut() {
+    let parts: [&[u8]; 2] = [b"r0 DELETE FROM t", b" WHERE id=7\n"];
+    let heads = [0, 1].map(|at| frame::head_of_body(parts[at].len(), at == 1));
+    let request = [&heads[0], parts[0], &heads[1], parts[1]].concat();
+    on_each_route(|host, path, is_lent| {
+        let notes = host.room().join("notes");
+        for (length, is_first) in (0..=request.len()).flat_map(|length| [(length, true), (length, false)]) {
+            let mut client = Client::connect(path);
+            if !is_first {
+                assert_eq!(!text(client.ask(b"L")).is_empty(), is_lent, "whether there is a loan");
+            }
+            client.write_raw(&request[..length]);
+            client.finish_raw();
+            // The only slot is free again, so the server has ended that Hit.
+            text(Client::connect(path).ask(b"t"));
+            let ran = fs::read_to_string(&notes).unwrap_or_default();
+            let _ = fs::remove_file(&notes);
+            let expected = (length == request.len()).then_some("0 DELETE FROM t WHERE id=7\n");
+            let ran = ran.split_once(' ').map(|(_pid, line)| line);
+            assert_eq!(
+                ran, expected,
+                "after {length} bytes; first request: {is_first}; loan: {is_lent}"
+            );
+        }
+    });
+}
+
+/// Connects the next client of `entrance` to `path`, and disconnects it after this many bytes of replies. Returns these bytes.
+fn pass_replies(entrance: &UnixListener, path: &Path, length: u64) -> Vec<u8> {
+    let (client, _) = entrance.accept().expect("a client");
+    let server = eventually("a connection", || UnixStream::connect(path).ok());
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let _ = io::copy(&mut &client, &mut &server);
+            let _ = server.shutdown(Shutdown::Both);
+        });
+        let mut passed = Vec::new();
+        for byte in (&server).take(length).bytes().map_while(Result::ok) {
+            passed.push(byte);
+            (&client).write_all(&[byte]).expect("the client reads");
+        }
+        let _ = client.shutdown(Shutdown::Both);
+        passed
+    })
+}
+
+fn count_whole_replies(bytes: Vec<u8>) -> usize {
+    let (mut decoder, mut bytes) = (Decoder::default(), Bytes::from(bytes));
+    let frames = std::iter::from_fn(|| decoder.next(&mut bytes).expect("valid frames"));
+    frames
+        .filter(|frame| matches!(frame, Frame::Body { last: true, .. } | Frame::Failed { .. }))
+        .count()
+}
+
+#[test]
+fn a_client_accepts_no_reply_that_is_cut() {
+    let program = compile("cc", "examples/c/ask.c", &[]);
+    let lines = ["parts\n", "failed: as you asked\n", "parts\n"];
+    on_each_route(|host, path, _| {
+        let entrance_path = host.room().join("entrance");
+        let entrance = UnixListener::bind(&entrance_path).expect("a socket");
+        let words = [entrance_path.to_str().expect("a path"), "d", "f", "d"];
+        for length in 0.. {
+            let client = host.run_program(&program, &words).start();
+            let whole = count_whole_replies(pass_replies(&entrance, path, length));
+            let ended = client.wait().wrote(&lines[..whole].concat());
+            if whole == lines.len() {
+                ended.code(0);
+                break;
+            }
+            ended.code(6).says(&format!("lost after {whole} replies"));
+        }
+    });
+}
+
+/// The server reads the rest of a request that it has answered early.
+#[test]
+fn a_frame_of_a_client_is_never_taken_for_an_offer() {
+    let site = Site::new(1, &[], &[]);
+    let mut client = site.connect();
+    client.write_raw(b"D\0\0\0\x01q");
+    assert_eq!(text(client.reply()), "early");
+    client.write_raw(&[&frame::lent(1, 0)[..], b"E\0\0\0\0"].concat());
+    assert!(text(client.ask(b"t")).ends_with("request 2"));
+    drop(client);
+    site.stop();
+}
