@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use humantime::format_duration;
+use rustix::net::Shutdown;
 use tracing::warn;
 
 use super::debugger::Debugger;
@@ -210,6 +211,29 @@ impl Claim {
         if let Some(entry) = servers.lock().entries.get_mut(&self.id).filter(is_same_process) {
             entry.lines.push((line, clock::now()));
         }
+    }
+
+    /// The Hit is over, but the server has not closed this connection, so it may still run the Hit. A process gets no other Hit in its
+    /// place until it closes the connection. If it has not done so `until` this time, another process replaces it.
+    pub fn keep_place(&self, connection: Arc<OwnedFd>, until: Moment) {
+        let Some(servers) = self
+            .servers
+            .as_ref()
+            .filter(|_| self.is_of_process() && !self.is_broadcast)
+        else {
+            return;
+        };
+        let mut state = servers.lock();
+        if state.end_of(self.id, self.connection).is_some() {
+            return;
+        }
+        // This fails if the server has closed the connection.
+        let _ = rustix::net::shutdown(&connection, Shutdown::Write);
+        state.fleet.keep_place(self.id);
+        if let Some(entry) = state.entries.get_mut(&self.id) {
+            entry.unended.push((connection, until));
+        }
+        servers.waker.wake();
     }
 
     /// Whether a signal has stopped the server. A debugger stops it in another way.

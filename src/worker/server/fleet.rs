@@ -13,13 +13,14 @@
 //! | `Finishing` its last Hits | *stop* → `Stopping` | | | | | removed | | *stop* → `Stopping` |
 //! | `Stopping`, was asked to exit | *kill* | | | | | removed | | |
 //!
-//! Four rules connect the servers:
+//! Five rules connect the servers:
 //!
 //! 1. SIGHUP, `--max-hits` and a hang add a server. It replaces servers that do not serve yet.
 //! 2. When it serves, it replaces all older ones. Until then, the old server gets the new Hits, unless it hangs.
 //! 3. After a hang, and if a new version is to replace a server that works, one reply must prove that the new server works.
 //!    Until then it gets one Hit in each grace: only a reply shows that a server does not hang, and some replies take hours.
 //! 4. With `--stop-first`, a new server replaces all older ones at once, and starts when they have ended.
+//! 5. A process has a place for each slot. If a Hit is over and the process has not ended it, the Hit keeps its place.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -60,6 +61,8 @@ pub(super) enum Action {
 /// How servers are replaced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Policy {
+    /// Most Hits that are in a process at the same time.
+    pub(super) slots: u32,
     /// After this many Hits, a server is replaced.
     pub(super) max_hits: Option<u32>,
     /// The old server ends before the new one starts (`--stop-first`).
@@ -106,6 +109,8 @@ struct Server {
     begun: u32,
     /// Number of open Hits.
     open: u32,
+    /// Number of Hits that are over, and that the process has not ended.
+    unended: u32,
     /// Number of broadcasts that it must still answer.
     broadcasts: u32,
     /// Number of Hits to which it has replied since its last start.
@@ -187,7 +192,7 @@ impl Fleet {
             return out.push(Action::Remove(id));
         };
         if next == Starting {
-            (server.begun, server.replied) = (0, 0);
+            (server.begun, server.replied, server.unended) = (0, 0, 0);
         }
         server.state = next;
         self.servers.insert(id, server);
@@ -251,6 +256,7 @@ impl Fleet {
             },
             begun: 0,
             open: 0,
+            unended: 0,
             broadcasts: 0,
             replied: 0,
         };
@@ -355,9 +361,9 @@ impl Fleet {
         }
     }
 
-    /// A Hit begins. Returns the server that serves it; `None`: no server works.
+    /// A Hit begins. Returns the server that serves it; `None`: no server works, or it has no place.
     pub(super) fn claim(&mut self, now: Moment, out: &mut Vec<Action>) -> Option<ServerId> {
-        let id = self.current()?;
+        let id = self.vacant()?;
         let server = self.servers.get_mut(&id)?;
         (server.begun, server.open) = (server.begun + 1, server.open + 1);
         let is_used_up = self.policy.max_hits.is_some_and(|max| server.begun >= max);
@@ -410,6 +416,17 @@ impl Fleet {
         self.stop_if_idle(now, id, out);
     }
 
+    /// A Hit is over, but may still run in the process. Call this before [`release`](Self::release).
+    pub(super) fn keep_place(&mut self, id: ServerId) {
+        self.servers.entry(id).and_modify(|server| server.unended += 1);
+    }
+
+    /// The process has ended a Hit that has [kept](Self::keep_place) its place.
+    pub(super) fn free_place(&mut self, id: ServerId) {
+        let free = |server: &mut Server| server.unended = server.unended.saturating_sub(1);
+        self.servers.entry(id).and_modify(free);
+    }
+
     /// Whether Hits that have lost their server may get another one.
     pub(super) fn may_serve(&self) -> bool {
         self.is_wanted || self.servers.keys().any(|id| self.is_in_use(*id))
@@ -451,6 +468,12 @@ impl Fleet {
     pub(super) fn current(&self) -> Option<ServerId> {
         let mut newest_first = self.servers.iter().rev();
         newest_first.find(|(_, server)| server.takes_hits()).map(|(id, _)| *id)
+    }
+
+    /// The same, if it has a place for the Hit now.
+    pub(super) fn vacant(&self) -> Option<ServerId> {
+        let has_place = |server: &Server| server.unended == 0 || server.open + server.unended < self.policy.slots;
+        self.current().filter(|id| self.servers.get(id).is_some_and(has_place))
     }
 
     /// Does what is due. An early or repeated call changes nothing.

@@ -3,6 +3,7 @@ use super::*;
 const GRACE: Duration = Duration::from_secs(10);
 
 const POLICY: Policy = Policy {
+    slots: 4,
     max_hits: None,
     stops_first: false,
     grace: GRACE,
@@ -270,6 +271,28 @@ fn a_server_that_leaves_one_hit_open_is_used_until_the_next_one_works() {
     assert_eq!((bench.tick(3), bench.claim(4)), (vec![Action::Start(2)], Some(1)));
     bench.works(5, 2);
     assert_eq!([6, 7].map(|now| bench.claim(now)), [Some(2); 2]);
+}
+
+#[test]
+fn a_hit_keeps_its_place_until_the_process_has_ended_it() {
+    let mut bench = Bench::working(Policy { slots: 2, ..POLICY });
+    bench.claim(1);
+    bench.fleet.keep_place(1);
+    bench.does(|fleet, out| fleet.release(at(2), 1, out));
+    assert_eq!([3, 4].map(|now| bench.claim(now)), [Some(1), None]);
+    bench.fleet.free_place(1);
+    assert_eq!(bench.claim(5), Some(1));
+}
+
+#[test]
+fn the_next_process_of_a_server_has_all_places() {
+    let mut bench = Bench::working(Policy { slots: 1, ..POLICY });
+    bench.fleet.keep_place(1);
+    assert_eq!(bench.claim(1), None);
+    bench.fails(5000, 1);
+    bench.tick(5000);
+    bench.works(5001, 1);
+    assert_eq!(bench.claim(5002), Some(1));
 }
 
 #[test]

@@ -64,6 +64,7 @@ pub struct Servers {
     /// Directory of their sockets.
     dir: PathBuf,
     worker: WorkerId,
+    slots: u32,
     /// Wakes the thread of the [`Supervisor`].
     waker: Waker,
     refusal: Refusal,
@@ -93,6 +94,16 @@ struct State {
 }
 
 impl State {
+    /// Frees the places of Hits that are over, if their processes have closed the connections.
+    fn free_places(&mut self) {
+        for (id, entry) in &mut self.entries {
+            let closed = entry
+                .unended
+                .extract_if(.., |(connection, _)| dial::is_closed(connection));
+            closed.for_each(|_| self.fleet.free_place(*id));
+        }
+    }
+
     /// How the process has ended that served this connection; `None`: it has not, or the supervisor does not know yet.
     fn end_of(&self, id: ServerId, connection: u64) -> Option<(Status, String)> {
         let (connected, status, how) = self.ends.get(&id)?;
@@ -126,6 +137,8 @@ struct Entry {
     spare: Option<(OwnedFd, Moment)>,
     /// Connections to the process whose loans have ended in order, and since when. The newest is the last.
     lines: Vec<(Arc<OwnedFd>, Moment)>,
+    /// Connections of Hits that are over, and until when the process must close them.
+    unended: Vec<(Arc<OwnedFd>, Moment)>,
     /// Since when connections wait, and the newest of them then.
     waiting_since: (Moment, u64),
     broadcast: Option<LastBroadcast>,
@@ -152,6 +165,7 @@ impl Entry {
             silence: Arc::default(),
             spare: None,
             lines: Vec::new(),
+            unended: Vec::new(),
             waiting_since: (now, 0),
             broadcast: None,
         }
@@ -245,6 +259,7 @@ impl Servers {
         Ok(Arc::new(Self {
             dir,
             worker,
+            slots: options.slots,
             waker,
             refusal,
             // A turn may take a quarter of an interval (rule A1). The rest is for its other work.
@@ -273,6 +288,7 @@ impl Servers {
             ServerSource::Connected(_) => (None, false),
         };
         let policy = Policy {
+            slots: self.slots,
             max_hits,
             stops_first,
             grace,
@@ -286,7 +302,8 @@ impl Servers {
         let mut guard = self.lock();
         let state = &mut *guard;
         let now = clock::now();
-        let entry = state.entries.get_mut(&state.fleet.current()?)?;
+        state.free_places();
+        let entry = state.entries.get_mut(&state.fleet.vacant()?)?;
         let id = state.fleet.claim(now, &mut state.actions)?;
         if !state.actions.is_empty() {
             self.waker.wake();
@@ -397,7 +414,7 @@ impl Servers {
     /// Whether new Hits can be served.
     pub fn can_serve(&self) -> bool {
         let state = self.lock();
-        state.wanted.is_none() || state.fleet.current().is_some()
+        state.wanted.is_none() || state.fleet.vacant().is_some()
     }
 
     /// The state of the server for new Hits, and a problem with it as text, which is empty if there is none. There can be

@@ -45,6 +45,7 @@ pub(in crate::worker) struct Supervisor {
     worker: Arc<Worker>,
     processes: BTreeMap<ServerId, Process>,
     probes: BTreeMap<ServerId, Probe>,
+    has_logged_old_header: bool,
 }
 
 impl Supervisor {
@@ -54,6 +55,7 @@ impl Supervisor {
             worker,
             processes: BTreeMap::new(),
             probes: BTreeMap::new(),
+            has_logged_old_header: false,
         }
     }
 
@@ -62,6 +64,7 @@ impl Supervisor {
         let now = clock::now();
         self.remove_ended();
         self.check_addresses(now);
+        self.check_unended(now);
         self.continue_probes(now);
         self.check_queues(now);
         loop {
@@ -207,6 +210,7 @@ impl Supervisor {
             entry.waiting_since = (now, entry.connected);
             entry.silence = Arc::default();
             entry.lines.clear();
+            entry.unended.clear();
         }
         self.processes.insert(id, process);
         Ok(connection)
@@ -312,6 +316,26 @@ impl Supervisor {
         }
     }
 
+    /// Drops the output of Hits that are over, and replaces a process that does not end one. Such a Hit keeps its place for ever.
+    fn check_unended(&self, now: Moment) {
+        let mut state = self.worker.servers.lock();
+        let state = &mut *state;
+        state.free_places();
+        for (id, entry) in &mut state.entries {
+            entry
+                .unended
+                .iter()
+                .for_each(|(connection, _)| dial::discard(connection));
+            let is_stuck = entry.unended.extract_if(.., |(_, until)| *until <= now).count() > 0;
+            if is_stuck && state.fleet.on_stuck_hit(now, *id, &mut state.actions) {
+                let pid = entry.process.0;
+                warn!(
+                    "the server (pid {pid}) has not closed the connection of a Hit that is over; starting another one"
+                );
+            }
+        }
+    }
+
     fn continue_probes(&mut self, now: Moment) {
         for (id, probe) in std::mem::take(&mut self.probes) {
             let (server, has_waiting) = {
@@ -389,8 +413,15 @@ impl Supervisor {
                 // Some servers refuse hosts that connect and send nothing. So the next Hit uses this connection.
                 let spare = connection.filter(|_| entry.address().is_some());
                 entry.spare = spare.map(|connection| (connection, now));
+                let has_old_header = entry.memory.as_ref().is_some_and(|memory| memory.has_old_header());
                 if servers.tell(state, |fleet, now, out| fleet.on_works(now, id, out)) {
                     info!("{name} works");
+                }
+                if has_old_header && !std::mem::replace(&mut self.has_logged_old_header, true) {
+                    warn!(
+                        "{name} was compiled with the zhit.h of release 0.2.0, so its requests pass the worker; to make it faster, \
+                         compile it again with the zhit.h of this release"
+                    );
                 }
                 return;
             }

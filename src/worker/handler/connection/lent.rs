@@ -4,6 +4,7 @@ use std::ops::ControlFlow;
 use std::os::fd::OwnedFd;
 
 use super::{Connection, Phase};
+use crate::host::clock;
 use crate::protocol::Moment;
 use crate::protocol::limits::CALLER_BYTES_MAX;
 use crate::sockets::frame::Frame;
@@ -84,8 +85,13 @@ impl Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        if matches!(self.phase, Phase::Finished) && self.stream.is_quiet() && self.input.is_empty() {
-            self.claim.keep_line(self.stream.share());
+        if matches!(self.phase, Phase::Finished) {
+            if self.stream.is_quiet() && self.input.is_empty() {
+                self.claim.keep_line(self.stream.share());
+            }
+        } else if (self.has_replied || self.requests_sent > 0) && !self.stream.has_ended() {
+            let until = self.give_up_at.unwrap_or_else(|| clock::now() + self.grace);
+            self.claim.keep_place(self.stream.share(), until);
         }
     }
 }
