@@ -74,6 +74,8 @@ pub struct Config {
     pub tell: bool,
     /// The first request starts before its first byte, because its server speaks first.
     pub server_speaks_first: bool,
+    /// Whether the user counts its own requests from 1, also in a Hit that earlier clients have used.
+    pub counts_from_one: bool,
 }
 
 impl Default for Config {
@@ -93,6 +95,7 @@ impl Default for Config {
             replies_max: WINDOW_BYTES,
             tell: false,
             server_speaks_first: false,
+            counts_from_one: false,
         }
     }
 }
@@ -306,6 +309,28 @@ impl Session {
         }
     }
 
+    /// How much lower the user's numbers of requests are than the numbers in the Hit.
+    pub const fn number_offset(&self) -> u64 {
+        if self.config.counts_from_one {
+            self.exchange.first_seq.saturating_sub(1)
+        } else {
+            0
+        }
+    }
+
+    /// The [ledger](Self::ledger) with the user's numbers.
+    pub fn ledger_for_user(&self) -> Ledger {
+        let ledger = self.ledger();
+        let [first, answered, maybe] =
+            [ledger.first, ledger.answered, ledger.maybe].map(|seq| seq.saturating_sub(self.number_offset()));
+        Ledger {
+            first,
+            answered,
+            maybe,
+            ..ledger
+        }
+    }
+
     /// Whether the pool has no slots because of a problem with a server.
     pub const fn has_trouble(&self) -> bool {
         !self.trouble.is_empty()
@@ -322,7 +347,7 @@ impl Session {
     }
 
     /// Whether this client has opened the Hit. Otherwise it has taken over the Hit of another client, or tries to.
-    const fn is_opener(&self) -> bool {
+    pub const fn is_opener(&self) -> bool {
         self.client == 0
     }
 

@@ -55,9 +55,9 @@ pub(super) fn has_read_requests(reason: ClosedReason) -> bool {
 
 /// Lists which requests were answered, which may have run, and which never ran.
 pub fn ledger(session: &Session) -> String {
-    let all = session.ledger();
+    let all = session.ledger_for_user();
     let next = all.maybe + 1;
-    if session.is_complete() && next >= session.seq() {
+    if session.is_complete() && next + session.number_offset() >= session.seq() {
         return results(&all);
     }
     format!("{}; request {next} and later never ran", results(&all))

@@ -58,7 +58,7 @@ pub fn ending(session: &Session, broker: &Path) -> Option<Over> {
 }
 
 fn over(session: &Session, exit: Exit, text: String) -> Over {
-    let ledger = session.ledger();
+    let ledger = session.ledger_for_user();
     Over {
         answered: ledger.answered,
         maybe: ledger.maybe,
@@ -234,7 +234,7 @@ impl Caller {
             match self.decoder.next(&mut self.input) {
                 Ok(Some(Frame::Body { bytes, last })) => self.piece = Some((bytes, last)),
                 Ok(Some(Frame::Cancel(request))) => {
-                    session.cancel(request);
+                    session.cancel(request.saturating_add(session.number_offset()));
                     session.flush(now, out);
                 }
                 // The listener has read the options. Other frames are for clients.

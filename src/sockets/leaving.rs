@@ -4,6 +4,7 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::time::Duration;
 
 use rustix::net::Shutdown;
+use tracing::warn;
 
 use super::caller::tell;
 use super::frame::Over;
@@ -13,6 +14,9 @@ use crate::protocol::{Moment, SocketFraming};
 
 /// How long the client may take to close the connection after it has read everything.
 const LINGER: Duration = Duration::from_secs(1);
+
+/// If too many clients still read their last replies, a client that has read nothing for this long is disconnected.
+const STALLED_AFTER: Duration = Duration::from_secs(30);
 
 /// Most reads in one turn.
 const READS_MAX: usize = 4;
@@ -67,6 +71,24 @@ impl Leaving {
     /// Whether the client has not read everything.
     pub const fn is_unread(&self) -> bool {
         self.stream.unwritten() > 0
+    }
+
+    /// How many bytes this process holds for the client.
+    pub const fn unread_bytes(&self) -> usize {
+        self.stream.unwritten()
+    }
+
+    /// Whether the client may lose the rest of its reply to make room for others. A `raw` client cannot notice this loss.
+    pub fn is_stalled(&self, now: Moment) -> bool {
+        self.is_unread() && now.since(self.moved_at) >= STALLED_AFTER
+    }
+
+    /// Closes the connection of a [stalled](Self::is_stalled) client, and logs that.
+    pub fn disconnect(self) {
+        let (silence, missing) = (STALLED_AFTER.as_secs(), self.unread_bytes());
+        warn!(
+            "disconnected a client that has read nothing for {silence} s, to make room for others; its reply lacks {missing} bytes"
+        );
     }
 
     /// When the client last read something.

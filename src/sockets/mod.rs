@@ -19,4 +19,4 @@ pub use accepting::Acceptor;
 pub use caller::{Caller, ending, failure, keep_tail};
 pub use leaving::Leaving;
 pub use listen::{ListenError, Listening, own_address};
-pub use stream::{ReadBuffer, Source, Stream, copy_first_bytes, take_first_bytes};
+pub use stream::{ReadBuffer, Source, Stream, copy_first_bytes, discard_input, take_first_bytes};

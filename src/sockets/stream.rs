@@ -204,6 +204,16 @@ pub fn take_first_bytes(socket: impl AsFd) -> Bytes {
     read_first_bytes(socket, RecvFlags::empty()).into()
 }
 
+/// Drops all that the other end has sent, and lets it send no more. Another process that reads the same socket then gets only the
+/// beginning of the bytes, and never a later part.
+pub fn discard_input(socket: impl AsFd) {
+    // This fails if the other end has closed the connection.
+    let _ = rustix::net::shutdown(&socket, Shutdown::Read);
+    // One call takes all bytes, so no other process can read between two of them.
+    let mut bytes = vec![0; rustix::io::ioctl_fionread(&socket).unwrap_or(0) as usize];
+    let _ = rustix::net::recv(&socket, &mut bytes, RecvFlags::DONTWAIT);
+}
+
 fn read_first_bytes(socket: impl AsFd, flags: RecvFlags) -> Vec<u8> {
     let mut space = [MaybeUninit::uninit(); FIRST_READ_BYTES];
     // If nothing has arrived, the result is empty.

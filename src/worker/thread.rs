@@ -84,7 +84,7 @@ pub(super) struct SlotThread {
     may_offer: bool,
     /// When the slot has offered itself to the listener.
     offered_at: Moment,
-    /// Whether the slot has declined a Hit because no server works. It registers again when one does.
+    /// Whether the slot has declined a Hit, for lack of a server or of room for its client. It registers again when it has both.
     has_declined: bool,
     /// Counts this slot among the worker's slots, until it has deregistered.
     permit: Option<Arc<()>>,
@@ -193,7 +193,7 @@ impl SlotThread {
             self.reconnect_at = self.reconnect_at.map(|_| Moment::ZERO);
             self.slot.register_again(clock::now());
         }
-        if self.has_declined && self.worker.servers.can_serve() {
+        if self.has_declined && self.worker.servers.can_serve() && !self.leaving.is_full() {
             self.has_declined = false;
             self.slot.register_again(clock::now());
         }

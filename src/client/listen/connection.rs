@@ -288,7 +288,9 @@ impl Silent {
             "another client uses this Hit"
         } else if shared.is_full() {
             "this listener has as many clients as its --limit"
-        } else if self.guest.is_full() {
+        } else if shared.readers.is_full() {
+            "too many clients of this listener have not read their replies"
+        } else if self.guest.is_full() && !continues_own_session(&requested, &self.guest, shared) {
             "your certificate has as many Hits here as the layout allows (hits)"
         } else {
             if until < now + Duration::MAX {
@@ -305,9 +307,16 @@ impl Silent {
     }
 }
 
+/// Whether the Hit that a client wants counts for its guest already.
+fn continues_own_session(requested: &Options, guest: &Guest, shared: &Shared<'_>) -> bool {
+    let hit = requested.hit.as_ref();
+    hit.is_some_and(|hit| shared.sessions.is_of(hit.key, guest))
+}
+
 /// Begins a Hit with the options that the client has requested.
 fn begin(now: Moment, client: Silent, requested: Options, shared: &mut Shared<'_>) -> Option<Connection> {
     let (fd, guest, new) = (client.fd, client.guest, client.greeting.key);
+    let is_counted = continues_own_session(&requested, &guest, shared);
     if let (Some(ours), Some(theirs)) = (&shared.options.pool, &requested.pool)
         && ours != theirs
     {
@@ -320,6 +329,7 @@ fn begin(now: Moment, client: Silent, requested: Options, shared: &mut Shared<'_
     if let Err(why) = guest.may_use(&pool) {
         return shared.refuse(now, fd, &guest.label, Exit::Refused, &why);
     }
+    let guest = if is_counted { guest.uncounted() } else { guest };
     let labels = [requested.label, defaults.label, guest.label.clone()];
     let config = Config {
         label: labels.into_iter().find(|label| !label.is_empty()).unwrap_or_default(),
@@ -329,6 +339,7 @@ fn begin(now: Moment, client: Silent, requested: Options, shared: &mut Shared<'_
         process: shared.process,
         replies_max: CALLER_BYTES_MAX as u64,
         tell: shared.hears_slots,
+        counts_from_one: true,
         ..defaults
     };
     let ((fd, guest), mut config) = match (&requested.hit, requested.ttl) {
@@ -444,6 +455,12 @@ fn seek_slot(now: Moment, waiting: Waiting, mut driver: Box<Driver>, shared: &mu
                 path.display()
             ),
         }
+    }
+    if session.config.leave == Leave::Keep
+        && session.is_opener()
+        && let Some(guest) = shared.hits.take_count(token)
+    {
+        shared.sessions.add(now, session, guest);
     }
     session.raise_reply_credit(now);
     Relayed::new(now, fd, read, *driver, options).turn(now, shared)

@@ -71,6 +71,11 @@ impl Guest {
         ))
     }
 
+    /// The same client, for a Hit that is counted already.
+    pub(super) fn uncounted(self) -> Self {
+        Self { known: None, ..self }
+    }
+
     /// Counts a new Hit.
     pub(super) fn count(self) -> Counted {
         if let Some(known) = &self.known {
@@ -83,6 +88,18 @@ impl Guest {
 impl Counted {
     pub(super) fn guest(&self) -> Guest {
         self.0.clone()
+    }
+
+    /// Whether this counts for the entry of that client.
+    pub(super) fn is_of(&self, guest: &Guest) -> bool {
+        let mut both = self.0.known.iter().zip(&guest.known);
+        both.any(|(one, other)| Arc::ptr_eq(one, other))
+    }
+
+    /// Moves the count to the result; `None`: the guest has no limit.
+    pub(super) fn take(&mut self) -> Option<Self> {
+        let known = self.0.known.take_if(|known| known.principal.hits_max.is_some())?;
+        Some(Self(Guest::new(self.0.label.clone(), Some(known))))
     }
 }
 

@@ -224,6 +224,16 @@ impl Hits {
         std::mem::replace(&mut self.has_ended, false)
     }
 
+    /// A Hit has ended that has no client here.
+    pub(super) const fn note_end(&mut self) {
+        self.has_ended = true;
+    }
+
+    /// Lets the caller count this Hit for its guest from now on; `None`: the guest has no limit.
+    pub(super) fn take_count(&mut self, token: Token) -> Option<Counted> {
+        self.open.get_mut(&token)?.guest.take()
+    }
+
     pub(super) fn label(&self, token: Token) -> &str {
         self.open.get(&token).map_or("", |hit| &hit.label)
     }

@@ -1,6 +1,6 @@
 //! The event loop of a listener. Each turn looks only at the clients for which something has happened.
 
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{HashMap, VecDeque};
 use std::os::fd::{AsFd, OwnedFd};
 use std::time::Duration;
 
@@ -15,7 +15,9 @@ use super::guest::Guest;
 use super::hits::{Hits, Token};
 use super::offers::Offers;
 use super::open_socket;
+use super::readers::Readers;
 use super::replacement::Predecessor;
+use super::sessions::Sessions;
 use super::shared::{Shared, cannot_watch};
 use super::tcp::{Admitted, TcpClients};
 use super::timetable::Timetable;
@@ -35,9 +37,6 @@ const EVENTS_PER_TURN_MAX: usize = 256;
 
 /// Most clients that one turn accepts.
 const ACCEPTS_PER_TURN_MAX: usize = 64;
-
-/// How many clients of ended Hits may still read their last replies. Each holds up to some hundred kilobytes.
-const LEAVING_MAX: usize = 64;
 
 /// For so long after a client went to its slot, the answers of slots do not wake the listener, if no client needs them. The next client
 /// usually does that before.
@@ -79,8 +78,6 @@ pub(super) struct Listener<'a> {
     /// When to ask this host's broker next about Hits whose connections were passed to slots, and until when. A new broker
     /// does not know that this process waits for their end.
     pub(super) inquiry_times: Option<(Moment, Moment)>,
-    /// Clients of ended Hits that have not read everything.
-    unread: BTreeSet<Token>,
     /// The previous process of this listener, while it still has Hits.
     predecessor: Option<Predecessor>,
     /// How many turns connections have had.
@@ -111,6 +108,8 @@ impl<'a> Listener<'a> {
                 epoll: epoll::create(epoll::CreateFlags::CLOEXEC).map_err(cannot_watch)?,
                 hits: Hits::default(),
                 offers: Offers::default(),
+                readers: Readers::default(),
+                sessions: Sessions::default(),
                 workers: WatchedWorkers::default(),
                 earlier_hits: if predecessor.is_some() { usize::MAX } else { 0 },
                 postponed: VecDeque::new(),
@@ -125,7 +124,6 @@ impl<'a> Listener<'a> {
             connections: HashMap::new(),
             timetable: Timetable::default(),
             inquiry_times: None,
-            unread: BTreeSet::new(),
             predecessor,
             #[cfg(test)]
             turns: 0,
@@ -179,10 +177,11 @@ impl<'a> Listener<'a> {
         }
         self.receive()?;
         self.hear_predecessor();
-        if self.shared.hits.take_ended() {
+        let now = clock::now();
+        self.disconnect_stalled(now);
+        if self.shared.hits.take_ended() | self.shared.readers.take_freed() {
             self.drive_postponed();
         }
-        let now = clock::now();
         self.ask_about_passed(now);
         self.end_stopped(now)?;
         for token in self.timetable.take_due(now) {
@@ -369,10 +368,11 @@ impl<'a> Listener<'a> {
 
     /// Stores a connection after its turn; `None`: it has ended.
     pub(super) fn keep(&mut self, token: Token, next: Option<Connection>) {
-        self.unread.remove(&token);
-        if matches!(&next, Some(Connection::Leaving(leaving)) if leaving.is_unread()) {
-            self.unread.insert(token);
-        }
+        let unread = match &next {
+            Some(Connection::Leaving(leaving)) => leaving.unread_bytes(),
+            _ => 0,
+        };
+        self.shared.readers.set(token, unread);
         let due = next.as_ref().and_then(|next| next.next_deadline(&self.shared));
         self.timetable.set(token, due);
         if let Some(connection) = next {
@@ -381,22 +381,19 @@ impl<'a> Listener<'a> {
             let _ = epoll::modify(&self.shared.epoll, &connection, data, connection.events());
             self.connections.insert(token, connection);
         }
-        if self.unread.len() > LEAVING_MAX {
-            self.disconnect_slowest();
-        }
     }
 
-    /// Disconnects the client that has not read its last reply for the longest time.
-    fn disconnect_slowest(&mut self) {
-        let silent_since = |token: &&Token| match self.connections.get(token) {
-            Some(Connection::Leaving(leaving)) => leaving.silent_since(),
-            _ => Moment::ZERO,
-        };
-        if let Some(slowest) = self.unread.iter().min_by_key(silent_since).copied() {
-            warn!("more than {LEAVING_MAX} clients still read their last replies; disconnecting the slowest");
-            self.connections.remove(&slowest);
-            self.unread.remove(&slowest);
-            self.timetable.set(slowest, None);
+    /// Disconnects clients that do not read their last replies, if new Hits need the room.
+    fn disconnect_stalled(&mut self, now: Moment) {
+        while self.shared.readers.is_full() {
+            let is_stalled = |token: &Token| matches!(self.connections.get(token), Some(Connection::Leaving(leaving)) if leaving.is_stalled(now));
+            let Some(token) = self.shared.readers.tokens().find(is_stalled) else {
+                return;
+            };
+            if let Some(Connection::Leaving(leaving)) = self.connections.remove(&token) {
+                leaving.disconnect();
+            }
+            self.keep(token, None);
         }
     }
 

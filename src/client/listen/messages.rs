@@ -8,12 +8,12 @@ use bytes::Bytes;
 use super::connection::{Connection, begin_again};
 use super::hits::Token;
 use super::listener::Listener;
-use crate::client::driver::Brokers as _;
+use super::sessions;
 use crate::host::{clock, random_key};
 use crate::protocol::limits::MESSAGES_PER_TURN_MAX;
-use crate::protocol::message::{AckPoint, Closed, ClosedReason, KeepAlive};
+use crate::protocol::message::{Closed, ClosedReason};
 use crate::protocol::route::Route;
-use crate::protocol::{Attach, HitKey, Message, Moment};
+use crate::protocol::{HitKey, Message, Moment};
 use crate::sockets::handover::{self, Answers};
 use crate::term::exit::Failure;
 
@@ -92,6 +92,12 @@ impl Listener<'_> {
     /// Passes a message from the broker of this host to its session. Returns the number of the connection, if it is here.
     fn on_message(&mut self, host: Option<&str>, message: Message) -> Option<Token> {
         let token = message.head().hit.number();
+        if let Message::Closed(closed) = &message
+            && closed.reason != ClosedReason::Superseded
+            && self.shared.sessions.end(closed.hit)
+        {
+            self.shared.hits.note_end();
+        }
         if let Some(driver) = self.connections.get_mut(&token).and_then(Connection::driver) {
             // The session may have left this host in the meantime.
             if driver.session.host() == host {
@@ -130,16 +136,8 @@ impl Listener<'_> {
 
     /// Asks the broker about Hits whose connections were passed to slots. It answers when they have ended.
     pub(super) fn ask_about(&mut self, hits: Vec<HitKey>) {
-        let Ok(broker) = self.shared.brokers.of(None) else {
-            return;
-        };
         for hit in hits {
-            // With attach number 0, this does not show that the client lives. The slot itself watches the connection.
-            let _ = broker.say(&Message::KeepAlive(KeepAlive {
-                hit,
-                attach: Attach(0),
-                ack: AckPoint::default(),
-            }));
+            sessions::ask_about(hit, None, &mut self.shared.brokers);
         }
     }
 }

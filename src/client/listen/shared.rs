@@ -10,6 +10,8 @@ use super::brokers::SharedBrokers;
 use super::connection::Connection;
 use super::hits::{Hits, Token, log_failure};
 use super::offers::Offers;
+use super::readers::Readers;
+use super::sessions::Sessions;
 use super::workers::WatchedWorkers;
 use crate::client::ListenOptions;
 use crate::protocol::Moment;
@@ -29,6 +31,8 @@ pub(super) struct Shared<'a> {
     pub(super) epoll: OwnedFd,
     pub(super) hits: Hits,
     pub(super) offers: Offers,
+    pub(super) readers: Readers,
+    pub(super) sessions: Sessions,
     pub(super) workers: WatchedWorkers,
     /// How many Hits of the previous process count towards `--limit`.
     pub(super) earlier_hits: usize,

@@ -11,8 +11,8 @@ use super::shared::Shared;
 use crate::host::state::WorkerFile;
 use crate::host::{Life, Workers, life_of_worker};
 use crate::protocol::{HitKey, Moment, SlotId};
-use crate::sockets::Leaving;
 use crate::sockets::frame::Over;
+use crate::sockets::{Leaving, discard_input, handover};
 use crate::term::exit::{Exit, Failure};
 
 /// In the state file of a worker: the server itself serves the client's connection.
@@ -40,6 +40,9 @@ impl Listener<'_> {
         };
         let unknown = self.shared.hits.announce(now.before(timing.interval), has_turned);
         self.ask_about(unknown);
+        if self.shared.sessions.ask_about_all(now, &mut self.shared.brokers) {
+            self.shared.hits.note_end();
+        }
         self.shared.hits.close_copies();
         self.shared.offers.forget_routes();
         let Shared { hits, options, .. } = &mut self.shared;
@@ -90,7 +93,9 @@ impl Listener<'_> {
         let connection = self.shared.hits.take_connection(token);
         self.shared.hits.end(now, token, Some(&why));
         let Some(connection) = connection else { return Ok(()) };
-        if started > 0 {
+        // The worker may go on at any moment, and has the connection, too.
+        discard_input(&connection);
+        if started > 0 || handover::has_begun(&connection) {
             // The worker may have written a part of a frame.
             let _ = shutdown(&connection, Shutdown::Both);
             return Ok(());

@@ -95,7 +95,7 @@ impl SlotThread {
             .give_back(listener, connection.as_fd(), handover.hit, &[])
         {
             let refused = passed::refuse(now, connection, handover);
-            self.leaving.keep(self.slot.id(), refused);
+            self.leaving.keep(refused);
         }
     }
 
@@ -131,7 +131,7 @@ impl SlotThread {
             self.report_end(handover.hit);
             if handover.framing == SocketFraming::Raw {
                 let leaving = Leaving::refused(now, returned.client, handover.framing, None);
-                self.leaving.keep(self.slot.id(), leaving);
+                self.leaving.keep(leaving);
             }
             self.act(Slot::flush)?;
             return Ok(false);
@@ -213,7 +213,7 @@ impl SlotThread {
         client.begin();
         self.runner.requests.on_hit_end(client.caller.reason());
         self.report_end(client.session.key());
-        self.leaving.keep(self.slot.id(), client.caller.leave(clock::now()));
+        self.leaving.keep(client.caller.leave(clock::now()));
     }
 
     /// Tells the listener in this turn that its client needs the slot no more.

@@ -77,7 +77,12 @@ impl SlotThread {
         if self.slot.would_accept(&open) {
             // Only a listener's client never asks for its Hit again. After other clients, the next broker needs the lease.
             self.may_offer = false;
-            match self.runner.reserve(None) {
+            let reserved = if self.leaving.is_full() {
+                Reserved::No
+            } else {
+                self.runner.reserve(None)
+            };
+            match reserved {
                 Reserved::Yes => {}
                 Reserved::Later => {
                     self.waiting_open = Some(open);

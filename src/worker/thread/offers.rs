@@ -12,6 +12,7 @@ impl SlotThread {
     /// Reports the ends of Hits to listeners.
     pub(super) fn turn_offer(&mut self, now: Moment) -> Result<(), NetError> {
         if self.may_offer
+            && !self.leaving.is_full()
             && let Some(opened) = self.slot.offer(|| random_key().ok())
         {
             let listener = self.last_opener.as_ref().map(HeldProcess::pid);

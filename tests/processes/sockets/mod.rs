@@ -1,7 +1,9 @@
 //! Plain sockets (docs/sockets.md): client and server are ordinary programs, and each connection is a Hit.
 
 mod broadcasts;
+mod c_client;
 mod codes;
+mod cuts;
 mod deaths;
 mod failures;
 mod frames;
@@ -9,11 +11,13 @@ mod hangs;
 mod lending;
 mod listener;
 mod offers;
+mod places;
 mod raw;
 mod records;
 mod replacement;
 mod reports;
 mod servers;
+mod sessions;
 mod storm;
 mod supervision;
 mod tcp;

@@ -268,3 +268,26 @@ fn a_page_that_is_passed_to_a_stopped_worker_ends_at_its_deadline() {
     assert!(text(site.connect().ask(b"t")).ends_with("request 1"));
     site.stop();
 }
+
+/// The listener has dropped the beginning of the request, and the worker has the connection, too.
+#[test]
+fn a_worker_that_goes_on_never_gets_the_rest_of_a_request() {
+    let quick = ["--interval", "100ms", "--patience", "300ms"];
+    let listener = [&quick[..], &["--timeout", AMPLE, "--wait", AMPLE]].concat();
+    let mut site = Site::new(1, &quick, &listener);
+    let mut page = eventually("a page at the stopped worker", || {
+        site.host.worker().signal(Signal::CONT);
+        drop(page_without_lease(&site));
+        site.host.worker().signal(Signal::STOP);
+        let mut page = site.connect();
+        page.write_raw(b"D\0\0\0\x06never ");
+        // If the offer was over, the page has got no slot.
+        (page.over().code == 124).then_some(page)
+    });
+    assert!(!page.write_raw(b"E\0\0\0\x08r0 tail\n"), "the page can still write");
+    site.host.worker().signal(Signal::CONT);
+    assert!(text(site.connect().ask(b"t")).ends_with("request 1"));
+    assert!(!site.host.room().join("notes").exists());
+    drop(page);
+    site.stop();
+}

@@ -310,3 +310,24 @@ fn idle_ends_a_hit_in_which_both_sides_are_silent() {
     site.host.wait_for_slots(1);
     site.stop();
 }
+
+/// Their Hits are over, and the slot holds the end of each reply.
+#[test]
+fn slow_readers_get_their_whole_replies() {
+    const BYTES: usize = 300_000;
+    let script = format!("cat >/dev/null; head -c {BYTES} /dev/zero");
+    let site = Site::of(Host::with_script(1, &[], &script), &["--framing", "raw"]);
+    let begin = |_| {
+        let mut client = site.connect();
+        client.write_raw(b"x");
+        client.shut_down_writing();
+        client
+    };
+    let clients: Vec<_> = (0..40).map(begin).collect();
+    // The only slot has served all others before this one.
+    assert_eq!(begin(40).finish_raw().len(), BYTES);
+    for client in clients {
+        assert_eq!(client.finish_raw().len(), BYTES);
+    }
+    site.stop();
+}

@@ -1,0 +1,58 @@
+//! Counts the bytes that a listener holds for clients whose Hits are over. The connections stay with the listener.
+
+use std::collections::BTreeMap;
+
+use super::hits::Token;
+
+/// If the listener holds so many bytes, new Hits wait. A client can leave up to 4 MiB unread.
+const UNREAD_BYTES_MAX: usize = 256 << 20;
+
+/// The clients that have not read all of their last replies.
+#[derive(Debug, Default)]
+pub(super) struct Readers {
+    unread: BTreeMap<Token, usize>,
+    total: usize,
+    has_freed: bool,
+}
+
+impl Readers {
+    /// The listener holds this many bytes for a client.
+    pub(super) fn set(&mut self, token: Token, bytes: usize) {
+        let was_full = self.is_full();
+        self.total = self.total + bytes - self.unread.remove(&token).unwrap_or(0);
+        if bytes > 0 {
+            self.unread.insert(token, bytes);
+        }
+        self.has_freed |= was_full && !self.is_full();
+    }
+
+    /// Whether new Hits must wait.
+    pub(super) const fn is_full(&self) -> bool {
+        self.total >= UNREAD_BYTES_MAX
+    }
+
+    /// Whether there is room again since the last call.
+    pub(super) const fn take_freed(&mut self) -> bool {
+        std::mem::replace(&mut self.has_freed, false)
+    }
+
+    pub(super) fn tokens(&self) -> impl Iterator<Item = Token> {
+        self.unread.keys().copied()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn new_hits_wait_until_a_client_has_read_on() {
+        let mut readers = Readers::default();
+        readers.set(1, UNREAD_BYTES_MAX - 10);
+        readers.set(2, 10);
+        assert!(readers.is_full() && !readers.take_freed());
+        readers.set(2, 0);
+        assert!(!readers.is_full() && readers.take_freed());
+        assert_eq!(readers.tokens().collect::<Vec<_>>(), [1]);
+    }
+}
