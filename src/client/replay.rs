@@ -100,7 +100,7 @@ impl Replay {
         match (self.expected(), status) {
             (None, _) => Some("it has a reply now; the record is incomplete".to_owned()),
             (Some(Reply::Answer(body)), Status::Ok) => {
-                let length = body.bytes.len() as u64 + body.missing;
+                let length = body.missing.saturating_add(body.bytes.len() as u64);
                 if body.missing > 0 && self.difference.is_none() && self.length != length {
                     return Some(format!("the reply has {} bytes instead of {length}", self.length));
                 }
@@ -233,6 +233,7 @@ mod tests {
             ("abc", 0, "byte 4: \"d\" instead of its end"),
             ("abcdef", 0, "byte 5: its end instead of \"ef\""),
             ("ab", 5, "has 4 bytes instead of 7"),
+            ("ab", u64::MAX, "has 4 bytes instead of 18446744073709551615"),
         ] {
             let text = compare(Some(answer(recorded, missing)), &same, Status::Ok).expect("a difference");
             assert!(text.ends_with(expected), "{text}");

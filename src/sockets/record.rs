@@ -84,9 +84,14 @@ impl Record {
                         _ => record.requests.push((body, None)),
                     }
                 }
-                CUT => match payload.try_get_u64().unwrap_or(0) {
-                    0 => record.is_cut = true,
-                    missing => body.missing += missing,
+                CUT => match payload.try_get_u64() {
+                    Ok(0) => {
+                        record.is_cut = true;
+                        // If frames follow, they may be the end of a body whose beginning is missing.
+                        body.missing = body.missing.max(1);
+                    }
+                    Ok(missing) => body.missing = body.missing.saturating_add(missing),
+                    Err(_) => return Err("it has a frame T without a length".to_owned()),
                 },
                 FAILED | OVER => match (frame::whole(kind, &payload)?, record.requests.last_mut()) {
                     (Frame::Failed { code, text }, Some((_, reply @ None))) => {
@@ -195,5 +200,18 @@ mod tests {
         ] {
             assert!(Record::parse(Bytes::from_static(file)).is_err(), "{file:?}");
         }
+    }
+
+    #[test]
+    fn damaged_marks_never_make_a_request_complete() {
+        let parse = |marks: &[u8]| {
+            let file = [&frame::options("")[..], b"D\0\0\0\x04part", marks, b"E\0\0\0\0"].concat();
+            Record::parse(file.into())
+        };
+        for lengths in [&[1 << 63, 1 << 63][..], &[u64::MAX, 1], &[0]] {
+            let marks: Vec<u8> = lengths.iter().flat_map(|length| frame::cut(*length)).collect();
+            assert_ne!(parse(&marks).unwrap().requests[0].0.missing, 0, "{lengths:?}");
+        }
+        assert!(parse(b"T\0\0\0\x01\x07").is_err());
     }
 }
