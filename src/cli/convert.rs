@@ -496,7 +496,12 @@ fn client(
     }
     let record = args.replay.as_deref().map(read_record).transpose()?;
     let timing = timing(&args.timing, layout)?;
-    let others = other_hosts(&place, layout);
+    // A client asks other hosts while its own broker does not answer, and the broker of --local needs a moment to start.
+    let others = if args.local {
+        Others::default()
+    } else {
+        other_hosts(&place, layout)
+    };
     let hit_use = hit_use(&mut args, &place, &others)?;
     let mut hit = hit_config(&args, &place, timing, &others, layout);
     if hit_use == HitUse::Open {

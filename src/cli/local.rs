@@ -10,7 +10,7 @@ use crate::broker::{self, BrokerOptions, Origin, Takeover};
 use crate::client::{self, ClientOptions};
 use crate::host::signals::{self, Stop};
 use crate::host::{self, RuntimeDir};
-use crate::layout::{Handler, Layout, Place};
+use crate::layout::{Handler, Layout};
 use crate::net::{Context, Dealer};
 use crate::term::exit::{Exit, Failure};
 use crate::worker::{self, OnBroadcast, WorkerOptions};
@@ -36,17 +36,14 @@ pub(super) fn run(options: ClientOptions, handler: Handler, stop: &Arc<Stop>) ->
     run_in(base.path(), options, handler, stop)
 }
 
-fn run_in(base: &Path, options: ClientOptions, handler: Handler, stop: &Arc<Stop>) -> Result<Exit, Failure> {
+fn run_in(base: &Path, mut options: ClientOptions, handler: Handler, stop: &Arc<Stop>) -> Result<Exit, Failure> {
     let place = host::Place::new(Some(base), &options.place.cluster, &options.place.host)?;
     let context = Context::new()?;
-    // So the threads do not look for another name.
-    let own_place = Place {
-        is_given: true,
-        ..options.place.clone()
-    };
+    // So the threads do not look for another name, and no error asks for a key.
+    (options.place.is_given, options.place.lacks_key) = (true, false);
     let broker_options = BrokerOptions {
         origin: Origin::Dedicated(Takeover::Refuse),
-        place: own_place.clone(),
+        place: options.place.clone(),
         timing: options.timing,
         grace: Duration::ZERO,
         // The broker must not connect to other hosts.
@@ -58,7 +55,7 @@ fn run_in(base: &Path, options: ClientOptions, handler: Handler, stop: &Arc<Stop
         access_log: None,
         crashes: None,
         on_broadcast: OnBroadcast::Stats,
-        place: own_place,
+        place: options.place.clone(),
         timing: options.timing,
         pool: options.hit.pool.clone(),
         slots: 1,

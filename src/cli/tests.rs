@@ -204,6 +204,27 @@ fn handlers_of_clients_need_local() {
     assert!(error_of("zhit client --local --builtin cat x").contains("whoami"));
 }
 
+#[test]
+fn a_local_client_knows_no_other_hosts() {
+    let dir = tempfile::tempdir().unwrap();
+    let (layout, record) = (dir.path().join("layout.yaml"), dir.path().join("record"));
+    let hosts = "cluster: c\ninsecure: true\nhosts: {alpha: 127.0.0.2:7420, beta: 127.0.0.3:7420}\n";
+    std::fs::write(&layout, hosts).unwrap();
+    std::fs::write(&record, b"H\0\0\0\0E\0\0\0\x01x").unwrap();
+    let line = format!("zhit client --host alpha --layout {}", layout.display());
+    assert_eq!(client(&format!("{line} x")).hit.hosts.others, ["beta"]);
+    for input in ["x", "--lines", &format!("--replay {}", record.display())] {
+        let options = client(&format!("{line} --local {input}"));
+        assert!(
+            options.others.is_empty() && options.hit.hosts.others.is_empty(),
+            "{input}"
+        );
+    }
+    for flag in ["--listen s", "--open", "--hold cat", "--close 1933f5b764407117"] {
+        assert!(error_of(&format!("{line} --local {flag}")).contains("cannot be used with"));
+    }
+}
+
 /// The server may be in the layout.
 #[test]
 fn a_flag_of_servers_without_a_server_names_the_key_of_the_layout() {
