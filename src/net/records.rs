@@ -40,6 +40,12 @@ const MESSAGES_MAX: usize = 8;
 /// Longest answer over UDP: routers may drop larger packets. The server then asks for TCP.
 const UDP_BYTES_MAX: u16 = 1232;
 
+/// Longest answer over UDP from a server that does not know larger ones (RFC 1035).
+const CLASSIC_UDP_BYTES_MAX: u16 = 512;
+
+/// How long to wait for TCP if the answer over UDP looks complete. It is short, because some firewalls drop TCP.
+const CONFIRM_WITHIN: Duration = Duration::from_millis(250);
+
 /// Logs only once that two hosts have the same name, because the name server is asked every few seconds.
 static SAME_NAME: Once = Once::new();
 
@@ -152,18 +158,50 @@ fn ask(server: SocketAddr, name: &str) -> io::Result<Listed> {
             continue;
         }
         if simple_dns::header_buffer::has_flags(answer, PacketFlag::TRUNCATION) == Ok(true) {
-            return read(&ask_by_tcp(server, &question)?);
+            return read(&ask_by_tcp(server, &question, ANSWER_WITHIN)?);
         }
-        return read(answer);
+        return complete(server, &question, answer);
     }
     Err(io::Error::other("it sends other answers"))
 }
 
-/// Asks for an answer that is too long for UDP. Over TCP, each message begins with its length.
-fn ask_by_tcp(server: SocketAddr, question: &[u8]) -> io::Result<Vec<u8>> {
-    let mut stream = TcpStream::connect_timeout(&server, ANSWER_WITHIN)?;
-    stream.set_read_timeout(Some(ANSWER_WITHIN))?;
-    stream.set_write_timeout(Some(ANSWER_WITHIN))?;
+/// The whole list for an answer over UDP. Consul omits records without setting the flag TC, so this asks again over TCP. If
+/// that fails, the first answer counts only if it has room for more hosts.
+fn complete(server: SocketAddr, question: &[u8], answer: &[u8]) -> io::Result<Listed> {
+    let listed = read(answer)?;
+    if listed.is_empty() {
+        return Ok(listed);
+    }
+    let has_room = has_room(&Packet::parse(answer).map_err(io::Error::other)?, answer.len());
+    let timeout = if has_room { CONFIRM_WITHIN } else { ANSWER_WITHIN };
+    match ask_by_tcp(server, question, timeout).and_then(|answer| read(&answer)) {
+        Ok(whole) => Ok(whole),
+        Err(_) if has_room => Ok(listed),
+        Err(error) => Err(io::Error::other(format!(
+            "its answer over UDP may lack hosts, and TCP fails: {}; allow TCP to its port {}",
+            without_number(&error),
+            server.port()
+        ))),
+    }
+}
+
+/// Whether an answer of this length has room for another host, even if its records are twice as long as the average.
+fn has_room(answer: &Packet<'_>, length: usize) -> bool {
+    let offered = answer.opt().map_or(0, |options| options.udp_packet_size);
+    let offered = usize::from(offered.clamp(CLASSIC_UDP_BYTES_MAX, UDP_BYTES_MAX));
+    let limit = if length > offered {
+        UDP_BYTES_MAX.into()
+    } else {
+        offered
+    };
+    length + 2 * length / answer.answers.len().max(1) <= limit
+}
+
+/// Asks over TCP, where each message begins with its length.
+fn ask_by_tcp(server: SocketAddr, question: &[u8], timeout: Duration) -> io::Result<Vec<u8>> {
+    let mut stream = TcpStream::connect_timeout(&server, timeout)?;
+    stream.set_read_timeout(Some(timeout))?;
+    stream.set_write_timeout(Some(timeout))?;
     let length = (question.len() as u16).to_be_bytes();
     stream.write_all(&[&length, question].concat())?;
     let mut length = [0; 2];
@@ -222,8 +260,10 @@ fn read(answer: &[u8]) -> io::Result<Listed> {
 #[cfg(test)]
 mod tests {
     use std::net::TcpListener;
+    use std::os::fd::OwnedFd;
     use std::thread;
 
+    use rustix::net::{AddressFamily, SocketType};
     use simple_dns::ResourceRecord;
     use simple_dns::rdata::SRV;
 
@@ -245,6 +285,53 @@ mod tests {
             packet.answers.push(record);
         }
         packet.build_bytes_vec_compressed().unwrap()
+    }
+
+    /// The sockets of a name server. The one for TCP does not listen yet, so it refuses connections.
+    fn sockets() -> (UdpSocket, OwnedFd) {
+        let by_tcp = rustix::net::socket(AddressFamily::INET, SocketType::STREAM, None).unwrap();
+        rustix::net::bind(&by_tcp, &SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).unwrap();
+        let address = SocketAddr::try_from(rustix::net::getsockname(&by_tcp).unwrap()).unwrap();
+        (UdpSocket::bind(address).unwrap(), by_tcp)
+    }
+
+    /// Counts the hosts from a server that lists so many over UDP, without the flag TC, and so many over TCP, if it has TCP.
+    fn count_hosts(over_udp: usize, over_tcp: Option<usize>) -> io::Result<usize> {
+        let list = |question: &[u8], count: usize| {
+            let hosts: Vec<String> = (0..count).map(|number| format!("zhit-{number:03}.shop.svc")).collect();
+            let targets: Vec<(&str, u16)> = hosts.iter().map(|host| (host.as_str(), 7420)).collect();
+            answer(question, &targets, RCODE::NoError)
+        };
+        let (by_udp, by_tcp) = sockets();
+        let server = by_udp.local_addr().unwrap();
+        if over_tcp.is_some() {
+            rustix::net::listen(&by_tcp, 1).unwrap();
+        }
+        let listener = TcpListener::from(by_tcp.try_clone().unwrap());
+        thread::spawn(move || {
+            let mut question = [0; 512];
+            let (length, client) = by_udp.recv_from(&mut question).unwrap();
+            by_udp.send_to(&list(&question[..length], over_udp), client).unwrap();
+            if let Some(count) = over_tcp {
+                let answer = list(&question[..length], count);
+                let (mut stream, _) = listener.accept().unwrap();
+                stream.read_exact(&mut question[..length + 2]).unwrap();
+                let length = (answer.len() as u16).to_be_bytes();
+                stream.write_all(&[&length[..], &answer].concat()).unwrap();
+            }
+        });
+        ask(server, "_zhit._tcp.shop").map(|listed| listed.len())
+    }
+
+    #[test]
+    fn an_answer_that_is_cut_without_a_flag_is_not_the_whole_list() {
+        // So many records fill an answer over UDP.
+        let full = 31;
+        assert_eq!(count_hosts(full, Some(50)).unwrap(), 50);
+        assert_eq!(count_hosts(3, Some(50)).unwrap(), 50);
+        assert_eq!(count_hosts(full - 5, None).unwrap(), full - 5);
+        let error = count_hosts(full, None).unwrap_err().to_string();
+        assert!(error.contains("may lack hosts"), "{error}");
     }
 
     #[test]
@@ -275,7 +362,7 @@ mod tests {
     #[test]
     fn a_broken_search_domain_does_not_hide_the_records() {
         for targets in [&[("zhit-0.shop", 7420)][..], &[]] {
-            let server = UdpSocket::bind("127.0.0.1:0").unwrap();
+            let (server, _by_tcp) = sockets();
             let configuration = Configuration {
                 servers: vec![server.local_addr().unwrap()],
                 search: vec!["broken".to_owned()],
