@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use console::{Alignment, measure_text_width, truncate_str};
+use console::{Alignment, measure_text_width};
 
 use super::escape::one_line;
 use super::style::{Paint, Screen};
@@ -51,7 +51,7 @@ pub fn fit(line: Vec<Piece>, columns: usize) -> Vec<Piece> {
     };
     let mut cut = Vec::new();
     for (text, paint) in line {
-        let text = truncate_str(&text, left, "").into_owned();
+        let text = start_within(&text, left).to_owned();
         left -= measure_text_width(&text);
         cut.push((text, paint));
     }
@@ -90,9 +90,21 @@ fn cut(text: &str, columns: usize) -> Cow<'_, str> {
     let bracket = text.rfind(" (").filter(|_| text.ends_with(')'));
     let (start, end) = text.split_at(bracket.unwrap_or(text.len()));
     match columns.checked_sub(measure_text_width(end) + 1) {
-        Some(left) => format!("{}…{end}", truncate_str(start, left, "")).into(),
-        None => truncate_str(text, columns, "…"),
+        Some(left) => format!("{}…{end}", start_within(start, left)).into(),
+        None if columns == 0 => "".into(),
+        None => format!("{}…", start_within(text, columns - 1)).into(),
     }
+}
+
+/// The start of a text that fits into so many columns. Each start is measured as a whole, because characters can be wider
+/// together than the sum of their widths, as in ❤️.
+fn start_within(text: &str, columns: usize) -> &str {
+    if measure_text_width(text) <= columns {
+        return text;
+    }
+    let starts = text.char_indices().map(|(at, _)| &text[..at]);
+    let fitting = starts.take_while(|start| measure_text_width(start) <= columns);
+    fitting.last().unwrap_or_default()
 }
 
 /// Columns between two cells.
@@ -170,7 +182,7 @@ impl Table {
             let mut line = Vec::new();
             for ((cell, width), alignment) in row.iter().zip(&widths).zip(&self.alignments) {
                 let text = cut(&one_line(&cell.text), *width).into_owned();
-                let space = " ".repeat(width - measure_text_width(&text));
+                let space = " ".repeat(width.saturating_sub(measure_text_width(&text)));
                 let (before, behind) = match alignment {
                     Alignment::Right => (space, "  ".to_owned()),
                     _ => (String::new(), space + "  "),
@@ -248,6 +260,53 @@ w12     世界     12345  draining
         assert_eq!(shown, ["…", "世界 …", "… (ann)", "… (ann)"]);
         table.row(vec!["and 4711 more".into()]);
         assert!(table.lines(80)[1][0].0.is_empty() && table.lines(80)[1][1].0 == "beta/w2/1");
+    }
+
+    #[test]
+    fn no_text_is_wider_than_its_columns_after_a_cut() {
+        let parts = [
+            "x",
+            "1",
+            " (",
+            ")",
+            "世",
+            "❤",
+            "⌚",
+            "👩",
+            "🏽",
+            "🇩",
+            "ل",
+            "ا",
+            "\u{fe0f}",
+            "\u{fe0e}",
+            "\u{200d}",
+            "\u{20e3}",
+            "\u{301}",
+            "\u{17d2}",
+            "ក",
+            "\x1b[",
+            "\n",
+            "❤\u{fe0f}",
+        ];
+        for seed in 0..200 {
+            let random = |at: u8| xxhash_rust::xxh3::xxh3_64_with_seed(&[at], seed) as usize;
+            let label: String = (1..=40)
+                .take(random(0) % 40)
+                .map(|at| parts[random(at) % parts.len()])
+                .collect();
+            let mut table = Table::new(&["A", ">B"]);
+            table.row(vec![label.as_str().into(), label.as_str().into()]);
+            for columns in 0..60 {
+                let shown = cut(&one_line(&label), columns).into_owned();
+                assert!(
+                    measure_text_width(&shown) <= columns,
+                    "seed {seed}, {columns} columns: {shown:?}"
+                );
+                for line in table.lines(columns) {
+                    assert!(width(&fit(line, columns)) <= columns, "seed {seed}, {columns} columns");
+                }
+            }
+        }
     }
 
     #[test]
