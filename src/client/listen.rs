@@ -22,6 +22,7 @@ mod timetable;
 mod workers;
 
 use std::os::fd::AsFd;
+use std::os::unix::fs::MetadataExt as _;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -47,6 +48,9 @@ const FIRST_BYTE_WITHIN: Duration = Duration::from_secs(1);
 
 /// The bit of a socket's mode that lets its group connect.
 const GROUP_MAY_CONNECT: u32 = 0o020;
+
+/// The bit of a socket's mode that lets all other users connect.
+const OTHERS_MAY_CONNECT: u32 = 0o002;
 
 /// The phases of the process.
 enum Phase {
@@ -76,7 +80,10 @@ pub fn listen(
     let socket = open_socket(options, inherited_sockets())?;
     let predecessor = Predecessor::of(&socket);
     if options.command.is_empty() {
-        info!("listening on {}; each connection is a Hit", options.address);
+        let address = socket
+            .port()
+            .map_or_else(|| options.address.to_string(), |real| real.to_string());
+        info!("listening on {address}; each connection is a Hit");
     }
     let mut listener = Listener::new(options, dir, context, socket, predecessor)?;
     listener.report_ready();
@@ -130,19 +137,40 @@ fn open_socket(options: &ListenOptions, inherited: Vec<InheritedSocket>) -> Resu
             if let Some(group) = options.group.as_ref().filter(|_| options.mode & GROUP_MAY_CONNECT == 0) {
                 warn!("the members of group {group} cannot connect to the socket; add --mode 660");
             }
+            // The default of systemd is SocketMode=0666.
+            if path
+                .metadata()
+                .is_ok_and(|file| file.mode() & !options.mode & OTHERS_MAY_CONNECT != 0)
+            {
+                warn!(
+                    "the inherited socket {} lets every user connect, and --mode does not change it; set SocketMode= in its unit",
+                    path.display()
+                );
+            }
             return Ok(socket);
         }
         ServerAddress::Tcp(address) => own_address(address)?,
     };
-    if options.tls.is_none() && !options.insecure {
-        if !address.ip().is_loopback() {
-            let text = "over TCP, other machines could connect without a key, and read everything; add --tls-cert, --tls-key and \
-                        --tls-clients, or --insecure if something else encrypts the connections, such as WireGuard";
-            return Err(format!("cannot listen on {address}: {text}").into());
-        }
-        warn!("every user of this machine may connect to {address}");
+    if options.tls.is_some() || options.insecure {
+        return Ok(Listening::on_port(address, inherited)?);
     }
-    Ok(Listening::on_port(address, inherited)?)
+    let advice = "add --tls-cert, --tls-key and --tls-clients, or --insecure if something else encrypts the connections, such as WireGuard";
+    let danger = "other machines could connect without a key, and read everything";
+    if !address.ip().is_loopback() {
+        return Err(format!("cannot listen on {address}: over TCP, {danger}; {advice}").into());
+    }
+    let socket = Listening::on_port(address, inherited)?;
+    // An inherited socket can have another address than --listen.
+    let real = socket.port().unwrap_or(address);
+    if !real.ip().to_canonical().is_loopback() {
+        return Err(format!(
+            "cannot use the inherited socket: it listens on {real}, so {danger}; write ListenStream={address} in its unit and restart \
+             that, or {advice}"
+        )
+        .into());
+    }
+    warn!("every user of this machine may connect to {real}");
+    Ok(socket)
 }
 
 /// Accepts no new clients, and gives the connected ones some time.

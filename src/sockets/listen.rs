@@ -138,14 +138,12 @@ impl Listening {
 
     /// Uses this socket if it listens on `path`.
     fn inherit(path: &Path, InheritedSocket { name, socket }: InheritedSocket) -> Option<Self> {
+        let address = getsockname(&socket).and_then(SocketAddrUnix::try_from).ok()?;
         let file = created_file(path, &name);
         // The kernel knows only the path at which a socket was created, and `create` renames its file.
-        let is_at_path = || {
-            let address = getsockname(&socket).and_then(SocketAddrUnix::try_from);
-            address.is_ok() && address == SocketAddrUnix::new(path)
-        };
+        let is_at_path = SocketAddrUnix::new(path) == Ok(address);
         let is_passed_on = file.is_some() || name == OF_SERVICE_MANAGER;
-        let is_ours = is_passed_on || is_at_path();
+        let is_ours = is_passed_on || is_at_path;
         is_ours.then_some(Self {
             socket,
             file,

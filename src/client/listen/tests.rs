@@ -152,3 +152,30 @@ fn idle_hits_do_not_slow_down_a_request() {
     let [few, many] = [1, 100].map(turns_beside);
     assert_eq!((few, many), (1, 1), "turns beside one other Hit, and beside 100");
 }
+
+/// The sockets do not listen, so no other machine can connect during this test.
+#[test]
+fn the_real_address_of_an_inherited_socket_decides_whether_it_needs_tls() {
+    use rustix::net::{AddressFamily, SocketType, bind, getsockname, socket};
+    use std::net::{Ipv4Addr, SocketAddr};
+
+    let open = |real: Ipv4Addr, name: &str, insecure: bool| {
+        let socket = socket(AddressFamily::INET, SocketType::STREAM, None).unwrap();
+        bind(&socket, &SocketAddr::from((real, 0))).unwrap();
+        let port = SocketAddr::try_from(getsockname(&socket).unwrap()).unwrap().port();
+        let options = ListenOptions {
+            address: ServerAddress::Tcp(SocketAddr::from((Ipv4Addr::LOCALHOST, port)).into()),
+            insecure,
+            ..options(PathBuf::new())
+        };
+        let name = name.to_owned();
+        open_socket(&options, vec![InheritedSocket { name, socket }])
+    };
+    // The names from systemd, and from the previous process after SIGHUP.
+    for name in ["shop.socket", "zhit-inherited"] {
+        let refusal = format!("{:?}", open(Ipv4Addr::UNSPECIFIED, name, false).unwrap_err());
+        assert!(refusal.contains("it listens on 0.0.0.0:"), "{refusal}");
+        open(Ipv4Addr::UNSPECIFIED, name, true).unwrap();
+        open(Ipv4Addr::LOCALHOST, name, false).unwrap();
+    }
+}
