@@ -1,11 +1,14 @@
 //! The logs of brokers, workers and `client --listen`.
 
+use std::fmt;
 use std::io::{self, Write};
 
 use tracing::warn;
 use tracing_subscriber::Layer as _;
+use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::{LevelFilter, Targets};
-use tracing_subscriber::fmt::MakeWriter;
+use tracing_subscriber::fmt::format::{DefaultFields, Writer};
+use tracing_subscriber::fmt::{FormatFields, MakeWriter};
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
@@ -29,6 +32,7 @@ pub(super) fn log_to(writer: impl for<'a> MakeWriter<'a> + Send + Sync + 'static
     let filter = filter(&text);
     let is_invalid = filter.is_none();
     let lines = tracing_subscriber::fmt::layer()
+        .fmt_fields(Escaped)
         .with_writer(WithoutSecrets(writer))
         .with_target(false)
         .with_ansi(colour)
@@ -76,6 +80,17 @@ fn with_servers(filter: Targets) -> Targets {
         return filter;
     }
     filter.with_target(SERVER_OUTPUT, LevelFilter::INFO)
+}
+
+/// Escapes control characters in each message. Messages contain texts of handlers and clients, which could forge other lines.
+struct Escaped;
+
+impl<'a> FormatFields<'a> for Escaped {
+    fn format_fields<R: RecordFields>(&self, mut writer: Writer<'a>, fields: R) -> fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        writer.write_str(&term::one_line(&text))
+    }
 }
 
 /// Removes secret keys from each line.

@@ -95,3 +95,11 @@ fn the_log_has_the_start_of_a_report_that_cannot_be_written() {
     site.host.worker().wait_for_stderr("Slot w1/1 runs request 2 of Hit");
     stop(site);
 }
+
+#[test]
+fn the_output_of_a_server_cannot_forge_a_line_of_the_log() {
+    let script = r#"printf 'a\rb\0c\342\200\256d\n'; exec "$0""#;
+    let mut host = Host::serving(1, &["--server", "--", "sh", "-c", script, server()]);
+    host.worker().wait_for_stderr(r": a\rb\x00c\u{202e}d");
+    host.stop();
+}
