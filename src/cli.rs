@@ -66,7 +66,9 @@ pub enum Command {
 /// Parses the command line of this process. Exits after `--help` and `--version` (code 0), and if there is an error
 /// (code 2).
 pub fn parse() -> Command {
-    convert::parse(std::env::args_os(), std::io::stdin().is_terminal(), false).unwrap_or_else(|error| error.exit())
+    let words: Vec<OsString> = std::env::args_os().collect();
+    crate::term::shell::remember_place(&words);
+    convert::parse(words, std::io::stdin().is_terminal(), false).unwrap_or_else(|error| error.exit())
 }
 
 /// Parses the same command line again after SIGHUP, because the layout may have changed.

@@ -21,7 +21,7 @@ use crate::protocol::limits::{
     BROADCAST_BYTES_MAX, BROKER_ABSENCE_MAX, CONNECT_TIMEOUT, MEMBERS_LISTED_MAX, MESSAGES_PER_TURN_MAX,
 };
 use crate::term::exit::{Ended, Exit, Failure};
-use crate::term::{Bar, Output, Screen, Stdin, error, note, print};
+use crate::term::{Bar, Output, Screen, Stdin, error, note, print, shell};
 
 /// Most outstanding workers that the progress bar names. Its line is too short for more.
 const NAMES_FOLDED_MAX: usize = 256;
@@ -199,7 +199,10 @@ impl<'a> Runner<'a> {
         let others = self.options.others.keys().map(|host| format!(", nor that of {host}"));
         let others: String = others.collect();
         let advice = if broker_of(self.home)?.is_some() {
-            "this host has a broker, but it does not answer; see zhit ping --vote".to_owned()
+            format!(
+                "this host has a broker, but it does not answer; see {} ping --vote",
+                shell::zhit()
+            )
         } else {
             advice_without_broker(self.home)
         };

@@ -31,6 +31,7 @@ use crate::protocol::{SocketFraming, limits, text};
 use crate::session::{Config, Hosts};
 use crate::sockets::record::Record;
 use crate::term::Format;
+use crate::term::shell::{join, quote, zhit};
 use crate::worker::{OnBroadcast, WorkerOptions, slots_max};
 
 /// The variable with the default of `--hit`.
@@ -82,8 +83,9 @@ fn long_dash(words: &[OsString]) -> Option<String> {
         });
         is_known.then(|| {
             format!(
-                "{} begins with {found}: write --{option}; to send it as text, write -- before it",
-                text::quoted(word)
+                "{} begins with {found}: write {}; to send it as text, write -- before it",
+                text::quoted(word),
+                quote(format!("--{option}"))
             )
         })
     })
@@ -104,8 +106,7 @@ fn parse_words(words: Vec<OsString>, stdin_is_terminal: bool, is_reload: bool) -
         return complete::parse(line).map_err(|text| usage_error(&text));
     }
     let ends_in_dashes = words.last().is_some_and(|last| last == "--");
-    let runs_program = words.iter().any(|word| word == "worker");
-    let cli = Cli::try_parse_from(words).map_err(|error| with_tip(with_short_values(error), runs_program))?;
+    let cli = Cli::try_parse_from(&words).map_err(|error| with_tip(with_short_values(error), &words))?;
     if ends_in_dashes && matches!(&cli.role, Role::Worker(args) if args.cmd.is_empty()) {
         return Err(usage_error("there is no CMD after --: name a program, or omit --"));
     }
@@ -134,17 +135,29 @@ fn with_short_values(mut error: clap::Error) -> clap::Error {
 
 /// Replaces clap's advice on unknown arguments. Clap suggests to put them after `--`, which helps only if they are the
 /// program of a worker: `zhit client -- --misspelt` would send the flag as a request.
-fn with_tip(mut error: clap::Error, runs_program: bool) -> clap::Error {
+fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Error {
     error.remove(ContextKind::Suggested);
-    if runs_program
-        && error.kind() == ErrorKind::UnknownArgument
-        && let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidArg)
-        && !word.starts_with('-')
+    if error.kind() == ErrorKind::UnknownArgument
+        && let Some(corrected) = with_dashes(words)
     {
-        let tip = format!("put -- before the program: zhit worker -- {word}");
+        let tip = format!("put -- before the program: {}", join(&corrected));
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     }
     error
+}
+
+/// The whole command line, with `--` before its first unknown word. `None`: that would not start a worker with a program.
+fn with_dashes(words: &[OsString]) -> Option<Vec<OsString>> {
+    let is_unknown = |error: clap::Error| error.kind() == ErrorKind::UnknownArgument;
+    let at = (1..words.len()).find(|at| Cli::try_parse_from(&words[..=*at]).is_err_and(is_unknown))?;
+    // If `--` follows, the program stands behind it, and the unknown word is another mistake.
+    if words[at].as_encoded_bytes().starts_with(b"-") || words[at..].iter().any(|word| word == "--") {
+        return None;
+    }
+    let mut corrected = words.to_vec();
+    corrected.insert(at, "--".into());
+    let is_worker = matches!(Cli::try_parse_from(&corrected).ok()?.role, Role::Worker(_));
+    is_worker.then_some(corrected)
 }
 
 fn convert(cli: Cli, stdin_is_terminal: bool, is_reload: bool) -> Result<Command, String> {
@@ -734,9 +747,9 @@ fn worker_command(layout: &Layout) -> String {
     let pool = layout.client.pool.as_ref().or_else(|| layout.pools.keys().next());
     match pool {
         Some(pool) if !layout.pools.is_empty() && !layout.pools.contains_key(DEFAULT) => {
-            format!("zhit worker --pool {pool}")
+            format!("{} worker --pool {pool}", zhit())
         }
-        _ => "zhit worker".to_owned(),
+        _ => format!("{} worker", zhit()),
     }
 }
 

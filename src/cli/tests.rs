@@ -293,6 +293,26 @@ fn a_worker_passes_all_words_after_the_dashes_to_its_program() {
 }
 
 #[test]
+fn the_tip_for_missing_dashes_keeps_all_words() {
+    for (before, program) in [
+        ("zhit worker --pool shop --server", "python3 shop.py"),
+        ("./zhit --cluster c worker --pool sort", "sort -n --slots 2"),
+        ("zhit worker", &"x".repeat(100)),
+    ] {
+        let error = error_of(&format!("{before} {program}"));
+        assert!(error.contains(&format!(": {before} -- {program}\n")), "{error}");
+    }
+    assert!(error_of("zhit worker echo $HOME").contains("-- echo '$HOME'"));
+    for line in [
+        "zhit worker --slots 4 8 -- sort",
+        "zhit worker --builtin echo sort",
+        "zhit keygen worker",
+    ] {
+        assert!(!error_of(line).contains("put --"), "{line}");
+    }
+}
+
+#[test]
 fn a_duration_needs_a_unit() {
     let error = error_of("zhit client --timeout 5 x");
     assert!(

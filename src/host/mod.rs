@@ -67,6 +67,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::protocol::{HitKey, text};
+use crate::term::shell;
 
 /// Why the runtime directory, or a file in it, cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -94,7 +95,7 @@ pub enum RuntimeError {
     )]
     NotOurs(PathBuf, u32),
     /// With this mode, other users could put their sockets into the directory.
-    #[error("cannot use the runtime directory {path}: other users may write to it (mode {1:03o}); run: chmod go-w {path}", path = .0.display())]
+    #[error("cannot use the runtime directory {path}: other users may write to it (mode {1:03o}); run: chmod go-w {word}", path = .0.display(), word = shell::quote(.0))]
     OthersMayWrite(PathBuf, u32),
     #[error("cannot {0} the runtime directory {path}: {2}; set ZHIT_RUNTIME_DIR to a directory of yours", path = .1.display())]
     Refused(&'static str, PathBuf, io::Error),

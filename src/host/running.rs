@@ -3,9 +3,9 @@
 //! containers, are not in it.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::{fmt, io};
 
 use nix::unistd::{Uid, User};
 use rustix::process::geteuid;
@@ -15,12 +15,25 @@ use super::dir::{BROKER_SOCKET, Place};
 use super::lock::expects_broker;
 use super::services::how_to_join;
 use crate::protocol::ids::is_name;
+use crate::term::shell;
 
 /// The list. Each line ends with the path, and no other column has a slash.
 const SOCKETS: &str = "/proc/net/unix";
 
 /// Advice for a host without a broker.
-pub const START_WORKER: &str = "start a worker on this host, and it starts a broker: zhit worker -- CMD";
+pub const START_WORKER: &dyn fmt::Display = &StartWorker;
+
+struct StartWorker;
+
+impl fmt::Display for StartWorker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let zhit = shell::zhit();
+        write!(
+            f,
+            "start a worker on this host, and it starts a broker: {zhit} worker -- CMD"
+        )
+    }
+}
 
 /// Most other hosts that a message names.
 const SHOWN_MAX: usize = 3;
@@ -100,10 +113,10 @@ impl Running {
             && uid != us
             && us != 0
         {
-            words.push(format!("sudo -u {name} env"));
+            words.push(format!("sudo -u {} env", shell::quote(name)));
         }
         if self.base != place.base() || !words.is_empty() {
-            words.push(format!("ZHIT_RUNTIME_DIR={}", self.base.display()));
+            words.push(format!("ZHIT_RUNTIME_DIR={}", shell::quote(&self.base)));
         }
         words.push("zhit".to_owned());
         if self.cluster != place.cluster() {
@@ -207,7 +220,7 @@ pub fn rivals(place: &Place) -> Option<String> {
 
 /// What to do if there is no broker at `place`.
 pub fn advice_without_broker(place: &Place) -> String {
-    other_brokers(place).unwrap_or_else(|| START_WORKER.to_owned())
+    other_brokers(place).unwrap_or_else(|| START_WORKER.to_string())
 }
 
 #[cfg(test)]

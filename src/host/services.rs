@@ -20,6 +20,7 @@ use rustix::process::geteuid;
 use super::dir::{Place, RuntimeDir};
 use super::lock::{expects_broker, range};
 use super::{RuntimeError, clock, dir, files};
+use crate::term::shell;
 
 const BASE: &str = "/run/zhit";
 
@@ -151,6 +152,7 @@ pub(super) fn how_to_join(base: &Path) -> Option<String> {
     Some(format!(
         "sudo usermod -aG {} {}, and log in again (this makes you an operator; a web server needs only a socket that the user of \
          the services creates: zhit client --listen PATH --mode 660 --group GROUP)",
-        group.name, user.name
+        shell::quote(group.name),
+        shell::quote(user.name)
     ))
 }

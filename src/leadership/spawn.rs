@@ -10,6 +10,7 @@ use crate::host::family::KEEP;
 use crate::host::mapped::spawn;
 use crate::host::{HeldProcess, HostLog, RuntimeDir, signals};
 use crate::layout::{self, Place, Timing};
+use crate::term::shell;
 
 /// The program of this process, even if its file has been replaced since.
 const SELF: &str = "/proc/self/exe";
@@ -25,7 +26,10 @@ pub(super) fn start_broker(dir: &RuntimeDir, place: &Place, timing: Timing) -> R
             Some(Errno::MFILE | Errno::NFILE) => "open files (ulimit -n)",
             _ => "processes (ulimit -u)",
         };
-        format!("cannot start a broker: {error}; raise the limit of {limit}, or start one by hand: zhit broker")
+        format!(
+            "cannot start a broker: {error}; raise the limit of {limit}, or start one by hand: {} broker",
+            shell::zhit()
+        )
     };
     let log = HostLog::open(dir).map_err(|error| error.to_string())?;
     let mut command = Command::new(SELF);

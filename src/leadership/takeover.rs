@@ -64,7 +64,7 @@ pub fn become_broker(
             return Err("cannot become the broker: stopped by a signal before the current broker has exited".into());
         }
         if waited >= EXIT_TIMEOUT {
-            let advice = "to kill the current broker: zhit broker --takeover --force";
+            let advice = "to kill the current broker, repeat the command with --takeover --force";
             return Err(format!("cannot become the broker: {reason}; {advice}").into());
         }
         let mut poll = Poll::new();
@@ -128,7 +128,7 @@ fn end_broker(
     let signal = match takeover {
         Takeover::Refuse if is_starting => return Ok(false),
         Takeover::Refuse if !elected => {
-            let advice = "a host needs only one; to replace it: zhit broker --takeover";
+            let advice = "a host needs only one; to replace it, add --takeover";
             return Err(format!("cannot start a broker: this host already has one ({who}); {advice}").into());
         }
         Takeover::Force => Signal::KILL,

@@ -11,7 +11,7 @@ use crate::host::state::BrokerState;
 use crate::host::{Place, RuntimeDir, advice_without_broker, broker_of};
 use crate::protocol::message::Pong;
 use crate::term::exit::{Ended, Exit, Failure};
-use crate::term::{Output, print};
+use crate::term::{Output, print, shell};
 
 /// The state of this host.
 pub(super) struct Health {
@@ -98,7 +98,8 @@ pub(super) fn silent_broker(home: &Place) -> Result<String, Failure> {
     };
     Ok(format!(
         "cannot get an answer from this host's broker ({broker}, in {}): it is stopped, hung or overloaded; \
-         continue it (kill -CONT), or replace it (zhit broker --takeover --force)",
-        home.path().display()
+         continue it (kill -CONT), or replace it ({} broker --takeover --force)",
+        home.path().display(),
+        shell::zhit()
     ))
 }

@@ -11,7 +11,7 @@ use super::slots::{Seen, client, object, progress, seen};
 use crate::protocol::message::{State, WorkState};
 use crate::term::exit::{Ended, Exit, Failure};
 use crate::term::human::{count, span};
-use crate::term::{Cell, Format, Output, Paint, Screen, Table, error, json, print};
+use crate::term::{Cell, Format, Output, Paint, Screen, Table, error, json, print, shell};
 
 /// Asks all brokers and busy slots, prints the Hits, and returns the exit code.
 pub(super) fn run(options: &PingOptions, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
@@ -132,7 +132,11 @@ fn report(hosts: &Inquiry, slots: &Inquiry, format: Format, screen: Screen) -> S
         ]);
     }
     let hits = count(hits.len() as u64, "Hit");
-    format!("{}{hits}; to end one: zhit client --close HIT\n", table.render(screen))
+    format!(
+        "{}{hits}; to end one: {} client --close HIT\n",
+        table.render(screen),
+        shell::zhit()
+    )
 }
 
 #[cfg(test)]

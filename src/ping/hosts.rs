@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::inquiry::{Answer, Inquiry};
 use crate::protocol::message::{Pong, PongWorker, ServerState};
 use crate::term::human::{count, millis, span};
-use crate::term::{Cell, Format, Paint, Screen, Table, json, one_line};
+use crate::term::{Cell, Format, Paint, Screen, Table, json, one_line, shell};
 
 /// The JSON object for ping number `seq` to this host. Programs read it: add keys, but never change one.
 pub(super) fn object(seq: u32, host: &str, answer: &Answer) -> Value {
@@ -112,7 +112,7 @@ impl SlotCounts {
 pub(super) fn problem(pong: &Pong) -> Option<Cell> {
     let short = short_problem(pong)?;
     let advice = if short.paint() == Paint::Bad {
-        format!("; see zhit ping {}", pong.host)
+        format!("; see {} ping {}", shell::zhit(), pong.host)
     } else {
         String::new()
     };

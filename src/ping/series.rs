@@ -11,7 +11,7 @@ use crate::leadership::incident::Incident;
 use crate::protocol::message::{Pong, PongWorker, ServerState};
 use crate::term::exit::{Ended, Exit, Failure};
 use crate::term::human::span;
-use crate::term::{Output, Screen, error, note, print};
+use crate::term::{Output, Screen, error, note, print, shell};
 
 /// Pause between two checks of `--wait-ready`. It is short enough to notice a new slot soon, and long enough not to
 /// load the broker.
@@ -227,8 +227,9 @@ impl Series<'_> {
         });
         let why = format!(
             "no slot{of_pool} was ready within {patience}, according to the broker at {}; start a worker on this host: \
-             zhit worker{option}",
-            self.prober.home().broker_socket().display()
+             {} worker{option}",
+            self.prober.home().broker_socket().display(),
+            shell::zhit()
         );
         Err(Ended::with(Exit::NoSlot, why))
     }

@@ -22,6 +22,7 @@ use rustix::process::geteuid;
 use crate::host::mapped::spawn::InheritedSocket;
 use crate::host::{PlacedFile, RuntimeError};
 use crate::net::{Address, is_own};
+use crate::term::shell;
 
 /// Most connections that wait to be accepted.
 const BACKLOG: i32 = 4096;
@@ -52,8 +53,9 @@ pub enum ListenError {
     #[error("there is no group {0} on this host (--group)")]
     NoGroup(String),
     #[error(
-        "cannot give the socket to group {group}: user {user} is not a member; add the user (usermod -aG {group} {user}) and start \
-         this process from a new login, or add SupplementaryGroups={group} to its systemd unit"
+        "cannot give the socket to group {group}: user {user} is not a member; add the user (usermod -aG {} {}) and start \
+         this process from a new login, or add SupplementaryGroups={group} to its systemd unit",
+        shell::quote(.group), shell::quote(.user)
     )]
     NotAMember { group: String, user: String },
     #[error(transparent)]

@@ -8,6 +8,7 @@ pub mod human;
 pub mod json;
 pub mod log;
 pub mod progress;
+pub mod shell;
 pub mod statistics;
 pub mod stdio;
 pub mod style;

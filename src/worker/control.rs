@@ -17,6 +17,7 @@ use crate::protocol::limits::{LIVENESS_MIN, MESSAGES_PER_TURN_MAX};
 use crate::protocol::message::{Disconnect, Ping, Register, Registered, ServerState};
 use crate::protocol::{Message, Moment, Term};
 use crate::term::human::count;
+use crate::term::shell;
 use crate::worker::{OnBroadcast, WorkerOptions};
 
 use super::broadcast_runner::BroadcastRunner;
@@ -213,7 +214,7 @@ impl Control {
         let has_route = self.send(&Message::Register(self.heartbeat()))?;
         // In the first turn, the socket has not had time to connect.
         if !has_route && !self.has_logged_broker && self.turns > 1 && self.watch.is_none() {
-            info!("this host has no broker yet; start one: zhit broker");
+            info!("this host has no broker yet; start one: {} broker", shell::zhit());
             self.has_logged_broker = true;
         }
         Ok(())

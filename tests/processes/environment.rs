@@ -1,6 +1,7 @@
 //! The environment of handlers and servers is the worker's own: variables and limits.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 
 use crate::support::host::{Host, eventually};
 
@@ -58,4 +59,21 @@ fn handlers_get_the_key_file_only_if_they_can_read_it() {
     fs::remove_file(&key).expect("the key exists");
     answer("none");
     host.stop();
+}
+
+#[test]
+fn suggested_commands_are_quoted_and_keep_the_cluster() {
+    let host = Host::new();
+    let key = host.room().join("my $key");
+    let out = || host.zhit(&["keygen", "--out"]).arg(&key).run();
+    out().code(0);
+    out().code(2).says(&format!("keygen -y --key '{}'", key.display()));
+    fs::set_permissions(&key, fs::Permissions::from_mode(0o644)).expect("a mode");
+    let shown = host.zhit(&["keygen", "-y", "--key"]).arg(&key).run();
+    shown.code(2).says(&format!("chmod o= '{}'", key.display()));
+    let mut broker = host.zhit(&["broker", "--cluster", "test"]).start();
+    broker.wait_for_stderr("serves");
+    let ping = host.zhit(&["ping", "--cluster", "test", "--wait-ready", "1s"]).run();
+    ping.says("zhit --cluster test worker");
+    broker.end_by(rustix::process::Signal::TERM).code(0);
 }

@@ -10,6 +10,7 @@ use rustix::fs::OFlags;
 use super::{BadKey, KeyPair, PublicKey};
 use crate::host::config_places;
 use crate::protocol::text::{self, without_secrets};
+use crate::term::shell;
 
 /// Path of the file in a configuration directory.
 const NAME: &str = "zhit/key";
@@ -44,9 +45,9 @@ pub enum KeyFileError {
          can read options and variables, so make a new key with zhit keygen if this one was secret"
     )]
     NotAPath,
-    #[error("cannot write the key {path}: the file exists; to print its public key, run zhit keygen -y --key {path}", path = .0.display())]
+    #[error("cannot write the key {path}: the file exists; to print its public key, run zhit keygen -y --key {word}", path = .0.display(), word = shell::quote(.0))]
     Exists(PathBuf),
-    #[error("cannot use the secret key {path}: all users of this host can read it (mode {1:03o}); run chmod o= {path}, and replace the key if others may have read it", path = .0.display())]
+    #[error("cannot use the secret key {path}: all users of this host can read it (mode {1:03o}); run chmod o= {word}, and replace the key if others may have read it", path = .0.display(), word = shell::quote(.0))]
     Open(PathBuf, u32),
     #[error("cannot use the key {path}: {1}", path = .0.display())]
     Bad(PathBuf, BadKey),

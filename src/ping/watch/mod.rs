@@ -224,9 +224,7 @@ fn show(
 ) -> Result<Option<Quit>, Failure> {
     let cannot = |what: &str| {
         let what = what.to_owned();
-        move |error: io::Error| {
-            format!("cannot {what} the terminal: {error}; to get text, write: zhit ping --watch | cat")
-        }
+        move |error: io::Error| format!("cannot {what} the terminal: {error}; to get text, add | cat to the command")
     };
     let mut facts = None;
     let mut opened: Option<FullScreen> = None;

@@ -33,7 +33,7 @@ use crate::host::state::{HitStage, ServedHit, WorkerFile};
 use crate::host::{Archive, ArchiveLimits, Stat, Waker, clock, signals};
 use crate::protocol::{Moment, SlotId, Status, WorkerId};
 use crate::sockets::keep_tail;
-use crate::term::one_line;
+use crate::term::{one_line, shell};
 
 /// A server that crashes at each start must not fill the disk.
 const LIMITS: ArchiveLimits = ArchiveLimits {
@@ -177,8 +177,8 @@ impl CrashReports {
             let _ = writeln!(
                 report,
                 "Core file, until the next crash: gdb {} {}\n",
-                program.display(),
-                file.display()
+                shell::quote(&program),
+                shell::quote(&file)
             );
             stacks::read(&Subject::Core { program, file }, report)
         })
@@ -352,7 +352,12 @@ fn describe(pid: u32, end: Option<Status>, hits: &[(SlotId, ServedHit)], records
         };
         if let Some(records) = records.filter(|_| is_recorded) {
             let path = records.path_of(&recorder::name_of(*slot, hit.hit));
-            let _ = writeln!(text, "    zhit client --pool debug --replay {}", path.display());
+            let _ = writeln!(
+                text,
+                "    {} client --pool debug --replay {}",
+                shell::zhit(),
+                shell::quote(path)
+            );
         }
     }
     text.push('\n');

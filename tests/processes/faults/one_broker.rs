@@ -41,7 +41,7 @@ fn a_second_broker_exits_and_says_how_to_take_over() {
     refused
         .says(&format!("pid {pid}"))
         .says("started by hand")
-        .says("zhit broker --takeover");
+        .says("add --takeover");
     host.stop();
 }
 

@@ -97,6 +97,28 @@ fn the_log_has_the_start_of_a_report_that_cannot_be_written() {
 }
 
 #[test]
+fn the_command_in_a_report_is_quoted_for_the_shell() {
+    let mut host = Host::new();
+    let records = host.room().join("my $records");
+    let records = records.to_str().expect("a path");
+    let script = r#"ulimit -S -c 0; exec "$0""#;
+    host.start_worker(&[
+        "--record-failed",
+        records,
+        "--server",
+        "--",
+        "sh",
+        "-c",
+        script,
+        server(),
+    ]);
+    host.wait_for_slots(1);
+    let lost = host.client(&["k"]).run().code(6);
+    wait_for_text(&report_in(&lost.stderr), &format!("--replay '{records}/w1."));
+    host.stop();
+}
+
+#[test]
 fn the_output_of_a_server_cannot_forge_a_line_of_the_log() {
     let script = r#"printf 'a\rb\0c\342\200\256d\n'; exec "$0""#;
     let mut host = Host::serving(1, &["--server", "--", "sh", "-c", script, server()]);
