@@ -19,14 +19,17 @@ import time
 import traceback
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
-from typing import Any, Literal, NoReturn, TypeVar, Union, overload
+from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypeVar, Union, overload
+
+if TYPE_CHECKING:
+    from typing_extensions import Buffer
 
 PIECE = 1 << 16  # Large requests and replies are read and sent in pieces of so many bytes.
 BAD_REQUEST, BAD_SERVER = 65, 70  # Codes of failed requests, as in sysexits.h.
 TEXT_MAX = 16_000  # Characters of an error.
 
 State = TypeVar("State")  # Whatever your library keeps for one Hit.
-Reply = Union[str, bytes, bytearray, "Iterable[bytes]"]  # Iterable: the pieces of a large reply.
+Reply = Union[str, "Buffer", "Iterable[Buffer]"]  # Buffer: bytes or an array. Iterable: the pieces of a large reply.
 
 thread = threading.local()  # is_broadcast: whether this thread answers a broadcast, and belongs to no Hit.
 
@@ -181,14 +184,16 @@ class Disconnected(ConnectionError):
 def reply_frames(answer: Callable[[Iterator[bytes]], Reply], request: Iterator[bytes]) -> Iterator[bytes]:
     """Yields the frames of the reply, or of the error if the function raises an exception."""
     try:
-        reply = answer(request)
+        reply: Any = answer(request)
         if reply is None:
             raise TypeError("the function returned None; return text, bytes or an iterable of bytes")
-        if isinstance(reply, str):
-            reply = reply.encode()
-        for piece in [reply] if isinstance(reply, (bytes, bytearray)) else reply:
-            for start in range(0, len(piece), PIECE):
-                yield frame(b"D", piece[start : start + PIECE])
+        whole = bytes_of(reply.encode() if isinstance(reply, str) else reply)
+        for piece in reply if whole is None else [whole]:
+            view = bytes_of(piece)
+            if view is None:
+                raise TypeError(f"cannot send {type(piece).__name__} as a piece of a reply: use bytes")
+            for start in range(0, len(view), PIECE):
+                yield frame(b"D", view[start : start + PIECE])
         yield frame(b"E", b"")
     except Disconnected:
         raise
@@ -202,7 +207,18 @@ def reply_frames(answer: Callable[[Iterator[bytes]], Reply], request: Iterator[b
         yield frame(b"F", code.to_bytes(4, "big") + text[:TEXT_MAX].encode(errors="replace"))
 
 
-def frame(kind: bytes, payload: bytes | bytearray) -> bytes:
+def bytes_of(value: Any) -> memoryview | None:
+    """Returns all bytes of a buffer, such as an array of numbers, in the order of its items. Returns None for other values."""
+    try:
+        view = memoryview(value)
+    except TypeError:
+        return None
+    if view.format == "O":  # An array of objects holds only their addresses.
+        return None
+    return view.cast("B") if view.c_contiguous and view.nbytes else memoryview(view.tobytes())
+
+
+def frame(kind: bytes, payload: bytes | memoryview) -> bytes:
     return kind + len(payload).to_bytes(4, "big") + payload
 
 

@@ -21,8 +21,14 @@ async function* frames(socket, buffer = Buffer.alloc(0), end = 0) {
     for (buffer = Buffer.concat([buffer, bytes]); buffer.length >= 5 && buffer.length >= (end = 5 + buffer.readUInt32BE(1)); buffer = buffer.subarray(end))
       yield [String.fromCharCode(buffer[0]), buffer.subarray(5, end)]; } catch { }
 }
+function bytesOf(body) { // Buffer.from() alone would turn each item of an array into one byte.
+  if (ArrayBuffer.isView(body)) return Buffer.from(body.buffer, body.byteOffset, body.byteLength);
+  if (Array.isArray(body) && body.some(item => !Number.isInteger(item) || item < -128 || item > 255))
+    throw new TypeError("cannot send an array whose items are not bytes: use a string, a Buffer or a typed array");
+  return Buffer.from(body);
+}
 function frame(type, body) {
-  const bytes = Buffer.concat([Buffer.from(type + "...."), Buffer.from(body)]);
+  const bytes = Buffer.concat([Buffer.from(type + "...."), bytesOf(body)]);
   bytes.writeUInt32BE(bytes.length - 5, 1);
   return bytes;
 }

@@ -18,10 +18,10 @@ import struct
 import sys
 from collections.abc import Iterable, Iterator
 from functools import partial
-from typing import TYPE_CHECKING, Union
+from typing import TYPE_CHECKING, Any, Union
 
 if TYPE_CHECKING:
-    from typing_extensions import Self
+    from typing_extensions import Buffer, Self
 
 CONNECT_SECONDS = 3  # After that, the client tries the next address.
 PIECE = 1 << 16  # So many bytes are sent or read at a time.
@@ -30,8 +30,8 @@ SHORT = 1 << 12  # The kernel always has room for the first bytes of a request.
 TCP_OPTIONS = {"NODELAY": 1, "KEEPIDLE": 15, "KEEPINTVL": 15, "KEEPCNT": 3, "USER_TIMEOUT": 60000}
 WOULD_WAIT = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 
-# A request: text, bytes, or the pieces of a large one. A binary file is read in pieces, too.
-Request = Union[str, bytes, bytearray, memoryview, "Iterable[bytes]"]
+# A request: text, a buffer such as bytes or an array, or the pieces of a large one. A binary file is read in pieces, too.
+Request = Union[str, "Buffer", "Iterable[Buffer]"]
 
 
 class Error(Exception):
@@ -128,7 +128,7 @@ class Hit:
                 return
             except Busy as busy:
                 # Nothing ran, so another listener gets the request, unless a part of it has been consumed.
-                if self.asked > 1 or not isinstance(request, (str, bytes, bytearray, memoryview)):
+                if self.asked > 1 or _whole(request) is None:
                     raise
                 self.close()
                 self._connect(busy)
@@ -256,23 +256,42 @@ def _frame(kind: bytes, payload: bytes | memoryview) -> bytes:
     return b"".join((kind, len(payload).to_bytes(4, "big"), payload))
 
 
-def _frames(request: Request) -> Iterator[bytes]:
+def _bytes_of(value: Any) -> memoryview | None:
+    """Returns all bytes of a buffer, such as an array of numbers, in the order of its items. Returns None for other values."""
+    try:
+        view = memoryview(value)
+    except TypeError:
+        return None
+    if view.format == "O":  # An array of objects holds only their addresses.
+        return None
+    return view.cast("B") if view.c_contiguous and view.nbytes else memoryview(view.tobytes())
+
+
+def _whole(request: Request) -> bytes | memoryview | None:
+    """Returns the bytes of a request, or None if it comes in pieces."""
+    if isinstance(request, (str, bytes)):
+        return request.encode() if isinstance(request, str) else request
+    return None if hasattr(request, "read") else _bytes_of(request)
+
+
+def _frames(request: Any) -> Iterator[bytes]:
     """Yields the frames of a request: E if it is short, and otherwise D for each piece, and an empty E."""
-    if isinstance(request, str):
-        request = request.encode()
-    if isinstance(request, (bytes, bytearray, memoryview)):
-        if len(request) <= PIECE:
-            yield _frame(b"E", memoryview(request))
+    whole = _whole(request)
+    if whole is not None:
+        if len(whole) <= PIECE:
+            yield _frame(b"E", whole)
             return
-        pieces: Iterable[bytes | memoryview] = [memoryview(request)]
+        pieces: Iterable[object] = [whole]
     elif hasattr(request, "read"):  # The lines of a file can have any length.
         pieces = iter(partial(request.read, PIECE), b"")
     else:
         pieces = request
     for piece in pieces:
-        whole = memoryview(piece)
-        for start in range(0, len(whole), PIECE):
-            yield _frame(b"D", whole[start : start + PIECE])
+        view = _bytes_of(piece)
+        if view is None:
+            raise TypeError(f"cannot send {type(piece).__name__} as a piece of a request: use bytes")
+        for start in range(0, len(view), PIECE):
+            yield _frame(b"D", view[start : start + PIECE])
     yield _frame(b"E", b"")
 
 
