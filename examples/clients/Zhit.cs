@@ -16,14 +16,22 @@ public sealed class Zhit : IDisposable {
     public string Key; // With the option ttl=10m, this key lets another page continue the Hit: hit=KEY.
     const int ConnectMs = 3000; // After that, the client tries the next address.
     string options; Stack<string> addresses; X509CertificateCollection own; X509Certificate2 ca; Socket socket; Stream stream; long asked; Exception over;
+    readonly object turn = new object(); bool isAsking;
     /// <summary>`options`: for example "label=/orders/7"; one on each line. Without `ca`, the system must trust the certificates of the listeners.</summary>
     public Zhit(string addresses, string options = "", X509Certificate2 certificate = null, X509Certificate2 ca = null) {
         this.options = options; this.addresses = new Stack<string>(addresses.Split(',').OrderBy(one => Guid.NewGuid())); this.ca = ca;
         own = certificate == null ? null : new X509CertificateCollection { certificate };
     }
     public void Dispose() { if (socket != null) socket.Dispose(); }
+    /// <summary>Sends a request, and returns the reply. Threads that call this at the same time wait in turn.</summary>
     public byte[] Ask(byte[] request) {
+        if (request == null) throw new ArgumentNullException("request");
+        lock (turn) return AskInTurn(request);
+    }
+    byte[] AskInTurn(byte[] request) {
         if (over != null) throw over; Exception error = null; var address = "";
+        if (isAsking) throw over = new Lost("the last request was interrupted before the end of its reply") { Answered = asked - 1, MayHaveRun = asked };
+        isAsking = true; // Stays true after an exception such as ThreadAbortException, which leaves a part of the reply unread.
         for (asked++; ; Dispose()) {
             try { if (asked == 1) stream = Connect(address = addresses.Pop()); } catch (Exception why) {
                 error = error ?? new IOException("cannot connect to " + address + ": " + why.Message, why);
@@ -63,6 +71,7 @@ public sealed class Zhit : IDisposable {
         try { for (var reader = new BinaryReader(stream); ;) {
             var type = reader.ReadByte(); var size = IPAddress.NetworkToHostOrder(reader.ReadInt32()); var payload = reader.ReadBytes(size);
             if (payload.Length < size) break; // Never use an incomplete frame.
+            if (type == 'E' || type == 'F') isAsking = false;
             if (type == 'D' || type == 'E') reply.Write(payload, 0, size); if (type == 'E') return reply.ToArray();
             Func<int, long> number = at => IPAddress.NetworkToHostOrder(BitConverter.ToInt64(payload, at));
             Func<int, string> text = at => Encoding.UTF8.GetString(payload, at, size - at);

@@ -22,7 +22,7 @@ public final class Zhit implements Closeable {
     private final List<String> addresses; private final SSLSocketFactory tls; private final byte[] options;
     /** With the option ttl=10m, this key lets another page continue the Hit: hit=KEY. */
     String key;
-    private DataInputStream in; private WritableByteChannel out; private long asked; private IOException over;
+    private DataInputStream in; private WritableByteChannel out; private long asked; private boolean isAsking; private IOException over;
     public void close() throws IOException { in.close(); }
     static Zhit connect(String addresses) throws IOException { return connect(addresses, ""); }
     /** `options`: for example "label=/orders/7"; one on each line. tls:// uses the files in javax.net.ssl.keyStore and javax.net.ssl.trustStore. */
@@ -79,9 +79,12 @@ public final class Zhit implements Closeable {
             in = new DataInputStream(new BufferedInputStream(socket.getInputStream())); out = Channels.newChannel(socket.getOutputStream());
         } catch (IOException error) { socket.close(); throw error; }
     }
-    byte[] ask(byte[] request) throws IOException {
+    /** Sends a request, and returns the reply. Threads that call this at the same time wait in turn. */
+    synchronized byte[] ask(byte[] request) throws IOException {
         if (over != null) throw over;
+        if (isAsking) throw over = new Lost("the last request was interrupted before the end of its reply", asked - 1, asked);
         var frames = ByteBuffer.allocate(10 + options.length + request.length);
+        isAsking = true; // Stays true after an error such as OutOfMemoryError, which leaves a part of the reply unread.
         if (asked++ == 0 && options.length > 0) frames.put((byte) 'H').putInt(options.length).put(options);
         for (frames.put((byte) 'E').putInt(request.length).put(request);;) try { return exchange(frames.duplicate().flip()); }
         catch (Busy busy) {
@@ -96,6 +99,7 @@ public final class Zhit implements Closeable {
             byte type = in.readByte(), payload[] = new byte[in.readInt()];
             in.readFully(payload); // Never use an incomplete frame.
             if (type == 'D' || type == 'E') reply.write(payload);
+            if (type == 'E' || type == 'F') isAsking = false;
             if (type == 'E') return reply.toByteArray();
             if (type == 'K') key = new String(payload, "UTF-8");
             if (type == 'F') throw new Failed(ByteBuffer.wrap(payload).getInt(), new String(payload, 4, payload.length - 4, "UTF-8"));

@@ -34,6 +34,7 @@ function frame(type, body) {
 }
 export class Hit {
   key; // With the option ttl=10m, this key lets another page continue the Hit: hit=KEY.
+  #turn = Promise.resolve(); // Resolves when all earlier calls have ended.
   constructor(addresses, options = "", { certificate, ca } = {}) { // Options: for example "label=/orders/7"; one on each line.
     this.addresses = addresses.split(",");
     for (const address of this.addresses) if (address.includes("://") && !/^(tcp|tls):\/\/.+:\d+$/.test(address))
@@ -53,21 +54,27 @@ export class Hit {
       .on(scheme === "tls" ? "secureConnect" : "connect", () => { socket.setTimeout(0); done(); }));
     this.frames = frames(socket);
   }
-  async ask(request) { // Wait for the reply before you send the next request.
+  /** Sends a string or the bytes of a buffer, and returns the reply. Several calls at once run in turn, in the order of the calls. */
+  async ask(request) {
+    const bytes = frame("E", request), reply = this.#turn.then(() => this.#send(bytes));
+    this.#turn = reply.then(() => {}, () => {});
+    return reply;
+  }
+  async #send(request) {
     if (this.over) throw this.over;
     for (this.asked++;; this.connect()) {
       const error = await this.ready;
-      if (!error) try { return await this.exchange(request); } catch (why) {
+      if (!error) try { return await this.#exchange(request); } catch (why) {
         if (!(why instanceof Busy) || this.asked > 1) throw why;
         this.busy = why; // Nothing ran, so another listener gets the request.
       }
       if (!this.addresses.length) throw this.over = this.busy ?? error;
     }
   }
-  async exchange(request) {
+  async #exchange(request) {
     const sent = this.socket.writable, reply = []; // The connection may have ended since the last reply.
     if (this.options && this.asked === 1) this.socket.write(frame("H", this.options));
-    this.socket.write(frame("E", request));
+    this.socket.write(request);
     for (let next; (next = await this.frames.next()).value;) {
       const [type, payload] = next.value;
       if (type === "D" || type === "E") reply.push(payload);

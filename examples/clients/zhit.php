@@ -13,7 +13,7 @@ class Lost extends Exception {    // The Hit has ended. Requests up to number $a
 
 class Hit {
     public ?string $key = null; // With the option ttl=10m, this key lets another page continue the Hit: hit=KEY.
-    private $addresses, $context, $stream, $owner, $over, $asked = 0;
+    private $addresses, $context, $stream, $owner, $over, $asked = 0, $is_asking = false, $mailbox;
     // Options: for example "wait=2s\nlabel=/orders/7". In single quotes, \n would not be a line break.
     function __construct(string $addresses, private string $options = '', ?string $certificate = null, ?string $ca = null) {
         $this->owner = getmypid();
@@ -23,6 +23,11 @@ class Hit {
         $this->context = stream_context_create(['socket' => ['tcp_nodelay' => true], 'ssl' => array_filter(['local_cert' => $certificate, 'cafile' => $ca])]);
         shuffle($this->addresses);
         $this->connect();
+        // Forked processes share this pair of sockets. It holds one message: the number of requests so far. Web servers cannot fork.
+        if (function_exists('pcntl_fork') && $this->mailbox = stream_socket_pair(STREAM_PF_UNIX, STREAM_SOCK_DGRAM, 0)) {
+            stream_set_blocking($this->mailbox[0], false);
+            fwrite($this->mailbox[1], '0');
+        }
     }
     // A forked child has a copy of the socket. Only the process that has connected ends the Hit.
     function __destruct() { if ($this->stream && $this->owner == getmypid()) stream_socket_shutdown($this->stream, STREAM_SHUT_RDWR); }
@@ -47,8 +52,22 @@ class Hit {
         if ($stream) stream_set_timeout($stream, 86400); // A day. For a shorter limit, use `zhit client --timeout`: it reports what ran.
         return $stream;
     }
+    // After a fork, the first process that sends a request keeps the Hit. Returns whether this process may send the next one.
+    private function claim(): bool {
+        if (!$this->mailbox) return $this->owner == getmypid();
+        if (@stream_socket_recvfrom($this->mailbox[0], 20, STREAM_PEEK) !== "$this->asked") return false;
+        $count = @stream_socket_recvfrom($this->mailbox[0], 20); // Only one process gets the message.
+        $is_first = $count === "$this->asked";
+        if ($count !== false) fwrite($this->mailbox[1], $is_first ? (string) ($this->asked + 1) : $count);
+        return $is_first;
+    }
     function ask(string $request): string {
         if ($this->over) throw $this->over;
+        // A signal handler can throw an exception during a call, or start another call.
+        if ($this->is_asking) throw new Lost('the last request was interrupted, or still waits for its reply', $this->asked - 1, $this->asked);
+        $this->is_asking = true;
+        if (!$this->claim())
+            throw $this->over = new Lost('cannot use this Hit: another process has it since a fork; open a Hit in each process', $this->asked, $this->asked);
         $this->asked++;
         $frame = 'E' . pack('N', min(strlen($request), 0xFFFFFFFF)) . $request;
         if ($this->options && $this->asked == 1) $frame = 'H' . pack('N', strlen($this->options)) . $this->options . $frame;
@@ -60,12 +79,14 @@ class Hit {
     }
     private function exchange(string $frame): string {
         $sent = @fwrite($this->stream, $frame); // If this fails, the stream holds the reason.
+        if ($sent !== strlen($frame)) @stream_socket_shutdown($this->stream, STREAM_SHUT_WR); // The next request must not complete this one.
         $reply = '';
         while (strlen($head = @stream_get_contents($this->stream, 5)) == 5) {
             ['type' => $type, 'length' => $length] = unpack('atype/Nlength', $head);
             $payload = $length ? @stream_get_contents($this->stream, $length) : '';
             if (strlen($payload) < $length) break; // Never use an incomplete frame.
             if ($type == 'D' || $type == 'E') $reply .= $payload;
+            if ($type == 'E' || $type == 'F') $this->is_asking = false;
             if ($type == 'E') return $reply;
             if ($type == 'K') $this->key = $payload;
             if ($type == 'F') throw new Failed(substr($payload, 4), unpack('N', $payload)[1]);

@@ -8,6 +8,7 @@ On the command line: python3 zhit.py ADDRESSES REQUEST..., for tls:// with the p
 from __future__ import annotations
 
 import contextlib
+import io
 import os
 import random
 import re
@@ -16,6 +17,8 @@ import socket
 import ssl
 import struct
 import sys
+import threading
+import weakref
 from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Any, Union
@@ -67,7 +70,10 @@ class Hit:
 
     `addresses` is the socket of `zhit client --listen`, or TCP addresses with commas between them. `options` has one `key=value` on each
     line, such as "label=/orders/7". `wait` is how many seconds to wait for a slot, before `Busy` is raised. `timeout` is the deadline of
-    each request in seconds, after which `Failed` is raised. Without them, the flags of the listener apply."""
+    each request in seconds, after which `Failed` is raised. Without them, the flags of the listener apply.
+
+    Threads that call `ask` at the same time wait in turn. After a fork, the first process that sends a request keeps the Hit, and the
+    other processes get `Lost`."""
 
     def __init__(
         self,
@@ -79,9 +85,12 @@ class Hit:
         wait: float | None = None,
         timeout: float | None = None,
     ) -> None:
-        self.addresses, self.owner, self.asked = os.fsdecode(addresses).split(","), os.getpid(), 0
+        self.addresses, self.asked = os.fsdecode(addresses).split(","), 0
         self.over: Error | None = None  # Why this Hit takes no more requests.
         self._is_asking = False
+        self._turn = threading.RLock()
+        self._user: int | None = os.getpid()  # The process that may use the connection.
+        self._token: io.FileIO | None = None  # After a fork: a pipe with one byte. The process that reads it becomes the user.
         self.key: str | None = None  # With the option ttl=10m, this key lets another page continue the Hit: hit=KEY.
         times = {"wait": wait, "timeout": timeout}
         lines = [options, *(f"{name}={time * 1000:.0f}ms" for name, time in times.items() if time is not None)]
@@ -104,6 +113,10 @@ class Hit:
 
     def close(self) -> None:
         """Ends the Hit. In a forked child, it closes only the child's copy of the connection."""
+        _open_hits.pop(id(self), None)
+        if self._token:
+            self._token.close()
+            self._token = None
         if self.owner == os.getpid():
             with contextlib.suppress(OSError):
                 self.socket.shutdown(socket.SHUT_RDWR)
@@ -111,18 +124,21 @@ class Hit:
 
     def ask(self, request: Request) -> bytes:
         """Sends a request, and returns the reply."""
-        return b"".join(self.stream(request))
+        with self._turn:
+            return b"".join(self.stream(request))
 
     def stream(self, request: Request) -> Iterator[bytes]:
         """Sends a request, and yields the reply in pieces. So neither must fit into the memory. If you stop before the last piece, or if an
         error is raised, the reply is incomplete. After you have stopped, the Hit takes no more requests."""
-        if self._is_asking and not self.over:
-            self.over = Lost("the last request was interrupted before the end of its reply", self.asked - 1, self.asked)
-        if self.over:
-            raise self.over
-        self.asked += 1
+        with self._turn:
+            if self.over:
+                raise self.over
+            if self._is_asking:
+                raise Lost("the last request was interrupted, or its reply has not been read to the end", self.asked - 1, self.asked)
+            self._is_asking = True  # Before the claim, so that a child that another thread forks now cannot use the Hit, too.
+            self._claim(self.asked)
+            self.asked += 1
         while True:
-            self._is_asking = True
             try:
                 yield from self._exchange(_frames(request))
                 return
@@ -134,6 +150,16 @@ class Hit:
                 self._connect(busy)
                 self.over = None
 
+    def _claim(self, answered: int) -> None:
+        """Raises `Lost` if another process may use the connection."""
+        token, self._token = self._token, None
+        if token:
+            with token:
+                self._user = os.getpid() if token.read(1) else None
+        if self._user != os.getpid():
+            self.over = Lost("cannot use this Hit: another process has it since a fork; open a Hit in each process", answered, self.asked)
+            raise self.over
+
     def _connect(self, error: Exception | None = None) -> None:
         """Connects to one of the remaining addresses. If none of them answers, raises the first error."""
         while self.addresses:
@@ -142,6 +168,7 @@ class Hit:
                 self.socket = self._open(address)
                 self.socket.setblocking(True)
                 self._input, self._is_blocking = bytearray(), True
+                self.owner, _open_hits[id(self)] = os.getpid(), self
                 return
             except OSError as why:
                 why.filename = address
@@ -173,6 +200,7 @@ class Hit:
             if kind in b"DE":
                 for start in range(0, size, PIECE):
                     yield self._read(min(size - start, PIECE))
+                    self._claim(self.asked - 1)  # The caller may have forked.
                 if kind == b"E":
                     return self._finish()
                 continue
@@ -212,7 +240,8 @@ class Hit:
                 sent = self.socket.send(self._unsent)
             except WOULD_WAIT:
                 pass
-            except OSError:  # The connection still holds the reason.
+            except OSError as error:  # The connection still holds the reason.
+                _raise_if_foreign(error)
                 self._unsent = memoryview(b"")
                 break
             self._sent += sent
@@ -228,12 +257,14 @@ class Hit:
                     with selectors.DefaultSelector() as either:
                         either.register(self.socket, selectors.EVENT_READ | selectors.EVENT_WRITE)
                         either.select()
-            except OSError:
+            except OSError as error:
+                _raise_if_foreign(error)
                 return b""
         try:
             self._block(True)
             return self.socket.recv(PIECE)
-        except OSError:
+        except OSError as error:
+            _raise_if_foreign(error)
             return b""
 
     def _block(self, is_blocking: bool) -> None:
@@ -244,12 +275,47 @@ class Hit:
     def _finish(self) -> None:
         """The reply is complete. If the rest of the request is still unsent, the server does not need it any more, but its end."""
         if self._unsent:
-            with contextlib.suppress(OSError):
+            try:
                 self._block(True)
                 self.socket.sendall(self._unsent)
                 if not self._is_last:
                     self.socket.sendall(_frame(b"E", b""))
+            except OSError as error:  # The next request must not become the rest of this one.
+                _raise_if_foreign(error)
+                self.over = Lost("the connection ended: this request did not run", self.asked, self.asked)
         self._is_asking = False
+
+
+_open_hits: weakref.WeakValueDictionary[int, Hit] = weakref.WeakValueDictionary()
+
+
+def _hits() -> list[Hit]:
+    """Returns the open Hits. Other threads may open and close Hits meanwhile."""
+    return [hit for reference in _open_hits.valuerefs() if (hit := reference()) is not None]
+
+
+def _before_fork() -> None:
+    for hit in _hits():
+        if hit._user == os.getpid() and not hit._token:
+            reader, writer = os.pipe()
+            os.write(writer, b".")
+            os.close(writer)
+            hit._token = io.FileIO(reader)
+
+
+def _after_fork() -> None:
+    for hit in _hits():
+        hit._turn = threading.RLock()  # The thread that held the lock does not exist in the child.
+
+
+if hasattr(os, "register_at_fork"):  # Windows has no fork.
+    os.register_at_fork(before=_before_fork, after_in_child=_after_fork)
+
+
+def _raise_if_foreign(error: OSError) -> None:
+    """Raises an error that does not come from the socket, such as the TimeoutError of a signal handler."""
+    if error.errno is None:
+        raise error
 
 
 def _frame(kind: bytes, payload: bytes | memoryview) -> bytes:
