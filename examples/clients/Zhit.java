@@ -1,10 +1,12 @@
 import java.io.*; import java.net.*; import java.nio.ByteBuffer; import java.nio.channels.*; import java.nio.file.*; import java.security.*;
 import java.security.cert.*; import java.security.cert.Certificate; import java.security.spec.PKCS8EncodedKeySpec; import java.util.*; import javax.net.ssl.*;
+import java.nio.CharBuffer; import java.nio.charset.*; import java.time.Duration;
 import static jdk.net.ExtendedSocketOptions.*;
 /** A client of zhit. `zhit client --wait 5s --listen tcl.sock` creates the socket. Then:
         try (var hit = Zhit.connect("tcl.sock")) { hit.ask("set x 20".getBytes()); }
+    With options: Zhit.builder("tcl.sock").label(path).timeout(Duration.ofSeconds(10)).connect()
     To reach listeners on other machines, name all of them. If one is unreachable or busy, the client tries the next one:
-        Zhit.connect("tls://alpha:7000,tls://beta:7000", "", "web1.pem", "ca.pem") // web1.pem has the certificate and its key
+        Zhit.builder("tls://alpha:7000,tls://beta:7000").certificate("web1.pem").ca("ca.pem").connect() // web1.pem has the certificate and its key
     On the command line: java Zhit.java ADDRESSES REQUEST..., for tls:// with the paths of both files in $ZHIT_CERTIFICATE and $ZHIT_CA.
     Send requests of more than 1 MB only to servers that read each request to its end before they answer. */
 public final class Zhit implements Closeable {
@@ -20,12 +22,49 @@ public final class Zhit implements Closeable {
     }
     private static final int CONNECT_MS = 3000; // After that, the client tries the next address.
     private final List<String> addresses; private final SSLSocketFactory tls; private final byte[] options;
-    /** With the option ttl=10m, this key lets another page continue the Hit: hit=KEY. */
+    /** With a ttl, this key lets another page continue the Hit: Zhit.builder(addresses).hit(key). */
     String key;
     private DataInputStream in; private WritableByteChannel out; private long asked; private boolean isAsking; private IOException over;
     public void close() throws IOException { in.close(); }
     static Zhit connect(String addresses) throws IOException { return connect(addresses, ""); }
-    /** `options`: for example "label=/orders/7"; one on each line. tls:// uses the files in javax.net.ssl.keyStore and javax.net.ssl.trustStore. */
+    static Builder builder(String addresses) { return new Builder(addresses); }
+    /** The options of a Hit. A duration can also be text with a unit, such as "2s". With null, an option is not set. */
+    static final class Builder {
+        private final String addresses; private final Map<String, String> lines = new LinkedHashMap<>(); private String certificate, ca;
+        private Builder(String addresses) { this.addresses = addresses; }
+        /** Names the Hit in logs. The label may be any text, such as the path of the page. */
+        Builder label(String label) {
+            if (label == null) return set("label", null);
+            var room = ByteBuffer.allocate(256); // The listener keeps no more. The encoder omits a character that does not fit.
+            StandardCharsets.UTF_8.newEncoder().onMalformedInput(CodingErrorAction.REPLACE).encode(CharBuffer.wrap(label), room, true);
+            return set("label", StandardCharsets.UTF_8.decode(room.flip()).toString().replaceAll("[\\p{Cc}\\p{Zl}\\p{Zp}]", " "));
+        }
+        Builder pool(String pool) { return set("pool", pool); }
+        Builder hit(String key) { return set("hit", key); }
+        Builder ttl(String time) { return set("ttl", time); }
+        Builder ttl(Duration time) { return ttl(text(time)); }
+        /** The option `wait`. Every object of Java already has a method with that name. */
+        Builder waitFor(String time) { return set("wait", time); }
+        Builder waitFor(Duration time) { return waitFor(text(time)); }
+        Builder timeout(String time) { return set("timeout", time); }
+        Builder timeout(Duration time) { return timeout(text(time)); }
+        Builder certificate(String path) { certificate = path; return this; }
+        Builder ca(String path) { ca = path; return this; }
+        Zhit connect() throws IOException {
+            var options = String.join("\n", lines.values());
+            try { return certificate == null && ca == null ? Zhit.connect(addresses, options) : Zhit.connect(addresses, options, certificate, ca); }
+            catch (GeneralSecurityException why) { throw new IOException("cannot use the certificates: " + why.getMessage(), why); }
+        }
+        private static String text(Duration time) { return time == null ? null : time.toMillis() + "ms"; }
+        private Builder set(String name, String value) {
+            if (value != null && (value.contains("\n") || value.contains("\r")))
+                throw new IllegalArgumentException("cannot use the option " + name + ": it contains a line break");
+            if (value == null) lines.remove(name); else lines.put(name, name + "=" + value);
+            return this;
+        }
+    }
+    /** `options` has one key=value on each line. Never put a visitor's text there, because it could add options: use builder().
+        tls:// uses the files in javax.net.ssl.keyStore and javax.net.ssl.trustStore. */
     static Zhit connect(String addresses, String options) throws IOException {
         return new Zhit(addresses, options, addresses.contains("tls://") ? (SSLSocketFactory) SSLSocketFactory.getDefault() : null);
     }
@@ -113,7 +152,7 @@ public final class Zhit implements Closeable {
     }
     public static void main(String[] words) throws Exception {
         String certificate = System.getenv("ZHIT_CERTIFICATE"), ca = System.getenv("ZHIT_CA");
-        var hit = certificate == null && ca == null ? connect(words[0]) : connect(words[0], "", certificate, ca);
+        var hit = builder(words[0]).certificate(certificate).ca(ca).connect();
         for (int i = 1; i < words.length; i++) System.out.println(new String(hit.ask(words[i].getBytes())));
     }
 }

@@ -1,7 +1,7 @@
 // A client of zhit. `zhit client --wait 5s --listen tcl.sock` creates the socket. Then:
-//     const hit = new Hit("tcl.sock"); try { await hit.ask("set x 20"); } finally { hit.socket.destroy(); }
+//     const hit = new Hit("tcl.sock", { label: path }); try { await hit.ask("set x 20"); } finally { hit.socket.destroy(); }
 // To reach listeners on other machines, name all of them. If one is unreachable or busy, the client tries the next one:
-//     new Hit("tls://alpha:7000,tls://beta:7000", "", { certificate: "web1.pem", ca: "ca.pem" }); // web1.pem has the certificate and its key
+//     new Hit("tls://alpha:7000,tls://beta:7000", { certificate: "web1.pem", ca: "ca.pem" }); // web1.pem has the certificate and its key
 // On the command line: node zhit.mjs ADDRESSES REQUEST..., for tls:// with the paths of both files in $ZHIT_CERTIFICATE and $ZHIT_CA.
 import fs from "node:fs"; import net from "node:net"; import tls from "node:tls";
 const CONNECT_MS = 3000; // After that, the client tries the next address.
@@ -32,16 +32,35 @@ function frame(type, body) {
   bytes.writeUInt32BE(bytes.length - 5, 1);
   return bytes;
 }
+const OPTIONS = ["label", "pool", "ttl", "hit", "wait", "timeout"];
+function option(name, value) { // Returns the line of an option.
+  if (name === "label") { // The listener keeps 256 bytes. write() omits a character that does not fit.
+    const room = Buffer.alloc(256);
+    value = room.toString("utf8", 0, room.write(String(value))).replace(/[\p{Cc}\u2028\u2029]/gu, " ");
+  } else if (["ttl", "wait", "timeout"].includes(name) && typeof value === "number") value = `${Math.round(value)}ms`;
+  const line = `${name}=${value}`;
+  if (/[\r\n]/.test(line)) throw new TypeError(`cannot use the option ${name}: it contains a line break`);
+  return line;
+}
 export class Hit {
-  key; // With the option ttl=10m, this key lets another page continue the Hit: hit=KEY.
+  key; // With `ttl`, this key lets another page continue the Hit: { hit: key }.
   #turn = Promise.resolve(); // Resolves when all earlier calls have ended.
-  constructor(addresses, options = "", { certificate, ca } = {}) { // Options: for example "label=/orders/7"; one on each line.
+  /** `options` has any of: label, pool, ttl, hit, wait, timeout, certificate, ca. The label names the Hit in logs, and may be any text.
+      Durations are milliseconds, or text with a unit, such as "2s".
+      `options` can also be text with one key=value on each line; `more` then has the object. Never put a visitor's text there. */
+  constructor(addresses, options = "", more = {}) {
+    const isText = !options || typeof options === "string" || ArrayBuffer.isView(options) || options instanceof String;
+    const named = isText ? more : { ...more, ...options }, { certificate, ca } = named;
+    for (const name of isText ? [] : Object.keys(options)) if (![...OPTIONS, "certificate", "ca"].includes(name))
+      throw new TypeError(`cannot use the option ${name}: the options are ${OPTIONS.join(", ")}, certificate and ca`);
+    const lines = OPTIONS.filter(name => named[name] != null).map(name => option(name, named[name]));
+    this.options = (isText && options ? [bytesOf(options), ...lines] : lines).join("\n");
     this.addresses = addresses.split(",");
     for (const address of this.addresses) if (address.includes("://") && !/^(tcp|tls):\/\/.+:\d+$/.test(address))
       throw new Error(`cannot connect to ${address}: write tcp://HOST:PORT or tls://HOST:PORT`);
     const own = certificate && fs.readFileSync(certificate);
     this.files = { cert: own, key: own, ca: ca && fs.readFileSync(ca) };
-    this.options = options; this.asked = 0; this.connect();
+    this.asked = 0; this.connect();
   }
   connect() { // To any of the remaining addresses. `ready` gives the error if that fails.
     const [address] = this.addresses.splice(Math.random() * this.addresses.length, 1);
@@ -88,6 +107,6 @@ export class Hit {
   }
 }
 const [, program, addresses, ...words] = process.argv, { ZHIT_CERTIFICATE: certificate, ZHIT_CA: ca } = process.env;
-const hit = program?.endsWith("/zhit.mjs") && new Hit(addresses, "", { certificate, ca });
+const hit = program?.endsWith("/zhit.mjs") && new Hit(addresses, { certificate, ca });
 for (const word of hit ? words : []) console.log(String(await hit.ask(word)));
 if (hit) hit.socket.destroy();

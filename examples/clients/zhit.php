@@ -1,5 +1,5 @@
 <?php // A client of zhit. `zhit client --wait 5s --listen tcl.sock` creates the socket. Then:
-//     $hit = new Hit('tcl.sock'); $hit->ask('set x 20');
+//     $hit = new Hit('tcl.sock', label: $path, wait: 2); $hit->ask('set x 20');
 // To reach listeners on other machines, name all of them. If one is unreachable or busy, the client tries the next one:
 //     $hit = new Hit('tls://alpha:7000,tls://beta:7000', certificate: 'web1.pem', ca: 'ca.pem'); // web1.pem has the certificate and its key
 // On the command line: php zhit.php ADDRESSES REQUEST..., for tls:// with the paths of both files in $ZHIT_CERTIFICATE and $ZHIT_CA.
@@ -12,10 +12,19 @@ class Lost extends Exception {    // The Hit has ended. Requests up to number $a
 }
 
 class Hit {
-    public ?string $key = null; // With the option ttl=10m, this key lets another page continue the Hit: hit=KEY.
+    public ?string $key = null; // With $ttl, this key lets another page continue the Hit: new Hit($addresses, hit: $key).
     private $addresses, $context, $stream, $owner, $over, $asked = 0, $is_asking = false, $mailbox;
-    // Options: for example "wait=2s\nlabel=/orders/7". In single quotes, \n would not be a line break.
-    function __construct(string $addresses, private string $options = '', ?string $certificate = null, ?string $ca = null) {
+    // $label names the Hit in logs, and may be any text. Durations are seconds, or text with a unit, such as '250ms'.
+    // $options has the same options as text, one key=value on each line. Never put a visitor's text there: it could add options.
+    function __construct(string $addresses, private string $options = '', ?string $certificate = null, ?string $ca = null,
+        ?string $label = null, ?string $pool = null, int|float|string|null $ttl = null, ?string $hit = null,
+        int|float|string|null $wait = null, int|float|string|null $timeout = null) {
+        if ($label !== null) $label = self::clean($label);
+        foreach (compact('label', 'pool', 'ttl', 'hit', 'wait', 'timeout') as $name => $value) if ($value !== null) {
+            if (!is_string($value)) $value = sprintf('%.0Fms', $value * 1000);
+            if (strpbrk($value, "\r\n") !== false) throw new InvalidArgumentException("cannot use the option $name: it contains a line break");
+            $this->options .= "\n$name=$value";
+        }
         $this->owner = getmypid();
         $this->addresses = explode(',', $addresses);
         foreach ($this->addresses as $address) if (str_contains($address, '://') && !preg_match('~^(tcp|tls)://.+:\d+$~', $address))
@@ -28,6 +37,11 @@ class Hit {
             stream_set_blocking($this->mailbox[0], false);
             fwrite($this->mailbox[1], '0');
         }
+    }
+    // Returns at most 256 bytes of valid UTF-8 without control characters. Not every PHP has mbstring, but each has JSON.
+    private static function clean(string $label): string {
+        $label = json_decode(json_encode(substr($label, 0, 256), JSON_INVALID_UTF8_IGNORE));
+        return preg_replace('/[\p{Cc}\x{2028}\x{2029}]/u', ' ', $label);
     }
     // A forked child has a copy of the socket. Only the process that has connected ends the Hit.
     function __destruct() { if ($this->stream && $this->owner == getmypid()) stream_socket_shutdown($this->stream, STREAM_SHUT_RDWR); }

@@ -20,6 +20,7 @@ import sys
 import threading
 import weakref
 from collections.abc import Iterable, Iterator
+from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, Union
 
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
     from typing_extensions import Buffer, Self
 
 CONNECT_SECONDS = 3  # After that, the client tries the next address.
+LABEL_BYTES = 256  # The listener keeps no more of a label.
 PIECE = 1 << 16  # So many bytes are sent or read at a time.
 SHORT = 1 << 12  # The kernel always has room for the first bytes of a request.
 # A dead host is noticed within a minute.
@@ -35,6 +37,7 @@ WOULD_WAIT = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 
 # A request: text, a buffer such as bytes or an array, or the pieces of a large one. A binary file is read in pieces, too.
 Request = Union[str, "Buffer", "Iterable[Buffer]"]
+Duration = Union[float, timedelta, str]  # A number is in seconds. A text has a unit, such as "250ms".
 
 
 class Error(Exception):
@@ -68,9 +71,14 @@ class Lost(Error):
 class Hit:
     """A connection to one thread of a worker. All requests run on this thread, in order, until the Hit is closed.
 
-    `addresses` is the socket of `zhit client --listen`, or TCP addresses with commas between them. `options` has one `key=value` on each
-    line, such as "label=/orders/7". `wait` is how many seconds to wait for a slot, before `Busy` is raised. `timeout` is the deadline of
-    each request in seconds, after which `Failed` is raised. Without them, the flags of the listener apply.
+    `addresses` is the socket of `zhit client --listen`, or TCP addresses with commas between them.
+
+    - `label` names the Hit in logs and in `zhit ping`. It may be any text, such as the path of the page.
+    - `pool` chooses the pool, if the listener has no `--pool`.
+    - `wait` is how long to wait for a slot, before `Busy` is raised. `timeout` is the deadline of each request, after which `Failed` is
+      raised. Without them, the flags of the listener apply.
+    - `ttl` keeps the Hit for so long after this page. Another page continues it with `hit`, the `key` of this Hit.
+    - `options` has the same options as text, one `key=value` on each line. Never put a visitor's text there: it could add options.
 
     Threads that call `ask` at the same time wait in turn. After a fork, the first process that sends a request keeps the Hit, and the
     other processes get `Lost`."""
@@ -82,8 +90,12 @@ class Hit:
         certificate: str | None = None,
         ca: str | None = None,
         *,
-        wait: float | None = None,
-        timeout: float | None = None,
+        label: str | None = None,
+        pool: str | None = None,
+        ttl: Duration | None = None,
+        hit: str | None = None,
+        wait: Duration | None = None,
+        timeout: Duration | None = None,
     ) -> None:
         self.addresses, self.asked = os.fsdecode(addresses).split(","), 0
         self.over: Error | None = None  # Why this Hit takes no more requests.
@@ -91,9 +103,9 @@ class Hit:
         self._turn = threading.RLock()
         self._user: int | None = os.getpid()  # The process that may use the connection.
         self._token: io.FileIO | None = None  # After a fork: a pipe with one byte. The process that reads it becomes the user.
-        self.key: str | None = None  # With the option ttl=10m, this key lets another page continue the Hit: hit=KEY.
-        times = {"wait": wait, "timeout": timeout}
-        lines = [options, *(f"{name}={time * 1000:.0f}ms" for name, time in times.items() if time is not None)]
+        self.key: str | None = None  # With `ttl`, this key lets another page continue the Hit: hit=KEY.
+        named = {"label": label, "pool": pool, "ttl": ttl, "hit": hit, "wait": wait, "timeout": timeout}
+        lines = [options, *(_option(name, value) for name, value in named.items() if value is not None)]
         self.options = "\n".join(filter(None, lines)).encode()
         for address in self.addresses:
             if "://" in address and not re.fullmatch(r"(tcp|tls)://.+:\d+", address):
@@ -316,6 +328,19 @@ def _raise_if_foreign(error: OSError) -> None:
     """Raises an error that does not come from the socket, such as the TimeoutError of a signal handler."""
     if error.errno is None:
         raise error
+
+
+def _option(name: str, value: Any) -> str:
+    """Returns the line of an option."""
+    if name == "label":
+        value = re.sub(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]", " ", str(value)[:LABEL_BYTES])
+        value = value.encode(errors="replace")[:LABEL_BYTES].decode(errors="ignore")
+    elif name in ("ttl", "wait", "timeout") and not isinstance(value, str):
+        value = f"{(value.total_seconds() if isinstance(value, timedelta) else value) * 1000:.0f}ms"
+    line = f"{name}={value}"
+    if "\n" in line or "\r" in line:
+        raise ValueError(f"cannot use the option {name}: it contains a line break")
+    return line
 
 
 def _frame(kind: bytes, payload: bytes | memoryview) -> bytes:

@@ -16,7 +16,8 @@ public class Count : IHttpHandler {
         context.Response.TrySkipIisCustomErrors = true;
         try {
             var text = new StreamReader(context.Request.InputStream, Encoding.UTF8).ReadToEnd();
-            using (var hit = new Zhit(Addresses, "", Certificate, Ca)) { // One Hit for the whole page: all calls use the same interpreter, which keeps $text.
+            // One Hit for the whole page: all calls use the same interpreter, which keeps $text.
+            using (var hit = new Zhit(Addresses, certificate: Certificate, ca: Ca, label: context.Request.Path)) {
                 // The Tcl server stores all bytes after the 0 byte in $data. So a visitor's text never becomes part of a script.
                 Ask(hit, "set text [encoding convertfrom utf-8 $data]\0" + text);
                 context.Response.Write(Ask(hit, "regexp -all {\\S+} $text") + " words, " + Ask(hit, "string length $text") + " characters\n");

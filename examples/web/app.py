@@ -29,7 +29,8 @@ class Page(BaseHTTPRequestHandler):
     def do_POST(self):
         text = self.rfile.read(int(self.headers["Content-Length"] or 0))
         try:
-            with Hit(sys.argv[1]) as hit:  # One Hit for the whole page: all calls use the same interpreter, which keeps $text.
+            # One Hit for the whole page: all calls use the same interpreter, which keeps $text.
+            with Hit(sys.argv[1], label=self.path.partition("?")[0]) as hit:
                 size, words, lines = int(hit.ask(STORE + text)), int(hit.ask(WORDS)), int(hit.ask(LINES))
             page = 200, f"{size} bytes, {words} words, {lines} lines\n", {}
         except (Busy, OSError) as error:  # OSError: the listener, `zhit client --listen`, does not run.
