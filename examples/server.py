@@ -103,16 +103,26 @@ def serve(
                     connection.shutdown(socket.SHUT_RDWR)
                 connection.close()
 
+    require_real_threads()
     listener = find_listener()
     connection = None
     while True:
         try:
             connection = connection or listener.accept()[0]
+            require_real_threads()  # A library that a Hit has imported may have patched them.
             threading.Thread(target=serve_hit, args=[connection], daemon=True).start()
             connection = None
         except (OSError, RuntimeError) as error:  # Too many open files or threads: try again when some have ended.
             print(error, file=sys.stderr)
             time.sleep(0.1)
+
+
+def require_real_threads() -> None:
+    """Exits if greenlets have replaced threads. All Hits would then share one thread, and the state that a library keeps for it."""
+    for module, check, part in (("gevent.monkey", "is_module_patched", "threading"), ("eventlet.patcher", "is_monkey_patched", "thread")):
+        is_patched = getattr(sys.modules.get(module), check, None)
+        if is_patched and is_patched(part):
+            sys.exit(f"cannot give each Hit its own thread: {module} has replaced threads by greenlets; remove the monkey patch")
 
 
 def find_listener() -> socket.socket:
