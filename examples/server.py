@@ -11,6 +11,7 @@ import os
 import re
 import shutil
 import socket
+import struct
 import subprocess
 import sys
 import sysconfig
@@ -26,6 +27,8 @@ if TYPE_CHECKING:
 
 PIECE = 1 << 16  # Large requests and replies are read and sent in pieces of so many bytes.
 BAD_REQUEST, BAD_SERVER = 65, 70  # Codes of failed requests, as in sysexits.h.
+FORBIDDEN = 7  # The code that ends the Hit of a refused client.
+DEFAULT_ADDRESS = "tcp://127.0.0.1:7000"  # Of a server that was started by hand.
 TEXT_MAX = 16_000  # Characters of an error.
 
 State = TypeVar("State")  # Whatever your library keeps for one Hit.
@@ -40,6 +43,8 @@ def serve(
     call: Callable[[State, bytes], Reply],
     close: Callable[[State], object] | None = None,
     broadcast: Callable[[bytes], Reply] | None = None,
+    *,
+    address: str | None = None,
 ) -> NoReturn: ...
 @overload
 def serve(
@@ -49,6 +54,7 @@ def serve(
     broadcast: Callable[[bytes], Reply] | None = None,
     *,
     stream: Literal[True],
+    address: str | None = None,
 ) -> NoReturn: ...
 def serve(
     open: Callable[[], State],
@@ -57,6 +63,7 @@ def serve(
     broadcast: Callable[[bytes], Reply] | None = None,
     *,
     stream: bool = False,
+    address: str | None = None,
 ) -> NoReturn:
     """Serves forever. Each Hit has a thread, which calls the first three functions:
 
@@ -66,7 +73,10 @@ def serve(
     - `close(state)` ends the Hit, also if the page has crashed.
 
     `broadcast(request)` answers `zhit broadcast`, if the worker has the flag `--broadcast-to-server`. It has a thread that belongs to no Hit.
-    With `stream=True`, `call` gets an iterator with the pieces of the request, so a request can be larger than the memory."""
+    With `stream=True`, `call` gets an iterator with the pieces of the request, so a request can be larger than the memory.
+
+    If you start the server by hand, it listens on 127.0.0.1:7000, and serves only your own user and root. With an `address` such as
+    "tcp://127.0.0.1:7001", it listens there instead, and serves every client that can connect."""
 
     def serve_hit(connection: socket.socket) -> None:
         states: list[State] = []  # Empty until the first request, because zhit also connects to check that this server works.
@@ -86,6 +96,8 @@ def serve(
 
         try:
             with contextlib.suppress(ConnectionError), connection.makefile("rwb") as file:
+                if is_private and not admit(connection):
+                    return
                 read_options(connection)
                 # If this process dies while the request is unread, zhit gives the request to another one. So `open` comes first.
                 if connection.recv(1, socket.MSG_PEEK) and not thread.is_broadcast:
@@ -104,7 +116,9 @@ def serve(
                 connection.close()
 
     require_real_threads()
-    listener = find_listener()
+    inherited = find_listener()
+    listener = inherited or listen(address)
+    is_private = not inherited and not address
     connection = None
     while True:
         try:
@@ -125,18 +139,63 @@ def require_real_threads() -> None:
             sys.exit(f"cannot give each Hit its own thread: {module} has replaced threads by greenlets; remove the monkey patch")
 
 
-def find_listener() -> socket.socket:
-    """Returns the socket that zhit passes as file descriptor 3."""
+def find_listener() -> socket.socket | None:
+    """Returns the socket that zhit passes as file descriptor 3, or None if this server was started by hand."""
     status = Path("/proc/self/status").read_text()  # A debugger that has started this server has the number in LISTEN_PID.
     tracer = re.search(r"TracerPid:\s*(\d+)", status)
     if os.environ.get("LISTEN_PID") not in {str(os.getpid()), tracer and tracer[1]}:
-        print("this server listens on tcp://127.0.0.1:7000, because zhit worker --server has not started it", file=sys.stderr)
-        return socket.create_server(("127.0.0.1", 7000))
+        if "ZHIT_POOL" not in os.environ:  # A worker sets it for all of its programs.
+            return None
+        if "LISTEN_PID" in os.environ:
+            sys.exit(
+                f"cannot serve: the worker's socket belongs to process {os.environ['LISTEN_PID']}, not to its child; "
+                "call serve() in the process that the worker starts, and use exec in a script"
+            )
+        sys.exit("cannot serve: a worker has started this program without a socket (ZHIT_POOL is set); add --server to zhit worker")
     with open(os.devnull) as null:  # zhit also passes the socket as stdin. Child processes must not inherit it.
         os.dup2(null.fileno(), 0)
     listener = socket.socket(fileno=3)
     listener.set_inheritable(False)
     return listener
+
+
+def listen(address: str | None) -> socket.socket:
+    """Returns a socket for a server that was started by hand."""
+    parts = re.fullmatch(r"(?:tcp://)?\[?([^/]+?)\]?:(\d+)", address or DEFAULT_ADDRESS)
+    if not parts:
+        raise ValueError(f"cannot listen on {address}: write tcp://HOST:PORT")
+    listener = socket.create_server((parts[1], int(parts[2])), family=socket.AF_INET6 if ":" in parts[1] else socket.AF_INET)
+    place = address or f"{DEFAULT_ADDRESS} for your user and root"
+    print(f"this server listens on {place}, because zhit worker --server has not started it", file=sys.stderr)
+    return listener
+
+
+def admit(connection: socket.socket) -> bool:
+    """Returns whether the client belongs to this user or root. If not, the client and the log get the reason."""
+    user = user_of_client(connection)
+    if user in (0, os.geteuid()):
+        return True
+    client = "a client whose user is not in /proc/net/tcp" if user is None else f"user {user}"
+    reason = f"cannot serve {client}: this server serves only its own user and root; to serve all users, pass an address to serve()"
+    print(reason, file=sys.stderr)
+    connection.sendall(frame(b"X", struct.pack(">IQQ", FORBIDDEN, 0, 0) + reason.encode()))
+    return False
+
+
+def user_of_client(connection: socket.socket) -> int | None:
+    """Returns the owner of the other end of a connection on this host, or None if the kernel does not list it."""
+
+    def column(prefix: bytes, host: str, port: int) -> str:
+        words = struct.iter_unpack("=I", prefix + socket.inet_aton(host))
+        return "".join(f"{word:08X}" for (word,) in words) + f":{port:04X}"
+
+    for table, prefix in (("tcp", b""), ("tcp6", bytes(10) + b"\xff\xff")):  # Java and .NET use sockets of IPv6 also for IPv4.
+        with contextlib.suppress(OSError):
+            ends = [column(prefix, *connection.getpeername()), column(prefix, *connection.getsockname())]
+            for row in map(str.split, Path("/proc/net", table).read_text().splitlines()):
+                if row[1:3] == ends and row[9] != "0":  # A closed socket has no inode, and the table may list root as its owner.
+                    return int(row[7])
+    return None
 
 
 def read_options(connection: socket.socket) -> None:
