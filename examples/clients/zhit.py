@@ -292,6 +292,8 @@ class Hit:
                 self.socket.sendall(self._unsent)
                 if not self._is_last:
                     self.socket.sendall(_frame(b"E", b""))
+            except (ConnectionError, ssl.SSLError):  # The connection still holds the reason, and the next request reads it.
+                pass
             except OSError as error:  # The next request must not become the rest of this one.
                 _raise_if_foreign(error)
                 self.over = Lost("the connection ended: this request did not run", self.asked, self.asked)
@@ -312,7 +314,8 @@ def _before_fork() -> None:
             reader, writer = os.pipe()
             os.write(writer, b".")
             os.close(writer)
-            hit._token = io.FileIO(reader)
+            token = io.FileIO(reader)
+            hit._token = hit._token or token  # Another thread may have forked meanwhile.
 
 
 def _after_fork() -> None:
