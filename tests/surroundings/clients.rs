@@ -1,5 +1,7 @@
 //! The clients and servers in examples/, each in its language.
 
+mod calls;
+
 use std::fs;
 use std::net::{TcpListener, TcpStream};
 use std::process::Command;
@@ -116,6 +118,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     ];
     clients
         .chain(options)
+        .chain(calls::trials())
         .chain(compilers)
         .chain(sanitizers)
         .chain(others)

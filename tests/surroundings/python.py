@@ -1,12 +1,20 @@
 """Servers and pages for the tests of the Python module: python.py NAME [SOCKET]. The names are those of the functions."""
 
+import array
+import contextlib
 import hashlib
 import io
+import itertools
+import multiprocessing
+import os
+import socket as sockets
 import sys
+import threading
 from collections.abc import Iterator
 from typing import TypeVar
 
 import zhit
+import zhit.server
 
 E = TypeVar("E", bound=zhit.Error)
 runs = 0  # All requests that have run in this server.
@@ -42,6 +50,67 @@ def upper() -> None:
         return (piece.upper() for piece in request)
 
     zhit.serve(lambda: None, call, stream=True)
+
+
+def counter_in_a_child() -> None:
+    multiprocessing.get_context("fork").Process(target=counter).start()
+
+
+NUMBERS = array.array("d", range(30_000))
+
+
+def numbers() -> None:
+    """A server whose replies are typed buffers."""
+    replies: dict[bytes, zhit.server.Reply] = {b"whole": NUMBERS, b"half": memoryview(NUMBERS)[::2], b"pieces": [NUMBERS, NUMBERS[:3]]}
+    zhit.serve(lambda: None, lambda state, request: replies[request])
+
+
+def typed_replies(socket: str) -> None:
+    with zhit.Hit(socket) as hit:
+        assert hit.ask("whole") == NUMBERS.tobytes()
+        assert hit.ask("half") == NUMBERS[::2].tobytes()
+        assert hit.ask("pieces") == (NUMBERS + NUMBERS[:3]).tobytes()
+
+
+def slow_upload(socket: str) -> None:
+    """The deadline passes while the page still sends its request."""
+    with zhit.Hit(socket, timeout=0.1) as hit:
+        assert error_of(hit, itertools.repeat(b"a"), zhit.Failed).code == 124
+    with zhit.Hit(socket) as hit:
+        assert hit.ask("whole").startswith(b"1 of 1,")
+
+
+def users() -> None:
+    """Runs two servers without a worker as user 1001, and asks them as several users. A socket belongs to the user that creates it."""
+
+    def connect(user: int, host: str, port: int) -> sockets.socket:
+        os.seteuid(user)
+        while True:
+            with contextlib.suppress(ConnectionRefusedError):
+                connection = sockets.create_connection((host, port))
+                os.seteuid(0)
+                return connection
+
+    def serve() -> None:
+        os.setuid(1001)
+        threading.Thread(target=lambda: zhit.serve(list, lambda state, request: request, address="tcp://127.0.0.1:7001")).start()
+        counter()
+
+    "host".encode("idna")  # The other users may be unable to read the modules of Python.
+    multiprocessing.get_context("fork").Process(target=serve, daemon=True).start()
+    for host in ("127.0.0.1", "::ffff:127.0.0.1") if sockets.has_dualstack_ipv6() else ("127.0.0.1",):
+        for user, port, kind in ((0, 7000, b"D"), (1001, 7000, b"D"), (1002, 7000, b"X"), (1002, 7001, b"D")):
+            with connect(user, host, port) as connection:
+                connection.sendall(b"E\0\0\0\1x")
+                assert connection.recv(1) == kind, (user, host, port)
+
+    # The kernel forgets the owner of a closed socket.
+    with sockets.create_server(("127.0.0.1", 7002)) as listener:
+        client = connect(1002, "127.0.0.1", 7002)
+        with listener.accept()[0] as connection:
+            assert zhit.server.user_of_client(connection) == 1002
+            client.close()
+            assert zhit.server.user_of_client(connection) is None
 
 
 def outcomes(socket: str) -> None:
@@ -98,17 +167,17 @@ def times(socket: str) -> None:
     with zhit.Hit(socket, timeout=2) as hit:
         assert error_of(hit, "1h", zhit.Failed).code == 124
         hit.ask("0s")
-        with zhit.Hit(socket, "label=/orders/7", wait=0.1) as other:
+        with zhit.Hit(socket, label="/orders/7", wait=0.1) as other:
             error_of(other, "0s", zhit.Busy)
 
 
-def error_of(hit: zhit.Hit, request: str, kind: type[E]) -> E:
+def error_of(hit: zhit.Hit, request: zhit.client.Request, kind: type[E]) -> E:
     """Returns the exception that ends a request."""
     try:
         reply = hit.ask(request)
     except kind as error:
         return error
-    raise AssertionError(f"{request} has the reply {reply!r}")
+    raise AssertionError(f"{request!r} has the reply {reply!r}")
 
 
 globals()[sys.argv[1]](*sys.argv[2:])

@@ -1,0 +1,48 @@
+<?php // The page of calls.rs in PHP: calls.php ADDRESS.
+require __DIR__ . '/../../../examples/clients/zhit.php';
+$address = $argv[1];
+
+function check(bool $holds) { if (!$holds) throw new Error('a check has failed'); }
+function fails(string $kind, callable $call): bool {
+    try { $call(); } catch (Exception $why) { return $why instanceof $kind; }
+    return false;
+}
+// Starts a child. Returns a function that waits for it, and returns the result of its check.
+function fork(callable $check): callable {
+    $child = pcntl_fork();
+    if (!$child) exit($check() ? 0 : 1);
+    return fn() => pcntl_waitpid($child, $status) && $status == 0;
+}
+$options = fn(...$all) => (new Hit($address, ...$all))->ask('options');
+
+check($options(label: "/x\nttl=1h\r\0\u{85}") === 'label=/x ttl=1h   ');
+check($options(label: 'ab' . str_repeat('€', 100000)) === 'label=ab' . str_repeat('€', 84));
+check($options(label: "a\xffb") === 'label=ab');
+check($options(pool: 'p', ttl: 60, hit: 'k', wait: 0, timeout: '2s') === "pool=p\nttl=60000ms\nhit=k\nwait=0ms\ntimeout=2s");
+check($options("pool=p\nttl=1m", wait: 0.25) === "pool=p\nttl=1m\nwait=250ms");
+foreach (['pool', 'ttl', 'hit', 'wait', 'timeout'] as $name)
+    check(fails(InvalidArgumentException::class, fn() => $options(...[$name => "1s\nttl=1h"])));
+
+for ($count = 0; $count < 14; $count++) check(fails(Lost::class, fn() => (new Hit($address))->ask("cut $count")));
+
+$hit = new Hit($address);
+pcntl_async_signals(true);
+pcntl_signal(SIGUSR1, fn() => throw new RuntimeException());
+check(fails(RuntimeException::class, fn() => $hit->ask('signal ' . getmypid())));
+check(fails(Lost::class, fn() => $hit->ask('next')));
+
+$hit = new Hit($address);
+check(fork(fn() => true)());
+check($hit->ask('parent') === 'parent');
+check(fork(fn() => $hit->ask('only') . $hit->ask('user') === 'onlyuser')());
+check(fork(fn() => fails(Lost::class, fn() => $hit->ask('second child')))());
+check(fails(Lost::class, fn() => $hit->ask('parent')));
+
+$hit = new Hit($address);
+[$reader, $writer] = stream_socket_pair(STREAM_PF_UNIX, STREAM_SOCK_STREAM, 0);
+$late_child = fork(fn() => fread($reader, 1) && fails(Lost::class, fn() => $hit->ask('child')));
+check($hit->ask('first') === 'first');
+fwrite($writer, '.');
+check($late_child());
+check($hit->ask('second') === 'second');
+echo "done\n";

@@ -1,0 +1,81 @@
+"""The page of calls.rs in Python: calls.py ADDRESS."""
+
+import array
+import os
+import signal
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
+
+import zhit
+
+ADDRESS = sys.argv[1]
+
+
+def fails(kind, function, *arguments, **named):
+    try:
+        function(*arguments, **named)
+    except kind:
+        return True
+    return False
+
+
+def options(*text, **named):
+    with zhit.Hit(ADDRESS, *text, **named) as hit:
+        return hit.ask("options").decode()
+
+
+def fork(check):
+    """Starts a child. Returns a function that waits for it, and returns the result of its check."""
+    child = os.fork()
+    if not child:
+        os._exit(0 if check() else 1)
+    return lambda: os.waitpid(child, 0)[1] == 0
+
+
+def time_out(*_):
+    raise TimeoutError
+
+
+assert options(label="/x\nttl=1h\r\0\x85") == "label=/x ttl=1h   "
+assert options(label="ab" + "€" * 100_000) == "label=ab" + "€" * 84
+assert options(label="\udcff") == "label=?"
+assert options(pool="p", ttl=timedelta(minutes=1), hit="k", wait=0, timeout="2s") == "pool=p\nttl=60000ms\nhit=k\nwait=0ms\ntimeout=2s"
+assert options("pool=p\nttl=1m", wait=0.25) == "pool=p\nttl=1m\nwait=250ms"
+for name in ("pool", "ttl", "hit", "wait", "timeout"):
+    assert fails(ValueError, options, **{name: "1s\nttl=1h"})
+
+with zhit.Hit(ADDRESS) as hit:
+    for count in (0, 100, 30_000):
+        numbers = array.array("d", range(count))
+        for buffer in (numbers, memoryview(numbers), memoryview(numbers)[::2]):
+            assert hit.ask(buffer) == buffer.tobytes()
+            assert hit.ask([buffer, b"end"]) == buffer.tobytes() + b"end"
+    assert hit.ask(memoryview(b"abcdef").cast("B", (2, 3))) == b"abcdef"
+    requests = [str(number).encode() * 30_000 for number in range(100)]
+    assert list(ThreadPoolExecutor(4).map(hit.ask, requests)) == requests
+
+for count in range(14):
+    with zhit.Hit(ADDRESS) as hit:
+        assert fails(zhit.Lost, hit.ask, f"cut {count}")
+
+with zhit.Hit(ADDRESS) as hit:
+    signal.signal(signal.SIGUSR1, time_out)
+    assert fails(TimeoutError, hit.ask, f"signal {os.getpid()}")
+    assert fails(zhit.Lost, hit.ask, "next")
+
+with zhit.Hit(ADDRESS) as hit:
+    assert fork(lambda: True)()
+    assert hit.ask("parent") == b"parent"
+    assert fork(lambda: hit.ask("only") + hit.ask("user") == b"onlyuser")()
+    assert fork(lambda: fails(zhit.Lost, hit.ask, "second child"))()
+    assert fails(zhit.Lost, hit.ask, "parent")
+
+with zhit.Hit(ADDRESS) as hit:
+    reader, writer = os.pipe()
+    late_child = fork(lambda: os.read(reader, 1) and fails(zhit.Lost, hit.ask, "child"))
+    assert hit.ask("first") == b"first"
+    os.write(writer, b".")
+    assert late_child()
+    assert hit.ask("second") == b"second"
+print("done")
