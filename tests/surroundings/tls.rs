@@ -9,13 +9,14 @@ use libtest_mimic::Trial;
 use rustix::process::Signal;
 
 use crate::support::cluster::addresses;
-use crate::support::host::{Host, Process, eventually};
+use crate::support::host::{AMPLE, Host, Process, eventually};
 use crate::support::site::{Client, Reply, text};
 use crate::test;
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
         test(&["openssl"], a_certificate_decides_what_a_client_may_use),
+        test(&["openssl"], sessions_count_for_the_limit_of_a_guest),
         test(&["openssl"], a_refused_client_reads_why),
         test(&["openssl"], changed_certificates_are_read_again),
         test(&["openssl"], a_listener_warns_if_its_own_certificate_has_expired),
@@ -208,4 +209,36 @@ fn a_listener_warns_if_its_own_certificate_has_expired() {
     let (valid, _) = listener(&host, &[]);
     let ended = valid.end_by(Signal::TERM).code(0);
     assert!(!ended.stderr.contains("has expired"), "{}", ended.stderr);
+}
+
+fn sessions_count_for_the_limit_of_a_guest() {
+    let host = Host::serving(4, &["--builtin", "whoami"]);
+    make_certificates(&host, &["lib", "web"]);
+    let key = host
+        .zhit(&["keygen", "--out", &file(&host, "web")])
+        .run()
+        .code(0)
+        .text();
+    let layout = format!(
+        "cluster: default\naccess: {{web: {{key: {}, pools: [default], hits: 2}}}}",
+        key.trim()
+    );
+    fs::write(host.room().join("layout.yaml"), layout).expect("a layout");
+    let (listener, address) = listener(&host, &["--layout", &file(&host, "layout.yaml")]);
+    let page = |options: &str| {
+        let mut page = Encrypted::connect(&host, &address, "web");
+        page.client.choose(options);
+        page
+    };
+    let [first, second] = [(); 2].map(|()| page("ttl=1h").client.key());
+    // The listener notices in this time that the clients have left.
+    let over = page(&format!("wait={AMPLE}")).client.over();
+    assert!(over.code == 5 && over.text.contains("(hits)"), "{over:?}");
+    // A guest at its limit can continue a session. Without a ttl, this page ends it.
+    assert!(text(page(&format!("hit={first}\nwait=1h")).client.ask(b"x")).ends_with("request 1"));
+    page("ttl=1h").client.key();
+    // The listener also learns that another program has ended a session.
+    host.client(&["--close", &second]).run().code(0);
+    page("ttl=1h").client.key();
+    listener.end_by(Signal::TERM).code(0);
 }
