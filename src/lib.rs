@@ -3,6 +3,10 @@
 //! Each module uses only modules below it in this list (`tests/repository/modules.rs`). docs/how-it-works.md describes
 //! them.
 
+#[cfg(test)]
+#[macro_use]
+extern crate harness;
+
 pub mod cli;
 
 pub mod broadcast;
@@ -24,3 +28,8 @@ pub mod host;
 pub mod term;
 
 pub mod protocol;
+
+#[cfg(test)]
+fn main() -> std::process::ExitCode {
+    harness::main()
+}

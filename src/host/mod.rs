@@ -145,7 +145,8 @@ pub fn random_key() -> Result<HitKey, String> {
     })
 }
 
-/// Places for a configuration file of this name: the user's directory (`$XDG_CONFIG_HOME` or `~/.config`), then `/etc`.
+/// Places for a configuration file of this name: the user's directory (`$XDG_CONFIG_HOME` or `~/.config`), then the machine's
+/// (`$ZHIT_ETC` or `/etc`).
 pub fn config_places(name: &str) -> Vec<PathBuf> {
     let config = std::env::var_os("XDG_CONFIG_HOME").filter(|dir| Path::new(dir).is_absolute());
     let config = config.map(PathBuf::from).or_else(|| {
@@ -153,7 +154,9 @@ pub fn config_places(name: &str) -> Vec<PathBuf> {
         Some(Path::new(&home).join(".config"))
     });
     let own = config.map(|config| config.join(name));
-    own.into_iter().chain([Path::new("/etc").join(name)]).collect()
+    let etc = std::env::var_os("ZHIT_ETC").filter(|etc| !etc.is_empty());
+    let etc = etc.map_or_else(|| PathBuf::from("/etc"), typed_path);
+    own.into_iter().chain([etc.join(name)]).collect()
 }
 
 /// The path that the user means. Files with variables for services and containers are not read by a shell. So a path from

@@ -1,5 +1,8 @@
 //! Tests with real processes, as users start them: what they print and how they exit.
 
+#[macro_use]
+extern crate harness;
+
 #[path = "../support"]
 mod support {
     pub(crate) mod cluster;
@@ -30,6 +33,7 @@ mod handlers;
 mod handovers;
 mod hits;
 mod hops;
+mod isolation;
 mod json_keys;
 mod keys;
 mod layouts;
@@ -46,3 +50,7 @@ mod slots;
 mod sockets;
 mod waiting;
 mod watch;
+
+fn main() -> std::process::ExitCode {
+    harness::main()
+}

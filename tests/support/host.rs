@@ -47,29 +47,32 @@ pub(crate) struct Host {
 impl Host {
     /// Creates a host without processes.
     pub(crate) fn new() -> Self {
-        let base = tempfile::Builder::new()
-            .prefix("zt")
-            .tempdir()
-            .expect("cannot create a temporary directory");
-        fs::create_dir(base.path().join("room")).expect("cannot create a directory");
-        Self {
-            broker: None,
-            workers: Vec::new(),
-            base,
-            name: HOST.to_owned(),
-            layout: None,
-            namespace: None,
-            program: env!("CARGO_BIN_EXE_zhit").to_owned(),
-        }
+        Self::at(HOST, None, None)
     }
 
     /// Creates a host of a cluster, without processes. `namespace` is the pid of a process; the host's processes start
     /// in its network namespace.
     pub(crate) fn of_cluster(name: &str, layout: &Path, namespace: Option<u32>) -> Self {
-        let mut host = Self::new();
-        name.clone_into(&mut host.name);
-        host.layout = Some(layout.to_owned());
-        host.namespace = namespace;
+        Self::at(name, Some(layout.to_owned()), namespace)
+    }
+
+    fn at(name: &str, layout: Option<PathBuf>, namespace: Option<u32>) -> Self {
+        let base = tempfile::Builder::new()
+            .prefix("zt")
+            .tempdir()
+            .expect("cannot create a temporary directory");
+        fs::create_dir(base.path().join("room")).expect("cannot create a directory");
+        let host = Self {
+            broker: None,
+            workers: Vec::new(),
+            base,
+            name: name.to_owned(),
+            layout,
+            namespace,
+            program: env!("CARGO_BIN_EXE_zhit").to_owned(),
+        };
+        host.zhit(&["ping"]).run_after_timeout();
+        host.zhit(&["ping", "--hits"]).run_after_timeout();
         host
     }
 
@@ -116,6 +119,10 @@ impl Host {
     /// Replaces the `zhit` that later processes run, for example by another release.
     pub(crate) fn install(&mut self, program: &str) {
         program.clone_into(&mut self.program);
+        // Release 0.2.0 does not know `$ZHIT_ETC`, but the user's layout comes before the machine's.
+        let config = self.base.path().join("zhit");
+        fs::create_dir_all(&config).expect("cannot create a directory");
+        fs::write(config.join("layout.yaml"), "cluster: default\n").expect("cannot write a layout");
     }
 
     /// Prepares any program, with the environment that `zhit` gets on this host. `zhit` is on the PATH.
@@ -279,8 +286,7 @@ impl Host {
         self.assert_nothing_left();
     }
 
-    /// Writes a program into the room, and returns its path. Another process writes the file: a child of another test could inherit the
-    /// descriptor from this process, and the kernel runs no file that is open for writing.
+    /// Writes a program into the room, and returns its path.
     pub(crate) fn write_program(&self, name: &str, mode: &str, content: impl Into<Vec<u8>>) -> PathBuf {
         let program = self.room().join(name);
         let arguments = ["-m", mode, "/dev/stdin", program.to_str().expect("a path")];
@@ -347,15 +353,23 @@ impl Host {
         self.wait_for_elected_broker_to_exit();
     }
 
-    /// Fails if a process, a socket or a scratch directory of this host is left.
+    /// Fails if a process, a socket or a scratch directory of this host stays. A process that was killed needs some time to end.
     #[track_caller]
     pub(crate) fn assert_nothing_left(&self) {
-        assert_eq!(self.processes(), [], "processes are left");
-        let left: Vec<_> = files(&self.runtime_base())
-            .into_iter()
-            .filter(|path| must_be_removed(path))
-            .collect();
-        assert_eq!(left, Vec::<PathBuf>::new(), "files are left");
+        let mut last = None;
+        eventually("a host without processes and sockets", || {
+            let mut paths = files(&self.runtime_base());
+            paths.retain(|path| must_be_removed(path));
+            let left = (self.processes(), paths);
+            if left.0.is_empty() && left.1.is_empty() {
+                return Some(());
+            }
+            if last.as_ref() != Some(&left) {
+                eprintln!("left: {left:?}");
+                last = Some(left);
+            }
+            None
+        });
     }
 
     /// Waits until only the broker and the workers run.

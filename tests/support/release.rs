@@ -6,14 +6,16 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 
+use super::host::Start;
+
 const TOP: &str = env!("CARGO_MANIFEST_DIR");
 
 /// The name of the previous program. Both programs are in one directory, so the names must differ.
 const NAME: &str = "zhit-previous";
 
-/// The test that our Cargo.toml names. The previous release gets an empty one: if a test is built, its libraries have the same
+/// The tests that our Cargo.toml names. The previous release gets empty ones: if a test is built, its libraries have the same
 /// features as here, and are not compiled again.
-const TEST: &str = "surroundings";
+const TESTS: [&str; 2] = ["tests/processes/main.rs", "tests/surroundings/main.rs"];
 
 /// Returns the path of the previous program, or the reason why this machine cannot build it.
 ///
@@ -43,47 +45,41 @@ fn commit() -> String {
 
 /// Unpacks the sources of the previous release into Cargo's directory for test files, if they are not there yet.
 fn sources(commit: &str) -> Result<PathBuf, String> {
-    let room = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let place = room.join(format!("release-{commit}"));
-    if place.exists() {
-        return Ok(place);
-    }
-    let unpacked = tempfile::tempdir_in(room).expect("cannot create a directory");
-    let archive = unpacked.path().join("sources.tar");
-    let mut git = Command::new("git");
-    git.args(["-C", TOP, "archive", "-o"]).arg(&archive).arg(commit);
-    let output = git.output().map_err(|error| format!("cannot run git: {error}"))?;
-    if !output.status.success() {
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        return Err(format!(
+    let git = |words: &[&str]| {
+        let output = Command::new("git").args(["-C", TOP]).args(words).output();
+        let output = output.map_err(|error| format!("cannot run git: {error}"))?;
+        let why = String::from_utf8_lossy(&output.stderr);
+        let why = format!(
             "cannot get the sources of the previous release from git: {}",
-            stderr.trim()
-        ));
-    }
-    let tree = unpacked.path().join("tree");
-    fs::create_dir(&tree).expect("cannot create a directory");
-    let tar = Command::new("tar")
-        .arg("-xf")
-        .arg(&archive)
-        .arg("-C")
-        .arg(&tree)
-        .status();
-    if !tar.is_ok_and(|status| status.success()) {
-        return Err("cannot unpack the previous release: tar failed".to_owned());
-    }
-    let previous_manifest =
-        fs::read_to_string(tree.join("Cargo.toml")).expect("cannot read the manifest of the previous release");
-    fs::write(tree.join("Cargo.toml"), manifest(&previous_manifest, commit))
-        .expect("cannot write the manifest of the previous release");
-    fs::copy(Path::new(TOP).join("Cargo.lock"), tree.join("Cargo.lock")).expect("cannot copy Cargo.lock");
-    // For Cargo, a library is the same one if its path is the same below the top.
-    let _ = fs::remove_dir_all(tree.join("libzmq"));
-    symlink(Path::new(TOP).join("libzmq"), tree.join("libzmq")).expect("cannot link libzmq");
-    fs::remove_dir_all(tree.join("tests")).expect("cannot remove the tests of the previous release");
-    fs::create_dir(tree.join("tests")).expect("cannot create a directory");
-    fs::write(tree.join(format!("tests/{TEST}.rs")), "fn main() {}").expect("cannot write an empty test");
-    fs::rename(tree, &place).expect("cannot rename the source directory");
-    Ok(place)
+            why.trim()
+        );
+        output.status.success().then_some(output.stdout).ok_or(why)
+    };
+    let previous_manifest = git(&["show", &format!("{commit}:Cargo.toml")])?;
+    let manifest = manifest(&String::from_utf8_lossy(&previous_manifest), commit);
+    let lock = include_str!("../../Cargo.lock");
+    let unpack = |tree: &Path| {
+        let archive = git(&["archive", commit]).expect("git has the commit");
+        Start::new("tar", &["-x", "-C"]).arg(tree).stdin(archive).run().code(0);
+        let empty_tests = TESTS.map(|test| (test, "fn main() {}"));
+        for (file, text) in [("Cargo.toml", &*manifest), ("Cargo.lock", lock)]
+            .into_iter()
+            .chain(empty_tests)
+        {
+            fs::write(tree.join(file), text).expect("cannot write into the previous release");
+        }
+        // For Cargo, a library is the same one if its path is the same below the top.
+        for library in ["libzmq", "tests/harness"] {
+            let _ = fs::remove_dir_all(tree.join(library));
+            symlink(Path::new(TOP).join(library), tree.join(library)).expect("cannot link a library");
+        }
+    };
+    Ok(harness::build_once(
+        env!("CARGO_TARGET_TMPDIR"),
+        "release",
+        (TOP, &manifest, lock),
+        unpack,
+    ))
 }
 
 /// Returns a Cargo.toml for the previous release: ours, and the libraries that we no longer use.
@@ -100,7 +96,7 @@ fn manifest(previous_manifest: &str, commit: &str) -> String {
         ),
         ("[[bin]]\nname = \"zhit\"", format!("[[bin]]\nname = \"{NAME}\"")),
         (
-            "members = [\"benches/machines\", \"libzmq\", \"libzmq/ext\", \"tests/unit\"]",
+            "members = [\"benches/machines\", \"libzmq\", \"libzmq/ext\", \"tests/harness\", \"tests/unit\"]",
             "members = []".to_owned(),
         ),
         (
@@ -152,7 +148,8 @@ fn build(sources: &Path) -> Result<String, String> {
     for (name, _) in std::env::vars().filter(|(name, _)| set_by_cargo(name)) {
         cargo.env_remove(name);
     }
-    let output = cargo.current_dir(sources).stdin(Stdio::null()).output();
+    // Cargo lets only one test build at a time, and the others then find nothing to do.
+    let output = harness::without_time_limit(|| cargo.current_dir(sources).stdin(Stdio::null()).output());
     let output = output.map_err(|error| format!("cannot run cargo: {error}"))?;
     let text = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "cannot compile the previous release:\n{text}");

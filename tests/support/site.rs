@@ -3,38 +3,42 @@
 
 mod client;
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU32, Ordering};
 
 use super::host::{Host, Process};
 
 pub(crate) use client::{Client, Reply};
 
-/// Compiles a C or C++ program, and returns its path.
+/// Compiles a C or C++ program, which includes no file of zhit but `zhit.h`. Returns its path.
 pub(crate) fn compile(compiler: &str, source: &str, flags: &[&str]) -> String {
-    static COUNT: AtomicU32 = AtomicU32::new(0);
-    let count = COUNT.fetch_add(1, Ordering::Relaxed);
-    let program = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("c-{}-{count}", std::process::id()));
-    let mut command = Command::new(compiler);
-    command
-        .current_dir(env!("CARGO_MANIFEST_DIR"))
-        .args(["-O1", "-pthread", "-o"]);
-    let language = if compiler.ends_with("++") { "c++" } else { "c" };
-    // The linker needs the libraries after the source.
-    command
-        .arg(&program)
-        .args(["-x", language, source, "-x", "none"])
-        .args(flags);
-    assert!(
-        command.status().expect("cannot run the C compiler").success(),
-        "cannot compile {source} with {flags:?}"
+    let top = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let texts = [source, "examples/c/zhit.h"].map(|file| fs::read(top.join(file)).expect("cannot read a source"));
+    let build = |directory: &Path| {
+        let language = if compiler.ends_with("++") { "c++" } else { "c" };
+        let mut command = Command::new(compiler);
+        // The linker needs the libraries after the source.
+        command
+            .current_dir(top)
+            .args(["-O1", "-pthread", "-o"])
+            .arg(directory.join("program"))
+            .args(["-x", language, source, "-x", "none"])
+            .args(flags);
+        let status = command.status().expect("cannot run the C compiler");
+        assert!(status.success(), "cannot compile {source} with {flags:?}");
+    };
+    let directory = harness::build_once(
+        env!("CARGO_TARGET_TMPDIR"),
+        "c",
+        (compiler, source, flags, texts),
+        build,
     );
-    program.into_os_string().into_string().expect("the path is not UTF-8")
+    format!("{}/program", directory.to_str().expect("the path is not UTF-8"))
 }
 
-/// Returns the path of the test server. Compiles it at the first call.
+/// Returns the path of the test server.
 pub(crate) fn server() -> &'static str {
     static PROGRAM: OnceLock<String> = OnceLock::new();
     PROGRAM.get_or_init(|| compile("cc", "tests/support/site/server.c", &[]))

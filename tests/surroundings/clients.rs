@@ -7,7 +7,7 @@ use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 use std::sync::OnceLock;
 
-use libtest_mimic::Trial;
+use harness::Test;
 use rustix::process::Signal;
 
 use crate::support::host::{Ended, Host, Process, Start, eventually, signal};
@@ -68,7 +68,7 @@ const OPTIONS: [(&str, &str, &str); 3] = [
     ),
 ];
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Test> {
     // Like .NET Framework, mono has no Unix sockets.
     let clients = CLIENTS.into_iter().filter(|(language, ..)| *language != "mono");
     let clients = clients.map(|(language, program, source)| {

@@ -1,6 +1,6 @@
 //! The completions know the names of the running cluster, in each shell.
 
-use libtest_mimic::Trial;
+use harness::Test;
 
 use crate::documents::bash;
 use crate::support::host::Host;
@@ -38,7 +38,7 @@ const ZSH: &str = r#"
 END
     zsh -f try.zsh"#;
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Test> {
     vec![
         test(&["bash"], names_are_completed_in_bash),
         test(&["fish"], names_are_completed_in_fish),

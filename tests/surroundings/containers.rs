@@ -1,13 +1,13 @@
 //! Workers and clients in a container, where they may be process 1.
 
-use libtest_mimic::Trial;
+use harness::Test;
 use rustix::process::Signal;
 
 use crate::support::host::{Ended, Host, Start};
 use crate::support::site::{Client, Reply, listen, text};
 use crate::test;
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Test> {
     vec![
         test(&["containers"], worker_and_client_find_each_other_in_a_container),
         test(

@@ -2,14 +2,14 @@
 
 use std::fs;
 
-use libtest_mimic::Trial;
+use harness::Test;
 use serde_json::Value;
 
 use crate::support::host::{AMPLE, eventually};
 use crate::support::site::{Site, text};
 use crate::test;
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Test> {
     // Ordinary users may not trace processes that they have not started (/proc/sys/kernel/yama/ptrace_scope).
     vec![
         test(&["gdb", "root"], a_page_at_a_breakpoint_keeps_its_server),

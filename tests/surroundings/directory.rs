@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, chown};
 
-use libtest_mimic::Trial;
+use harness::Test;
 use rustix::process::Signal;
 use zhit::host::{Place, RuntimeDir, RuntimeError};
 
@@ -13,7 +13,7 @@ use crate::test;
 /// A user without files.
 const OTHER: u32 = 65_534;
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Test> {
     vec![
         test(&["root"], the_directory_of_a_cluster_is_refused_if_another_user_owns_it),
         test(

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use libtest_mimic::Trial;
+use harness::Test;
 
 use crate::clients::TCL;
 use crate::support::host::{Ended, Host};
@@ -25,7 +25,7 @@ struct Block {
     text: String,
 }
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Test> {
     let documents = [
         ("guide", GUIDE),
         ("other_machines", OTHER_MACHINES),
@@ -48,7 +48,7 @@ pub(crate) fn trials() -> Vec<Trial> {
 }
 
 /// A test for each script of a document, named after the heading above it.
-fn scripts(document: &str, text: &'static str) -> Vec<Trial> {
+fn scripts(document: &str, text: &'static str) -> Vec<Test> {
     let blocks = blocks(text);
     let (mut trials, mut heading, mut number) = (Vec::new(), "", 1);
     for pair in blocks.windows(2) {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use libtest_mimic::Trial;
+use harness::Test;
 use zhit::{cli, layout};
 
 use crate::documents::bash;
@@ -182,7 +182,7 @@ const DATABASE: &str = "desk/sql";
 const LAYOUTS: &str = include_str!("../../examples.yaml");
 const LAYOUT_PAGE: &str = include_str!("../../man/zhit-layout.5");
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Test> {
     let examples = COMMANDS.into_iter().flat_map(|command| {
         cli::examples(command).map(move |(what, line)| {
             let name = format!("examples::{command}::{}", name_of(what));

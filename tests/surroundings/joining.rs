@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use libtest_mimic::Trial;
+use harness::Test;
 use rustix::process::Signal;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use simple_dns::rdata::{A, RData, SRV};
@@ -25,7 +25,7 @@ const NAMES: [&str; 3] = ["shop-0", "shop-1", "shop-2"];
 /// The address of the name server.
 const SERVER: &str = "10.77.0.53";
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Test> {
     let needs = ["root", "nsenter", "bridges"];
     vec![test(&needs, hosts_join_and_leave_as_the_name_server_lists_them)]
 }

@@ -3,13 +3,13 @@
 
 use std::fs;
 
-use libtest_mimic::Trial;
+use harness::Test;
 use rustix::process::Signal;
 
 use crate::support::host::Host;
 use crate::test;
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Test> {
     vec![
         test(&["python3"], a_host_serves_without_the_system_calls_after_linux_4_18),
         test(&["python3"], a_host_serves_if_a_container_forbids_pidfds),

@@ -33,12 +33,9 @@ mod users;
 use std::any::type_name;
 use std::process::{Command, ExitCode};
 
-use libtest_mimic::{Arguments, Completion, Trial};
+use harness::Test;
 
 fn main() -> ExitCode {
-    let mut arguments = Arguments::from_args();
-    let threads = || std::env::var("RUST_TEST_THREADS").ok()?.parse().ok();
-    arguments.test_threads = arguments.test_threads.or_else(threads);
     let mut upgrades = upgrade::trials();
     let trials = [
         // The first one compiles the previous release, which takes the longest.
@@ -63,15 +60,15 @@ fn main() -> ExitCode {
         upgrades,
         users::trials(),
     ];
-    libtest_mimic::run(&arguments, trials.into_iter().flatten().collect()).exit_code()
+    harness::run(trials.into_iter().flatten().collect())
 }
 
 /// A test that has the name of its function. For `needs` see [`missing`].
-fn test<F: FnOnce() + Send + 'static>(needs: &[&'static str], run: F) -> Trial {
+fn test<F: FnOnce() + Send + 'static>(needs: &[&'static str], run: F) -> Test {
     named(path_of::<F>(), needs, run)
 }
 
-fn named(name: impl Into<String>, needs: &[&'static str], run: impl FnOnce() + Send + 'static) -> Trial {
+fn named(name: impl Into<String>, needs: &[&'static str], run: impl FnOnce() + Send + 'static) -> Test {
     let needs = needs.to_vec();
     prepared(
         name,
@@ -85,14 +82,8 @@ fn prepared<T>(
     name: impl Into<String>,
     prepare: impl FnOnce() -> Result<T, String> + Send + 'static,
     run: impl FnOnce(T) + Send + 'static,
-) -> Trial {
-    Trial::ignorable_test(name, move || match prepare() {
-        Ok(prepared) => {
-            run(prepared);
-            Ok(Completion::Completed)
-        }
-        Err(why) => Ok(Completion::ignored_with(why)),
-    })
+) -> Test {
+    Test::new(name, move || prepare().map(run))
 }
 
 /// The path of a function, without the name of this program.

@@ -7,7 +7,7 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use libtest_mimic::Trial;
+use harness::Test;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use xxhash_rust::xxh3::xxh3_64;
@@ -21,7 +21,7 @@ const NAMES: [&str; 5] = ["alpha", "beta", "gamma", "delta", "epsilon"];
 const WORKERS: usize = 20;
 const PATIENCE: Duration = Duration::from_secs(3);
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Test> {
     let needs = ["root", "nsenter", "bridges"];
     vec![
         test(&needs, a_broadcast_names_the_result_of_each_of_a_hundred_workers),
@@ -426,7 +426,9 @@ fn without_keys_a_host_asks_for_its_address_in_digits() {
 fn a_worker_with_a_private_tmp_is_named() {
     let host = Host::new();
     let cluster = format!("private{}", std::process::id());
-    let private = "mount -t tmpfs none /tmp && exec \"$0\" --cluster \"$1\" worker -- cat";
+    // The program itself may be below /tmp.
+    let private = "exec 9<\"$0\" && mount -t tmpfs none /tmp && install /dev/fd/9 /tmp/zhit && cd / && \
+                   exec /tmp/zhit --cluster \"$1\" worker -- cat 9<&-";
     let words = ["-m", "sh", "-c", private, env!("CARGO_BIN_EXE_zhit"), &cluster];
     let mut worker = host.run_program("unshare", &words).env("ZHIT_RUNTIME_DIR", "").start();
     worker.wait_for_stderr("serves pool default");

@@ -3,12 +3,12 @@
 use std::fs;
 use std::path::Path;
 
-use libtest_mimic::Trial;
+use harness::Test;
 
 use crate::support::host::Host;
 use crate::test;
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Test> {
     vec![test(&["systemd-analyze"], systemd_accepts_the_units)]
 }
 

@@ -5,14 +5,14 @@ use std::os::unix::fs::chown;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use libtest_mimic::Trial;
+use harness::Test;
 use nix::unistd::{User, geteuid};
 
 use crate::support::host::{Host, eventually};
 use crate::support::site::listen;
 use crate::test;
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Test> {
     let needs = ["/usr/lib/postgresql/*/bin/initdb", "psql"];
     vec![test(&needs, a_session_of_postgresql_passes_raw)]
 }

@@ -1,12 +1,12 @@
 //! Prometheus' own tool reads the metrics, and tests the alerts of `examples/prometheus/`.
 
-use libtest_mimic::Trial;
+use harness::Test;
 
 use crate::documents::bash;
 use crate::support::host::Host;
 use crate::test;
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Test> {
     vec![
         test(&["promtool"], metrics_follow_the_conventions),
         test(&["promtool"], alerts_fire_when_they_should),

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use libtest_mimic::Trial;
+use harness::Test;
 
 use super::documents::bash;
 use crate::support::host::Host;
@@ -41,7 +41,7 @@ const PAGES: [(&str, &str, &[&str]); 6] = [
     ("a_page_limits_its_times_in_seconds", "times", &["--builtin", "sleep"]),
 ];
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Test> {
     let pages = PAGES.map(|(name, page, worker)| {
         named(format!("python::{name}"), &["python3"], move || {
             let site = Site::of(Host::serving(1, worker), &[]);

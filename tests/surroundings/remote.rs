@@ -7,7 +7,7 @@ use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-use libtest_mimic::Trial;
+use harness::Test;
 use rustix::net::{AddressFamily, SocketType, bind, getsockname, socket};
 use rustix::process::Signal;
 
@@ -40,7 +40,7 @@ sign web1 DNS:web1 ca
 sign web2 DNS:web2 other
 "#;
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Test> {
     let remote = CLIENTS.into_iter().filter(|(language, ..)| *language != "c");
     remote
         .map(|(language, program, source)| {

@@ -2,13 +2,13 @@
 
 use std::fs;
 
-use libtest_mimic::Trial;
+use harness::Test;
 
 use crate::support::reports::{report_in, site, stop, wait_for_text};
 use crate::support::site::text;
 use crate::test;
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Test> {
     vec![
         test(
             &["gdb", "core files"],

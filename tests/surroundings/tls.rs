@@ -5,7 +5,7 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::process::{Child, Command, Stdio};
 
-use libtest_mimic::Trial;
+use harness::Test;
 use rustix::process::Signal;
 
 use crate::support::cluster::addresses;
@@ -13,7 +13,7 @@ use crate::support::host::{AMPLE, Host, Process, eventually};
 use crate::support::site::{Client, Reply, text};
 use crate::test;
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Test> {
     vec![
         test(&["openssl"], a_certificate_decides_what_a_client_may_use),
         test(&["openssl"], sessions_count_for_the_limit_of_a_guest),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use libtest_mimic::Trial;
+use harness::Test;
 use rustix::process::Signal;
 
 use crate::support::cluster::Cluster;
@@ -27,7 +27,7 @@ const CLIENTS: usize = 4;
 /// How many slots each worker has.
 const SLOTS: u32 = 2;
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Test> {
     vec![
         upgrade(an_old_broker_serves_new_workers_and_clients),
         upgrade(a_new_broker_serves_old_workers_and_clients),
@@ -50,7 +50,7 @@ pub(crate) fn trials() -> Vec<Trial> {
 }
 
 /// A test that gets the program of the previous release. It is ignored if git lacks those sources, as in a shallow clone.
-fn upgrade<F: FnOnce(&str) + Send + 'static>(run: F) -> Trial {
+fn upgrade<F: FnOnce(&str) + Send + 'static>(run: F) -> Test {
     prepared(
         path_of::<F>(),
         || release::previous_program().map_err(str::to_owned),

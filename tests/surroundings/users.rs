@@ -4,13 +4,13 @@ use std::fs;
 use std::os::unix::fs::chown;
 use std::path::{Path, PathBuf};
 
-use libtest_mimic::Trial;
+use harness::Test;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support::host::{Host, Process, Start, eventually};
 use crate::test;
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn trials() -> Vec<Test> {
     vec![
         test(
             &["root", "setpriv"],

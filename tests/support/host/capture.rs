@@ -1,14 +1,12 @@
 //! Reads the output of a process on a thread, so that the process never waits for the test.
 
+use std::fs::File;
 use std::io::{PipeReader, PipeWriter, Read, Write as _};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 
-use rustix::event::{PollFd, PollFlags, poll};
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use xxhash_rust::xxh3::Xxh3;
-
-use super::process::eventually;
 
 /// Returns a pipe that is full.
 pub(super) fn full_pipe() -> (PipeReader, PipeWriter) {
@@ -23,12 +21,6 @@ pub(super) fn full_pipe() -> (PipeReader, PipeWriter) {
 /// Returns a pipe that has no reader.
 pub(super) fn closed_pipe() -> PipeWriter {
     let (_, writer) = std::io::pipe().expect("cannot create a pipe");
-    // While another test starts a process, that process has a copy of the reader.
-    eventually("a pipe without a reader", || {
-        let mut fds = [PollFd::new(&writer, PollFlags::OUT)];
-        poll(&mut fds, None).ok()?;
-        fds[0].revents().contains(PollFlags::ERR).then_some(())
-    });
     writer
 }
 
@@ -38,6 +30,8 @@ pub(super) struct Output {
     pub(super) bytes: Vec<u8>,
     pub(super) count: usize,
     pub(super) hash: Xxh3,
+    /// A copy for the harness.
+    log: Option<File>,
 }
 
 /// The output of a process, which a thread reads.
@@ -56,6 +50,7 @@ impl Captured {
                 while let Ok(count @ 1..) = pipe.read(&mut buffer) {
                     let mut output = output_of_thread.lock().unwrap_or_else(PoisonError::into_inner);
                     output.count += count;
+                    output.log.take_if(|log| log.write_all(&buffer[..count]).is_err());
                     if keep {
                         output.bytes.extend_from_slice(&buffer[..count]);
                     } else {
@@ -65,6 +60,13 @@ impl Captured {
             })
         });
         Self { output, thread }
+    }
+
+    /// Lets the harness show the output if the test times out.
+    pub(super) fn show_after_timeout(&self, name: &str) {
+        let mut output = self.output();
+        let log = harness::log_for_timeout(name);
+        output.log = log.and_then(|mut log| log.write_all(&output.bytes).ok().map(|()| log));
     }
 
     pub(super) fn output(&self) -> MutexGuard<'_, Output> {

@@ -216,6 +216,7 @@ impl Start {
             _ => stdin,
         };
         let stderr = Captured::of(child.stderr.take(), true);
+        stderr.show_after_timeout(&format!("stderr-of-{}", child.id()));
         let (stdout, unread) = match self.output {
             Output::Captured => (Captured::of(child.stdout.take(), true), None),
             Output::Digested => (Captured::of(child.stdout.take(), false), None),
@@ -232,6 +233,11 @@ impl Start {
             began,
             ended: None,
         }
+    }
+
+    /// Lets the harness run the command if the test times out.
+    pub(super) fn run_after_timeout(self) {
+        harness::run_after_timeout(&self.command);
     }
 
     /// Runs the command and returns its output. It never panics, so a failing test may call it.

@@ -5,7 +5,7 @@ use std::io::{self, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::thread;
 
-use libtest_mimic::Trial;
+use harness::Test;
 use rustix::process::Signal;
 
 use super::example;
@@ -31,7 +31,7 @@ const LANGUAGES: [(&str, &[&str], &str); 5] = [
     ),
 ];
 
-pub(super) fn trials() -> impl Iterator<Item = Trial> {
+pub(super) fn trials() -> impl Iterator<Item = Test> {
     LANGUAGES.into_iter().map(|(language, programs, script)| {
         let name = format!("clients::calls_are_whole_and_get_their_own_replies_in_{language}");
         named(name, programs, move || {

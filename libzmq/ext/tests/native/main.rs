@@ -1,5 +1,8 @@
 //! Tests of the crates `zmq-sys` and `zmq-ext`.
 
+#[macro_use]
+extern crate harness;
+
 mod features;
 mod messages;
 
@@ -14,4 +17,8 @@ fn socket(context: &Context, kind: SocketType) -> Socket {
     socket.set_rcvtimeo(WAIT_MAX_MS).expect("cannot set a socket option");
     socket.set_sndtimeo(WAIT_MAX_MS).expect("cannot set a socket option");
     socket
+}
+
+fn main() -> std::process::ExitCode {
+    harness::main()
 }

@@ -222,10 +222,8 @@ fn a_handler_dies_with_its_slots_thread() {
     assert_eq!(ended.terminating_signal(), Some(Signal::KILL.as_raw()));
 }
 
-/// Runs alone in a separate process (see below), because it counts the files and children of the whole process.
 #[test]
-#[ignore = "run by requests_leave_neither_files_nor_zombies"]
-fn counts_files_and_children() {
+fn requests_leave_neither_files_nor_zombies() {
     let held = || std::fs::read_dir("/proc/self/fd").unwrap().count();
     let specs = [
         "cat",
@@ -248,19 +246,4 @@ fn counts_files_and_children() {
     assert_eq!(held(), before);
     let children = rustix::process::waitid(WaitId::All, WaitIdOptions::EXITED | WaitIdOptions::NOHANG);
     assert_eq!(children.unwrap_err(), rustix::io::Errno::CHILD);
-}
-
-#[test]
-fn requests_leave_neither_files_nor_zombies() {
-    let output = Command::new(std::env::current_exe().unwrap())
-        .args([
-            "--exact",
-            "worker::handler::tests::endings::counts_files_and_children",
-            "--ignored",
-            "--test-threads=1",
-        ])
-        .output()
-        .unwrap();
-    let text = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success() && text.contains("1 passed"), "{text}");
 }

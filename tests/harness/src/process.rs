@@ -1,0 +1,141 @@
+//! The process of one test: its environment, its time limit, and the end of all processes that it has started.
+
+use std::fmt::Write as _;
+use std::fs::{self, File};
+use std::process::{Command, Stdio};
+use std::sync::mpsc::{Receiver, channel};
+use std::time::Duration;
+use std::{env, io, thread};
+
+use libtest_mimic::{Completion, Failed};
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::IN_THIS_PROCESS;
+use crate::room::{self, Room};
+
+/// How many seconds a test may take, on a machine that may be busy. `$ZHIT_TEST_SECONDS` replaces both limits.
+const SECONDS_MAX: u32 = 180;
+const SECONDS_ALONE_MAX: u32 = 900;
+
+/// The same, including the time of builds.
+const SECONDS_WITH_BUILDS_MAX: u32 = 1800;
+
+/// How often to kill the processes of a test, which may start others meanwhile.
+const KILLS_MAX: usize = 100;
+
+/// Variables that begin like this change what zhit or the test server does.
+const FOREIGN: [&str; 9] = [
+    "ZHIT_",
+    "LISTEN_",
+    "NOTIFY_SOCKET",
+    "NO_COLOR",
+    "CLICOLOR",
+    "COLUMNS",
+    "LINES",
+    "LOCK",
+    "ALONE",
+];
+
+/// Variables that are meant for the tests.
+const FOR_TESTS: [&str; 3] = ["ZHIT_GENERATE", "ZHIT_LAYOUTS_WRITE", "ZHIT_STORM"];
+
+/// Runs a test in a new process of this program. `captures`: show its output only if it fails.
+pub(crate) fn run(name: &str, is_alone: bool, captures: bool) -> Result<Completion, Failed> {
+    let room = Room::new()?;
+    let (mut command, output) = (command(name, &room)?, room.path().join("output"));
+    if captures {
+        // Not a pipe, because processes that the test leaves would keep it open.
+        let file = File::options().append(true).create(true).open(&output)?;
+        command.stdout(file.try_clone()?).stderr(file);
+    }
+    let chosen = env::var("ZHIT_TEST_SECONDS")
+        .ok()
+        .map(|text| text.parse())
+        .transpose()?;
+    let limit = chosen.unwrap_or(if is_alone { SECONDS_ALONE_MAX } else { SECONDS_MAX });
+    let (mut child, (sender, end)) = (command.spawn()?, channel());
+    thread::spawn(move || sender.send(child.wait()));
+    let failure = match wait(&end, &room, limit).transpose()? {
+        Some(status) if status.success() => None,
+        Some(status) => Some(format!("the process of the test has ended with {status}")),
+        None => Some(format!(
+            "the test {name} has not ended within {limit} s\n{}",
+            describe(&room)?
+        )),
+    };
+    kill_all(&room);
+    let Some(failure) = failure else {
+        return Ok(room
+            .why_ignored()
+            .map_or(Completion::Completed, Completion::ignored_with));
+    };
+    let output = fs::read(output).unwrap_or_default();
+    Err(format!("{}{failure}", String::from_utf8_lossy(&output)).into())
+}
+
+/// The command for a test. Nothing that zhit reads comes from the user or the machine.
+fn command(name: &str, room: &Room) -> io::Result<Command> {
+    // A shell ignores SIGINT for commands in the background, and children inherit that.
+    let mut command = Command::new("env");
+    command
+        .arg("--default-signal")
+        .arg(env::current_exe()?)
+        .args([IN_THIS_PROCESS, name]);
+    for (variable, _) in env::vars_os() {
+        let text = variable.to_string_lossy();
+        if FOREIGN.iter().any(|start| text.starts_with(start)) && !FOR_TESTS.contains(&&*text) {
+            command.env_remove(&variable);
+        }
+    }
+    for variable in [room::VARIABLE, "TMPDIR", "XDG_CONFIG_HOME", "ZHIT_ETC"] {
+        command.env(variable, room.path());
+    }
+    command.stdin(Stdio::null());
+    Ok(command)
+}
+
+/// Waits for the end of a test; `None`: its time is over.
+fn wait<T>(end: &Receiver<T>, room: &Room, limit: u32) -> Option<T> {
+    let mut seconds = 0;
+    for _ in 0..SECONDS_WITH_BUILDS_MAX.max(limit) {
+        let ended = end.recv_timeout(Duration::from_secs(1)).ok();
+        seconds += u32::from(room.is_timed());
+        if ended.is_some() || seconds >= limit {
+            return ended;
+        }
+    }
+    None
+}
+
+/// The processes of a test, and what they have logged.
+fn describe(room: &Room) -> io::Result<String> {
+    let mut text = "--- its processes: pid, state, where it waits, command\n".to_owned();
+    for pid in processes_of(room) {
+        let read = |file| fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default();
+        let state = read("stat").rsplit_once(") ").and_then(|(_, rest)| rest.chars().next());
+        let (state, command) = (state.unwrap_or('?'), read("cmdline").replace('\0', " "));
+        let _ = writeln!(text, "{pid} {state} {} {command}", read("wchan"));
+    }
+    let shown = room.describe().stdin(Stdio::null()).output()?;
+    Ok(text + &String::from_utf8_lossy(&[shown.stdout, shown.stderr].concat()))
+}
+
+fn kill_all(room: &Room) {
+    let rounds = std::iter::repeat_with(|| processes_of(room)).take_while(|left| !left.is_empty());
+    for pid in rounds.take(KILLS_MAX).flatten() {
+        // The process may have ended since.
+        let _ = kill_process(pid, Signal::KILL);
+    }
+}
+
+/// The processes that have the path of this room in their environment.
+fn processes_of(room: &Room) -> Vec<Pid> {
+    let wanted = format!("{}={}", room::VARIABLE, room.path().display());
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let pids = entries.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?));
+    let has_variable = |pid: &Pid| {
+        let environment = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
+        environment.split(|byte| *byte == 0).any(|one| one == wanted.as_bytes())
+    };
+    pids.filter(has_variable).collect()
+}

@@ -1,0 +1,100 @@
+//! The directory of one test. It holds the temporary files of the test, and what the test tells the harness.
+
+use std::fs::{self, File, Permissions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use tempfile::TempDir;
+
+/// All processes of a test have the path of its room in this variable.
+pub(crate) const VARIABLE: &str = "ROOM_OF_TEST";
+
+/// Files of the room: why the test is ignored; that its time does not count now; the script for a timeout.
+const IGNORED: &str = "ignored";
+const UNTIMED: &str = "untimed";
+const SCRIPT: &str = "describe.sh";
+
+/// How many of the last lines of each log to show after a timeout.
+const LOG_LINES_MAX: u32 = 40;
+
+/// The room, as the harness sees it. Dropping it removes the directory.
+pub(crate) struct Room(TempDir);
+
+impl Room {
+    /// The path is short, whatever `$TMPDIR` is, because paths of sockets have at most 107 bytes.
+    pub(crate) fn new() -> io::Result<Self> {
+        let dir = tempfile::Builder::new().prefix("z").tempdir_in("/tmp")?;
+        // Some tests start processes of other users.
+        fs::set_permissions(dir.path(), Permissions::from_mode(0o755))?;
+        Ok(Self(dir))
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        self.0.path()
+    }
+
+    pub(crate) fn why_ignored(&self) -> Option<String> {
+        fs::read_to_string(self.path().join(IGNORED)).ok()
+    }
+
+    pub(crate) fn is_timed(&self) -> bool {
+        !self.path().join(UNTIMED).exists()
+    }
+
+    /// Prints the logs of the test, and what its commands for a timeout print.
+    pub(crate) fn describe(&self) -> Command {
+        let mut shell = Command::new("sh");
+        let script = format!(
+            "find . -name '*.log' -size +0 -exec tail -v -n {LOG_LINES_MAX} {{}} +; ! [ -e {SCRIPT} ] || . ./{SCRIPT}"
+        );
+        shell.args(["-c", &script]).current_dir(self.path());
+        shell
+    }
+}
+
+/// A file in the room of this process; `None`: the test was started without the harness.
+fn own(name: &str) -> Option<PathBuf> {
+    Some(Path::new(&std::env::var_os(VARIABLE)?).join(name))
+}
+
+pub(crate) fn ignore(why: &str) {
+    match own(IGNORED) {
+        Some(path) => fs::write(path, why).expect("cannot write into the room of the test"),
+        None => eprintln!("ignored: {why}"),
+    }
+}
+
+/// Runs something whose time does not count for the test's limit, such as a build that many tests share.
+///
+/// # Panics
+/// If the room of the test is not writable.
+pub fn without_time_limit<T>(run: impl FnOnce() -> T) -> T {
+    let mark = own(UNTIMED).filter(|path| File::create_new(path).is_ok());
+    let result = run();
+    if let Some(path) = mark {
+        fs::remove_file(path).expect("cannot remove a file in the room of the test");
+    }
+    result
+}
+
+/// A file whose end the harness prints if the test times out.
+pub fn log_for_timeout(name: &str) -> Option<File> {
+    File::create(own(&format!("{name}.log"))?).ok()
+}
+
+/// Lets the harness run this command if the test times out. It prints the output before it ends the test's processes.
+pub fn run_after_timeout(command: &Command) {
+    let quote = |word: &std::ffi::OsStr| format!("'{}'", word.to_string_lossy().replace('\'', r"'\''"));
+    let variables = command
+        .get_envs()
+        .filter_map(|(name, value)| Some(format!("{}={}", name.display(), quote(value?))));
+    let words = [command.get_program()].into_iter().chain(command.get_args()).map(quote);
+    let line: Vec<String> = variables.chain(["timeout 10".to_owned()]).chain(words).collect();
+    let script = own(SCRIPT).and_then(|path| File::options().append(true).create(true).open(path).ok());
+    if let Some(mut script) = script {
+        // If this fails, only a description is missing.
+        let _ = writeln!(script, "{}", line.join(" "));
+    }
+}

@@ -1,0 +1,65 @@
+//! The harness of the tests. Each test here starts this program again, for itself alone, and then plays the test that is examined.
+
+use std::{env, fs};
+
+use crate::support::host::{Host, Start, eventually};
+
+/// This variable tells a test that it is the examined one.
+const EXAMINED: &str = "EXAMINED";
+
+/// The command that runs one test of this file. `shell` prepares its process.
+fn examine(shell: &str, test: &str) -> Start {
+    let script = format!("{shell}; exec \"$0\" --exact isolation::{test}");
+    let program = env::current_exe().expect("this program");
+    Start::new("sh", &["-c", &script]).arg(program).env(EXAMINED, "1")
+}
+
+#[test]
+fn a_test_that_hangs_is_named_described_and_ended() {
+    const NAME: &str = "a_test_that_hangs_is_named_described_and_ended";
+    if env::var_os(EXAMINED).is_some() {
+        let _host = harness::without_time_limit(|| Host::serving(3, &["--pool", "stuck"]));
+        loop {
+            std::thread::park();
+        }
+    }
+    let output = examine("export ZHIT_TEST_SECONDS=3", NAME).run().code(101).text();
+    let limit = format!("the test isolation::{NAME} has not ended within 3 s");
+    for expected in [&limit, "serves pool stuck", "1 worker, 3 slots: 3 idle"] {
+        assert!(output.contains(expected), "{expected}: {output}");
+    }
+    let worker = output.lines().find(|line| line.contains("zhit worker --slots 3"));
+    let pid = worker.and_then(|line| line.split(' ').next()).expect("the worker");
+    eventually("the end of the worker", || {
+        let command = fs::read(format!("/proc/{pid}/cmdline"));
+        command.unwrap_or_default().is_empty().then_some(())
+    });
+}
+
+#[test]
+fn a_test_inherits_no_settings_and_no_ignored_signals() {
+    if env::var_os(EXAMINED).is_some() {
+        // Rust ignores SIGPIPE, which is signal 13.
+        let status = fs::read_to_string("/proc/self/status").expect("the status");
+        let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:\t"));
+        let ignored = ignored.and_then(|mask| u64::from_str_radix(mask, 16).ok());
+        assert_eq!(ignored.map(|mask| mask & 0x7fff_ffff), Some(1 << 12), "{status}");
+        let host = Host::serving(1, &[]);
+        host.client(&["x"]).run().code(0).wrote("World\n");
+        return host.stop();
+    }
+    let host = Host::new();
+    fs::create_dir(host.room().join("zhit")).expect("a directory");
+    fs::write(host.room().join("zhit/layout.yaml"), "- invalid").expect("a layout");
+    host.client(&["x"])
+        .env("ZHIT_ETC", host.room())
+        .run()
+        .code(2)
+        .says("room/zhit/layout.yaml");
+    let shell = "trap '' INT TERM HUP; export ZHIT_HIT=x ZHIT_LAYOUT=/missing ZHIT_ETC=$0";
+    let test = examine(
+        &shell.replace("$0", &host.room().display().to_string()),
+        "a_test_inherits_no_settings_and_no_ignored_signals",
+    );
+    assert!(test.run().code(0).text().contains("1 passed"));
+}
