@@ -40,10 +40,9 @@ fn the_same_signal_within_50_ms_counts_once() {
     assert!(is_another(60, SIGINT), "a key that is held down");
 }
 
-/// One test for everything that sends signals, because they reach every `run_role` of this process.
 #[test]
 fn signals_reach_the_role_and_its_result_is_returned() {
-    // The other threads of this process block no signals. So wait until this one handles them.
+    // Two signals of one kind would merge while they are blocked. So wait until this thread handles them.
     let status = format!("/proc/self/task/{}/status", rustix::thread::gettid());
     let is_blocked = move || {
         let status = std::fs::read_to_string(&status).unwrap();
@@ -61,10 +60,8 @@ fn signals_reach_the_role_and_its_result_is_returned() {
         let waker = Waker::new().unwrap();
         stop.register(&waker);
         send_polite(Signal::SIGHUP);
-        // If nohup has started this test, SIGHUP stays ignored.
-        let takes_it = handled_signals().contains(&SIGHUP);
-        assert!(!takes_it || woken(&waker));
-        let after_hangup = (stop.take_reload() == takes_it, stop.stage());
+        assert!(woken(&waker));
+        let after_hangup = (stop.take_reload(), stop.stage());
         send_polite(Signal::SIGTERM);
         assert!(woken(&waker));
         (after_hangup, (stop.stage(), stop.signal()))
@@ -77,9 +74,7 @@ fn signals_reach_the_role_and_its_result_is_returned() {
         stop.register(&waker);
         send(Signal::SIGTERM);
         assert!(woken(&waker));
-        // If a script has started this test with `&`, SIGINT stays ignored.
-        let takes_it = handled_signals().contains(&SIGINT);
-        send(if takes_it { Signal::SIGINT } else { Signal::SIGTERM });
+        send(Signal::SIGINT);
         wait.recv().ok()
     });
     assert!(matches!(stuck, Err(Unfinished::Signalled(SIGTERM))));

@@ -235,7 +235,7 @@ fn descriptors_are_closed_on_exec_and_eventfds_are_used() {
     let open = descriptors();
     for (number, target) in open.difference(&inherited) {
         let Ok(info) = fs::read_to_string(format!("/proc/self/fdinfo/{number}")) else {
-            continue; // Closed since: it belonged to another test, or to the listing of the directory.
+            continue; // Closed since: it belonged to the listing of the directory.
         };
         let target = target.display().to_string();
         let flags = info
@@ -246,7 +246,6 @@ fn descriptors_are_closed_on_exec_and_eventfds_are_used() {
         let flags = u32::from_str_radix(flags, 8).expect("the flags are not an octal number");
         assert_eq!(flags & O_CLOEXEC, O_CLOEXEC, "{number} is {target}, flags {flags:o}");
     }
-    // This looks at all descriptors: a new eventfd can have the number of an eventfd that another test has closed.
     for kind in ["socket:", "anon_inode:[eventfd]", "anon_inode:[eventpoll]"] {
         let has_kind = open
             .iter()
@@ -304,8 +303,7 @@ fn keepalive_reaches_the_kernel() {
 }
 
 #[cfg(target_os = "linux")]
-/// Number and target of each open descriptor. The target is needed because other tests close theirs, and the kernel
-/// reuses the numbers.
+/// Number and target of each open descriptor. The target is needed because the kernel reuses the numbers.
 fn descriptors() -> BTreeSet<(u32, PathBuf)> {
     let names = fs::read_dir("/proc/self/fd").expect("cannot list /proc/self/fd");
     let open = names.filter_map(|entry| {
