@@ -99,7 +99,7 @@ typedef enum zhit_outcome {
 typedef struct zhit_answer {
     zhit_outcome outcome;
     uint32_t code;
-    const char *text; /* the reply or the error, with a 0 byte at its end; valid until the next call with this client */
+    const char *text; /* the reply or the error, with a 0 byte at its end; valid until this thread's next call with this client */
     size_t length;
     uint64_t answered, may_have_run; /* numbers of the last request with a reply, and of the last one that may have run; from 1 */
 } zhit_answer;
@@ -127,6 +127,13 @@ typedef struct zhit_turn_ {
     int is_taken;      /* a request waits for its reply */
     uint64_t answered; /* the number of the last request with a reply */
 } zhit_turn_;
+
+/* The last reply that one thread has got from a client. */
+typedef struct zhit_reply_ {
+    pthread_t thread;
+    char *body;
+    struct zhit_reply_ *next;
+} zhit_reply_;
 
 typedef struct zhit_slot_ zhit_slot_;
 
@@ -158,7 +165,8 @@ struct zhit_hit {
     size_t unsent_length, in_start, in_end, out_length, out_size, length, size; /* out_size: most bytes of a frame */
     char *body; /* a whole request or reply: `length` bytes, in memory for `size` bytes */
     zhit_answer answer;
-    zhit_turn_ *turn; /* only clients have one */
+    zhit_turn_ *turn; /* only clients have these two */
+    zhit_reply_ *replies;
     char in[ZHIT_PIECE_ - 16], out[5 + ZHIT_PIECE_]; /* `out` begins with 5 bytes for the head of a frame */
 };
 
@@ -823,8 +831,17 @@ static inline zhit_client *zhit_connect_with(const char *path, const zhit_option
     return zhit_connect(path, length > 0 ? text : 0);
 }
 
+/* Returns the place for the replies of this thread, or 0 without memory. Other threads may still read theirs. */
+static inline zhit_reply_ *zhit_own_reply_(zhit_client *client) {
+    zhit_reply_ *reply = client->replies;
+    while (reply && !pthread_equal(reply->thread, pthread_self())) reply = reply->next;
+    if (reply || !(reply = (zhit_reply_ *)calloc(1, sizeof *reply))) return reply;
+    reply->thread = pthread_self(); reply->next = client->replies;
+    return client->replies = reply;
+}
+
 /* Sends a request, and reads its reply. The caller has the turn. */
-static inline zhit_answer zhit_exchange_(zhit_client *client, const void *request, size_t length) {
+static inline zhit_answer zhit_exchange_(zhit_client *client, zhit_reply_ *reply, const void *request, size_t length) {
     zhit_answer *answer = &client->answer;
     if (answer->outcome == ZHIT_BUSY || answer->outcome == ZHIT_LOST) return *answer;
     answer->answered = client->turn->answered;
@@ -832,12 +849,12 @@ static inline zhit_answer zhit_exchange_(zhit_client *client, const void *reques
     int has_ended = poll(&connection, 1, 0) > 0; /* then this request does not run */
     int is_short = length < ZHIT_PIECE_ && zhit_write(client, request, length) == 0;
     zhit_send_frame_(client, 'E', (const char *)request, is_short ? 0 : length);
-    char *before = client->body; /* the last reply; it may contain this request, so it is freed only after sending */
     client->last_type = 0; client->body = 0; client->size = 0;
     const char *body = zhit_read_all(client, &answer->length);
     if (!body) shutdown(client->fd, SHUT_RDWR); /* otherwise both ends could wait for each other forever */
     zhit_send_(client, 0); /* the reply can arrive before the whole request is sent */
-    free(before);
+    free(reply->body);     /* only now, because the last reply may contain this request */
+    reply->body = client->body;
     size_t numbers = client->last_type == 'X' ? 20 : client->last_type == 'F' ? 4 : 0;
     answer->may_have_run = client->turn->answered + !has_ended;
     if (!body || answer->length < numbers) {
@@ -859,7 +876,9 @@ static inline zhit_answer zhit_ask(zhit_client *client, const void *request, siz
     static const char refusal[] = "cannot send the request: another thread or process waits for a reply of this Hit; give each its own Hit";
     zhit_answer answer = {ZHIT_FAILED, 126, refusal, sizeof refusal - 1, 0, 0};
     if (__sync_lock_test_and_set(&client->turn->is_taken, 1)) return answer;
-    answer = zhit_exchange_(client, request, length);
+    zhit_reply_ *reply = zhit_own_reply_(client);
+    if (reply) answer = zhit_exchange_(client, reply, request, length);
+    else { answer.text = "cannot send the request: out of memory"; answer.length = strlen(answer.text); }
     __sync_lock_release(&client->turn->is_taken);
     return answer;
 }
@@ -867,7 +886,8 @@ static inline zhit_answer zhit_ask(zhit_client *client, const void *request, siz
 static inline void zhit_close(zhit_client *client) {
     munmap(client->turn, sizeof *client->turn);
     shutdown(client->fd, SHUT_RDWR); close(client->fd); /* shutdown: a child process may have inherited the socket */
-    free(client->body); free(client);
+    for (zhit_reply_ *reply = client->replies, *next; reply; reply = next) { next = reply->next; free(reply->body); free(reply); }
+    free(client);
 }
 
 #endif

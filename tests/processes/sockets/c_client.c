@@ -1,4 +1,4 @@
-/* A client for c_client.rs. Arguments: the socket, and what to do. */
+/* A client for c_client.rs. Arguments: the socket, and nothing, `threads`, or a label and a wait. */
 #include "../../../examples/c/zhit.h"
 
 static void ask(zhit_client *client, const char *request) {
@@ -15,7 +15,25 @@ static int share(const char *path) {
     return wait(0) < 0;
 }
 
+static void *ask_twice(void *client) {
+    ask((zhit_client *)client, "second");
+    ask((zhit_client *)client, "third!");
+    return 0;
+}
+
+/* Prints the first reply after another thread has got two more. */
+static int alternate(const char *path) {
+    zhit_client *client = zhit_connect_with(path, 0);
+    zhit_answer first = zhit_ask(client, "first!", 6);
+    pthread_t other;
+    if (pthread_create(&other, 0, ask_twice, client) || pthread_join(other, 0)) return 1;
+    puts(first.text);
+    zhit_close(client);
+    return 0;
+}
+
 int main(int count, char **words) {
+    if (count == 3) return alternate(words[1]);
     if (count == 2) return share(words[1]);
     zhit_options options = {.size = sizeof options, .label = words[2], .wait = words[3]};
     return zhit_connect_with(words[1], &options) ? 0 : errno;

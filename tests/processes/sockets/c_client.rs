@@ -61,3 +61,16 @@ fn processes_take_turns_with_a_hit() {
         assert!(page.wait().code(0).text().ends_with("0 2 for the parent\n"));
     }
 }
+
+#[test]
+fn a_reply_stays_while_another_thread_asks() {
+    let host = Host::new();
+    let (socket, client) = client(&host, &program(&[]));
+    let page = client.arg("threads").start();
+    let mut server = Client::on(socket.accept().expect("a client").0);
+    for _ in 0..3 {
+        let request = text(server.reply());
+        server.send(request.as_bytes());
+    }
+    page.wait().code(0).wrote("0 2 second\n0 3 third!\nfirst!\n");
+}
