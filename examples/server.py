@@ -282,7 +282,8 @@ def bytes_of(value: Any) -> memoryview | None:
         view = memoryview(value)
     except TypeError:
         return None
-    if view.format == "O":  # An array of objects holds only their addresses.
+    # An array of objects holds only their addresses, and an array of byte strings pads them with zeros.
+    if "O" in re.sub(":.*?:", "", view.format) or view.format.endswith("s"):
         return None
     return view.cast("B") if view.c_contiguous and view.nbytes else memoryview(view.tobytes())
 
