@@ -94,7 +94,7 @@ impl Listener<'_> {
         let token = message.head().hit.number();
         if let Message::Closed(closed) = &message
             && closed.reason != ClosedReason::Superseded
-            && self.shared.sessions.end(closed.hit)
+            && self.shared.sessions.end(closed.hit, host)
         {
             self.shared.hits.note_end();
         }

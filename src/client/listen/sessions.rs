@@ -42,9 +42,11 @@ impl Sessions {
         self.0.get(&hit).is_some_and(|kept| kept.guest.is_of(guest))
     }
 
-    /// Forgets a session that has ended. Returns whether it was counted.
-    pub(super) fn end(&mut self, hit: HitKey) -> bool {
-        self.0.remove(&hit).is_some()
+    /// The broker of a host reports that a Hit has ended. Returns whether it was counted. A client can name the key of a session together
+    /// with another host, which does not know it.
+    pub(super) fn end(&mut self, hit: HitKey, host: Option<&str>) -> bool {
+        let is_its_host = self.0.get(&hit).is_some_and(|kept| kept.host.as_deref() == host);
+        is_its_host && self.0.remove(&hit).is_some()
     }
 
     /// Asks the brokers which sessions have ended. Forgets the sessions of a host that has been unreachable for their ttl, and returns
@@ -71,4 +73,21 @@ pub(super) fn ask_about(hit: HitKey, host: Option<&str>, brokers: &mut SharedBro
     });
     let sent = brokers.of(host).and_then(|broker| broker.say(&question));
     sent.is_ok_and(|sent| sent == Sent::Done)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::session::Config;
+
+    #[test]
+    fn only_the_host_of_a_session_can_report_its_end() {
+        let (key, mut sessions) = (HitKey::from_bytes([7; 16]), Sessions::default());
+        let session = Session::open(Moment::ZERO, key, Config::default());
+        sessions.add(Moment::ZERO, &session, Guest::default().count());
+        assert_eq!(
+            [Some("beta"), None, None].map(|host| sessions.end(key, host)),
+            [false, true, false]
+        );
+    }
 }
