@@ -132,7 +132,7 @@ fn no_slot(why: &NoSlot, session: &Session) -> String {
             let free = slots - busy;
             format!(
                 "no slot of pool {pool} could serve within --wait: {busy} of {slots} are leased, and {free} cannot serve yet, for \
-                 example because their server is starting; zhit ping shows the reason"
+                 example because their server is starting; zhit ping or the worker's log has the reason"
             )
         }
         NoSlot::Queued { ahead, slots, busy } => {

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use tracing::warn;
+
+use crate::host::{clock, flood};
 use crate::net::Poll;
 use crate::protocol::Moment;
 use crate::sockets::Leaving;
@@ -23,7 +26,14 @@ pub(super) struct LeavingClients(Vec<Leaving>);
 impl LeavingClients {
     /// Keeps a connection until its client has read everything.
     pub(super) fn keep(&mut self, leaving: Leaving) {
+        let was_full = self.is_full();
         self.0.push(leaving);
+        if self.is_full() && !was_full && flood::may_log_line(clock::now()) {
+            let readers = self.readers().count();
+            warn!(
+                "a slot takes no new Hits for now, because {readers} clients have not read the ends of their replies"
+            );
+        }
         if self.0.len() - self.readers().count() > FINISHED_MAX
             && let Some(oldest) = self.0.iter().position(|leaving| !leaving.is_unread())
         {
@@ -64,6 +74,16 @@ impl LeavingClients {
     pub(super) fn wait_for<'a>(&'a self, now: Moment, poll: &mut Poll<'a>) {
         for leaving in self.0.iter().filter(|leaving| quiet_until(leaving, now).is_none()) {
             poll.fd(leaving, passed::interest(leaving.interests()));
+        }
+    }
+}
+
+impl Drop for LeavingClients {
+    fn drop(&mut self) {
+        if let readers @ 1.. = self.readers().count() {
+            warn!(
+                "the worker exits, so {readers} clients of a slot lose the ends of their replies; a longer --grace gives them more time"
+            );
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Clients that connect over TCP, and Hits that outlive a connection.
 
+use std::io::{ErrorKind, Read as _, Write as _};
+use std::net::TcpStream;
 use std::time::Duration;
 
 use rustix::process::Signal;
@@ -113,4 +115,18 @@ fn a_session_outlives_its_connections_and_can_be_continued_elsewhere() {
     assert!(matches!(begin(&address, &last).ask(b"t"), Reply::Over(over) if over.code == 6));
     second.end_by(Signal::TERM).code(0).sooner_than(Duration::from_secs(10));
     stop(host, listener);
+}
+
+#[test]
+fn a_raw_client_gets_an_error_if_its_listener_dies() {
+    let host = Host::with_script(1, &[], "echo part; cat");
+    let address = addresses(&["listener"]).remove(0);
+    let mut listener = host.client(&["--listen", &address, "--framing", "raw"]).start();
+    listener.wait_for_stderr("is a Hit");
+    let mut client = TcpStream::connect(&address).expect("the listener");
+    client.write_all(b"x").expect("the listener reads");
+    client.read_exact(&mut [0; 6]).expect("a part of the reply");
+    listener.end_by(Signal::KILL);
+    let end = client.read_to_end(&mut Vec::new()).map_err(|error| error.kind());
+    assert_eq!(end, Err(ErrorKind::ConnectionReset));
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use rustix::event::epoll::EventFlags;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::net::{AddressFamily, SocketFlags, SocketType, socketpair};
+use rustix::net::{AddressFamily, SocketFlags, SocketType, socketpair, sockopt};
 
 use super::Admitted;
 use super::tls::Encryption;
@@ -88,7 +88,13 @@ impl Client {
         match self {
             Self::Greeting(greeting) => greeting.turn(now, framing),
             Self::Relayed(relay) => (relay.turn(now), None),
-            Self::Leaving(mut leaving) => ((!leaving.turn(now)).then_some(Self::Leaving(leaving)), None),
+            Self::Leaving(mut leaving) => {
+                let is_over = leaving.turn(now);
+                if !leaving.is_unread() {
+                    reset_at_close(&leaving, false);
+                }
+                ((!is_over).then_some(Self::Leaving(leaving)), None)
+            }
         }
     }
 
@@ -196,11 +202,19 @@ impl Greeting {
     }
 }
 
+/// Whether the client gets an error, and not the end of the stream, if this process closes the connection or exits. Otherwise a `raw`
+/// client would take a part of its reply for the whole.
+fn reset_at_close(connection: impl AsFd, resets: bool) {
+    // This cannot fail: the descriptor is a socket.
+    let _ = sockopt::set_socket_linger(connection, resets.then_some(Duration::ZERO));
+}
+
 /// Lets a client read its last bytes.
 fn leave(now: Moment, mut stream: Stream, last: Option<Bytes>) -> Client {
     stream.write(last.unwrap_or_default());
     stream.close_output();
     stream.flush();
+    reset_at_close(&stream, stream.unwritten() > 0);
     Client::Leaving(Leaving::new(now, stream))
 }
 
@@ -227,6 +241,7 @@ impl Relay {
                 return (None, None);
             }
         };
+        reset_at_close(&stream, framing == SocketFraming::Raw);
         let relay = Self {
             stream,
             tls,
