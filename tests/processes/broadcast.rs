@@ -4,21 +4,26 @@ use std::fs;
 
 use rustix::process::{Pid, Signal, kill_process};
 
+use crate::support::cluster::{LONG_SILENCE, short_silence};
 use crate::support::host::{Host, NEVER, Process, Start, eventually, signal};
 
-/// Short times, so that a silent process is noticed soon.
-const QUICK: [&str; 4] = ["--interval", "100ms", "--patience", "1s"];
+/// For the tests that wait until a worker counts as hung.
+const SHORT_SILENCE: [&str; 4] = short_silence("1s");
 
 /// Starts a worker that runs `script` for a broadcast.
-fn worker(host: &Host, script: &str) -> Process {
-    let all = [&["worker"], &QUICK[..], &["--grace", "0s", "--on-broadcast", script]].concat();
+fn worker(host: &Host, timing: &[&str], script: &str) -> Process {
+    let all = [&["worker"], timing, &["--grace", "0s", "--on-broadcast", script]].concat();
     host.zhit(&all).start()
 }
 
 /// Starts this many workers one after another, so that they get their names in order: w1, w2 …
 fn workers(host: &Host, count: u32, script: &str) -> Vec<Process> {
+    workers_with(host, &LONG_SILENCE, count, script)
+}
+
+fn workers_with(host: &Host, timing: &[&str], count: u32, script: &str) -> Vec<Process> {
     let start = |number| {
-        let worker = worker(host, script);
+        let worker = worker(host, timing, script);
         host.wait_for_slots(number);
         worker
     };
@@ -26,13 +31,16 @@ fn workers(host: &Host, count: u32, script: &str) -> Vec<Process> {
 }
 
 fn broadcast(host: &Host, arguments: &[&str]) -> Start {
-    host.zhit(&[&["broadcast"], &QUICK[..], arguments].concat())
+    broadcast_with(host, &LONG_SILENCE, arguments)
+}
+
+fn broadcast_with(host: &Host, timing: &[&str], arguments: &[&str]) -> Start {
+    host.zhit(&[&["broadcast"], timing, arguments].concat())
 }
 
 /// A broadcast with endless patience: it ends only when it knows the result of each worker for certain.
 fn patient_broadcast(host: &Host, arguments: &[&str]) -> Start {
-    let flags = ["broadcast", "--interval", "100ms", "--patience", NEVER];
-    host.zhit(&[&flags, arguments].concat())
+    broadcast(host, &[&["--patience", NEVER], arguments].concat())
 }
 
 fn end(workers: Vec<Process>) {
@@ -110,13 +118,13 @@ fn a_broadcast_names_the_result_of_each_worker_with_evidence() {
         w6) until [ -e $ROOM/go ]; do sleep 0.01; done; echo late;;
         *) echo fine;;
     esac";
-    let mut all = workers(&host, 6, script);
+    let mut all = workers_with(&host, &SHORT_SILENCE, 6, script);
     all[4].signal(Signal::STOP);
-    let mut command = broadcast(&host, &["x"]).start();
+    let mut command = broadcast_with(&host, &SHORT_SILENCE, &["x"]).start();
     for file in ["w2", "w3", "w4", "w6"] {
         host.wait_for_file(file);
     }
-    let late = worker(&host, script);
+    let late = worker(&host, &SHORT_SILENCE, script);
     host.wait_for("the late worker", |pong| pong.workers.len() == 7);
     all.remove(2).end_by(Signal::KILL);
     // This worker has no grace. On SIGTERM, it ends its handler and leaves.
@@ -350,7 +358,7 @@ fn impossible_broadcasts_fail_with_the_reason() {
 #[test]
 fn a_new_broker_lists_all_workers_of_the_last_one() {
     let host = Host::new();
-    let mut all = workers(&host, 6, "cat");
+    let mut all = workers_with(&host, &SHORT_SILENCE, 6, "cat");
     for _ in 0..3 {
         signal(host.elected_broker().expect("a broker"), Signal::KILL);
         let ended = broadcast(&host, &["x"]).run().code(0);
@@ -362,7 +370,7 @@ fn a_new_broker_lists_all_workers_of_the_last_one() {
     eventually("the next broker", || {
         host.elected_broker().filter(|next| *next != broker)
     });
-    let ended = broadcast(&host, &["x"]).run().code(3);
+    let ended = broadcast_with(&host, &SHORT_SILENCE, &["x"]).run().code(3);
     ended.says("alpha/w1 hung: ").says("expected 6 = 5 ok + 1 hung in ");
     let seen = host.zhit(&["ping"]).run().code(3).text();
     assert!(seen.contains("\n6 workers, 6 slots: "), "{seen}");
@@ -404,9 +412,9 @@ fn a_broadcast_reports_whether_a_killed_worker_had_begun() {
 fn a_broadcast_behind_a_stopped_handler_counts_as_hung() {
     let host = Host::new();
     let script = r#"read x; [ "$x" != s ] || [ $ZHIT_WORKER = w2 ] || kill -STOP $$; echo fine"#;
-    let all = workers(&host, 2, script);
+    let all = workers_with(&host, &SHORT_SILENCE, 2, script);
     for request in ["s", "q"] {
-        let ended = broadcast(&host, &[request]).run().code(3);
+        let ended = broadcast_with(&host, &SHORT_SILENCE, &[request]).run().code(3);
         ended.says("alpha/w1 hung: ").says("expected 2 = 1 ok + 1 hung in ");
     }
     end(all);
@@ -433,7 +441,7 @@ fn the_error_of_a_nested_broadcast_names_the_reason() {
     let mut host = Host::new();
     let zhit = env!("CARGO_BIN_EXE_zhit");
     let all = workers(&host, 2, "echo fine");
-    let asks = format!("{zhit} broadcast --interval 100ms --fold x");
+    let asks = format!("{zhit} broadcast --fold x");
     host.start_worker(&["--pool", "askers", "--", "sh", "-c", &asks]);
     host.wait_for_slots(3);
     host.client(&["--pool", "askers", "--wait", "5s", "x"])
@@ -456,7 +464,7 @@ fn the_error_of_a_nested_broadcast_names_the_reason() {
 fn worker_of_pool(host: &Host, pool: &str, script: &str) -> Process {
     let all = [
         &["worker"],
-        &QUICK[..],
+        &LONG_SILENCE[..],
         &["--grace", "0s", "--pool", pool, "--on-broadcast", script],
     ]
     .concat();

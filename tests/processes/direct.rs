@@ -20,6 +20,7 @@ use zhit::protocol::message::{
 };
 use zhit::protocol::{Attach, Attempt, HitKey, Message, Status, Term};
 
+use crate::support::cluster::{LONG_SILENCE, short_silence};
 use crate::support::host::{Ended, Host, NEVER, Process, eventually};
 use crate::support::relay::Relay;
 use crate::support::site::{Site, text};
@@ -32,9 +33,6 @@ const BODY_BYTES: usize = 64 * 1024 * 1024;
 
 /// The route fails when this much of the body has passed.
 const SOME_BYTES: u64 = 6 * 1024 * 1024;
-
-/// A short interval, so that silence is noticed soon.
-const QUICK: [&str; 2] = ["--interval", "100ms"];
 
 fn echo_host() -> Host {
     Host::serving(1, &["--builtin", "echo"])
@@ -213,7 +211,7 @@ fn a_client_that_the_next_broker_does_not_know_learns_of_its_workers_death() {
 
 /// Sends a large body to the slot and back, and makes the direct route fail meanwhile. Fails unless the whole body returns.
 fn large_body_survives(fails: impl FnOnce(&Relay)) {
-    large_body_survives_with(&[], fails);
+    large_body_survives_with(&LONG_SILENCE, fails);
 }
 
 /// The same, with these flags. With `--hit`, another client has opened the Hit.
@@ -226,7 +224,7 @@ fn large_body_survives_with(flags: &[&str], fails: impl FnOnce(&Relay)) {
     let name: Vec<&str> = opened.iter().map(|name| name.trim()).collect();
     let body = body();
     let digest = xxh3_64(&body);
-    let arguments = [&QUICK, flags, &name[..]].concat();
+    let arguments = [flags, &name[..]].concat();
     let client = host.client(&arguments).stdin(body).digest_stdout().start();
     eventually("a part of the body on the direct route", || {
         let (to_slot, to_client) = relay.forwarded_bytes();
@@ -264,12 +262,12 @@ fn a_body_continues_through_the_broker_if_its_connection_breaks() {
 
 #[test]
 fn a_body_in_a_shared_hit_continues_through_the_broker() {
-    large_body_survives_with(&["--hit"], Relay::close_and_refuse);
+    large_body_survives_with(&[&LONG_SILENCE[..], &["--hit"]].concat(), Relay::close_and_refuse);
 }
 
 #[test]
 fn a_body_continues_through_the_broker_if_its_connection_is_silent() {
-    large_body_survives(Relay::discard_all);
+    large_body_survives_with(&short_silence("5s"), Relay::discard_all);
 }
 
 #[test]

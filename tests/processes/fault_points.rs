@@ -9,14 +9,15 @@ use rustix::process::Signal;
 
 use zhit::host::Stat;
 
+use crate::support::cluster::{LONG_SILENCE, short_silence};
 use crate::support::host::{Host, Process, Start, eventually, try_signal};
 use crate::support::site::{Client, listen, text};
 
 /// A handler that writes the number of its request into a file, and then returns the request.
 const LOGS_REQUEST: &str = "echo $ZHIT_SEQ >> $ROOM/notes; cat";
 
-/// Short timeouts, so that the tests notice silent processes soon.
-const SHORT_TIMEOUTS: [&str; 4] = ["--interval", "100ms", "--patience", "500ms"];
+/// For the tests that wait until the workers vote against a stopped broker.
+const SHORT_SILENCE: [&str; 4] = short_silence("500ms");
 
 fn is_stopped(pid: u32) -> bool {
     Stat::of(pid).is_some_and(|stat| stat.state == 'T')
@@ -34,9 +35,9 @@ fn start_with_fault(host: &Host, start: Start, point: &str, fault: &str) -> Proc
 /// starts brokers.
 fn host_with_faulty_worker(point: &str, fault: &str) -> (Host, Process) {
     let mut host = Host::new();
-    host.start_worker(&[&SHORT_TIMEOUTS[..], &["--pool", "others"]].concat());
+    host.start_worker(&[&LONG_SILENCE[..], &["--pool", "others"]].concat());
     host.wait_for_slots(1);
-    let arguments = [&["worker"], &SHORT_TIMEOUTS[..], &["--", "sh", "-c", LOGS_REQUEST]].concat();
+    let arguments = [&["worker"], &LONG_SILENCE[..], &["--", "sh", "-c", LOGS_REQUEST]].concat();
     let worker = start_with_fault(&host, host.zhit(&arguments), point, fault);
     host.wait_for_slots(2);
     (host, worker)
@@ -109,7 +110,7 @@ fn a_hit_that_has_not_begun_goes_to_the_next_worker() {
     let (mut host, worker) = host_with_faulty_worker("Leased", "kill");
     let client = host.client(&["--wait", "1m", "a", "b", "c"]).start();
     assert_eq!(worker.wait().code, 137);
-    host.start_worker(&[&SHORT_TIMEOUTS[..], &["--", "sh", "-c", LOGS_REQUEST]].concat());
+    host.start_worker(&[&LONG_SILENCE[..], &["--", "sh", "-c", LOGS_REQUEST]].concat());
     client.wait().code(0).wrote("a\nb\nc\n");
     assert_eq!(logged_requests(&host), ["1", "2", "3"]);
     host.stop();
@@ -143,7 +144,7 @@ fn a_broker_that_stops_or_dies_after_taking_the_lock_is_replaced() {
             .map(|_| {
                 start_with_fault(
                     &host,
-                    host.zhit(&[&["worker"], &SHORT_TIMEOUTS[..]].concat()),
+                    host.zhit(&[&["worker"], &SHORT_SILENCE[..]].concat()),
                     "Locked",
                     fault,
                 )
@@ -166,13 +167,13 @@ fn a_broker_that_stops_or_dies_before_releasing_the_lock_is_replaced() {
         let mut host = Host::new();
         let first = start_with_fault(
             &host,
-            host.zhit(&[&["broker"], &SHORT_TIMEOUTS[..]].concat()),
+            host.zhit(&[&["broker"], &SHORT_SILENCE[..]].concat()),
             "Unlinked",
             fault,
         );
         host.wait_for("the broker", |_| true);
         for _ in 0..2 {
-            host.start_worker(&SHORT_TIMEOUTS);
+            host.start_worker(&SHORT_SILENCE);
         }
         host.wait_for_slots(2);
         assert_eq!(first.end_by(Signal::TERM).code, 137, "{fault}");
@@ -215,7 +216,7 @@ fn a_slow_broker_that_starts_to_serve_is_not_killed() {
     let host = Host::new();
     let mut broker = start_with_fault(
         &host,
-        host.zhit(&[&["broker"], &SHORT_TIMEOUTS[..]].concat()),
+        host.zhit(&[&["broker"], &SHORT_SILENCE[..]].concat()),
         "Locked",
         "stop",
     );
@@ -225,7 +226,7 @@ fn a_slow_broker_that_starts_to_serve_is_not_killed() {
     fs::remove_file(host.room().join("fault")).expect("cannot remove the mark of the broker's fault");
     let mut worker = start_with_fault(
         &host,
-        host.zhit(&[&["worker"], &SHORT_TIMEOUTS[..]].concat()),
+        host.zhit(&[&["worker"], &SHORT_SILENCE[..]].concat()),
         "Killing",
         "stop",
     );
@@ -258,17 +259,17 @@ fn a_broadcast_survives_a_broker_that_dies_at_any_point() {
         // This broker dies, and then a worker starts the next one.
         let broker = start_with_fault(
             &host,
-            host.zhit(&[&["broker"], &SHORT_TIMEOUTS[..]].concat()),
+            host.zhit(&[&["broker"], &LONG_SILENCE[..]].concat()),
             point,
             "kill",
         );
         host.wait_for("the broker", |_| true);
         for number in 1..=3 {
-            host.start_worker(&[&SHORT_TIMEOUTS[..], &["--on-broadcast", LOGS_WORKER]].concat());
+            host.start_worker(&[&LONG_SILENCE[..], &["--on-broadcast", LOGS_WORKER]].concat());
             host.wait_for_slots(number);
         }
         let ended = host
-            .zhit(&["broadcast", "--interval", "100ms", "--fold", "x"])
+            .zhit(&[&["broadcast", "--fold", "x"], &LONG_SILENCE[..]].concat())
             .run()
             .code(0);
         ended.says("expected 3 = 3 ok in ").wrote("alpha/w[1-3] (3)\n  x\n");
@@ -291,13 +292,13 @@ fn a_broadcast_reports_whether_a_dead_worker_has_run_it() {
         ),
     ] {
         let mut host = Host::new();
-        let arguments = [&SHORT_TIMEOUTS[..], &["--on-broadcast", LOGS_WORKER]].concat();
+        let arguments = [&LONG_SILENCE[..], &["--on-broadcast", LOGS_WORKER]].concat();
         host.start_worker(&arguments);
         host.wait_for_slots(1);
         let worker = start_with_fault(&host, host.zhit(&[&["worker"], &arguments[..]].concat()), point, "kill");
         host.wait_for_slots(2);
         // Only w2 gets the request, because each fault happens once, in the first process that reaches the point.
-        let arguments = ["broadcast", "--interval", "100ms", "--to", "alpha/w2", "x"];
+        let arguments = [&["broadcast", "--to", "alpha/w2", "x"], &LONG_SILENCE[..]].concat();
         let ended = host.zhit(&arguments).run().code(3);
         ended.says("expected 1 = 0 ok + 1 dead in ").says(message);
         assert_eq!(worker.wait().code, 137, "{point}");

@@ -2,15 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use serde_json::Value;
 use zhit::cli;
 
-use crate::support::host::{Ended, Host, eventually};
+use crate::support::cluster::short_silence;
+use crate::support::host::{Ended, Host, eventually, signal};
 use crate::support::manual::json_objects;
-
-/// The worker replaces a broker that hangs in less than a second.
-const WORKER: [&str; 4] = ["--interval", "100ms", "--patience", "500ms"];
 
 /// Replies with a text, with bytes that are not UTF-8, or with an error.
 const SCRIPT: &str = r"
@@ -121,24 +119,28 @@ impl Keys {
     }
 }
 
-#[test]
-fn man_pages_document_all_keys_of_json_output() {
-    let mut keys = Keys::documented();
+/// Adds the keys that `zhit ping` prints after the workers have replaced a hung broker.
+fn add_keys_of_incident(keys: &mut Keys) {
     let mut host = Host::new();
-    host.start_worker(&[&WORKER[..], &["--", "sh", "-c", SCRIPT]].concat());
+    host.start_worker(&short_silence("500ms"));
     host.wait_for_slots(1);
-
-    let broker = host.elected_broker().expect("a broker");
-    let pid = i32::try_from(broker)
-        .ok()
-        .and_then(Pid::from_raw)
-        .expect("a process ID");
-    kill_process(pid, Signal::STOP).expect("cannot stop the broker");
+    signal(host.elected_broker().expect("a broker"), Signal::STOP);
     eventually("a new broker", || {
         host.incident().filter(|incident| incident.contains("; killed; pid"))
     });
     host.wait_for_slots(1);
+    keys.add("ping", &host.zhit(&["ping", "--format", "json"]).run().code(0));
+    host.stop();
+}
 
+#[test]
+fn man_pages_document_all_keys_of_json_output() {
+    let mut keys = Keys::documented();
+    add_keys_of_incident(&mut keys);
+
+    let mut host = Host::new();
+    host.start_worker(&["--", "sh", "-c", SCRIPT]);
+    host.wait_for_slots(1);
     let replies = host.client(&["--format", "json", "text", "bytes", "other"]).run();
     keys.add("client", &replies.code(1));
     for format in ["json", "jsonl"] {

@@ -73,7 +73,7 @@ fn a_failed_test_shows_log_and_ping_of_its_host() {
 /// because the broker then knows the result.
 #[test]
 fn a_host_without_a_broker_is_unreachable() {
-    let mut cluster = Cluster::new(&["alpha", "beta"]);
+    let mut cluster = Cluster::new(&["alpha", "beta"]).with_short_silence();
     serve(&mut cluster.hosts[0], 2, "cat");
     let first = broadcast(&cluster.hosts[0], &["x"]).run().code(3);
     first.says("expected 3 = 2 ok + 1 unreachable in ");
@@ -201,7 +201,7 @@ fn both_brokers_log_that_their_layouts_differ() {
 #[test]
 fn a_host_learns_from_the_others_that_they_cannot_connect() {
     let names = ["alpha", "beta"];
-    let mut cluster = Cluster::new(&names);
+    let mut cluster = Cluster::new(&names).with_short_silence();
     let text = fs::read_to_string(&cluster.layout).expect("a layout");
     let alpha = text.lines().find(|line| line.trim().starts_with("alpha: "));
     let place = alpha.and_then(|line| line.split('"').nth(1)).expect("alpha");
@@ -225,7 +225,7 @@ fn a_host_learns_from_the_others_that_they_cannot_connect() {
 /// While another process uses its address, a broker serves its own host. It listens as soon as the address is free.
 #[test]
 fn a_host_whose_address_is_in_use_serves_its_own_clients() {
-    let mut cluster = Cluster::new(&["alpha", "beta"]);
+    let mut cluster = Cluster::new(&["alpha", "beta"]).with_short_silence();
     let text = fs::read_to_string(&cluster.layout).expect("a layout");
     let beta = text.lines().find(|line| line.trim().starts_with("beta: "));
     let place = beta.and_then(|line| line.split('"').nth(1)).expect("beta");
@@ -262,7 +262,7 @@ fn a_host_whose_address_is_in_use_serves_its_own_clients() {
 /// If the broker of a host is missing or hangs, commands ask through another host.
 #[test]
 fn commands_without_a_working_broker_ask_through_another_host() {
-    let mut cluster = Cluster::new(&["alpha", "beta", "gamma"]);
+    let mut cluster = Cluster::new(&["alpha", "beta", "gamma"]).with_short_silence();
     for host in &mut cluster.hosts[1..] {
         serve(host, 2, "echo $ZHIT_HOST");
     }
@@ -379,7 +379,7 @@ fn a_broker_finds_the_layout_of_the_worker_that_has_started_it() {
 
 #[test]
 fn ping_shows_every_host_and_any_worker_or_slot() {
-    let mut cluster = Cluster::new(&["alpha", "beta", "gamma"]);
+    let mut cluster = Cluster::new(&["alpha", "beta", "gamma"]).with_short_silence();
     for host in &mut cluster.hosts[..2] {
         serve(host, 2, "cat");
     }

@@ -22,7 +22,8 @@ fn serving(slots: u32, worker: &[&str]) -> Cluster {
 }
 
 fn open(host: &Host) -> String {
-    let opened = host.client(&["--open"]).run().code(0);
+    // A client without a request asks another host if its own does not answer within an interval.
+    let opened = host.client(&["--open", "--interval", "2s"]).run().code(0);
     opened.text().trim_end().to_owned()
 }
 
@@ -154,7 +155,7 @@ fn hits_on_other_hosts_can_be_held_used_and_closed() {
 /// The Hit is on beta, whose worker cannot watch the holder's process on alpha.
 #[test]
 fn a_hit_with_its_holder_on_another_host_survives_a_hung_broker() {
-    let mut cluster = Cluster::new(&NAMES[..2]);
+    let mut cluster = Cluster::new(&NAMES[..2]).with_short_silence();
     cluster.hosts[1].start_worker(&["--grace", "0s", "--builtin", "whoami"]);
     cluster.hosts[1].wait_for_slots(1);
     let (alpha, beta) = (&cluster.hosts[0], &cluster.hosts[1]);

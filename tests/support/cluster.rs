@@ -2,8 +2,10 @@
 #![allow(dead_code, reason = "each test program uses a part of it")]
 
 use std::fs;
+use std::io::ErrorKind;
+use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU32, Ordering};
 
 use tempfile::TempDir;
 
@@ -12,6 +14,28 @@ use super::host::{Host, eventually};
 /// The port of all brokers. Their addresses differ.
 const PORT: u16 = 7420;
 
+/// Number of networks 127.X.Y.0/24 for tests, with X and Y from 1 to 250.
+const NETWORKS: u32 = 250 * 250;
+
+/// The timing of a layout. Heartbeats are frequent, so tests are quick. A busy machine may delay them for 4 s.
+const LONG_TIMING: &str = "timing: {interval: 100ms, liveness: 40}\n";
+
+/// The timing of a layout for tests that wait until a silent host or broker is noticed.
+const SHORT_TIMING: &str = "timing: {interval: 100ms, patience: 1s}\n";
+
+/// Flags for frequent heartbeats, which a busy machine may delay for 4 s.
+pub(crate) const LONG_SILENCE: [&str; 4] = ["--interval", "100ms", "--liveness", "40"];
+
+/// Flags for a silence limit of 300 ms. Use them only if the test waits until a silent process is noticed.
+pub(crate) const fn short_silence(patience: &str) -> [&str; 4] {
+    ["--interval", "100ms", "--patience", patience]
+}
+
+/// Flags for tests that wait until a hung handler is noticed. The silence limit stays long.
+pub(crate) const fn short_patience(patience: &str) -> [&str; 6] {
+    ["--interval", "100ms", "--liveness", "40", "--patience", patience]
+}
+
 pub(crate) struct Cluster {
     pub(crate) hosts: Vec<Host>,
     pub(crate) layout: PathBuf,
@@ -19,12 +43,29 @@ pub(crate) struct Cluster {
     dir: TempDir,
 }
 
-/// Returns an address for each host that no other test uses.
+/// Returns an address for each host that no other test uses, in any process.
 pub(crate) fn addresses(names: &[&str]) -> Vec<String> {
-    static CLUSTERS: AtomicU32 = AtomicU32::new(0);
-    let (pid, cluster) = (std::process::id(), CLUSTERS.fetch_add(1, Ordering::Relaxed));
-    let own = |host| format!("127.{}.{}.{host}:{PORT}", 1 + pid % 250, 1 + cluster % 250);
+    // The search begins at the pid, so a test seldom gets the network of one that has just ended.
+    let first = std::process::id() % NETWORKS;
+    let numbers = (first..NETWORKS).chain(0..first);
+    let mut networks = numbers.map(|number| format!("127.{}.{}", 1 + number / 250, 1 + number % 250));
+    let network = networks.find(|network| reserve(network)).expect("no free network");
+    let own = |host| format!("{network}.{host}:{PORT}");
     (1..=names.len()).map(own).collect()
+}
+
+/// Reserves a network until this process exits. Returns false if a test has reserved it already. An abstract socket is the lock: all
+/// users and checkouts see it, and it leaves no file.
+fn reserve(network: &str) -> bool {
+    let name = SocketAddr::from_abstract_name(format!("zhit-test-{network}")).expect("a short name");
+    match UnixDatagram::bind_addr(&name) {
+        Ok(lock) => {
+            std::mem::forget(lock);
+            true
+        }
+        Err(error) if error.kind() == ErrorKind::AddrInUse => false,
+        Err(error) => panic!("cannot reserve the network {network}.0/24: {error}"),
+    }
 }
 
 /// Returns a layout for these hosts without keys. Each slot can have a port for clients of other hosts.
@@ -34,7 +75,7 @@ pub(crate) fn layout(names: &[&str], addresses: &[String]) -> String {
         .map(|(name, address)| format!("  {name}: {{address: \"{address}\", direct_ports: 7430-7449}}\n"))
         .collect();
     let hosts = hosts.concat();
-    format!("cluster: default\ninsecure: true\nhosts:\n{hosts}timing: {{interval: 100ms, patience: 1s}}\n")
+    format!("cluster: default\ninsecure: true\nhosts:\n{hosts}{LONG_TIMING}")
 }
 
 /// Returns the log of a host's broker. Only a broker that workers have started writes this file.
@@ -70,6 +111,14 @@ impl Cluster {
         }
         fs::write(&cluster.layout, text).expect("cannot write the layout");
         cluster
+    }
+
+    /// Shortens the silence limit to 300 ms, and the patience to 1 s. Call this before any process starts, and only if the test waits
+    /// for one of these times.
+    pub(crate) fn with_short_silence(self) -> Self {
+        let text = fs::read_to_string(&self.layout).expect("cannot read the layout");
+        fs::write(&self.layout, text.replace(LONG_TIMING, SHORT_TIMING)).expect("cannot write the layout");
+        self
     }
 
     pub(crate) fn wait_until_connected(&self) {

@@ -7,13 +7,13 @@ use rustix::process::Signal;
 use zhit::host::state::Step;
 use zhit::protocol::{Attach, HitKey, Incarnation};
 
-use super::{QUICK, SECOND, WAITS_FOR_GO};
+use super::{SECOND, SHORT_SILENCE, WAITS_FOR_GO};
 use crate::support::host::{Host, NEVER, Process, eventually, signal};
 use crate::support::pages;
 
 /// A host with this many workers, which have started the broker. The first worker runs `script` for each request.
 fn host_with_workers(workers: usize, script: &str) -> Host {
-    host_with_workers_and_times(&QUICK, workers, script)
+    host_with_workers_and_times(&SHORT_SILENCE, workers, script)
 }
 
 fn host_with_workers_and_times(timing: &[&str], workers: usize, script: &str) -> Host {
@@ -70,13 +70,13 @@ fn eight_workers_replace_a_stopped_broker_and_lose_no_hit() {
 #[test]
 fn a_held_hit_survives_a_hung_broker() {
     let script = "echo $$ > $ROOM/started; until [ -e $ROOM/go ]; do sleep 0.01; done; echo $ZHIT_SEQ";
-    let host = host_with_workers_and_times(&QUICK, 2, script);
+    let host = host_with_workers_and_times(&SHORT_SILENCE, 2, script);
     let broker = host.elected_broker().expect("a broker");
     let ask = format!(
         "{} client --interval 100ms --route broker x",
         env!("CARGO_BIN_EXE_zhit")
     );
-    let hold = [&QUICK[..], &["--route", "broker", "--hold", "--", "sh", "-c"]].concat();
+    let hold = [&SHORT_SILENCE[..], &["--route", "broker", "--hold", "--", "sh", "-c"]].concat();
     let holder = host.client(&hold).arg(format!("{ask} && {ask}")).start();
     host.wait_for_file("started");
     signal(broker, Signal::STOP);

@@ -4,7 +4,8 @@ use std::io::Write as _;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::{HANGS_IN_THE_SECOND, QUICK, WAITS_FOR_GO};
+use super::{HANGS_IN_THE_SECOND, SHORT_SILENCE, WAITS_FOR_GO};
+use crate::support::cluster::LONG_SILENCE;
 use crate::support::host::Host;
 
 #[test]
@@ -145,8 +146,8 @@ fn a_body_survives_killed_brokers() {
 
 #[test]
 fn a_client_without_broker_and_worker_reports_what_ran() {
-    let mut host = Host::with_script(1, &QUICK, HANGS_IN_THE_SECOND);
-    let arguments = [&QUICK[..], &["--ttl", "1s", "a", "b"]].concat();
+    let mut host = Host::with_script(1, &LONG_SILENCE, HANGS_IN_THE_SECOND);
+    let arguments = [&SHORT_SILENCE[..], &["--ttl", "1s", "a", "b"]].concat();
     let mut client = host.client(&arguments).start();
     client.wait_for_stdout(2);
     host.wait_for_file("hangs");

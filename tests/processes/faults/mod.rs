@@ -13,6 +13,8 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
+use crate::support::cluster::short_silence;
+
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Answers the first request, and hangs in the second.
@@ -24,8 +26,8 @@ const WAITS_FOR_GO: &str = "echo $$ > $ROOM/started; until [ -e $ROOM/go ]; do s
 /// Ignores SIGTERM, and never ends by itself.
 const IGNORES_SIGTERM: &str = "trap '' TERM; echo $$ > $ROOM/started; while :; do sleep 0.05; done";
 
-/// Short times, so that a silent process is noticed soon.
-const QUICK: [&str; 4] = ["--interval", "100ms", "--patience", "500ms"];
+/// For the tests that wait until a silent process is noticed.
+const SHORT_SILENCE: [&str; 4] = short_silence("500ms");
 
 /// The signals that ask a process to end, with the exit codes that belong to them.
 const END_SIGNALS: [(Signal, i32); 2] = [(Signal::INT, 130), (Signal::TERM, 143)];

@@ -2,16 +2,20 @@
 
 use rustix::process::Signal;
 
-use super::{QUICK, SECOND, WAITS_FOR_GO};
+use super::{SECOND, SHORT_SILENCE, WAITS_FOR_GO};
+use crate::support::cluster::short_patience;
 use crate::support::host::{Host, signal};
+
+/// For the tests about handlers, in which no process of zhit is silent.
+const SHORT_PATIENCE: [&str; 6] = short_patience("500ms");
 
 #[test]
 fn a_client_warns_about_a_silent_worker_and_waits() {
     let mut host = Host::new();
-    host.start_broker(&QUICK);
-    host.start_worker(&[&QUICK[..], &["--", "sh", "-c", WAITS_FOR_GO]].concat());
+    host.start_broker(&SHORT_SILENCE);
+    host.start_worker(&[&SHORT_SILENCE[..], &["--", "sh", "-c", WAITS_FOR_GO]].concat());
     host.wait_for_slots(1);
-    let mut client = host.client(&[&QUICK[..], &["x"]].concat()).start();
+    let mut client = host.client(&[&SHORT_SILENCE[..], &["x"]].concat()).start();
     host.wait_for_file("started");
     // The slot has sent its first message to the client before it answers this ping. Both pass the broker, in order.
     host.zhit(&["ping", "alpha/w1/1"]).run().code(0);
@@ -26,8 +30,8 @@ fn a_client_warns_about_a_silent_worker_and_waits() {
 
 #[test]
 fn a_client_warns_about_a_stopped_handler_and_waits() {
-    let host = Host::with_script(1, &QUICK, WAITS_FOR_GO);
-    let mut client = host.client(&[&QUICK[..], &["x"]].concat()).start();
+    let host = Host::with_script(1, &SHORT_PATIENCE, WAITS_FOR_GO);
+    let mut client = host.client(&[&SHORT_PATIENCE[..], &["x"]].concat()).start();
     let handler = host.wait_for_file("started");
     signal(handler.parse().expect("a pid"), Signal::STOP);
     client.wait_for_stderr("the handler on alpha/w1/1 was stopped");
@@ -51,8 +55,8 @@ fn a_client_warns_about_a_stopped_handler_and_waits() {
 #[test]
 fn ping_shows_a_stopped_idle_worker_as_silent_and_its_slots_as_not_idle() {
     let mut host = Host::new();
-    host.start_broker(&QUICK);
-    host.start_worker(&[&QUICK[..], &["--slots", "2", "--builtin", "echo"]].concat());
+    host.start_broker(&SHORT_SILENCE);
+    host.start_worker(&[&SHORT_SILENCE[..], &["--slots", "2", "--builtin", "echo"]].concat());
     host.wait_for_slots(2);
     host.worker().signal(Signal::STOP);
     host.wait_for("its silence", |pong| pong.workers.iter().all(|worker| worker.silent));
@@ -73,11 +77,11 @@ fn ping_shows_a_stopped_idle_worker_as_silent_and_its_slots_as_not_idle() {
 #[test]
 fn a_stopped_worker_is_shown_as_hung_and_gets_no_hit() {
     let mut host = Host::new();
-    host.start_broker(&QUICK);
-    let script = [&QUICK[..], &["--slots", "2", "--", "sh", "-c", WAITS_FOR_GO]].concat();
+    host.start_broker(&SHORT_SILENCE);
+    let script = [&SHORT_SILENCE[..], &["--slots", "2", "--", "sh", "-c", WAITS_FOR_GO]].concat();
     host.start_worker(&script);
     host.wait_for_slots(2);
-    let first = host.client(&[&QUICK[..], &["x"]].concat()).start();
+    let first = host.client(&[&SHORT_SILENCE[..], &["x"]].concat()).start();
     host.wait_for_file("started");
     host.worker().signal(Signal::STOP);
     host.wait_for("the hung slot", |pong| {
@@ -102,8 +106,8 @@ fn a_stopped_worker_is_shown_as_hung_and_gets_no_hit() {
 /// A handler may compute for longer than the patience, without any output.
 #[test]
 fn a_slow_handler_is_not_hung() {
-    let host = Host::with_script(1, &QUICK, WAITS_FOR_GO);
-    let client = host.client(&[&QUICK[..], &["x"]].concat()).start();
+    let host = Host::with_script(1, &SHORT_PATIENCE, WAITS_FOR_GO);
+    let client = host.client(&[&SHORT_PATIENCE[..], &["x"]].concat()).start();
     host.wait_for_file("started");
     let started_at = zhit::host::clock::now();
     host.wait_for("more than the patience without a hung slot", |pong| {

@@ -2,11 +2,14 @@
 
 use rustix::process::Signal;
 
+use crate::support::cluster::short_patience;
 use crate::support::host::{Ended, Host, eventually};
 use crate::support::site::{Client, Site, server, text};
 
-/// The worker soon notices that its server hangs.
-const QUICK: [&str; 5] = ["--interval", "100ms", "--patience", "300ms", "--broadcast-to-server"];
+/// Flags of a worker that soon notices that its server hangs.
+fn impatient() -> Vec<&'static str> {
+    [&short_patience("300ms")[..], &["--broadcast-to-server"]].concat()
+}
 
 fn broadcast(host: &Host, request: &str) -> Ended {
     host.zhit(&["broadcast", request]).run()
@@ -51,7 +54,7 @@ fn all_server_processes_answer_while_all_slots_are_busy() {
 
 #[test]
 fn a_broadcast_names_servers_that_fail_or_hang_and_replaces_none() {
-    let mut site = Site::new(1, &QUICK, &[]);
+    let mut site = Site::new(1, &impatient(), &[]);
     let mut client = site.connect();
     let pid = text(client.ask(b"i"));
     let fails = |request, code, why: &str| {
@@ -83,7 +86,7 @@ fn a_broadcast_names_servers_that_fail_or_hang_and_replaces_none() {
 
 #[test]
 fn a_broadcast_reports_how_a_server_has_ended() {
-    let site = Site::new(1, &QUICK, &[]);
+    let site = Site::new(1, &["--broadcast-to-server"], &[]);
     let pid = text(site.connect().ask(b"i"));
     let died = format!("alpha/w1 failed: exit 3: the server (pid {pid}) has ended (exit 3)");
     broadcast(&site.host, "x").code(1).says(&died);
@@ -103,7 +106,13 @@ fn a_broadcast_does_not_wait_for_a_new_server_while_the_old_one_serves() {
         host.room().display(),
         server()
     );
-    host.start_worker(&[&QUICK[..], &["--grace", "1s", "--server", "--", "sh", "-c", &script]].concat());
+    host.start_worker(
+        &[
+            &impatient()[..],
+            &["--grace", "1s", "--server", "--", "sh", "-c", &script],
+        ]
+        .concat(),
+    );
     host.client(&["i"]).run().code(0);
     host.worker().signal(Signal::HUP);
     host.worker()
@@ -116,7 +125,12 @@ fn a_broadcast_does_not_wait_for_a_new_server_while_the_old_one_serves() {
 #[test]
 fn a_server_without_a_thread_for_broadcasts_is_not_replaced() {
     let mut host = Host::new();
-    let worker = [&["worker"], &QUICK[..], &["--grace", "1s", "--server", "--", server()]].concat();
+    let worker = [
+        &["worker"],
+        &impatient()[..],
+        &["--grace", "1s", "--server", "--", server()],
+    ]
+    .concat();
     let worker = host.zhit(&worker).env("ALONE", "1").start();
     host.add_worker(worker);
     host.wait_for_slots(1);

@@ -74,7 +74,17 @@ fn frames_have_the_bytes_that_the_documentation_shows() {
     let mut blocks = blocks.filter(|(_, text)| text.starts_with("client  45 "));
     let (_, shown) = blocks.next().expect("a conversation on the page");
     let server = compile("cc", "tests/processes/sockets/frames.c", &[]);
-    let worker = ["--pool", "digits", "--interval", "50ms", "--server", "--", &server];
+    let worker = [
+        "--pool",
+        "digits",
+        "--interval",
+        "50ms",
+        "--liveness",
+        "80",
+        "--server",
+        "--",
+        &server,
+    ];
     let site = Site::of(Host::serving(1, &worker), &["--pool", "digits"]);
     let mut types = play(&mut connect(&site.path()), shown);
 

@@ -6,6 +6,7 @@ use std::os::unix::fs::symlink;
 use rustix::process::Signal;
 use zhit::protocol::message::ServerState;
 
+use crate::support::cluster::short_patience;
 use crate::support::host::{AMPLE, Host, NEVER, eventually};
 use crate::support::site::{Reply, Site, compile, server, text};
 
@@ -66,7 +67,7 @@ fn a_new_version_that_never_reads_does_not_replace_the_old_one() {
         symlink(program, &command).expect("a link");
     };
     install(server());
-    let timing = ["--interval", "100ms", "--patience", "300ms"];
+    let timing = short_patience("300ms");
     host.start_worker(&[&timing, &["--server", "--", command.to_str().expect("a path")][..]].concat());
     let mut site = Site::of(host, &[]);
     let before = text(site.connect().ask(b"i"));

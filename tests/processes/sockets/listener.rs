@@ -79,7 +79,16 @@ fn errors_name_servers_that_do_not_answer() {
         "closes each connection at once",
     );
     // This server never accepts a connection.
-    let timing = ["--grace", "200ms", "--interval", "50ms", "--patience", "50ms"];
+    let timing = [
+        "--grace",
+        "200ms",
+        "--interval",
+        "50ms",
+        "--liveness",
+        "80",
+        "--patience",
+        "50ms",
+    ];
     assert_error(
         &[&timing, &["--server", "--", "sleep", "60"][..]].concat(),
         "20s",

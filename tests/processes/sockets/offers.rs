@@ -6,8 +6,12 @@ use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, prlimit};
 use zhit::host::state::BrokerFile;
 use zhit::host::{Stat, Workers, remove_state_file};
 
+use crate::support::cluster::{short_patience, short_silence};
 use crate::support::host::{AMPLE, Host, Process, eventually, try_signal, wait_until_idle};
 use crate::support::site::{Client, Reply, Site, server, text};
+
+/// Several of these intervals pass while a test keeps a worker stopped. The silence limit stays long.
+const SHORT_INTERVAL: [&str; 4] = ["--interval", "50ms", "--liveness", "80"];
 
 /// Number of leases that the broker has recorded.
 fn leases(site: &Site) -> usize {
@@ -76,7 +80,7 @@ fn pages_that_follow_each_other_share_a_line_until_none_comes() {
 /// The worker notices this by connections that the server does not accept, and an old line is not one of these.
 #[test]
 fn a_page_on_an_old_line_outlives_a_stopped_server() {
-    let site = Site::new(1, &["--interval", "100ms", "--patience", "500ms"], &[]);
+    let site = Site::new(1, &short_patience("500ms"), &[]);
     let server = page_on_old_line(&site);
     site.host.wait_for_slots(1);
     try_signal(server, Signal::STOP);
@@ -173,7 +177,7 @@ fn replace_worker_of_page(site: &mut Site, before: impl FnOnce(&mut Process)) {
 /// Each dead worker leaves a state file, and the next one has the same number.
 #[test]
 fn a_page_that_a_dead_worker_has_not_begun_gets_another_slot() {
-    let mut site = Site::new(1, &[], &["--interval", "50ms"]);
+    let mut site = Site::new(1, &[], &SHORT_INTERVAL);
     for _ in 0..5 {
         replace_worker_of_page(&mut site, |_| {});
     }
@@ -182,7 +186,7 @@ fn a_page_that_a_dead_worker_has_not_begun_gets_another_slot() {
 
 #[test]
 fn a_listener_watches_a_worker_as_soon_as_a_descriptor_is_free() {
-    let mut site = Site::new(1, &[], &["--interval", "50ms"]);
+    let mut site = Site::new(1, &[], &SHORT_INTERVAL);
     replace_worker_of_page(&mut site, |_| {});
     site.host.wait_for_slots(1);
     site.host.take_worker().end_by(Signal::KILL);
@@ -207,7 +211,7 @@ fn a_listener_watches_a_worker_as_soon_as_a_descriptor_is_free() {
 /// The process and its number stay the same, but the worker has a new state file.
 #[test]
 fn a_page_outlives_a_worker_that_has_registered_anew() {
-    let mut site = Site::new(1, &[], &["--interval", "50ms"]);
+    let mut site = Site::new(1, &[], &SHORT_INTERVAL);
     drop(page_without_lease(&site));
     let dir = site.host.open_dir();
     let member = Workers::with_file(&dir).expect("the workers")[0];
@@ -221,7 +225,7 @@ fn a_page_outlives_a_worker_that_has_registered_anew() {
 
 #[test]
 fn a_listener_that_exits_waits_for_pages_that_have_not_begun() {
-    let mut site = Site::new(1, &[], &["--interval", "50ms"]);
+    let mut site = Site::new(1, &[], &SHORT_INTERVAL);
     replace_worker_of_page(&mut site, |listener| {
         listener.signal(Signal::TERM);
         listener.wait_for_stderr("may finish within");
@@ -255,7 +259,7 @@ fn the_bytes_of_a_client_that_has_left_outlive_its_worker() {
 /// The connection waits in the worker, which does not run.
 #[test]
 fn a_page_that_is_passed_to_a_stopped_worker_ends_at_its_deadline() {
-    let quick = ["--interval", "100ms", "--patience", "300ms"];
+    let quick = short_silence("300ms");
     let listener = [&quick[..], &["--timeout", AMPLE, "--wait", AMPLE]].concat();
     let mut site = Site::new(1, &quick, &listener);
     // A younger broker does not say that it does not know a Hit.
@@ -272,7 +276,7 @@ fn a_page_that_is_passed_to_a_stopped_worker_ends_at_its_deadline() {
 /// The listener has dropped the beginning of the request, and the worker has the connection, too.
 #[test]
 fn a_worker_that_goes_on_never_gets_the_rest_of_a_request() {
-    let quick = ["--interval", "100ms", "--patience", "300ms"];
+    let quick = short_silence("300ms");
     let listener = [&quick[..], &["--timeout", AMPLE, "--wait", AMPLE]].concat();
     let mut site = Site::new(1, &quick, &listener);
     let mut page = eventually("a page at the stopped worker", || {

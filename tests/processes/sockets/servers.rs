@@ -175,7 +175,7 @@ fn an_idle_hit_ends_and_a_silent_connection_has_no_slot() {
 
 #[test]
 fn progress_reaches_the_client() {
-    let site = Site::new(1, &["--interval", "50ms"], &[]);
+    let site = Site::new(1, &["--interval", "50ms", "--liveness", "80"], &[]);
     let mut client = site.connect();
     client.send(b"p");
     assert_eq!(client.progress(), (3, 10, "half".to_owned()));

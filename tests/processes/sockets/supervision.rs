@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use rustix::process::{Pid, Signal, kill_process};
 use zhit::protocol::message::ServerState;
 
+use crate::support::cluster::{short_patience, short_silence};
 use crate::support::host::{AMPLE, Host, eventually, stop_process};
 use crate::support::site::{Client, Reply, Site, server, text};
 
@@ -53,7 +54,7 @@ fn pages_avoid_workers_whose_server_does_not_work() {
 fn a_slow_server_is_reported_and_not_killed() {
     let mut host = Host::new();
     let script = r#"until [ -e "$ROOM/go" ]; do sleep 0.05; done; exec "$0""#;
-    let timing = ["--interval", "100ms", "--patience", "300ms"];
+    let timing = short_patience("300ms");
     host.start_worker(&[&timing, &["--server", "--", "sh", "-c", script, server()][..]].concat());
     host.worker().wait_for_stderr("has taken no connection for 300ms");
     host.zhit(&["ping"]).run().code(3);
@@ -108,7 +109,7 @@ fn a_page_that_a_dead_server_has_not_taken_moves_to_another_worker() {
 /// With `--record`, the requests pass the worker, which cannot end them.
 #[test]
 fn a_page_of_a_stopped_worker_ends_at_its_deadline() {
-    let quick = ["--interval", "100ms", "--patience", "300ms"];
+    let quick = short_silence("300ms");
     let mut host = Host::new();
     let room = host.room();
     let record = ["--record", room.to_str().expect("a path")];
@@ -131,7 +132,7 @@ fn a_page_of_a_stopped_worker_ends_at_its_deadline() {
 /// Hits that it has taken go on when it does. The new server gets the others.
 #[test]
 fn a_server_that_takes_no_more_connections_is_replaced() {
-    let mut site = Site::new(4, &["--interval", "100ms", "--patience", "300ms"], &[]);
+    let mut site = Site::new(4, &short_patience("300ms"), &[]);
     let mut taken = site.connect();
     let before = text(taken.ask(b"i"));
     let process = stop_server(&before);
