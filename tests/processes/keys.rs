@@ -17,7 +17,7 @@ use zhit::protocol::mesh::{Greeting, Relay};
 use zhit::protocol::message::{Disconnect, Ping};
 
 use crate::support::cluster::Cluster;
-use crate::support::host::{AMPLE, Host, NEVER, eventually, peak_kib, wait_until_idle};
+use crate::support::host::{AMPLE, Host, NEVER, assert_sleeping, eventually, peak_kib};
 use crate::support::samples::{Sample, samples};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -579,7 +579,7 @@ fn a_guest_that_never_reads_does_not_fill_the_brokers_memory() {
     peer.ask(&question, 2);
     let before = peak_kib(broker);
     (0..QUESTIONS).for_each(|_| peer.send(&question));
-    wait_until_idle(&[broker]);
+    assert_sleeping(&[broker]);
     let more = peak_kib(broker) - before;
     assert!(more < 4 * 1024, "{more} KiB more");
     web.client(&["--wait", "10s", "x"]).run().code(0).quiet();
@@ -604,7 +604,7 @@ fn a_stopped_guest_gets_all_replies_when_it_continues() {
     let mut client = start.start();
     client.wait_for_stdout(1);
     client.signal(Signal::STOP);
-    wait_until_idle(&[broker, worker]);
+    assert_sleeping(&[broker, worker]);
     client.signal(Signal::CONT);
     // On a busy machine, this takes a minute. So only a pause is a failure.
     for part in 1..=8 {

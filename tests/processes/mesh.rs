@@ -8,7 +8,7 @@ use std::path::Path;
 use rustix::process::Signal;
 
 use crate::support::cluster::{Cluster, addresses, broker_log, layout};
-use crate::support::host::{Host, NEVER, Process, Start, eventually, signal, wait_until_idle};
+use crate::support::host::{Host, NEVER, Process, Start, assert_sleeping, eventually, signal};
 
 /// Starts hosts with this many workers each, which run `script` for a broadcast. Waits until the brokers know each other.
 fn serving(names: &[&str], workers: u32, script: &str) -> Cluster {
@@ -480,7 +480,7 @@ fn survive_idle_connections<T>(connect: impl Fn(&Host) -> Vec<T>) {
     // With its first Hit, the slot creates its own socket.
     host.client(&["--wait", "30s", "x"]).run().code(0);
     let idle = connect(host);
-    wait_until_idle(&pids);
+    assert_sleeping(&pids);
     assert!(host.worker().is_running() && host.elected_broker() == Some(pids[1]));
     drop(idle);
     host.client(&["--wait", "30s", "y"]).run().code(0).wrote("y\n");

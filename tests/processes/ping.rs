@@ -2,7 +2,7 @@
 
 use rustix::process::Signal;
 
-use crate::support::host::{AMPLE, Host, NEVER, wait_until_idle};
+use crate::support::host::{AMPLE, Host, NEVER, wait_until_asleep};
 
 /// A broker that dies loses questions. The next one starts only when its worker continues.
 #[test]
@@ -13,10 +13,11 @@ fn pings_wait_for_the_next_broker() {
     series.wait_for_stdout(1000);
     host.worker().signal(Signal::STOP);
     host.broker().signal(Signal::STOP);
-    wait_until_idle(&[series.pid()]);
+    // The series asks each millisecond, so it sleeps longer only while it waits for an answer.
+    wait_until_asleep(&[series.pid()]);
     host.take_broker().end_by(Signal::KILL);
     let single = host.zhit(&["ping", "--wait", NEVER]).start();
-    wait_until_idle(&[single.pid()]);
+    wait_until_asleep(&[single.pid()]);
     host.worker().signal(Signal::CONT);
     single.wait().code(0);
     let next = host.elected_broker().expect("a broker");

@@ -23,7 +23,8 @@ use zhit::protocol::message::{Ping, Pong};
 pub(crate) use ended::Ended;
 #[allow(unused_imports, reason = "each test program uses a part of it")]
 pub(crate) use process::{
-    AMPLE, NEVER, Process, Start, cpu_ticks, eventually, peak_kib, signal, stop_process, try_signal, wait_until_idle,
+    AMPLE, NEVER, Process, Start, assert_sleeping, eventually, peak_kib, signal, stop_process, try_signal,
+    wait_until_asleep,
 };
 
 /// The name of the host, unless a test chooses another one.

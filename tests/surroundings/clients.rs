@@ -3,11 +3,13 @@
 mod calls;
 
 use std::fs;
-use std::net::{TcpListener, TcpStream};
+use std::net::{Ipv4Addr, SocketAddrV4, TcpStream};
 use std::process::Command;
 use std::sync::OnceLock;
 
 use libtest_mimic::Trial;
+use rustix::net::sockopt::set_socket_reuseaddr;
+use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, getsockname, socket_with};
 use rustix::process::Signal;
 
 use crate::support::host::{Ended, Host, Process, Start, eventually, signal};
@@ -182,13 +184,15 @@ pub(crate) fn assert_reports(ended: &Ended, outcome: &str, reason: &str) {
     );
 }
 
-/// A port that no program uses now.
-pub(crate) fn free_port() -> u16 {
-    let socket = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let port = socket.local_addr().expect("a port").port();
-    // Closing is not enough: while another test starts a process, that process has a copy of the descriptor.
-    rustix::net::shutdown(&socket, rustix::net::Shutdown::Both).expect("an open port");
-    port
+/// Reserves a port of 127.0.0.1 until this process exits. The kernel gives it to no other program, but a server that names it can
+/// listen there with `SO_REUSEADDR`.
+pub(crate) fn reserve_port() -> u16 {
+    let socket = socket_with(AddressFamily::INET, SocketType::STREAM, SocketFlags::CLOEXEC, None).expect("a socket");
+    set_socket_reuseaddr(&socket, true).expect("an option");
+    bind(&socket, &SocketAddrV4::new(Ipv4Addr::LOCALHOST, 0)).expect("a port");
+    let address = getsockname(&socket).expect("an address");
+    std::mem::forget(socket);
+    SocketAddrV4::try_from(address).expect("an IP address").port()
 }
 
 /// C99, C11 and C++17.
@@ -399,7 +403,7 @@ struct Web {
 
 impl Web {
     fn start(host: &Host) -> Self {
-        let port = free_port();
+        let port = reserve_port();
         let path = host.room().join("page.sock");
         let path = path.to_str().expect("a path");
         let (program, port_text) = (example("web/app.py"), port.to_string());

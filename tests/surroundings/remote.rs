@@ -11,7 +11,7 @@ use libtest_mimic::Trial;
 use rustix::net::{AddressFamily, SocketType, bind, getsockname, socket};
 use rustix::process::Signal;
 
-use crate::clients::{CLIENTS, TCL, assert_reports, command, example, free_port};
+use crate::clients::{CLIENTS, TCL, assert_reports, command, example, reserve_port};
 use crate::support::host::{Ended, Host, Process, Start};
 use crate::support::site::{compile, server};
 use crate::{named, test};
@@ -87,7 +87,7 @@ impl Remote {
 
     /// Starts a listener, and returns its port.
     fn listen(&mut self, options: &[&str]) -> u16 {
-        let port = free_port();
+        let port = reserve_port();
         let address = format!("127.0.0.1:{port}");
         let mut listener = self.host.client(&[&["--listen", &address], options].concat()).start();
         listener.wait_for_stderr("is a Hit");

@@ -7,7 +7,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use zhit::protocol::limits::GRACE;
 
 use super::{END_SIGNALS, WAITS_FOR_GO};
-use crate::support::host::{Host, Process, eventually, wait_until_idle};
+use crate::support::host::{Host, Process, eventually, wait_until_asleep};
 
 /// Fails unless each signal ends a client, its handler and its Hit before any timeout.
 #[track_caller]
@@ -68,13 +68,14 @@ fn a_client_whose_request_runs_ends() {
 #[test]
 fn a_client_whose_output_is_not_read_ends() {
     signals_end(
-        Host::with_script(1, &[], "echo $$ > $ROOM/started; cat /dev/zero"),
+        Host::with_script(1, &[], "echo $$ > $ROOM/started; exec cat /dev/zero"),
         |host| {
             let client = host.patient_client(&["x"]).leave_stdout_unread().start();
             let pid = host.wait_for_file("started");
             std::fs::remove_file(host.room().join("started")).expect("the file was seen");
-            // When the credit is used up, the writes of client and handler block.
-            wait_until_idle(&[client.pid(), pid.parse().expect("a pid")]);
+            // The handler always has more to write. So all four processes sleep only when the credit is used up.
+            let pong = eventually("an answer of the broker", || host.pong_now());
+            wait_until_asleep(&[client.pid(), pong.pid, pong.workers[0].pid, pid.parse().expect("a pid")]);
             client
         },
     );

@@ -26,7 +26,7 @@ mod under_load;
 use std::fs;
 
 use crate::support::cluster::Cluster;
-use crate::support::host::{Host, wait_until_idle};
+use crate::support::host::{Host, assert_sleeping};
 use crate::support::site::{Client, Reply, Site, listen, server, text};
 
 #[test]
@@ -243,11 +243,11 @@ fn a_listener_sleeps_while_hits_of_another_host_ask_nothing() {
         for client in &mut clients {
             assert!(text(client.ask(b"t")).ends_with(&format!("request {request}")));
         }
-        wait_until_idle(&[listener.pid()]);
+        assert_sleeping(&[listener.pid()]);
     }
     drop(clients);
     cluster.hosts[1].wait_for_slots(8);
-    wait_until_idle(&[listener.pid()]);
+    assert_sleeping(&[listener.pid()]);
     listener.end_by(rustix::process::Signal::TERM).code(0);
     cluster.stop();
 }

@@ -7,7 +7,7 @@ use zhit::host::state::BrokerFile;
 use zhit::host::{Stat, Workers, remove_state_file};
 
 use crate::support::cluster::{short_patience, short_silence};
-use crate::support::host::{AMPLE, Host, Process, eventually, try_signal, wait_until_idle};
+use crate::support::host::{AMPLE, Host, Process, eventually, try_signal, wait_until_asleep};
 use crate::support::site::{Client, Reply, Site, server, text};
 
 /// Several of these intervals pass while a test keeps a worker stopped. The silence limit stays long.
@@ -17,13 +17,6 @@ const SHORT_INTERVAL: [&str; 4] = ["--interval", "50ms", "--liveness", "80"];
 fn leases(site: &Site) -> usize {
     let file = BrokerFile::find(&site.host.open_dir()).expect("a runtime directory");
     file.expect("a broker").leases().0.len()
-}
-
-/// Waits until a listener has read all messages of slots.
-fn wait_until_asleep(listener: &Process) {
-    eventually("the listener waits for clients", || {
-        Stat::of(listener.pid()).filter(|stat| stat.state == 'S')
-    });
 }
 
 /// Makes pages until one gets its slot without a lease. Returns its client, whose Hit is still open.
@@ -109,10 +102,10 @@ fn a_page_gets_an_idle_worker_although_a_busy_one_has_offered_a_slot() {
         site.host.wait_for("an idle worker", |pong| {
             pong.workers.iter().any(|worker| worker.busy == 0)
         });
-        wait_until_asleep(&site.listener);
+        wait_until_asleep(&[site.listener.pid()]);
         drop(burst);
         site.host.wait_for_slots(8);
-        wait_until_asleep(&site.listener);
+        wait_until_asleep(&[site.listener.pid()]);
         let mut long = site.connect();
         let busy = text(long.ask(b"i"));
         site.host
@@ -148,7 +141,7 @@ fn a_page_for_the_slot_of_a_replaced_worker_gets_another_one() {
     // From its first Hit on, the new slot takes connections of listeners.
     site.host.client(&["t"]).run().code(0);
     site.listener.signal(Signal::CONT);
-    wait_until_asleep(&site.listener);
+    wait_until_asleep(&[site.listener.pid()]);
     assert!(text(site.connect().ask(b"t")).ends_with("request 1"));
     site.stop();
 }
@@ -192,7 +185,7 @@ fn a_listener_watches_a_worker_as_soon_as_a_descriptor_is_free() {
     site.host.take_worker().end_by(Signal::KILL);
     site.host.start_worker(&["--grace", "1s", "--server", "--", server()]);
     site.host.wait_for_slots(1);
-    wait_until_idle(&[site.listener.pid()]);
+    wait_until_asleep(&[site.listener.pid()]);
     // There is room for the connection of one client.
     let is_free = |number: &u64| fs::read_link(format!("/proc/{}/fd/{number}", site.listener.pid())).is_err();
     let free = (0..10_000).find(is_free).expect("a number");
@@ -249,7 +242,7 @@ fn the_bytes_of_a_client_that_has_left_outlive_its_worker() {
     site.host.wait_for_slots(1);
     site.host.worker().signal(Signal::STOP);
     site.connect().write_raw(b"the last words\n");
-    wait_until_idle(&[site.listener.pid()]);
+    wait_until_asleep(&[site.listener.pid()]);
     site.host.take_worker().end_by(Signal::KILL);
     site.host.start_worker(&worker);
     assert!(site.host.wait_for_file("got").ends_with("the last words"));

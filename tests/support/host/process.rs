@@ -7,7 +7,7 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
-use zhit::host::{Stat, clock};
+use zhit::host::clock;
 use zhit::protocol::Moment;
 
 use super::capture::{Captured, closed_pipe, full_pipe};
@@ -375,20 +375,44 @@ pub(crate) fn peak_kib(pid: u32) -> u64 {
         .expect("cannot read VmHWM of a running process")
 }
 
-/// Returns the processor time that a process has used, in ticks of 10 ms.
-pub(crate) fn cpu_ticks(pid: u32) -> u64 {
-    Stat::of(pid).map_or(0, |stat| (stat.user_ms + stat.system_ms) / 10)
+/// Returns how often each thread of these processes has left a processor; `None`: a thread runs, or waits for a processor or a disk.
+fn switches_if_asleep(pids: &[u32]) -> Option<Vec<String>> {
+    let mut switches = Vec::new();
+    for pid in pids {
+        for task in fs::read_dir(format!("/proc/{pid}/task")).expect("a running process") {
+            let status = fs::read_to_string(task.ok()?.path().join("status")).ok()?;
+            if !status.contains("\nState:\tS") {
+                return None;
+            }
+            let counts = status.lines().filter(|line| line.contains("ctxt_switches:"));
+            switches.extend(counts.map(str::to_owned));
+        }
+    }
+    Some(switches)
 }
 
-/// Waits until these processes use no processor time any more.
+/// Waits until no thread of these processes has woken up from one check to the next. Then they have handled all input that reached
+/// them before the call. A thread that waits for a processor does not sleep, so a busy machine only delays the result.
 #[track_caller]
-pub(crate) fn wait_until_idle(pids: &[u32]) {
-    let (mut before, mut same) = (0, 0);
-    eventually("idle processes", || {
-        let used = pids.iter().map(|pid| cpu_ticks(*pid)).sum();
-        same = if used == before { same + 1 } else { 0 };
-        before = used;
-        (same >= 25).then_some(())
+pub(crate) fn wait_until_asleep(pids: &[u32]) {
+    wait_for_quiet_pauses(pids, 1);
+}
+
+/// Fails if one of these processes spins. They may wake up for their timers.
+#[track_caller]
+pub(crate) fn assert_sleeping(pids: &[u32]) {
+    wait_for_quiet_pauses(pids, 20);
+}
+
+/// Waits until all threads have slept through this many pauses between two checks.
+#[track_caller]
+fn wait_for_quiet_pauses(pids: &[u32], count: u32) {
+    let (mut before, mut quiet) = (None, 0);
+    eventually("sleeping processes", || {
+        let switches = switches_if_asleep(pids);
+        quiet += u32::from(switches.is_some() && switches == before);
+        before = switches;
+        (quiet == count).then_some(())
     });
 }
 
