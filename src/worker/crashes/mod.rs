@@ -154,7 +154,11 @@ impl CrashReports {
         let mut hits = self.hits_of(pid);
         if !exit.status.is_ok() {
             let ended = self.file.just_ended(pid, JUST_ENDED);
-            hits.extend(ended.map(|(number, hit)| (self.slot(number), hit)));
+            for (number, hit) in ended {
+                // The slot may have ended this Hit since its record was read above.
+                hits.retain(|(_, served)| served.hit != hit.hit);
+                hits.push((self.slot(number), hit));
+            }
         }
         self.memories().remove(&pid);
         if !is_crash && (asked || hits.is_empty()) {

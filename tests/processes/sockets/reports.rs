@@ -29,8 +29,10 @@ fn a_crash_after_the_last_request_is_traced_to_its_page() {
     let ended = format!("the server (pid {pid}) has ended (signal 6); see the report");
     site.host.worker().wait_for_stderr(&ended);
     let report = site.host.runtime_dir().join(format!("crashes/w1-{pid}.zhit.txt"));
+    // An empty line follows the Hits.
+    let report = wait_for_text(&report, "\n\n");
     // The worker may notice the end of the process first. Then the slot still has the Hit.
-    wait_for_text(&report, " after request 1 of Hit");
+    assert!(report.contains(" after request 1 of Hit"), "{report}");
     stop(site);
 }
 

@@ -271,7 +271,8 @@ impl Hit {
         self.idle_since = since;
         self.begin_streams_of_caller(answered + 1);
         (self.started, self.answered) = (answered, answered);
-        out.extend([Step::Started(started), Step::Answered(answered)].map(Action::Record));
+        // In the other order, a crash report that reads the record between the two steps would name an answered request as running.
+        out.extend([Step::Answered(answered), Step::Started(started)].map(Action::Record));
     }
 
     /// A connection to the slot's own socket has ended. If it was the client's, the client gets its bytes through the

@@ -1,4 +1,5 @@
 use super::*;
+use crate::host::state::{HitStage, WorkerFile, WorkerInfo};
 use crate::protocol::message::{KeepAlive, Opened, Ping, Released};
 use crate::session::{Config, Session};
 
@@ -226,6 +227,32 @@ fn a_request_that_has_waited_for_the_server_began_when_it_arrived() {
     bench.slot.on_direct(now, Peer::SAME_THREAD, &request, &mut bench.out);
     bench.flush();
     assert_eq!(bench.hit().running(), Some((1, arrived_at, [0, 0])));
+}
+
+/// If a server crashes, its report reads the record while the slot ends the loan.
+#[test]
+fn the_record_never_shows_an_answered_request_of_a_loan_as_running() {
+    let mut bench = Bench::serving();
+    bench.pass_client();
+    // During a loan, the record does not know the requests.
+    let mut actions = std::mem::take(&mut bench.out);
+    actions.push(Action::Record(Step::Started(u64::MAX)));
+    let now = bench.now;
+    bench.hit().continue_after([1, 1], now, None, &mut actions);
+    let info = WorkerInfo {
+        slots: 1,
+        pool: String::new(),
+        votes: true,
+    };
+    let record = WorkerFile::in_memory(Incarnation(1), &info).slot(1);
+    let shown = || record.served().map(|hit| (hit.stage, hit.request));
+    for action in actions {
+        if let Action::Record(step) = action {
+            record.write(step);
+            assert_ne!(shown(), Some((HitStage::Runs, 1)), "after {step:?}");
+        }
+    }
+    assert_eq!(shown(), Some((HitStage::Waits, 1)));
 }
 
 /// Otherwise the next OPEN of the client could reach the broker before the end of this lease.
