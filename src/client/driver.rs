@@ -13,7 +13,7 @@ use crate::protocol::limits::MESSAGES_PER_TURN_MAX;
 use crate::protocol::route::Route;
 use crate::session::{Outbox, Session};
 
-/// A client waits at least this long for an answer, even with `--wait 0s`. A running broker answers sooner.
+/// A client waits at least this long for an answer, even with `--wait 0s`. A running broker usually answers sooner.
 pub(super) const WAIT_MIN: Duration = Duration::from_millis(250);
 
 /// The connections to brokers that a session can use.

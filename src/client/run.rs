@@ -54,10 +54,9 @@ struct Client {
 
 /// Runs the client, prints all messages, and returns the exit code.
 pub fn run(options: ClientOptions, dealer: Dealer, home: &host::Place, stop: &Stop) -> Result<Exit, Failure> {
-    let started_at = clock::now();
     let waker = Waker::new()?;
     stop.register(&waker);
-    let mut client = Client::new(started_at, options, dealer, home, &waker)?;
+    let mut client = Client::new(options, dealer, home, &waker)?;
     let exit = client.run(stop, &waker);
     if client.driver.session.outcome() == Some(&Outcome::Abandoned) {
         // If this fails, the slot ends the Hit after its ttl.
@@ -66,20 +65,33 @@ pub fn run(options: ClientOptions, dealer: Dealer, home: &host::Place, stop: &St
     exit
 }
 
+/// Waits until the broker accepts the connection, or a signal arrives. On a busy machine, that can take longer than [`WAIT_MIN`], and a
+/// client with `--wait 0s` would report that no broker runs.
+fn wait_for_connection(broker: &mut BrokerClient, waker: &Waker, until: Moment) -> Result<(), Failure> {
+    while clock::now() < until {
+        let mut poll = Poll::new();
+        let (woken, key) = (poll.fd(waker, Interest::READ), broker.watch(&mut poll));
+        let ready = poll.wait(Some(until.since(clock::now())))?;
+        if broker.has_connected(&ready, key) || broker.has_route() || ready.readable(woken) {
+            break;
+        }
+    }
+    Ok(())
+}
+
 impl Client {
-    fn new(
-        started_at: Moment,
-        options: ClientOptions,
-        dealer: Dealer,
-        home: &host::Place,
-        waker: &Waker,
-    ) -> Result<Self, Failure> {
+    fn new(options: ClientOptions, dealer: Dealer, home: &host::Place, waker: &Waker) -> Result<Self, Failure> {
+        let mut started_at = clock::now();
         let (place, timing, mut hit) = (options.place, options.timing, options.hit);
         let silence_max = timing.interval * timing.liveness;
         // Create this first, because libzmq connects in the background.
         let mut broker = BrokerClient::new(dealer, home, &place.host, &options.others, silence_max)?;
         if !place.is_given {
             broker.follow_host();
+        }
+        if hit.wait.is_some_and(|wait| wait < WAIT_MIN) && matches!(host::broker_of(home), Ok(Some(_))) {
+            wait_for_connection(&mut broker, waker, started_at + silence_max)?;
+            started_at = clock::now();
         }
         let is_exact = options.input == Input::Stdin;
         let replay = match &options.input {

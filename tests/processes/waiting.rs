@@ -4,7 +4,7 @@ use rustix::process::Signal;
 use zhit::host::clock;
 use zhit::protocol::limits::WAIT;
 
-use crate::support::host::{Host, eventually};
+use crate::support::host::{Host, eventually, wait_until_asleep};
 
 #[test]
 fn a_client_without_a_broker_exits_with_code_4() {
@@ -82,11 +82,22 @@ fn by_default_a_client_waits_5s_for_a_worker_or_broker() {
 #[test]
 fn a_client_that_does_not_wait_still_gets_an_idle_slot() {
     let host = Host::serving(1, &[]);
-    // The client gives the broker a quarter of a second to answer, and a busy machine sometimes needs longer.
-    eventually("a slot without a wait", || {
-        let ended = host.client(&["--wait", "0s", "x"]).run();
-        (ended.code == 0 && ended.text() == "World\n").then_some(())
-    });
+    host.client(&["--wait", "0s", "x"]).run().code(0).wrote("World\n");
+    host.stop();
+}
+
+/// On a busy machine, the broker may not run for a while.
+#[test]
+fn a_client_that_does_not_wait_gets_an_idle_slot_from_a_slow_broker() {
+    // With this liveness, worker and client wait for the broker for longer than the test lasts.
+    let mut host = Host::serving(1, &["--liveness", "100"]);
+    host.broker().signal(Signal::STOP);
+    let client = host.client(&["--liveness", "100", "--wait", "0s", "x"]).start();
+    wait_until_asleep(&[client.pid()]);
+    // The broker stays stopped for longer than the shortest wait of a client.
+    host.client(&["--wait", "500ms", "x"]).run().code(4);
+    host.broker().signal(Signal::CONT);
+    client.wait().code(0).quiet().wrote("World\n");
     host.stop();
 }
 
