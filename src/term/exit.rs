@@ -118,23 +118,19 @@ impl Exit {
 mod tests {
     use super::*;
 
+    /// The numbers come from the source of `code`, where the compiler demands an arm for each variant.
     #[test]
     fn the_table_lists_every_code_in_order() {
-        let all = [
-            Exit::Success,
-            Exit::HandlerFailed,
-            Exit::Usage,
-            Exit::Incomplete,
-            Exit::NoBroker,
-            Exit::NoSlot,
-            Exit::Lost,
-            Exit::Refused,
-            Exit::Deadline,
-        ];
-        let codes: Vec<String> = all.iter().map(|exit| exit.code().to_string()).collect();
-        let table: Vec<&str> = Exit::TABLE.iter().map(|(code, _)| *code).collect();
-        assert_eq!(table.split_last().map(|(last, rest)| (*last, rest.to_vec())), {
-            Some(("128+n", codes.iter().map(String::as_str).collect()))
+        let (_, rest) = include_str!("exit.rs").split_once("fn code(self) -> u8 {").unwrap();
+        let (body, _) = rest.split_once("\n    }\n").unwrap();
+        let arms = body.lines().filter_map(|line| line.trim().split_once(" => "));
+        let codes = arms.filter_map(|(variant, code)| match variant {
+            "Self::Signal(number)" => Some("128+n"),
+            // The command chooses this code.
+            "Self::Command(code)" => None,
+            _ => Some(code.trim_end_matches(',')),
         });
+        assert_eq!(codes.collect::<Vec<_>>(), Exit::TABLE.map(|(code, _)| code));
+        assert_eq!(Exit::Signal(2).code(), 128 + 2);
     }
 }

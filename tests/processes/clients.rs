@@ -4,13 +4,26 @@ use std::fs;
 use std::time::Duration;
 
 use rustix::process::Signal;
+use zhit::host::clock;
 
 use crate::support::cluster::Cluster;
-use crate::support::host::Host;
+use crate::support::host::{Ended, Host, Process};
 
 const SECOND: Duration = Duration::from_secs(1);
 
 const WAITS_FOR_GO: &str = "echo started > $ROOM/started; until [ -e $ROOM/go ]; do sleep 0.01; done; cat";
+
+/// Fails unless a queued client exits after its `--wait 2s`. The upper limit counts from the call, because a busy machine delays the
+/// start of a process much more than its timers.
+#[track_caller]
+fn exits_after_two_seconds(client: Process) -> Ended {
+    let queued_at = clock::now();
+    let ended = client.wait();
+    let (waited, took) = (clock::now().since(queued_at), ended.took);
+    assert!(took >= 2 * SECOND, "the client gave up after {took:?}");
+    assert!(waited < 3 * SECOND, "the client waited for {waited:?}");
+    ended
+}
 
 #[test]
 fn a_client_with_a_short_ttl_keeps_its_place_in_the_queue() {
@@ -18,9 +31,11 @@ fn a_client_with_a_short_ttl_keeps_its_place_in_the_queue() {
     let first = host.client(&["a"]).start();
     host.wait_for_file("started");
     let hasty = host.client(&["--ttl", "500ms", "--wait", "20s", "b"]).start();
+    host.wait_for("a client in the queue", |pong| pong.queued == 1);
     // This client leaves the queue after its `--wait`, not after its ttl.
-    let ended = host.client(&["--ttl", "500ms", "--wait", "2s", "c"]).run().code(5);
-    ended.says("1 of 1 are leased").within(3 * SECOND);
+    let last = host.client(&["--ttl", "500ms", "--wait", "2s", "c"]).start();
+    host.wait_for("both clients in the queue", |pong| pong.queued == 2);
+    exits_after_two_seconds(last).code(5).says("1 of 1 are leased");
     host.make_file("go");
     first.wait().code(0).wrote("a\n");
     hasty.wait().code(0).wrote("b\n").quiet();
@@ -34,7 +49,7 @@ fn a_queued_client_reports_that_nothing_ran_if_its_broker_exits() {
     let client = host.client(&["--wait", "2s", "x"]).start();
     host.wait_for("the client in the queue", |pong| pong.queued == 1);
     host.take_broker().end_by(Signal::TERM).code(0);
-    let ended = client.wait().code(5).wrote("").within(3 * SECOND);
+    let ended = exits_after_two_seconds(client).code(5).wrote("");
     ended.says("this host's broker has exited, and no other has replaced it");
     host.stop();
 }

@@ -61,6 +61,10 @@ const READ_HEALTH: &str = "until exec 3<>/dev/tcp/127.0.0.1/9420; do :; done 2>/
 const OPEN_HIT: &str =
     "zhit worker --builtin echo & zhit ping --wait-ready 20s >/dev/null; zhit client --open >/dev/null
     hit=$(zhit ping --hits | awk 'NR == 2 {print $1}'); zhit() { command zhit \"${@/1933f5b764407117/$hit}\"; }";
+/// Prints the first line of the view before and after another worker has started.
+const WATCH_NEW_WORKER: &str = "until grep -m1 '1 slot:' shown >&3; do :; done
+    zhit worker --slots 2 --builtin echo &
+    until grep -m1 '3 slots: 3 idle' shown >&3; do :; done";
 const FOUR_SLOTS: &str = "until zhit ping 2>/dev/null | grep '4 slots'; do :; done; printf 'b\\na\\n' | zhit client";
 
 const CASES: &[Case] = &[
@@ -101,8 +105,8 @@ const CASES: &[Case] = &[
     serves(
         "zhit ping --watch",
         ECHO_TO_FILE,
-        "until grep -A1 POOL shown >&3; do :; done",
-        "\ndefault      1     1     0        0 ",
+        WATCH_NEW_WORKER,
+        "default: 1 host, 1 slot: 1 idle, 0 busy; 0 waiting\ndefault: 1 host, 3 slots: 3 idle, 0 busy; 0 waiting\n",
     ),
     ends("zhit broadcast stats", WEB, "alpha/w"),
     ends(

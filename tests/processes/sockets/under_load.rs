@@ -1,14 +1,16 @@
 //! While many pages run, single ones hang, are cancelled or stay idle, and servers are replaced. The others notice nothing.
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::path::Path;
 use std::sync::Mutex;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 
 use rustix::process::Signal;
+use zhit::host::Stat;
 
-use crate::support::host::{AMPLE, eventually};
-use crate::support::site::{Client, Reply, Site, listen, text};
+use crate::support::host::{AMPLE, Host, eventually};
+use crate::support::site::{Client, Reply, Site, listen, server, text};
 
 const CLIENTS: u32 = 8;
 
@@ -43,17 +45,44 @@ fn each_sighup_replaces_the_server_and_disturbs_no_page() {
     under_load(&site.path(), |servers| {
         eventually("the first server", || (servers() == 1).then_some(()));
         for expected in 2..=4 {
+            let old = text(site.connect().ask(b"i")).parse().expect("a pid");
             site.host.worker().signal(Signal::HUP);
             eventually("one more server", || (servers() == expected).then_some(()));
+            eventually("the end of the old server", || Stat::of(old).is_none().then_some(()));
         }
     });
     site.host.wait_for_slots(CLIENTS);
     site.stop();
 }
 
+/// Writes a layout whose server is replaced after 200 Hits, and has this `VERSION` in its environment. Returns its path.
+fn write_layout(host: &Host, version: u32) -> String {
+    let handler = format!("{{server: [env, VERSION={version}, '{}'], max_hits: 200}}", server());
+    let layout = format!("cluster: default\npools:\n  default: {{handler: {handler}}}\n");
+    let path = host.room().join("layout.yaml");
+    fs::write(&path, layout).expect("a layout");
+    path.to_str().expect("a path").to_owned()
+}
+
+/// Returns the `VERSION` of the server that gets the next page.
+fn version(site: &Site) -> u32 {
+    // The server runs as long as it has this page.
+    let mut page = site.connect();
+    let variables = fs::read(format!("/proc/{}/environ", text(page.ask(b"i")))).expect("a server");
+    let variables = String::from_utf8_lossy(&variables);
+    let mut variables = variables.split('\0');
+    let version = variables.find_map(|one| one.strip_prefix("VERSION=")?.parse().ok());
+    version.expect("a version")
+}
+
 #[test]
 fn trouble_with_one_page_disturbs_no_other() {
-    let mut site = Site::new(CLIENTS + 2, &["--max-hits", "200"], &[]);
+    let mut host = Host::new();
+    let (layout, slots) = (write_layout(&host, 1), (CLIENTS + 2).to_string());
+    host.start_worker(&["--layout", &layout, "--slots", &slots, "--grace", "1s"]);
+    host.wait_for_slots(CLIENTS + 2);
+    let mut site = Site::of(host, &[]);
+    write_layout(&site.host, 2);
     let strict = listen(&site.host, "strict", &["--idle", AMPLE]);
     under_load(&site.path(), |servers| {
         let wait_for_servers = |why: &str| {
@@ -83,8 +112,11 @@ fn trouble_with_one_page_disturbs_no_other() {
         let over = idle.over();
         assert_eq!((over.code, over.answered, over.maybe), (124, 1, 1), "{over:?}");
 
+        assert_eq!(version(&site), 1, "only SIGHUP applies the new layout");
         site.host.worker().signal(Signal::HUP);
-        wait_for_servers("new servers after --max-hits, also during a reload");
+        eventually("the new version", || (version(&site) == 2).then_some(()));
+        wait_for_servers("new servers after --max-hits, also after a reload");
+        assert_eq!(version(&site), 2);
     });
     site.host.wait_for_slots(CLIENTS + 2);
     strict.end_by(Signal::TERM).code(0);
