@@ -11,10 +11,10 @@ use libtest_mimic::Trial;
 use rustix::net::{AddressFamily, SocketType, bind, getsockname, socket};
 use rustix::process::Signal;
 
+use crate::clients::probes::{probed, probed_test};
 use crate::clients::{CLIENTS, TCL, assert_reports, command, example, reserve_port};
 use crate::support::host::{Ended, Host, Process, Start};
 use crate::support::site::{compile, server};
-use crate::{named, test};
 
 /// Makes CAs, two of which differ only in their keys, and certificates of version 3. Each `.pem` file has a certificate and its key. The
 /// `.pfx` files have an old encryption, because mono and old versions of Windows know no other.
@@ -45,14 +45,16 @@ pub(crate) fn trials() -> Vec<Trial> {
     remote
         .map(|(language, program, source)| {
             let name = format!("remote::the_{language}_client_finds_a_listener_that_works");
-            named(name, &[program, "openssl"], move || {
+            let tls = (program == "php").then_some("php-openssl");
+            let needs: Vec<_> = [program, "openssl"].into_iter().chain(tls).collect();
+            probed(name, &needs, move || {
                 client_finds_a_listener_that_works(program, source);
             })
         })
         .chain([
-            test(&["python3", "php", "node"], pages_in_three_languages_share_a_session),
-            test(
-                &[TCL, "mono", "mcs", "openssl"],
+            probed_test(&["python3", "php", "node"], pages_in_three_languages_share_a_session),
+            probed_test(
+                &[TCL, "System.Web", "openssl"],
                 a_page_of_iis_counts_words_with_the_tcl_library,
             ),
         ])

@@ -9,7 +9,7 @@ use libtest_mimic::Trial;
 use rustix::process::Signal;
 
 use super::example;
-use crate::named;
+use super::probes::probed;
 use crate::support::host::{Host, signal};
 
 const PAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/surroundings/clients");
@@ -26,7 +26,7 @@ const LANGUAGES: [(&str, &[&str], &str); 5] = [
     ),
     (
         "mono",
-        &["mcs", "mono"],
+        &["mono"],
         "mcs -langversion:5 -main:Calls -out:calls.exe $CLIENTS/Zhit.cs $PAGES/Calls.cs && mono calls.exe $ADDRESS",
     ),
 ];
@@ -34,7 +34,7 @@ const LANGUAGES: [(&str, &[&str], &str); 5] = [
 pub(super) fn trials() -> impl Iterator<Item = Trial> {
     LANGUAGES.into_iter().map(|(language, programs, script)| {
         let name = format!("clients::calls_are_whole_and_get_their_own_replies_in_{language}");
-        named(name, programs, move || {
+        probed(name, programs, move || {
             let host = Host::new();
             let script = format!("IFS=; cd $ROOM && {script}");
             let page = host.run_program("bash", &["-c", &script]);

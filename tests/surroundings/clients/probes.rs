@@ -1,0 +1,99 @@
+//! Finds programs that are installed only in part, such as Java without its compiler.
+//!
+//! No probe uses a file of zhit. So a fault in zhit or its examples still fails a test.
+
+use std::process::Command;
+
+use libtest_mimic::Trial;
+
+use super::TCL;
+use crate::{missing, path_of, prepared};
+
+/// A need, what the tests use of it, and a script that fails without that. The script runs in an empty directory.
+const PROBES: [(&str, &str, &str); 13] = [
+    (
+        "java",
+        "Java with its compiler and Unix sockets",
+        "echo 'class P { java.net.UnixDomainSocketAddress a; public static void main(String[] w) {} }' > P.java && java P.java",
+    ),
+    (
+        "javac",
+        "javac and java with Unix sockets",
+        "echo 'class P { java.net.UnixDomainSocketAddress a; public static void main(String[] w) {} }' > P.java && javac P.java && java -cp . P",
+    ),
+    (
+        "dotnet",
+        "the SDK of .NET 10 or later",
+        "HOME=$PWD DOTNET_CLI_TELEMETRY_OPTOUT=1 dotnet --list-sdks | grep -E '^[1-9][0-9]+[.]'",
+    ),
+    (
+        "mono",
+        "mono with mcs and System.Core",
+        "echo 'class P { static void Main() { System.Linq.Enumerable.Range(0, 1); } }' > P.cs && mcs P.cs && mono P.exe",
+    ),
+    (
+        "System.Web",
+        "mono with System.Web",
+        "echo 'class P { static void Main() { new System.Web.HttpCookie(\"a\"); } }' > P.cs && mcs -r:System.Web.dll P.cs && mono P.exe",
+    ),
+    (
+        "php",
+        "PHP 8 or later",
+        "php -r 'exit(PHP_MAJOR_VERSION >= 8 ? 0 : 1);'",
+    ),
+    (
+        "php-openssl",
+        "PHP with the extension openssl",
+        "php -r 'exit(extension_loaded(\"openssl\") ? 0 : 1);'",
+    ),
+    ("python3", "Python with the module ssl", "python3 -c 'import ssl'"),
+    (
+        "venv",
+        "Python with the module venv",
+        "python3 -m venv --without-pip env",
+    ),
+    (
+        "curl",
+        "curl 7.84 or later",
+        "{ echo 7.84; curl --version | awk 'NR == 1 {print $2}'; } | sort -CV && curl --version",
+    ),
+    (
+        TCL,
+        "the header and the library of Tcl",
+        "printf '#include <tcl.h>\\nint main(void) { return !Tcl_CreateInterp(); }' | cc -I/usr/include/tcl -x c - -ltcl",
+    ),
+    // On Debian, psql is a script that looks for an installed client.
+    ("psql", "a client of PostgreSQL", "psql --version"),
+    (
+        "postgres",
+        "a server of PostgreSQL; for root also setpriv and the user postgres",
+        "ls /usr/lib/postgresql/*/bin/initdb /usr/lib/postgresql/*/bin/postgres && { [ $(id -u) != 0 ] || { id postgres && command -v setpriv; }; }",
+    ),
+];
+
+/// A test that is ignored unless all its needs work. A need is a name in [`PROBES`], or one that [`missing`] knows.
+pub(crate) fn probed(name: impl Into<String>, needs: &[&'static str], run: impl FnOnce() + Send + 'static) -> Trial {
+    let needs = needs.to_vec();
+    prepared(name, move || needs.into_iter().try_for_each(probe), |()| run())
+}
+
+/// The same, with the name of the test's function.
+pub(crate) fn probed_test<F: FnOnce() + Send + 'static>(needs: &[&'static str], run: F) -> Trial {
+    probed(path_of::<F>(), needs, run)
+}
+
+/// Returns the reason if a need is not met.
+fn probe(need: &str) -> Result<(), String> {
+    let Some((_, what, script)) = PROBES.iter().find(|(name, ..)| *name == need) else {
+        return missing(need).map_or(Ok(()), Err);
+    };
+    let dir = tempfile::tempdir().expect("a directory");
+    let tried = Command::new("sh").args(["-c", script]).current_dir(&dir).output();
+    let tried = tried.expect("sh starts");
+    if tried.status.success() {
+        return Ok(());
+    }
+    let error = String::from_utf8_lossy(&tried.stderr);
+    let cause = error.lines().next().map(|line| format!(" ({line})"));
+    Err(format!("needs {what}{}", cause.unwrap_or_default()))
+}
