@@ -34,6 +34,12 @@ impl Site {
         Self { cluster }
     }
 
+    /// The same, for tests that wait for the silence limit.
+    fn with_short_silence() -> Self {
+        let cluster = Self::new().cluster.with_short_silence();
+        Self { cluster }
+    }
+
     /// A machine outside the cluster, and its public key.
     fn guest(&self, name: &str) -> (Host, String) {
         let host = Host::of_cluster(name, &self.cluster.layout, None);
@@ -75,7 +81,7 @@ fn key_of(host: &Host) -> PathBuf {
 
 #[test]
 fn guests_may_do_what_the_layout_allows_and_unknown_keys_nothing() {
-    let mut site = Site::new();
+    let mut site = Site::with_short_silence();
     let [(web, web_key), (ann, ann_key), (eve, _)] = ["web", "ann", "eve"].map(|name| site.guest(name));
     site.change(|layout| {
         let web = format!("  web: {{key: {web_key}, pools: [render], hits: 1}}\n");
@@ -127,7 +133,7 @@ fn guests_may_do_what_the_layout_allows_and_unknown_keys_nothing() {
 /// A web server with an entry under `access`. It has no worker, and so no broker.
 #[test]
 fn a_guest_needs_no_broker_and_uses_all_hosts() {
-    let mut site = Site::new();
+    let mut site = Site::with_short_silence();
     let (web, web_key) = site.guest("web");
     site.change(|layout| format!("{layout}access:\n  web: {{key: {web_key}, pools: [default]}}\n"));
     for host in &mut site.cluster.hosts {
