@@ -17,7 +17,7 @@ const PAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/surroundings/cli
 /// A language, its programs, and the script that runs its page. The script has the variables `CLIENTS`, `PAGES` and `ADDRESS`.
 const LANGUAGES: [(&str, &[&str], &str); 5] = [
     ("python", &["python3"], "python3 $PAGES/calls.py $ADDRESS"),
-    ("php", &["php"], "php $PAGES/calls.php $ADDRESS"),
+    ("php", &["php", "php-pcntl"], "php $PAGES/calls.php $ADDRESS"),
     ("node", &["node"], "node $PAGES/calls.mjs $ADDRESS"),
     (
         "java",

@@ -10,7 +10,7 @@ use super::TCL;
 use crate::{missing, path_of, prepared};
 
 /// A need, what the tests use of it, and a script that fails without that. The script runs in an empty directory.
-const PROBES: [(&str, &str, &str); 13] = [
+const PROBES: [(&str, &str, &str); 14] = [
     (
         "java",
         "Java with its compiler and Unix sockets",
@@ -45,6 +45,11 @@ const PROBES: [(&str, &str, &str); 13] = [
         "php-openssl",
         "PHP with the extension openssl",
         "php -r 'exit(extension_loaded(\"openssl\") ? 0 : 1);'",
+    ),
+    (
+        "php-pcntl",
+        "PHP with the extension pcntl",
+        "php -r 'exit(function_exists(\"pcntl_fork\") ? 0 : 1);'",
     ),
     ("python3", "Python with the module ssl", "python3 -c 'import ssl'"),
     (
