@@ -17,7 +17,7 @@ use zhit::protocol::mesh::{Greeting, Relay};
 use zhit::protocol::message::{Disconnect, Ping};
 
 use crate::support::cluster::Cluster;
-use crate::support::host::{AMPLE, Host, NEVER, eventually, peak_kib, wait_until_idle};
+use crate::support::host::{AMPLE, Host, NEVER, assert_sleeping, eventually, peak_kib};
 use crate::support::samples::{Sample, samples};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -31,6 +31,12 @@ impl Site {
     /// The hosts, without processes.
     fn new() -> Self {
         let cluster = Cluster::with_keys(&["alpha", "beta"]);
+        Self { cluster }
+    }
+
+    /// The same, for tests that wait for the silence limit.
+    fn with_short_silence() -> Self {
+        let cluster = Self::new().cluster.with_short_silence();
         Self { cluster }
     }
 
@@ -75,7 +81,7 @@ fn key_of(host: &Host) -> PathBuf {
 
 #[test]
 fn guests_may_do_what_the_layout_allows_and_unknown_keys_nothing() {
-    let mut site = Site::new();
+    let mut site = Site::with_short_silence();
     let [(web, web_key), (ann, ann_key), (eve, _)] = ["web", "ann", "eve"].map(|name| site.guest(name));
     site.change(|layout| {
         let web = format!("  web: {{key: {web_key}, pools: [render], hits: 1}}\n");
@@ -127,7 +133,7 @@ fn guests_may_do_what_the_layout_allows_and_unknown_keys_nothing() {
 /// A web server with an entry under `access`. It has no worker, and so no broker.
 #[test]
 fn a_guest_needs_no_broker_and_uses_all_hosts() {
-    let mut site = Site::new();
+    let mut site = Site::with_short_silence();
     let (web, web_key) = site.guest("web");
     site.change(|layout| format!("{layout}access:\n  web: {{key: {web_key}, pools: [default]}}\n"));
     for host in &mut site.cluster.hosts {
@@ -579,7 +585,7 @@ fn a_guest_that_never_reads_does_not_fill_the_brokers_memory() {
     peer.ask(&question, 2);
     let before = peak_kib(broker);
     (0..QUESTIONS).for_each(|_| peer.send(&question));
-    wait_until_idle(&[broker]);
+    assert_sleeping(&[broker]);
     let more = peak_kib(broker) - before;
     assert!(more < 4 * 1024, "{more} KiB more");
     web.client(&["--wait", "10s", "x"]).run().code(0).quiet();
@@ -604,7 +610,7 @@ fn a_stopped_guest_gets_all_replies_when_it_continues() {
     let mut client = start.start();
     client.wait_for_stdout(1);
     client.signal(Signal::STOP);
-    wait_until_idle(&[broker, worker]);
+    assert_sleeping(&[broker, worker]);
     client.signal(Signal::CONT);
     // On a busy machine, this takes a minute. So only a pause is a failure.
     for part in 1..=8 {

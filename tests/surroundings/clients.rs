@@ -1,15 +1,19 @@
 //! The clients and servers in examples/, each in its language.
 
 mod calls;
+pub(crate) mod probes;
 
 use std::fs;
-use std::net::{TcpListener, TcpStream};
+use std::net::{Ipv4Addr, SocketAddrV4, TcpStream};
 use std::process::Command;
 use std::sync::OnceLock;
 
 use harness::Test;
+use rustix::net::sockopt::set_socket_reuseaddr;
+use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, getsockname, socket_with};
 use rustix::process::Signal;
 
+use self::probes::{probed, probed_test};
 use crate::support::host::{Ended, Host, Process, Start, eventually, signal};
 use crate::support::site::{Client, Reply, Site, compile, listen, text};
 use crate::{named, test};
@@ -73,13 +77,13 @@ pub(crate) fn trials() -> Vec<Test> {
     let clients = CLIENTS.into_iter().filter(|(language, ..)| *language != "mono");
     let clients = clients.map(|(language, program, source)| {
         let name = format!("clients::the_{language}_client_distinguishes_all_outcomes");
-        named(name, &[program], move || {
+        probed(name, &[program], move || {
             client_distinguishes_all_outcomes(program, source);
         })
     });
     let options = OPTIONS.map(|(program, flag, script)| {
         let name = format!("clients::a_page_can_choose_options_in_{program}");
-        named(name, &[program], move || page_can_choose_options(program, flag, script))
+        probed(name, &[program], move || page_can_choose_options(program, flag, script))
     });
     let compilers = [
         ("gcc", GCC_WARNINGS),
@@ -109,9 +113,9 @@ pub(crate) fn trials() -> Vec<Test> {
         ),
         test(&["python3"], a_server_in_python_forgets_a_hit_that_ends_in_a_request),
         test(&["python3"], a_page_outlives_a_server_in_python_that_dies_in_open),
-        test(&["java"], a_server_in_java_inherits_its_socket_as_descriptor_0),
+        probed_test(&["java"], a_server_in_java_inherits_its_socket_as_descriptor_0),
         test(&[], a_library_that_leaks_is_replaced_after_max_hits),
-        test(
+        probed_test(
             &[TCL, "curl", "python3"],
             pages_of_a_threaded_web_server_ask_the_tcl_library,
         ),
@@ -182,13 +186,15 @@ pub(crate) fn assert_reports(ended: &Ended, outcome: &str, reason: &str) {
     );
 }
 
-/// A port that no program uses now.
-pub(crate) fn free_port() -> u16 {
-    let socket = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let port = socket.local_addr().expect("a port").port();
-    // Closing is not enough: while another test starts a process, that process has a copy of the descriptor.
-    rustix::net::shutdown(&socket, rustix::net::Shutdown::Both).expect("an open port");
-    port
+/// Reserves a port of 127.0.0.1 until this process exits. The kernel gives it to no other program, but a server that names it can
+/// listen there with `SO_REUSEADDR`.
+pub(crate) fn reserve_port() -> u16 {
+    let socket = socket_with(AddressFamily::INET, SocketType::STREAM, SocketFlags::CLOEXEC, None).expect("a socket");
+    set_socket_reuseaddr(&socket, true).expect("an option");
+    bind(&socket, &SocketAddrV4::new(Ipv4Addr::LOCALHOST, 0)).expect("a port");
+    let address = getsockname(&socket).expect("an address");
+    std::mem::forget(socket);
+    SocketAddrV4::try_from(address).expect("an IP address").port()
 }
 
 /// C99, C11 and C++17.
@@ -399,7 +405,7 @@ struct Web {
 
 impl Web {
     fn start(host: &Host) -> Self {
-        let port = free_port();
+        let port = reserve_port();
         let path = host.room().join("page.sock");
         let path = path.to_str().expect("a path");
         let (program, port_text) = (example("web/app.py"), port.to_string());

@@ -11,10 +11,10 @@ use harness::Test;
 use rustix::net::{AddressFamily, SocketType, bind, getsockname, socket};
 use rustix::process::Signal;
 
-use crate::clients::{CLIENTS, TCL, assert_reports, command, example, free_port};
+use crate::clients::probes::{probed, probed_test};
+use crate::clients::{CLIENTS, TCL, assert_reports, command, example, reserve_port};
 use crate::support::host::{Ended, Host, Process, Start};
 use crate::support::site::{compile, server};
-use crate::{named, test};
 
 /// Makes CAs, two of which differ only in their keys, and certificates of version 3. Each `.pem` file has a certificate and its key. The
 /// `.pfx` files have an old encryption, because mono and old versions of Windows know no other.
@@ -45,14 +45,16 @@ pub(crate) fn trials() -> Vec<Test> {
     remote
         .map(|(language, program, source)| {
             let name = format!("remote::the_{language}_client_finds_a_listener_that_works");
-            named(name, &[program, "openssl"], move || {
+            let tls = (program == "php").then_some("php-openssl");
+            let needs: Vec<_> = [program, "openssl"].into_iter().chain(tls).collect();
+            probed(name, &needs, move || {
                 client_finds_a_listener_that_works(program, source);
             })
         })
         .chain([
-            test(&["python3", "php", "node"], pages_in_three_languages_share_a_session),
-            test(
-                &[TCL, "mono", "mcs", "openssl"],
+            probed_test(&["python3", "php", "node"], pages_in_three_languages_share_a_session),
+            probed_test(
+                &[TCL, "System.Web", "openssl"],
                 a_page_of_iis_counts_words_with_the_tcl_library,
             ),
         ])
@@ -87,7 +89,7 @@ impl Remote {
 
     /// Starts a listener, and returns its port.
     fn listen(&mut self, options: &[&str]) -> u16 {
-        let port = free_port();
+        let port = reserve_port();
         let address = format!("127.0.0.1:{port}");
         let mut listener = self.host.client(&[&["--listen", &address], options].concat()).start();
         listener.wait_for_stderr("is a Hit");
