@@ -5,8 +5,8 @@ pub(crate) mod probes;
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddrV4, TcpStream};
+use std::path::Path;
 use std::process::Command;
-use std::sync::OnceLock;
 
 use harness::Test;
 use rustix::net::sockopt::set_socket_reuseaddr;
@@ -139,7 +139,7 @@ pub(crate) fn command(program: &str, source: &str) -> Vec<String> {
         "cc" => vec![compile(program, &format!("examples/{source}"), &[])],
         "dotnet" => vec![program.to_owned(), dotnet(source)],
         "mono" => {
-            let compiled = format!("{}/mono-{}.exe", env!("CARGO_TARGET_TMPDIR"), std::process::id());
+            let compiled = format!("{}/client.exe", std::env::temp_dir().display());
             // The C# of .NET Framework.
             let words = ["-langversion:5", &format!("-out:{compiled}"), &example(source)];
             Start::new("mcs", &words).run().code(0).quiet();
@@ -149,11 +149,9 @@ pub(crate) fn command(program: &str, source: &str) -> Vec<String> {
     }
 }
 
-/// Compiles a program for .NET at the first call. Returns its path.
+/// Compiles a program for .NET. Returns its path.
 fn dotnet(source: &str) -> String {
-    static PROGRAM: OnceLock<String> = OnceLock::new();
-    let compile = || {
-        let directory = format!("{}/dotnet", env!("CARGO_TARGET_TMPDIR"));
+    let compile = |directory: &Path| {
         let options = [
             "PublishAot=false",
             "UseAppHost=false",
@@ -162,7 +160,8 @@ fn dotnet(source: &str) -> String {
         ];
         let mut command = Command::new("dotnet");
         command
-            .args(["build", "--disable-build-servers", "-o", &directory, &example(source)])
+            .args(["build", "--disable-build-servers", &example(source), "-o"])
+            .arg(directory)
             .args(options.map(|option| format!("--property:{option}")))
             // The compiler writes into the home directory, and would send statistics to its makers.
             .env("HOME", env!("CARGO_TARGET_TMPDIR"))
@@ -171,9 +170,10 @@ fn dotnet(source: &str) -> String {
         let built = command.output().expect("dotnet starts");
         let output = String::from_utf8_lossy(&built.stdout);
         assert!(built.status.success(), "cannot compile {source}: {output}");
-        format!("{directory}/Zhit.dll")
     };
-    PROGRAM.get_or_init(compile).clone()
+    let text = fs::read(example(source)).expect("cannot read the client for .NET");
+    let directory = harness::build_once(env!("CARGO_TARGET_TMPDIR"), "dotnet", text, compile);
+    format!("{}/Zhit.dll", directory.display())
 }
 
 /// Fails if a client reports another outcome.

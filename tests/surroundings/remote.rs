@@ -65,7 +65,7 @@ pub(crate) fn trials() -> Vec<Test> {
 fn certificate(name: &str) -> String {
     static DIRECTORY: OnceLock<String> = OnceLock::new();
     let make = || {
-        let directory = format!("{}/certificates-{}", env!("CARGO_TARGET_TMPDIR"), std::process::id());
+        let directory = format!("{}/certificates", std::env::temp_dir().display());
         fs::create_dir(&directory).expect("a directory");
         let script = format!("cd '{directory}'\n{CERTIFICATES}");
         Start::new("sh", &["-c", &script]).run().code(0);
