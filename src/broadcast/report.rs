@@ -245,9 +245,4 @@ fn object(now: Moment, member: &Member) -> Value {
 }
 
 #[cfg(test)]
-#[path = "report_tests.rs"]
 mod tests;
-
-#[cfg(test)]
-#[path = "captures_tests.rs"]
-mod captures_tests;

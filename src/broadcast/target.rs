@@ -160,5 +160,4 @@ fn matches(parts: &[Part], name: &str) -> bool {
 }
 
 #[cfg(test)]
-#[path = "target_tests.rs"]
 mod tests;

@@ -109,5 +109,4 @@ fn kill(pid: u32, started: u64) -> Option<Signalled> {
 }
 
 #[cfg(test)]
-#[path = "groups_tests.rs"]
 mod tests;

@@ -513,5 +513,4 @@ impl Loop {
 }
 
 #[cfg(test)]
-#[path = "run_tests.rs"]
 mod tests;

@@ -396,5 +396,4 @@ impl Findings {
 }
 
 #[cfg(test)]
-#[path = "hops_tests.rs"]
 mod tests;

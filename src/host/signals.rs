@@ -297,5 +297,4 @@ fn ignored_at_start() -> Option<u64> {
 }
 
 #[cfg(test)]
-#[path = "signals_tests.rs"]
 mod tests;

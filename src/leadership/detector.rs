@@ -319,5 +319,4 @@ impl WatchedBroker {
 }
 
 #[cfg(test)]
-#[path = "detector_tests.rs"]
 mod tests;

@@ -177,5 +177,4 @@ impl fmt::Display for Incident {
 }
 
 #[cfg(test)]
-#[path = "incident_tests.rs"]
 mod tests;

@@ -234,5 +234,4 @@ fn silence(worker: &PongWorker) -> String {
 }
 
 #[cfg(test)]
-#[path = "report_tests.rs"]
 mod tests;

@@ -230,5 +230,4 @@ pub(super) fn progress(state: &State) -> String {
 }
 
 #[cfg(test)]
-#[path = "slots_tests.rs"]
 mod tests;

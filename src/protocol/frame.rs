@@ -154,5 +154,4 @@ pub struct Frames {
 }
 
 #[cfg(test)]
-#[path = "frame_tests.rs"]
 mod tests;

@@ -356,5 +356,4 @@ pub fn is_name(name: &str) -> bool {
 }
 
 #[cfg(test)]
-#[path = "ids_tests.rs"]
 mod tests;

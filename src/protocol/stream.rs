@@ -703,5 +703,4 @@ impl Receiver {
 }
 
 #[cfg(test)]
-#[path = "stream_tests.rs"]
 mod tests;

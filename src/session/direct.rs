@@ -192,5 +192,4 @@ impl Session {
 }
 
 #[cfg(test)]
-#[path = "direct_tests.rs"]
 mod tests;

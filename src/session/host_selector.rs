@@ -192,9 +192,4 @@ impl HostSelector {
 }
 
 #[cfg(test)]
-#[path = "host_selector_tests.rs"]
 mod tests;
-
-#[cfg(test)]
-#[path = "other_hosts_tests.rs"]
-mod other_hosts_tests;

@@ -300,5 +300,4 @@ fn frame(kind: u8, numbers: &[u8], text: &str) -> Bytes {
 }
 
 #[cfg(test)]
-#[path = "frame_tests.rs"]
 mod tests;

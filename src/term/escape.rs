@@ -93,5 +93,4 @@ fn unfinished(bytes: &[u8]) -> usize {
 }
 
 #[cfg(test)]
-#[path = "escape_tests.rs"]
 mod tests;

@@ -251,5 +251,4 @@ fn is_in_foreground() -> bool {
 }
 
 #[cfg(test)]
-#[path = "progress_tests.rs"]
 mod tests;

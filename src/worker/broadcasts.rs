@@ -221,5 +221,4 @@ fn refusal(why: impl Into<String>) -> Answer {
 }
 
 #[cfg(test)]
-#[path = "broadcasts_tests.rs"]
 mod tests;

@@ -45,5 +45,4 @@ impl Stall {
 }
 
 #[cfg(test)]
-#[path = "stall_tests.rs"]
 mod tests;

@@ -783,5 +783,4 @@ impl Leasing {
 }
 
 #[cfg(test)]
-#[path = "tests.rs"]
 mod tests;

@@ -344,5 +344,4 @@ impl Members {
 }
 
 #[cfg(test)]
-#[path = "members_tests.rs"]
 mod tests;

@@ -533,9 +533,4 @@ pub(super) fn undeliverable(host: String, path: ReturnPath, note: String) -> Mes
 }
 
 #[cfg(test)]
-#[path = "mesh_tests.rs"]
 mod tests;
-
-#[cfg(test)]
-#[path = "mesh_client_tests.rs"]
-mod client_tests;

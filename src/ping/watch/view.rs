@@ -168,5 +168,4 @@ fn below_each_other(tables: &[Table], width: usize, has_gaps: bool) -> Vec<Vec<P
 }
 
 #[cfg(test)]
-#[path = "view_tests.rs"]
 mod tests;

@@ -130,5 +130,4 @@ fn length_of(framing: Framing, head: &[u8]) -> Result<Option<u64>, String> {
 }
 
 #[cfg(test)]
-#[path = "framing_tests.rs"]
 mod tests;

@@ -402,5 +402,4 @@ impl Lender {
 }
 
 #[cfg(test)]
-#[path = "lender_tests.rs"]
 mod tests;

@@ -1,12 +1,12 @@
 //! The output in the man page must be the real output.
 
-use super::*;
+use super::super::*;
 use crate::broadcast::coordinator::{Action, Phase};
 use crate::broadcast::testing::{answer, at, condition, config, gone, receipt, roster};
 use crate::protocol::Message;
 use crate::protocol::message::{Fate, Ran};
 
-const MANUAL: &str = include_str!("../../tests/manual/output/broadcast.txt");
+const MANUAL: &str = include_str!("../../../../tests/manual/output/broadcast.txt");
 
 /// A broadcast to alpha, beta and gamma, and what a terminal shows of it: stdout and stderr together.
 struct Terminal {

@@ -1,7 +1,7 @@
 //! Tests of clients that use a broker of another host.
 
+use super::super::*;
 use super::tests::{Bench, add_worker};
-use super::*;
 use crate::broker::machine::Machine;
 use crate::broker::machine::testing::{INTERVAL, config, peer, receive};
 use crate::protocol::message::{AckPoint, Data, Direction, KeepAlive, Open, Packet, Process, RefusalReason};

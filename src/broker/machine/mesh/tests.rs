@@ -1,8 +1,9 @@
+mod clients;
+
 use std::collections::BTreeSet;
 
 use super::*;
 use crate::broker::machine::Machine;
-use crate::broker::machine::mesh::client_tests;
 use crate::broker::machine::testing::{INTERVAL, PATIENCE, config, peer, receive, register};
 use crate::protocol::HitKey;
 use crate::protocol::limits::CALLERS_MAX;
@@ -320,7 +321,7 @@ fn hints_name_the_host_with_the_most_idle_slots_first() {
     assert_eq!(hints(&bench), both(3, 1));
     assert_eq!(bench.machines[0].shared.offers.hints("other"), []);
     // A host without idle slots is named, too, because clients can wait there.
-    let (now, open) = (bench.now, Message::Open(client_tests::open()));
+    let (now, open) = (bench.now, Message::Open(clients::open()));
     let out = receive(&mut bench.machines[1], now, peer("client").public(), open);
     assert!(
         matches!(&out[..], [.., Action::Send(to, Message::Open(_))] if *to == peer("slot1")),

@@ -304,7 +304,6 @@ fn a_broadcast_to_no_worker_ends_at_once() {
     assert_eq!((bench.phase(), bench.books().expected), (Phase::Closed, 0));
 }
 
-#[path = "coordinator_hosts_tests.rs"]
 mod hosts;
 
 /// The worker itself reports that its handler was stopped, so a new broker does not restart the patience.

@@ -1,3 +1,5 @@
+mod other_hosts;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{HostSelector, Hosts, Next};

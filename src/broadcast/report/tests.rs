@@ -1,3 +1,5 @@
+mod captures;
+
 use super::*;
 use std::time::Duration;
 
