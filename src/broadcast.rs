@@ -3,16 +3,10 @@
 //! `run` has the loop and the I/O. The pure modules are [`coordinator`], which decides whom to ask and when the
 //! broadcast is over, [`member`] with the result of one worker, and `report` with the output.
 
-pub mod coordinator;
 mod fold;
-pub mod member;
 mod options;
 mod report;
 mod run;
-pub mod target;
-#[cfg(test)]
-mod testing;
 
-pub use options::{Batch, BroadcastOptions, ReportFormat};
+pub use options::{BroadcastOptions, ReportFormat};
 pub use run::run;
-pub use target::Targets;

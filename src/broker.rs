@@ -11,7 +11,6 @@
 mod cleanup;
 mod final_messages;
 mod groups;
-pub mod machine;
 mod options;
 mod run;
 mod serve;

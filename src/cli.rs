@@ -22,23 +22,25 @@ use std::time::Duration;
 use clap::{ArgGroup, Args, CommandFactory as _, Parser, Subcommand};
 
 pub use complete::has_names;
+use roles::{CheckOptions, KeygenOptions};
 pub use texts::{Entry, examples, pairs};
 use values::{batch, choice, shell_text};
+use zhit_core::broadcast::Batch;
+use zhit_core::protocol::limits;
+use zhit_core::protocol::route::Routing;
+use zhit_core::session::HitName;
 
-use crate::broadcast::{Batch, BroadcastOptions, ReportFormat};
+use crate::broadcast::{BroadcastOptions, ReportFormat};
 use crate::broker::BrokerOptions;
-use crate::client::{ClientOptions, HitName, HitToClose, HopsOptions, ListenOptions};
+use crate::client::{ClientOptions, HitToClose, HopsOptions, ListenOptions};
 use crate::layout::{
     AnyFraming, AtLeastOne, Builtin, Count, Kind as _, Liveness, Name, Period, SLOTS_MAX, ServerAddress, Span,
     SpanOrZero,
 };
 use crate::net::Address;
 use crate::ping::{PingFormat, PingOptions, Target};
-use crate::protocol::limits;
-use crate::protocol::route::Routing;
 use crate::term::{Format, Progress};
 use crate::worker::WorkerOptions;
-use roles::{CheckOptions, KeygenOptions};
 
 /// A parsed command line.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -16,5 +16,5 @@ mod run;
 
 pub use hops::hops;
 pub use listen::listen;
-pub use options::{ClientOptions, HitName, HitToClose, HitUse, HopsOptions, Input, ListenOptions, TlsFiles};
+pub use options::{ClientOptions, HitToClose, HitUse, HopsOptions, Input, ListenOptions, TlsFiles};
 pub use run::run;

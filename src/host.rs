@@ -66,7 +66,9 @@ use std::ffi::OsString;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::protocol::{HitKey, text};
+use zhit_core::protocol::HitKey;
+use zhit_core::text;
+
 use crate::term::shell;
 
 /// Why the runtime directory, or a file in it, cannot be used.

@@ -22,7 +22,6 @@ mod files;
 mod handler;
 mod kind;
 mod listed;
-pub mod permissions;
 mod place;
 mod position;
 mod read;
@@ -44,14 +43,14 @@ pub use handler::{
     AnyFraming, BROADCAST_VARIABLE, Builtin, Framing, Handler, SLOTS_MAX, Server, ServerAddress, ServerSource,
 };
 pub use kind::Kind;
-pub use permissions::Access;
-pub use place::{DURATION_MAX, DURATION_MIN, INTERVAL_MIN, Place, Timing, identify};
+pub use place::{DURATION_MAX, DURATION_MIN, INTERVAL_MIN, Place, identify};
 pub use read::{Layouts, choose, names, parse, parse_all, parse_checked, parse_stored};
-pub use scalars::{AtLeastOne, Count, Liveness, Name, Period, Span, SpanOrZero, parse_bytes, parse_duration};
+pub use scalars::{AtLeastOne, Count, Liveness, Name, OneOf, Period, Span, SpanOrZero, parse_bytes, parse_duration};
+
+use kind::{optional, value};
+use zhit_core::key::PublicKey;
 
 use crate::net::Address;
-use crate::net::keys::PublicKey;
-use kind::{optional, value};
 
 /// Most bytes of a layout's file.
 pub const LAYOUT_BYTES_MAX: usize = 1024 * 1024;

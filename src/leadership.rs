@@ -13,10 +13,8 @@
 //! A broker that a worker has started is called *elected* in flags and JSON, although there is no vote about it. The
 //! rules L1 to L22 are in docs/how-it-works.md, under "One broker per host".
 
-pub mod detector;
 pub mod incident;
 mod spawn;
-pub mod starter;
 pub mod takeover;
 pub mod watch;
 pub mod watcher;

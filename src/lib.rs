@@ -19,15 +19,11 @@ pub mod worker;
 pub mod leadership;
 pub mod sockets;
 
-pub mod session;
-
 pub mod layout;
 pub mod net;
 
 pub mod host;
 pub mod term;
-
-pub mod protocol;
 
 #[cfg(test)]
 fn main() -> std::process::ExitCode {

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use zhit::cli::{self, roles};
 use zhit::host::signals::{self, Unfinished};
 use zhit::term;
-use zhit::term::exit::Exit;
+use zhit_core::Exit;
 
 fn main() -> ExitCode {
     let exit = match roles::run(cli::parse()) {

@@ -24,7 +24,7 @@ pub mod spin;
 pub use context::Context;
 pub use gate::KeyChecker;
 pub use here::{Places, is_own};
-pub use keys::{KeyPair, PublicKey};
+pub use keys::KeyPair;
 pub use monitor::Refusal;
 pub use names::Unresolved;
 pub use others::{Listing, Others, listed, publish};
@@ -41,8 +41,9 @@ pub use zmq_ext::{return_free_memory, share_one_heap};
 use std::io;
 use std::path::PathBuf;
 
+use zhit_core::protocol::limits::SOCKET_PATH_BYTES_MAX;
+
 use crate::host::RuntimeError;
-use crate::protocol::limits::SOCKET_PATH_BYTES_MAX;
 
 /// Errors of this module.
 #[derive(Debug, thiserror::Error)]

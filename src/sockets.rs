@@ -7,7 +7,6 @@
 
 mod accepting;
 mod caller;
-pub mod frame;
 pub mod handover;
 mod leaving;
 mod listen;

@@ -2,9 +2,7 @@
 //!
 //! Replies of handlers go to stdout unchanged, without this module.
 
-pub mod escape;
 pub mod exit;
-pub mod human;
 pub mod json;
 pub mod log;
 pub mod progress;
@@ -14,8 +12,7 @@ pub mod stdio;
 pub mod style;
 pub mod table;
 
-pub use escape::{Escaper, one_line};
-pub use exit::{Ended, Exit, Failure, print};
+pub use exit::{Ended, Failure, print};
 pub use json::Format;
 pub use progress::{Bar, Progress};
 pub use statistics::Statistics;

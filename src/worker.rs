@@ -6,7 +6,6 @@
 mod access_log;
 mod background;
 mod broadcast_runner;
-pub mod broadcasts;
 mod control;
 mod crashes;
 mod direct;
@@ -21,7 +20,6 @@ pub mod scratch;
 mod serve;
 pub mod server;
 mod shared;
-pub mod slot;
 mod spares;
 mod stall;
 mod stats;

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use criterion::{BatchSize, Criterion, criterion_group, criterion_main};
-use zhit::broker::machine::{Action, Config, Machine};
-use zhit::protocol::frame::{Command, Head};
-use zhit::protocol::mesh::LayoutDigest;
-use zhit::protocol::message::{AckPoint, Direction, Open, Packet, Register};
-use zhit::protocol::{Attach, Attempt, DirId, HitKey, Incarnation, Message, Moment, Peer, SlotId, Term, WorkerId};
+use zhit_core::broker::{Action, Config, Machine};
+use zhit_core::protocol::frame::{Command, Head};
+use zhit_core::protocol::mesh::LayoutDigest;
+use zhit_core::protocol::message::{AckPoint, Direction, Open, Packet, Register};
+use zhit_core::protocol::{Attach, Attempt, DirId, HitKey, Incarnation, Message, Moment, Peer, SlotId, Term, WorkerId};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 const SLOTS_OF_WORKER: u32 = 1000;

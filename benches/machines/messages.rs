@@ -4,9 +4,9 @@ use std::hint::black_box;
 
 use bytes::Bytes;
 use criterion::{Criterion, criterion_group, criterion_main};
-use zhit::protocol::frame::Head;
-use zhit::protocol::message::{AckPoint, Channel, Data, Direction, Open, Packet, Segment};
-use zhit::protocol::{Attach, Attempt, HitKey, Message, Status};
+use zhit_core::protocol::frame::Head;
+use zhit_core::protocol::message::{AckPoint, Channel, Data, Direction, Open, Packet, Segment};
+use zhit_core::protocol::{Attach, Attempt, HitKey, Message, Status};
 
 /// A request of this length.
 fn packet(bytes: usize) -> Packet {

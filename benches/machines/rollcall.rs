@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use criterion::{BatchSize, Criterion, criterion_group, criterion_main};
-use zhit::broadcast::Targets;
-use zhit::broadcast::coordinator::{Config, Coordinator, Phase};
-use zhit::protocol::ids::{BroadcastId, Member, ReturnPath};
-use zhit::protocol::message::{Answer, ListedWorker, Roster};
-use zhit::protocol::{Incarnation, Message, Moment, Status, WorkerId};
+use zhit_core::broadcast::Targets;
+use zhit_core::broadcast::coordinator::{Config, Coordinator, Phase};
+use zhit_core::protocol::ids::{BroadcastId, Member, ReturnPath};
+use zhit_core::protocol::message::{Answer, ListedWorker, Roster};
+use zhit_core::protocol::{Incarnation, Message, Moment, Status, WorkerId};
 
 const MEMBERS: u32 = 1000;
 const ID: BroadcastId = BroadcastId([7; 16]);

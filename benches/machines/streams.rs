@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use criterion::{Criterion, criterion_group, criterion_main};
-use zhit::protocol::limits::{CHUNK_BYTES_MAX, WINDOW_BYTES};
-use zhit::protocol::message::{AckPoint, Channel};
-use zhit::protocol::stream::{Receiver, Sender};
-use zhit::protocol::{Moment, Status};
+use zhit_core::protocol::limits::{CHUNK_BYTES_MAX, WINDOW_BYTES};
+use zhit_core::protocol::message::{AckPoint, Channel};
+use zhit_core::protocol::stream::{Receiver, Sender};
+use zhit_core::protocol::{Moment, Status};
 
 /// One direction of the stream.
 struct Lane {

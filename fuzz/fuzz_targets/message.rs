@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
-use zhit::protocol::Message;
+use zhit_core::protocol::Message;
 use zhit_fuzz::{join, seed, split};
 
 #[path = "../../tests/support/samples.rs"]

@@ -4,13 +4,14 @@
 use std::time::Duration;
 
 use libfuzzer_sys::fuzz_target;
-use zhit::broker::machine::{Config, EarlierState, Machine};
+use zhit_core::broker::{Config, EarlierState, Machine};
 use zhit::host::mapped::Words;
-use zhit::host::state::{BrokerFile, Step, WorkerFile};
-use zhit::protocol::ids::{BroadcastId, Member};
-use zhit::protocol::limits::{INTERVAL, LIVENESS};
-use zhit::protocol::message::ClosedReason;
-use zhit::protocol::{Attach, DirId, HitKey, Incarnation, Moment, Term, WorkerId};
+use zhit::host::state::{BrokerFile, WorkerFile};
+use zhit_core::state::Step;
+use zhit_core::protocol::ids::{BroadcastId, Member};
+use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
+use zhit_core::protocol::message::ClosedReason;
+use zhit_core::protocol::{Attach, DirId, HitKey, Incarnation, Moment, Term, WorkerId};
 use zhit_fuzz::{join, seed, split};
 
 #[path = "../../tests/support/pages.rs"]

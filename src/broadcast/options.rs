@@ -2,30 +2,13 @@
 
 use std::path::PathBuf;
 
-use super::coordinator::Config;
-use crate::layout::{Place, Timing};
+use zhit_core::broadcast::coordinator::Config;
+use zhit_core::protocol::Timing;
+use zhit_core::text::Choice;
+
+use crate::layout::Place;
 use crate::net::Others;
-use crate::protocol::Choice;
 use crate::term::Progress;
-
-/// How many workers to ask at a time (`--batch`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Batch {
-    /// This number of workers.
-    Members(u32),
-    /// This percentage of all workers.
-    Percent(u32),
-}
-
-impl Batch {
-    /// The number of workers, if the broadcast has `expected` in all. It is at least one.
-    pub fn count(self, expected: usize) -> usize {
-        match self {
-            Self::Members(count) => count as usize,
-            Self::Percent(percent) => (expected * percent as usize).div_ceil(100).max(1),
-        }
-    }
-}
 
 /// Format of the output (`--format`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]

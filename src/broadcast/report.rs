@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use serde_json::{Value, json};
+use zhit_core::Exit;
+use zhit_core::broadcast::coordinator::Coordinator;
+use zhit_core::broadcast::member::{Books, Member, Verdict};
+use zhit_core::protocol::{Moment, Status};
+use zhit_core::text::{Escaper, one_line};
 
 use super::ReportFormat;
-use super::coordinator::Coordinator;
 use super::fold::fold;
-use super::member::{Books, Member, Verdict};
-use crate::protocol::{Moment, Status};
-use crate::term::{Escaper, Exit, Paint, Screen, json, one_line};
+use crate::term::{Paint, Screen, json};
 
 /// Text that is ready to be printed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

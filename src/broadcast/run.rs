@@ -6,21 +6,22 @@ use std::fs::File;
 use std::io::{Read as _, Write as _};
 
 use bytes::Bytes;
+use zhit_core::Exit;
+use zhit_core::broadcast::coordinator::{Action, Coordinator, Phase};
+use zhit_core::broadcast::member::Member;
+use zhit_core::protocol::Moment;
+use zhit_core::protocol::limits::{
+    BROADCAST_BYTES_MAX, BROKER_ABSENCE_MAX, CONNECT_TIMEOUT, MEMBERS_LISTED_MAX, MESSAGES_PER_TURN_MAX,
+};
 
 use super::BroadcastOptions;
-use super::coordinator::{Action, Coordinator, Phase};
 use super::fold::fold;
-use super::member::Member;
 use super::report::{self, Report, ReportText};
 use crate::host::signals::Stop;
 use crate::host::{Place, Waker, advice_without_broker, broker_of, clock};
 use crate::net::broker_client::BrokerClient;
 use crate::net::{Context, Dealer, Interest, Poll, Sent};
-use crate::protocol::Moment;
-use crate::protocol::limits::{
-    BROADCAST_BYTES_MAX, BROKER_ABSENCE_MAX, CONNECT_TIMEOUT, MEMBERS_LISTED_MAX, MESSAGES_PER_TURN_MAX,
-};
-use crate::term::exit::{Ended, Exit, Failure};
+use crate::term::exit::{Ended, Failure};
 use crate::term::{Bar, Output, Screen, Stdin, error, note, print, shell};
 
 /// Most outstanding workers that the progress bar names. Its line is too short for more.

@@ -8,18 +8,18 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use tracing::{info, warn};
+use zhit_core::protocol::limits::TTL;
+use zhit_core::protocol::{Member, Moment};
+use zhit_core::state::WorkerState;
+use zhit_core::text::human::count;
 
-use crate::host::state::WorkerState;
+use super::groups::kill_groups;
+use crate::host::state::WorkerFile;
 use crate::host::{
     Life, RuntimeDir, RuntimeError, Waker, Workers, clean_up_after, clock, dead_workers_without_file, life_of_worker,
     remove_state_file, signals,
 };
-use crate::protocol::limits::TTL;
-use crate::protocol::{Member, Moment};
 use crate::term::exit::Failure;
-use crate::term::human::count;
-
-use super::groups::kill_groups;
 
 /// A dead worker without processes. At most its state file is left.
 pub(super) struct Cleared {
@@ -32,7 +32,7 @@ pub(super) struct Cleared {
 
 impl Cleared {
     fn read(dir: &RuntimeDir, member: Member, is_only_file: bool) -> Self {
-        let state = WorkerState::read(dir, member);
+        let state = WorkerFile::read(dir, member);
         Self {
             member,
             state,

@@ -4,7 +4,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
-use crate::protocol::{Member, Moment, Peer};
+use zhit_core::protocol::{Member, Moment, Peer};
 
 /// libzmq needs this long to read the connections of a dead worker to their end.
 const READ_TIME: Duration = Duration::from_millis(10);
@@ -83,8 +83,9 @@ impl FinalMessages {
 
 #[cfg(test)]
 mod tests {
+    use zhit_core::protocol::ids::{Incarnation, WorkerId};
+
     use super::*;
-    use crate::protocol::ids::{Incarnation, WorkerId};
 
     const WORKER: Member = Member::new(WorkerId(1), Incarnation(7));
 

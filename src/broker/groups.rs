@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use tracing::warn;
+use zhit_core::state::WorkerState;
 
 use crate::host::family::{all_processes, belongs_to_worker, outlives_handler};
-use crate::host::state::WorkerState;
 use crate::host::{Signalled, Stat, clock, signal_process};
 
 /// Most scans for the processes of a group. Each scan finds processes that were forked during the scan before.

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use crate::layout::{Layout, Place, Timing};
+use zhit_core::protocol::Timing;
+
+use crate::layout::{Layout, Place};
 use crate::leadership::Origin;
 
 /// The options of `zhit broker`.

@@ -6,25 +6,24 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use tracing::{debug, info, warn};
-
-use crate::host::state::{BrokerFile, WorkerFile};
-use crate::host::{Life, RuntimeDir, Waker, Workers, clock, descriptors_max, fault, flood};
-use crate::layout::Layout;
-use crate::layout::permissions::Role;
-use crate::net::{self, Context, Incoming, Interest, Listed, Poll, Received, Sent};
-use crate::protocol::frame::{Command, Frames, Head};
-use crate::protocol::limits::MESSAGES_PER_TURN_MAX;
-use crate::protocol::message::Disconnect;
-use crate::protocol::{Member, Message, Moment, Peer};
-use crate::term::exit::Failure;
-use crate::term::human::{count, span};
+use zhit_core::broker::{Action, Config, EarlierState, Machine, Notice};
+use zhit_core::permissions::Role;
+use zhit_core::protocol::frame::{Command, Frames, Head};
+use zhit_core::protocol::limits::MESSAGES_PER_TURN_MAX;
+use zhit_core::protocol::message::Disconnect;
+use zhit_core::protocol::{Member, Message, Moment, Peer};
+use zhit_core::text::human::{count, span};
 
 use super::cleanup::Cleanup;
 use super::final_messages::FinalMessages;
 use super::groups::has_groups;
-use super::machine::{Action, Config, EarlierState, Machine, Notice};
 use super::sockets::{From, Sockets};
 use super::watch::Watch;
+use crate::host::state::{BrokerFile, WorkerFile};
+use crate::host::{Life, RuntimeDir, Waker, Workers, clock, descriptors_max, fault, flood};
+use crate::layout::Layout;
+use crate::net::{self, Context, Incoming, Interest, Listed, Poll, Received, Sent};
+use crate::term::exit::Failure;
 
 /// Shortest pause between two checks of the workers' loops, however many questions arrive.
 const WORKERS_CHECK_PAUSE: Duration = Duration::from_millis(20);

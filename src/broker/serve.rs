@@ -1,7 +1,11 @@
 //! Runs a broker: becomes the only broker of the host, serves, and removes its files at the end.
 
 use tracing::{error, info, warn};
+use zhit_core::broker::Config;
+use zhit_core::protocol::Term;
 
+use super::run::Loop;
+use super::{BrokerOptions, Origin};
 use crate::host::fault::{self, Point};
 use crate::host::signals::Stop;
 use crate::host::state::BrokerFile;
@@ -10,12 +14,7 @@ use crate::layout::Place;
 use crate::leadership::incident::Incident;
 use crate::leadership::takeover;
 use crate::net::{Context, KeyChecker};
-use crate::protocol::Term;
 use crate::term::exit::Failure;
-
-use super::machine::Config;
-use super::run::Loop;
-use super::{BrokerOptions, Origin};
 
 /// Serves until `stop` gets a signal. A broker that a worker has started also exits if it is unused. `read_options`
 /// reads the options again after SIGHUP.

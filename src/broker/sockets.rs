@@ -7,17 +7,18 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use tracing::{info, warn};
+use zhit_core::broker::period_factor;
+use zhit_core::key::PublicKey;
+use zhit_core::protocol::Moment;
+use zhit_core::protocol::frame::Frames;
+use zhit_core::protocol::ids::{Peer, Side};
+use zhit_core::protocol::limits::{HOST_MESSAGES_PER_TURN_MAX, MESSAGES_PER_TURN_MAX};
 
-use super::machine::period_factor;
 use crate::host::RuntimeDir;
 use crate::layout::Layout;
 use crate::net::{
-    Address, Context, Dealer, Incoming, Interest, Key, NetError, Poll, PublicKey, Ready, Received, Remote, Router, Sent,
+    Address, Context, Dealer, Incoming, Interest, Key, NetError, Poll, Ready, Received, Remote, Router, Sent,
 };
-use crate::protocol::Moment;
-use crate::protocol::frame::Frames;
-use crate::protocol::ids::{Peer, Side};
-use crate::protocol::limits::{HOST_MESSAGES_PER_TURN_MAX, MESSAGES_PER_TURN_MAX};
 
 /// Pause before another attempt to listen at an address. The socket of an earlier broker closes within milliseconds.
 const BIND_RETRY_PAUSE: Duration = Duration::from_millis(200);

@@ -9,10 +9,10 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use rustix::event::{Timespec, epoll};
 use rustix::io::Errno;
+use zhit_core::protocol::Member;
 
 use crate::host::state::WorkerFile;
 use crate::host::{HeldProcess, Life, RuntimeDir, life_of_worker};
-use crate::protocol::Member;
 
 /// Most ends that one call of [`Watch::ended`] returns. The next poll reports the others.
 const ENDS_PER_CALL_MAX: usize = 256;
@@ -131,11 +131,11 @@ mod tests {
     use std::process::{Child, Command, Stdio};
 
     use rustix::event::{PollFd, PollFlags, Timespec, poll};
+    use zhit_core::protocol::ids::{Incarnation, WorkerId};
 
     use super::*;
     use crate::host::tests::{opened, worker_info};
     use crate::host::{Presence, start_ticks};
-    use crate::protocol::ids::{Incarnation, WorkerId};
 
     const WORKER: Member = Member::new(WorkerId(1), Incarnation(7));
 

@@ -10,25 +10,29 @@ use std::time::Duration;
 use clap::Parser as _;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use humantime::format_duration;
+use zhit_core::broadcast::coordinator;
+use zhit_core::broadcast::target::{Glob, Targets};
+use zhit_core::protocol::{SocketFraming, Timing, limits};
+use zhit_core::session::{Config, Hosts};
+use zhit_core::text;
+use zhit_core::text::choice::nearest;
 
-use super::complete;
 use super::find::{DEFAULT, Site};
 use super::roles::{CheckOptions, KeygenOptions};
-use super::shell;
-use super::{BroadcastArgs, BrokerArgs, Cli, ClientArgs, Command, ListenArgs, PingArgs, Role, TimingArgs, WorkerArgs};
-use crate::broadcast::target::{Glob, Targets};
-use crate::broadcast::{BroadcastOptions, ReportFormat, coordinator};
+use super::{
+    BroadcastArgs, BrokerArgs, Cli, ClientArgs, Command, ListenArgs, PingArgs, Role, TimingArgs, WorkerArgs, complete,
+    shell,
+};
+use crate::broadcast::{BroadcastOptions, ReportFormat};
 use crate::broker::{BrokerOptions, Origin, Takeover};
 use crate::client::{ClientOptions, HitToClose, HitUse, HopsOptions, Input, ListenOptions, TlsFiles};
 use crate::host::{announce_start, descriptors_max};
-use crate::layout::{self, AnyFraming, BROADCAST_VARIABLE, Handler, Layout, Place, ServerAddress, Timing, names};
+use crate::layout;
+use crate::layout::{AnyFraming, BROADCAST_VARIABLE, Handler, Layout, Place, ServerAddress, names};
 use crate::net::broker_client::hosts_in_turn;
 use crate::net::keys::file as keys;
 use crate::net::{Others, Remote};
 use crate::ping::{PingFormat, PingOptions, Target, Task};
-use crate::protocol::choice::nearest;
-use crate::protocol::{SocketFraming, limits, text};
-use crate::session::{Config, Hosts};
 use crate::sockets::record::Record;
 use crate::term::Format;
 use crate::term::shell::{join, quote, zhit};

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use zhit_core::text::choice::nearest;
+
 use super::PlaceArgs;
 use crate::host::{self, Identity};
 use crate::layout::{self, Layout, Place, Search};
 use crate::net::Listing;
 use crate::net::keys::{KeyPair, file as keys};
-use crate::protocol::choice::nearest;
 
 /// Name of the cluster, and of a client's pool, if neither a flag nor the layout has one.
 pub(super) const DEFAULT: &str = "default";

@@ -6,13 +6,15 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use zhit_core::Exit;
+
 use crate::broker::{self, BrokerOptions, Origin, Takeover};
 use crate::client::{self, ClientOptions};
 use crate::host::signals::{self, Stop};
 use crate::host::{self, RuntimeDir};
 use crate::layout::{Handler, Layout};
 use crate::net::{Context, Dealer};
-use crate::term::exit::{Exit, Failure};
+use crate::term::exit::Failure;
 use crate::worker::{self, OnBroadcast, WorkerOptions};
 
 /// Time for the handler to exit if the client is interrupted.

@@ -11,8 +11,8 @@ use tracing_subscriber::fmt::format::{DefaultFields, Writer};
 use tracing_subscriber::fmt::{FormatFields, MakeWriter};
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
+use zhit_core::text::{one_line, quoted, value, without_secrets};
 
-use crate::protocol::text::{quoted, value, without_secrets};
 use crate::term;
 use crate::term::log::{Log, SERVER_OUTPUT};
 
@@ -89,7 +89,7 @@ impl<'a> FormatFields<'a> for Escaped {
     fn format_fields<R: RecordFields>(&self, mut writer: Writer<'a>, fields: R) -> fmt::Result {
         let mut text = String::new();
         DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
-        writer.write_str(&term::one_line(&text))
+        writer.write_str(&one_line(&text))
     }
 }
 

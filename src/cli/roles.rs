@@ -4,6 +4,9 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
 use tracing::info;
+use zhit_core::Exit;
+use zhit_core::text::human::count;
+use zhit_core::text::without_secrets;
 
 use super::log::{log, log_to};
 use super::{Command, local, parse_again};
@@ -17,9 +20,7 @@ use crate::layout::{self, Layout, Place};
 use crate::net::keys::file as keys;
 use crate::net::{self, Context, Dealer, KeyPair};
 use crate::ping::{self, PingOptions, Task};
-use crate::protocol::text::without_secrets;
-use crate::term::exit::{Ended, Exit, Failure};
-use crate::term::human::count;
+use crate::term::exit::{Ended, Failure};
 use crate::term::{self, Format, Output};
 use crate::worker::{self, WorkerOptions};
 

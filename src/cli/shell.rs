@@ -4,8 +4,9 @@ use std::ffi::{OsStr, OsString};
 use std::path::Path;
 use std::process::Command;
 
+use zhit_core::text::quoted;
+
 use crate::layout::{Handler, Layout, Misplaced, Server, ServerSource};
-use crate::protocol::text::quoted;
 use crate::worker::handler::{cannot_start, path_of};
 
 /// Returns what may be wrong with the commands of a layout: on other hosts, they may be right.

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::os::unix::ffi::OsStringExt as _;
 use std::time::Duration;
 
+use zhit_core::protocol::{Timing, ids};
+
 use super::*;
 use crate::client::Input;
-use crate::layout::{Handler, Place, Timing};
-use crate::protocol::ids;
+use crate::layout::{Handler, Place};
 
 fn read(line: &str) -> Result<Command, clap::Error> {
     convert::parse(line.split_whitespace().map(OsString::from), false, false)

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use crate::term::Exit;
+use zhit_core::Exit;
 
 /// A term and its explanation, or an explanation and its example.
 pub type Entry = (&'static str, &'static str);

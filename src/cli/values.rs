@@ -6,13 +6,14 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 use clap::builder::{OsStringValueParser, PossibleValue, PossibleValuesParser, TypedValueParser};
+use zhit_core::broadcast::Batch;
+use zhit_core::protocol::limits::LABEL_BYTES_MAX;
+use zhit_core::text;
+use zhit_core::text::Choice;
 
-use crate::broadcast::Batch;
 use crate::host::typed_path;
 use crate::layout::{Kind as _, Name, ServerAddress};
 use crate::net::Address;
-use crate::protocol::limits::LABEL_BYTES_MAX;
-use crate::protocol::{Choice, text};
 
 /// A host's name. It may be empty, because `$ZHIT_HOST` may be; `convert.rs` then uses the default.
 pub(super) fn host(typed: &str) -> Result<String, String> {

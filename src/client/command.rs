@@ -8,11 +8,12 @@ use std::process::{self, Child, ExitStatus};
 
 use nix::unistd::{self, getpgid, getpgrp};
 use rustix::process::{Pid, Signal, kill_process};
+use zhit_core::Exit;
 
 use crate::host::mapped::spawn;
 use crate::host::signals::{self, Stop};
 use crate::host::watch_child;
-use crate::term::exit::{Ended, Exit, Failure};
+use crate::term::exit::{Ended, Failure};
 
 /// Exit codes for a missing command, and for a command that cannot be started. Shells and env(1) use the same.
 const NOT_FOUND: u8 = 127;

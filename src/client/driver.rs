@@ -3,15 +3,16 @@
 
 use std::time::Duration;
 
+use zhit_core::protocol::Message;
+use zhit_core::protocol::limits::MESSAGES_PER_TURN_MAX;
+use zhit_core::protocol::route::Route;
+use zhit_core::session::{Outbox, Session};
+
 use crate::host::clock;
 use crate::net::broker_client::BrokerClient;
 use crate::net::link::Link;
 use crate::net::spin::Spin;
 use crate::net::{NetError, Poll, Ready, Sent};
-use crate::protocol::Message;
-use crate::protocol::limits::MESSAGES_PER_TURN_MAX;
-use crate::protocol::route::Route;
-use crate::session::{Outbox, Session};
 
 /// A client waits at least this long for an answer, even with `--wait 0s`. A running broker usually answers sooner.
 pub(super) const WAIT_MIN: Duration = Duration::from_millis(250);
@@ -214,13 +215,14 @@ impl Driver {
 
 #[cfg(test)]
 mod tests {
+    use zhit_core::protocol::HitKey;
+    use zhit_core::protocol::message::Opened;
+    use zhit_core::protocol::route::Routing;
+    use zhit_core::session::Config;
+
     use super::*;
     use crate::host::Place;
     use crate::net::{Context, Dealer, Others};
-    use crate::protocol::HitKey;
-    use crate::protocol::message::Opened;
-    use crate::protocol::route::Routing;
-    use crate::session::Config;
 
     /// The Hit has moved, and its new slot has the same endpoint as the old one on another host.
     #[test]

@@ -9,22 +9,25 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
+use zhit_core::Exit;
+use zhit_core::protocol::ids::ReturnPath;
+use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
+use zhit_core::protocol::message::{Ping, Pong, Probe};
+use zhit_core::protocol::route::Routing;
+use zhit_core::protocol::{Message, Moment, Status};
+use zhit_core::session::{Config, Session, describe};
+use zhit_core::text::human::span;
+use zhit_core::text::one_line;
 
 use super::HopsOptions;
 use super::driver::{Driver, WAIT_MIN};
+use crate::host::START_WORKER;
 use crate::host::signals::Stop;
 use crate::host::{self, Waker, clock, random_key, this_process};
 use crate::net::broker_client::BrokerClient;
 use crate::net::{Dealer, Interest, Others, Poll};
-use crate::protocol::ids::ReturnPath;
-use crate::protocol::limits::{INTERVAL, LIVENESS};
-use crate::protocol::message::{Ping, Pong, Probe};
-use crate::protocol::route::Routing;
-use crate::protocol::{Message, Moment, Status};
-use crate::session::{Config, Session, describe};
-use crate::term::exit::{Exit, Failure};
-use crate::term::human::span;
-use crate::term::{Cell, Format, Output, Paint, Screen, Statistics, Table, error, json, one_line, print};
+use crate::term::exit::Failure;
+use crate::term::{Cell, Format, Output, Paint, Screen, Statistics, Table, error, json, print};
 
 /// After this many rounds in a row with a missing answer, the measurement ends.
 const LOST_IN_A_ROW_MAX: u32 = 3;
@@ -220,7 +223,7 @@ impl Hops<'_> {
             return Some((Exit::of_signal(self.stop.signal()), "stopped by a signal".to_owned()));
         }
         let home = self.broker.home();
-        let (exit, why) = describe::ending(&self.driver.session, &home.broker_socket())?;
+        let (exit, why) = describe::ending(&self.driver.session, &home.broker_socket(), START_WORKER)?;
         let hint = Some(())
             .filter(|()| exit == Exit::NoBroker)
             .and_then(|()| host::other_brokers(home));

@@ -7,11 +7,11 @@ use std::io;
 use bytes::{Buf as _, Bytes};
 use rustix::buffer::spare_capacity;
 use rustix::io::retry_on_intr;
+use zhit_core::protocol::Moment;
+use zhit_core::protocol::limits::CHUNK_BYTES_MAX;
+use zhit_core::session::Session;
 
 use crate::client::Input;
-use crate::protocol::Moment;
-use crate::protocol::limits::CHUNK_BYTES_MAX;
-use crate::session::Session;
 
 /// With less room, stdin is not read. The room often grows soon after, and small reads would make small packets.
 const READ_ROOM_MIN: usize = 16 * 1024;

@@ -27,6 +27,10 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 use tracing::{error, info, warn};
+use zhit_core::Exit;
+use zhit_core::protocol::Moment;
+use zhit_core::protocol::limits::GRACE;
+use zhit_core::text::human::count;
 
 use self::listener::Listener;
 use self::replacement::{Predecessor, Successor};
@@ -37,11 +41,8 @@ use crate::host::signals::Stop;
 use crate::host::{RuntimeDir, Waker, clock, notify, raise_descriptor_limit};
 use crate::layout::ServerAddress;
 use crate::net::Context;
-use crate::protocol::Moment;
-use crate::protocol::limits::GRACE;
 use crate::sockets::{Listening, own_address};
-use crate::term::exit::{Exit, Failure};
-use crate::term::human::count;
+use crate::term::exit::Failure;
 
 /// When the listener exits, clients that have connected and sent nothing have this long to send their first byte.
 const FIRST_BYTE_WITHIN: Duration = Duration::from_secs(1);

@@ -6,12 +6,13 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
-use crate::layout::permissions::Principal;
-use crate::layout::{Handler, Place, ServerAddress, Timing};
+use zhit_core::permissions::Principal;
+use zhit_core::protocol::ids::is_name;
+use zhit_core::protocol::{HitId, HitKey, SocketFraming, Timing};
+use zhit_core::session::{Config, HitName};
+
+use crate::layout::{Handler, Place, ServerAddress};
 use crate::net::Others;
-use crate::protocol::ids::is_name;
-use crate::protocol::{HitId, HitKey, SocketFraming};
-use crate::session::Config;
 use crate::sockets::record::Record;
 use crate::term::{Format, Progress};
 
@@ -26,34 +27,6 @@ pub enum Input {
     Stdin,
     /// The requests of a recorded Hit. Its replies are compared with the new ones.
     Replay(Record),
-}
-
-/// Name of a Hit, which gives access to it: `HOST/HEX`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HitName {
-    /// The host of its slot.
-    pub host: String,
-    /// Its key.
-    pub key: HitKey,
-}
-
-impl fmt::Display for HitName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.host, self.key)
-    }
-}
-
-impl FromStr for HitName {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let named = text.split_once('/').filter(|(host, _)| is_name(host));
-        let (host, key) = named.ok_or("the KEY of a Hit has the form HOST/HEX; zhit client --open prints it")?;
-        Ok(Self {
-            host: host.to_owned(),
-            key: key.parse()?,
-        })
-    }
 }
 
 /// The Hit for `--close`.

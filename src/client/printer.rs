@@ -5,14 +5,15 @@ use std::collections::HashMap;
 
 use bytes::{Bytes, BytesMut};
 use serde::Serialize;
-
-use crate::protocol::message::Channel;
-use crate::protocol::stream::Piece;
-use crate::protocol::{Moment, Status};
-use crate::session::Session;
-use crate::term::{Escaper, Exit, Format, Output, json, one_line};
+use zhit_core::Exit;
+use zhit_core::protocol::message::Channel;
+use zhit_core::protocol::stream::Piece;
+use zhit_core::protocol::{Moment, Status};
+use zhit_core::session::Session;
+use zhit_core::text::{Escaper, one_line};
 
 use super::output::Sink;
+use crate::term::{Format, Output, json};
 
 /// Pieces up to this size are collected, so that many short replies need few writes.
 const GATHER_BYTES_MAX: usize = 8 * 1024;

@@ -1,11 +1,13 @@
 //! Compares the replies of `zhit client --replay` with the recorded ones. Pure.
 
-use crate::protocol::Status;
-use crate::protocol::message::Channel;
-use crate::protocol::stream::Piece;
+use zhit_core::Exit;
+use zhit_core::protocol::Status;
+use zhit_core::protocol::message::Channel;
+use zhit_core::protocol::stream::Piece;
+use zhit_core::text::human::count;
+use zhit_core::text::one_line;
+
 use crate::sockets::record::{Record, Reply};
-use crate::term::human::count;
-use crate::term::{Exit, one_line};
 
 /// How many bytes of two replies a message shows, from the first difference on.
 const SHOWN_BYTES: usize = 60;
@@ -163,9 +165,9 @@ fn excerpt(bytes: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use zhit_core::frame::Over;
 
     use super::*;
-    use crate::sockets::frame::Over;
     use crate::sockets::record::Body;
 
     fn answer(text: &str, missing: u64) -> Reply {

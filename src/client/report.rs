@@ -5,17 +5,18 @@ use std::fmt::Display;
 use std::iter::once;
 use std::thread;
 
-use crate::client::HitName;
-use crate::host::{clock, other_brokers};
-use crate::net::broker_client::BrokerClient;
-use crate::net::{NetError, Remote, Sent, dial};
-use crate::protocol::Message;
-use crate::protocol::choice::nearest;
-use crate::protocol::message::{Left, Ping, RefusalReason};
-use crate::session::{NoSlot, Outcome, Session, describe};
-use crate::term::{Exit, one_line, style};
+use zhit_core::Exit;
+use zhit_core::protocol::Message;
+use zhit_core::protocol::message::{Left, Ping, RefusalReason};
+use zhit_core::session::{HitName, NoSlot, Outcome, Session, describe};
+use zhit_core::text::choice::nearest;
+use zhit_core::text::one_line;
 
 use super::driver::WAIT_MIN;
+use crate::host::{START_WORKER, clock, other_brokers};
+use crate::net::broker_client::BrokerClient;
+use crate::net::{NetError, Remote, Sent, dial};
+use crate::term::style;
 
 /// Most hosts that are checked if no broker was reached.
 const HOSTS_CHECKED_MAX: usize = 3;
@@ -25,7 +26,7 @@ const POOLS_NAMED_MAX: usize = 20;
 
 /// If the Hit has ended before the client has finished, explains why and returns the exit code.
 pub(super) fn explain_end(session: &Session, broker: &mut BrokerClient) -> Option<Exit> {
-    let (mut exit, mut text) = describe::ending(session, &broker.home().broker_socket())?;
+    let (mut exit, mut text) = describe::ending(session, &broker.home().broker_socket(), START_WORKER)?;
     let mut refusals: Vec<String> = broker.refusals().iter().cloned().collect();
     let mut causes = Vec::new();
     if exit == Exit::NoBroker && !refusals.is_empty() {
@@ -131,15 +132,6 @@ fn pools<'a>(
         asked.remove(&host);
     }
     Ok(pools)
-}
-
-/// The name of the Hit, once it has a slot.
-pub(in crate::client) fn name_of(session: &Session) -> Option<HitName> {
-    let (host, _) = session.slot()?;
-    Some(HitName {
-        host: host.clone(),
-        key: session.key(),
-    })
 }
 
 /// Explains what has happened to unanswered requests of earlier clients of the Hit (rule O8); `None`: there are none.

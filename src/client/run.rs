@@ -5,19 +5,12 @@ use std::io;
 use std::time::Duration;
 
 use rustix::stdio::stdin;
-
-use crate::client::{ClientOptions, HitUse, Input};
-use crate::host::signals::Stop;
-use crate::host::{self, Waker, clock, random_key, this_process};
-use crate::net::broker_client::BrokerClient;
-use crate::net::{Dealer, Interest, Poll};
-use crate::protocol::Moment;
-use crate::protocol::limits::CLOSE_READ_WITHIN;
-use crate::protocol::message::WorkState;
-use crate::protocol::route::Routing;
-use crate::session::{Leave, Outcome, Session};
-use crate::term::exit::{Ended, Exit, Failure};
-use crate::term::{self, Bar, Output, Screen, print};
+use zhit_core::Exit;
+use zhit_core::protocol::Moment;
+use zhit_core::protocol::limits::CLOSE_READ_WITHIN;
+use zhit_core::protocol::message::WorkState;
+use zhit_core::protocol::route::Routing;
+use zhit_core::session::{Leave, Outcome, Session};
 
 use super::command::Command;
 use super::driver::{Driver, WAIT_MIN};
@@ -26,6 +19,13 @@ use super::output::Sink;
 use super::printer::Printer;
 use super::replay::Replay;
 use super::report;
+use crate::client::{ClientOptions, HitUse, Input};
+use crate::host::signals::Stop;
+use crate::host::{self, Waker, clock, random_key, this_process};
+use crate::net::broker_client::BrokerClient;
+use crate::net::{Dealer, Interest, Poll};
+use crate::term::exit::{Ended, Failure};
+use crate::term::{self, Bar, Output, Screen, print};
 
 /// Longest time between two turns, so that the progress bar moves and a silence is noticed.
 const TURN_MAX: Duration = Duration::from_millis(250);
@@ -193,7 +193,7 @@ impl Client {
             report::explain_interruption(&self.driver.session);
             return Ok(Some(Exit::of_signal(stop.signal())));
         }
-        let name = report::name_of(session).map_or_else(String::new, |name| name.to_string());
+        let name = session.name().map_or_else(String::new, |name| name.to_string());
         if session.is_held() {
             let started = Command::start(&self.command_words, &[(HIT_VARIABLE, name)], stop);
             if started.is_err() {

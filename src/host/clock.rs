@@ -3,8 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use rustix::time::{ClockId, clock_gettime};
-
-use crate::protocol::Moment;
+use zhit_core::protocol::Moment;
 
 /// The time since the boot, including the time in which the machine was suspended (`CLOCK_BOOTTIME`). So a process
 /// notices that it was suspended (rule O5), and no user can set this clock.

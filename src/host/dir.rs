@@ -12,10 +12,10 @@ use std::time::Duration;
 use rustix::fs::{Access, AtFlags, CWD, FileType, Mode, OFlags, accessat, fstat, fstatfs, mkdirat, openat, statat};
 use rustix::io::Errno;
 use rustix::process::geteuid;
+use zhit_core::protocol::ids::{SlotId, is_name};
+use zhit_core::protocol::limits::SOCKET_PATH_BYTES_MAX;
 
 use super::{RuntimeError, clock, typed_path};
-use crate::protocol::ids::{SlotId, is_name};
-use crate::protocol::limits::SOCKET_PATH_BYTES_MAX;
 
 /// The longest name of a socket in the directory; see [`RuntimeDir::slot_socket`].
 const SOCKET_NAME_LONGEST: &str = "members/w99999.99999";

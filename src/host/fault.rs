@@ -1,6 +1,6 @@
 //! Points at which tests stop or kill this process, or let it panic. Programs for users do not have them.
 
-use crate::protocol::Message;
+use zhit_core::protocol::Message;
 
 /// The points.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

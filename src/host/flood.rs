@@ -4,8 +4,7 @@ use std::fmt::Display;
 use std::sync::{Mutex, PoisonError};
 
 use tracing::warn;
-
-use crate::protocol::Moment;
+use zhit_core::protocol::Moment;
 
 /// Most of these lines per second.
 const LINES_MAX: u64 = 5;

@@ -9,9 +9,10 @@ use std::io;
 use std::os::unix::fs::{MetadataExt as _, symlink};
 use std::path::{Path, PathBuf};
 
+use zhit_core::protocol::ids::is_name;
+
 use super::dir::Place;
 use super::lock::expects_broker;
-use crate::protocol::ids::is_name;
 
 /// A symbolic link beside the directories of the clusters. Its text is CLUSTER/DIR/HOST. No process follows it: a link is
 /// just a text that can be read and replaced in one step. The name also has the cluster, and the number of the network

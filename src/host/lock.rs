@@ -14,11 +14,11 @@ use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc;
 use rustix::fs::OFlags;
 use rustix::net::{self, AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
+use zhit_core::protocol::WorkerId;
 
 use super::dir::{Place, RuntimeDir};
 use super::files::{self, PlacedFile};
 use super::{RuntimeError, services};
-use crate::protocol::WorkerId;
 
 const LOCK: &str = "host.lock";
 

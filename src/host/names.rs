@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 
-use crate::protocol::limits::NAME_BYTES_MAX;
+use zhit_core::protocol::limits::NAME_BYTES_MAX;
 
 /// The program that a process runs; empty: unknown.
 pub fn program_name(pid: u32) -> String {

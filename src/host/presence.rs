@@ -6,13 +6,15 @@ use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use zhit_core::protocol::{Incarnation, Member, WorkerId};
+use zhit_core::state::WorkerState;
+
 use super::RuntimeError;
 use super::dir::{RuntimeDir, pause};
 use super::files::LockedDir;
 use super::lock::{HeldRole, HostLock, Role, WORKERS_MAX};
 use super::process::Life;
-use super::state::{WorkerFile, WorkerInfo, WorkerState, worker_name, worker_of};
-use crate::protocol::{Incarnation, Member, WorkerId};
+use super::state::{WorkerFile, WorkerInfo, worker_name, worker_of};
 
 /// How often to read or create files that another process changes at the same time.
 const TRIES: u32 = 5;
@@ -119,7 +121,7 @@ impl Workers {
         let runs = |member: &Member| life_of_worker(dir, *member) == Life::Runs;
         let is_wanted = |member: &Member| others.contains(member) || is_living(member) || runs(member);
         let files = Self::with_file(dir)?.into_iter().filter(is_wanted);
-        let all: Vec<_> = files.filter_map(|member| WorkerState::read(dir, member)).collect();
+        let all: Vec<_> = files.filter_map(|member| WorkerFile::read(dir, member)).collect();
         // A dead worker with the same number may have left its file.
         let has_file = |(id, _): &(WorkerId, u32)| all.iter().any(|state| state.member.worker == *id && state.alive);
         let complete = living.iter().all(has_file);

@@ -20,11 +20,11 @@ use rustix::process::{
     waitid,
 };
 use serde::{Deserialize, Serialize};
+use zhit_core::protocol::Moment;
+use zhit_core::protocol::message::Process;
 
 use super::dir::pause;
 use super::{clock, signals};
-use crate::protocol::Moment;
-use crate::protocol::message::Process;
 
 /// Length of a clock tick in `/proc`. `USER_HZ` is 100 on all architectures with Linux and Rust.
 const TICK_MS: u64 = 10;

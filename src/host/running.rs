@@ -9,12 +9,12 @@ use std::{fmt, io};
 
 use nix::unistd::{Uid, User};
 use rustix::process::geteuid;
+use zhit_core::protocol::ids::is_name;
 
 use super::TemporaryBase;
 use super::dir::{BROKER_SOCKET, Place};
 use super::lock::expects_broker;
 use super::services::how_to_join;
-use crate::protocol::ids::is_name;
 use crate::term::shell;
 
 /// The list. Each line ends with the path, and no other column has a slash.

@@ -21,9 +21,9 @@ use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGPIPE, SIGTERM};
 use signal_hook::iterator::exfiltrator::WithOrigin;
 use signal_hook::iterator::{Handle, SignalsInfo};
 use signal_hook::low_level::siginfo::{Cause, Origin};
+use zhit_core::protocol::Moment;
 
 use crate::host::{Waker, clock};
-use crate::protocol::Moment;
 
 /// Signals are handled from this age of the process on. Most clients have ended by then, and save the time for it.
 const HANDLE_AFTER: Duration = Duration::from_millis(3);

@@ -10,15 +10,16 @@ mod worker;
 
 use rustix::fs::OFlags;
 
-pub use broker::{BrokerFile, BrokerState, LeaseRecord, next_term};
-pub use slots::{HitStage, ServedHit, SlotFile, SlotState, Step};
-pub use worker::{RanBroadcast, WorkerFile, WorkerInfo, WorkerState};
+pub use broker::{BrokerFile, BrokerState, next_term};
+pub use slots::{HitStage, ServedHit, SlotFile};
+pub use worker::{WorkerFile, WorkerInfo};
 pub(super) use worker::{name as worker_name, owner as worker_of};
+
+use zhit_core::protocol::Moment;
 
 use super::files::{self, PlacedFile};
 use super::mapped::Words;
 use super::{RuntimeDir, RuntimeError, Stat};
-use crate::protocol::Moment;
 
 /// The first words of every file.
 mod head {

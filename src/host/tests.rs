@@ -7,10 +7,10 @@ use std::path::Path;
 use std::{fs, process};
 
 use tempfile::TempDir;
+use zhit_core::protocol::{Incarnation, Member, SlotId, WorkerId};
 
 use super::state::{BrokerFile, WorkerInfo};
 use super::*;
-use crate::protocol::{Incarnation, Member, SlotId, WorkerId};
 
 fn place(base: &Path) -> Place {
     Place::new(Some(base), "c", "h").unwrap()

@@ -3,13 +3,14 @@
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::ops::RangeInclusive;
 
+use zhit_core::protocol::ids::is_name;
+use zhit_core::protocol::limits::SOCKET_PATH_BYTES_MAX;
+use zhit_core::text::quoted;
+
 use super::commands::check_plain_path;
 use super::handler::ServerAddress;
 use super::kind::Kind;
 use crate::net::Address;
-use crate::protocol::ids::is_name;
-use crate::protocol::limits::SOCKET_PATH_BYTES_MAX;
-use crate::protocol::text::quoted;
 
 /// Ports that the kernel assigns by itself (ip(7), `ip_local_port_range`), so another program may have them.
 const EPHEMERAL_PORTS: RangeInclusive<u16> = 32_768..=60_999;

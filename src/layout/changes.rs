@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use zhit_core::key::PublicKey;
+
 use super::Layout;
-use crate::net::PublicKey;
 
 /// Describes what changes if a cluster gets the layout `next` instead of `now`: a line for each change.
 pub fn changes(now: &Layout, next: &Layout) -> Vec<String> {

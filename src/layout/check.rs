@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use zhit_core::key::PublicKey;
+
 use super::Layout;
 use super::kind::is_stored;
 use super::read::names;
-use crate::net::PublicKey;
 
 /// The public keys in zhit's documentation and examples.
 const SAMPLE_KEYS: [&str; 3] = [

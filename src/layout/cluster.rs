@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use zhit_core::permissions::{Access, Principal, Role};
+use zhit_core::protocol::mesh::LayoutDigest;
+
 use super::{Host, Layout};
-use crate::layout::permissions::{Access, Principal, Role};
 use crate::net::{Address, Remote, is_own};
-use crate::protocol::mesh::LayoutDigest;
 
 impl Layout {
     /// A hash, by which hosts notice that their layouts differ. Another release of zhit can have another hash for the same

@@ -7,10 +7,11 @@
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
-use super::kind::Kind;
-use crate::protocol::text::{
+use zhit_core::text::{
     Looks, Misleading, all_misleading, has_other_scripts, is_dash, misleading, misleading_dash, quoted, shortened,
 };
+
+use super::kind::Kind;
 
 /// Signs of lists in manuals.
 const BULLETS: [char; 4] = ['\u{2022}', '\u{b7}', '\u{25e6}', '\u{25aa}'];

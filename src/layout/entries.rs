@@ -8,13 +8,14 @@ use std::fmt;
 use serde::Deserialize;
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{self, DeserializeSeed, Deserializer, Error as _, MapAccess, SeqAccess, Visitor};
+use zhit_core::key::PublicKey;
+use zhit_core::protocol::limits::WARM_MAX;
 
 use super::addresses::Records;
 use super::kind::{Kind, Parsed, value};
-use super::scalars::{Count, FrameBytes, Name, Span, SpanOrZero};
+use super::scalars::{Count, FrameBytes, Name, OneOf, Span, SpanOrZero};
 use super::{AnyFraming, Guest, HITS_MAX, HOSTS_MAX, Handler, Host, POOLS_MAX, Pool, SLOTS_MAX};
-use crate::net::{Address, PublicKey};
-use crate::protocol::limits::WARM_MAX;
+use crate::net::Address;
 
 /// Most keys of an entry: the new and the old one.
 const KEYS_MAX: usize = 2;
@@ -249,7 +250,7 @@ impl Entry for Guest {
 struct PoolKeys {
     handler: Option<Parsed<Handler>>,
     slots: Option<Parsed<Count<1, SLOTS_MAX>>>,
-    framing: Option<Parsed<AnyFraming>>,
+    framing: Option<Parsed<OneOf<AnyFraming>>>,
     warm: Option<Parsed<Count<0, WARM_MAX>>>,
     grace: Option<Parsed<SpanOrZero>>,
     tags: Option<Vec<Parsed<Name>>>,

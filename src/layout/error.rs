@@ -2,8 +2,8 @@
 
 use std::net::SocketAddrV6;
 
-use crate::protocol::choice::nearest;
-use crate::protocol::text::{end_of, misleading, misleading_in_name, quoted, shortened};
+use zhit_core::text::choice::nearest;
+use zhit_core::text::{end_of, misleading, misleading_in_name, quoted, shortened};
 
 /// The text of a layout, and the name of its file in messages.
 #[derive(Clone, Copy, Debug)]

@@ -7,12 +7,13 @@ use std::path::PathBuf;
 use serde::Deserialize;
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{Error as _, MapAccess, SeqAccess};
+use zhit_core::protocol::{SocketFraming, limits};
+use zhit_core::text::Choice;
 
 use super::commands::{Program, check_shell_command, check_shell_text};
 use super::kind::{Kind, Parsed, is_stored, optional};
-use super::scalars::AtLeastOne;
+use super::scalars::{AtLeastOne, OneOf};
 use crate::net::Address;
-use crate::protocol::{Choice, SocketFraming, limits};
 
 /// Most slots of a worker. Each is a thread with its own sockets.
 pub const SLOTS_MAX: u32 = 1024;
@@ -271,7 +272,7 @@ impl Handler {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Named {
-    #[serde(default, deserialize_with = "optional::<Builtin, _>")]
+    #[serde(default, deserialize_with = "optional::<OneOf<Builtin>, _>")]
     builtin: Option<Builtin>,
     #[serde(default, deserialize_with = "optional::<Handler, _>")]
     server: Option<Handler>,

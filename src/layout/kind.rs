@@ -5,8 +5,8 @@ use std::fmt;
 use std::marker::PhantomData;
 
 use serde::de::{self, Deserialize, Deserializer, Error as _, MapAccess, SeqAccess, Unexpected, Visitor};
-
-use crate::protocol::text::{self, quoted};
+use zhit_core::text;
+use zhit_core::text::quoted;
 
 thread_local! {
     /// Whether a layout is read as earlier releases read it. Serde passes no context to the fields of a struct.

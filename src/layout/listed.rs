@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use zhit_core::key::PublicKey;
+
 use super::{Host, Layout};
-use crate::net::{Listed, Listing, Others, PublicKey};
+use crate::net::{Listed, Listing, Others};
 
 impl Layout {
     /// The entries under `hosts` in the file.

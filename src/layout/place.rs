@@ -5,11 +5,12 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use zhit_core::protocol::ids::is_name;
+use zhit_core::protocol::limits;
+
 use super::Layout;
 use crate::host::{self, Identity};
 use crate::net::{Address, KeyPair, is_own};
-use crate::protocol::ids::is_name;
-use crate::protocol::limits;
 
 /// Shortest duration that a flag takes, zero apart: below it a busy machine cannot tell late from lost.
 pub const DURATION_MIN: Duration = Duration::from_millis(1);
@@ -189,25 +190,4 @@ fn host_by_lookup(layout: &Layout) -> Option<String> {
         found.iter().any(|found| is_external(found.ip()))
     });
     here.next().map(|(name, _)| name.clone())
-}
-
-/// When silence means something. `patience` is at least `interval`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Timing {
-    /// Period of heartbeats.
-    pub interval: Duration,
-    /// Heartbeats that may be missed; at least [`LIVENESS_MIN`](limits::LIVENESS_MIN).
-    pub liveness: u32,
-    /// How long silence is tolerated while work is outstanding.
-    pub patience: Duration,
-}
-
-impl Default for Timing {
-    fn default() -> Self {
-        Self {
-            interval: limits::INTERVAL,
-            liveness: limits::LIVENESS,
-            patience: limits::PATIENCE,
-        }
-    }
 }

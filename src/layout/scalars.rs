@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use super::kind::Kind;
-use crate::net::keys::{BadKey, PublicKey};
-use crate::protocol::Choice;
-use crate::protocol::ids::is_name;
-use crate::protocol::limits::{COPROCESS_REQUEST_BYTES_MAX, NAME_BYTES_MAX, TTL_MAX};
-use crate::protocol::text::quoted;
+use zhit_core::key::{BadKey, PublicKey};
+use zhit_core::protocol::ids::is_name;
+use zhit_core::protocol::limits::{COPROCESS_REQUEST_BYTES_MAX, NAME_BYTES_MAX, TTL_MAX};
+use zhit_core::text::{Choice, quoted};
 
+use super::kind::Kind;
 use super::{DURATION_MAX, DURATION_MIN, INTERVAL_MIN};
 
 /// A whole number from `LEAST` to `MOST`.
@@ -191,10 +190,13 @@ impl Kind for FrameBytes {
     }
 }
 
-impl<C: Choice> Kind for C {
-    type Value = Self;
+/// One of the named values of `C`.
+pub struct OneOf<C>(std::marker::PhantomData<C>);
+
+impl<C: Choice> Kind for OneOf<C> {
+    type Value = C;
     const EXPECTED: &'static str = "a single name";
-    fn parse(text: &str) -> Result<Self, String> {
-        Self::named(text)
+    fn parse(text: &str) -> Result<C, String> {
+        C::named(text)
     }
 }

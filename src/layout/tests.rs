@@ -3,9 +3,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use zhit_core::protocol::SocketFraming;
+
 use super::*;
 use crate::layout::{ServerAddress, ServerSource};
-use crate::protocol::SocketFraming;
 
 /// Wrong layouts. Beside each is a file with its message.
 fn wrong() -> Vec<PathBuf> {

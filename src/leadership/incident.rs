@@ -9,12 +9,12 @@ use std::time::Duration;
 use std::{fmt, fs};
 
 use serde::{Deserialize, Serialize};
+use zhit_core::leadership::detector::{Evidence, Tally};
+use zhit_core::protocol::{Moment, Term};
+use zhit_core::text::human::span;
 
-use super::detector::{Evidence, Tally};
 use crate::host::state::BrokerState;
 use crate::host::{RuntimeDir, RuntimeError, Stat, Workers};
-use crate::protocol::{Moment, Term};
-use crate::term::human::span;
 
 /// The JSON object. Programs read it: add fields, but never change one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

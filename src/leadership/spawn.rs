@@ -5,11 +5,13 @@ use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
 
 use rustix::io::Errno;
+use zhit_core::protocol::Timing;
 
 use crate::host::family::KEEP;
 use crate::host::mapped::spawn;
 use crate::host::{HeldProcess, HostLog, RuntimeDir, signals};
-use crate::layout::{self, Place, Timing};
+use crate::layout;
+use crate::layout::Place;
 use crate::term::shell;
 
 /// The program of this process, even if its file has been replaced since.

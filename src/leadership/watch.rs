@@ -7,17 +7,18 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use tracing::{debug, error, info, warn};
+use zhit_core::leadership::detector;
+use zhit_core::leadership::detector::{Evidence, LastTurn, Tally, Voter};
+use zhit_core::protocol::{Moment, Term, Timing, WorkerId};
+use zhit_core::text::human::span;
 
-use super::detector::{self, Evidence, LastTurn, Tally, Voter};
 use super::incident::Incident;
 use super::spawn::start_broker;
 use super::watcher::{Host, Watcher};
 use crate::host::fault::{self, Point};
 use crate::host::state::{BrokerFile, WorkerFile};
 use crate::host::{HeldProcess, HeldRole, HostLock, Presence, Role, RuntimeDir, RuntimeError, Workers, clock};
-use crate::layout::{Place, Timing};
-use crate::protocol::{Moment, Term, WorkerId};
-use crate::term::human::span;
+use crate::layout::Place;
 
 /// How long to wait until a killed process has ended. This takes longer only if the process waits for a disk.
 const KILLED_WITHIN: Duration = Duration::from_millis(100);

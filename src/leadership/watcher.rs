@@ -7,13 +7,13 @@
 use std::time::Duration;
 
 use tracing::warn;
+use zhit_core::leadership::detector::{Detector, Evidence, LastTurn, Tally, Voter};
+use zhit_core::leadership::starter::{BrokerPhase, Starter};
+use zhit_core::leadership::{detector, starter};
+use zhit_core::protocol::{Moment, Term, Timing, WorkerId};
 
-use super::detector::{self, Detector, Evidence, LastTurn, Tally, Voter};
-use super::starter::{self, BrokerPhase, Starter};
 use crate::host::RuntimeError;
 use crate::host::state::BrokerFile;
-use crate::layout::Timing;
-use crate::protocol::{Moment, Term, WorkerId};
 
 /// The host of a worker.
 pub trait Host {

@@ -4,15 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use zhit_core::protocol::limits::{BROKER_ABSENCE_MAX, CONNECT_TIMEOUT};
+use zhit_core::protocol::mesh::Relay;
+use zhit_core::protocol::message::{Disconnect, Ping, RefusalReason};
+use zhit_core::protocol::{Message, Moment};
+
 use crate::host::{Identity, Place, RuntimeDir, clock, expects_broker, has_workers};
 use crate::net::link::Link;
 use crate::net::{
     Dealer, Interest, Key, NetError, Others, Poll, Ready, Remote, Sent, dial, endpoint_address, endpoint_path, loss,
 };
-use crate::protocol::limits::{BROKER_ABSENCE_MAX, CONNECT_TIMEOUT};
-use crate::protocol::mesh::Relay;
-use crate::protocol::message::{Disconnect, Ping, RefusalReason};
-use crate::protocol::{Message, Moment};
 
 /// Pause between two checks whether this host has another name.
 const NAME_CHECK_PAUSE: Duration = Duration::from_millis(500);

@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
+use zhit_core::key::PublicKey;
+
 use super::NetError;
 use super::gate::Keyring;
-use crate::net::keys::{KeyPair, PublicKey};
+use crate::net::keys::KeyPair;
 
 /// Most sockets of a broker or worker. A worker has at most 1,024 slots, with two sockets each, and the rest is a
 /// reserve.
@@ -24,7 +26,7 @@ const CLIENT_RECONNECT_MS: RangeInclusive<u32> = 3..=5;
 /// A libzmq context with one I/O thread. Clones share it.
 ///
 /// When the context and all its sockets are dropped, the last drop waits up to
-/// [`LINGER`](crate::protocol::limits::LINGER) for unsent messages.
+/// [`LINGER`](zhit_core::protocol::limits::LINGER) for unsent messages.
 #[derive(Clone)]
 pub struct Context {
     pub(super) zmq: zmq::Context,

@@ -11,11 +11,11 @@ use std::time::Duration;
 use rustix::io::Errno;
 use rustix::net::sockopt::{set_tcp_nodelay, socket_error};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with};
+use zhit_core::protocol::Moment;
+use zhit_core::protocol::limits::CONNECT_TIMEOUT;
 
 use super::{Address, Interest, Poll, Unresolved};
 use crate::host::clock;
-use crate::protocol::Moment;
-use crate::protocol::limits::CONNECT_TIMEOUT;
 
 /// Pause before the next address is tried, if the earlier ones are silent. It is longer than most round trips, and two
 /// addresses fit into [`CONNECT_TIMEOUT`].

@@ -6,12 +6,13 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::thread::JoinHandle;
 
 use tracing::warn;
+use zhit_core::key::PublicKey;
 use zmq::{DONTWAIT, Error, Socket};
 
 use super::polled::Polled;
 use super::{AnySocket, Context, Interest, NetError, Poll};
 use crate::host::{Waker, clock, flood, signals};
-use crate::net::keys::{KeyPair, PublicKey};
+use crate::net::keys::KeyPair;
 
 /// Address of the questions, according to RFC 27.
 const ENDPOINT: &str = "inproc://zeromq.zap.01";

@@ -4,9 +4,10 @@ use std::fmt::Display;
 use std::os::fd::BorrowedFd;
 use std::path::Path;
 
+use zhit_core::protocol::Message;
+
 use super::{Context, DROPPED_PER_CALL_MAX, Dealer, Interest, Key, NetError, Poll, Ready, Received, Sent};
 use crate::host::{clock, flood};
-use crate::protocol::Message;
 
 /// A connection to a broker or a slot.
 pub struct Link {
@@ -115,11 +116,12 @@ pub fn decode(received: Received, at: impl Display) -> Option<Message> {
 
 #[cfg(test)]
 mod tests {
+    use zhit_core::protocol::frame::Frames;
+    use zhit_core::protocol::message::Ping;
+
     use super::*;
     use crate::net::Router;
     use crate::net::tests::wait_for;
-    use crate::protocol::frame::Frames;
-    use crate::protocol::message::Ping;
 
     #[test]
     fn a_flood_of_invalid_messages_is_read_a_few_at_a_time() {

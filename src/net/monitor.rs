@@ -2,10 +2,10 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use zhit_core::key::PublicKey;
 use zmq::{DONTWAIT, Socket, SocketEvent};
 
 use super::{Context, NetError};
-use crate::net::keys::PublicKey;
 
 /// Numbers the monitors of this process, because each needs its own endpoint.
 static MONITORS: AtomicU64 = AtomicU64::new(0);

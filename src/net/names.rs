@@ -8,10 +8,11 @@ use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use zhit_core::protocol::Moment;
+
 use super::dial;
 use super::records::{self, Listed};
 use crate::host::{clock, signals};
-use crate::protocol::Moment;
 
 /// How long a result is used before the name server is asked again.
 const REFRESH_AFTER: Duration = Duration::from_secs(2);

@@ -11,11 +11,13 @@ use std::os::unix::fs::{PermissionsExt as _, chown};
 use std::path::Path;
 use std::time::Duration;
 
+use zhit_core::key::PublicKey;
+use zhit_core::protocol::Moment;
+
 use super::names::HOSTS;
 use super::records::Listed;
-use super::{PublicKey, Remote, Unresolved};
+use super::{Remote, Unresolved};
 use crate::host::{Place, RuntimeDir, broker_of, clock, expects_broker};
-use crate::protocol::Moment;
 
 /// The broker's file: the hosts in the SRV records of each name. Members of the services' group cannot open the runtime
 /// directory, so they have a copy beside their socket.

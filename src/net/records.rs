@@ -11,10 +11,10 @@ use std::time::Duration;
 use simple_dns::rdata::{OPT, RData};
 use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, RCODE, TYPE};
 use tracing::warn;
+use zhit_core::protocol::ids::is_name;
 
 use super::Address;
 use super::dial::without_number;
-use crate::protocol::ids::is_name;
 
 /// The hosts that a name server lists, by name.
 pub type Listed = BTreeMap<String, Address>;

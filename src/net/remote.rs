@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use zhit_core::key::PublicKey;
 
-use crate::net::keys::PublicKey;
 use crate::net::names::{ADDRESSES, NEAREST, Unresolved};
 
 /// The address of another host.

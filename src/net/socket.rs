@@ -13,6 +13,10 @@ use std::{fs, io};
 use bytes::Bytes;
 use rustix::io::Errno;
 use rustix::process::geteuid;
+use zhit_core::key::PublicKey;
+use zhit_core::protocol::frame::Frames;
+use zhit_core::protocol::limits::{FRAME_BYTES_MAX, LINGER, RECEIVE_MESSAGES_MAX, SOCKET_PATH_BYTES_MAX};
+use zhit_core::protocol::{Moment, Peer};
 use zmq::{DONTWAIT, Error, Message, SNDMORE, Socket};
 
 use super::gate::Keyring;
@@ -20,10 +24,6 @@ use super::monitor::{Monitor, Refusal};
 use super::polled::Polled;
 use super::{Context, NetError, Remote};
 use crate::host::{PlacedFile, clock};
-use crate::net::keys::PublicKey;
-use crate::protocol::frame::Frames;
-use crate::protocol::limits::{FRAME_BYTES_MAX, LINGER, RECEIVE_MESSAGES_MAX, SOCKET_PATH_BYTES_MAX};
-use crate::protocol::{Moment, Peer};
 
 /// Longest pause between two attempts to connect, in milliseconds. A new broker is noticed at most this late.
 const RECONNECT_MS_MAX: i32 = 500;

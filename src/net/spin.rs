@@ -6,9 +6,10 @@
 
 use std::time::Duration;
 
+use zhit_core::protocol::limits::SPIN_FOR;
+
 use crate::host::clock;
 use crate::net::{NetError, Poll, Ready};
-use crate::protocol::limits::SPIN_FOR;
 
 /// Waits, and remembers whether polling is worthwhile.
 #[derive(Debug, Default)]

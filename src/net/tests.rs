@@ -12,14 +12,15 @@ use bytes::Bytes;
 use rustix::io::Errno;
 use rustix::net::{AddressFamily, SocketFlags, SocketType};
 use tempfile::TempDir;
+use zhit_core::key::PublicKey;
+use zhit_core::protocol::Peer;
+use zhit_core::protocol::frame::Frames;
+use zhit_core::protocol::limits::{CHUNK_BYTES_MAX, FRAME_BYTES_MAX};
 
 use super::socket::MONITOR_AFTER;
 use super::*;
 use crate::host::{Waker, clock};
-use crate::net::keys::{KeyPair, PublicKey};
-use crate::protocol::Peer;
-use crate::protocol::frame::Frames;
-use crate::protocol::limits::{CHUNK_BYTES_MAX, FRAME_BYTES_MAX};
+use crate::net::keys::KeyPair;
 
 /// The longest time that a test waits.
 const LIMIT: Duration = Duration::from_secs(20);

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use zhit_core::protocol::message::PongWorker;
+use zhit_core::protocol::{SlotId, WorkerId};
+
 use super::inquiry::{Answer, Inquiry, Question, Recipient};
 use super::prober::Prober;
 use super::{PingOptions, Target};
 use crate::host::expects_broker;
-use crate::protocol::message::PongWorker;
-use crate::protocol::{SlotId, WorkerId};
 use crate::term::exit::Failure;
 
 impl Prober<'_> {

@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use nix::unistd::{User, geteuid};
+use zhit_core::Exit;
+use zhit_core::protocol::HitId;
+use zhit_core::protocol::message::EndResult;
 
 use super::PingOptions;
 use super::inquiry::{Answer, Inquiry, Question};
 use super::prober::Prober;
 use crate::host::clock;
-use crate::protocol::HitId;
-use crate::protocol::message::EndResult;
-use crate::term::exit::{Ended, Exit, Failure};
+use crate::term::exit::{Ended, Failure};
 
 /// Pause between two questions whether the Hit has ended.
 const CHECK_PAUSE: Duration = Duration::from_millis(20);

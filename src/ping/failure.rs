@@ -1,11 +1,13 @@
 //! Explains why no broker has answered.
 
+use zhit_core::Exit;
+
 use super::PingOptions;
 use super::health::{no_broker, silent_broker};
 use super::prober::Prober;
 use crate::host::broker_of;
 use crate::net::dial;
-use crate::term::exit::{Ended, Exit, Failure};
+use crate::term::exit::{Ended, Failure};
 
 impl Prober<'_> {
     /// Returns an error that says why no broker has answered that had to, and what to do about it. `reason`: why the

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use zhit_core::Exit;
+use zhit_core::protocol::message::Pong;
+
 use super::hosts::problem;
 use super::inquiry::Answer;
 use super::prober::Prober;
@@ -9,8 +12,7 @@ use super::series::has_slot;
 use super::{PingOptions, metrics};
 use crate::host::state::BrokerState;
 use crate::host::{Place, RuntimeDir, advice_without_broker, broker_of};
-use crate::protocol::message::Pong;
-use crate::term::exit::{Ended, Exit, Failure};
+use crate::term::exit::{Ended, Failure};
 use crate::term::{Output, print, shell};
 
 /// The state of this host.

@@ -3,14 +3,16 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
+use zhit_core::Exit;
+use zhit_core::protocol::message::{State, WorkState};
+use zhit_core::text::human::{count, span};
+
 use super::PingOptions;
 use super::cluster::{busy_slots, pool_of};
 use super::inquiry::{Answer, Inquiry, Question};
 use super::prober::{Obstacle, Prober};
 use super::slots::{Seen, client, object, progress, seen};
-use crate::protocol::message::{State, WorkState};
-use crate::term::exit::{Ended, Exit, Failure};
-use crate::term::human::{count, span};
+use crate::term::exit::{Ended, Failure};
 use crate::term::{Cell, Format, Output, Paint, Screen, Table, error, json, print, shell};
 
 /// Asks all brokers and busy slots, prints the Hits, and returns the exit code.
@@ -141,9 +143,10 @@ fn report(hosts: &Inquiry, slots: &Inquiry, format: Format, screen: Screen) -> S
 
 #[cfg(test)]
 mod tests {
+    use zhit_core::protocol::message::{Pong, PongWorker, Usage};
+    use zhit_core::protocol::{HitId, Message, SlotId, WorkerId};
+
     use super::*;
-    use crate::protocol::message::{Pong, PongWorker, Usage};
-    use crate::protocol::{HitId, Message, SlotId, WorkerId};
 
     const ASKED: u64 = 1;
 

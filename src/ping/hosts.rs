@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use serde::Serialize;
 use serde_json::{Value, json};
+use zhit_core::protocol::message::{Pong, PongWorker, ServerState};
+use zhit_core::text::human::{count, millis, span};
+use zhit_core::text::one_line;
 
 use super::inquiry::{Answer, Inquiry};
-use crate::protocol::message::{Pong, PongWorker, ServerState};
-use crate::term::human::{count, millis, span};
-use crate::term::{Cell, Format, Paint, Screen, Table, json, one_line, shell};
+use crate::term::{Cell, Format, Paint, Screen, Table, json, shell};
 
 /// The JSON object for ping number `seq` to this host. Programs read it: add keys, but never change one.
 pub(super) fn object(seq: u32, host: &str, answer: &Answer) -> Value {
@@ -178,9 +179,10 @@ fn row(host: &str, answer: &Answer) -> Vec<Cell> {
 
 #[cfg(test)]
 mod tests {
+    use zhit_core::protocol::message::Ping;
+    use zhit_core::protocol::{Message, Term};
+
     use super::*;
-    use crate::protocol::message::Ping;
-    use crate::protocol::{Message, Term};
 
     fn pong(host: &str, nonce: u64) -> Message {
         Message::Pong(Pong {

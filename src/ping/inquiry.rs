@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use zhit_core::protocol::Message;
+use zhit_core::protocol::ids::{HitId, ReturnPath, SlotId};
+use zhit_core::protocol::message::{EndHit, EndResult, Ping, Pong, Probe, State, Usage, WorkState};
+use zhit_core::text::human::span;
+
 use super::hosts::problem;
-use crate::protocol::Message;
-use crate::protocol::ids::{HitId, ReturnPath, SlotId};
-use crate::protocol::message::{EndHit, EndResult, Ping, Pong, Probe, State, Usage, WorkState};
-use crate::term::human::span;
 
 /// A question to the broker of a host, or to one of its slots. A host gets its questions in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -6,9 +6,10 @@
 use std::fmt::{Display, Write as _};
 use std::slice;
 
+use zhit_core::protocol::limits::REQUEST_MICROS;
+use zhit_core::protocol::message::{Pong, PongWorker, Work};
+
 use super::hosts::SlotCounts;
-use crate::protocol::limits::REQUEST_MICROS;
-use crate::protocol::message::{Pong, PongWorker, Work};
 
 const MICROS_PER_SECOND: f64 = 1e6;
 
@@ -157,9 +158,10 @@ impl Page {
 
 #[cfg(test)]
 mod tests {
+    use zhit_core::protocol::limits::REQUEST_TIMES;
+    use zhit_core::protocol::{Term, WorkerId};
+
     use super::*;
-    use crate::protocol::limits::REQUEST_TIMES;
-    use crate::protocol::{Term, WorkerId};
 
     #[test]
     fn each_metric_has_its_help_before_all_its_samples() {

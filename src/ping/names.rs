@@ -5,13 +5,16 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use zhit_core::Exit;
+use zhit_core::text::one_line;
+
 use super::PingOptions;
 use super::cluster::busy_slots;
 use super::inquiry::{Inquiry, Question};
 use super::prober::Prober;
 use super::slots::{client, seen};
-use crate::term::exit::{Exit, Failure};
-use crate::term::{Output, one_line, print};
+use crate::term::exit::Failure;
+use crate::term::{Output, print};
 
 /// How long to wait for the answers of brokers, and then of slots. The shells end this process after 300 ms.
 const ANSWERS_WITHIN: Duration = Duration::from_millis(100);

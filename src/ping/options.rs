@@ -3,11 +3,13 @@
 use std::str::FromStr;
 use std::time::Duration;
 
+use zhit_core::protocol::ids::is_name;
+use zhit_core::protocol::{HitId, WorkerId};
+use zhit_core::text::Choice;
+
 use super::Names;
 use crate::layout::Place;
 use crate::net::{Address, Others};
-use crate::protocol::ids::is_name;
-use crate::protocol::{Choice, HitId, WorkerId};
 use crate::term::Format;
 
 /// The host, worker or slot to ping: `HOST`, `HOST/wN` or `HOST/wN/SLOT`.

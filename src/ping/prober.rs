@@ -5,6 +5,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use nix::unistd::{Uid, User};
+use zhit_core::protocol::limits::{BROKER_ABSENCE_MAX, CONNECT_TIMEOUT, INTERVAL, LIVENESS};
+use zhit_core::protocol::message::State;
+use zhit_core::protocol::{Message, Moment};
 
 use super::PingOptions;
 use super::inquiry::{Answer, Inquiry};
@@ -12,9 +15,6 @@ use crate::host::signals::Stop;
 use crate::host::{Place, Waker, clock, expects_broker};
 use crate::net::broker_client::BrokerClient;
 use crate::net::{Context, Dealer, Interest, NetError, Poll, Sent};
-use crate::protocol::limits::{BROKER_ABSENCE_MAX, CONNECT_TIMEOUT, INTERVAL, LIVENESS};
-use crate::protocol::message::State;
-use crate::protocol::{Message, Moment};
 
 /// After this time, unanswered questions are sent again. A broker that dies loses questions and answers.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);

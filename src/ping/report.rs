@@ -7,15 +7,16 @@
 use std::time::Duration;
 
 use serde_json::json;
+use zhit_core::protocol::Term;
+use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
+use zhit_core::protocol::message::{Pong, PongWorker, ServerState};
+use zhit_core::text::human::{count, millis, span};
+use zhit_core::text::one_line;
 
 use super::hosts::{SlotCounts, idle_slots, object, problem};
 use super::inquiry::Answer;
 use crate::leadership::incident::Incident;
-use crate::protocol::Term;
-use crate::protocol::limits::{INTERVAL, LIVENESS};
-use crate::protocol::message::{Pong, PongWorker, ServerState};
-use crate::term::human::{count, millis, span};
-use crate::term::{Cell, Format, Paint, Screen, Statistics, Table, json, one_line};
+use crate::term::{Cell, Format, Paint, Screen, Statistics, Table, json};
 
 /// Formats the answers as they arrive, and counts them.
 #[derive(Clone, Debug)]

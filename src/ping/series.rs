@@ -2,15 +2,17 @@
 
 use std::time::Duration;
 
+use zhit_core::Exit;
+use zhit_core::protocol::message::{Pong, PongWorker, ServerState};
+use zhit_core::text::human::span;
+
 use super::inquiry::{Answer, Inquiry};
 use super::prober::{Obstacle, Prober};
 use super::report::Report;
 use super::{PingOptions, hosts, slots};
 use crate::host::{RuntimeDir, clock, expects_broker};
 use crate::leadership::incident::Incident;
-use crate::protocol::message::{Pong, PongWorker, ServerState};
-use crate::term::exit::{Ended, Exit, Failure};
-use crate::term::human::span;
+use crate::term::exit::{Ended, Failure};
 use crate::term::{Output, Screen, error, note, print, shell};
 
 /// Pause between two checks of `--wait-ready`. It is short enough to notice a new slot soon, and long enough not to

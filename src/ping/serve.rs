@@ -9,6 +9,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tracing::info;
+use zhit_core::Exit;
+use zhit_core::protocol::Moment;
+use zhit_core::protocol::limits::INTERVAL;
+use zhit_core::protocol::time::earliest;
 
 use super::PingOptions;
 use super::health::Health;
@@ -17,11 +21,8 @@ use super::prober::Prober;
 use crate::host::signals::Stop;
 use crate::host::{Place, Waker, clock, notify};
 use crate::net::{Address, Context, Interest, NetError, Poll};
-use crate::protocol::Moment;
-use crate::protocol::limits::INTERVAL;
-use crate::protocol::time::earliest;
 use crate::sockets::{Acceptor, Leaving, Listening, Stream, own_address};
-use crate::term::exit::{Exit, Failure};
+use crate::term::exit::Failure;
 
 /// Most clients at a time. A further one takes the place of the oldest one, which may be silent or slow.
 const CLIENTS_MAX: usize = 64;

@@ -3,13 +3,15 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use zhit_core::protocol::SlotId;
+use zhit_core::protocol::message::{Pong, State, WorkState};
+use zhit_core::text::human::{count, millis, span};
+use zhit_core::text::one_line;
 
 use super::Target;
 use super::inquiry::{Answer, Inquiry, Question};
-use crate::protocol::SlotId;
-use crate::protocol::message::{Pong, State, WorkState};
-use crate::term::human::{bytes, count, millis, span};
-use crate::term::{Cell, Format, Paint, Screen, Table, json, one_line};
+use crate::term::progress::bytes;
+use crate::term::{Cell, Format, Paint, Screen, Table, json};
 
 /// Index of the column STATE.
 const STATE_COLUMN: usize = 6;

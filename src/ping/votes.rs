@@ -1,13 +1,14 @@
 //! `zhit ping --vote`: reads the workers' votes on this host's broker from their state files, and prints them.
 
 use serde_json::json;
+use zhit_core::Exit;
+use zhit_core::leadership::detector::Voter;
+use zhit_core::protocol::Moment;
+use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
 
 use crate::host::{HostLock, Place, RuntimeDir, clock};
-use crate::leadership::detector::Voter;
 use crate::leadership::watch::voters;
-use crate::protocol::Moment;
-use crate::protocol::limits::{INTERVAL, LIVENESS};
-use crate::term::exit::{Exit, Failure};
+use crate::term::exit::Failure;
 use crate::term::{Cell, Format, Output, Paint, Screen, Table, json, print};
 
 /// Prints the votes of all living workers that can vote, and returns the exit code.

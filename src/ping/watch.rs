@@ -26,6 +26,11 @@ use crossterm::terminal::{
     disable_raw_mode, enable_raw_mode, is_raw_mode_enabled, size,
 };
 use crossterm::{execute, queue};
+use facts::Facts;
+use rates::Rates;
+use requests::Requests;
+use view::{Choices, Quit};
+use zhit_core::Exit;
 
 use super::PingOptions;
 use super::cluster::busy_slots;
@@ -34,12 +39,8 @@ use super::prober::Prober;
 use crate::host::clock;
 use crate::host::fault::{self, Point};
 use crate::host::signals::Stop;
-use crate::term::exit::{Exit, Failure};
+use crate::term::exit::Failure;
 use crate::term::{Output, Screen, print};
-use facts::Facts;
-use rates::Rates;
-use requests::Requests;
-use view::{Choices, Quit};
 
 /// How long a round waits for hosts and slots that do not answer. Meanwhile, the screen does not change.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);

@@ -4,9 +4,9 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::time::Duration;
 
 use tracing::warn;
+use zhit_core::protocol::Moment;
 
 use super::Listening;
-use crate::protocol::Moment;
 
 /// Pause after an error of accept(2). Usually there is no free file descriptor.
 const RETRY_AFTER: Duration = Duration::from_millis(100);

@@ -7,17 +7,18 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use zhit_core::frame::{Decoder, Frame, Over};
+use zhit_core::protocol::limits::{CALLER_BYTES_MAX, GRACE, SOCKET_FRAME_BYTES_MAX, WINDOW_BYTES};
+use zhit_core::protocol::message::{Channel, Progress};
+use zhit_core::protocol::stream::Piece;
+use zhit_core::protocol::time::earliest;
+use zhit_core::protocol::{Moment, SocketFraming, Status};
+use zhit_core::session::{Outbox, Outcome, Session, describe};
+use zhit_core::{Exit, frame};
 
-use super::frame::{self, Decoder, Frame, Over};
 use super::leaving::Leaving;
 use super::stream::Stream;
-use crate::protocol::limits::{CALLER_BYTES_MAX, GRACE, SOCKET_FRAME_BYTES_MAX, WINDOW_BYTES};
-use crate::protocol::message::{Channel, Progress};
-use crate::protocol::stream::Piece;
-use crate::protocol::time::earliest;
-use crate::protocol::{Moment, SocketFraming, Status};
-use crate::session::{Outbox, Outcome, Session, describe};
-use crate::term::Exit;
+use crate::host::START_WORKER;
 
 /// How many bytes of its handler's standard error a failed request reports to the client.
 const STDERR_TAIL_BYTES: usize = 2048;
@@ -54,7 +55,7 @@ pub struct Caller {
 
 /// Describes the end of a session to its client; `None`: it has finished. `broker` is the path of this host's broker.
 pub fn ending(session: &Session, broker: &Path) -> Option<Over> {
-    describe::ending(session, broker).map(|(exit, text)| over(session, exit, text))
+    describe::ending(session, broker, START_WORKER).map(|(exit, text)| over(session, exit, text))
 }
 
 fn over(session: &Session, exit: Exit, text: String) -> Over {
@@ -205,7 +206,7 @@ impl Caller {
         match session.outcome()? {
             Outcome::Done | Outcome::Abandoned => None,
             _ if self.has_whole_reply(session) => None,
-            _ => describe::ending(session, Path::new("")).map(|(_, text)| text),
+            _ => describe::ending(session, Path::new(""), START_WORKER).map(|(_, text)| text),
         }
     }
 

@@ -15,10 +15,10 @@ use rustix::net::{
     RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, ReturnFlags, SendAncillaryBuffer, SendAncillaryMessage,
     SendFlags, Shutdown, SocketAddrUnix, sockopt,
 };
+use zhit_core::protocol::limits::{LABEL_BYTES_MAX, NOTE_BYTES_MAX};
+use zhit_core::protocol::{HitKey, SocketFraming};
 
 use crate::host::PlacedFile;
-use crate::protocol::limits::{LABEL_BYTES_MAX, NOTE_BYTES_MAX};
-use crate::protocol::{HitKey, SocketFraming};
 
 /// Longest answer: an OPENED with all its endpoints, or a CLOSED with the longest note.
 const ANSWER_BYTES_MAX: usize = 4096 + NOTE_BYTES_MAX;

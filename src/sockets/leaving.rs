@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use rustix::net::Shutdown;
 use tracing::warn;
+use zhit_core::frame::Over;
+use zhit_core::protocol::limits::CHUNK_BYTES_MAX;
+use zhit_core::protocol::{Moment, SocketFraming};
 
 use super::caller::tell;
-use super::frame::Over;
 use super::stream::Stream;
-use crate::protocol::limits::CHUNK_BYTES_MAX;
-use crate::protocol::{Moment, SocketFraming};
 
 /// How long the client may take to close the connection after it has read everything.
 const LINGER: Duration = Duration::from_secs(1);

@@ -345,8 +345,9 @@ mod tests {
     use std::os::unix::fs::MetadataExt as _;
     use std::os::unix::net::UnixListener;
 
+    use zhit_core::protocol::limits::SOCKET_PATH_BYTES_MAX;
+
     use super::*;
-    use crate::protocol::limits::SOCKET_PATH_BYTES_MAX;
 
     fn listen(path: &Path, group: Option<&str>) -> Result<Listening, ListenError> {
         Listening::new(path, 0o660, group, Vec::new())

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::{Buf as _, Bytes};
-
-use super::frame::{self, BODY, CUT, FAILED, Frame, HEAD_BYTES, LAST, OPTIONS, OVER, Over};
+use zhit_core::frame;
+use zhit_core::frame::{BODY, CUT, FAILED, Frame, HEAD_BYTES, LAST, OPTIONS, OVER, Over};
 
 /// Most bytes of a request or reply in a record. A slot keeps both in memory until the reply is complete.
 pub const BODY_BYTES_MAX: usize = 1024 * 1024;
@@ -124,8 +124,9 @@ fn next_frame(file: &mut Bytes) -> Option<(u8, Bytes)> {
 
 #[cfg(test)]
 mod tests {
+    use zhit_core::Exit;
+
     use super::*;
-    use crate::term::Exit;
 
     fn body(bytes: &[u8]) -> Body {
         let mut body = Body::default();

@@ -13,10 +13,10 @@ use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};
 use rustix::io::Errno;
 use rustix::net::{RecvFlags, SendFlags};
 use tracing::warn;
+use zhit_core::protocol::Moment;
 
 use super::stream::Stream;
 use crate::host::{Waker, clock, signals};
-use crate::protocol::Moment;
 
 /// Most bytes of one read. Large bodies soon fill a socket. Then their owner forwards them, and reads larger pieces.
 const PIECE_BYTES: usize = 16 * 1024;

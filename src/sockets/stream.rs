@@ -13,8 +13,7 @@ use bytes::{Buf as _, Bytes};
 use rustix::buffer::Buffer;
 use rustix::io::{Errno, retry_on_intr};
 use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags, Shutdown};
-
-use crate::protocol::limits::CHUNK_BYTES_MAX;
+use zhit_core::protocol::limits::CHUNK_BYTES_MAX;
 
 /// Size of the first read. Most requests and replies fit into one page.
 const FIRST_READ_BYTES: usize = 4096;

@@ -1,7 +1,9 @@
-//! The exit codes, and the error types that carry them. Help, man pages and docs/running.md show the same table.
+//! The errors that end a command, with their exit codes.
 
 use std::error::Error;
 use std::io::{self, Write};
+
+use zhit_core::Exit;
 
 /// SIGPIPE's number.
 const SIGPIPE: u8 = 13;
@@ -40,97 +42,4 @@ impl Ended {
 pub fn print(out: &mut impl Write, text: impl AsRef<[u8]>) -> Result<(), Failure> {
     let written = out.write_all(text.as_ref()).and_then(|()| out.flush());
     written.map_err(|error| Ended::unwritten(&error))
-}
-
-/// How a zhit process ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
-pub enum Exit {
-    /// Success.
-    #[default]
-    Success,
-    /// A request failed.
-    HandlerFailed,
-    /// The command line, the layout or the runtime directory cannot be used.
-    Usage,
-    /// A worker or host did not answer a broadcast or ping, or hangs.
-    Incomplete,
-    /// The client found no broker.
-    NoBroker,
-    /// No slot was free within `--wait`, or no worker serves the pool.
-    NoSlot,
-    /// The Hit was lost.
-    Lost,
-    /// Another host refused access.
-    Refused,
-    /// A deadline passed.
-    Deadline,
-    /// Ended by this signal. `main` kills the process with the same signal, because a shell ends its loop only then.
-    Signal(u8),
-    /// The exit code of the command of `client --hold` or `--listen`.
-    Command(u8),
-}
-
-/// The exit code of a process that was ended by signal n is this plus n, as in shells.
-const SIGNAL_BASE: u8 = 128;
-
-impl Exit {
-    /// All codes with their meaning, for help, man pages and docs/running.md. Lines of `zhit --help` must fit 80 columns.
-    pub const TABLE: [(&'static str, &'static str); 10] = [
-        ("0", "success"),
-        ("1", "a request failed"),
-        (
-            "2",
-            "wrong usage; or zhit cannot use its layout, runtime directory or output",
-        ),
-        ("3", "broadcast or ping: a worker or host hangs or does not answer"),
-        ("4", "no broker found"),
-        ("5", "no slot was free within --wait, or no worker serves the pool"),
-        ("6", "the Hit was lost; stderr says which requests ran or may have run"),
-        ("7", "another host refused access"),
-        ("124", "a deadline passed (--timeout)"),
-        ("128+n", "ended by signal n"),
-    ];
-
-    /// The exit code after this signal.
-    pub fn of_signal(signal: i32) -> Self {
-        Self::Signal(u8::try_from(signal).unwrap_or(0))
-    }
-
-    /// The exit code as a number.
-    pub const fn code(self) -> u8 {
-        match self {
-            Self::Success => 0,
-            Self::HandlerFailed => 1,
-            Self::Usage => 2,
-            Self::Incomplete => 3,
-            Self::NoBroker => 4,
-            Self::NoSlot => 5,
-            Self::Lost => 6,
-            Self::Refused => 7,
-            Self::Deadline => 124,
-            Self::Signal(number) => SIGNAL_BASE.saturating_add(number),
-            Self::Command(code) => code,
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The numbers come from the source of `code`, where the compiler demands an arm for each variant.
-    #[test]
-    fn the_table_lists_every_code_in_order() {
-        let (_, rest) = include_str!("exit.rs").split_once("fn code(self) -> u8 {").unwrap();
-        let (body, _) = rest.split_once("\n    }\n").unwrap();
-        let arms = body.lines().filter_map(|line| line.trim().split_once(" => "));
-        let codes = arms.filter_map(|(variant, code)| match variant {
-            "Self::Signal(number)" => Some("128+n"),
-            // The command chooses this code.
-            "Self::Command(code)" => None,
-            _ => Some(code.trim_end_matches(',')),
-        });
-        assert_eq!(codes.collect::<Vec<_>>(), Exit::TABLE.map(|(code, _)| code));
-        assert_eq!(Exit::Signal(2).code(), 128 + 2);
-    }
 }

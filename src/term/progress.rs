@@ -7,12 +7,11 @@ use std::io::{self, Write as _};
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
+use zhit_core::protocol::Moment;
+use zhit_core::text::{Choice, human, one_line};
 
-use super::escape::one_line;
-use super::human;
 use super::stdio::Output;
 use super::style::{Screen, is_dumb, note};
-use crate::protocol::{Choice, Moment};
 
 /// The bar appears after this time.
 const APPEARS_AFTER: Duration = Duration::from_secs(1);
@@ -199,7 +198,7 @@ impl Bar {
             (Some(reason), _) => (WAITING, reason.clone()),
             (None, Some((done, total, text))) if *total > 0 => (WORKING, format!("{done} of {total}  {text}")),
             (None, work) => {
-                let (sent, received) = (human::bytes(self.sent), human::bytes(self.received));
+                let (sent, received) = (bytes(self.sent), bytes(self.received));
                 let work = work.as_ref().map(|(done, _, text)| format!("  {done} done  {text}"));
                 let work = work.unwrap_or_default();
                 (SENDING, format!("sent {sent}  received {received}{work}"))
@@ -248,6 +247,11 @@ fn style(template: &str) -> ProgressStyle {
 /// Whether this process may write to the terminal. In the background, another process uses it.
 fn is_in_foreground() -> bool {
     rustix::termios::tcgetpgrp(io::stderr()).is_ok_and(|group| group == rustix::process::getpgrp())
+}
+
+/// A size for people: `512 B`, `1.50 MiB`.
+pub fn bytes(count: u64) -> String {
+    indicatif::BinaryBytes(count).to_string()
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
 use std::sync::OnceLock;
 
-use super::escape::one_line;
+use zhit_core::text::one_line;
 
 /// The flags that choose the cluster and the host. All commands have them.
 const PLACE_FLAGS: [&str; 4] = ["--cluster", "--host", "--key", "--layout"];

@@ -4,11 +4,11 @@ use std::fmt::Display;
 use std::io::Write;
 
 use console::Term;
+use zhit_core::text::escape::Escaper;
+use zhit_core::text::without_secrets;
 
-use super::escape::Escaper;
 use super::stdio::Output;
 use super::table::Piece;
-use crate::protocol::text::without_secrets;
 
 /// Properties of an output stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]

@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 
 use console::{Alignment, measure_text_width};
+use zhit_core::text::one_line;
 
-use super::escape::one_line;
 use super::style::{Paint, Screen};
 
 /// A cell. Newlines and control characters in its text are escaped.

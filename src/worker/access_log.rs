@@ -14,15 +14,15 @@ use std::time::{Duration, SystemTime};
 
 use humantime::format_rfc3339_millis;
 use tracing::warn;
+use zhit_core::protocol::message::Waiting;
+use zhit_core::protocol::{HitId, Moment, SlotId, Status};
+use zhit_core::text::one_line;
 
 use self::line::Line;
 use self::target::Target;
 use super::WorkerOptions;
 use super::background::{Background, Queue};
 use crate::host::{clock, program_name, user_name, user_of};
-use crate::protocol::message::Waiting;
-use crate::protocol::{HitId, Moment, SlotId, Status};
-use crate::term::one_line;
 
 /// How long the thread collects entries. Waking it for each one takes longer than writing the line.
 const COLLECT: Duration = Duration::from_millis(100);

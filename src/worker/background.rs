@@ -5,8 +5,9 @@ use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use zhit_core::protocol::limits::LINGER;
+
 use crate::host::signals;
-use crate::protocol::limits::LINGER;
 
 /// Most bytes that wait for the disk.
 const QUEUE_BYTES_MAX: usize = 32 * 1024 * 1024;

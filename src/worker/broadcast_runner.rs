@@ -4,23 +4,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use zhit_core::protocol::ids::BroadcastId;
+use zhit_core::protocol::limits::BROADCAST_BYTES_MAX;
+use zhit_core::protocol::message::{Answer, Ask, Channel, WorkState};
+use zhit_core::protocol::{Moment, SlotId, Status};
+use zhit_core::slot::Reply;
 
-use super::OnBroadcast;
 use super::handler::{self, Done, Instance, RequestContext};
 use super::scratch::Scratch;
 use super::server::ServerBroadcast;
 use super::shared::Worker;
-use super::slot::Reply;
 use super::stall::Stall;
-use super::stats;
+use super::{OnBroadcast, stats};
 use crate::host::clock;
 use crate::host::fault::{self, Point};
 use crate::layout::Handler;
 use crate::net::Poll;
-use crate::protocol::ids::BroadcastId;
-use crate::protocol::limits::BROADCAST_BYTES_MAX;
-use crate::protocol::message::{Answer, Ask, Channel, WorkState};
-use crate::protocol::{Moment, SlotId, Status};
 use crate::sockets::keep_tail;
 
 /// How much of a failed handler's standard error the answer contains, from the end.

@@ -7,23 +7,22 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use tracing::{info, warn};
+use zhit_core::broadcast::answers as broadcasts;
+use zhit_core::broadcast::answers::Broadcasts;
+use zhit_core::protocol::limits::{LIVENESS_MIN, MESSAGES_PER_TURN_MAX};
+use zhit_core::protocol::message::{Disconnect, Ping, Register, Registered, ServerState};
+use zhit_core::protocol::{Message, Moment, Term, Timing};
+use zhit_core::text::human::count;
 
+use super::broadcast_runner::BroadcastRunner;
+use super::server::Supervisor;
+use super::shared::{Order, Worker};
 use crate::host::{HeldProcess, Waker, clock, flood, notify};
-use crate::layout::Timing;
 use crate::leadership::watch::BrokerWatch;
 use crate::net::link::Link;
 use crate::net::{Interest, NetError, Poll, Sent};
-use crate::protocol::limits::{LIVENESS_MIN, MESSAGES_PER_TURN_MAX};
-use crate::protocol::message::{Disconnect, Ping, Register, Registered, ServerState};
-use crate::protocol::{Message, Moment, Term};
-use crate::term::human::count;
 use crate::term::shell;
 use crate::worker::{OnBroadcast, WorkerOptions};
-
-use super::broadcast_runner::BroadcastRunner;
-use super::broadcasts::{self, Broadcasts};
-use super::server::Supervisor;
-use super::shared::{Order, Worker};
 
 /// How long an exiting worker waits for the broker to confirm that it has deregistered. A running broker answers at
 /// once.

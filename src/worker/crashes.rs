@@ -23,6 +23,8 @@ use std::time::Duration;
 use bytes::BytesMut;
 use humantime::format_rfc3339_seconds;
 use tracing::warn;
+use zhit_core::protocol::{Moment, SlotId, Status, WorkerId};
+use zhit_core::text::one_line;
 
 use self::stacks::Subject;
 use super::handler::Exit;
@@ -31,9 +33,8 @@ use super::recorder;
 use crate::host::mapped::spawn::allow_debuggers;
 use crate::host::state::{HitStage, ServedHit, WorkerFile};
 use crate::host::{Archive, ArchiveLimits, Stat, Waker, clock, signals};
-use crate::protocol::{Moment, SlotId, Status, WorkerId};
 use crate::sockets::keep_tail;
-use crate::term::{one_line, shell};
+use crate::term::shell;
 
 /// A server that crashes at each start must not fill the disk.
 const LIMITS: ArchiveLimits = ArchiveLimits {
@@ -378,9 +379,11 @@ pub(super) fn with_report(text: String, report: Option<&Path>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use zhit_core::protocol::{Attach, HitId, HitKey, Incarnation};
+    use zhit_core::state::Step;
+
     use super::*;
-    use crate::host::state::{Step, WorkerInfo};
-    use crate::protocol::{Attach, HitId, HitKey, Incarnation};
+    use crate::host::state::WorkerInfo;
 
     fn file(slots: u32) -> WorkerFile {
         let info = WorkerInfo {

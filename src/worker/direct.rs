@@ -4,16 +4,15 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use tracing::{debug, warn};
-
-use crate::layout::{SLOTS_MAX, Timing};
-use crate::net::link::decode;
-use crate::net::{DROPPED_PER_CALL_MAX, NetError, Router, endpoint, endpoint_at};
-use crate::protocol::limits::DIRECT_PORTS_TRIED_MAX;
-use crate::protocol::route::handover_endpoint;
-use crate::protocol::{Message, Peer, SlotId};
-use crate::sockets::handover::Inbox;
+use zhit_core::protocol::limits::DIRECT_PORTS_TRIED_MAX;
+use zhit_core::protocol::route::handover_endpoint;
+use zhit_core::protocol::{Message, Peer, SlotId, Timing};
 
 use super::shared::Worker;
+use crate::layout::SLOTS_MAX;
+use crate::net::link::decode;
+use crate::net::{DROPPED_PER_CALL_MAX, NetError, Router, endpoint, endpoint_at};
+use crate::sockets::handover::Inbox;
 
 /// Most messages that a client may leave unread on a direct connection: 32 MB if all of them are full.
 const UNREAD_MESSAGES_MAX: i32 = 4096;
@@ -121,12 +120,13 @@ fn bind_port(slot: SlotId, worker: &Worker, router: &mut Router) -> Option<Socke
 
 #[cfg(test)]
 mod tests {
+    use zhit_core::protocol::WorkerId;
+    use zhit_core::protocol::frame::Frames;
+    use zhit_core::protocol::message::Ping;
+
     use super::*;
     use crate::net::tests::wait_for;
     use crate::net::{Context, Dealer, Interest, Sent};
-    use crate::protocol::WorkerId;
-    use crate::protocol::frame::Frames;
-    use crate::protocol::message::Ping;
 
     /// Otherwise garbage at the slot's port would stop its Hit (rule A1).
     #[test]

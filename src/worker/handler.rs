@@ -30,16 +30,17 @@ pub use self::leader::{Exit, Leader};
 pub use self::notes::{cannot_start, name_of, path_of, start_error};
 pub use self::pipes::Lines;
 pub use self::process::{Process, command_of, warn_if_missing};
+use zhit_core::protocol::ids::BroadcastId;
+use zhit_core::protocol::limits::CHUNK_BYTES_MAX;
+use zhit_core::protocol::message::{Channel, Progress, WorkState};
+use zhit_core::protocol::{HitKey, Moment, SlotId, Status};
+use zhit_core::slot::End;
+
 use super::lend::{Answered, Loan, Returned, Terms};
 use super::scratch::Scratch;
-use super::slot::End;
 use crate::host::mapped::Words;
 use crate::layout::Handler;
 use crate::net::Poll;
-use crate::protocol::ids::BroadcastId;
-use crate::protocol::limits::CHUNK_BYTES_MAX;
-use crate::protocol::message::{Channel, Progress, WorkState};
-use crate::protocol::{HitKey, Moment, SlotId, Status};
 use crate::sockets::Stream;
 
 /// Most bytes of output in one turn, so that the slot's loop turns soon (rule A1).

@@ -2,7 +2,6 @@
 //! "Lending" in docs/how-it-works.md.
 
 mod answered;
-mod lender;
 mod memory;
 
 use std::cmp::Ordering;
@@ -19,13 +18,14 @@ use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, Shutdown
 
 use self::answered::Reader;
 pub use self::answered::{Answered, Line};
-pub use self::lender::{Cause, End, Next, Phase};
-use self::lender::{LOOK_EVERY, Lender, View, Word, end, given};
 pub use self::memory::Memory;
+use zhit_core::frame;
+use zhit_core::lender::{Cause, End, LOOK_EVERY, Lender, Next, Phase, View, Word, end, given};
+use zhit_core::protocol::message::{Progress, State, WorkState};
+use zhit_core::protocol::{Moment, SlotId, SocketFraming};
+
 use self::memory::Page;
-use crate::protocol::message::{Progress, State, WorkState};
-use crate::protocol::{Moment, SlotId, SocketFraming};
-use crate::sockets::{copy_first_bytes, frame};
+use crate::sockets::copy_first_bytes;
 use crate::worker::server::Claim;
 
 /// How often one look tries to end a loan. The thread can be faster only if it goes on at the same moment.
@@ -359,9 +359,10 @@ mod tests {
     use std::io::Write as _;
     use std::os::unix::net::UnixStream;
 
+    use zhit_core::protocol::WorkerId;
+
     use super::*;
     use crate::layout::ServerAddress;
-    use crate::protocol::WorkerId;
 
     const TIMEOUT: Duration = Duration::from_secs(5);
 

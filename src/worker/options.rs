@@ -6,10 +6,13 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use zhit_core::key::PublicKey;
+use zhit_core::protocol::Timing;
+use zhit_core::text::human::count;
+
 use crate::host::descriptors_max;
-use crate::layout::{Handler, Place, Timing};
-use crate::net::{PublicKey, Remote};
-use crate::term::human::count;
+use crate::layout::{Handler, Place};
+use crate::net::Remote;
 
 /// Open files of a worker besides those of its slots.
 const WORKER_FILES: usize = 40;

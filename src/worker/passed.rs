@@ -6,21 +6,21 @@ use std::os::fd::{BorrowedFd, OwnedFd};
 use bytes::Bytes;
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use tracing::warn;
+use zhit_core::Exit;
+use zhit_core::frame::Over;
+use zhit_core::lender::{Cause, Next};
+use zhit_core::protocol::limits::CALLER_BYTES_MAX;
+use zhit_core::protocol::message::Opened;
+use zhit_core::protocol::route::{Route, Routing};
+use zhit_core::protocol::time::earliest;
+use zhit_core::protocol::{Message, Moment, SocketFraming, Timing};
+use zhit_core::session::{Config, Outbox, Session};
 
-use crate::layout::Timing;
 use crate::net::Interest;
-use crate::protocol::limits::CALLER_BYTES_MAX;
-use crate::protocol::message::Opened;
-use crate::protocol::route::{Route, Routing};
-use crate::protocol::time::earliest;
-use crate::protocol::{Message, Moment, SocketFraming};
-use crate::session::{Config, Outbox, Session};
-use crate::sockets::frame::Over;
 use crate::sockets::handover::{self, Handover};
 use crate::sockets::{Caller, Leaving, Stream, copy_first_bytes};
-use crate::term::Exit;
 use crate::worker::WorkerOptions;
-use crate::worker::lend::{Cause, Next, Returned};
+use crate::worker::lend::Returned;
 
 /// After so many waits in a row that did not time out, the relay forwards the bytes.
 const RELAY_AFTER: u32 = 8;

@@ -12,17 +12,18 @@ use std::time::Duration;
 
 use humantime::format_rfc3339_seconds;
 use tracing::warn;
+use zhit_core::frame::Over;
+use zhit_core::protocol::message::Channel;
+use zhit_core::protocol::{HitId, Moment, SlotId, Status};
+use zhit_core::slot::{End, Hit, Next};
+use zhit_core::text::one_line;
+use zhit_core::{Exit, frame};
 
 use super::WorkerOptions;
 use super::background::{Background, Queue};
-use super::slot::{End, Hit, Next};
 use crate::host::state::ServedHit;
 use crate::host::{Archive, ArchiveLimits, clock, flood};
-use crate::protocol::message::Channel;
-use crate::protocol::{HitId, Moment, SlotId, Status};
-use crate::sockets::frame::{self, Over};
 use crate::sockets::record::Body;
-use crate::term::{Exit, one_line};
 
 /// Records of a busy site reach the limit of files after minutes, and of a quiet one the limit of age.
 const LIMITS: ArchiveLimits = ArchiveLimits {
@@ -315,9 +316,10 @@ impl Writer {
 
 #[cfg(test)]
 mod tests {
+    use zhit_core::protocol::WorkerId;
+
     use super::*;
     use crate::host::state::HitStage;
-    use crate::protocol::WorkerId;
     use crate::sockets::record::Record;
 
     #[test]

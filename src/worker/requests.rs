@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use tracing::warn;
+use zhit_core::protocol::{HitId, Moment, SlotId, Status};
+use zhit_core::slot::{End, Hit, Next};
+use zhit_core::text::one_line;
 
 use super::access_log::{Client, Event, Process, Request};
 use super::lend::{Answered, Line};
 use super::shared::Worker;
-use super::slot::{End, Hit, Next};
 use crate::host::{clock, flood};
 use crate::layout::Handler;
-use crate::protocol::{HitId, Moment, SlotId, Status};
 use crate::sockets::{failure, keep_tail};
-use crate::term::one_line;
 
 /// How many bytes of its handler's standard error are logged for a failed request.
 const STDERR_BYTES: usize = 2048;

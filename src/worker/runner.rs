@@ -6,16 +6,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tracing::warn;
-
-use crate::host::clock;
-use crate::host::fault::{self, Point};
-use crate::host::state::{SlotFile, Step};
-use crate::layout::Handler;
-use crate::net::{Interest, Poll};
-use crate::protocol::message::{Channel, State, WorkState};
-use crate::protocol::{Moment, SlotId, SocketFraming, Status};
-use crate::sockets::Stream;
-use crate::sockets::handover::Handover;
+use zhit_core::protocol::message::{Channel, State, WorkState};
+use zhit_core::protocol::{Moment, SlotId, SocketFraming, Status};
+use zhit_core::slot::{Action, End, Hit, Next};
+use zhit_core::state::Step;
 
 use super::WorkerOptions;
 use super::handler::{self, Done, Instance, RequestContext};
@@ -25,9 +19,15 @@ use super::requests::Requests;
 use super::scratch::Scratch;
 use super::server::Connecting;
 use super::shared::{Order, Worker};
-use super::slot::{Action, End, Hit, Next};
 use super::spares::{self, Spares};
 use super::stall::Stall;
+use crate::host::clock;
+use crate::host::fault::{self, Point};
+use crate::host::state::SlotFile;
+use crate::layout::Handler;
+use crate::net::{Interest, Poll};
+use crate::sockets::Stream;
+use crate::sockets::handover::Handover;
 
 /// Time from SIGTERM to SIGKILL for a handler that is still running when the worker's grace is over.
 const LAST_GRACE: Duration = Duration::from_millis(500);

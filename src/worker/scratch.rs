@@ -8,8 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use tracing::warn;
-
-use crate::protocol::SlotId;
+use zhit_core::protocol::SlotId;
 
 /// A scratch directory, which may not exist yet. Dropping this removes it.
 #[derive(Debug)]
@@ -85,11 +84,11 @@ fn open_directories(path: &Path) -> io::Result<()> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test that cannot go on may panic")]
 mod tests {
-    use super::*;
-
     use std::os::unix::fs::symlink;
 
-    use crate::protocol::ids::{HitKey, WorkerId};
+    use zhit_core::protocol::ids::{HitKey, WorkerId};
+
+    use super::*;
 
     const SLOT: SlotId = SlotId {
         worker: WorkerId(3),

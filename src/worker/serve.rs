@@ -7,17 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use tracing::{error, info, warn};
-
-use crate::host::family;
-use crate::host::signals::{self, Stop};
-use crate::host::state::WorkerInfo;
-use crate::host::{HeldProcess, Presence, RuntimeDir, RuntimeError, Waker, clock, notify, raise_descriptor_limit};
-use crate::layout::Place;
-use crate::leadership::watch::BrokerWatch;
-use crate::net::{Context, Interest, KeyChecker, Poll};
-use crate::term::exit::Failure;
-use crate::term::human::count;
-use crate::worker::WorkerOptions;
+use zhit_core::text::human::count;
 
 use super::access_log::AccessLog;
 use super::control::Control;
@@ -27,6 +17,16 @@ use super::recorder::Recorder;
 use super::server::Servers;
 use super::shared::{Order, Worker};
 use super::thread::SlotThread;
+use crate::host::signals::{self, Stop};
+use crate::host::state::WorkerInfo;
+use crate::host::{
+    HeldProcess, Presence, RuntimeDir, RuntimeError, Waker, clock, family, notify, raise_descriptor_limit,
+};
+use crate::layout::Place;
+use crate::leadership::watch::BrokerWatch;
+use crate::net::{Context, Interest, KeyChecker, Poll};
+use crate::term::exit::Failure;
+use crate::worker::WorkerOptions;
 
 /// How long a killed worker waits for its slots to kill their handlers; the process has 200 ms in all.
 const KILL_WAIT: Duration = Duration::from_millis(100);

@@ -17,7 +17,6 @@ mod broadcast;
 mod claim;
 mod debugger;
 mod dial;
-mod fleet;
 mod probe;
 mod process;
 mod socket;
@@ -37,15 +36,17 @@ use tracing::warn;
 pub(super) use self::broadcast::ServerBroadcast;
 use self::claim::Silence;
 pub use self::claim::{Claim, Connecting};
+use zhit_core::fleet::{Action, Fleet, Policy, ServerId};
+
 use self::debugger::Debugger;
-use self::fleet::{Action, Fleet, Policy, ServerId};
 pub use self::socket::REFUSAL_BYTES;
 use self::socket::{Refusal, ServerSocket};
 pub(super) use self::supervisor::Supervisor;
+use zhit_core::protocol::message::ServerState;
+use zhit_core::protocol::{Moment, SocketFraming, Status, WorkerId};
+
 use crate::host::{Waker, clock};
 use crate::layout::{Handler, Server, ServerAddress, ServerSource};
-use crate::protocol::message::ServerState;
-use crate::protocol::{Moment, SocketFraming, Status, WorkerId};
 use crate::worker::WorkerOptions;
 use crate::worker::crashes::CrashReports;
 use crate::worker::lend::Memory;

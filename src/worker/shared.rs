@@ -6,6 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 
 use tracing::{info, warn};
+use zhit_core::protocol::message::{Register, Work};
+use zhit_core::protocol::{Member, SlotId};
 
 use super::WorkerOptions;
 use super::access_log::AccessLog;
@@ -15,8 +17,6 @@ use super::scratch::Scratch;
 use super::server::Servers;
 use crate::host::{Presence, start_ticks};
 use crate::net::Context;
-use crate::protocol::message::{Register, Work};
-use crate::protocol::{Member, SlotId};
 
 /// An order from the control thread to all slots. Each order includes the ones before it.
 #[derive(Clone, Copy, Debug)]

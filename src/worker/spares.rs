@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tracing::warn;
+use zhit_core::protocol::{Moment, SlotId};
 
 use super::WorkerOptions;
 use super::handler::{self, Coprocess, Instance, RequestContext};
@@ -14,7 +15,6 @@ use super::server::Connecting;
 use super::shared::{Order, Worker};
 use crate::host::clock;
 use crate::layout::Handler;
-use crate::protocol::{Moment, SlotId};
 
 /// How often the warm co-processes are checked. A co-process that exits at once is replaced only this often.
 const CHECK_EVERY: Duration = Duration::from_secs(1);

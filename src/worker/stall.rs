@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::protocol::Moment;
-use crate::protocol::message::{Progress, WorkState};
+use zhit_core::protocol::Moment;
+use zhit_core::protocol::message::{Progress, WorkState};
 
 /// The last reported progress, and when it changed.
 #[derive(Debug)]

@@ -17,17 +17,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tracing::debug;
-
-use crate::host::state::Step;
-use crate::host::{HeldProcess, Waker, clock};
-use crate::layout::Timing;
-use crate::net::link::Link;
-use crate::net::spin::Spin;
-use crate::net::{Interest, NetError, Poll};
-use crate::protocol::limits::{CHUNK_BYTES_MAX, WINDOW_BYTES};
-use crate::protocol::message::{Open, Register};
-use crate::protocol::{Message, Moment};
-use crate::sockets::handover::{Handover, Inbox};
+use zhit_core::protocol::limits::{CHUNK_BYTES_MAX, WINDOW_BYTES};
+use zhit_core::protocol::message::{Open, Register};
+use zhit_core::protocol::{Message, Moment, Timing};
+use zhit_core::slot::{Action, End, Next, Slot};
+use zhit_core::state::Step;
 
 use self::leaving::LeavingClients;
 use self::listeners::Listeners;
@@ -35,7 +29,11 @@ use super::direct::DirectListener;
 use super::passed::PassedClient;
 use super::runner::Runner;
 use super::shared::{Order, Worker};
-use super::slot::{Action, End, Next, Slot};
+use crate::host::{HeldProcess, Waker, clock};
+use crate::net::link::Link;
+use crate::net::spin::Spin;
+use crate::net::{Interest, NetError, Poll};
+use crate::sockets::handover::{Handover, Inbox};
 
 /// Most bytes that one turn of the loop takes from a handler before it reads messages again (rule A1).
 const TURN_BYTES_MAX: usize = WINDOW_BYTES as usize;

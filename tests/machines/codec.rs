@@ -1,14 +1,15 @@
 //! Tests that every message decodes to what was encoded, and that malformed bytes are refused without a panic.
 
-use crate::support::samples::{HIT, Sample, data, large_samples, samples, whole};
 use bytes::Bytes;
 use minicbor::{Decoder, Encoder};
-use zhit::protocol::frame::{Command, FrameError, Frames, HEAD_BYTES, Head};
-use zhit::protocol::limits::{CHUNK_BYTES_MAX, INLINE_BYTES_MAX, NOTE_BYTES_MAX};
-use zhit::protocol::message::{
+use zhit_core::protocol::frame::{Command, FrameError, Frames, HEAD_BYTES, Head};
+use zhit_core::protocol::limits::{CHUNK_BYTES_MAX, INLINE_BYTES_MAX, NOTE_BYTES_MAX};
+use zhit_core::protocol::message::{
     Channel, Closed, ClosedReason, Direction, Hint, Message, Opened, Packet, Segment, Withdraw,
 };
-use zhit::protocol::{Attach, Attempt, HitKey};
+use zhit_core::protocol::{Attach, Attempt, HitKey};
+
+use crate::support::samples::{HIT, Sample, data, large_samples, samples, whole};
 
 fn all_samples() -> Vec<Sample> {
     samples().into_iter().chain(large_samples()).collect()

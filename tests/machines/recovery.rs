@@ -11,16 +11,18 @@ use std::ops::{Deref, DerefMut};
 use std::rc::Rc;
 
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
-use zhit::broker::machine::{Action, Config, EarlierState, Machine};
-use zhit::host::state::{LeaseRecord, Step, WorkerFile, WorkerState};
-use zhit::protocol::ids::Member;
-use zhit::protocol::limits::{INTERVAL, LIVENESS, WINDOW_BYTES};
-use zhit::protocol::message::{AckPoint, Channel, Close, CloseReason, Open, Packet, Register, Segment};
-use zhit::protocol::mutation::{Rule, switch_off};
-use zhit::protocol::{
+use zhit::host::state::WorkerFile;
+use zhit_core::broker::{Action, Config, EarlierState, Machine};
+use zhit_core::protocol::ids::Member;
+use zhit_core::protocol::limits::{INTERVAL, LIVENESS, WINDOW_BYTES};
+use zhit_core::protocol::message::{AckPoint, Channel, Close, CloseReason, Open, Packet, Register, Segment};
+use zhit_core::protocol::mutation::{Rule, switch_off};
+use zhit_core::protocol::{
     Attach, Attempt, DirId, HitKey, Incarnation, Message, Moment, Peer, SlotId, Status, Term, WorkerId,
 };
-use zhit::worker::slot::{self, End, Hit, Slot};
+use zhit_core::slot;
+use zhit_core::slot::{End, Hit, Slot};
+use zhit_core::state::{LeaseRecord, Step, WorkerState};
 
 const NOW: Moment = Moment::from_micros(1_000_000_000);
 const HITS: [HitKey; 2] = [HitKey::from_bytes([1; 16]), HitKey::from_bytes([2; 16])];

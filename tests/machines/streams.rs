@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use zhit::protocol::limits::WINDOW_BYTES;
-use zhit::protocol::message::{AckPoint, Channel, Packet, Segment};
-use zhit::protocol::stream::{Receiver, Sender};
-use zhit::protocol::{Moment, Status};
+use zhit_core::protocol::limits::WINDOW_BYTES;
+use zhit_core::protocol::message::{AckPoint, Channel, Packet, Segment};
+use zhit_core::protocol::stream::{Receiver, Sender};
+use zhit_core::protocol::{Moment, Status};
 
 use crate::support::rng::Rng;
 

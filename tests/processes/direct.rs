@@ -8,17 +8,16 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use xxhash_rust::xxh3::xxh3_64;
-use zhit::host::state::WorkerState;
+use zhit::host::state::WorkerFile;
 use zhit::host::{Stat, Workers, clock};
 use zhit::net::{Context, Dealer, Interest, Poll, Received, Sent, endpoint_path};
-use zhit::protocol::frame::Frames;
-use zhit::protocol::limits::{FIRST_CREDIT_BYTES, WINDOW_BYTES};
-use zhit::protocol::mesh;
-use zhit::protocol::message::{
+use zhit_core::protocol::frame::Frames;
+use zhit_core::protocol::limits::{FIRST_CREDIT_BYTES, WINDOW_BYTES};
+use zhit_core::protocol::message::{
     AckPoint, Channel, Close, CloseReason, Data, Direction, Disconnect, KeepAlive, Open, Opened, Packet, Ping,
     Released, Segment,
 };
-use zhit::protocol::{Attach, Attempt, HitKey, Message, Status, Term};
+use zhit_core::protocol::{Attach, Attempt, HitKey, Message, Status, Term, mesh};
 
 use crate::support::cluster::{LONG_SILENCE, short_silence};
 use crate::support::host::{Ended, Host, NEVER, Process, eventually};
@@ -452,7 +451,7 @@ fn a_slot_goes_on_after_a_lent_hit_was_closed() {
     assert!(text(client.ask(b"t")).ends_with("request 1"));
     let dir = site.host.open_dir();
     let workers = Workers::with_file(&dir).expect("the runtime directory");
-    let worker = WorkerState::read(&dir, workers[0]).expect("a state file");
+    let worker = WorkerFile::read(&dir, workers[0]).expect("a state file");
     let hit = worker.slots[0].last.clone().expect("a Hit");
     let context = Context::new().expect("a context");
     let mut direct = connect(&context, &slot_socket(&site.host));

@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 use zhit::host::raise_descriptor_limit;
-use zhit::layout::permissions::Role;
 use zhit::net::keys::{self, KeyPair};
 use zhit::net::{Context, Dealer, Received, Remote, Sent};
-use zhit::protocol::Message;
-use zhit::protocol::mesh::{Greeting, Relay};
-use zhit::protocol::message::{Disconnect, Ping};
+use zhit_core::permissions::Role;
+use zhit_core::protocol::Message;
+use zhit_core::protocol::mesh::{Greeting, Relay};
+use zhit_core::protocol::message::{Disconnect, Ping};
 
 use crate::support::cluster::Cluster;
 use crate::support::host::{AMPLE, Host, NEVER, assert_sleeping, eventually, peak_kib};

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use zhit::cli;
-use zhit::protocol::message::Work;
+use zhit_core::protocol::message::Work;
 
 use crate::support::host::{Host, eventually};
 use crate::support::manual::json_objects;

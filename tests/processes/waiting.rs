@@ -2,7 +2,7 @@
 
 use rustix::process::Signal;
 use zhit::host::clock;
-use zhit::protocol::limits::WAIT;
+use zhit_core::protocol::limits::WAIT;
 
 use crate::support::host::{Host, eventually, wait_until_asleep};
 

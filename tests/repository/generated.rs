@@ -50,7 +50,7 @@ fn every_generated_file_belongs_to_a_command() {
 #[test]
 fn docs_list_all_exit_codes() {
     let page = include_str!("../../docs/running.md").replace('`', "");
-    for (code, meaning) in zhit::term::exit::Exit::TABLE {
+    for (code, meaning) in zhit_core::Exit::TABLE {
         let row = format!("| {code} | {meaning} |");
         assert!(page.contains(&row), "docs/running.md lacks the row {row}");
     }

@@ -9,7 +9,7 @@ use clap::{Arg, Command};
 use clap_complete::Shell;
 use roff::{Inline, Roff, bold, italic, roman};
 use zhit::cli;
-use zhit::term::exit::Exit;
+use zhit_core::Exit;
 
 use crate::manual::{json_objects, parts};
 

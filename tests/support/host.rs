@@ -16,8 +16,8 @@ use zhit::host::state::BrokerState;
 use zhit::host::{Place, RuntimeDir};
 use zhit::leadership::incident::Incident;
 use zhit::net::{Context, Dealer, Interest, Poll, Received, Sent};
-use zhit::protocol::Message;
-use zhit::protocol::message::{Ping, Pong};
+use zhit_core::protocol::Message;
+use zhit_core::protocol::message::{Ping, Pong};
 
 #[allow(unused_imports, reason = "each test program uses a part of it")]
 pub(crate) use ended::Ended;

@@ -1,7 +1,7 @@
 //! Creates a worker's state file in memory, for the simulators.
 
 use zhit::host::state::{WorkerFile, WorkerInfo};
-use zhit::protocol::Incarnation;
+use zhit_core::protocol::Incarnation;
 
 /// Returns the state file of a worker that has just started.
 pub(crate) fn file(incarnation: Incarnation, slots: u32) -> WorkerFile {

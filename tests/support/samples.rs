@@ -6,12 +6,12 @@
 mod pool;
 
 use bytes::Bytes;
-use zhit::protocol::limits::{
+use zhit_core::protocol::limits::{
     CHUNK_BYTES_MAX, ENDPOINT_BYTES_MAX, ENDPOINTS_MAX, HINTS_MAX, INLINE_BYTES_MAX, NAME_BYTES_MAX, NOTE_BYTES_MAX,
     PONG_WORKERS_MAX, SEGMENTS_MAX,
 };
-use zhit::protocol::message::*;
-use zhit::protocol::{Attach, Attempt, DirId, HitKey, Incarnation, SlotId, Status, Term, WorkerId};
+use zhit_core::protocol::message::*;
+use zhit_core::protocol::{Attach, Attempt, DirId, HitKey, Incarnation, SlotId, Status, Term, WorkerId};
 
 /// A message and its name in the tests.
 pub(crate) struct Sample {

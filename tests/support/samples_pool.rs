@@ -1,13 +1,13 @@
 //! Sample messages that concern more than one Hit: probes, broadcasts, and messages between hosts.
 
 use bytes::Bytes;
-use zhit::protocol::frame::Frames;
-use zhit::protocol::ids::{BroadcastId, Member, ReturnPath};
-use zhit::protocol::limits::{BROADCAST_BYTES_MAX, INLINE_BYTES_MAX, MEMBERS_LISTED_MAX, NAME_BYTES_MAX};
-use zhit::protocol::mesh::{Greeting, News, PoolNews, Relay};
-use zhit::protocol::message::*;
-use zhit::protocol::message::{Message, Ping, Progress, WorkState};
-use zhit::protocol::{HitId, Incarnation, Status, Term, WorkerId};
+use zhit_core::protocol::frame::Frames;
+use zhit_core::protocol::ids::{BroadcastId, Member, ReturnPath};
+use zhit_core::protocol::limits::{BROADCAST_BYTES_MAX, INLINE_BYTES_MAX, MEMBERS_LISTED_MAX, NAME_BYTES_MAX};
+use zhit_core::protocol::mesh::{Greeting, News, PoolNews, Relay};
+use zhit_core::protocol::message::*;
+use zhit_core::protocol::message::{Message, Ping, Progress, WorkState};
+use zhit_core::protocol::{HitId, Incarnation, Status, Term, WorkerId};
 
 use super::{HIT, SLOT, Sample, TERM, sample};
 

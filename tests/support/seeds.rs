@@ -9,7 +9,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, Once};
 
-use zhit::protocol::mutation::{Rule, switch_off};
+use zhit_core::protocol::mutation::{Rule, switch_off};
 
 /// If a rule is switched off, one of the first 1,000 seeds must fail. If the usual plans seldom test a rule, add a plan
 /// that does.

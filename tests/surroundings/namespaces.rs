@@ -11,7 +11,7 @@ use harness::Test;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use xxhash_rust::xxh3::xxh3_64;
-use zhit::protocol::WorkerId;
+use zhit_core::protocol::WorkerId;
 
 use crate::support::cluster::broker_log;
 use crate::support::host::{Host, Process, Start, eventually};

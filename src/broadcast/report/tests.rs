@@ -1,11 +1,12 @@
 mod captures;
 
-use super::*;
 use std::time::Duration;
 
-use crate::broadcast::coordinator::Config;
-use crate::broadcast::testing::{answer, at, config, gone, roster};
-use crate::protocol::message::{Fate, Ran};
+use zhit_core::broadcast::coordinator::Config;
+use zhit_core::broadcast::testing::{answer, at, config, gone, roster};
+use zhit_core::protocol::message::{Fate, Ran};
+
+use super::*;
 
 const SECOND: Duration = Duration::from_secs(1);
 

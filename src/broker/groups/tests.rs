@@ -3,9 +3,9 @@ use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, Stdio};
 
 use rustix::process::Pid;
+use zhit_core::state::SlotState;
 
 use super::*;
-use crate::host::state::SlotState;
 
 fn dead(group: u32, started: u64) -> WorkerState {
     let group = Some((group, started));

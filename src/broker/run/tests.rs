@@ -1,14 +1,13 @@
 use std::process::{Command, Stdio};
 
 use bytes::Bytes;
+use zhit_core::protocol::message::Register;
+use zhit_core::protocol::{DirId, Incarnation, SlotId, Term, Timing, WorkerId};
 
 use super::*;
 use crate::host::tests::opened;
 use crate::host::{HostLock, Role, start_ticks};
-use crate::layout::Timing;
 use crate::net::{Dealer, Sent};
-use crate::protocol::message::Register;
-use crate::protocol::{DirId, Incarnation, SlotId, Term, WorkerId};
 
 /// No test waits longer than this.
 const LIMIT: Duration = Duration::from_secs(20);
@@ -92,7 +91,7 @@ fn a_death_is_noticed_while_every_turn_reads_the_most_messages() {
 #[test]
 fn members_of_the_group_may_not_register_workers() {
     let may = |message: Message| may_send(&message.encode());
-    assert!(may(Message::Ping(crate::protocol::message::Ping { nonce: 1 })));
+    assert!(may(Message::Ping(zhit_core::protocol::message::Ping { nonce: 1 })));
     let register = Register {
         slot: SlotId::new(WorkerId(1), 1),
         pool: "default".to_owned(),

@@ -1,5 +1,6 @@
+use zhit_core::protocol::Term;
+
 use super::*;
-use crate::protocol::Term;
 
 /// Statistics of a hundred answers with these percentiles.
 fn trips([min, p50, p90, p99, max]: [u64; 5]) -> Statistics {

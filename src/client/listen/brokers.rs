@@ -4,13 +4,13 @@ use std::fmt::Display;
 use std::path::PathBuf;
 
 use tracing::warn;
+use zhit_core::session::{Hosts, Outbox, Session};
 
 use crate::client::ListenOptions;
 use crate::client::driver::{Brokers, Driver};
 use crate::host::{RuntimeDir, other_brokers};
 use crate::net::broker_client::{BrokerClient, hosts_in_turn};
 use crate::net::{Context, Dealer, NetError, Others};
-use crate::session::{Hosts, Outbox, Session};
 
 pub(super) struct SharedBrokers<'a> {
     options: &'a ListenOptions,

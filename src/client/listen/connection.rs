@@ -10,23 +10,23 @@ use std::time::Duration;
 use bytes::Bytes;
 use rustix::event::epoll::{self, EventFlags};
 use tracing::warn;
+use zhit_core::Exit;
+use zhit_core::frame::Over;
+use zhit_core::protocol::limits::CALLER_BYTES_MAX;
+use zhit_core::protocol::time::earliest;
+use zhit_core::protocol::{HitKey, Moment, SocketFraming};
+use zhit_core::session::{Config, HitName, Leave, Outcome, Session};
 
 use super::greeting::{Greeted, Greeting, Options};
 use super::guest::Guest;
 use super::hits::Token;
 use super::relayed::Relayed;
 use super::shared::Shared;
+use crate::client::ListenOptions;
 use crate::client::driver::{Driver, WAIT_MIN};
-use crate::client::{HitName, ListenOptions};
 use crate::host::flood;
-use crate::protocol::limits::CALLER_BYTES_MAX;
-use crate::protocol::time::earliest;
-use crate::protocol::{HitKey, Moment, SocketFraming};
-use crate::session::{Config, Leave, Outcome, Session};
-use crate::sockets::frame::Over;
 use crate::sockets::handover::{self, Handover};
 use crate::sockets::{Leaving, ending};
-use crate::term::exit::Exit;
 
 /// If a client of `--framing raw` has sent nothing for this long, the log explains why nothing happens.
 const SILENCE_EXPLAINED_AFTER: Duration = Duration::from_secs(5);

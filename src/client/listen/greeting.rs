@@ -7,14 +7,15 @@ use std::time::Duration;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::{Errno, retry_on_intr};
 use rustix::net::{RecvFlags, recv};
+use zhit_core::frame::{HEAD_BYTES, OPTIONS};
+use zhit_core::protocol::SocketFraming;
+use zhit_core::protocol::ids::HitKey;
+use zhit_core::protocol::limits::{LABEL_BYTES_MAX, SOCKET_TEXT_BYTES_MAX};
+use zhit_core::session::HitName;
+use zhit_core::text;
+use zhit_core::text::quoted;
 
-use crate::client::HitName;
 use crate::layout::{Kind as _, Name, Span, SpanOrZero};
-use crate::protocol::SocketFraming;
-use crate::protocol::ids::HitKey;
-use crate::protocol::limits::{LABEL_BYTES_MAX, SOCKET_TEXT_BYTES_MAX};
-use crate::protocol::text::{self, quoted};
-use crate::sockets::frame::{HEAD_BYTES, OPTIONS};
 
 /// Options of a Hit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

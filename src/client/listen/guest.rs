@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use crate::layout::permissions::Principal;
+use zhit_core::permissions::Principal;
 
 /// An entry of the layout under `access`, and how many Hits its clients have here.
 #[derive(Debug)]
@@ -113,8 +113,9 @@ impl Drop for Counted {
 
 #[cfg(test)]
 mod tests {
+    use zhit_core::permissions::Role;
+
     use super::*;
-    use crate::layout::permissions::Role;
 
     fn guest(hits_max: Option<u32>) -> Guest {
         let principal = Principal {

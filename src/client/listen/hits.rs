@@ -5,15 +5,15 @@ use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use tracing::warn;
+use zhit_core::protocol::message::{Closed, ClosedReason, Opened};
+use zhit_core::protocol::{HitKey, Member, Moment, SlotId, SocketFraming, WorkerId};
+use zhit_core::session::{Config, describe};
+use zhit_core::text::one_line;
 
 use super::greeting::has_left;
 use super::guest::{Counted, Guest};
 use crate::host::flood;
-use crate::protocol::message::{Closed, ClosedReason, Opened};
-use crate::protocol::{HitKey, Member, Moment, SlotId, SocketFraming, WorkerId};
-use crate::session::{Config, describe};
 use crate::sockets::handover;
-use crate::term::one_line;
 
 /// Number of a connection, its events and its Hit: [`HitKey::number`].
 pub(super) type Token = u64;
@@ -304,8 +304,9 @@ pub(super) fn log_failure(now: Moment, hit: Option<HitKey>, label: &str, why: &s
 mod tests {
     use std::os::unix::net::UnixStream;
 
+    use zhit_core::protocol::Attach;
+
     use super::*;
-    use crate::protocol::Attach;
 
     /// A Hit that a slot has offered, with a `--wait` of ten seconds.
     fn offered() -> (Hits, Opened) {

@@ -4,16 +4,16 @@ use std::collections::BTreeSet;
 use std::os::fd::OwnedFd;
 
 use bytes::Bytes;
+use zhit_core::protocol::limits::MESSAGES_PER_TURN_MAX;
+use zhit_core::protocol::message::{Closed, ClosedReason};
+use zhit_core::protocol::route::Route;
+use zhit_core::protocol::{HitKey, Message, Moment};
 
 use super::connection::{Connection, begin_again};
 use super::hits::Token;
 use super::listener::Listener;
 use super::sessions;
 use crate::host::{clock, random_key};
-use crate::protocol::limits::MESSAGES_PER_TURN_MAX;
-use crate::protocol::message::{Closed, ClosedReason};
-use crate::protocol::route::Route;
-use crate::protocol::{HitKey, Message, Moment};
 use crate::sockets::handover::{self, Answers};
 use crate::term::exit::Failure;
 

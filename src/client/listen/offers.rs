@@ -6,14 +6,14 @@ use std::os::fd::{AsFd as _, OwnedFd};
 use std::path::PathBuf;
 
 use rustix::event::epoll;
+use zhit_core::protocol::limits::OFFER_MAX;
+use zhit_core::protocol::message::Opened;
+use zhit_core::protocol::route::handover_path;
+use zhit_core::protocol::{Member, Moment, SlotId, WorkerId};
+use zhit_core::session::Config;
 
 use super::guest::Guest;
 use super::shared::Shared;
-use crate::protocol::limits::OFFER_MAX;
-use crate::protocol::message::Opened;
-use crate::protocol::route::handover_path;
-use crate::protocol::{Member, Moment, SlotId, WorkerId};
-use crate::session::Config;
 use crate::sockets::handover::{Handover, Outlet};
 
 /// More slots seldom wait at the same time. A slot that is forgotten here soon stops waiting.

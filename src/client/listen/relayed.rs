@@ -3,15 +3,14 @@
 use std::os::fd::OwnedFd;
 
 use bytes::Bytes;
+use zhit_core::protocol::Moment;
+use zhit_core::protocol::time::earliest;
+use zhit_core::session::Leave;
 
 use super::connection::Connection;
 use super::shared::Shared;
 use crate::client::ListenOptions;
 use crate::client::driver::Driver;
-use crate::client::report::name_of;
-use crate::protocol::Moment;
-use crate::protocol::time::earliest;
-use crate::session::Leave;
 use crate::sockets::Caller;
 use crate::term::exit::Failure;
 
@@ -30,7 +29,7 @@ impl Relayed {
     pub(super) fn new(now: Moment, fd: OwnedFd, read: Bytes, driver: Driver, options: &ListenOptions) -> Box<Self> {
         let mut caller = Caller::new(now, fd, options.framing, options.idle).after_loan(read, true);
         if driver.session.config.leave == Leave::Keep {
-            let name = name_of(&driver.session).map(|name| name.to_string());
+            let name = driver.session.name().map(|name| name.to_string());
             caller.tell_name(&name.unwrap_or_default());
         }
         Box::new(Self {

@@ -17,10 +17,10 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 use rustix::stdio::{dup2_stdin, stdin};
+use zhit_core::protocol::Moment;
 
 use crate::host::mapped::spawn;
 use crate::host::signals;
-use crate::protocol::Moment;
 use crate::sockets::Listening;
 
 /// How long the next process may take until it is ready.

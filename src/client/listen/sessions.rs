@@ -3,13 +3,14 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use zhit_core::protocol::message::{AckPoint, KeepAlive};
+use zhit_core::protocol::{Attach, HitKey, Message, Moment};
+use zhit_core::session::Session;
+
 use super::brokers::SharedBrokers;
 use super::guest::{Counted, Guest};
 use crate::client::driver::Brokers as _;
 use crate::net::Sent;
-use crate::protocol::message::{AckPoint, KeepAlive};
-use crate::protocol::{Attach, HitKey, Message, Moment};
-use crate::session::Session;
 
 #[derive(Debug)]
 struct Kept {
@@ -77,8 +78,9 @@ pub(super) fn ask_about(hit: HitKey, host: Option<&str>, brokers: &mut SharedBro
 
 #[cfg(test)]
 mod tests {
+    use zhit_core::session::Config;
+
     use super::*;
-    use crate::session::Config;
 
     #[test]
     fn only_the_host_of_a_session_can_report_its_end() {

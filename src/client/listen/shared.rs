@@ -5,6 +5,10 @@ use std::os::fd::{AsFd, OwnedFd};
 
 use rustix::event::epoll::{self, EventFlags};
 use rustix::io::Errno;
+use zhit_core::Exit;
+use zhit_core::frame::Over;
+use zhit_core::protocol::Moment;
+use zhit_core::protocol::message::Process;
 
 use super::brokers::SharedBrokers;
 use super::connection::Connection;
@@ -14,11 +18,8 @@ use super::readers::Readers;
 use super::sessions::Sessions;
 use super::workers::WatchedWorkers;
 use crate::client::ListenOptions;
-use crate::protocol::Moment;
-use crate::protocol::message::Process;
 use crate::sockets::Leaving;
-use crate::sockets::frame::Over;
-use crate::term::exit::{Exit, Failure};
+use crate::term::exit::Failure;
 
 /// Everything that the clients of a listener share.
 pub(super) struct Shared<'a> {

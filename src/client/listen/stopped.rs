@@ -4,16 +4,17 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use rustix::net::{Shutdown, shutdown};
+use zhit_core::Exit;
+use zhit_core::frame::Over;
+use zhit_core::protocol::{HitKey, Moment, SlotId};
 
 use super::connection::Connection;
 use super::listener::Listener;
 use super::shared::Shared;
 use crate::host::state::WorkerFile;
 use crate::host::{Life, Workers, life_of_worker};
-use crate::protocol::{HitKey, Moment, SlotId};
-use crate::sockets::frame::Over;
 use crate::sockets::{Leaving, discard_input, handover};
-use crate::term::exit::{Exit, Failure};
+use crate::term::exit::Failure;
 
 /// In the state file of a worker: the server itself serves the client's connection.
 const LENT: u64 = u64::MAX;

@@ -20,6 +20,9 @@ use rustix::event::Timespec;
 use rustix::event::epoll::{self, EventData, EventFlags};
 use rustix::net::{getpeername, sockopt};
 use tracing::warn;
+use zhit_core::protocol::SocketFraming;
+use zhit_core::protocol::time::{Moment, earliest};
+use zhit_core::text::human::count;
 
 use self::client::{Client, Turned};
 use self::tls::{Certificates, Guests};
@@ -28,10 +31,7 @@ use super::shared::cannot_watch;
 use super::timetable::Timetable;
 use crate::client::ListenOptions;
 use crate::host::{Waker, clock, flood};
-use crate::protocol::SocketFraming;
-use crate::protocol::time::{Moment, earliest};
 use crate::term::exit::Failure;
-use crate::term::human::count;
 
 /// Most TCP clients at a time. Further ones wait to be accepted. Each needs two file descriptors.
 const CLIENTS_MAX: usize = 10_000;

@@ -6,16 +6,17 @@ use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 
+use zhit_core::frame;
+use zhit_core::protocol::limits::WINDOW_BYTES;
+use zhit_core::protocol::message::{AckPoint, Message, Opened};
+use zhit_core::protocol::{SocketFraming, Timing};
+use zhit_core::session::Config;
+
 use super::connection::Connection;
 use super::*;
 use crate::host;
-use crate::layout::{Place, Timing};
+use crate::layout::Place;
 use crate::net::{Interest, Others, Poll, Received, Router, Sent};
-use crate::protocol::SocketFraming;
-use crate::protocol::limits::WINDOW_BYTES;
-use crate::protocol::message::{AckPoint, Message, Opened};
-use crate::session::Config;
-use crate::sockets::frame;
 
 /// No test waits longer than this.
 const LIMIT: Duration = Duration::from_secs(20);
@@ -156,8 +157,9 @@ fn idle_hits_do_not_slow_down_a_request() {
 /// The sockets do not listen, so no other machine can connect during this test.
 #[test]
 fn the_real_address_of_an_inherited_socket_decides_whether_it_needs_tls() {
-    use rustix::net::{AddressFamily, SocketType, bind, getsockname, socket};
     use std::net::{Ipv4Addr, SocketAddr};
+
+    use rustix::net::{AddressFamily, SocketType, bind, getsockname, socket};
 
     let open = |real: Ipv4Addr, name: &str, insecure: bool| {
         let socket = socket(AddressFamily::INET, SocketType::STREAM, None).unwrap();

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use crate::protocol::Moment;
+use zhit_core::protocol::Moment;
 
 /// Deadlines of connections, by the number of the connection.
 #[derive(Debug, Default)]

@@ -6,6 +6,7 @@ use std::io;
 
 use bytes::Bytes;
 use rustix::io::Errno;
+use zhit_core::protocol::{Member, WorkerId};
 
 use super::greeting::has_left;
 use super::hits::Token;
@@ -13,7 +14,6 @@ use super::listener::Listener;
 use super::shared::Shared;
 use crate::host::state::WorkerFile;
 use crate::host::{HeldProcess, HostLock, Life, Role, Workers, clock, life_of_worker};
-use crate::protocol::{Member, WorkerId};
 use crate::sockets::handover;
 use crate::term::exit::Failure;
 

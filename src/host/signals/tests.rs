@@ -2,9 +2,9 @@ use std::process::Command;
 
 use nix::sys::signal::kill;
 use nix::unistd::Pid;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::*;
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 fn woken(waker: &Waker) -> bool {
     let limit = Timespec::try_from(Duration::from_secs(20)).unwrap();

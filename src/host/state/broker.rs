@@ -3,12 +3,14 @@
 
 use std::time::Duration;
 
+use zhit_core::protocol::limits::{INCIDENT_WORDS, LEASES_KEPT};
+use zhit_core::protocol::{DirId, HitKey, Incarnation, Member, Moment, Term, WorkerId};
+use zhit_core::state::LeaseRecord;
+
 use super::{Shape, StateFile, WorkerFile, head};
 use crate::host::mapped::Words;
 use crate::host::presence::{Workers, life_of_worker};
 use crate::host::{HeldRole, Life, RuntimeDir, RuntimeError, clock};
-use crate::protocol::limits::{INCIDENT_WORDS, LEASES_KEPT};
-use crate::protocol::{DirId, HitKey, Incarnation, Member, Moment, Term, WorkerId};
 
 const FILE: &str = "broker.state";
 
@@ -48,19 +50,6 @@ const SHAPE: Shape = Shape {
     record: lease::WORDS,
     records: LEASES_KEPT,
 };
-
-/// A lease. The broker records it before it sends the lease to the slot (rule L16).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LeaseRecord {
-    /// Key of the Hit.
-    pub key: HitKey,
-    /// The worker, and the number of its slot. `None`: the lease was withdrawn, because the slot has never served it.
-    pub slot: Option<(Member, u32)>,
-    /// Time of the lease.
-    pub at: Moment,
-    /// How long the client may be silent. The broker remembers the key for two of these spans (rule O4).
-    pub ttl: Duration,
-}
 
 /// The broker's state file. Only the process with the broker's role writes it, and other processes read it.
 #[derive(Debug)]

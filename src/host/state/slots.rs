@@ -5,11 +5,13 @@
 
 use std::time::Duration;
 
+use zhit_core::protocol::limits::{LABEL_BYTES_MAX, WARM_MAX};
+use zhit_core::protocol::message::{ClosedReason, LastHit};
+use zhit_core::protocol::{Attach, HitId, HitKey, Moment};
+use zhit_core::state::{SlotState, Step};
+
 use crate::host::mapped::Words;
 use crate::host::{clock, moment_of};
-use crate::protocol::limits::{LABEL_BYTES_MAX, WARM_MAX};
-use crate::protocol::message::{ClosedReason, LastHit};
-use crate::protocol::{Attach, HitId, HitKey, Moment};
 
 /// When the slot's loop last turned, in microseconds since the boot.
 const TURNED: usize = 0;
@@ -48,28 +50,6 @@ pub(super) const WORDS: usize = ENDED_AT + 1;
 
 const SERVES: u64 = 1;
 const OVER: u64 = 0x100;
-
-/// A step of a Hit, which its slot records.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
-    /// The slot accepts a lease, and has not answered yet.
-    Leased {
-        /// Key of the Hit.
-        key: HitKey,
-        /// How long the client may be silent.
-        ttl: Duration,
-        /// Attach number of the client.
-        attach: Attach,
-    },
-    /// Another client uses the Hit from now on (rule O8).
-    Attached(Attach),
-    /// The slot is about to start the handler of this request.
-    Started(u64),
-    /// The handler has completed the reply to this request.
-    Answered(u64),
-    /// The Hit has ended, and its handler, too.
-    Ended(ClosedReason),
-}
 
 /// The record of a slot, for its worker.
 #[derive(Clone, Debug)]
@@ -145,7 +125,7 @@ impl SlotFile {
     }
 
     fn newest(&self) -> Option<ServedHit> {
-        let state = SlotState::read(&self.0);
+        let state = read_slot(&self.0);
         let last = state.last?;
         // The server's thread is still in the first of these requests.
         let unfinished = self.0.load(LATE) + u64::from(last.started > last.answered);
@@ -220,43 +200,6 @@ pub struct ServedHit {
     pub thread: u64,
 }
 
-/// The state of a slot, from its record.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SlotState {
-    /// The slot's newest Hit.
-    pub last: Option<LastHit>,
-    /// Process group of that Hit's handler, and the start time of its leader.
-    pub group: Option<(u32, u64)>,
-}
-
-impl SlotState {
-    /// Whether the slot serves a Hit.
-    pub fn serves(&self) -> bool {
-        self.last.as_ref().is_some_and(|last| last.over.is_none())
-    }
-
-    pub(super) fn read(slot: &Words) -> Self {
-        let state = slot.load(STATE);
-        let last = LastHit {
-            key: HitKey::from_bytes(slot.bytes(KEY)),
-            // No client can have a larger number. It counts as unknown.
-            attach: Attach(u32::try_from(slot.load(ATTACH)).unwrap_or(0)),
-            ttl_ms: u32::try_from(slot.load(TTL_MS)).unwrap_or(u32::MAX),
-            started: slot.load(STARTED),
-            answered: slot.load(ANSWERED),
-            over: state
-                .checked_sub(OVER)
-                // A later release may have more reasons. The Hit has ended anyway.
-                .map(|reason| ClosedReason::from_number(reason).unwrap_or(ClosedReason::Done)),
-            owner: String::new(),
-        };
-        Self {
-            last: Some(last).filter(|last| state != 0 && !last.key.is_none()),
-            group: slot.group(GROUP),
-        }
-    }
-}
-
 /// The process groups of a slot's spare processes.
 pub(super) fn groups_ahead(slot: Words) -> impl Iterator<Item = (u32, u64)> {
     (0..AHEAD_PLACES).filter_map(move |place| slot.group(AHEAD + place * 2))
@@ -270,4 +213,26 @@ pub(super) fn activity(slot: &Words) -> (Moment, bool) {
 /// Whether the slot serves a Hit, and how many have ended on it.
 pub(super) fn tally(slot: &Words) -> (bool, u64) {
     (slot.load(STATE) == SERVES, slot.load(ENDED))
+}
+
+/// Reads the state of a slot from its part of the file.
+pub(super) fn read_slot(slot: &Words) -> SlotState {
+    let state = slot.load(STATE);
+    let last = LastHit {
+        key: HitKey::from_bytes(slot.bytes(KEY)),
+        // No client can have a larger number. It counts as unknown.
+        attach: Attach(u32::try_from(slot.load(ATTACH)).unwrap_or(0)),
+        ttl_ms: u32::try_from(slot.load(TTL_MS)).unwrap_or(u32::MAX),
+        started: slot.load(STARTED),
+        answered: slot.load(ANSWERED),
+        over: state
+            .checked_sub(OVER)
+            // A later release may have more reasons. The Hit has ended anyway.
+            .map(|reason| ClosedReason::from_number(reason).unwrap_or(ClosedReason::Done)),
+        owner: String::new(),
+    };
+    SlotState {
+        last: Some(last).filter(|last| state != 0 && !last.key.is_none()),
+        group: slot.group(GROUP),
+    }
 }

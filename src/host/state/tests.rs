@@ -4,12 +4,14 @@ use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use zhit_core::protocol::ids::{Attach, BroadcastId, HitKey, Incarnation, Member, Term, WorkerId};
+use zhit_core::protocol::limits::{BROADCASTS_IN_STATE_FILE, LEASES_KEPT, SERVERS_IN_STATE_FILE, WARM_MAX};
+use zhit_core::protocol::message::ClosedReason;
+use zhit_core::state::{LeaseRecord, RanBroadcast, SlotState, Step, WorkerState};
+
 use super::*;
 use crate::host::tests::opened;
 use crate::host::{HostLock, Presence, Role, Workers};
-use crate::protocol::ids::{Attach, BroadcastId, HitKey, Incarnation, Member, Term, WorkerId};
-use crate::protocol::limits::{BROADCASTS_IN_STATE_FILE, LEASES_KEPT, SERVERS_IN_STATE_FILE, WARM_MAX};
-use crate::protocol::message::ClosedReason;
 
 const MEMBER: Member = Member::new(WorkerId(1), Incarnation(7));
 
@@ -267,7 +269,7 @@ fn the_file_of_a_worker_stays_when_it_exits() {
     assert!(state.alive && state.slots[0].serves() && state.incident == "{}");
     worker.file().leave();
     drop(worker);
-    let state = WorkerState::read(&dir, member).unwrap();
+    let state = WorkerFile::read(&dir, member).unwrap();
     assert!(state.left && !state.alive);
 }
 

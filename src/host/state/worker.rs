@@ -2,14 +2,16 @@
 
 use std::time::Duration;
 
-use super::slots::{self, ServedHit, SlotFile, SlotState};
-use super::{Shape, StateFile, head};
+use zhit_core::protocol::Moment;
+use zhit_core::protocol::ids::{BroadcastId, Incarnation, Member, WorkerId, is_name};
+use zhit_core::protocol::limits::{BROADCASTS_IN_STATE_FILE, INCIDENT_WORDS, NAME_BYTES_MAX, SERVERS_IN_STATE_FILE};
+use zhit_core::state::{RanBroadcast, SlotState, WorkerState};
+
+use super::slots::{ServedHit, SlotFile, read_slot};
+use super::{Shape, StateFile, head, slots};
 use crate::host::mapped::Words;
 use crate::host::presence::life_of_worker;
 use crate::host::{Container, Life, RuntimeDir, RuntimeError, Stat, is_running};
-use crate::protocol::Moment;
-use crate::protocol::ids::{BroadcastId, Incarnation, Member, WorkerId, is_name};
-use crate::protocol::limits::{BROADCASTS_IN_STATE_FILE, INCIDENT_WORDS, NAME_BYTES_MAX, SERVERS_IN_STATE_FILE};
 
 /// "ZHITWRK" and the version. Additional words do not need a new version.
 const MAGIC: u64 = 0x5a48_4954_5752_4b01;
@@ -272,57 +274,18 @@ impl WorkerFile {
             broadcasts: ran.collect(),
             groups: groups.chain(ahead).collect(),
             incident: header.text(INCIDENT, INCIDENT_WORDS),
-            slots: self.0.records().map(|slot| SlotState::read(&slot)).collect(),
+            slots: self.0.records().map(|slot| read_slot(&slot)).collect(),
         };
         let is_its = header.load(INCARNATION) == member.incarnation.0 && is_name(&state.pool);
         is_its.then_some(state)
     }
 }
 
-/// A broadcast in the file of a worker. If the worker has died, this is the only record (rule B2).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RanBroadcast {
-    /// Id of the broadcast.
-    pub id: BroadcastId,
-    /// Whether it has finished.
-    pub over: bool,
-}
-
-/// The content of a worker's state file.
-#[derive(Clone, Debug, PartialEq, Eq, Default)]
-pub struct WorkerState {
-    /// The worker.
-    pub member: Member,
-    /// Number of its process.
-    pub pid: u32,
-    /// Start time of that process, in clock ticks since the boot.
-    pub start_ticks: u64,
-    /// Whether that process runs. If this cannot be found out, it counts as running.
-    pub alive: bool,
-    /// Whether the worker has exited in order.
-    pub left: bool,
-    /// Whether the worker votes on its broker.
-    pub votes: bool,
-    /// Session of the worker and of its handlers.
-    pub session: u32,
-    /// Name of the pool.
-    pub pool: String,
-    /// The last broadcasts that the worker has started (rule B2), in order.
-    pub broadcasts: Vec<RanBroadcast>,
-    /// Process groups that serve no Hit, with the start times of their leaders: of a broadcast's handler, of servers,
-    /// and of spare processes.
-    pub groups: Vec<(u32, u64)>,
-    /// The last incident with a broker that this worker has recorded.
-    pub incident: String,
-    /// Its slots, in order.
-    pub slots: Vec<SlotState>,
-}
-
-impl WorkerState {
+impl WorkerFile {
     /// Reads the file of a worker; `None`: it does not exist, is from an earlier boot, or cannot be read. The last case
     /// is logged. If the worker runs in another container, its process groups are left out.
-    pub fn read(dir: &RuntimeDir, member: Member) -> Option<Self> {
-        let file = WorkerFile::open(dir, member).unwrap_or_else(|error| {
+    pub fn read(dir: &RuntimeDir, member: Member) -> Option<WorkerState> {
+        let file = Self::open(dir, member).unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot read what {} has run", member.worker);
             None
         });
@@ -338,7 +301,7 @@ impl WorkerState {
             Life::Unknown(_) if file.is_in_this_container() => is_running(state.pid, state.start_ticks),
             life => life != Life::Ended,
         };
-        Some(Self { alive, ..state })
+        Some(WorkerState { alive, ..state })
     }
 }
 

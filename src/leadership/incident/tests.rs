@@ -1,6 +1,7 @@
+use zhit_core::leadership::detector::NAMES_MAX;
+use zhit_core::protocol::limits::INCIDENT_WORDS;
+
 use super::*;
-use crate::leadership::detector::NAMES_MAX;
-use crate::protocol::limits::INCIDENT_WORDS;
 
 fn incident() -> Incident {
     let tally = Tally {

@@ -6,10 +6,12 @@ use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as 
 use std::path::{Path, PathBuf};
 
 use rustix::fs::OFlags;
+use zhit_core::key::{BadKey, PublicKey};
+use zhit_core::text;
+use zhit_core::text::without_secrets;
 
-use super::{BadKey, KeyPair, PublicKey};
+use super::KeyPair;
 use crate::host::config_places;
-use crate::protocol::text::{self, without_secrets};
 use crate::term::shell;
 
 /// Path of the file in a configuration directory.

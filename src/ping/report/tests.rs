@@ -1,7 +1,8 @@
 //! The exact text and JSON of a series of pings.
 
+use zhit_core::protocol::WorkerId;
+
 use super::*;
-use crate::protocol::WorkerId;
 
 const RTT: Duration = Duration::from_micros(183);
 

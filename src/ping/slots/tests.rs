@@ -1,7 +1,8 @@
+use zhit_core::protocol::ids::ReturnPath;
+use zhit_core::protocol::message::{PongWorker, Progress};
+use zhit_core::protocol::{HitId, Message, WorkerId};
+
 use super::*;
-use crate::protocol::ids::ReturnPath;
-use crate::protocol::message::{PongWorker, Progress};
-use crate::protocol::{HitId, Message, WorkerId};
 
 const RTT: Duration = Duration::from_micros(250);
 

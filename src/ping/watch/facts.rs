@@ -4,12 +4,13 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use zhit_core::protocol::message::{Pong, Waiting};
+
 use super::rates::{Rates, Recent};
 use super::requests::Request;
 use crate::ping::cluster::pool_of;
 use crate::ping::hosts::{idle_slots, short_problem};
 use crate::ping::inquiry::{Answer, Inquiry, Question};
-use crate::protocol::message::{Pong, Waiting};
 use crate::term::{Cell, Paint};
 
 /// Shorter requests would come and go on each screen.

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use crate::protocol::limits::REQUEST_MICROS;
-use crate::protocol::message::{Pong, PongWorker, Work};
-use crate::protocol::{Moment, WorkerId};
+use zhit_core::protocol::limits::REQUEST_MICROS;
+use zhit_core::protocol::message::{Pong, PongWorker, Work};
+use zhit_core::protocol::{Moment, WorkerId};
 
 /// Rates and times are about this last part of the time. In a shorter one, rare requests would make the numbers jump.
 const WINDOW: Duration = Duration::from_secs(10);

@@ -4,10 +4,11 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use zhit_core::protocol::message::{State, WorkState};
+use zhit_core::protocol::{Moment, SlotId};
+
 use crate::ping::hits::does_since;
 use crate::ping::inquiry::{Answer, Inquiry, Question, Recipient};
-use crate::protocol::message::{State, WorkState};
-use crate::protocol::{Moment, SlotId};
 
 /// Most slots that are asked at a time. The connected broker forwards each question and answer.
 const ASKED_MAX: usize = 60;
@@ -89,8 +90,9 @@ impl Requests {
 
 #[cfg(test)]
 mod tests {
+    use zhit_core::protocol::{HitId, Message, WorkerId};
+
     use super::*;
-    use crate::protocol::{HitId, Message, WorkerId};
 
     fn slot(number: u32) -> Recipient {
         let slot = SlotId::new(WorkerId(1), number);

@@ -4,13 +4,14 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use zhit_core::protocol::message::Waiting;
+use zhit_core::text::human::span;
+
 use super::facts::{Facts, Host, Load};
 use super::rates::{Recent, limit};
 use super::requests::Request;
 use crate::ping::hits::activity;
 use crate::ping::slots::{client, progress};
-use crate::protocol::message::Waiting;
-use crate::term::human::span;
 use crate::term::{Cell, Paint, Table};
 
 /// The order of the rows.

@@ -1,10 +1,10 @@
 //! Places the tables on the screen. Pure.
 
 use crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
+use zhit_core::text::human::count;
 
 use super::facts::Facts;
 use super::sections::{Order, Section, sections};
-use crate::term::human::count;
 use crate::term::{Paint, Piece, Screen, Table, fit, pad, share};
 
 /// From this width on, requests and waiting clients stand beside pools and hosts.

@@ -5,9 +5,9 @@ use std::time::{Duration, SystemTime};
 
 use humantime::format_rfc3339_millis;
 use serde::{Serialize, Serializer};
+use zhit_core::protocol::{HitId, SlotId, Status};
 
 use super::{Client, Event};
-use crate::protocol::{HitId, SlotId, Status};
 use crate::term::json::millis;
 
 /// The keys, in the order of the line. Missing values leave out their key.

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use tracing::warn;
+use zhit_core::protocol::{Member, SlotId};
 
 use super::{AccessLog, Client, Event};
 use crate::host::state::{HitStage, ServedHit, WorkerFile};
 use crate::host::{Life, RuntimeDir, RuntimeError, Workers, life_of_worker};
-use crate::protocol::{Member, SlotId};
 
 impl AccessLog {
     /// Adds the Hits that workers of this pool served when they died. `own`: the calling worker.

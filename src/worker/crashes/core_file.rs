@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use rustix::process::{Resource, Rlimit, getrlimit};
+use zhit_core::protocol::WorkerId;
 
 use super::Program;
 use crate::host::clock;
-use crate::protocol::WorkerId;
 
 /// Most bytes of a core file. Other pages wait for a new server until the kernel has written it, a second or two for this size.
 const CORE_BYTES_MAX: u64 = 512 * 1024 * 1024;

@@ -8,15 +8,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use xxhash_rust::xxh3::Xxh3;
+use zhit_core::protocol::limits::CHUNK_BYTES_MAX;
+use zhit_core::protocol::message::Channel;
+use zhit_core::protocol::time::earliest;
+use zhit_core::protocol::{Moment, Status};
+use zhit_core::slot::{End, Reply};
+use zhit_core::text::Choice as _;
 
 use super::{Done, Instance, RequestContext, TURN_BYTES_MAX, notes};
 use crate::layout::{Builtin, parse_bytes, parse_duration};
-use crate::protocol::Choice as _;
-use crate::protocol::limits::CHUNK_BYTES_MAX;
-use crate::protocol::message::Channel;
-use crate::protocol::time::earliest;
-use crate::protocol::{Moment, Status};
-use crate::worker::slot::{End, Reply};
 
 /// Most bytes of an argument, such as a duration or a size.
 const ARGUMENT_BYTES_MAX: usize = 64;

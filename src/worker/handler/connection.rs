@@ -15,22 +15,23 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use humantime::format_duration;
 use rustix::io::Errno;
+use zhit_core::frame;
+use zhit_core::frame::{Decoder, Frame};
+use zhit_core::protocol::limits::CALLER_BYTES_MAX;
+use zhit_core::protocol::message::{Channel, Progress, WorkState};
+use zhit_core::protocol::time::earliest;
+use zhit_core::protocol::{Moment, SlotId, SocketFraming, Status};
+use zhit_core::slot::{End, Next, Reply};
 
 use self::exchange::Exchange;
 use super::{Done, Instance, RequestContext, TURN_BYTES_MAX};
 use crate::host::clock;
 use crate::net::{Interest, Poll};
-use crate::protocol::limits::CALLER_BYTES_MAX;
-use crate::protocol::message::{Channel, Progress, WorkState};
-use crate::protocol::time::earliest;
-use crate::protocol::{Moment, SlotId, SocketFraming, Status};
 use crate::sockets::Stream;
-use crate::sockets::frame::{self, Decoder, Frame};
 use crate::sockets::handover::RETURNED_BYTES_MAX;
 use crate::worker::crashes::with_report;
 use crate::worker::lend::{Loan, Returned, Terms};
 use crate::worker::server::{Claim, REFUSAL_BYTES};
-use crate::worker::slot::{End, Next, Reply};
 
 /// Most frames, or pieces of frames, that one turn reads. So a busy server does not delay the slot's loop (rule A1).
 const READS_MAX: u32 = 64;

@@ -5,7 +5,7 @@
 //! fail CODE [message]            the request fails with this exit code (1 to 255)
 //! ```
 
-use crate::protocol::message::Progress;
+use zhit_core::protocol::message::Progress;
 
 /// The reports of a handler about its request.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -9,6 +9,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use humantime::format_duration;
+use zhit_core::protocol::message::Channel;
+use zhit_core::protocol::time::earliest;
+use zhit_core::protocol::{Moment, Status};
+use zhit_core::slot::{End, Next, Reply};
+use zhit_core::text::Choice as _;
 
 use super::framing::{self, Decoded, Decoder};
 use super::leader::Exit;
@@ -17,10 +22,6 @@ use super::process::Process;
 use super::{Done, Instance, RequestContext};
 use crate::host::start_ticks;
 use crate::layout::{AnyFraming, Framing, Handler};
-use crate::protocol::message::Channel;
-use crate::protocol::time::earliest;
-use crate::protocol::{Choice as _, Moment, Status};
-use crate::worker::slot::{End, Next, Reply};
 
 /// How long a co-process may run after its Hit and after the end of its input.
 const END_OF_INPUT_PATIENCE: Duration = Duration::from_secs(1);

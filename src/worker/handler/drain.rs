@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::protocol::Moment;
+use zhit_core::protocol::Moment;
 
 /// The drain ends after this time without output.
 const QUIET: Duration = Duration::from_millis(50);

@@ -10,10 +10,10 @@ use humantime::format_duration;
 use nix::errno::Errno;
 use nix::sys::signal::Signal;
 use rustix::fs::{Access, StatVfsMountFlags, access, statvfs};
+use zhit_core::protocol::Status;
+use zhit_core::text::shortened;
 
 use crate::layout::Handler;
-use crate::protocol::Status;
-use crate::protocol::text::shortened;
 
 /// Most bytes of output that are searched for the start of a text.
 const EXCERPT_BYTES_MAX: usize = 240;

@@ -9,10 +9,10 @@ use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use bytes::{Buf, Bytes};
 use rustix::buffer::Buffer;
 use rustix::io::Errno;
+use zhit_core::protocol::limits::CONTROL_LINE_BYTES_MAX;
+use zhit_core::protocol::message::Channel;
 
 use crate::net::{Interest, Key, Poll};
-use crate::protocol::limits::CONTROL_LINE_BYTES_MAX;
-use crate::protocol::message::Channel;
 use crate::sockets::{ReadBuffer, Source};
 
 /// Size of a pipe with much data: several chunks, so that both sides can work at the same time.

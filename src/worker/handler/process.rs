@@ -15,6 +15,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use rustix::process::Signal;
 use tracing::{info, warn};
+use zhit_core::protocol::message::{Channel, Progress, WorkState};
+use zhit_core::protocol::time::earliest;
+use zhit_core::protocol::{Moment, Status};
+use zhit_core::slot::{End, Reply};
 
 use super::control::Reported;
 use super::drain::Drain;
@@ -23,11 +27,7 @@ use super::pipes::{Inlet, Lines, Outlet};
 use super::{Done, Instance, RequestContext, TURN_BYTES_MAX, notes};
 use crate::layout::{BROADCAST_VARIABLE, Handler, Server, ServerSource};
 use crate::net::{Interest, Key, Poll};
-use crate::protocol::message::{Channel, Progress, WorkState};
-use crate::protocol::time::earliest;
-use crate::protocol::{Moment, Status};
 use crate::worker::scratch::Scratch;
-use crate::worker::slot::{End, Reply};
 
 /// How long a process may take to end after SIGKILL. It takes longer only if the kernel has refused the signal, because the
 /// process belongs to another user, or if it waits for a device.

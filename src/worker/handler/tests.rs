@@ -14,15 +14,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions};
+use zhit_core::protocol::limits::CHUNK_BYTES_MAX;
+use zhit_core::protocol::message::{Channel, WorkState};
+use zhit_core::protocol::{HitKey, Moment, SlotId, Status, WorkerId};
+use zhit_core::slot::{End, Next, Reply};
 
 use super::{Done, Instance, RequestContext, start};
 use crate::layout::{Builtin, Handler};
 use crate::net::Poll;
-use crate::protocol::limits::CHUNK_BYTES_MAX;
-use crate::protocol::message::{Channel, WorkState};
-use crate::protocol::{HitKey, Moment, SlotId, Status, WorkerId};
 use crate::worker::scratch::Scratch;
-use crate::worker::slot::{End, Next, Reply};
 
 /// No test may take longer.
 const LIMIT: Duration = Duration::from_secs(30);

@@ -7,9 +7,10 @@
 
 use std::time::Duration;
 
-use super::lender::{Phase, Word};
+use zhit_core::lender::{Phase, Word};
+use zhit_core::protocol::Moment;
+
 use super::memory::{LINES, Page};
-use crate::protocol::Moment;
 
 /// Most bytes that a thread can move in a microsecond: 100 GB a second.
 const BYTES_PER_MICRO_MAX: u64 = 100_000;

@@ -7,11 +7,11 @@ use std::os::fd::OwnedFd;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use rustix::fs::{MemfdFlags, SealFlags};
+use zhit_core::lender::{Phase, Word};
+use zhit_core::protocol::Moment;
+use zhit_core::protocol::message::Progress;
 
-use super::lender::{Phase, Word};
 use crate::host::mapped::Words;
-use crate::protocol::Moment;
-use crate::protocol::message::Progress;
 
 const PAGE_WORDS: usize = 512;
 

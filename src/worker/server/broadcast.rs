@@ -9,21 +9,21 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use humantime::format_duration;
+use zhit_core::fleet::ServerId;
+use zhit_core::protocol::ids::BroadcastId;
+use zhit_core::protocol::limits::BROADCAST_BYTES_MAX;
+use zhit_core::protocol::message::{Channel, Progress, WorkState};
+use zhit_core::protocol::time::earliest;
+use zhit_core::protocol::{Moment, SlotId, SocketFraming, Status};
+use zhit_core::slot::{End, Next, Reply};
 
 use super::claim::Claim;
-use super::fleet::ServerId;
 use super::supervisor::START_PATIENCES;
 use crate::net::Poll;
-use crate::protocol::ids::BroadcastId;
-use crate::protocol::limits::BROADCAST_BYTES_MAX;
-use crate::protocol::message::{Channel, Progress, WorkState};
-use crate::protocol::time::earliest;
-use crate::protocol::{Moment, SlotId, SocketFraming, Status};
 use crate::sockets::Stream;
 use crate::worker::handler::{Connection, Done, Instance, RequestContext};
 use crate::worker::scratch::Scratch;
 use crate::worker::shared::Worker;
-use crate::worker::slot::{End, Next, Reply};
 
 /// How often to check whether a process can take the broadcast.
 const PAUSE: Duration = Duration::from_millis(10);

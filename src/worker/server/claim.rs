@@ -10,16 +10,17 @@ use std::time::Duration;
 use humantime::format_duration;
 use rustix::net::Shutdown;
 use tracing::warn;
+use zhit_core::fleet::ServerId;
 
 use super::debugger::Debugger;
-use super::fleet::ServerId;
 use super::{Entry, Servers, dial, probe};
 use crate::host::{Debugged, Stat, clock, flood};
 #[cfg(test)]
 use crate::layout::{Handler, ServerAddress};
+use zhit_core::protocol::message::ServerState;
+use zhit_core::protocol::{Moment, SlotId, SocketFraming};
+
 use crate::layout::{Server, ServerSource};
-use crate::protocol::message::ServerState;
-use crate::protocol::{Moment, SlotId, SocketFraming};
 use crate::sockets::Stream;
 use crate::worker::crashes::with_report;
 use crate::worker::handler::Connection;

@@ -6,8 +6,9 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use zhit_core::protocol::Moment;
+
 use crate::host::{Debugged, family, thread_named};
-use crate::protocol::Moment;
 
 /// How long a look stays valid. So many slots cost no more than one.
 pub(super) const LOOK_EVERY: Duration = Duration::from_millis(250);

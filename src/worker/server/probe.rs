@@ -5,10 +5,10 @@ use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use rustix::net::Shutdown;
+use zhit_core::protocol::Moment;
 
 use super::dial;
 use crate::layout::ServerAddress;
-use crate::protocol::Moment;
 
 /// A server that does not work often takes connections and closes them at once, or a proxy does so in its place. A
 /// server works if it has kept the connection for this long.

@@ -8,11 +8,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::{Arc, OnceLock};
 
+use zhit_core::fleet::ServerId;
+use zhit_core::protocol::Moment;
+
 use super::debugger::Debugger;
-use super::fleet::ServerId;
 use crate::host::mapped::spawn::LENDING_VARIABLE;
 use crate::layout::Handler;
-use crate::protocol::Moment;
 use crate::worker::crashes::Program;
 use crate::worker::handler::{self, Leader, Lines};
 use crate::worker::shared::Worker;

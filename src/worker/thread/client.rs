@@ -3,20 +3,20 @@
 use std::os::fd::{AsFd as _, OwnedFd};
 
 use bytes::Bytes;
+use zhit_core::lender::Cause;
+use zhit_core::protocol::limits::MESSAGES_PER_TURN_MAX;
+use zhit_core::protocol::message::Released;
+use zhit_core::protocol::{HitKey, Message, Moment, Peer, SocketFraming};
+use zhit_core::slot::{End, Next, Slot};
 
 use super::SlotThread;
 use crate::host::{HeldProcess, clock};
 use crate::net::NetError;
-use crate::protocol::limits::MESSAGES_PER_TURN_MAX;
-use crate::protocol::message::Released;
-use crate::protocol::{HitKey, Message, Moment, Peer, SocketFraming};
 use crate::sockets::Leaving;
 use crate::sockets::handover::{Handover, Inbox};
 use crate::sockets::relay::{self, Relayed};
-use crate::worker::lend::Cause;
 use crate::worker::passed::{self, PassedClient};
 use crate::worker::runner::Reserved;
-use crate::worker::slot::{End, Next, Slot};
 
 impl SlotThread {
     /// Takes all connections that listeners have passed to this slot.

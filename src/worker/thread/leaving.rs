@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use tracing::warn;
+use zhit_core::protocol::Moment;
 
 use crate::host::{clock, flood};
 use crate::net::Poll;
-use crate::protocol::Moment;
 use crate::sockets::Leaving;
 use crate::worker::passed;
 

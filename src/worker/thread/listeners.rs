@@ -3,9 +3,10 @@
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 
+use zhit_core::protocol::message::{Opened, Released};
+use zhit_core::protocol::{HitKey, Message};
+
 use crate::net::{Interest, Poll};
-use crate::protocol::message::{Opened, Released};
-use crate::protocol::{HitKey, Message};
 use crate::sockets::handover::{self, Teller};
 
 /// How many ends of Hits to remember for listeners that do not read. Usually, such a listener is stopped.
@@ -96,8 +97,9 @@ impl Listeners {
 mod tests {
     use std::time::Duration;
 
+    use zhit_core::protocol::message::Offer;
+
     use super::*;
-    use crate::protocol::message::Offer;
     use crate::sockets::handover::Answers;
 
     #[test]

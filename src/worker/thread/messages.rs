@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use tracing::warn;
+use zhit_core::protocol::limits::MESSAGES_PER_TURN_MAX;
+use zhit_core::protocol::message::{Close, DeclineReason, Disconnect, Open, Probe};
+use zhit_core::protocol::{Message, Peer, SocketFraming};
 
 use super::SlotThread;
 use crate::host::{clock, program_name, user_name, user_of};
 use crate::net::{NetError, Sent};
-use crate::protocol::limits::MESSAGES_PER_TURN_MAX;
-use crate::protocol::message::{Close, DeclineReason, Disconnect, Open, Probe};
-use crate::protocol::{Message, Peer, SocketFraming};
 use crate::worker::direct::DirectListener;
 use crate::worker::runner::Reserved;
 

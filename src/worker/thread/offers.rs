@@ -1,10 +1,11 @@
 //! After the Hit of a listener's client, the slot offers itself for the listener's next client (rule O7).
 
+use zhit_core::protocol::Moment;
+use zhit_core::protocol::limits::OFFER_MAX;
+
 use super::SlotThread;
 use crate::host::{HeldProcess, random_key};
 use crate::net::NetError;
-use crate::protocol::Moment;
-use crate::protocol::limits::OFFER_MAX;
 use crate::sockets::handover::Inbox;
 
 impl SlotThread {

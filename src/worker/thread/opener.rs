@@ -2,13 +2,14 @@
 
 use std::os::fd::AsFd;
 
+use zhit_core::protocol::message::Process;
+use zhit_core::slot::Hit;
+
 use super::SlotThread;
 use crate::host::{HeldProcess, has_ended};
 use crate::net::NetError;
-use crate::protocol::message::Process;
 use crate::sockets::handover::Inbox;
 use crate::worker::passed;
-use crate::worker::slot::Hit;
 
 impl SlotThread {
     /// Watches the process that opened the Hit, to notice its end at once. This is impossible for processes on other

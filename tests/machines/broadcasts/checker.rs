@@ -4,10 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use zhit::broadcast::coordinator::{Coordinator, Phase};
-use zhit::broadcast::member::{Member, Verdict};
-use zhit::protocol::Moment;
-use zhit::protocol::ids;
+use zhit_core::broadcast::coordinator::{Coordinator, Phase};
+use zhit_core::broadcast::member::{Member, Verdict};
+use zhit_core::protocol::{Moment, ids};
 
 use super::host::Host;
 use super::issuer::Issuer;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use zhit::protocol::Moment;
-use zhit::protocol::ids::WorkerId;
+use zhit_core::protocol::Moment;
+use zhit_core::protocol::ids::WorkerId;
 
 use super::world::{NAMES, World};
 

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use zhit::broker::machine::{Action, Config, EarlierState, Machine};
-use zhit::host::state::WorkerState;
-use zhit::protocol::ids::{DirId, Member, Peer, Side, WorkerId};
-use zhit::protocol::{Message, Moment, Term};
+use zhit_core::broker::{Action, Config, EarlierState, Machine};
+use zhit_core::protocol::ids::{DirId, Member, Peer, Side, WorkerId};
+use zhit_core::protocol::{Message, Moment, Term};
+use zhit_core::state::WorkerState;
 
 use super::checker::Checker;
 use super::network::{Arrived, HostStatus, Network, number, peer};

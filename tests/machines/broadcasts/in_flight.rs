@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::time::Duration;
 
-use zhit::protocol::{Message, Moment};
+use zhit_core::protocol::{Message, Moment};
 
 use super::network::{Arrived, HostStatus};
 use crate::support::rng::Rng;

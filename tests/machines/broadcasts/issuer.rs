@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use zhit::broadcast::coordinator::{Action, Config, Coordinator, Phase};
-use zhit::protocol::mesh::Relay;
-use zhit::protocol::{Message, Moment};
+use zhit_core::broadcast::coordinator::{Action, Config, Coordinator, Phase};
+use zhit_core::protocol::mesh::Relay;
+use zhit_core::protocol::{Message, Moment};
 
 use super::checker::Checker;
 use super::network::{Arrived, ISSUER, Network};

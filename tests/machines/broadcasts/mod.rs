@@ -14,8 +14,9 @@ mod views;
 mod worker;
 mod world;
 
-use crate::support::seeds::{Simulator, Summary};
 use world::World;
+
+use crate::support::seeds::{Simulator, Summary};
 
 const SIMULATOR: Simulator = Simulator {
     name: "broadcasts",
@@ -33,7 +34,7 @@ fn every_seed_keeps_the_promises() {
 #[cfg(debug_assertions)]
 #[test]
 fn a_missing_rule_is_noticed() {
-    use zhit::protocol::mutation::Rule;
+    use zhit_core::protocol::mutation::Rule;
     for rule in [Rule::B1, Rule::B2, Rule::B4, Rule::CountedTwice, Rule::A3] {
         SIMULATOR.check_that_seeds_notice(rule);
     }

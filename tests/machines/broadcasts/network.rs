@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use zhit::protocol::{Message, Moment, Peer};
+use zhit_core::protocol::{Message, Moment, Peer};
 
 use super::in_flight::{Flow, UnixSockets};
 use super::world::{INTERVAL, LIVENESS};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use zhit::protocol::Moment;
+use zhit_core::protocol::Moment;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Outage {

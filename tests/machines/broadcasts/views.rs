@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use zhit::broker::machine::{Action, Machine, Notice};
-use zhit::protocol::ids::{Attach, Attempt, HitKey};
-use zhit::protocol::mesh::Relay;
-use zhit::protocol::message::{Hint, Open};
-use zhit::protocol::{Message, Moment, Term};
+use zhit_core::broker::{Action, Machine, Notice};
+use zhit_core::protocol::ids::{Attach, Attempt, HitKey};
+use zhit_core::protocol::mesh::Relay;
+use zhit_core::protocol::message::{Hint, Open};
+use zhit_core::protocol::{Message, Moment, Term};
 
 use super::checker::Checker;
 use super::host::Host;

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use zhit::host::state::WorkerState;
-use zhit::protocol::ids::{Member, SlotId};
-use zhit::protocol::message::{Answer, Ask, Register, WorkState};
-use zhit::protocol::{Message, Moment, Status, Term};
-use zhit::worker::broadcasts::{self, Broadcasts};
+use zhit_core::broadcast::answers as broadcasts;
+use zhit_core::broadcast::answers::Broadcasts;
+use zhit_core::protocol::ids::{Member, SlotId};
+use zhit_core::protocol::message::{Answer, Ask, Register, WorkState};
+use zhit_core::protocol::{Message, Moment, Status, Term};
+use zhit_core::state::WorkerState;
 
 use super::network::{Arrived, Network};
 use super::world::{INTERVAL, NAMES, PATIENCE};

@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use zhit::broadcast::coordinator::Config;
-use zhit::broadcast::{Batch, Targets};
-use zhit::protocol::Moment;
-use zhit::protocol::ids::{BroadcastId, Incarnation, Member, WorkerId};
+use zhit_core::broadcast::coordinator::Config;
+use zhit_core::broadcast::{Batch, Targets};
+use zhit_core::protocol::Moment;
+use zhit_core::protocol::ids::{BroadcastId, Incarnation, Member, WorkerId};
 
 use super::checker::Checker;
 use super::faults::Faults;

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use zhit::broker::machine::{self as broker, EarlierState};
-use zhit::protocol::limits::{INTERVAL, MESSAGE_COST_BYTES, WINDOW_BYTES};
-use zhit::protocol::message::{DeclineReason, Declined, Open};
-use zhit::protocol::route::Route;
-use zhit::protocol::{Message, Moment, Peer, Status};
-use zhit::session::{Outbox, Outcome, Session};
-use zhit::worker::slot::{Action, End, Slot};
+use zhit_core::broker;
+use zhit_core::broker::EarlierState;
+use zhit_core::protocol::limits::{INTERVAL, MESSAGE_COST_BYTES, WINDOW_BYTES};
+use zhit_core::protocol::message::{DeclineReason, Declined, Open};
+use zhit_core::protocol::route::Route;
+use zhit_core::protocol::{Message, Moment, Peer, Status};
+use zhit_core::session::{Outbox, Outcome, Session};
+use zhit_core::slot::{Action, End, Slot};
 
 use super::handler::{Handler, Scale, Step};
 use super::nodes::{SlotNode, WorkerNode};
@@ -203,7 +204,7 @@ impl World {
         for action in std::mem::take(out) {
             match action {
                 Action::Record(step) => {
-                    if let zhit::host::state::Step::Ended(_) = step {
+                    if let zhit_core::state::Step::Ended(_) = step {
                         self.books.slot_ended_hit(index)?;
                     }
                     if let Some(file) = &self.slots[index].file {

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use zhit::protocol::HitKey;
-use zhit::protocol::limits::{FIRST_CREDIT_BYTES, MESSAGE_COST_BYTES};
-use zhit::protocol::message::{AckPoint, Direction, KeepAlive, Message, Packet};
+use zhit_core::protocol::HitKey;
+use zhit_core::protocol::limits::{FIRST_CREDIT_BYTES, MESSAGE_COST_BYTES};
+use zhit_core::protocol::message::{AckPoint, Direction, KeepAlive, Message, Packet};
 
 use super::trace::hit_index;
 use crate::support::seeds::{Verdict, require};

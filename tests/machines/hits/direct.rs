@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use zhit::protocol::Peer;
-use zhit::protocol::frame::Frames;
-use zhit::protocol::message::Message;
+use zhit_core::protocol::Peer;
+use zhit_core::protocol::frame::Frames;
+use zhit_core::protocol::message::Message;
 
 use super::plan::{DirectOutage, Node};
 use super::trace::{hit_index, message_hash, message_text};
@@ -171,7 +171,7 @@ impl World {
             self.books.check_closed(hit_index(closed.hit), closed)?;
         }
         self.with_client(client, |machine, now, out| {
-            machine.on_message(now, zhit::protocol::route::Route::Direct, message, out);
+            machine.on_message(now, zhit_core::protocol::route::Route::Direct, message, out);
         })
     }
 

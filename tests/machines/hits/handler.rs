@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use zhit::protocol::message::Channel;
-use zhit::protocol::{Moment, Status};
-use zhit::worker::slot::Hit;
+use zhit_core::protocol::message::Channel;
+use zhit_core::protocol::{Moment, Status};
+use zhit_core::slot::Hit;
 
 use super::invariants::{Body, Books};
 use crate::support::rng::Rng;

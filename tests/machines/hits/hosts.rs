@@ -6,14 +6,15 @@ use std::collections::BinaryHeap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use zhit::broker::machine::{Action, Config as BrokerConfig, Machine};
-use zhit::protocol::ids::Side;
-use zhit::protocol::limits::{BROKER_ABSENCE_MAX, INTERVAL, LIVENESS};
-use zhit::protocol::message::Register;
-use zhit::protocol::route::{Route, Routing};
-use zhit::protocol::{DirId, HitKey, Incarnation, Message, Moment, Peer, SlotId, Status, Term, WorkerId};
-use zhit::session::{Config, Hosts, Outbox, Outcome, Session};
-use zhit::worker::slot::{self, End, Hit, Slot};
+use zhit_core::broker::{Action, Config as BrokerConfig, Machine};
+use zhit_core::protocol::ids::Side;
+use zhit_core::protocol::limits::{BROKER_ABSENCE_MAX, INTERVAL, LIVENESS};
+use zhit_core::protocol::message::Register;
+use zhit_core::protocol::route::{Route, Routing};
+use zhit_core::protocol::{DirId, HitKey, Incarnation, Message, Moment, Peer, SlotId, Status, Term, WorkerId};
+use zhit_core::session::{Config, Hosts, Outbox, Outcome, Session};
+use zhit_core::slot;
+use zhit_core::slot::{End, Hit, Slot};
 
 use crate::support::rng::{Rng, mix};
 use crate::support::seeds::{BrokenPromise, Simulator, Summary, Tally, Verdict, require};
@@ -441,5 +442,5 @@ fn pages_leave_an_unplugged_host() {
 #[test]
 #[cfg(debug_assertions)]
 fn a_page_that_stays_on_an_unplugged_host_is_noticed() {
-    SIMULATOR.check_that_seeds_notice(zhit::protocol::mutation::Rule::O3);
+    SIMULATOR.check_that_seeds_notice(zhit_core::protocol::mutation::Rule::O3);
 }

@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
 use bytes::Bytes;
-
-use zhit::protocol::message::{Channel, Closed, ClosedReason, Message};
-use zhit::protocol::stream::Piece;
-use zhit::protocol::{Attach, Status};
-use zhit::session::{Ledger, Outcome};
+use zhit_core::protocol::message::{Channel, Closed, ClosedReason, Message};
+use zhit_core::protocol::stream::Piece;
+use zhit_core::protocol::{Attach, Status};
+use zhit_core::session::{Ledger, Outcome};
 
 use super::trace::hit_index;
 use crate::support::rng::{Rng, mix};

@@ -17,9 +17,10 @@ mod slow_links;
 mod trace;
 mod world;
 
-use crate::support::seeds::{BrokenPromise, Simulator, Summary};
 use plan::Plan;
 use world::World;
+
+use crate::support::seeds::{BrokenPromise, Simulator, Summary};
 
 const SIMULATOR: Simulator = Simulator { name: "hits", run };
 
@@ -44,7 +45,7 @@ fn a_seed_replays_identically() {
 /// These tests prove that the simulator can fail: if one rule is switched off, a seed notices.
 #[cfg(debug_assertions)]
 mod mutations {
-    use zhit::protocol::mutation::Rule;
+    use zhit_core::protocol::mutation::Rule;
 
     use super::SIMULATOR;
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use zhit::protocol::Moment;
-use zhit::protocol::frame::Frames;
+use zhit_core::protocol::Moment;
+use zhit_core::protocol::frame::Frames;
 
 use super::plan::{Cut, Network, Node, Plan, Stall};
 use super::slow_links::Lane;

@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-
 use zhit::broker;
-use zhit::host::state::{LeaseRecord, SlotFile, WorkerFile, WorkerState};
-use zhit::protocol::ids::Member;
-use zhit::protocol::limits::{INTERVAL, LIVENESS};
-use zhit::protocol::message::{Message, Register};
-use zhit::protocol::{HitKey, Incarnation, Moment, SlotId, Term, WorkerId};
-use zhit::session::{Config, Leave, Outcome, Session};
-use zhit::worker::slot::Slot;
+use zhit::host::state::{SlotFile, WorkerFile};
+use zhit_core::protocol::ids::Member;
+use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
+use zhit_core::protocol::message::{Message, Register};
+use zhit_core::protocol::{HitKey, Incarnation, Moment, SlotId, Term, WorkerId};
+use zhit_core::session::{Config, Leave, Outcome, Session};
+use zhit_core::slot::Slot;
+use zhit_core::state::{LeaseRecord, WorkerState};
 
 use super::handler::Handler;
 use super::invariants::{Body, Books};
@@ -32,7 +32,7 @@ pub(crate) struct Alarm {
 #[derive(Debug, Default)]
 pub(crate) struct BrokerNode {
     /// `None` while no broker runs.
-    pub(crate) machine: Option<broker::machine::Machine>,
+    pub(crate) machine: Option<broker::Machine>,
     /// Counts the brokers. A broker does not get messages for an earlier one.
     pub(crate) generation: u32,
     pub(crate) alarm: Alarm,

@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
-use zhit::protocol::frame::Frames;
-use zhit::protocol::limits::{INTERVAL, LIVENESS};
-use zhit::protocol::message::Message;
-use zhit::protocol::route::{Route, Routing};
-use zhit::protocol::{HitKey, Peer};
-use zhit::session::{Config, Session};
+use zhit_core::protocol::frame::Frames;
+use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
+use zhit_core::protocol::message::Message;
+use zhit_core::protocol::route::{Route, Routing};
+use zhit_core::protocol::{HitKey, Peer};
+use zhit_core::session::{Config, Session};
 
 use super::invariants::HitBook;
 use super::nodes::pool_name;

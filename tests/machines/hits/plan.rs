@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use zhit::protocol::Moment;
-use zhit::protocol::route::Routing;
+use zhit_core::protocol::Moment;
+use zhit_core::protocol::route::Routing;
 
 use super::slow_links::Wire;
 use crate::support::rng::Rng;

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use zhit::protocol::Moment;
-use zhit::protocol::limits::{UNDER_WAY, UNDER_WAY_BYTES_FIRST};
-use zhit::protocol::route::Routing;
+use zhit_core::protocol::Moment;
+use zhit_core::protocol::limits::{UNDER_WAY, UNDER_WAY_BYTES_FIRST};
+use zhit_core::protocol::route::Routing;
 
 use super::plan::{ClientPlan, Network, Plan, WorkerPlan};
 use super::world::World;
@@ -168,5 +168,5 @@ fn every_seed_sends_bodies_once_and_at_the_speed_of_the_link() {
 #[cfg(debug_assertions)]
 #[test]
 fn missing_s5_is_noticed() {
-    SIMULATOR.check_that_seeds_notice(zhit::protocol::mutation::Rule::S5);
+    SIMULATOR.check_that_seeds_notice(zhit_core::protocol::mutation::Rule::S5);
 }

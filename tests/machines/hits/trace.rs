@@ -2,8 +2,8 @@
 
 use std::fmt::Write;
 
-use zhit::protocol::message::{AckPoint, KeepAlive, Message, Occupied, Packet, Reattach};
-use zhit::protocol::{HitKey, Moment};
+use zhit_core::protocol::message::{AckPoint, KeepAlive, Message, Occupied, Packet, Reattach};
+use zhit_core::protocol::{HitKey, Moment};
 
 use crate::support::rng::mix;
 

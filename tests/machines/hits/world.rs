@@ -4,13 +4,13 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::time::Duration;
 
-use zhit::broker::machine as broker;
-use zhit::protocol::frame::{Command, Frames, Head};
-use zhit::protocol::limits::{INTERVAL, LIVENESS};
-use zhit::protocol::message::ClosedReason;
-use zhit::protocol::route::{Route, Routing};
-use zhit::protocol::{DirId, HitKey, Message, Moment, Peer, Term};
-use zhit::session::{Lost, NoSlot, Outcome};
+use zhit_core::broker;
+use zhit_core::protocol::frame::{Command, Frames, Head};
+use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
+use zhit_core::protocol::message::ClosedReason;
+use zhit_core::protocol::route::{Route, Routing};
+use zhit_core::protocol::{DirId, HitKey, Message, Moment, Peer, Term};
+use zhit_core::session::{Lost, NoSlot, Outcome};
 
 use super::credit::Credit;
 use super::direct::DirectConnection;
@@ -523,9 +523,9 @@ impl World {
             format!("{node:?} at {now:?}: {}", self.describe_busy())
         })?;
         match node {
-            Node::Broker => self.with_broker(zhit::broker::machine::Machine::on_tick),
-            Node::Slot(index) => self.with_slot(index, zhit::worker::slot::Slot::on_tick),
-            Node::Client(index) => self.with_client(index, zhit::session::Session::on_tick),
+            Node::Broker => self.with_broker(zhit_core::broker::Machine::on_tick),
+            Node::Slot(index) => self.with_slot(index, zhit_core::slot::Slot::on_tick),
+            Node::Client(index) => self.with_client(index, zhit_core::session::Session::on_tick),
             Node::Control(_) => Ok(()),
         }
     }

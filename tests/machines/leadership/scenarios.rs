@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use zhit::protocol::Moment;
+use zhit_core::protocol::Moment;
 
 use super::world::{DETECTION_TIME, Fault, INTERVAL, PATIENCE, World};
 

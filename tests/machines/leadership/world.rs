@@ -6,10 +6,9 @@ use std::time::Duration;
 use zhit::host::RuntimeError;
 use zhit::host::mapped::Words;
 use zhit::host::state::{BrokerFile, next_term};
-use zhit::layout::Timing;
-use zhit::leadership::detector::{Action, Evidence, LastTurn, Tally as Votes, Voter};
 use zhit::leadership::watcher::{Host, Watcher};
-use zhit::protocol::{Moment, Term, WorkerId};
+use zhit_core::leadership::detector::{Action, Evidence, LastTurn, Tally as Votes, Voter};
+use zhit_core::protocol::{Moment, Term, Timing, WorkerId};
 
 use crate::support::rng::Rng;
 use crate::support::seeds::{BrokenPromise, Summary, Tally};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use zhit::protocol::{Message, Moment};
+use zhit_core::protocol::{Message, Moment};
 
 /// Time of a message between two processes of a host: a Unix socket and two wake-ups.
 pub(crate) const LOCAL_HOP: Duration = Duration::from_micros(30);
@@ -21,8 +21,8 @@ pub(crate) const SEND: Duration = Duration::from_micros(5);
 pub(crate) const HANDLER: Duration = Duration::from_millis(1);
 
 /// The program's default values.
-pub(crate) const INTERVAL: Duration = zhit::protocol::limits::INTERVAL;
-pub(crate) const PATIENCE: Duration = zhit::protocol::limits::PATIENCE;
+pub(crate) const INTERVAL: Duration = zhit_core::protocol::limits::INTERVAL;
+pub(crate) const PATIENCE: Duration = zhit_core::protocol::limits::PATIENCE;
 
 /// A message in flight.
 #[derive(Debug)]

@@ -8,10 +8,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use zhit::broker::machine::{self, Machine};
-use zhit::protocol::mesh::Relay;
-use zhit::protocol::{Message, Moment, Peer};
-use zhit::worker::broadcasts::Broadcasts;
+use zhit_core::broadcast::answers::Broadcasts;
+use zhit_core::broker as machine;
+use zhit_core::broker::Machine;
+use zhit_core::protocol::mesh::Relay;
+use zhit_core::protocol::{Message, Moment, Peer};
 
 use super::cost::{
     Delivery, INTERVAL, LOCAL_HOP, NETWORK_HOP, RECEIVE, SEND, Tally, Totals, is_of_mesh, kind, wire_bytes,

@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
-use zhit::broker::machine::{self, Machine};
 use zhit::host::clock;
-use zhit::protocol::{Message, Moment};
+use zhit_core::broker as machine;
+use zhit_core::broker::Machine;
+use zhit_core::protocol::{Message, Moment};
 
 use super::cost::{INTERVAL, RECEIVE, SEND, Tally, wire_bytes};
 use super::members::{broker, greeting, host_name, news_interval, peer, register_all};

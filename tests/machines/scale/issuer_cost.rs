@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use zhit::broadcast::Targets;
-use zhit::broadcast::coordinator::{Action, Config, Coordinator, Phase};
 use zhit::host::clock;
-use zhit::protocol::ids::{BroadcastId, ReturnPath};
-use zhit::protocol::limits::MESSAGES_PER_TURN_MAX;
-use zhit::protocol::message::{Answer, ListedWorker, Roster};
-use zhit::protocol::{Message, Moment, Status};
+use zhit_core::broadcast::Targets;
+use zhit_core::broadcast::coordinator::{Action, Config, Coordinator, Phase};
+use zhit_core::protocol::ids::{BroadcastId, ReturnPath};
+use zhit_core::protocol::limits::MESSAGES_PER_TURN_MAX;
+use zhit_core::protocol::message::{Answer, ListedWorker, Roster};
+use zhit_core::protocol::{Message, Moment, Status};
 
 use super::cost::{INTERVAL, PATIENCE};
 use super::members::{host_name, member};

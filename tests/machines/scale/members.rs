@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
-use zhit::broker::machine::{self, EarlierState, Machine};
-use zhit::protocol::ids::{DirId, Incarnation, Member, SlotId, WorkerId};
-use zhit::protocol::limits::MESH_NEWS_PER_INTERVAL;
-use zhit::protocol::mesh::Greeting;
-use zhit::protocol::message::{Answer, Register};
-use zhit::protocol::{Message, Moment, Peer, Status, Term};
-use zhit::worker::broadcasts::{self, Broadcasts};
+use zhit_core::broadcast::answers as broadcasts;
+use zhit_core::broadcast::answers::Broadcasts;
+use zhit_core::broker as machine;
+use zhit_core::broker::{EarlierState, Machine};
+use zhit_core::protocol::ids::{DirId, Incarnation, Member, SlotId, WorkerId};
+use zhit_core::protocol::limits::MESH_NEWS_PER_INTERVAL;
+use zhit_core::protocol::mesh::Greeting;
+use zhit_core::protocol::message::{Answer, Register};
+use zhit_core::protocol::{Message, Moment, Peer, Status, Term};
 
 use super::cost::{HANDLER, INTERVAL, PATIENCE, RECEIVE, SEND};
 

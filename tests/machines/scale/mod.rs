@@ -87,7 +87,7 @@ fn an_idle_broker_exchanges_the_same_number_of_messages_in_clusters_of_all_sizes
 /// the file has the same rows.
 #[test]
 fn every_worker_answers_and_scale_json_has_the_current_rows() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/machines/scale/scale.json");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/scale/scale.json");
     let is_full = std::env::var("ZHIT_SCALE").is_ok_and(|what| what == "full");
     let (sizes, workers) = if is_full {
         (&HOSTS[..], WORKERS)

@@ -7,16 +7,16 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use zhit::broadcast::Targets;
-use zhit::broadcast::coordinator::{self, Config, Coordinator, Phase};
-use zhit::broadcast::member::Books;
-use zhit::broker::machine::Machine;
 use zhit::host::clock;
-use zhit::protocol::ids::BroadcastId;
-use zhit::protocol::limits::MESSAGES_PER_TURN_MAX;
-use zhit::protocol::mesh::Relay;
-use zhit::protocol::{Message, Moment, Peer};
-use zhit::worker::broadcasts::Broadcasts;
+use zhit_core::broadcast::answers::Broadcasts;
+use zhit_core::broadcast::coordinator::{Config, Coordinator, Phase};
+use zhit_core::broadcast::member::Books;
+use zhit_core::broadcast::{Targets, coordinator};
+use zhit_core::broker::Machine;
+use zhit_core::protocol::ids::BroadcastId;
+use zhit_core::protocol::limits::MESSAGES_PER_TURN_MAX;
+use zhit_core::protocol::mesh::Relay;
+use zhit_core::protocol::{Message, Moment, Peer};
 
 use super::cost::{
     Delivery, INTERVAL, LOCAL_HOP, NETWORK_HOP, PATIENCE, RECEIVE, SEND, Tally, Totals, is_of_mesh, wire_bytes,

@@ -4,7 +4,7 @@ use std::io::Write as _;
 
 use rustix::fs::{CWD, Mode, mkfifoat};
 use rustix::process::{Pid, Signal, kill_process_group};
-use zhit::protocol::limits::GRACE;
+use zhit_core::protocol::limits::GRACE;
 
 use super::{END_SIGNALS, WAITS_FOR_GO};
 use crate::support::host::{Host, Process, eventually, wait_until_asleep};

@@ -3,7 +3,7 @@
 
 use rustix::process::Signal;
 use zhit::host::clock;
-use zhit::protocol::limits::GRACE;
+use zhit_core::protocol::limits::GRACE;
 
 use super::{END_SIGNALS, IGNORES_SIGTERM, WAITS_FOR_GO};
 use crate::support::host::{Host, NEVER, eventually};

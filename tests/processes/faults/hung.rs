@@ -3,9 +3,8 @@
 use std::fs;
 
 use rustix::process::Signal;
-
-use zhit::host::state::Step;
-use zhit::protocol::{Attach, HitKey, Incarnation};
+use zhit_core::protocol::{Attach, HitKey, Incarnation};
+use zhit_core::state::Step;
 
 use super::{SECOND, SHORT_SILENCE, WAITS_FOR_GO};
 use crate::support::host::{Host, NEVER, Process, eventually, signal};

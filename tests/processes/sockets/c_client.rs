@@ -4,7 +4,7 @@ use std::io::{Read as _, Write as _};
 use std::os::unix::net::UnixListener;
 
 use rustix::io::Errno;
-use zhit::sockets::frame;
+use zhit_core::frame;
 
 use crate::support::host::{Host, Start};
 use crate::support::site::{Client, compile, text};

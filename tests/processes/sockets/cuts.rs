@@ -7,7 +7,8 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
 
 use bytes::Bytes;
-use zhit::sockets::frame::{self, Decoder, Frame};
+use zhit_core::frame;
+use zhit_core::frame::{Decoder, Frame};
 
 use crate::support::host::{Host, eventually};
 use crate::support::site::{Client, Site, compile, server, text};

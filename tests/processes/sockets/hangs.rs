@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 
 use rustix::process::Signal;
-use zhit::protocol::message::ServerState;
+use zhit_core::protocol::message::ServerState;
 
 use crate::support::cluster::short_patience;
 use crate::support::host::{AMPLE, Host, NEVER, eventually};

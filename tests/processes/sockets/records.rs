@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 
 use rustix::process::{Pid, Signal, kill_process};
-use zhit::sockets::frame::head_of_body;
+use zhit_core::frame::head_of_body;
 
 use crate::support::host::{Host, eventually};
 use crate::support::site::server;

@@ -6,7 +6,7 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
 
 use rustix::process::{Pid, Signal, kill_process};
-use zhit::protocol::message::ServerState;
+use zhit_core::protocol::message::ServerState;
 
 use crate::support::host::{AMPLE, Host, NEVER, eventually};
 use crate::support::site::{Client, Reply, Site, server, text};

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use zhit::host::clock;
-use zhit::protocol::Moment;
-use zhit::sockets::frame::{Frame, Over, head_of_body};
+use zhit_core::frame::{Frame, Over, head_of_body};
+use zhit_core::protocol::Moment;
 
 use crate::support::host::{Host, Process, eventually, try_signal};
 use crate::support::rng::Rng;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::process::{Pid, Signal, kill_process};
-use zhit::protocol::message::ServerState;
+use zhit_core::protocol::message::ServerState;
 
 use crate::support::cluster::{short_patience, short_silence};
 use crate::support::host::{AMPLE, Host, eventually, stop_process};

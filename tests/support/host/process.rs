@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 use zhit::host::clock;
-use zhit::protocol::Moment;
+use zhit_core::protocol::Moment;
 
 use super::capture::{Captured, closed_pipe, full_pipe};
 use super::ended::Ended;

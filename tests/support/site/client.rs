@@ -8,7 +8,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use zhit::sockets::frame::{self, Decoder, Frame, Over};
+use zhit_core::frame;
+use zhit_core::frame::{Decoder, Frame, Over};
 
 use crate::support::host::eventually;
 

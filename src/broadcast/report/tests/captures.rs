@@ -1,10 +1,11 @@
 //! The output in the man page must be the real output.
 
+use zhit_core::broadcast::coordinator::{Action, Phase};
+use zhit_core::broadcast::testing::{answer, at, condition, config, gone, receipt, roster};
+use zhit_core::protocol::Message;
+use zhit_core::protocol::message::{Fate, Ran};
+
 use super::super::*;
-use crate::broadcast::coordinator::{Action, Phase};
-use crate::broadcast::testing::{answer, at, condition, config, gone, receipt, roster};
-use crate::protocol::Message;
-use crate::protocol::message::{Fate, Ran};
 
 const MANUAL: &str = include_str!("../../../../tests/manual/output/broadcast.txt");
 

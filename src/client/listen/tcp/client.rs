@@ -8,15 +8,15 @@ use bytes::Bytes;
 use rustix::event::epoll::EventFlags;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, socketpair, sockopt};
+use zhit_core::frame::Over;
+use zhit_core::protocol::limits::{CALLER_BYTES_MAX, CHUNK_BYTES_MAX};
+use zhit_core::protocol::{Moment, SocketFraming};
+use zhit_core::{Exit, frame};
 
 use super::Admitted;
 use super::tls::Encryption;
 use crate::client::listen::guest::Guest;
-use crate::protocol::limits::{CALLER_BYTES_MAX, CHUNK_BYTES_MAX};
-use crate::protocol::{Moment, SocketFraming};
-use crate::sockets::frame::{self, Over};
 use crate::sockets::{Leaving, Stream};
-use crate::term::exit::Exit;
 
 /// How long a client may take for the handshake.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);

@@ -23,11 +23,11 @@ use rustls::{
 };
 use tracing::{info, warn};
 use webpki::{EndEntityCert, KeyUsage};
+use zhit_core::protocol::Moment;
+use zhit_core::text::decode;
 
 use crate::client::TlsFiles;
 use crate::client::listen::guest::Known;
-use crate::protocol::Moment;
-use crate::protocol::text::decode;
 
 /// How often to look whether the files have changed.
 const LOOK_EVERY: Duration = Duration::from_secs(1);

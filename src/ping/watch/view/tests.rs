@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use zhit_core::protocol::message::{Pong, PongWorker, PoolQueue, State, Usage, Waiting, Work, WorkState};
+use zhit_core::protocol::{HitId, Message, Moment, SlotId, WorkerId};
+
 use super::super::rates::Rates;
 use super::super::requests::Request;
 use super::*;
 use crate::ping::inquiry::{Inquiry, Question};
-use crate::protocol::message::{Pong, PongWorker, PoolQueue, State, Usage, Waiting, Work, WorkState};
-use crate::protocol::{HitId, Message, Moment, SlotId, WorkerId};
 
 const NONCE: u64 = 1;
 

@@ -7,14 +7,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use rustix::event::{PollFd, PollFlags, Timespec};
 use rustix::net::SendFlags;
+use zhit_core::frame::Frame;
+use zhit_core::lender::{End, Next};
+use zhit_core::protocol::Moment;
+use zhit_core::protocol::limits::CALLER_BYTES_MAX;
 
 use super::{Connection, Phase};
-use crate::protocol::Moment;
-use crate::protocol::limits::CALLER_BYTES_MAX;
-use crate::sockets::frame::Frame;
 use crate::sockets::{handover, take_first_bytes};
 use crate::worker::handler::Done;
-use crate::worker::lend::{Answered, End, Line, Next, Returned, Terms};
+use crate::worker::lend::{Answered, Line, Returned, Terms};
 
 /// An exchange ends after this time at the latest. Only then does the slot check whether the server hangs.
 const EXCHANGE_MAX: Duration = Duration::from_millis(100);

@@ -3,13 +3,15 @@
 use std::ops::ControlFlow;
 use std::os::fd::OwnedFd;
 
+use zhit_core::frame::Frame;
+use zhit_core::lender::{Cause, Next};
+use zhit_core::protocol::Moment;
+use zhit_core::protocol::limits::CALLER_BYTES_MAX;
+
 use super::{Connection, Phase};
 use crate::host::clock;
-use crate::protocol::Moment;
-use crate::protocol::limits::CALLER_BYTES_MAX;
-use crate::sockets::frame::Frame;
 use crate::worker::handler::Done;
-use crate::worker::lend::{Cause, Loan, Next, Returned, Terms};
+use crate::worker::lend::{Loan, Returned, Terms};
 
 impl Connection {
     /// Lends the client's connection to the server, if the server takes loans. Otherwise returns it.

@@ -3,12 +3,14 @@
 use std::io::{Read as _, Write as _};
 use std::os::unix::net::UnixStream;
 
+use zhit_core::frame;
+use zhit_core::frame::head_of_body;
+use zhit_core::protocol::SocketFraming;
+use zhit_core::protocol::message::Progress;
+
 use super::*;
 use crate::layout::ServerAddress;
-use crate::protocol::SocketFraming;
-use crate::protocol::message::Progress;
 use crate::sockets::Stream;
-use crate::sockets::frame::{self, head_of_body};
 use crate::worker::handler::Connection;
 use crate::worker::server::Claim;
 

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use zhit::broker::machine;
-use zhit::protocol::Moment;
-use zhit::protocol::limits::{HOST_MESSAGES_PER_TURN_MAX, MESSAGES_PER_TURN_MAX};
+use zhit_core::broker as machine;
+use zhit_core::protocol::Moment;
+use zhit_core::protocol::limits::{HOST_MESSAGES_PER_TURN_MAX, MESSAGES_PER_TURN_MAX};
 
 use super::{
     Delivery, INTERVAL, LOCAL_HOP, NETWORK_HOP, RECEIVE, SEND, World, host_name, is_of_mesh, place, register_all,

@@ -1,0 +1,29 @@
+//! The machines of broadcasts: [`coordinator`] for the issuer, and [`answers`] for each worker. See "Broadcasts" in docs/how-it-works.md.
+
+pub mod answers;
+pub mod coordinator;
+pub mod member;
+pub mod target;
+#[doc(hidden)]
+pub mod testing;
+
+pub use target::Targets;
+
+/// How many workers to ask at a time (`--batch`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Batch {
+    /// This number of workers.
+    Members(u32),
+    /// This percentage of all workers.
+    Percent(u32),
+}
+
+impl Batch {
+    /// The number of workers, if the broadcast has `expected` in all. It is at least one.
+    pub fn count(self, expected: usize) -> usize {
+        match self {
+            Self::Members(count) => count as usize,
+            Self::Percent(percent) => (expected * percent as usize).div_ceil(100).max(1),
+        }
+    }
+}

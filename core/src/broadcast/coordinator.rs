@@ -1,0 +1,349 @@
+//! The coordinator of a broadcast: asks the workers, follows their answers, and decides when the broadcast is over.
+//! Pure.
+//!
+//! It fixes the list of workers of all hosts before it asks the first one (rule B1). If a broker dies, it asks the same
+//! workers through the next broker, and none of them runs the request twice (rule B2). If a host cannot list its
+//! workers, the host itself is on the list. The counts add up at every moment (rule B4).
+
+mod roster;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use roster::Host;
+
+use super::member::{Books, Member, Verdict};
+use super::{Batch, Targets};
+use crate::protocol::ids::{self, BroadcastId};
+use crate::protocol::limits::MEMBERS_LISTED_MAX;
+use crate::protocol::message::{Answer, Ask, Condition, Fate, Ran, WorkState};
+use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::{Message, Moment, Status};
+use crate::text::human::span;
+
+/// How often to ask the brokers about workers that have not answered.
+pub const CHECK_EVERY: Duration = Duration::from_millis(250);
+
+/// Settings of a broadcast.
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+pub struct Config {
+    /// Id of the broadcast.
+    pub id: BroadcastId,
+    /// Names of the hosts to ask. Elsewhere, a host is its index in this list.
+    pub hosts: Vec<String>,
+    /// Selects the workers.
+    pub targets: Targets,
+    /// The request.
+    pub body: Bytes,
+    /// How long a worker or host may be silent.
+    pub patience: Duration,
+    /// Period of the heartbeats.
+    pub interval: Duration,
+    /// Time limit of the whole broadcast.
+    pub timeout: Option<Duration>,
+    /// How many workers to ask at a time; `None`: all.
+    pub batch: Option<Batch>,
+    /// After this many workers without success, ask no further ones.
+    pub stop_after: Option<u32>,
+}
+
+/// Phase of a broadcast.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub enum Phase {
+    /// Not all hosts have listed their workers yet.
+    #[default]
+    Rolling,
+    /// The list of workers is fixed, and the workers are asked.
+    Asking,
+    /// All results are known, or the broadcast was ended early.
+    Closed,
+}
+
+/// An action for the loop.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "nearly all of them send, and none is kept")]
+pub enum Action {
+    /// Send this to the broker of this host.
+    Send(usize, Message),
+    /// The result of this worker is known. The number is its index in [`Coordinator::members`].
+    Settled(usize),
+}
+
+/// Coordinates one broadcast.
+#[derive(Debug, Default)]
+pub struct Coordinator {
+    config: Config,
+    phase: Phase,
+    began_at: Moment,
+    /// When to ask the hosts for their workers next.
+    roll_at: Moment,
+    /// When to ask about outstanding workers next.
+    check_at: Moment,
+    tick_at: Moment,
+    /// When this process last continued after it was stopped.
+    woke_at: Moment,
+    hosts: Vec<Host>,
+    /// Whether any broker has answered.
+    has_answer: bool,
+    /// The list of workers.
+    members: Vec<Member>,
+    /// Index of each worker in `members`, by host and worker.
+    places: BTreeMap<(usize, ids::Member), usize>,
+    /// Workers whose answers are not confirmed yet, by host.
+    unconfirmed: BTreeMap<usize, Vec<ids::Member>>,
+    /// Workers that joined too late to be asked.
+    late: BTreeSet<(usize, ids::Member)>,
+    books: Books,
+    /// Index of the next worker to ask.
+    next: usize,
+    /// How many workers were asked and have no result yet.
+    under_way: usize,
+    /// Index of the worker with which the next check starts.
+    check_from: usize,
+    timed_out: bool,
+    /// How many workers did not fit into the lists of their hosts.
+    unlisted: usize,
+}
+
+impl Coordinator {
+    /// A broadcast that starts now.
+    pub fn new(now: Moment, config: Config) -> Self {
+        Self {
+            hosts: vec![Host::new(now); config.hosts.len()],
+            config,
+            began_at: now,
+            roll_at: now,
+            check_at: now,
+            tick_at: now,
+            ..Self::default()
+        }
+    }
+
+    /// The settings.
+    pub const fn config(&self) -> &Config {
+        &self.config
+    }
+
+    /// The current phase.
+    pub const fn phase(&self) -> Phase {
+        self.phase
+    }
+
+    /// The list of workers.
+    pub fn members(&self) -> &[Member] {
+        &self.members
+    }
+
+    /// The number of workers by result.
+    pub const fn books(&self) -> Books {
+        self.books
+    }
+
+    /// Whether the time limit has ended the broadcast.
+    pub const fn timed_out(&self) -> bool {
+        self.timed_out
+    }
+
+    /// Workers that joined too late to be asked, with their hosts.
+    pub fn late(&self) -> impl Iterator<Item = (&str, ids::Member)> {
+        let late = self.late.iter();
+        late.map(|(host, member)| (self.config.hosts[*host].as_str(), *member))
+    }
+
+    /// How many workers were not asked because they did not fit into the lists of their hosts.
+    pub const fn unlisted(&self) -> usize {
+        self.unlisted
+    }
+
+    /// When the broadcast started.
+    pub const fn began_at(&self) -> Moment {
+        self.began_at
+    }
+
+    /// Whether any broker has answered. Also true if there is no host to ask.
+    pub const fn has_reached_broker(&self) -> bool {
+        self.has_answer || self.hosts.is_empty()
+    }
+
+    /// Handles a message from the broker of this host.
+    pub fn on_message(&mut self, now: Moment, host: usize, message: Message, out: &mut Vec<Action>) {
+        let about = match &message {
+            Message::Roster(m) => m.id,
+            Message::Answer(m) => m.id,
+            Message::Condition(m) => m.id,
+            _ => return,
+        };
+        if about != self.config.id || self.phase == Phase::Closed || host >= self.hosts.len() {
+            return;
+        }
+        self.check_own_pause(now);
+        self.hosts[host].on_message(now, self.config.interval + CHECK_EVERY);
+        self.has_answer = true;
+        match message {
+            Message::Roster(roster) => self.on_roster(now, host, roster, out),
+            Message::Answer(answer) => self.on_answer(now, host, answer, out),
+            Message::Condition(m) => {
+                if let Some(place) = self.outstanding((host, m.member))
+                    && let Some(verdict) = self.judge(now, place, &m)
+                {
+                    self.settle(now, place, verdict, out);
+                }
+            }
+            _ => {}
+        }
+        self.ask_next(now, out);
+    }
+
+    fn on_answer(&mut self, now: Moment, host: usize, answer: Answer, out: &mut Vec<Action>) {
+        let place = self.outstanding((host, answer.member));
+        let Some(status) = answer.status else {
+            if let Some(place) = place {
+                self.members[place].on_running(now, answer.state);
+            }
+            return;
+        };
+        // Confirm also a repeated answer, so that the worker stops repeating it.
+        self.unconfirmed.entry(host).or_default().push(answer.member);
+        if let Some(place) = place {
+            self.members[place].reply = answer.body;
+            let verdict = match (status, answer.state) {
+                (Status::Ok, _) => Verdict::Ok,
+                (_, WorkState::Stalled) => Verdict::Hung(answer.note),
+                (_, WorkState::Held) => Verdict::Held(answer.note),
+                _ => Verdict::Failed(status, answer.note),
+            };
+            self.settle(now, place, verdict, out);
+        }
+    }
+
+    /// Index of this worker, if it has no result yet.
+    fn outstanding(&self, who: (usize, ids::Member)) -> Option<usize> {
+        let place = *self.places.get(&who)?;
+        let verdict = &self.members[place].verdict;
+        let was_lost = matches!(verdict, Some(Verdict::Unreachable(_)));
+        let again = is_off(Rule::B4) || (was_lost && is_off(Rule::CountedTwice));
+        (verdict.is_none() || again).then_some(place)
+    }
+
+    /// The result of a worker that has not answered, from what its broker knows; `None`: wait longer.
+    fn judge(&mut self, now: Moment, place: usize, known: &Condition) -> Option<Verdict> {
+        let [silent, stopped] = [known.silent_ms, known.loop_stopped_ms].map(|ms| Duration::from_millis(ms.into()));
+        let ran = match known.ran {
+            Ran::Unknown => "",
+            Ran::NotBegun => "; it had not started the request",
+            Ran::Begun => "; it had started the request",
+            Ran::Over => "; it had finished the request, but its answer is lost",
+        };
+        let ago = span(silent);
+        match known.fate {
+            Some(Fate::Died) => Some(Verdict::Dead(format!("its process died {ago} ago{ran}"))),
+            Some(Fate::Left) => Some(Verdict::Left(format!("it exited {ago} ago{ran}"))),
+            Some(Fate::Unknown) => Some(Verdict::Dead("the broker of its host no longer knows it".to_owned())),
+            None => {
+                let member = &mut self.members[place];
+                // The message may be old, if the broker's connection or this process was interrupted.
+                let is_old = now.since(self.hosts[member.host_index].resumed_at) < CHECK_EVERY;
+                if is_old || now.since(self.woke_at) < CHECK_EVERY {
+                    return None;
+                }
+                member.judge(now, (silent, stopped), &self.config)
+            }
+        }
+    }
+
+    fn settle(&mut self, now: Moment, place: usize, verdict: Verdict, out: &mut Vec<Action>) {
+        self.books.settle(&verdict);
+        let member = &mut self.members[place];
+        self.under_way = self.under_way.saturating_sub(member.first_asked_at.is_some().into());
+        (member.settled_at, member.verdict) = (Some(now), Some(verdict));
+        out.push(Action::Settled(place));
+        self.close_if_settled();
+    }
+
+    const fn close_if_settled(&mut self) {
+        if self.books.outstanding == 0 {
+            self.phase = Phase::Closed;
+        }
+    }
+
+    /// Rule A3: if this process was stopped, all clocks restart. For the next [`CHECK_EVERY`], messages may still be
+    /// from the time of the pause, so they decide nothing.
+    fn check_own_pause(&mut self, now: Moment) {
+        if now.since(self.tick_at) > self.config.interval + CHECK_EVERY && !is_off(Rule::A3) {
+            self.woke_at = now;
+            self.hosts.iter_mut().for_each(|host| host.last_message_at = now);
+            self.members.iter_mut().for_each(Member::restart_clocks);
+        }
+        self.tick_at = now;
+    }
+
+    /// Confirms all new answers, so that the workers can forget them. One message serves many workers.
+    pub fn confirm_answers(&mut self, out: &mut Vec<Action>) {
+        let id = self.config.id;
+        for (host, mut all) in std::mem::take(&mut self.unconfirmed) {
+            while !all.is_empty() {
+                let members = all.split_off(all.len().saturating_sub(MEMBERS_LISTED_MAX));
+                let confirmation = Ask {
+                    id,
+                    members,
+                    is_confirmation: true,
+                    ..Ask::default()
+                };
+                out.push(Action::Send(host, Message::Ask(confirmation)));
+            }
+        }
+    }
+
+    /// Time has passed.
+    pub fn on_tick(&mut self, now: Moment, out: &mut Vec<Action>) {
+        self.check_own_pause(now);
+        let is_over = |timeout: Duration| now.since(self.began_at) >= timeout;
+        match self.phase {
+            Phase::Closed => {}
+            _ if self.config.timeout.is_some_and(is_over) => {
+                self.timed_out = true;
+                self.phase = Phase::Closed;
+            }
+            Phase::Rolling => {
+                if now >= self.roll_at {
+                    self.roll_at = now + CHECK_EVERY;
+                    self.roll(out);
+                }
+                // Without any host, the list is complete at once.
+                self.pin_if_complete(now, out);
+                self.give_up_silent_hosts(now, out);
+            }
+            Phase::Asking => {
+                self.give_up_silent_hosts(now, out);
+                if now >= self.check_at {
+                    self.check(now, out);
+                    self.confirm_answers(out);
+                }
+                if now >= self.roll_at {
+                    self.roll_at = now + self.roll_every();
+                    self.roll(out);
+                }
+            }
+        }
+    }
+
+    /// Ends the broadcast early, for example after Ctrl-C.
+    pub const fn end(&mut self) {
+        self.phase = Phase::Closed;
+    }
+
+    /// When to call [`on_tick`](Self::on_tick) next, at the latest.
+    pub fn next_deadline(&self) -> Moment {
+        let due = match self.phase {
+            Phase::Rolling => self.roll_at,
+            Phase::Asking => self.check_at.min(self.roll_at),
+            Phase::Closed => self.check_at,
+        };
+        let timeout = self.config.timeout.map(|timeout| self.began_at + timeout);
+        timeout.map_or(due, |at| at.min(due))
+    }
+}
+
+#[cfg(test)]
+mod tests;

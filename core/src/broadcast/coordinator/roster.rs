@@ -1,0 +1,281 @@
+//! The coordinator's list of workers: fixes it once (rule B1), asks the workers in turns, asks silent ones again, and
+//! gives up hosts that cannot be reached (rule B3).
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use super::{Action, CHECK_EVERY, Coordinator, Phase};
+use crate::broadcast::member::{Books, Member, Verdict};
+use crate::protocol::ids::{self, ReturnPath};
+use crate::protocol::limits::{BROADCAST_BYTES_MAX, CHECKED_AT_ONCE_MAX, MEMBERS_LISTED_MAX};
+use crate::protocol::message::{Ask, Check, ListedWorker, Roll, Roster};
+use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::time::milliseconds;
+use crate::protocol::{Message, Moment};
+use crate::text::human::span;
+
+/// A host, as far as the coordinator knows it.
+#[derive(Clone, Debug)]
+pub(super) struct Host {
+    /// The workers of this host, or why it cannot be reached (rule B3); `None`: it has not answered yet.
+    list: Option<Result<Vec<ListedWorker>, String>>,
+    /// When its broker last sent something.
+    pub(super) last_message_at: Moment,
+    /// When its broker sent something again after a long silence. The next messages may be old.
+    pub(super) resumed_at: Moment,
+    /// Indexes of its workers in the coordinator's list; empty if the host is given up.
+    places: Range<usize>,
+}
+
+impl Host {
+    pub(super) const fn new(now: Moment) -> Self {
+        Self {
+            list: None,
+            last_message_at: now,
+            resumed_at: Moment::ZERO,
+            places: 0..0,
+        }
+    }
+
+    /// The broker has sent something.
+    pub(super) fn on_message(&mut self, now: Moment, silence_max: Duration) {
+        if now.since(self.last_message_at) > silence_max {
+            self.resumed_at = now;
+        }
+        self.last_message_at = now;
+    }
+
+    const fn is_pending(&self) -> bool {
+        self.list.is_none()
+    }
+}
+
+impl Coordinator {
+    /// A broker reports that it could not reach this host within the patience, with the reason (rule B3).
+    pub fn on_host_unreachable(&mut self, now: Moment, host: usize, evidence: String, out: &mut Vec<Action>) {
+        self.check_own_pause(now);
+        self.has_answer = true;
+        if now.since(self.woke_at) >= CHECK_EVERY && host < self.hosts.len() {
+            self.lose_host(now, host, evidence, out);
+        }
+    }
+
+    pub(super) fn on_roster(&mut self, now: Moment, host: usize, roster: Roster, out: &mut Vec<Action>) {
+        let (targets, name) = (&self.config.targets, &self.config.hosts[host]);
+        let listed = roster.members.len();
+        let mut members = roster.members;
+        members.retain(|listed| targets.matches(name, listed.member.worker, &listed.pool));
+        if self.phase != Phase::Rolling && !is_off(Rule::B1) {
+            let all = members.iter().map(|listed| (host, listed.member));
+            let room = MEMBERS_LISTED_MAX.saturating_sub(self.late.len());
+            self.late
+                .extend(all.filter(|member| !self.places.contains_key(member)).take(room));
+            return;
+        }
+        if self.hosts[host].is_pending() || is_off(Rule::B1) {
+            self.unlisted += (roster.total as usize).saturating_sub(listed);
+        }
+        self.hosts[host].list = Some(Ok(members));
+        self.pin_if_complete(now, out);
+    }
+
+    /// Fixes the list of workers, once every host has listed its workers or cannot be reached (rule B1).
+    pub(super) fn pin_if_complete(&mut self, now: Moment, out: &mut Vec<Action>) {
+        if self.hosts.iter().any(Host::is_pending) {
+            return;
+        }
+        self.phase = Phase::Asking;
+        self.members.clear();
+        self.places.clear();
+        let mut unreachable = Vec::new();
+        for (index, (host, name)) in self.hosts.iter_mut().zip(&self.config.hosts).enumerate() {
+            // A host that has answered was not asked again while others were pending, so its silence counts from now.
+            host.last_message_at = now;
+            let members = match &host.list {
+                Some(Ok(members)) => members.clone(),
+                Some(Err(evidence)) => {
+                    unreachable.push((index, evidence.clone()));
+                    // This entry stands for all workers of the host.
+                    vec![ListedWorker::default()]
+                }
+                None => Vec::new(),
+            };
+            let first = self.members.len();
+            for listed in members {
+                self.places.insert((index, listed.member), self.members.len());
+                self.members.push(Member::new(name, index, listed));
+            }
+            host.places = first..self.members.len();
+        }
+        self.books = Books {
+            expected: self.members.len(),
+            outstanding: self.members.len(),
+            ..Books::default()
+        };
+        self.check_at = now + CHECK_EVERY;
+        self.roll_at = now + self.roll_every();
+        // Settle these before asking anyone. Otherwise the coordinator would ask or skip them.
+        for (host, evidence) in unreachable {
+            self.settle_host(now, host, &evidence, out);
+        }
+        self.ask_next(now, out);
+        self.close_if_settled();
+    }
+
+    /// How often to ask hosts whose workers wait for their turn. It is several times within the patience, so the host
+    /// does not seem lost.
+    pub(super) fn roll_every(&self) -> Duration {
+        self.config.interval.min(self.config.patience / 3)
+    }
+
+    /// Asks the hosts for their workers. Once the list is fixed, this shows that a host works, and which workers joined
+    /// too late.
+    pub(super) fn roll(&self, out: &mut Vec<Action>) {
+        for (index, host) in self.hosts.iter().enumerate() {
+            if self.phase != Phase::Rolling || host.is_pending() {
+                let (id, pool) = (self.config.id, self.config.targets.pool.clone());
+                out.push(Action::Send(index, Message::Roll(Roll { id, pool })));
+            }
+        }
+    }
+
+    /// Gives up hosts that have not answered within the patience (rule B3).
+    pub(super) fn give_up_silent_hosts(&mut self, now: Moment, out: &mut Vec<Action>) {
+        for index in 0..self.hosts.len() {
+            let host = &self.hosts[index];
+            let silent = now.since(host.last_message_at);
+            let is_needed = match self.phase {
+                Phase::Rolling => host.is_pending(),
+                Phase::Asking => !host.places.is_empty(),
+                Phase::Closed => false,
+            };
+            if is_needed && silent >= self.config.patience {
+                let evidence = format!("the broker of its host has been silent for {}", span(silent));
+                self.lose_host(now, index, evidence, out);
+            }
+        }
+    }
+
+    /// A host cannot be reached, and neither can its outstanding workers. Other workers may take their turn.
+    fn lose_host(&mut self, now: Moment, host: usize, evidence: String, out: &mut Vec<Action>) {
+        match self.phase {
+            Phase::Closed => {}
+            Phase::Rolling => {
+                self.hosts[host].list = Some(Err(evidence));
+                self.pin_if_complete(now, out);
+            }
+            Phase::Asking => {
+                self.settle_host(now, host, &evidence, out);
+                self.ask_next(now, out);
+            }
+        }
+    }
+
+    fn settle_host(&mut self, now: Moment, host: usize, evidence: &str, out: &mut Vec<Action>) {
+        for place in std::mem::take(&mut self.hosts[host].places) {
+            if self.members[place].verdict.is_none() {
+                self.settle(now, place, Verdict::Unreachable(evidence.to_owned()), out);
+            }
+        }
+    }
+
+    /// Asks the workers whose turn has come. After too many failures, it skips the rest instead.
+    pub(super) fn ask_next(&mut self, now: Moment, out: &mut Vec<Action>) {
+        if self.phase != Phase::Asking {
+            return;
+        }
+        let most = self.config.stop_after.map_or(usize::MAX, |most| most as usize);
+        if self.books.unsuccessful() >= most {
+            for place in std::mem::replace(&mut self.next, self.members.len())..self.members.len() {
+                if self.members[place].verdict.is_none() {
+                    self.settle(now, place, Verdict::Skipped, out);
+                }
+            }
+        }
+        let expected = self.books.expected;
+        let window = self.config.batch.map_or(usize::MAX, |batch| batch.count(expected));
+        let mut places = Vec::new();
+        while self.under_way < window
+            && let Some(member) = self.members.get_mut(self.next)
+        {
+            // A worker can already have a result, because its host was lost.
+            if member.verdict.is_none() {
+                (member.first_asked_at, member.last_asked_at) = (Some(now), now);
+                self.under_way += 1;
+                places.push(self.next);
+            }
+            self.next += 1;
+        }
+        self.ask(&places, out);
+    }
+
+    /// Sends the request to these workers, through the brokers of their hosts.
+    fn ask(&self, places: &[usize], out: &mut Vec<Action>) {
+        let timeout = self.config.timeout.unwrap_or_default();
+        for (host, members) in self.by_host(places) {
+            let ask = Ask {
+                id: self.config.id,
+                timeout_ms: milliseconds(timeout),
+                reply_max: BROADCAST_BYTES_MAX as u32,
+                path: ReturnPath::default(),
+                members,
+                body: self.config.body.clone(),
+                is_confirmation: false,
+            };
+            out.push(Action::Send(host, Message::Ask(ask)));
+        }
+    }
+
+    fn by_host(&self, places: &[usize]) -> BTreeMap<usize, Vec<ids::Member>> {
+        let mut all: BTreeMap<usize, Vec<ids::Member>> = BTreeMap::new();
+        for member in places.iter().map(|place| &self.members[*place]) {
+            all.entry(member.host_index).or_default().push(member.id);
+        }
+        all
+    }
+
+    /// There is a new connection to a broker. Whatever was sent before may be lost, so this sends it again.
+    pub fn on_route(&mut self, now: Moment, out: &mut Vec<Action>) {
+        self.roll_at = now;
+        let mut places = Vec::new();
+        for (place, member) in self.members.iter_mut().enumerate() {
+            if member.verdict.is_none() && member.first_asked_at.is_some() {
+                member.on_asked_again(now);
+                places.push(place);
+            }
+        }
+        self.ask(&places, out);
+        self.on_tick(now, out);
+    }
+
+    /// Asks the brokers about outstanding workers, and sends the request again to silent ones. If there are very many,
+    /// it takes a part of them each time.
+    pub(super) fn check(&mut self, now: Moment, out: &mut Vec<Action>) {
+        self.check_at = now + CHECK_EVERY;
+        let interval = self.config.interval;
+        let (mut all, mut again) = (Vec::new(), Vec::new());
+        let asked = self.next.min(self.members.len());
+        let from = self.check_from.min(asked);
+        for place in (from..asked).chain(0..from) {
+            let member = &mut self.members[place];
+            if member.verdict.is_some() {
+                continue;
+            }
+            if all.len() == CHECKED_AT_ONCE_MAX {
+                self.check_from = place;
+                break;
+            }
+            all.push(place);
+            // Either the request or the worker's answer was lost. The worker keeps its answer, and sends it again.
+            if !member.is_fresh(now, interval) && now.since(member.last_asked_at) >= interval {
+                member.last_asked_at = now;
+                again.push(place);
+            }
+        }
+        self.ask(&again, out);
+        let id = self.config.id;
+        let checks = self.by_host(&all).into_iter();
+        out.extend(checks.map(|(host, members)| Action::Send(host, Message::Check(Check { id, members }))));
+    }
+}

@@ -1,0 +1,203 @@
+//! The state of one worker in a broadcast, and the counts over all workers. Pure.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::Serialize;
+
+use super::coordinator::{CHECK_EVERY, Config};
+use crate::protocol::message::{ListedWorker, WorkState};
+use crate::protocol::{Moment, Status, ids};
+use crate::text::human::span;
+
+/// A worker that never confirms the request is refused after this many checks at least, however short the patience is.
+const MISSED_CONFIRMATIONS_MIN: u32 = 4;
+
+/// The result of a worker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// It answered, and its handler succeeded.
+    Ok,
+    /// It answered that the request failed, with this reason.
+    Failed(Status, String),
+    /// It hangs (rule A2), for this reason.
+    Hung(String),
+    /// A debugger holds its server.
+    Held(String),
+    /// Its process died.
+    Dead(String),
+    /// It exited in order.
+    Left(String),
+    /// Its host cannot be reached, for this reason.
+    Unreachable(String),
+    /// It was not asked, because too many others had failed (`--stop-after`).
+    Skipped,
+}
+
+/// A worker on the list; or a whole host, if its workers are unknown.
+#[derive(Clone, Debug, Default)]
+pub struct Member {
+    /// The worker's host.
+    pub host: String,
+    /// Index of that host in [`Config::hosts`].
+    pub host_index: usize,
+    /// The worker process.
+    pub id: ids::Member,
+    /// The worker's pool.
+    pub pool: String,
+    /// When it was asked first; `None`: not yet.
+    pub first_asked_at: Option<Moment>,
+    /// When its result was known.
+    pub settled_at: Option<Moment>,
+    /// Its result; `None`: outstanding.
+    pub verdict: Option<Verdict>,
+    /// Its reply.
+    pub reply: Bytes,
+    /// When it was asked last.
+    pub last_asked_at: Moment,
+    /// When its last message arrived; `None`: it has not confirmed the request yet.
+    last_message_at: Option<Moment>,
+    /// Since when it reports that its handler makes no progress.
+    stopped_since: Option<Moment>,
+    /// How many checks in a row have found it alive although it had not confirmed the request.
+    missed_confirmations: u32,
+}
+
+impl Member {
+    /// A worker that has not been asked.
+    pub fn new(host: &str, host_index: usize, listed: ListedWorker) -> Self {
+        Self {
+            host: host.to_owned(),
+            host_index,
+            id: listed.member,
+            pool: listed.pool,
+            ..Self::default()
+        }
+    }
+
+    /// The worker has confirmed the request, or reports that it still works.
+    pub fn on_running(&mut self, now: Moment, state: WorkState) {
+        self.last_message_at = Some(now);
+        let stopped = matches!(state, WorkState::Stopped | WorkState::Stalled);
+        self.stopped_since = stopped.then(|| self.stopped_since.unwrap_or(now));
+    }
+
+    /// The worker is asked again through another broker. It may not have got the first request, so this restarts the
+    /// count of missed confirmations. The state of its handler stays, because the worker itself reports it.
+    pub const fn on_asked_again(&mut self, now: Moment) {
+        (self.last_asked_at, self.missed_confirmations) = (now, 0);
+    }
+
+    /// The issuer was stopped itself, so it knows nothing about the time in between (rule A3).
+    pub const fn restart_clocks(&mut self) {
+        (self.stopped_since, self.missed_confirmations) = (None, 0);
+    }
+
+    /// Whether its last message is recent enough to describe its state.
+    pub fn is_fresh(&self, now: Moment, interval: Duration) -> bool {
+        self.last_message_at.is_some_and(|at| now.since(at) < 2 * interval)
+    }
+
+    /// Decides whether a living worker hangs (rule A2) or does not support broadcasts. `silent`: time since its last
+    /// heartbeat. `stopped`: how long its loop has stopped; zero: unknown.
+    pub fn judge(&mut self, now: Moment, (silent, stopped): (Duration, Duration), config: &Config) -> Option<Verdict> {
+        let (patience, interval) = (config.patience, config.interval);
+        let waited = now.since(self.first_asked_at?);
+        let is_patience_over = waited >= patience;
+        let last_answer = self.last_message_at.map_or("no answer yet".to_owned(), |at| {
+            format!("last answer {} ago", span(now.since(at)))
+        });
+        if is_patience_over && stopped >= patience {
+            let (stopped, silent) = (span(stopped), span(silent));
+            return Some(Verdict::Hung(format!(
+                "its loop has stopped for {stopped}, last heartbeat {silent} ago, {last_answer}"
+            )));
+        }
+        if is_patience_over && stopped.is_zero() && silent >= patience {
+            return Some(Verdict::Hung(format!(
+                "no heartbeat for {}, {last_answer}",
+                span(silent)
+            )));
+        }
+        let is_stopped = self.stopped_since.is_some_and(|since| now.since(since) >= patience);
+        if is_stopped && self.is_fresh(now, interval) {
+            let evidence = "its handler was stopped, or no longer reports progress";
+            return Some(Verdict::Hung(evidence.to_owned()));
+        }
+        // The worker is alive, but has not confirmed any of the requests. Perhaps its version does not know broadcasts.
+        let is_alive = silent.max(stopped) < 2 * interval;
+        self.missed_confirmations = if is_alive && self.last_message_at.is_none() {
+            self.missed_confirmations + 1
+        } else {
+            0
+        };
+        let checks_max = (patience.as_millis() / CHECK_EVERY.as_millis()).max(MISSED_CONFIRMATIONS_MIN.into());
+        (is_patience_over && u128::from(self.missed_confirmations) >= checks_max).then(|| {
+            let why = format!("no answer for {}; perhaps it does not support broadcasts", span(waited));
+            Verdict::Failed(Status::Refused, why)
+        })
+    }
+
+    /// The name, such as `alpha/w3`, or only the host if its workers are unknown.
+    pub fn name(&self) -> String {
+        if self.id == ids::Member::default() {
+            return self.host.clone();
+        }
+        format!("{}/{}", self.host, self.id.worker)
+    }
+
+    /// Time from the first question to the result, or until now.
+    pub fn took(&self, now: Moment) -> Duration {
+        let until = self.settled_at.unwrap_or(now);
+        self.first_asked_at
+            .map_or(Duration::ZERO, |asked_at| until.since(asked_at))
+    }
+}
+
+/// Counts the workers by result.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[allow(missing_docs, reason = "each field counts the verdict of its name")]
+pub struct Books {
+    pub expected: usize,
+    pub ok: usize,
+    pub failed: usize,
+    pub hung: usize,
+    pub held: usize,
+    pub dead: usize,
+    pub left: usize,
+    pub skipped: usize,
+    pub unreachable: usize,
+    pub outstanding: usize,
+}
+
+impl Books {
+    /// Counts the result of one more worker.
+    pub const fn settle(&mut self, verdict: &Verdict) {
+        *match verdict {
+            Verdict::Ok => &mut self.ok,
+            Verdict::Failed(..) => &mut self.failed,
+            Verdict::Hung(_) => &mut self.hung,
+            Verdict::Held(_) => &mut self.held,
+            Verdict::Dead(_) => &mut self.dead,
+            Verdict::Left(_) => &mut self.left,
+            Verdict::Unreachable(_) => &mut self.unreachable,
+            Verdict::Skipped => &mut self.skipped,
+        } += 1;
+        self.outstanding = self.outstanding.saturating_sub(1);
+    }
+
+    /// Workers that did not succeed, except skipped ones.
+    pub const fn unsuccessful(&self) -> usize {
+        self.failed + self.hung + self.held + self.dead + self.left + self.unreachable
+    }
+
+    /// Whether the counts add up (rule B4).
+    pub const fn is_balanced(&self) -> bool {
+        self.expected == self.ok + self.unsuccessful() + self.skipped + self.outstanding
+    }
+
+    /// Workers with a result.
+    pub const fn settled(&self) -> usize {
+        self.expected - self.outstanding
+    }
+}

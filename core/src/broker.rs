@@ -1,0 +1,490 @@
+//! The decisions of a broker. PURE: events go in, actions come out, and `broker/run.rs` performs them.
+//!
+//! A new broker learns everything from state files, from workers that register, and from clients that repeat OPEN.
+//! [`Machine`] passes each event to one of its parts:
+//!
+//! | part | task |
+//! |---|---|
+//! | `registry` | lists registered workers, their slots, and which slots are idle |
+//! | `members` | lists workers that have not registered yet, and workers that have died or left |
+//! | `leasing` | leases slots to Hits, and keeps the queue |
+//! | `mesh` | knows the brokers of other hosts |
+//! | `guests` | checks the permissions of guests |
+
+mod ended_hits;
+mod guests;
+mod lease;
+mod leasing;
+mod members;
+mod mesh;
+mod owners;
+mod queue;
+mod recovery;
+mod registry;
+mod shared;
+#[cfg(test)]
+mod testing;
+
+use std::collections::BTreeSet;
+
+use leasing::Leasing;
+use members::Members;
+use mesh::{Mesh, Offers};
+use registry::Registry;
+use shared::Shared;
+
+use crate::key::PublicKey;
+use crate::permissions::{Access, Principal, Role};
+use crate::protocol::frame::Head;
+use crate::protocol::limits::{
+    BUSY_LISTED_MAX, PONG_WORKERS_MAX, POOLS_LISTED_MAX, UNUSED_BROKER_LIFETIME, WAITING_LISTED_MAX,
+};
+use crate::protocol::mesh::{LayoutDigest, Relay};
+use crate::protocol::message::{Direction, Disconnect, Message, Open, Ping, Pong, Probe, RefusalReason, Usage};
+use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::{Attach, HitKey, Member, Moment, Peer, SlotId, Term};
+use crate::state::WorkerState;
+
+pub use mesh::Notice;
+pub use mesh::period_factor;
+pub use recovery::EarlierState;
+pub use shared::{Action, Config};
+
+/// The state machine of a broker.
+#[derive(Clone, Debug)]
+pub struct Machine {
+    shared: Shared,
+    members: Members,
+    leasing: Leasing,
+    mesh: Mesh,
+    access: Access,
+    /// Why other hosts cannot reach this broker; `None`: they can.
+    trouble: Option<String>,
+    tick_at: Moment,
+    /// When a worker was registered, a client was waiting, or a question arrived last.
+    last_used_at: Moment,
+}
+
+impl Machine {
+    /// The machine of a broker that starts now.
+    pub fn new(now: Moment, config: Config) -> Self {
+        Self {
+            members: Members::new(now),
+            leasing: Leasing::new(now, config.silence_max()),
+            mesh: Mesh::default(),
+            access: Access::default(),
+            trouble: None,
+            tick_at: now + config.interval,
+            last_used_at: now,
+            shared: Shared {
+                now,
+                started_at: now,
+                config,
+                registry: Registry::default(),
+                offers: Offers::default(),
+                actions: Vec::new(),
+            },
+        }
+    }
+
+    /// Handles an event that happens `now`, and appends its actions to `out`.
+    fn handle<T>(&mut self, now: Moment, out: &mut Vec<Action>, event: impl FnOnce(&mut Self) -> T) -> T {
+        self.shared.now = now;
+        let interval = self.shared.config.interval;
+        if now.since(self.tick_at) > interval && !is_off(Rule::A3) {
+            // The broker's loop has stopped for a while, so a silence in this time proves nothing.
+            let ticked_at = self.tick_at.before(interval);
+            self.shared.registry.restart_clocks(now);
+            self.members.restart_clock(now);
+            self.leasing.restart_clocks(&self.shared, ticked_at);
+            self.mesh.restart_clocks(now);
+            self.tick_at = now;
+        }
+        std::mem::swap(&mut self.shared.actions, out);
+        let result = event(self);
+        std::mem::swap(&mut self.shared.actions, out);
+        result
+    }
+
+    /// Returns the receiver of a message of an open Hit; `None`: drop the message.
+    pub fn route(&mut self, now: Moment, from: Peer, head: Head, out: &mut Vec<Action>) -> Option<Peer> {
+        self.handle(now, out, |machine| match head.direction {
+            Direction::ToSlot => machine.leasing.route_to_slot(&mut machine.shared, from, head),
+            Direction::ToClient => machine.leasing.route_to_client(&mut machine.shared, from, head),
+        })
+    }
+
+    /// OPENED of this Hit could not be sent to this client, because its connection has ended.
+    pub fn on_opened_undelivered(&mut self, now: Moment, client: Peer, hit: HitKey, out: &mut Vec<Action>) {
+        self.handle(now, out, |machine| {
+            machine.leasing.on_opened_undelivered(&mut machine.shared, client, hit);
+        });
+    }
+
+    /// Handles a message for the broker itself, from a process of this host.
+    pub fn on_message(&mut self, now: Moment, from: Peer, message: Message, out: &mut Vec<Action>) {
+        self.handle(now, out, |machine| machine.dispatch(from, message));
+    }
+
+    fn dispatch(&mut self, from: Peer, message: Message) {
+        let shared = &mut self.shared;
+        self.last_used_at = shared.now;
+        match message {
+            Message::Register(register) => {
+                self.members.on_register(shared, &mut self.leasing, from, &register);
+                // The layout may have changed since an earlier broker leased this Hit.
+                if let Some(last) = register.last.filter(|last| !last.owner.is_empty()) {
+                    guests::end_if_forbidden(&self.access, &mut self.leasing, shared, last.key);
+                }
+            }
+            Message::Open(open) => self.on_open(from, String::new(), open),
+            Message::Withdraw(withdraw) => self.leasing.on_withdraw(shared, from, &withdraw),
+            Message::Declined(declined) => self.leasing.on_declined(shared, from, &declined),
+            Message::Ping(Ping { nonce }) => self.on_ping(from, nonce),
+            Message::Probe(Probe { nonce, slot, .. }) if slot == SlotId::default() => self.on_probe(from, nonce),
+            Message::Probe(probe) => shared.forward_probe(from, &probe),
+            Message::EndHit(end) => self.leasing.on_end_hit(shared, from, &end),
+            Message::Ask(ask) => shared.forward_ask(from, &ask),
+            Message::State(_) | Message::Answer(_) => shared.forward_reply(from, message),
+            // Rule B1: while unknown workers may still register, do not answer. The issuer repeats ROLL.
+            Message::Roll(roll) if !self.leasing.may_miss_workers(shared.now) => {
+                self.members.on_roll(shared, from, &roll);
+            }
+            Message::Roll(_) => {}
+            Message::Check(check) => self.members.on_check(shared, from, &check),
+            Message::Relay(relay) if relay.host == shared.config.host => self.dispatch_relayed(from, from, &relay),
+            Message::Relay(relay) => self.mesh.forward(shared, from, relay),
+            _ => shared.send(from, Message::Disconnect(Disconnect::Unexpected)),
+        }
+    }
+
+    /// Handles OPEN. `owner` is the name that the layout gives to the sender's key; empty without a key.
+    fn on_open(&mut self, from: Peer, owner: String, open: Open) {
+        self.last_used_at = self.shared.now;
+        if open.attach == Attach(0) {
+            // Attach number 0 means that the Hit has no client. Then the slot could not answer, and no client's silence
+            // would end the Hit.
+            return self.shared.send(from, Message::Disconnect(Disconnect::Unexpected));
+        }
+        let open = Open { owner, ..open };
+        self.leasing.on_open(&mut self.shared, from, open);
+    }
+
+    fn on_ping(&mut self, from: Peer, nonce: u64) {
+        let (workers_total, workers) = self.members.describe(&self.shared, PONG_WORKERS_MAX);
+        let config = &self.shared.config;
+        let trouble = self.trouble.clone().or_else(|| self.mesh.trouble());
+        let pong = Pong {
+            nonce,
+            host: config.host.clone(),
+            pid: config.pid,
+            term: config.term,
+            uptime_ms: self.shared.now.since(self.shared.started_at).as_millis() as u64,
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            trouble: trouble
+                .or_else(|| self.leasing.trouble(&self.shared))
+                .unwrap_or_default(),
+            queued: self.leasing.counts().1 as u32,
+            workers_total: workers_total as u32,
+            workers,
+        };
+        self.shared.send(from, Message::Pong(pong));
+    }
+
+    /// Answers who uses the slots of this host.
+    fn on_probe(&mut self, from: Peer, nonce: u64) {
+        let usage = Usage {
+            nonce,
+            busy: self
+                .leasing
+                .busy_slots(&self.shared.registry)
+                .take(BUSY_LISTED_MAX)
+                .collect(),
+            waiting: self.leasing.queue().longest(self.shared.now, WAITING_LISTED_MAX),
+            queues: self.leasing.queue().lengths().take(POOLS_LISTED_MAX).collect(),
+        };
+        self.shared.send(from, Message::Usage(usage));
+    }
+
+    /// Handles the end of a worker's process. Its slots get no new Hits, but processes of its handlers may still run.
+    /// Returns the worker's connections.
+    pub fn on_process_ended(&mut self, worker: Member) -> BTreeSet<Peer> {
+        self.members.on_process_ended(&mut self.shared, worker)
+    }
+
+    /// Handles the end of a worker after the last process of its handlers has ended (rule O9). The state file shows
+    /// which requests ran; `None`: there is no such file.
+    pub fn on_worker_died(&mut self, now: Moment, id: Member, state: Option<&WorkerState>, out: &mut Vec<Action>) {
+        self.handle(now, out, |machine| {
+            let (members, leasing) = (&mut machine.members, &mut machine.leasing);
+            members.on_died(&mut machine.shared, leasing, id, state);
+        });
+    }
+
+    /// Takes over the leases of earlier brokers. Call this first.
+    pub fn recover(&mut self, now: Moment, earlier: &EarlierState<'_>, out: &mut Vec<Action>) {
+        self.handle(now, out, |machine| {
+            let (members, leasing) = (&mut machine.members, &mut machine.leasing);
+            leasing.recover(now, earlier);
+            for worker in earlier.workers {
+                members.recover(&mut machine.shared, leasing, worker);
+            }
+        });
+    }
+
+    /// Sets the permissions of keys. Hits end if their owners may no longer use the pool.
+    pub fn set_access(&mut self, access: Access, out: &mut Vec<Action>) {
+        self.access = access;
+        self.handle(self.shared.now, out, |machine| {
+            guests::end_all_forbidden(&machine.access, &mut machine.leasing, &mut machine.shared);
+        });
+    }
+
+    /// Whether the owner of `key` may send this message of an open Hit. `None`: the cluster uses no keys, and
+    /// everything is allowed.
+    pub fn admits(&self, key: Option<PublicKey>, head: Head) -> bool {
+        let may_send = |guest: &Principal| {
+            let pool = self.leasing.pool_of(&self.shared.registry, head.hit);
+            guest.role.may_send(head.command) && pool.is_none_or(|pool| guest.may_use(pool))
+        };
+        key.is_none_or(|key| self.access.get(&key).is_some_and(may_send))
+    }
+
+    /// Handles a message from the socket for other hosts. The sender has this key, if the cluster uses keys.
+    pub fn on_public_message(
+        &mut self,
+        now: Moment,
+        (from, key): (Peer, Option<PublicKey>),
+        mut message: Message,
+        out: &mut Vec<Action>,
+    ) {
+        self.handle(now, out, |machine| {
+            let Some(key) = key else {
+                return machine.dispatch_public(from, String::new(), message);
+            };
+            let (Some(guest), shared) = (machine.access.get(&key), &mut machine.shared) else {
+                return;
+            };
+            if let Message::Relay(relay) = &message
+                && let Some(Err(error)) = relay.command()
+            {
+                return shared.actions.push(Notice::dropped(from, error));
+            }
+            if !guests::may_send(&machine.access, guest, &message) {
+                return shared.send(from, Message::Disconnect(Disconnect::Forbidden));
+            }
+            if guest.role < Role::Host {
+                guests::sign(guest, &mut message);
+            }
+            if let Message::Open(open) = &mut message {
+                if !guests::may_be(&machine.access, guest, &open.host) {
+                    open.host.clone_from(&guest.name);
+                }
+                if guest.role < Role::Host {
+                    // A guest could claim any waiting time. So its wait counts from its first OPEN here.
+                    open.waited_ms = 0;
+                }
+                if guest.hits_max.is_some() && !open.resume && !machine.leasing.knows_all_hits(shared.now) {
+                    // The limit counts the guest's Hits, and some slots have not reported theirs yet. The guest repeats
+                    // OPEN.
+                    return;
+                }
+                if let Some(reason) = guests::refusal(guest, open, &machine.leasing, &shared.registry) {
+                    return shared.refuse(from, open, reason);
+                }
+            }
+            let owner = guest.name.clone();
+            machine.dispatch_public(from, owner, message);
+        });
+    }
+
+    fn dispatch_public(&mut self, from: Peer, owner: String, message: Message) {
+        let shared = &mut self.shared;
+        match message {
+            Message::Greet(greeting) => self.mesh.on_greet(shared, from, &greeting),
+            Message::Relay(relay) if relay.host == shared.config.host => {
+                if let Some(sender) = self.mesh.sender_behind(shared.now, from, &relay.path) {
+                    self.dispatch_relayed(from, sender, &relay);
+                }
+            }
+            // Without a return path, this comes from a process that has no broker. Brokers forward each message only
+            // once.
+            Message::Relay(relay) if relay.path.0.is_empty() => self.mesh.forward(shared, from, relay),
+            Message::Relay(relay) => {
+                let note = format!(
+                    "its address in the layout belongs to {}; correct the layout",
+                    shared.config.host
+                );
+                shared.send(from, mesh::undeliverable(relay.host, relay.path, note));
+            }
+            // The client tries another host, and looks up the address again. A Hit to resume is lost, because its host has gone.
+            Message::Open(open)
+                if !open.resume && !open.wanted_host.is_empty() && open.wanted_host != shared.config.host =>
+            {
+                shared.refuse(from, &open, RefusalReason::Leaving);
+            }
+            // This client is on another host, so workers here cannot watch its process.
+            Message::Open(open) => self.on_open(from, owner, Open { process: None, ..open }),
+            Message::Withdraw(_) => self.dispatch(from, message),
+            // Workers must be on the broker's host.
+            _ => shared.send(from, Message::Disconnect(Disconnect::Unexpected)),
+        }
+    }
+
+    /// Handles a message that arrived inside RELAY. `from` has forwarded it for `sender`.
+    fn dispatch_relayed(&mut self, from: Peer, sender: Peer, relay: &Relay) {
+        match relay.message() {
+            Some(Ok(message)) if mesh::is_question(&message) => self.dispatch(sender, message),
+            Some(Err(error)) => self.shared.actions.push(Notice::dropped(from, error)),
+            _ => self.shared.send(sender, Message::Disconnect(Disconnect::Unexpected)),
+        }
+    }
+
+    /// Handles a message from another host's broker, on the connection that this broker made.
+    pub fn on_host_message(&mut self, now: Moment, host: &str, message: Message, out: &mut Vec<Action>) {
+        self.handle(now, out, |machine| {
+            for pool in machine.mesh.on_host_message(&mut machine.shared, host, message) {
+                machine
+                    .leasing
+                    .redirect_waiting(&mut machine.shared, &pool.pool, pool.idle);
+            }
+        });
+    }
+
+    /// Sets the other hosts of the layout. Hosts that were there before keep their state.
+    pub fn set_other_hosts(&mut self, now: Moment, layout: LayoutDigest, others: impl IntoIterator<Item = String>) {
+        self.shared.now = now;
+        self.mesh.set_hosts(&mut self.shared, layout, others);
+    }
+
+    /// Whether this other host has not answered for so long that it counts as unreachable.
+    pub fn is_unreachable(&self, host: &str) -> bool {
+        self.mesh.is_unreachable(&self.shared, host)
+    }
+
+    /// Logs why hosts refuse this broker. `refusal_of` returns the reason of a host, if there is one.
+    pub fn check_refusals(&mut self, refusal_of: impl FnMut(&str) -> Option<String>, out: &mut Vec<Action>) {
+        self.mesh.check_refusals(refusal_of, out);
+    }
+
+    /// Returns the connection and the message to send. If the receiver is behind another broker, the message is wrapped
+    /// in RELAY. `None`: that broker is no longer connected.
+    pub fn wrap_for_relay(&self, to: Peer, message: Message) -> Option<(Peer, Message)> {
+        self.mesh.wrap_for_relay(&self.shared.config, to, message)
+    }
+
+    /// Stores when the loops of a worker turned last, and whether their handlers hang. The control thread is first,
+    /// then its slots follow.
+    pub fn on_loop_turns(&mut self, id: Member, loops: Vec<(Moment, bool)>) {
+        self.shared.registry.set_loops(id, loops);
+    }
+
+    /// Leases no more slots, and refuses the clients in the queue.
+    pub fn stop_leasing(&mut self, out: &mut Vec<Action>) {
+        self.handle(self.shared.now, out, |machine| {
+            machine.leasing.stop(&mut machine.shared);
+        });
+    }
+
+    /// Tells all workers and slots that this broker exits.
+    pub fn disconnect_workers(&self, out: &mut Vec<Action>) {
+        let peers = self.shared.registry.peers();
+        out.extend(peers.map(|peer| Action::Send(peer, Message::Disconnect(Disconnect::Leaving))));
+    }
+
+    /// Does what is due. A tick that comes too early changes nothing.
+    pub fn on_tick(&mut self, now: Moment, out: &mut Vec<Action>) {
+        self.handle(now, out, |machine| {
+            machine.mesh.tick(&mut machine.shared);
+            if now < machine.tick_at {
+                return;
+            }
+            machine.tick_at = now + machine.shared.config.interval;
+            let (registered, _, queued, _) = machine.counts();
+            if registered + queued > 0 {
+                machine.last_used_at = now;
+            }
+            machine.leasing.tick(&mut machine.shared, &machine.members);
+        });
+    }
+
+    /// When the next tick is due.
+    pub fn next_deadline(&self) -> Moment {
+        let mesh = self.mesh.next_deadline();
+        mesh.map_or(self.tick_at, |at| at.min(self.tick_at))
+    }
+
+    /// The configuration.
+    pub const fn config(&self) -> &Config {
+        &self.shared.config
+    }
+
+    /// Registers at most this many slots, but at least one of each worker.
+    pub fn limit_slots(&mut self, slots_max: usize) {
+        self.members.limit_slots(slots_max);
+    }
+
+    /// Number of slots that are not used, because there was no room for them.
+    pub fn refused_slots(&self) -> usize {
+        self.members.refused()
+    }
+
+    /// Sets the name of this host.
+    pub fn set_own_host(&mut self, host: &str) {
+        host.clone_into(&mut self.shared.config.host);
+    }
+
+    /// Sets the reason why other hosts cannot reach this broker, which PONG contains; `None`: they can.
+    pub fn set_trouble(&mut self, trouble: Option<&str>) {
+        self.trouble = trouble.map(str::to_owned);
+    }
+
+    /// The term of a later broker, if a slot knows one. Slots then decline all leases of this broker (rule L10).
+    pub fn later_term(&self) -> Option<Term> {
+        Some(self.members.highest_term()).filter(|highest| *highest > self.shared.config.term)
+    }
+
+    /// The registered workers.
+    pub fn workers(&self) -> impl Iterator<Item = Member> {
+        self.shared.registry.workers().map(|(worker, _)| worker)
+    }
+
+    /// Whether this worker is registered.
+    pub fn is_registered(&self, worker: Member) -> bool {
+        self.shared.registry.worker(worker).is_some()
+    }
+
+    /// Number of Hits that have a slot.
+    pub fn hits(&self) -> usize {
+        self.leasing.counts().0
+    }
+
+    /// Whether a registered worker would start the next broker.
+    pub fn is_replaceable(&self) -> bool {
+        self.shared.registry.workers().any(|(_, worker)| worker.votes)
+    }
+
+    /// When a message of this host, or an OPEN, arrived last.
+    pub const fn last_used_at(&self) -> Moment {
+        self.last_used_at
+    }
+
+    /// Whether a worker has started this broker, and it has been unused for long enough to exit.
+    pub fn is_unused(&self, now: Moment) -> bool {
+        let (registered, leases, queued, _) = self.counts();
+        self.shared.config.started_by_worker
+            && registered + leases + queued == 0
+            && now.since(self.last_used_at) >= UNUSED_BROKER_LIFETIME
+    }
+
+    /// Number of workers' connections, Hits with a slot, Hits in the queue, and ended Hits that the broker remembers.
+    pub fn counts(&self) -> (usize, usize, usize, usize) {
+        let (leases, queued, ended) = self.leasing.counts();
+        (self.shared.registry.len(), leases, queued, ended)
+    }
+
+    /// Workers with a Hit whose slot hangs, for the simulator.
+    pub fn hung_workers(&self, now: Moment) -> Vec<Member> {
+        self.shared.registry.hung_workers(now, self.shared.config.patience)
+    }
+}

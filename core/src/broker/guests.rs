@@ -1,0 +1,122 @@
+//! Checks what guests and other hosts may do, according to the layout.
+
+use super::Shared;
+use super::leasing::Leasing;
+use super::registry::Registry;
+use crate::permissions::{Access, Principal, Role};
+use crate::protocol::frame::Command;
+use crate::protocol::message::{Message, Open, RefusalReason};
+use crate::protocol::{Attach, HitKey};
+
+/// Whether the owner of a key may send this message. This depends on its role (the table in
+/// [`permissions`](crate::permissions)), and on some fields of the message.
+pub(super) fn may_send(access: &Access, guest: &Principal, message: &Message) -> bool {
+    let may = |command| guest.role.may_send(command);
+    may(message.command())
+        && match message {
+            Message::Greet(greeting) => may_be(access, guest, &greeting.host),
+            // Clients may only relay short messages. Otherwise many questions to a slow host would fill the memory.
+            Message::Relay(relay) if guest.role == Role::Client && !relay.is_short() => false,
+            Message::Relay(relay) => relay.command().is_some_and(|command| command.is_ok_and(may)),
+            _ => true,
+        }
+}
+
+/// Whether the owner of a key may give itself this name. The key of a host is valid for that host only, and a shared key for
+/// all hosts without their own one.
+pub(super) fn may_be(access: &Access, guest: &Principal, name: &str) -> bool {
+    let has_name = |other: &Principal| other.name == name;
+    has_name(guest) || (guest.is_shared && !name.is_empty() && !access.values().any(has_name))
+}
+
+/// Writes into ENDHIT which guest has sent it, also if another host must get it. Only operators may end the Hits of others.
+pub(super) fn sign(guest: &Principal, message: &mut Message) {
+    match message {
+        Message::EndHit(end) => {
+            end.by.clone_from(&guest.name);
+            if guest.role == Role::Client {
+                end.owner.clone_from(&guest.name);
+            }
+        }
+        Message::Relay(relay) if matches!(relay.command(), Some(Ok(Command::EndHit))) => {
+            let within = relay.message().and_then(Result::ok);
+            relay.within = within.map(|mut within| {
+                sign(guest, &mut within);
+                within.encode()
+            });
+        }
+        _ => {}
+    }
+}
+
+/// The reason to refuse an OPEN of a guest; `None`: the guest may have a slot.
+pub(super) fn refusal(guest: &Principal, open: &Open, leasing: &Leasing, registry: &Registry) -> Option<RefusalReason> {
+    let pool = leasing.pool_of(registry, open.hit).unwrap_or(&open.pool);
+    if !guest.may_use(pool) || !guest.may_use(&open.pool) {
+        return Some(RefusalReason::Forbidden);
+    }
+    let hits_max = guest.hits_max? as usize;
+    let is_counted = leasing.owner_of(open.hit) == Some(&guest.name);
+    let others = leasing.count_of(&guest.name) - usize::from(is_counted);
+    (others >= hits_max).then_some(RefusalReason::Limit)
+}
+
+/// Ends all Hits whose owners may no longer use the pool. Call this after a change of the layout.
+pub(super) fn end_all_forbidden(access: &Access, leasing: &mut Leasing, shared: &mut Shared) {
+    let owned: Vec<HitKey> = leasing.owners().map(|(hit, _)| hit).collect();
+    for hit in owned {
+        end_if_forbidden(access, leasing, shared, hit);
+    }
+}
+
+/// Ends a Hit if its owner may no longer use the pool.
+pub(super) fn end_if_forbidden(access: &Access, leasing: &mut Leasing, shared: &mut Shared, hit: HitKey) {
+    let owner = leasing.owner_of(hit).filter(|owner| !owner.is_empty());
+    let pool = leasing.pool_of(&shared.registry, hit);
+    let may_go_on = |owner: &str| {
+        let mut principals = access.values().filter(|guest| guest.name == owner);
+        principals.any(|guest| pool.is_none_or(|pool| guest.may_use(pool)))
+    };
+    if owner.is_some_and(|owner| !may_go_on(owner))
+        && let Some(slot) = leasing.cancel(hit)
+    {
+        let why = "your key may no longer use its pool";
+        shared.abandon(slot, hit, Attach(0), why.to_owned());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::key::PublicKey;
+    use crate::protocol::mesh::Greeting;
+    use crate::protocol::{Incarnation, Term};
+
+    #[test]
+    fn a_shared_key_is_valid_for_all_hosts_without_their_own_one() {
+        let [shared, own] = [1, 2].map(|byte| PublicKey::from([byte; 32]));
+        let host = |name: &str, is_shared| Principal {
+            name: name.to_owned(),
+            role: Role::Host,
+            is_shared,
+            pools: Vec::new(),
+            hits_max: None,
+        };
+        let access = Access::from([(shared, host("web", true)), (own, host("db", false))]);
+        let may_greet = |key, host: &str| {
+            let greeting = Greeting {
+                host: host.to_owned(),
+                term: Term(1),
+                incarnation: Incarnation(1),
+                layout: [0; 16],
+                interval_ms: 1000,
+                liveness: 3,
+                cannot_connect: false,
+            };
+            may_send(&access, &access[&key], &Message::Greet(greeting))
+        };
+        assert!(may_greet(shared, "web-0") && may_greet(shared, "web-1"));
+        assert!(!may_greet(shared, "db"), "this host has its own key");
+        assert!(may_greet(own, "db") && !may_greet(own, "web-0"));
+    }
+}

@@ -1,0 +1,318 @@
+//! A lease: the slot of a Hit, the clients that use the Hit, and what the slot has answered.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use super::owners::Owners;
+use super::queue::PendingOpen;
+use super::registry::SlotKey;
+use crate::protocol::frame::{Command, Head};
+use crate::protocol::message::{LastHit, Open};
+use crate::protocol::time::milliseconds;
+use crate::protocol::{Attach, Attempt, HitId, HitKey, Moment, Peer};
+
+#[cfg(test)]
+thread_local! {
+    /// How often this thread has read the owner of a lease. A test limits this number.
+    pub(super) static OWNER_READS: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+}
+
+/// The last answer of the slot.
+#[derive(Clone, Debug)]
+enum State {
+    /// None. The broker has forwarded this OPEN.
+    Asked(Box<PendingOpen>),
+    /// The slot serves the Hit.
+    Leased,
+    /// The slot has served the Hit, and the broker has asked whether it still does.
+    Rechecking,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Lease {
+    slot: SlotKey,
+    state: State,
+    /// The client that uses the Hit, and its attach number.
+    client: Option<(Attach, Peer)>,
+    /// A client that has asked to use the Hit, and has no answer yet.
+    candidate: Option<(Attach, Peer)>,
+    /// The holder (`--hold`). Its messages have the attach number 0.
+    holder: Option<Peer>,
+    /// The newest attempt that was forwarded to the slot.
+    attempt: Attempt,
+    /// When the broker last forwarded or repeated OPEN.
+    open_sent_at: Moment,
+    ttl: Duration,
+    /// The owner of the key that opened the Hit; empty without a key.
+    owner: String,
+    /// Whether the last message to the client was the first OPENED, the OPEN had no request, and only this connection
+    /// shows whether the client lives.
+    is_new: bool,
+}
+
+impl Lease {
+    /// A new lease. The caller forwards this OPEN to the slot.
+    pub(super) fn new(now: Moment, slot: SlotKey, ttl: Duration, pending: PendingOpen) -> Self {
+        Self {
+            slot,
+            client: Some((pending.open.attach, pending.client)),
+            candidate: None,
+            holder: None,
+            attempt: pending.open.attempt,
+            open_sent_at: now,
+            ttl,
+            owner: pending.open.owner.clone(),
+            is_new: false,
+            state: State::Asked(Box::new(pending)),
+        }
+    }
+
+    /// A lease that a slot has reported. `old`: an unanswered lease of the same Hit to another slot.
+    pub(super) fn reported(now: Moment, slot: SlotKey, ttl: Duration, last: &LastHit, old: Option<Self>) -> Self {
+        Self {
+            slot,
+            state: State::Leased,
+            client: old.as_ref().and_then(|old| old.client),
+            candidate: old.as_ref().and_then(|old| old.candidate),
+            holder: None,
+            attempt: old.map_or(Attempt(0), |old| old.attempt),
+            open_sent_at: now,
+            ttl,
+            owner: last.owner.clone(),
+            is_new: false,
+        }
+    }
+
+    pub(super) const fn slot(&self) -> SlotKey {
+        self.slot
+    }
+
+    /// Whether the slot may have started a request. Without an answer of the slot, only the state file of its worker shows
+    /// whether the slot got the OPEN.
+    pub(super) fn may_run(&self) -> bool {
+        match &self.state {
+            State::Asked(pending) => pending.may_run,
+            State::Leased | State::Rechecking => true,
+        }
+    }
+
+    /// The OPEN that the slot has not accepted; `None`: the slot has served the Hit.
+    pub(super) fn into_unanswered(self) -> Option<PendingOpen> {
+        match self.state {
+            State::Asked(pending) => Some(*pending),
+            State::Leased | State::Rechecking => None,
+        }
+    }
+
+    /// Whether the last answer was that the slot serves the Hit.
+    pub(super) const fn is_answered(&self) -> bool {
+        matches!(self.state, State::Leased)
+    }
+
+    /// Whether the slot may have served the Hit. Then the Hit gets no other slot, and never starts anew.
+    pub(super) const fn was_served(&self) -> bool {
+        !matches!(self.state, State::Asked(_))
+    }
+
+    pub(super) const fn attempt(&self) -> Attempt {
+        self.attempt
+    }
+
+    pub(super) const fn ttl(&self) -> Duration {
+        self.ttl
+    }
+
+    pub(super) fn owner(&self) -> &str {
+        #[cfg(test)]
+        OWNER_READS.set(OWNER_READS.get() + 1);
+        &self.owner
+    }
+
+    /// The attach number of the client; 0 without a client.
+    pub(super) fn attach(&self) -> Attach {
+        self.client.map_or(Attach(0), |(attach, _)| attach)
+    }
+
+    /// Sets the client that uses the Hit.
+    pub(super) const fn set_client(&mut self, attach: Attach, client: Peer) {
+        self.client = Some((attach, client));
+    }
+
+    /// Stores a newer attempt, which the slot must answer.
+    pub(super) fn repeat_open(&mut self, now: Moment, mut pending: PendingOpen) {
+        self.attempt = pending.open.attempt;
+        self.client = Some((pending.open.attach, pending.client));
+        self.open_sent_at = now;
+        // Rule O4 remembers the key for two ttls of its client. A slot may have reported a shorter ttl.
+        self.ttl = self.ttl.max(Duration::from_millis(pending.open.ttl_ms.into()));
+        if let State::Asked(before) = &mut self.state {
+            pending.may_run |= before.may_run;
+            **before = pending;
+        }
+    }
+
+    /// Stores that a client wants to withdraw its OPEN. This is too late, unless the slot declines it.
+    pub(super) fn withdraw(&mut self, client: Peer, attempt: Attempt) {
+        if let State::Asked(pending) = &mut self.state {
+            pending.is_withdrawn |= attempt >= self.attempt;
+        }
+        self.attempt = self.attempt.max(attempt);
+        if self.attach() <= Attach(1) {
+            self.client = Some((Attach(1), client));
+        }
+    }
+
+    /// Whether to ask the slot again. An unanswered OPEN is repeated after `span`. A slot that serves the Hit is asked
+    /// once a ttl, because CLOSED may have been lost.
+    pub(super) fn needs_recheck(&self, now: Moment, span: Duration) -> bool {
+        now.since(self.open_sent_at) >= if self.is_answered() { self.ttl } else { span }
+    }
+
+    /// Returns the OPEN to send now: the same one again if it is unanswered, and otherwise the question whether the
+    /// slot still serves the Hit.
+    pub(super) fn recheck(&mut self, now: Moment) -> Open {
+        self.open_sent_at = now;
+        if let State::Asked(pending) = &mut self.state {
+            pending.open.attempt = self.attempt;
+            return pending.open.clone();
+        }
+        self.state = State::Rechecking;
+        // Without an attach number, the slot does not take this for a sign of life of the client.
+        Open {
+            attempt: self.attempt,
+            resume: true,
+            ttl_ms: milliseconds(self.ttl),
+            ..Open::default()
+        }
+    }
+
+    /// Handles a client's message for the slot. Returns whether to forward it. KEEPALIVE of an earlier client is not
+    /// forwarded; the slot drops other messages of earlier clients (rule O8).
+    pub(super) fn route_to_slot(&mut self, from: Peer, head: Head) -> bool {
+        match self.client {
+            _ if head.attach == Attach(0) => self.holder = Some(from),
+            _ if head.command == Command::Attach => self.candidate = Some((head.attach, from)),
+            None => self.client = Some((head.attach, from)),
+            // The client may have a new connection.
+            Some((attach, _)) if attach == head.attach => self.client = Some((attach, from)),
+            Some((attach, _)) if attach < head.attach => self.candidate = Some((head.attach, from)),
+            Some(_) => return head.command != Command::KeepAlive,
+        }
+        true
+    }
+
+    /// Handles the slot's message for a client. Returns the connection of that client.
+    pub(super) fn route_to_client(&mut self, head: Head) -> Option<Peer> {
+        if head.attach == Attach(0) {
+            return self.holder;
+        }
+        let named = |party: Option<(Attach, Peer)>| party.filter(|(attach, _)| *attach == head.attach);
+        let (client, candidate) = (named(self.client), named(self.candidate));
+        self.is_new = false;
+        let to = match head.command {
+            Command::Occupied => candidate,
+            Command::Opened => {
+                if let State::Asked(pending) = &self.state {
+                    // A listener may have passed the connection to the slot already. Then the slot watches both.
+                    let is_watched = pending.open.tell && pending.open.process.is_some();
+                    self.is_new = !pending.may_run && !is_watched;
+                }
+                self.state = State::Leased;
+                if candidate.is_some() {
+                    self.client = self.candidate.take();
+                }
+                candidate.or(client)
+            }
+            _ => client.or(candidate),
+        };
+        to.map(|(_, peer)| peer)
+    }
+
+    /// The first OPENED has not reached this connection, because the connection has ended. Returns the attach number if the
+    /// Hit has no other client.
+    pub(super) fn is_unused_by(&self, client: Peer) -> Option<Attach> {
+        let (attach, _) = self.client.filter(|(_, known)| *known == client && self.is_new)?;
+        Some(attach)
+    }
+
+    /// All clients that must learn when the Hit ends.
+    pub(super) fn clients(&self) -> impl Iterator<Item = (Attach, Peer)> + use<> {
+        let holder = self.holder.map(|holder| (Attach(0), holder));
+        [self.client, self.candidate, holder].into_iter().flatten()
+    }
+}
+
+/// All leases. Indexes find the leases of a slot and the number of leases of a guest, without reading all leases.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Leases {
+    /// Sorted, so that the broker's actions do not depend on chance.
+    all: BTreeMap<HitKey, Lease>,
+    by_slot: BTreeSet<(SlotKey, HitKey)>,
+    owners: Owners,
+}
+
+impl Leases {
+    pub(super) fn len(&self) -> usize {
+        self.all.len()
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (HitKey, &Lease)> {
+        self.all.iter().map(|(hit, lease)| (*hit, lease))
+    }
+
+    pub(super) fn get(&self, hit: HitKey) -> Option<&Lease> {
+        self.all.get(&hit)
+    }
+
+    /// The leases of all Hits with this public id. Usually, there is at most one.
+    pub(super) fn named(&self, id: HitId) -> impl Iterator<Item = (HitKey, &Lease)> {
+        self.all.range(id.keys()).map(|(hit, lease)| (*hit, lease))
+    }
+
+    /// The caller must not change the slot or the owner: the indexes contain them.
+    pub(super) fn get_mut(&mut self, hit: HitKey) -> Option<&mut Lease> {
+        self.all.get_mut(&hit)
+    }
+
+    /// Adds a lease, and removes an earlier one of the same Hit.
+    pub(super) fn insert(&mut self, hit: HitKey, lease: Lease) {
+        self.remove(hit);
+        self.by_slot.insert((lease.slot, hit));
+        self.owners.add(lease.owner());
+        self.all.insert(hit, lease);
+    }
+
+    pub(super) fn remove(&mut self, hit: HitKey) -> Option<Lease> {
+        let lease = self.all.remove(&hit)?;
+        self.by_slot.remove(&(lease.slot, hit));
+        self.owners.remove(lease.owner());
+        Some(lease)
+    }
+
+    /// Removes the leases of these slots.
+    pub(super) fn remove_slots(&mut self, slots: RangeInclusive<SlotKey>) -> Vec<(HitKey, Lease)> {
+        let hits = hits_of_slots(&self.by_slot, slots);
+        let leases = hits.into_iter().map(|hit| Some((hit, self.remove(hit)?)));
+        leases.flatten().collect()
+    }
+
+    /// Whether one of these slots has not answered an OPEN yet.
+    pub(super) fn has_unanswered(&self, slots: RangeInclusive<SlotKey>) -> bool {
+        let hits = hits_of_slots(&self.by_slot, slots);
+        hits.iter()
+            .any(|hit| self.get(*hit).is_some_and(|lease| !lease.was_served()))
+    }
+
+    /// Number of leases of a guest.
+    pub(super) fn count_of(&self, owner: &str) -> usize {
+        self.owners.count(owner)
+    }
+}
+
+/// The Hits of these slots.
+pub(super) fn hits_of_slots(all: &BTreeSet<(SlotKey, HitKey)>, slots: RangeInclusive<SlotKey>) -> Vec<HitKey> {
+    let [first, last] = [0, u8::MAX].map(|byte| HitKey::from_bytes([byte; 16]));
+    let theirs = all.range((*slots.start(), first)..=(*slots.end(), last));
+    theirs.map(|(_, hit)| *hit).collect()
+}

@@ -1,0 +1,346 @@
+//! The workers of this host: which have registered, which may still register, and how the others ended.
+//!
+//! For broadcasts, this lists the workers to ask (ROLL), and reports on workers that have not answered (CHECK). It
+//! stores nothing about a broadcast.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use super::leasing::Leasing;
+use super::registry::SlotKey;
+use super::{Action, Shared};
+use crate::protocol::Moment;
+use crate::protocol::ids::{BroadcastId, Member, Peer, Term};
+use crate::protocol::limits::{BROADCASTS_IN_STATE_FILE, FATES_MAX, MEMBERS_LISTED_MAX, REGISTERED_MAX};
+use crate::protocol::message::{
+    Check, Condition, Disconnect, Fate, ListedWorker, Message, PongWorker, Ran, Register, Registered, Roll, Roster,
+};
+use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::time::milliseconds;
+use crate::state::{RanBroadcast, WorkerState};
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Members {
+    ended: BTreeMap<Member, EndedWorker>,
+    ended_order: VecDeque<Member>,
+    /// Workers that lived when this broker started, and have not registered yet. Their state files had this content.
+    expected: BTreeMap<Member, PongWorker>,
+    /// Workers whose processes have ended, and whose state files were not read yet. They do not count as hung.
+    ending: BTreeSet<Member>,
+    /// Since when workers can reach this broker: since its start, or since its loop last stopped (rule A3).
+    listening_since: Moment,
+    /// The highest term that a slot has named.
+    highest_term: Term,
+    /// Most connections of slots. Each needs a file descriptor, and clients need some, too.
+    slots_max: usize,
+    /// Slots for which there was no room.
+    refused: BTreeSet<SlotKey>,
+}
+
+/// A worker that has died or left.
+#[derive(Clone, Debug)]
+struct EndedWorker {
+    fate: Fate,
+    at: Moment,
+    /// The broadcasts that it ran, according to its state file; `None`: there is no such file.
+    broadcasts: Option<Vec<RanBroadcast>>,
+}
+
+impl EndedWorker {
+    /// Whether the worker has run this broadcast.
+    fn ran(&self, id: BroadcastId) -> Ran {
+        let Some(all) = &self.broadcasts else {
+            return Ran::Unknown;
+        };
+        match all.iter().find(|one| one.id == id) {
+            Some(one) if one.over => Ran::Over,
+            Some(_) => Ran::Begun,
+            // The file holds only the latest broadcasts. If it is full, earlier ones are missing.
+            None if all.len() + 1 < BROADCASTS_IN_STATE_FILE => Ran::NotBegun,
+            None => Ran::Unknown,
+        }
+    }
+}
+
+impl Members {
+    pub(super) fn new(now: Moment) -> Self {
+        Self {
+            listening_since: now,
+            slots_max: REGISTERED_MAX,
+            ..Self::default()
+        }
+    }
+
+    /// Registers at most this many slots, but at least one of each worker.
+    pub(super) fn limit_slots(&mut self, slots_max: usize) {
+        self.slots_max = slots_max.min(REGISTERED_MAX);
+    }
+
+    /// Number of slots for which there was no room.
+    pub(super) fn refused(&self) -> usize {
+        self.refused.len()
+    }
+
+    /// Counts the silence of all workers from now on, because this broker's loop had stopped (rule A3).
+    pub(super) const fn restart_clock(&mut self, now: Moment) {
+        self.listening_since = now;
+    }
+
+    /// Adds a living worker that has not registered yet.
+    fn expect(&mut self, state: &WorkerState) {
+        let worker = PongWorker {
+            worker: state.member.worker,
+            pid: state.pid,
+            pool: state.pool.clone(),
+            slots: state.slots.len() as u32,
+            busy: state.slots.iter().filter(|slot| slot.serves()).count() as u32,
+            expected: true,
+            ..PongWorker::default()
+        };
+        self.expected.insert(state.member, worker);
+    }
+
+    /// Whether this worker probably lives, and has not registered yet.
+    pub(super) fn expects(&self, member: Member) -> bool {
+        self.expected.contains_key(&member)
+    }
+
+    /// The highest term that a slot has named.
+    pub(super) const fn highest_term(&self) -> Term {
+        self.highest_term
+    }
+
+    /// Adds a worker of an earlier broker, according to its state file.
+    pub(super) fn recover(&mut self, shared: &mut Shared, leasing: &mut Leasing, state: &WorkerState) {
+        // If the worker has left, its process may still live, and have registered as another worker.
+        if !state.alive || state.left {
+            return self.on_ended(shared, leasing, (state.member, state.left), Some(state));
+        }
+        self.expect(state);
+        // If the worker has died in the meantime, watching its process fails, and the broker notices the death.
+        let process = (state.pid, state.start_ticks);
+        shared.actions.push(Action::Watch(state.member, process));
+    }
+
+    /// Handles REGISTER, by which a worker or slot registers, sends a heartbeat, or leaves.
+    pub(super) fn on_register(&mut self, shared: &mut Shared, leasing: &mut Leasing, from: Peer, register: &Register) {
+        let (id, number) = (register.member(), register.slot.number);
+        if register.leaves {
+            if number == 0 && leasing.awaits(id) {
+                // The answer of a slot is on its way, or lost. The state file shows it when the process has ended.
+                shared.registry.drain(id);
+            } else if number == 0 {
+                self.on_ended(shared, leasing, (id, true), None);
+            } else {
+                leasing.on_slot_left(shared, (id, number));
+            }
+            return shared.send(from, Message::Disconnect(Disconnect::NotRegistered));
+        }
+        let known = shared.registry.key_of(from);
+        let is_heartbeat = number == 0 && known.is_some();
+        // A slot with a Hit must register, or the Hit is lost.
+        let has_hit = register.last.as_ref().is_some_and(|last| last.over.is_none());
+        let slots_max = if number > 1 && !has_hit {
+            self.slots_max
+        } else {
+            REGISTERED_MAX
+        };
+        let refusal = if leasing.is_stopping() && !is_heartbeat {
+            Some(Disconnect::Leaving)
+        } else if known.is_none() && shared.registry.len() >= slots_max {
+            self.refused.insert((id, number));
+            Some(Disconnect::TooMany)
+        } else if known.is_some_and(|known| known != (id, number)) {
+            Some(Disconnect::Unexpected)
+        } else {
+            // The worker has already left, so this message is late. If it were registered again, the end of its process
+            // might never remove it, because that process can live on as another worker.
+            let has_left = self.ended.get(&id).is_some_and(|ended| ended.fate == Fate::Left);
+            has_left.then_some(Disconnect::Leaving)
+        };
+        if let Some(refusal) = refusal {
+            return shared.send(from, Message::Disconnect(refusal));
+        }
+        // If the control thread has a new connection, the slots may need new ones, too: term 0 makes them register
+        // again.
+        let is_new = number == 0 && !is_heartbeat;
+        let registered = Registered {
+            term: shared.config.term,
+            heard: if is_new { Term(0) } else { register.term },
+            dir: shared.config.dir,
+            host: shared.config.host.clone(),
+            interval_ms: milliseconds(shared.config.interval),
+            liveness: shared.config.liveness,
+            gone: if register.logs {
+                leasing.take_gone(shared.now, &register.pool)
+            } else {
+                Vec::new()
+            },
+        };
+        shared.send(from, Message::Registered(registered));
+        if number > 0 && register.term != shared.config.term && !is_off(Rule::L18) {
+            // Rule L18: the slot may still accept a lease of another broker. It now learns this broker's term, and
+            // registers again. If it knows a higher term, this broker must exit (rule L10).
+            self.highest_term = self.highest_term.max(register.term);
+            return;
+        }
+        self.refused.remove(&(id, number));
+        // An earlier worker with the same number stays registered, because it may still live.
+        if shared.registry.register(shared.now, from, register) {
+            self.expected.remove(&id);
+            let process = (register.pid, register.start_ticks);
+            shared.actions.push(Action::Watch(id, process));
+        }
+        if number > 0 {
+            leasing.on_registered(shared, (id, number), register.last.as_ref());
+        } else {
+            // The worker's server may take connections again.
+            leasing.serve_queue(shared, &register.pool);
+        }
+    }
+
+    /// Handles the end of a worker's process. Its slots get no new Hits. Returns its connections.
+    pub(super) fn on_process_ended(&mut self, shared: &mut Shared, id: Member) -> BTreeSet<Peer> {
+        self.ending.insert(id);
+        shared.registry.drain(id)
+    }
+
+    /// Handles the end of a worker, after the last process of its handlers has ended. `state` is its state file.
+    pub(super) fn on_died(
+        &mut self,
+        shared: &mut Shared,
+        leasing: &mut Leasing,
+        id: Member,
+        state: Option<&WorkerState>,
+    ) {
+        self.ending.remove(&id);
+        let has_left = state.is_some_and(|state| state.left);
+        self.on_ended(shared, leasing, (id, has_left), state);
+    }
+
+    /// Removes a worker that has died or left. If a worker has left, its process ends later, and this is called again.
+    fn on_ended(
+        &mut self,
+        shared: &mut Shared,
+        leasing: &mut Leasing,
+        (id, has_left): (Member, bool),
+        state: Option<&WorkerState>,
+    ) {
+        self.expected.remove(&id);
+        self.refused.retain(|(worker, _)| *worker != id);
+        let ended = self.ended.entry(id).or_insert_with(|| {
+            self.ended_order.push_back(id);
+            EndedWorker {
+                fate: Fate::Died,
+                at: shared.now,
+                broadcasts: None,
+            }
+        });
+        if has_left {
+            ended.fate = Fate::Left;
+        }
+        if let Some(state) = state {
+            ended.broadcasts = Some(state.broadcasts.clone());
+        }
+        if self.ended_order.len() > FATES_MAX
+            && let Some(oldest) = self.ended_order.pop_front()
+        {
+            self.ended.remove(&oldest);
+        }
+        if shared.registry.remove_worker(id) {
+            shared.actions.push(Action::Unwatch(id));
+        }
+        leasing.on_worker_ended(shared, id, has_left, state);
+    }
+
+    /// Number of workers, registered or expected, and a description of up to `max` of them for PONG.
+    pub(super) fn describe(&self, shared: &Shared, max: usize) -> (usize, Vec<PongWorker>) {
+        let (now, registry) = (shared.now, &shared.registry);
+        let (silence_max, patience) = (shared.config.silence_max(), shared.config.patience);
+        let silence = now.since(self.listening_since);
+        let expected = self.expected.values().map(|worker| PongWorker {
+            hung: if silence >= patience { worker.slots } else { 0 },
+            silent_ms: milliseconds(silence),
+            silent: silence >= silence_max,
+            ..worker.clone()
+        });
+        let mut all = registry.describe(now, (silence_max, patience), max);
+        all.extend(expected.take(max - all.len()));
+        all.sort_by_key(|worker| worker.worker);
+        (registry.workers().count() + self.expected.len(), all)
+    }
+
+    /// Answers ROLL with the list of workers. In the first interval, expected workers may still be registering. Then
+    /// there is no answer, and the issuer repeats ROLL (rule B1).
+    pub(super) fn on_roll(&self, shared: &mut Shared, from: Peer, roll: &Roll) {
+        if !self.expected.is_empty() && shared.now.since(self.listening_since) < shared.config.interval {
+            return;
+        }
+        let registered = shared.registry.workers();
+        let registered = registered.map(|(member, worker)| (member, &worker.pool, worker.is_draining));
+        let expected = self.expected.iter();
+        let expected = expected.map(|(member, worker)| (*member, &worker.pool, false));
+        let is_wanted = |pool: &String| roll.pool.as_ref().is_none_or(|wanted| wanted == pool);
+        let all = registered.chain(expected).filter(|(_, pool, _)| is_wanted(pool));
+        let listed = |(member, pool, draining): (Member, &String, bool)| ListedWorker {
+            member,
+            pool: pool.clone(),
+            draining,
+        };
+        let mut members: Vec<ListedWorker> = all.map(listed).collect();
+        members.sort_by_key(|one| one.member);
+        let total = members.len() as u32;
+        members.truncate(MEMBERS_LISTED_MAX);
+        let roster = Roster {
+            id: roll.id,
+            total,
+            members,
+        };
+        shared.send(from, Message::Roster(roster));
+    }
+
+    /// Answers CHECK with the condition of each worker that has not answered a broadcast.
+    pub(super) fn on_check(&self, shared: &mut Shared, from: Peer, check: &Check) {
+        for member in &check.members {
+            if let Some(condition) = self.condition(shared, *member, check.id) {
+                shared.send(from, Message::Condition(condition));
+            }
+        }
+    }
+
+    /// The condition of a worker; `None`: it is not known yet, and the issuer repeats CHECK.
+    fn condition(&self, shared: &Shared, member: Member, id: BroadcastId) -> Option<Condition> {
+        let now = shared.now;
+        let silence = now.since(self.listening_since);
+        let (silent, stopped, fate, ran) = if self.ending.contains(&member) {
+            return None;
+        } else if let Some(worker) = shared.registry.worker(member) {
+            (
+                now.since(worker.last_message_at),
+                worker.loop_stopped_for(now, 0),
+                None,
+                Ran::Unknown,
+            )
+        } else if self.expects(member) {
+            // The worker lives, because this broker watches its process, but it has not registered.
+            (silence, Duration::ZERO, None, Ran::Unknown)
+        } else if let Some(ended) = self.ended.get(&member) {
+            (now.since(ended.at), Duration::ZERO, Some(ended.fate), ended.ran(id))
+        } else if silence < shared.config.silence_max() {
+            return None;
+        } else {
+            (Duration::ZERO, Duration::ZERO, Some(Fate::Unknown), Ran::Unknown)
+        };
+        Some(Condition {
+            id,
+            member,
+            silent_ms: milliseconds(silent),
+            loop_stopped_ms: milliseconds(stopped),
+            fate,
+            ran,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

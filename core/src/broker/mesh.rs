@@ -1,0 +1,535 @@
+//! The brokers of other hosts: whether they are reachable, which slots they have, and messages to forward to them.
+//!
+//! Each broker connects to every other one. On the connections that it has made, it sends GREET and questions. The
+//! other broker answers there, and sends NEWS: soon after a change, and otherwise less often the more hosts there are.
+//! If NEWS is overdue, the broker sends GREET. If that is not answered either, the host counts as unreachable. The broker
+//! tells the host so, if that has made a connection itself.
+
+mod callers;
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use callers::Callers;
+
+use super::{Action, Config, Shared};
+use crate::protocol::frame::FrameError;
+use crate::protocol::ids::{Incarnation, Peer, ReturnPath, Side, Term};
+use crate::protocol::limits::{HINTS_MAX, MESH_NEWS_PER_INTERVAL, POOLS_LISTED_MAX};
+use crate::protocol::mesh::{Greeting, LayoutDigest, News, PoolNews, Relay};
+use crate::protocol::message::{Disconnect, Hint, Message};
+use crate::protocol::time::{Moment, earliest, milliseconds};
+use crate::text::human::span;
+
+/// A broker sends GREET again after this many NEWS. A greeted broker sends NEWS for twice as long.
+const NEWS_PER_GREETING: u32 = 10;
+
+/// How often in an interval a new host is greeted until it answers.
+const GREETINGS_PER_INTERVAL: u32 = 4;
+
+/// Most unreachable hosts for which the broker asks the reason, because each takes two sockets.
+const REFUSALS_MAX: usize = 16;
+
+/// Most hosts that the reason for a problem names.
+const HOSTS_SHOWN_MAX: usize = 5;
+
+/// An event of another host, for the log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Notice {
+    /// The host is reachable. This is the term of its broker.
+    Joined(Term),
+    /// The host has a new broker with this term.
+    Replaced(Term),
+    /// The host counts as unreachable, because its broker has been silent for so long.
+    Expired(Duration),
+    /// The host has a different layout.
+    OtherLayout,
+    /// The host refuses this broker, for this reason.
+    Refuses(String),
+    /// This broker can connect to the host, but the host cannot connect to this one.
+    CannotConnect,
+    /// The host has forwarded a message that does not decode.
+    Dropped(FrameError),
+}
+
+impl Notice {
+    /// Logs that a message of this peer was dropped.
+    pub(super) fn dropped(from: Peer, error: FrameError) -> Action {
+        Action::Log(format!("{from:?}"), Self::Dropped(error))
+    }
+}
+
+/// How many intervals pass between two messages to each of `others` hosts, so that their number per interval stays the
+/// same.
+pub fn period_factor(others: usize) -> u32 {
+    let others = u32::try_from(others).unwrap_or(u32::MAX);
+    others.div_ceil(MESH_NEWS_PER_INTERVAL).max(1)
+}
+
+/// State of the connection to another host.
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
+#[derive(Clone, Debug, Default)]
+struct Link {
+    greeting: Option<Greeting>,
+    /// When the last message arrived; before the first one, when this broker began to wait for it.
+    last_message_at: Moment,
+    /// When to send the next GREET.
+    greet_at: Moment,
+    is_up: bool,
+    /// Since when GREET is unanswered.
+    unanswered_since: Option<Moment>,
+    /// Whether the log says that the host has a different layout.
+    has_other_layout: bool,
+    /// Why the host refuses this broker.
+    refusal: Option<String>,
+    /// The name of another host that answers at the address of this one.
+    answers_as: Option<String>,
+    /// The connection that the host has made to this one.
+    caller: Option<Peer>,
+    /// Whether this broker has told the host that it cannot connect there.
+    has_told: bool,
+    /// Since when the host says that it cannot connect to this one.
+    cannot_connect_since: Option<Moment>,
+    /// Whether the log says so, too.
+    cannot_connect: bool,
+}
+
+/// All other hosts.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Mesh {
+    /// The GREET of this broker; `None` until [`set_hosts`](Self::set_hosts) was called.
+    own_greeting: Option<Greeting>,
+    links: BTreeMap<String, Link>,
+    callers: Callers,
+    news_at: Option<Moment>,
+    /// The last NEWS of this broker, and when it was sent.
+    last_news: Option<(Moment, News)>,
+    /// The value of [`Registry::changes`](super::registry::Registry::changes) when the broker last compared its NEWS.
+    seen_changes: u64,
+}
+
+/// The latest NEWS of each other host.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Offers(BTreeMap<String, News>);
+
+impl Offers {
+    /// Number of idle slots of a pool on all other hosts.
+    pub(super) fn idle(&self, pool: &str) -> u64 {
+        let pools = self.0.values().flat_map(|news| &news.pools);
+        pools
+            .filter(|one| one.pool == pool)
+            .map(|one| u64::from(one.idle))
+            .sum()
+    }
+
+    /// Hosts that serve a pool. The host with the most idle slots is first; if these are equal, the one with the most
+    /// slots.
+    pub(super) fn hints(&self, pool: &str) -> Vec<Hint> {
+        let serves = |one: &&PoolNews| one.pool == pool && one.slots > 0;
+        let serving = self.0.iter();
+        let serving = serving.filter_map(|(host, news)| Some((host, news.pools.iter().find(serves)?)));
+        let mut serving: Vec<(&String, &PoolNews)> = serving.collect();
+        serving.sort_by_key(|(_, pool)| Reverse((pool.idle, pool.slots)));
+        let hint = |(host, pool): (&String, &PoolNews)| Hint {
+            host: host.clone(),
+            idle: pool.idle,
+        };
+        serving.into_iter().take(HINTS_MAX).map(hint).collect()
+    }
+}
+
+impl Link {
+    fn new(now: Moment) -> Self {
+        Self {
+            last_message_at: now,
+            greet_at: now,
+            ..Self::default()
+        }
+    }
+
+    /// How often the host sends NEWS, according to its GREET. At least `interval`.
+    fn news_period(&self, interval: Duration) -> Duration {
+        let period_ms = self.greeting.as_ref().map_or(0, |greeting| greeting.interval_ms);
+        Duration::from_millis(period_ms.into()).max(interval)
+    }
+
+    const fn record_message(&mut self, now: Moment) {
+        (self.last_message_at, self.unanswered_since) = (now, None);
+    }
+
+    /// The host has answered GREET or sent NEWS. Returns an event if it was unreachable before.
+    fn mark_up(&mut self, now: Moment) -> Option<Notice> {
+        self.record_message(now);
+        self.answers_as = None;
+        let was_up = std::mem::replace(&mut self.is_up, true);
+        (!was_up).then(|| Notice::Joined(self.term()))
+    }
+
+    fn term(&self) -> Term {
+        self.greeting.as_ref().map_or(Term(0), |greeting| greeting.term)
+    }
+
+    /// Whether the host has not answered for so long that it counts as unreachable (rule B3).
+    fn is_unreachable(&self, now: Moment, config: &Config) -> bool {
+        !self.is_up && now.since(self.last_message_at) >= config.silence_max().max(config.patience)
+    }
+
+    /// Finds out whether the host cannot connect to this one. Returns whether that is new. If this host was only stopped for a
+    /// while, the other one connects again soon.
+    fn check_connection(&mut self, now: Moment, silence_max: Duration) -> bool {
+        let since = self.cannot_connect_since.filter(|_| self.is_up);
+        // A host that has said nothing for half of this time counts as down, and no longer as a witness.
+        let cannot_connect = since.is_some_and(|at| now.since(at) >= silence_max * 2);
+        let could_not = std::mem::replace(&mut self.cannot_connect, cannot_connect);
+        cannot_connect && !could_not
+    }
+
+    /// Marks the host as unreachable if it has been silent for too long. Returns how long.
+    fn expire(&mut self, now: Moment, config: &Config) -> Option<Duration> {
+        let silent = now.since(self.last_message_at);
+        let is_unanswered = self
+            .unanswered_since
+            .is_some_and(|at| now.since(at) >= config.silence_max());
+        if !self.is_up || (!is_unanswered && silent < self.news_period(config.interval) * config.liveness) {
+            return None;
+        }
+        (self.is_up, self.unanswered_since) = (false, None);
+        Some(silent)
+    }
+
+    /// Returns whether to send GREET now, and plans the next one. If NEWS is overdue, GREET does not wait for its time.
+    fn schedule_greeting(&mut self, now: Moment, config: &Config) -> bool {
+        let (interval, silent) = (config.interval, now.since(self.last_message_at));
+        let is_overdue =
+            self.is_up && self.unanswered_since.is_none() && silent > self.news_period(interval) + interval / 2;
+        if now < self.greet_at && !is_overdue {
+            return false;
+        }
+        if self.is_up {
+            self.unanswered_since.get_or_insert(now);
+        }
+        let is_new = !self.is_up && silent < config.silence_max();
+        self.greet_at = now + interval / if is_new { GREETINGS_PER_INTERVAL } else { 1 };
+        true
+    }
+}
+
+impl Mesh {
+    /// When the next GREET or NEWS is due.
+    pub(super) fn next_deadline(&self) -> Option<Moment> {
+        let greets = self.links.values().map(|link| link.greet_at).min();
+        earliest(greets, self.news_at)
+    }
+
+    /// Counts the silence of all hosts from now on, because this broker's loop had stopped (rule A3).
+    pub(super) fn restart_clocks(&mut self, now: Moment) {
+        for link in self.links.values_mut() {
+            link.record_message(now);
+            link.cannot_connect_since = link.cannot_connect_since.map(|_| now);
+        }
+    }
+
+    /// Why some hosts cannot reach this one; `None`: they can, as far as is known.
+    pub(super) fn trouble(&self) -> Option<String> {
+        let hosts = self.links.iter().filter(|(_, link)| link.cannot_connect);
+        let hosts: Vec<&str> = hosts.map(|(host, _)| host.as_str()).take(HOSTS_SHOWN_MAX).collect();
+        (!hosts.is_empty()).then(|| {
+            format!(
+                "not reached from {}: open this host's port in the firewall, or correct its address in the layout",
+                hosts.join(", ")
+            )
+        })
+    }
+
+    pub(super) fn is_unreachable(&self, shared: &Shared, host: &str) -> bool {
+        let link = self.links.get(host);
+        link.is_none_or(|link| link.is_unreachable(shared.now, &shared.config))
+    }
+
+    /// How often this broker sends NEWS if nothing changes.
+    fn news_period(&self, config: &Config) -> Duration {
+        config.interval * period_factor(self.links.len())
+    }
+
+    /// Sets the other hosts of the layout. Hosts that were there before keep their state.
+    pub(super) fn set_hosts(
+        &mut self,
+        shared: &mut Shared,
+        layout: LayoutDigest,
+        others: impl IntoIterator<Item = String>,
+    ) {
+        let (now, config, mut before) = (shared.now, &shared.config, std::mem::take(&mut self.links));
+        // Other hosts read only this of a GREET. They get it at once if it is new, but not each time a host joins.
+        let has_news = |own: &Greeting| (&own.host, own.layout) != (&config.host, layout);
+        let has_news = self.own_greeting.as_ref().is_none_or(has_news);
+        let others = others.into_iter().map(|host| {
+            let mut link = before.remove(&host).unwrap_or_else(|| Link::new(now));
+            if has_news {
+                (link.greet_at, link.has_other_layout) = (now, false);
+            }
+            (host, link)
+        });
+        self.links = others.collect();
+        shared.offers.0.retain(|host, _| self.links.contains_key(host));
+        self.news_at = self.news_at.filter(|_| !has_news).or(Some(now));
+        self.own_greeting = Some(Greeting {
+            host: config.host.clone(),
+            term: config.term,
+            incarnation: Incarnation(shared.started_at.as_micros()),
+            layout,
+            interval_ms: milliseconds(self.news_period(config)),
+            liveness: config.liveness,
+            cannot_connect: false,
+        });
+    }
+
+    /// Logs why unreachable hosts refuse this broker. `refusal_of` returns the reason of a host, if there is one.
+    pub(super) fn check_refusals(&mut self, mut refusal_of: impl FnMut(&str) -> Option<String>, out: &mut Vec<Action>) {
+        let unreachable = self.links.iter_mut().filter(|(_, link)| !link.is_up);
+        for (host, link) in unreachable.take(REFUSALS_MAX) {
+            let other = link.answers_as.as_ref();
+            let other = other.map(|other| {
+                format!(
+                    "its address leads to a host that calls itself {other}; correct the address, or set ZHIT_HOST there"
+                )
+            });
+            let refusal = refusal_of(host).or(other);
+            if let Some(why) = refusal.clone().filter(|_| refusal != link.refusal) {
+                out.push(Action::Log(host.clone(), Notice::Refuses(why)));
+            }
+            link.refusal = refusal;
+        }
+    }
+
+    /// Handles GREET on a connection that the other host has made. The sender gets NEWS from now on.
+    pub(super) fn on_greet(&mut self, shared: &mut Shared, from: Peer, greeting: &Greeting) {
+        let Some(mut own_greeting) = self.own_greeting.clone() else {
+            return shared.send(from, Message::Disconnect(Disconnect::Unexpected));
+        };
+        let until = shared.now + self.news_period(&shared.config) * (NEWS_PER_GREETING * 2);
+        let caller = self.callers.record_message(shared.now, from);
+        let is_new = caller.news_until.replace(until).is_none();
+        if let Some(link) = self.links.get_mut(&greeting.host) {
+            (link.caller, link.has_told) = (Some(from), link.is_unreachable(shared.now, &shared.config));
+            own_greeting.cannot_connect = link.has_told;
+        }
+        shared.send(from, Message::Greet(own_greeting));
+        if is_new {
+            shared.send(from, Message::News(own_news(shared)));
+        }
+        self.compare_layout(shared, greeting);
+        if let Some(link) = self.links.get_mut(&greeting.host)
+            && !link.is_up
+        {
+            // The other broker runs, so it will answer GREET now.
+            link.greet_at = shared.now;
+        }
+    }
+
+    /// Returns the address of a process that has sent a message through the broker `caller`. `None`: the return path is
+    /// invalid.
+    pub(super) fn sender_behind(&mut self, now: Moment, caller: Peer, path: &ReturnPath) -> Option<Peer> {
+        Peer::behind(self.callers.record_message(now, caller).number, path)
+    }
+
+    /// Returns the connection and the message to send. If the receiver is behind another broker, the message is wrapped
+    /// in RELAY. `None`: that broker is no longer connected.
+    pub(super) fn wrap_for_relay(&self, config: &Config, to: Peer, message: Message) -> Option<(Peer, Message)> {
+        let Side::Behind(number) = to.side() else {
+            return Some((to, message));
+        };
+        let relayed = Relay {
+            host: config.host.clone(),
+            path: ReturnPath(to.routing_id().to_vec()),
+            term: config.term,
+            note: String::new(),
+            within: Some(message.encode()),
+        };
+        Some((self.callers.peer(number)?, Message::Relay(relayed)))
+    }
+
+    /// Forwards a message to another host's broker. If the host is unreachable, answers why.
+    pub(super) fn forward(&mut self, shared: &mut Shared, from: Peer, relay: Relay) {
+        let (now, config, host) = (shared.now, &shared.config, relay.host.clone());
+        let here = &config.host;
+        let note = match self.links.get_mut(&host) {
+            None => format!(
+                "the layout on {here} has no address for {host}; add it under hosts, and send SIGHUP to the broker on {here}"
+            ),
+            Some(link) if !link.is_unreachable(now, config) => {
+                if link.is_up
+                    && link.unanswered_since.is_none()
+                    && now.since(link.last_message_at) > config.interval * 3 / 2
+                {
+                    // The host's NEWS is overdue, and this message needs an answer. So find out now whether the host is
+                    // reachable.
+                    link.greet_at = now;
+                }
+                let path = from.to_path();
+                let relay = Message::Relay(Relay { path, ..relay });
+                return shared.actions.push(Action::SendToHost(host, relay));
+            }
+            Some(Link { refusal: Some(why), .. }) => why.clone(),
+            Some(link) => {
+                let silent = span(now.since(link.last_message_at));
+                if link.greeting.is_some() {
+                    format!("its broker has not answered {here} for {silent}")
+                } else {
+                    format!("its broker has never answered {here}, which has tried for {silent}")
+                }
+            }
+        };
+        shared.send(from, undeliverable(host, ReturnPath::default(), note));
+    }
+
+    /// Handles a message from another host's broker, on the connection that this broker made. After NEWS, returns the
+    /// pools that the host serves.
+    pub(super) fn on_host_message(&mut self, shared: &mut Shared, host: &str, message: Message) -> Vec<PoolNews> {
+        let now = shared.now;
+        let Some(link) = self.links.get_mut(host) else {
+            return Vec::new();
+        };
+        let mut served = Vec::new();
+        match message {
+            // A GREET with a lower term is a late message of the host's earlier broker. But if the host was
+            // unreachable, it may have rebooted with its clock set back, and terms begin with the time.
+            Message::Greet(greeting) if greeting.host == host && (greeting.term >= link.term() || !link.is_up) => {
+                let (term, incarnation) = (greeting.term, greeting.incarnation);
+                let before = link.greeting.replace(greeting.clone());
+                let since = link.cannot_connect_since.unwrap_or(now);
+                link.cannot_connect_since = greeting.cannot_connect.then_some(since);
+                let joined = link.mark_up(now);
+                let is_other = before.is_some_and(|before| (before.term, before.incarnation) != (term, incarnation));
+                shared.log(host, if is_other { Some(Notice::Replaced(term)) } else { joined });
+                link.greet_at = now + link.news_period(shared.config.interval) * NEWS_PER_GREETING;
+                self.compare_layout(shared, &greeting);
+            }
+            Message::Greet(greeting) if greeting.host != host => link.answers_as = Some(greeting.host),
+            // The host has a new broker, which has not sent its GREET yet.
+            Message::News(news) if link.greeting.is_some() && news.term > link.term() => link.greet_at = now,
+            Message::News(news) if link.greeting.is_some() && news.term == link.term() => {
+                shared.log(host, link.mark_up(now));
+                served = news.pools.iter().filter(|pool| pool.slots > 0).cloned().collect();
+                shared.offers.0.insert(host.to_owned(), news);
+            }
+            Message::Relay(relayed)
+                if relayed.host == host && (relayed.term == Term(0) || relayed.term >= link.term()) =>
+            {
+                link.record_message(now);
+                let to = Peer::from_path(&relayed.path).filter(|peer| !matches!(peer.side(), Side::Behind(_)));
+                if let Some(to) = to {
+                    let path = ReturnPath::default();
+                    shared.send(to, Message::Relay(Relay { path, ..relayed }));
+                }
+            }
+            _ => {}
+        }
+        served
+    }
+
+    /// Logs once that another host has a different layout. Both brokers do this, so the logs of both hosts have it.
+    fn compare_layout(&mut self, shared: &mut Shared, other: &Greeting) {
+        let has_other_layout = self.own_greeting.as_ref().is_some_and(|own| own.layout != other.layout);
+        if let Some(link) = self.links.get_mut(&other.host) {
+            let was_logged = std::mem::replace(&mut link.has_other_layout, has_other_layout);
+            shared.log(
+                &other.host,
+                (has_other_layout && !was_logged).then_some(Notice::OtherLayout),
+            );
+        }
+    }
+
+    /// Sends GREET and NEWS when they are due, and finds hosts that have become unreachable.
+    pub(super) fn tick(&mut self, shared: &mut Shared) {
+        let Some(own_greeting) = &self.own_greeting else { return };
+        for (host, link) in &mut self.links {
+            if link.check_connection(shared.now, shared.config.silence_max()) {
+                shared.log(host, Some(Notice::CannotConnect));
+            }
+            if let Some(silent) = link.expire(shared.now, &shared.config) {
+                shared.offers.0.remove(host);
+                shared.log(host, Some(Notice::Expired(silent)));
+            }
+            let cannot_connect = link.is_unreachable(shared.now, &shared.config);
+            if let Some(caller) = link.caller.filter(|_| cannot_connect != link.has_told) {
+                link.has_told = cannot_connect;
+                let greeting = Greeting {
+                    cannot_connect,
+                    ..own_greeting.clone()
+                };
+                shared.send(caller, Message::Greet(greeting));
+            }
+            if link.schedule_greeting(shared.now, &shared.config) {
+                let greet = Message::Greet(own_greeting.clone());
+                shared.actions.push(Action::SendToHost(host.clone(), greet));
+            }
+        }
+        self.send_news(shared);
+    }
+
+    /// Sends NEWS if it is due, or if something has changed. This is called in every turn of the loop. So it must find
+    /// out quickly that there is nothing to send, however many slots there are.
+    fn send_news(&mut self, shared: &mut Shared) {
+        let (now, changes) = (shared.now, shared.registry.changes());
+        let is_due = self.news_at.is_none_or(|at| at <= now);
+        let last = self.last_news.as_ref();
+        let is_recent = last.is_some_and(|(at, _)| now.since(*at) < shared.config.interval);
+        if !is_due && (is_recent || changes == self.seen_changes) {
+            return;
+        }
+        self.seen_changes = changes;
+        let news = own_news(shared);
+        if !is_due && last.is_some_and(|(_, last)| *last == news) {
+            return;
+        }
+        let period = self.news_period(&shared.config);
+        self.news_at = Some(now + period);
+        self.last_news = Some((now, news.clone()));
+        self.callers.forget_silent(now.before(period * (NEWS_PER_GREETING * 2)));
+        for reader in self.callers.readers(now) {
+            shared.send(reader, Message::News(news.clone()));
+        }
+    }
+}
+
+/// The pools of this host, for NEWS.
+fn own_news(shared: &Shared) -> News {
+    let silence_max = shared.config.silence_max();
+    let pools = shared.registry.pools(shared.now, silence_max);
+    let pools = pools
+        .into_iter()
+        .map(|(pool, (slots, idle))| PoolNews { pool, slots, idle });
+    News {
+        term: shared.config.term,
+        workers: shared.registry.workers().count() as u32,
+        pools: pools.take(POOLS_LISTED_MAX).collect(),
+    }
+}
+
+/// Whether a broker answers this message if another host has relayed it.
+pub(super) const fn is_question(message: &Message) -> bool {
+    matches!(
+        message,
+        Message::Ping(_)
+            | Message::Probe(_)
+            | Message::EndHit(_)
+            | Message::Roll(_)
+            | Message::Ask(_)
+            | Message::Check(_)
+    )
+}
+
+/// The answer to a relayed message that cannot be delivered, for this reason.
+pub(super) fn undeliverable(host: String, path: ReturnPath, note: String) -> Message {
+    Message::Relay(Relay {
+        host,
+        path,
+        term: Term(0),
+        note,
+        within: None,
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,474 @@
+//! The queue: OPENs that wait for a slot.
+//!
+//! The clients of each host and of each guest form a line, and the lines of a pool take turns. So a thousand requests of
+//! one host do not hold up a page of another one. In each line, the client is first that has waited longest.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use super::owners::Owners;
+use crate::protocol::ids::Side;
+use crate::protocol::limits::{GONE_MAX, WAITING_LISTED_MAX};
+use crate::protocol::message::{Open, Packet, PoolQueue, Waiting};
+use crate::protocol::time::milliseconds;
+use crate::protocol::{HitKey, Moment, Peer};
+
+/// Clients behind more lines than this learn an estimate of their place. All of them ask for it each interval, so the
+/// exact number would take too long.
+const LINES_COUNTED_MAX: usize = 100;
+
+#[cfg(test)]
+thread_local! {
+    /// How many lines this thread has counted. A test limits this number.
+    static LINES_COUNTED: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+}
+
+/// An OPEN without its data. The client sends the data again until a slot acknowledges it.
+#[derive(Clone, Debug)]
+pub(super) struct PendingOpen {
+    pub(super) client: Peer,
+    pub(super) open: Open,
+    /// Whether the OPEN had a request, and was forwarded to a slot, which may run it.
+    pub(super) may_run: bool,
+    /// Whether the client has withdrawn it while a slot had it. If that slot does not take it, no other one gets it.
+    pub(super) is_withdrawn: bool,
+    received_at: Moment,
+    ticket: Ticket,
+}
+
+/// The order in a line: when the client began to wait, also at earlier brokers, and a number that distinguishes clients
+/// that began at the same time.
+type Ticket = (Moment, i64);
+
+impl PendingOpen {
+    pub(super) fn new(now: Moment, client: Peer, open: &Open) -> Self {
+        let may_run = !open.packet.segments.is_empty();
+        let open = Open {
+            pool: open.pool.clone(),
+            label: open.label.clone(),
+            wanted_host: String::new(),
+            packet: Packet::of_ack(open.packet.ack),
+            owner: open.owner.clone(),
+            host: open.host.clone(),
+            ..*open
+        };
+        Self {
+            client,
+            ticket: (now.before(Duration::from_millis(open.waited_ms.into())), 0),
+            open,
+            may_run,
+            is_withdrawn: false,
+            received_at: now,
+        }
+    }
+
+    /// Keeps the place of an earlier OPEN of the same client.
+    pub(super) fn with_ticket_of(self, before: &Self) -> Self {
+        let ticket = before.ticket;
+        Self { ticket, ..self }
+    }
+
+    /// Returns the client, and the OPEN with the time that it has waited.
+    pub(super) fn into_open(self, now: Moment) -> (Peer, Open) {
+        let waited_ms = milliseconds(now.since(self.ticket.0));
+        (self.client, Open { waited_ms, ..self.open })
+    }
+
+    fn describe(&self, now: Moment) -> Waiting {
+        Waiting {
+            pool: self.open.pool.clone(),
+            waited_ms: milliseconds(now.since(self.ticket.0)),
+            label: self.open.label.clone(),
+            pid: self.open.process.map_or(0, |process| process.pid),
+            origin: self.origin().to_owned(),
+            ago_ms: 0,
+        }
+    }
+
+    /// The guest or host that the client belongs to; empty for this host.
+    fn origin(&self) -> &str {
+        match self.client.side() {
+            Side::Local => "",
+            Side::Public | Side::Behind(_) => &self.open.host,
+        }
+    }
+}
+
+/// The waiting clients of a host or guest.
+#[derive(Clone, Debug, Default)]
+struct Line {
+    /// The round in which its first client gets a slot. Each round serves one client of each line.
+    round: i64,
+    waiting: VecDeque<(Ticket, HitKey)>,
+}
+
+impl Line {
+    /// Its place among the lines; `None`: the line is empty.
+    fn place(&self, origin: &str) -> Option<Place> {
+        let (ticket, _) = self.waiting.front()?;
+        Some((self.round, *ticket, origin.to_owned()))
+    }
+
+    /// How many of its clients get a slot before the client of another line with this round and ticket.
+    fn served_before(&self, round: i64, ticket: Ticket) -> usize {
+        #[cfg(test)]
+        LINES_COUNTED.set(LINES_COUNTED.get() + 1);
+        let earlier = usize::try_from(round - self.round).unwrap_or(0);
+        let is_next_earlier =
+            self.round <= round && self.waiting.get(earlier).is_some_and(|(other, _)| *other < ticket);
+        self.waiting.len().min(earlier + usize::from(is_next_earlier))
+    }
+}
+
+/// The order of the lines: the round, the ticket of the first client, and the origin of the line.
+type Place = (i64, Ticket, String);
+
+/// The lines of a pool.
+#[derive(Clone, Debug, Default)]
+struct Lines {
+    all: BTreeMap<String, Line>,
+    order: BTreeSet<Place>,
+}
+
+impl Lines {
+    /// Changes a line, and then its place. Adds the line if it is new, and removes it if it is empty.
+    fn change<T>(&mut self, origin: &str, change: impl FnOnce(&mut Line) -> T) -> T {
+        // A new line begins in the current round. Otherwise its clients would get all slots until it has caught up.
+        let round = self.order.first().map_or(0, |(round, ..)| *round);
+        let mut line = self.all.remove(origin).unwrap_or_else(|| Line {
+            round,
+            ..Line::default()
+        });
+        if let Some(before) = line.place(origin) {
+            self.order.remove(&before);
+        }
+        let result = change(&mut line);
+        if let Some(place) = line.place(origin) {
+            self.order.insert(place);
+            self.all.insert(origin.to_owned(), line);
+        }
+        result
+    }
+}
+
+/// The queues of all pools.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Queue {
+    opens: BTreeMap<HitKey, PendingOpen>,
+    /// Sorted, so that the broker's actions do not depend on chance.
+    pools: BTreeMap<String, Lines>,
+    next_number: i64,
+    owners: Owners,
+    /// Clients that have stopped waiting, and when, until a worker of their pool logs them.
+    gone: VecDeque<(Moment, Waiting)>,
+}
+
+impl Queue {
+    pub(super) fn len(&self) -> usize {
+        self.opens.len()
+    }
+
+    pub(super) fn get(&self, key: HitKey) -> Option<&PendingOpen> {
+        self.opens.get(&key)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &PendingOpen> {
+        self.opens.values()
+    }
+
+    /// Number of waiting Hits of a guest.
+    pub(super) fn count_of(&self, owner: &str) -> usize {
+        self.owners.count(owner)
+    }
+
+    /// Whether a client waits for this pool.
+    pub(super) fn has(&self, pool: &str) -> bool {
+        self.pools.contains_key(pool)
+    }
+
+    /// Adds an OPEN behind the clients of its line that have waited longer, or before all others if `first`.
+    pub(super) fn enqueue(&mut self, mut pending: PendingOpen, first: bool) {
+        let lines = self.pools.entry(pending.open.pool.clone()).or_default();
+        self.next_number += 1;
+        (pending.ticket.1, pending.may_run) = (self.next_number, false);
+        let next = lines
+            .order
+            .first()
+            .filter(|_| first)
+            .map(|(round, ticket, _)| (*round, *ticket));
+        let origin = pending.origin().to_owned();
+        lines.change(&origin, |line| {
+            if let Some((round, ticket)) = next {
+                line.round = line.round.min(round);
+                let (since, number) = line.waiting.front().map_or(ticket, |(own, _)| ticket.min(*own));
+                pending.ticket = (since, number - 1);
+            }
+            let entry = (pending.ticket, pending.open.hit);
+            let at = line.waiting.partition_point(|other| *other < entry);
+            line.waiting.insert(at, entry);
+        });
+        self.owners.add(&pending.open.owner);
+        self.opens.insert(pending.open.hit, pending);
+    }
+
+    /// Replaces an OPEN that its client has repeated. It keeps its place and its pool.
+    pub(super) fn refresh(&mut self, pending: PendingOpen) {
+        if let Some(old) = self.opens.get_mut(&pending.open.hit) {
+            let mut pending = pending.with_ticket_of(old);
+            // Its line depends on these names.
+            std::mem::swap(&mut pending.open.pool, &mut old.open.pool);
+            std::mem::swap(&mut pending.open.owner, &mut old.open.owner);
+            std::mem::swap(&mut pending.open.host, &mut old.open.host);
+            *old = pending;
+        }
+    }
+
+    /// Removes the client of a pool whose turn it is.
+    pub(super) fn dequeue(&mut self, pool: &str) -> Option<PendingOpen> {
+        let lines = self.pools.get_mut(pool)?;
+        let (.., origin) = lines.order.first()?.clone();
+        let key = lines.change(&origin, |line| {
+            line.round += 1;
+            line.waiting.front().map(|(_, key)| *key)
+        })?;
+        self.remove(key)
+    }
+
+    pub(super) fn remove(&mut self, key: HitKey) -> Option<PendingOpen> {
+        let pending = self.opens.remove(&key)?;
+        self.owners.remove(&pending.open.owner);
+        if let Some(lines) = self.pools.get_mut(&pending.open.pool) {
+            lines.change(pending.origin(), |line| {
+                if let Ok(at) = line.waiting.binary_search(&(pending.ticket, key)) {
+                    line.waiting.remove(at);
+                }
+            });
+            if lines.all.is_empty() {
+                self.pools.remove(&pending.open.pool);
+            }
+        }
+        Some(pending)
+    }
+
+    /// Removes a client that has stopped waiting.
+    pub(super) fn give_up(&mut self, now: Moment, key: HitKey) -> Option<PendingOpen> {
+        let pending = self.remove(key)?;
+        if self.gone.len() >= GONE_MAX {
+            self.gone.pop_front();
+        }
+        self.gone.push_back((now, pending.describe(now)));
+        Some(pending)
+    }
+
+    /// Clients that have stopped waiting for this pool. Each is returned once.
+    pub(super) fn take_gone(&mut self, now: Moment, pool: &str) -> Vec<Waiting> {
+        let mut taken = Vec::new();
+        self.gone.retain(|(at, client)| {
+            let is_wanted = client.pool == pool && taken.len() < WAITING_LISTED_MAX;
+            taken.extend(is_wanted.then(|| Waiting {
+                ago_ms: milliseconds(now.since(*at)),
+                ..client.clone()
+            }));
+            !is_wanted
+        });
+        taken
+    }
+
+    /// Removes up to `count` OPENs of clients that would use another host, beginning with the clients that have waited
+    /// least.
+    pub(super) fn take_last(&mut self, pool: &str, count: usize) -> Vec<PendingOpen> {
+        let lines = self.pools.get(pool).filter(|_| count > 0);
+        let waiting = lines.into_iter().flat_map(|lines| lines.all.values());
+        let waiting = waiting.flat_map(|line| &line.waiting);
+        let moves = waiting.filter(|(_, key)| self.opens.get(key).is_some_and(|pending| pending.open.moves));
+        let mut moves: Vec<(Ticket, HitKey)> = moves.copied().collect();
+        moves.sort_unstable_by_key(|entry| Reverse(*entry));
+        let moves = moves.into_iter().take(count);
+        moves.filter_map(|(_, key)| self.remove(key)).collect()
+    }
+
+    /// Number of clients that get a slot before this one. Behind more than [`LINES_COUNTED_MAX`] lines, this is an
+    /// estimate, and rather too high.
+    pub(super) fn ahead(&self, pending: &PendingOpen) -> u32 {
+        let Some(lines) = self.pools.get(&pending.open.pool) else {
+            return 0;
+        };
+        let own = lines.all.get(pending.origin());
+        let at = own.and_then(|line| {
+            Some((
+                line,
+                line.waiting.binary_search(&(pending.ticket, pending.open.hit)).ok()?,
+            ))
+        });
+        let Some((own, at)) = at else { return 0 };
+        let round = own.round + i64::try_from(at).unwrap_or(i64::MAX);
+        // No client of a later line gets a slot before this one.
+        let earlier = lines.order.iter();
+        let earlier = earlier.take_while(|(other, ticket, _)| (*other, *ticket) < (round, pending.ticket));
+        let mut others = earlier.filter(|(.., origin)| origin != pending.origin());
+        let counted = others.by_ref().take(LINES_COUNTED_MAX);
+        let counted = counted.filter_map(|(.., origin)| lines.all.get(origin));
+        let mut ahead: usize = counted.map(|line| line.served_before(round, pending.ticket)).sum();
+        if others.next().is_some() {
+            ahead = ahead * (lines.all.len() - 1) / LINES_COUNTED_MAX;
+        }
+        (at + ahead) as u32
+    }
+
+    /// The clients that have waited longest, at most `max`.
+    pub(super) fn longest(&self, now: Moment, max: usize) -> Vec<Waiting> {
+        // In each line, the client is first that has waited longest.
+        let lines = self.pools.values().flat_map(|lines| lines.all.values());
+        let mut first: Vec<&(Ticket, HitKey)> = lines.flat_map(|line| line.waiting.iter().take(max)).collect();
+        first.sort_unstable();
+        let first = first.into_iter().take(max);
+        let first = first.filter_map(|(_, key)| self.opens.get(key));
+        first.map(|pending| pending.describe(now)).collect()
+    }
+
+    /// How many clients wait for each pool.
+    pub(super) fn lengths(&self) -> impl Iterator<Item = PoolQueue> {
+        self.pools.iter().map(|(pool, lines)| PoolQueue {
+            pool: pool.clone(),
+            waiting: lines.all.values().map(|line| line.waiting.len() as u32).sum(),
+        })
+    }
+
+    /// The pools that clients wait for.
+    pub(super) fn pools(&self) -> Vec<String> {
+        self.pools.keys().cloned().collect()
+    }
+
+    /// Removes clients that have been silent for `silence_max`.
+    pub(super) fn expire(&mut self, now: Moment, silence_max: Duration) {
+        let is_silent = |pending: &&PendingOpen| now.since(pending.received_at) >= silence_max;
+        let silent = self.opens.values().filter(is_silent);
+        for key in silent.map(|pending| pending.open.hit).collect::<Vec<_>>() {
+            self.give_up(now, key);
+        }
+    }
+
+    /// Removes all OPENs, in the order of their keys.
+    pub(super) fn drain(&mut self) -> Vec<PendingOpen> {
+        (self.owners, self.pools) = (Owners::default(), BTreeMap::new());
+        std::mem::take(&mut self.opens).into_values().collect()
+    }
+
+    /// Counts the silence of all clients from now on (rule A3).
+    pub(super) fn restart_clocks(&mut self, now: Moment) {
+        self.opens.values_mut().for_each(|pending| pending.received_at = now);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::Attach;
+
+    const NOW: Moment = Moment::from_micros(60_000_000);
+
+    fn open(hit: u8, host: &str, waited_ms: u32) -> PendingOpen {
+        let open = Open {
+            hit: HitKey::from_bytes([hit; 16]),
+            attach: Attach(1),
+            host: host.to_owned(),
+            waited_ms,
+            ..Open::default()
+        };
+        let client = Peer::from_routing_id(&[hit]).unwrap();
+        PendingOpen::new(NOW, if host.is_empty() { client } else { client.public() }, &open)
+    }
+
+    fn number(pending: &PendingOpen) -> u8 {
+        pending.open.hit.as_bytes()[0]
+    }
+
+    /// Each waiting client knows how many others get a slot before it.
+    fn order(queue: &mut Queue) -> Vec<u8> {
+        let mut expected: Vec<(u32, u8)> = queue
+            .iter()
+            .map(|pending| (queue.ahead(pending), number(pending)))
+            .collect();
+        expected.sort_unstable();
+        let order: Vec<u8> = std::iter::from_fn(|| queue.dequeue(""))
+            .map(|pending| number(&pending))
+            .collect();
+        assert_eq!(expected, (0..).zip(order.iter().copied()).collect::<Vec<_>>());
+        assert!(queue.pools.is_empty() && queue.opens.is_empty());
+        order
+    }
+
+    #[test]
+    fn hosts_take_turns() {
+        let mut queue = Queue::default();
+        for (hit, host) in [(1, ""), (2, ""), (3, ""), (4, "beta"), (5, "beta"), (6, "gamma")] {
+            queue.enqueue(open(hit, host, 0), false);
+        }
+        assert_eq!(order(&mut queue), [1, 4, 6, 2, 5, 3]);
+    }
+
+    #[test]
+    fn a_page_does_not_wait_for_a_batch() {
+        let mut queue = Queue::default();
+        (1..=100).for_each(|hit| queue.enqueue(open(hit, "batch", 0), false));
+        (1..=50).for_each(|hit| assert_eq!(queue.dequeue("").map(|next| number(&next)), Some(hit)));
+        // Pages arrive one after another, each when the one before has got its slot.
+        for page in 101..110 {
+            queue.enqueue(open(page, "web", 0), false);
+            let next = [(); 2].map(|()| queue.dequeue("").map(|next| number(&next)));
+            assert!(next.contains(&Some(page)), "{page}: {next:?}");
+        }
+    }
+
+    /// Each client of each host asks once an interval.
+    #[test]
+    fn a_place_behind_thousands_of_hosts_is_an_estimate() {
+        const HOSTS: u32 = 5_000;
+        let mut queue = Queue::default();
+        for host in 0..HOSTS {
+            let mut pending = open(1, &format!("host{host}"), HOSTS - host);
+            pending.open.hit = HitKey::from_bytes(u128::from(host).to_be_bytes());
+            queue.enqueue(pending, false);
+        }
+        LINES_COUNTED.set(0);
+        for (host, ahead) in [(0, 0), (1, 1), (100, 100), (HOSTS - 1, HOSTS - 1)] {
+            let key = HitKey::from_bytes(u128::from(host).to_be_bytes());
+            assert_eq!(queue.ahead(queue.get(key).unwrap()), ahead);
+        }
+        assert!(LINES_COUNTED.get() <= 4 * LINES_COUNTED_MAX, "{}", LINES_COUNTED.get());
+    }
+
+    #[test]
+    fn the_longest_waits_are_listed_over_all_lines_and_pools() {
+        let mut queue = Queue::default();
+        for (hit, host, waited_ms) in [(1, "", 10), (2, "beta", 40), (3, "beta", 5), (4, "gamma", 30)] {
+            let mut pending = open(hit, host, waited_ms);
+            pending.open.pool = if hit == 4 { "cad" } else { "web" }.to_owned();
+            queue.enqueue(pending, false);
+        }
+        let longest = queue.longest(NOW, 3).into_iter();
+        let longest: Vec<_> = longest.map(|client| (client.origin, client.waited_ms)).collect();
+        assert_eq!(
+            longest,
+            [("beta", 40), ("gamma", 30), ("", 10)].map(|(host, ms)| (host.to_owned(), ms))
+        );
+        let lengths = queue.lengths().map(|queue| (queue.pool, queue.waiting));
+        assert_eq!(
+            lengths.collect::<Vec<_>>(),
+            [("cad".to_owned(), 1), ("web".to_owned(), 3)]
+        );
+    }
+
+    #[test]
+    fn a_declined_client_is_the_next_one() {
+        let mut queue = Queue::default();
+        for (hit, host, waited_ms) in [(1, "beta", 9), (2, "beta", 8), (3, "", 0), (4, "beta", 7)] {
+            queue.enqueue(open(hit, host, waited_ms), false);
+        }
+        let declined = queue.dequeue("").unwrap();
+        assert_eq!(number(&declined), 1);
+        queue.enqueue(declined, true);
+        assert_eq!(order(&mut queue), [1, 3, 2, 4]);
+    }
+}

@@ -1,0 +1,492 @@
+//! The registered workers and their slots. A new Hit goes to the least busy worker of its pool. All that an OPEN needs
+//! takes logarithmic time, because one broker serves thousands of slots.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use crate::protocol::message::{PongWorker, Register, ServerState, Work};
+use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::time::milliseconds;
+use crate::protocol::{HitKey, Incarnation, Member, Moment, Peer, SlotId};
+
+#[cfg(test)]
+thread_local! {
+    /// How often this thread has changed a worker. A test limits this number.
+    static CHANGES: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+}
+
+/// A slot of a worker, numbered from 1. Number 0 is the worker's control thread.
+pub(super) type SlotKey = (Member, u32);
+
+/// All slots of a worker.
+pub(super) const fn slots_of(worker: Member) -> RangeInclusive<SlotKey> {
+    (worker, 0)..=(worker, u32::MAX)
+}
+
+/// How busy a worker is: its share of busy slots in 1/65,536, and when it last got a Hit. So workers that are equally
+/// busy take turns.
+type Load = (u32, Moment);
+
+/// A pool on this host.
+#[derive(Clone, Debug, Default)]
+struct Pool {
+    slots: u32,
+    /// Number of slots that serve a Hit.
+    busy: u32,
+    /// The workers with idle slots, the least busy one first. Silent workers are missing until their next sign of life.
+    idle: BTreeSet<(Load, Member)>,
+    /// The workers whose server has failed.
+    failed: BTreeSet<Member>,
+}
+
+/// A registered worker.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Worker {
+    pub(super) pool: String,
+    pub(super) last_message_at: Moment,
+    pub(super) is_draining: bool,
+    /// Whether it votes about hung brokers, and starts the next one.
+    pub(super) votes: bool,
+    /// Whether its server works, and a problem with the server as text.
+    server: (ServerState, String),
+    /// What its slots have done, as its last heartbeat said.
+    work: Option<Work>,
+    pid: u32,
+    /// When the loop of each thread turned last, and whether its handler hangs. The control thread is first. Empty if
+    /// the worker's state file cannot be read.
+    loops: Vec<(Moment, bool)>,
+    /// A loop counts as stopped only since this time, because this broker's own loop may have stopped before (rule A3).
+    watched_since: Moment,
+    threads: BTreeMap<u32, Thread>,
+    /// Number of slots that serve a Hit.
+    busy: u32,
+    /// The idle slots, in the order in which they became idle. Slots that serve a Hit again are skipped.
+    idle: VecDeque<u32>,
+    leased_at: Moment,
+    /// The worker's entry in [`Pool::idle`].
+    listed: Option<Load>,
+}
+
+/// A slot, or the control thread, which serves no Hits.
+#[derive(Clone, Debug)]
+struct Thread {
+    peer: Peer,
+    hit: Option<HitKey>,
+    is_draining: bool,
+    /// Whether the slot is in [`Worker::idle`].
+    is_in_idle_list: bool,
+}
+
+/// The registered workers. If their files were deleted, two living workers can have the same number.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Registry {
+    workers: BTreeMap<Member, Worker>,
+    /// The slot of each connection. Sorted, because `tests/machines/recovery.rs` compares machines as text.
+    peers: BTreeMap<Peer, SlotKey>,
+    pools: BTreeMap<String, Pool>,
+    /// Counts the changes of [`pools`](Self::pools).
+    changes: u64,
+}
+
+impl Worker {
+    /// The connection of its control thread.
+    pub(super) fn control(&self) -> Option<Peer> {
+        self.threads.get(&0).map(|control| control.peer)
+    }
+
+    fn peers(&self) -> impl Iterator<Item = Peer> {
+        self.threads.values().map(|thread| thread.peer)
+    }
+
+    fn slots(&self) -> impl Iterator<Item = (u32, &Thread)> {
+        self.threads.range(1..).map(|(number, slot)| (*number, slot))
+    }
+
+    fn slots_count(&self) -> u32 {
+        self.threads.len() as u32 - u32::from(self.threads.contains_key(&0))
+    }
+
+    /// How long the loop of this thread or of the control thread has stopped, whichever is longer. Zero if that is
+    /// unknown.
+    pub(super) fn loop_stopped_for(&self, now: Moment, number: u32) -> Duration {
+        let turned_at = |number: u32| self.loops.get(number as usize).map_or(now, |(at, _)| *at);
+        now.since(turned_at(0).min(turned_at(number)).max(self.watched_since))
+    }
+
+    /// Whether its server has failed, so that it serves no Hits.
+    fn has_failed(&self) -> bool {
+        self.server.0 == ServerState::Failed && self.busy == 0
+    }
+
+    /// Whether a slot may get a Hit, if [`is_responsive`](Self::is_responsive) is true, too.
+    const fn may_serve(&self, slot: &Thread) -> bool {
+        slot.hit.is_none() && !slot.is_draining && !self.is_draining
+    }
+
+    /// Whether the slot would start a Hit at once: the worker's server works, the worker sends heartbeats,
+    /// and the loops of the slot and of the control thread turn.
+    fn is_responsive(&self, now: Moment, number: u32, silence_max: Duration) -> bool {
+        self.server.0 == ServerState::Working
+            && now.since(self.last_message_at) < silence_max
+            && self.loop_stopped_for(now, number) < silence_max
+    }
+
+    /// Whether a slot with a Hit hangs (rule A2): a loop has stopped for the patience, or the handler hangs. During a
+    /// long computation, the slot's loop still turns, because the handler is another process.
+    fn is_hung(&self, now: Moment, number: u32, patience: Duration) -> bool {
+        if is_off(Rule::A2) {
+            return now.since(self.last_message_at) >= patience;
+        }
+        let has_hung_handler = self.loops.get(number as usize).is_some_and(|(_, is_hung)| *is_hung);
+        has_hung_handler || self.loop_stopped_for(now, number) >= patience
+    }
+
+    /// Its slots that clients can wait for, and how many of them serve a Hit.
+    fn counts(&self) -> (u32, u32) {
+        if self.has_failed() {
+            (0, 0)
+        } else {
+            (self.slots_count(), self.busy)
+        }
+    }
+
+    fn load(&self) -> Load {
+        let share = u64::from(self.busy) * 65_536 / u64::from(self.slots_count().max(1));
+        (share as u32, self.leased_at)
+    }
+
+    /// Takes the slot that has been idle longest; `None`: none would start a Hit at once. Slots whose loop has stopped
+    /// go to the end of the list.
+    fn take_idle(&mut self, now: Moment, silence_max: Duration) -> Option<u32> {
+        let is_silent = now.since(self.last_message_at) >= silence_max;
+        for _ in 0..if is_silent { 0 } else { self.idle.len() } {
+            let number = self.idle.pop_front()?;
+            let may_serve = self.threads.get(&number).is_some_and(|slot| self.may_serve(slot));
+            if may_serve && !self.is_responsive(now, number, silence_max) {
+                self.idle.push_back(number);
+                continue;
+            }
+            if let Some(slot) = self.threads.get_mut(&number) {
+                slot.is_in_idle_list = false;
+            }
+            if may_serve {
+                self.leased_at = now;
+                return Some(number);
+            }
+        }
+        None
+    }
+
+    /// Number of slots that serve a Hit and hang.
+    fn count_hung(&self, now: Moment, patience: Duration) -> u32 {
+        let busy = self.slots().filter(|(_, slot)| slot.hit.is_some());
+        busy.filter(|(number, _)| self.is_hung(now, *number, patience)).count() as u32
+    }
+}
+
+impl Registry {
+    /// Returns another number than before if the result of [`pools`](Self::pools) may have changed.
+    pub(super) const fn changes(&self) -> u64 {
+        self.changes
+    }
+
+    /// Number of connections.
+    pub(super) fn len(&self) -> usize {
+        self.peers.len()
+    }
+
+    pub(super) fn worker(&self, id: Member) -> Option<&Worker> {
+        self.workers.get(&id)
+    }
+
+    pub(super) fn workers(&self) -> impl Iterator<Item = (Member, &Worker)> {
+        self.workers.iter().map(|(id, worker)| (*id, worker))
+    }
+
+    /// The slot, or control thread, with this connection.
+    pub(super) fn key_of(&self, peer: Peer) -> Option<SlotKey> {
+        self.peers.get(&peer).copied()
+    }
+
+    fn slot(&self, (worker, number): SlotKey) -> Option<&Thread> {
+        self.workers.get(&worker)?.threads.get(&number)
+    }
+
+    pub(super) fn peer_of(&self, slot: SlotKey) -> Option<Peer> {
+        self.slot(slot).map(|slot| slot.peer)
+    }
+
+    pub(super) fn hit_of(&self, slot: SlotKey) -> Option<HitKey> {
+        self.slot(slot)?.hit
+    }
+
+    /// The connections of all slots and control threads.
+    pub(super) fn peers(&self) -> impl Iterator<Item = Peer> {
+        self.workers.values().flat_map(Worker::peers)
+    }
+
+    /// The connections of all slots with this name. There are several if two workers have the same number.
+    pub(super) fn peers_named(&self, id: SlotId) -> impl Iterator<Item = Peer> {
+        let [first, last] = [0, u64::MAX].map(|incarnation| Member::new(id.worker, Incarnation(incarnation)));
+        let slots = self.workers.range(first..=last).flat_map(|(_, worker)| worker.slots());
+        let named = slots.filter(move |(number, _)| *number == id.number);
+        named.map(|(_, slot)| slot.peer)
+    }
+
+    /// Changes a worker, and updates its pool. Only this function may change the slots of a worker.
+    fn change<T>(&mut self, id: Member, change: impl FnOnce(&mut Worker) -> T) -> Option<T> {
+        #[cfg(test)]
+        CHANGES.set(CHANGES.get() + 1);
+        let worker = self.workers.get_mut(&id)?;
+        let (slots, busy) = worker.counts();
+        let result = change(worker);
+        if !self.pools.contains_key(&worker.pool) {
+            self.pools.insert(worker.pool.clone(), Pool::default());
+        }
+        let pool = self.pools.get_mut(&worker.pool)?;
+        let counts = worker.counts();
+        (pool.slots, pool.busy) = (pool.slots + counts.0 - slots, pool.busy + counts.1 - busy);
+        self.changes += u64::from(counts != (slots, busy));
+        if worker.has_failed() {
+            pool.failed.insert(id);
+        } else {
+            pool.failed.remove(&id);
+        }
+        let has_server = worker.server.0 == ServerState::Working;
+        let is_listed = has_server && !worker.is_draining && !worker.idle.is_empty();
+        let load = is_listed.then(|| worker.load());
+        let before = std::mem::replace(&mut worker.listed, load);
+        if before != load {
+            if let Some(before) = before {
+                pool.idle.remove(&(before, id));
+            }
+            pool.idle.extend(load.map(|load| (load, id)));
+        }
+        Some(result)
+    }
+
+    /// Counts the silence of all workers from now on (rule A3).
+    pub(super) fn restart_clocks(&mut self, now: Moment) {
+        for id in self.workers.keys().copied().collect::<Vec<_>>() {
+            self.change(id, |worker| {
+                (worker.last_message_at, worker.watched_since) = (now, now);
+            });
+        }
+    }
+
+    /// Stores when the loops of a worker turned last, and whether their handlers hang. The control thread is first,
+    /// then its slots follow.
+    pub(super) fn set_loops(&mut self, id: Member, loops: Vec<(Moment, bool)>) {
+        self.change(id, |worker| worker.loops = loops);
+    }
+
+    /// Adds a worker, a slot of it, or a new connection. Returns whether the worker is new.
+    pub(super) fn register(&mut self, now: Moment, from: Peer, register: &Register) -> bool {
+        let (id, number) = (register.member(), register.slot.number);
+        let is_new = !self.workers.contains_key(&id);
+        self.workers.entry(id).or_insert_with(|| Worker {
+            pool: register.pool.clone(),
+            pid: register.pid,
+            watched_since: now,
+            ..Worker::default()
+        });
+        let before = self.change(id, |worker| {
+            worker.last_message_at = now;
+            let before = (worker.is_draining, worker.server.0);
+            if number == 0 {
+                worker.server = (register.server, register.trouble.clone());
+                worker.work = register.work.as_deref().cloned();
+            }
+            worker.is_draining |= register.draining;
+            worker.votes |= register.votes;
+            let thread = worker.threads.entry(number).or_insert(Thread {
+                peer: from,
+                hit: None,
+                is_draining: false,
+                is_in_idle_list: false,
+            });
+            thread.is_draining = register.draining;
+            let peer = std::mem::replace(&mut thread.peer, from);
+            (before != (worker.is_draining, worker.server.0), peer)
+        });
+        if let Some((is_changed, peer)) = before {
+            self.changes += u64::from(is_new || is_changed);
+            self.peers.remove(&peer);
+        }
+        self.peers.insert(from, (id, number));
+        is_new
+    }
+
+    /// Gives the worker no new Hits. Returns its connections.
+    pub(super) fn drain(&mut self, id: Member) -> BTreeSet<Peer> {
+        self.changes += 1;
+        let peers = self.change(id, |worker| {
+            worker.is_draining = true;
+            worker.peers().collect()
+        });
+        peers.unwrap_or_default()
+    }
+
+    /// Removes a worker. Returns whether it was registered.
+    pub(super) fn remove_worker(&mut self, id: Member) -> bool {
+        let removed = self.change(id, |worker| {
+            worker.idle.clear();
+            worker.busy = 0;
+            std::mem::take(&mut worker.threads)
+        });
+        let Some(threads) = removed else { return false };
+        self.changes += 1;
+        for thread in threads.values() {
+            self.peers.remove(&thread.peer);
+        }
+        if let Some(worker) = self.workers.remove(&id)
+            && let Some(pool) = self.pools.get_mut(&worker.pool)
+        {
+            pool.failed.remove(&id);
+            if pool.slots == 0 && pool.idle.is_empty() && pool.failed.is_empty() {
+                self.pools.remove(&worker.pool);
+            }
+        }
+        true
+    }
+
+    pub(super) fn remove_slot(&mut self, slot: SlotKey) {
+        self.set_hit(slot, None);
+        let removed = self.change(slot.0, |worker| worker.threads.remove(&slot.1));
+        if let Some(removed) = removed.flatten() {
+            self.peers.remove(&removed.peer);
+        }
+    }
+
+    /// Sets the Hit of a slot, and changes the slot.
+    fn set_hit_and<T>(
+        &mut self,
+        (id, number): SlotKey,
+        hit: Option<HitKey>,
+        change: impl FnOnce(&mut Thread, &mut VecDeque<u32>) -> T,
+    ) -> Option<T> {
+        let changed = self.change(id, |worker| {
+            let slot = worker.threads.get_mut(&number)?;
+            let before = std::mem::replace(&mut slot.hit, hit);
+            worker.busy = worker.busy + u32::from(hit.is_some()) - u32::from(before.is_some());
+            Some(change(slot, &mut worker.idle))
+        });
+        changed.flatten()
+    }
+
+    fn set_hit(&mut self, slot: SlotKey, hit: Option<HitKey>) {
+        self.set_hit_and(slot, hit, |_, _| ());
+    }
+
+    pub(super) fn occupy(&mut self, slot: SlotKey, hit: HitKey) {
+        self.set_hit(slot, Some(hit));
+    }
+
+    /// Gives the slot no new Hits.
+    pub(super) fn set_draining(&mut self, slot: SlotKey) {
+        self.set_hit_and(slot, None, |slot, _| slot.is_draining = true);
+    }
+
+    /// Marks a slot as idle. Returns its pool.
+    pub(super) fn release(&mut self, key: SlotKey) -> Option<String> {
+        self.set_hit_and(key, None, |slot, idle| {
+            if !std::mem::replace(&mut slot.is_in_idle_list, true) {
+                idle.push_back(key.1);
+            }
+        })?;
+        Some(self.worker(key.0)?.pool.clone())
+    }
+
+    /// Takes an idle slot of the least busy worker of a pool. Workers that would not start a Hit at once are skipped.
+    pub(super) fn take_idle(&mut self, now: Moment, pool: &str, silence_max: Duration) -> Option<SlotKey> {
+        loop {
+            let (load, id) = self.pools.get(pool)?.idle.first().copied()?;
+            let taken = self.change(id, |worker| worker.take_idle(now, silence_max));
+            if let Some(number) = taken.flatten() {
+                return Some((id, number));
+            }
+            // The worker is listed again at its next sign of life.
+            if let (Some(pool), Some(worker)) = (self.pools.get_mut(pool), self.workers.get_mut(&id)) {
+                pool.idle.remove(&(worker.listed.take().unwrap_or(load), id));
+            }
+        }
+    }
+
+    /// Any slot of the pool, idle or not. Only for simulations that switch off a rule.
+    pub(super) fn any_slot(&self, pool: &str) -> Option<SlotKey> {
+        let (id, worker) = self.workers().find(|(_, worker)| worker.pool == pool)?;
+        Some((id, worker.slots().next()?.0))
+    }
+
+    /// The slots that serve a Hit.
+    pub(super) fn busy_slots(&self) -> impl Iterator<Item = SlotId> {
+        let busy = self.workers().filter(|(_, worker)| worker.busy > 0);
+        busy.flat_map(|(id, worker)| {
+            let serving = worker.slots().filter(|(_, slot)| slot.hit.is_some());
+            serving.map(move |(number, _)| SlotId::new(id.worker, number))
+        })
+    }
+
+    /// Number of slots in a pool, and how many of them serve a Hit. Workers whose server has failed do not count, so
+    /// that clients do not wait for them.
+    pub(super) fn count(&self, pool: &str) -> (u32, u32) {
+        self.pools.get(pool).map_or((0, 0), |pool| (pool.slots, pool.busy))
+    }
+
+    /// The problem of a worker in this pool whose server has failed; empty if there is none.
+    pub(super) fn trouble_of(&self, pool: &str) -> String {
+        let failed = self.pools.get(pool).and_then(|pool| pool.failed.first());
+        let worker = failed.and_then(|id| self.workers.get(id));
+        worker.map_or_else(String::new, |worker| worker.server.1.clone())
+    }
+
+    /// For each pool, the number of slots, and how many of them [`take_idle`](Self::take_idle) would take.
+    pub(super) fn pools(&self, now: Moment, silence_max: Duration) -> BTreeMap<String, (u32, u32)> {
+        let mut pools: BTreeMap<String, (u32, u32)> = BTreeMap::new();
+        for worker in self.workers.values() {
+            let free = worker.slots().filter(|(_, slot)| worker.may_serve(slot));
+            let idle = free.filter(|(number, _)| worker.is_responsive(now, *number, silence_max));
+            let pool = pools.entry(worker.pool.clone()).or_default();
+            *pool = (pool.0 + worker.slots_count(), pool.1 + idle.count() as u32);
+        }
+        pools
+    }
+
+    /// Describes up to `max` workers for PONG.
+    pub(super) fn describe(
+        &self,
+        now: Moment,
+        (silence_max, patience): (Duration, Duration),
+        max: usize,
+    ) -> Vec<PongWorker> {
+        let describe = |(id, worker): (&Member, &Worker)| PongWorker {
+            worker: id.worker,
+            pid: worker.pid,
+            pool: worker.pool.clone(),
+            slots: worker.slots_count(),
+            busy: worker.busy,
+            hung: worker.count_hung(now, patience),
+            silent_ms: milliseconds(now.since(worker.last_message_at)),
+            loop_stopped_ms: milliseconds(worker.loop_stopped_for(now, 0)),
+            draining: worker.is_draining,
+            silent: now.since(worker.last_message_at) >= silence_max,
+            expected: false,
+            server: worker.server.0,
+            trouble: worker.server.1.clone(),
+            work: worker.work.clone(),
+        };
+        self.workers.iter().take(max).map(describe).collect()
+    }
+
+    /// Workers with a Hit whose slot hangs.
+    pub(super) fn hung_workers(&self, now: Moment, patience: Duration) -> Vec<Member> {
+        let hung = self
+            .workers()
+            .filter(|(_, worker)| worker.count_hung(now, patience) > 0);
+        hung.map(|(id, _)| id).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,169 @@
+//! State that all parts of the broker's machine use, and the actions that they return.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::mesh::{Notice, Offers};
+use super::registry::{Registry, SlotKey, Worker};
+use crate::protocol::message::{AckPoint, Ask, Close, CloseReason, Message, Open, Placement, Probe, RefusalReason};
+use crate::protocol::{Attach, DirId, HitKey, Member, Moment, Peer, Term};
+use crate::state::LeaseRecord;
+
+/// Makes the choice of a broker independent of the choices that a client makes with the same key.
+const SPREAD_TURN: usize = 1000;
+
+/// The properties of a broker. Only the name of the host can change.
+#[derive(Clone, Debug)]
+pub struct Config {
+    /// Name of the host.
+    pub host: String,
+    /// The broker's process id.
+    pub pid: u32,
+    /// The broker's term.
+    pub term: Term,
+    /// Id of the runtime directory.
+    pub dir: DirId,
+    /// Period of heartbeats.
+    pub interval: Duration,
+    /// How many heartbeats a process may miss.
+    pub liveness: u32,
+    /// How long an answer may be overdue before a process counts as hung.
+    pub patience: Duration,
+    /// Whether a worker has started this broker. It then exits when it is unused.
+    pub started_by_worker: bool,
+}
+
+impl Config {
+    /// The silence limit: how long a process may go without a heartbeat.
+    pub(super) fn silence_max(&self) -> Duration {
+        self.interval * self.liveness
+    }
+}
+
+/// An action for the broker's loop.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Send this message.
+    Send(Peer, Message),
+    /// Send this message to another host's broker, on the connection that this broker made.
+    SendToHost(String, Message),
+    /// Log this event of another host.
+    Log(String, Notice),
+    /// Watch the process with this number and start time. When it ends, the worker has died.
+    Watch(Member, (u32, u64)),
+    /// Stop watching the worker's process.
+    Unwatch(Member),
+    /// Write this lease into the state file, before the next actions (rule L16).
+    Record(LeaseRecord),
+}
+
+/// State that several parts read, and the actions for the current event.
+#[derive(Clone, Debug)]
+pub(super) struct Shared {
+    /// When the current event happened.
+    pub(super) now: Moment,
+    pub(super) started_at: Moment,
+    pub(super) config: Config,
+    pub(super) registry: Registry,
+    pub(super) offers: Offers,
+    pub(super) actions: Vec<Action>,
+}
+
+impl Shared {
+    pub(super) fn send(&mut self, to: Peer, message: Message) {
+        self.actions.push(Action::Send(to, message));
+    }
+
+    pub(super) fn log(&mut self, host: &str, notice: Option<Notice>) {
+        let log = notice.map(|notice| Action::Log(host.to_owned(), notice));
+        self.actions.extend(log);
+    }
+
+    /// Refuses an OPEN, and names other hosts that serve the pool.
+    pub(super) fn refuse(&mut self, client: Peer, open: &Open, reason: RefusalReason) {
+        let placement = Placement {
+            hit: open.hit,
+            attempt: open.attempt,
+            refusal: Some(reason),
+            hints: self.offers.hints(&open.pool),
+            trouble: if reason == RefusalReason::NoWorker {
+                self.registry.trouble_of(&open.pool)
+            } else {
+                String::new()
+            },
+            ..Placement::default()
+        };
+        self.send(client, Message::Placement(placement));
+    }
+
+    /// Tells a slot to end a Hit. The client learns the reason; empty: it is gone.
+    pub(super) fn abandon(&mut self, slot: SlotKey, hit: HitKey, attach: Attach, why: String) {
+        if let Some(peer) = self.registry.peer_of(slot) {
+            let close = Close {
+                hit,
+                attach,
+                reason: CloseReason::Abandoned,
+                ack: AckPoint::default(),
+                note: why,
+            };
+            self.send(peer, Message::Close(close));
+        }
+    }
+
+    /// Whether a client that may use any host should ask another one than this. The choice is random, in proportion to the
+    /// idle slots.
+    pub(super) fn prefers_other_host(&self, open: &Open) -> bool {
+        let (slots, busy) = self.registry.count(&open.pool);
+        let (here, others) = (u64::from(slots - busy), self.offers.idle(&open.pool));
+        others > 0 && open.hit.choose(SPREAD_TURN, here + others) >= here
+    }
+
+    pub(super) fn take_idle(&mut self, pool: &str) -> Option<SlotKey> {
+        self.registry.take_idle(self.now, pool, self.config.silence_max())
+    }
+
+    /// Forwards a question to a slot, with the return path to its sender. If there is no such slot, the question is
+    /// dropped.
+    pub(super) fn forward_probe(&mut self, from: Peer, probe: &Probe) {
+        for slot in self.registry.peers_named(probe.slot) {
+            let path = from.to_path();
+            let probe = Message::Probe(Probe { path, ..*probe });
+            self.actions.push(Action::Send(slot, probe));
+        }
+    }
+
+    /// Forwards the request of a broadcast to its workers. Missing workers are skipped: CHECK tells the issuer what
+    /// happened to them.
+    pub(super) fn forward_ask(&mut self, from: Peer, ask: &Ask) {
+        for member in ask.members.iter().collect::<BTreeSet<_>>() {
+            let worker = self.registry.worker(*member);
+            if let Some(control) = worker.and_then(Worker::control) {
+                let ask = Ask {
+                    path: from.to_path(),
+                    members: vec![*member],
+                    body: ask.body.clone(),
+                    ..*ask
+                };
+                self.send(control, Message::Ask(ask));
+            }
+        }
+    }
+
+    /// Forwards the answer of a worker or slot to the process that has asked.
+    pub(super) fn forward_reply(&mut self, from: Peer, mut message: Message) {
+        let Some((worker, number)) = self.registry.key_of(from) else {
+            return;
+        };
+        let path = match &mut message {
+            // A slot may only report its own state.
+            Message::State(state) if (state.slot.worker, state.slot.number) == (worker.worker, number) => {
+                &mut state.path
+            }
+            Message::Answer(answer) => &mut answer.path,
+            _ => return,
+        };
+        if let Some(to) = Peer::from_path(&std::mem::take(path)) {
+            self.send(to, message);
+        }
+    }
+}

@@ -1,0 +1,307 @@
+//! Reads and writes the frames of plain sockets. Pure. docs/sockets.md describes them.
+
+use std::cmp::Ordering;
+
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+
+use crate::Exit;
+use crate::protocol::limits::{SOCKET_FRAME_BYTES_MAX, SOCKET_TEXT_BYTES_MAX};
+use crate::protocol::message::Progress;
+
+/// Bytes before the payload: the type and the length.
+pub const HEAD_BYTES: usize = 5;
+
+/// `D`.
+pub const BODY: u8 = b'D';
+/// `E`.
+pub const LAST: u8 = b'E';
+const CANCEL: u8 = b'C';
+/// `F`.
+pub const FAILED: u8 = b'F';
+const PROGRESS: u8 = b'P';
+/// The type of the first frame of a connection, if it has options: one `key=value` on each line. The listener reads this
+/// frame (`client/listen/greeting.rs`).
+pub const OPTIONS: u8 = b'H';
+const KEY: u8 = b'K';
+/// `X`.
+pub const OVER: u8 = b'X';
+/// The type of a frame that only files have (`record.rs`): a part of the body is missing here.
+pub const CUT: u8 = b'T';
+/// The type of two frames between a worker and `zhit.h`: an offer to lend a connection, and its return.
+const LENT: u8 = b'L';
+
+/// A frame, or a piece of one with a body.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Frame {
+    /// `D`, `E`: bytes of the body.
+    Body {
+        /// The bytes.
+        bytes: Bytes,
+        /// Whether the body ends with them.
+        last: bool,
+    },
+    /// `C`: cancel the request with this number.
+    Cancel(u64),
+    /// `F`: the request has failed.
+    Failed {
+        /// The handler's code.
+        code: u32,
+        /// Why, for people.
+        text: String,
+    },
+    /// `P`: the progress of the request.
+    Progress(Progress),
+    /// `K`: the name of the Hit, by which a later connection can continue it.
+    Key(String),
+    /// `X`: the Hit is over.
+    Over(Over),
+    /// `L`: the server returns a lent connection: its phase in one byte, and the bytes that the server has not used.
+    Returned(Bytes),
+}
+
+/// The end of a Hit, for its client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Over {
+    /// The exit code of `zhit client` in the same case.
+    pub code: u32,
+    /// The last request that was answered; 0: none.
+    pub answered: u64,
+    /// The last request that may have run; 0: none.
+    pub maybe: u64,
+    /// Why, for people.
+    pub text: String,
+}
+
+impl Over {
+    /// The end of a Hit without a request that ran.
+    pub fn new(exit: Exit, text: impl Into<String>) -> Self {
+        Self {
+            code: exit.code().into(),
+            answered: 0,
+            maybe: 0,
+            text: text.into(),
+        }
+    }
+}
+
+/// Reads frames from pieces of any size.
+#[derive(Debug)]
+pub struct Decoder(State);
+
+#[derive(Debug)]
+enum State {
+    /// In the five bytes before a payload.
+    Head([u8; HEAD_BYTES], usize),
+    /// In a body, or in a frame of an unknown type. `left` bytes are missing.
+    Passing { kind: u8, left: usize },
+    /// In a payload that must be complete before it is read.
+    Whole { kind: u8, length: usize, payload: BytesMut },
+}
+
+impl Default for Decoder {
+    fn default() -> Self {
+        Self(State::Head([0; HEAD_BYTES], 0))
+    }
+}
+
+impl Decoder {
+    /// Whether the last frame is complete, and no other has begun.
+    pub const fn is_between_frames(&self) -> bool {
+        matches!(self.0, State::Head(_, 0))
+    }
+
+    /// Takes the next frame, or a piece of a body, from `input`; `None`: it needs more bytes. Skips frames of unknown types.
+    ///
+    /// # Errors
+    /// Why the bytes are not a frame. The bytes after them cannot be read either.
+    pub fn next(&mut self, input: &mut Bytes) -> Result<Option<Frame>, String> {
+        loop {
+            match &mut self.0 {
+                State::Head(head, filled) => {
+                    let count = input.len().min(HEAD_BYTES - *filled);
+                    input.copy_to_slice(&mut head[*filled..*filled + count]);
+                    *filled += count;
+                    if *filled < HEAD_BYTES {
+                        return Ok(None);
+                    }
+                    let [kind, length @ ..] = *head;
+                    self.0 = begin(kind, u32::from_be_bytes(length))?;
+                }
+                State::Passing { kind, left } => {
+                    let bytes = input.split_to(input.len().min(*left));
+                    *left -= bytes.len();
+                    let (is_over, is_body) = (*left == 0, matches!(*kind, BODY | LAST));
+                    let last = is_over && *kind == LAST;
+                    if is_over {
+                        *self = Self::default();
+                    }
+                    if last || (is_body && !bytes.is_empty()) {
+                        return Ok(Some(Frame::Body { bytes, last }));
+                    }
+                    if !is_over {
+                        return Ok(None);
+                    }
+                }
+                State::Whole { kind, length, payload } => {
+                    payload.put(input.split_to(input.len().min(*length - payload.len())));
+                    if payload.len() < *length {
+                        return Ok(None);
+                    }
+                    let frame = whole(*kind, payload)?;
+                    *self = Self::default();
+                    return Ok(Some(frame));
+                }
+            }
+        }
+    }
+}
+
+fn begin(kind: u8, length: u32) -> Result<State, String> {
+    let max = match kind {
+        BODY | LAST => SOCKET_FRAME_BYTES_MAX,
+        _ => SOCKET_TEXT_BYTES_MAX,
+    };
+    if length > max {
+        let kind = char::from(kind);
+        return Err(format!(
+            "a frame {kind:?} claims {length} bytes, at most {max} are allowed"
+        ));
+    }
+    let length = length as usize;
+    Ok(match kind {
+        CANCEL | FAILED | PROGRESS | KEY | OVER | LENT => State::Whole {
+            kind,
+            length,
+            payload: BytesMut::new(),
+        },
+        _ => State::Passing { kind, left: length },
+    })
+}
+
+/// Whether these bytes are a whole request in a single frame. Options may stand before it.
+pub fn is_one_request(bytes: &[u8]) -> bool {
+    let mut rest = Bytes::copy_from_slice(bytes);
+    let first = Decoder::default().next(&mut rest);
+    matches!(first, Ok(Some(Frame::Body { last: true, .. }))) && rest.is_empty()
+}
+
+/// Compares `count` bytes with one request. `Less`: they are its beginning. `Greater`: something follows it, or they are something else.
+/// `first` has only the first of these bytes. If the end of the request is not visible there, the request may be complete.
+pub fn compare_with_request(first: &[u8], count: usize) -> Ordering {
+    let mut end = 0;
+    while let Some(&kind) = first.get(end) {
+        let Some(length) = first[end + 1..].first_chunk().map(|length| u32::from_be_bytes(*length)) else {
+            break;
+        };
+        if !matches!(kind, BODY | LAST) || begin(kind, length).is_err() {
+            return Ordering::Greater;
+        }
+        end += HEAD_BYTES + length as usize;
+        if kind == LAST {
+            return count.cmp(&end);
+        }
+    }
+    if count < end + HEAD_BYTES {
+        Ordering::Less
+    } else {
+        Ordering::Equal
+    }
+}
+
+/// Reads the payload of a frame `C`, `F`, `P`, `K` or `X`.
+pub fn whole(kind: u8, payload: &[u8]) -> Result<Frame, String> {
+    let mut rest = payload;
+    let short = |_| {
+        let (kind, length) = (char::from(kind), payload.len());
+        format!("a frame {kind:?} has {length} bytes, too few for its numbers")
+    };
+    let text = |rest: &[u8]| String::from_utf8_lossy(rest).into_owned();
+    Ok(match kind {
+        CANCEL => Frame::Cancel(rest.try_get_u64().map_err(short)?),
+        FAILED => Frame::Failed {
+            code: rest.try_get_u32().map_err(short)?,
+            text: text(rest),
+        },
+        PROGRESS => Frame::Progress(Progress {
+            done: rest.try_get_u64().map_err(short)?,
+            total: rest.try_get_u64().map_err(short)?,
+            note: text(rest),
+        }),
+        KEY => Frame::Key(text(rest)),
+        LENT => Frame::Returned(Bytes::copy_from_slice(payload)),
+        _ => Frame::Over(Over {
+            code: rest.try_get_u32().map_err(short)?,
+            answered: rest.try_get_u64().map_err(short)?,
+            maybe: rest.try_get_u64().map_err(short)?,
+            text: text(rest),
+        }),
+    })
+}
+
+/// The bytes before `length` bytes of a body.
+///
+/// # Panics
+/// If a frame cannot have so many bytes.
+pub fn head_of_body(length: usize, last: bool) -> Bytes {
+    assert!(length <= SOCKET_FRAME_BYTES_MAX as usize, "{length} bytes for a frame");
+    let mut head = BytesMut::with_capacity(HEAD_BYTES);
+    head.put_u8(if last { LAST } else { BODY });
+    head.put_u32(length as u32);
+    head.freeze()
+}
+
+/// `C`.
+pub fn cancel(request: u64) -> Bytes {
+    frame(CANCEL, &request.to_be_bytes(), "")
+}
+
+/// `H`.
+pub fn options(text: &str) -> Bytes {
+    frame(OPTIONS, &[], text)
+}
+
+/// `F`.
+pub fn failed(code: u32, text: &str) -> Bytes {
+    frame(FAILED, &code.to_be_bytes(), text)
+}
+
+/// `P`.
+pub fn progress(progress: &Progress) -> Bytes {
+    let numbers = [progress.done.to_be_bytes(), progress.total.to_be_bytes()];
+    frame(PROGRESS, numbers.as_flattened(), &progress.note)
+}
+
+/// `T`: this many bytes of the body are missing here; 0: the rest of the Hit is missing.
+pub fn cut(missing: u64) -> Bytes {
+    frame(CUT, &missing.to_be_bytes(), "")
+}
+
+/// `L`: offers to lend a connection. `word` is the state of the slot in the shared memory.
+pub fn lent(slot: u32, word: u64) -> Bytes {
+    frame(LENT, &[&slot.to_be_bytes()[..], &word.to_be_bytes()].concat(), "")
+}
+
+/// `K`.
+pub fn key(name: &str) -> Bytes {
+    frame(KEY, &[], name)
+}
+
+/// `X`.
+pub fn over(over: &Over) -> Bytes {
+    let mut numbers = over.code.to_be_bytes().to_vec();
+    numbers.extend(over.answered.to_be_bytes());
+    numbers.extend(over.maybe.to_be_bytes());
+    frame(OVER, &numbers, &over.text)
+}
+
+/// A complete frame. Cuts a text that is too long at the boundary of a character.
+fn frame(kind: u8, numbers: &[u8], text: &str) -> Bytes {
+    let room = SOCKET_TEXT_BYTES_MAX as usize - numbers.len();
+    let text = &text[..text.floor_char_boundary(room)];
+    let length = (numbers.len() + text.len()) as u32;
+    let parts = [&[kind][..], &length.to_be_bytes(), numbers, text.as_bytes()];
+    parts.concat().into()
+}
+
+#[cfg(test)]
+mod tests;

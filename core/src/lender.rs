@@ -1,0 +1,405 @@
+//! Decides when a slot takes a lent connection back. Pure.
+//!
+//! The server's thread and the slot share a [`Word`]. Each changes it only if the other one has not done so meanwhile. The
+//! thread moves from `Offered` to `Idle`, and for each request to `Read`, `Run`, `Write` and `Idle`. If something unusual
+//! happens, one side ends the loan:
+//!
+//! | phase | the slot takes the connection | then the Hit |
+//! |---|---|---|
+//! | `Offered`, `Run` | `Back` | goes on through the worker |
+//! | `Idle`, `Read`, `Write` | `Over`, because the thread may have read bytes, or written some | ends |
+//!
+//! The thread can give the connection back in each phase (`Given`): then it returns the bytes that it has not used. At the
+//! end of the client's requests, it sets `Over` itself.
+
+use std::time::Duration;
+
+use crate::protocol::Moment;
+
+/// The slot looks at least this often.
+pub const LOOK_EVERY: Duration = Duration::from_millis(250);
+
+/// After a deadline, a thread has this long to write a frame, or to return the bytes that it has not used. Meanwhile, the slot
+/// looks often, because a busy thread is seldom in another phase.
+const WRITE_MAX: Duration = Duration::from_millis(100);
+const LOOK_AGAIN: Duration = Duration::from_millis(1);
+
+const PHASE_BITS: u32 = 3;
+const REQUEST_BITS: u32 = 37;
+const REQUEST_MAX: u64 = (1 << REQUEST_BITS) - 1;
+const HIT_MAX: u64 = u64::MAX >> (PHASE_BITS + REQUEST_BITS);
+
+/// Who may use the connection, and for what. `zhit.h` has the same numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Phase {
+    /// Nobody serves it any more.
+    Over,
+    /// The thread may take it.
+    Offered,
+    /// The thread reads. The request is answered; 0: there was none.
+    Idle,
+    /// The thread reads the rest of the request.
+    Read,
+    /// The request is complete, and the thread does not use the connection.
+    Run,
+    /// The thread writes a frame of the reply.
+    Write,
+    /// The slot has taken it back.
+    Back,
+    /// The thread has given it back.
+    Given,
+}
+
+/// The state of a loan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Word {
+    /// Number of the loan, so that the thread of an earlier one cannot change this one.
+    pub loan: u64,
+    /// The request.
+    pub request: u64,
+    /// The phase.
+    pub phase: Phase,
+}
+
+impl Word {
+    /// The offer with this number.
+    pub const fn offer(loan: u64) -> Self {
+        Self {
+            loan: loan & HIT_MAX,
+            request: 0,
+            phase: Phase::Offered,
+        }
+    }
+
+    /// The word in another phase.
+    pub const fn with(self, phase: Phase) -> Self {
+        Self { phase, ..self }
+    }
+
+    /// The requests so far, for a Hit that goes on.
+    fn progress(self) -> End {
+        let begun = match self.phase {
+            Phase::Over | Phase::Offered | Phase::Idle => None,
+            Phase::Read | Phase::Given => Some(false),
+            Phase::Run | Phase::Write | Phase::Back => Some(true),
+        };
+        End {
+            answered: self.request.saturating_sub(begun.is_some().into()),
+            begun,
+            next: Next::GoesOn,
+        }
+    }
+}
+
+impl From<u64> for Word {
+    fn from(word: u64) -> Self {
+        use Phase::{Back, Given, Idle, Offered, Over, Read, Run, Write};
+        let phases = [Over, Offered, Idle, Read, Run, Write, Back, Given];
+        Self {
+            loan: word >> (PHASE_BITS + REQUEST_BITS),
+            request: (word >> PHASE_BITS) & REQUEST_MAX,
+            phase: phases[(word % phases.len() as u64) as usize],
+        }
+    }
+}
+
+impl From<Word> for u64 {
+    fn from(word: Word) -> Self {
+        (word.loan << REQUEST_BITS | word.request) << PHASE_BITS | word.phase as Self
+    }
+}
+
+/// Why the slot ends a loan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// The thread has closed its connection to the worker, or has died.
+    LineEnded,
+    /// The client has closed its connection.
+    ClientLeft,
+    /// A deadline has passed.
+    Late,
+    /// The client has sent no request for too long.
+    Idle,
+    /// Only the worker can go on with the Hit, or the worker needs it. Or the thread has not taken the offer, and the deadline is near.
+    Recall,
+    /// The server has written nonsense into the shared memory. Then any request may have run.
+    Damage,
+}
+
+/// The end of a loan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct End {
+    /// The last request that was answered. The client may have one reply more.
+    pub answered: u64,
+    /// The request after it, if it has begun, and whether the thread has all of it.
+    pub begun: Option<bool>,
+    /// What happens to the Hit.
+    pub next: Next,
+}
+
+/// What happens to a Hit after its loan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Next {
+    /// Its requests and replies pass the worker.
+    GoesOn,
+    /// The request has passed its deadline, and then the Hit is lost.
+    Fails,
+    /// It is lost.
+    Lost,
+    /// Its client has finished.
+    Done,
+}
+
+/// How the slot ends a loan for this reason: the next phase of the word, and what follows if nobody has changed the word
+/// meanwhile.
+pub fn end(word: Word, cause: Cause) -> (Phase, End) {
+    let next = match (word.phase, cause) {
+        (Phase::Over, _) | (_, Cause::ClientLeft) => Next::Done,
+        (Phase::Offered, _) | (Phase::Run, Cause::Late | Cause::Idle | Cause::Recall) => Next::GoesOn,
+        (Phase::Read, Cause::Late) => Next::Fails,
+        _ => Next::Lost,
+    };
+    let taken = if next == Next::GoesOn { Phase::Back } else { Phase::Over };
+    (
+        taken,
+        End {
+            next,
+            ..word.progress()
+        },
+    )
+}
+
+/// The end of a loan whose thread has given the connection back in this phase.
+pub fn given(word: Word, phase: Phase) -> End {
+    word.with(phase).progress()
+}
+
+/// What the slot sees at a look.
+#[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
+pub struct View {
+    /// The word.
+    pub word: Word,
+    /// When the current request began, and the last one ended, as the server says.
+    pub times: (Moment, Moment),
+    /// Numbers that grow while the thread reads this request, and while it writes the reply or reports progress. `Offered`: the first one
+    /// counts the bytes that wait for the thread.
+    pub moved: (u64, u64),
+    /// Whether the line has ended.
+    pub has_line_ended: bool,
+    /// Whether the client has closed its connection.
+    pub has_client_left: bool,
+    /// Whether bytes of the client are unread. Between two requests also if the server's process is stopped, because it may
+    /// have read some.
+    pub has_unread: bool,
+    /// Whether only the worker can go on: the client has sent something after its request, or a debugger holds the server during a
+    /// call.
+    pub needs_worker: bool,
+    /// `Offered`: whether the client must send the rest of its first request, or all of it.
+    pub is_incomplete: bool,
+}
+
+/// The slot's side of a loan.
+#[derive(Clone, Debug)]
+pub struct Lender {
+    word: Word,
+    /// When the request of this word began or ended.
+    since: Moment,
+    moved: (u64, u64),
+    /// When bytes of a request or reply have last moved, or waited for the thread.
+    active_at: Moment,
+    /// When the server has last sent something, if that was not reported yet.
+    output_at: Option<Moment>,
+    /// Since when the thread should have read something, or have written it after a deadline. `Offered`: since when the client has
+    /// waited with its first request.
+    stuck_since: Option<Moment>,
+    /// When the client has closed its connection.
+    left_at: Option<Moment>,
+    looked_at: Moment,
+    /// Whether the last look judged nobody.
+    has_paused: bool,
+    /// The limits for a request, and for the time between two requests.
+    timeout: Option<Duration>,
+    idle_max: Option<Duration>,
+}
+
+impl Lender {
+    /// The loan of this offer.
+    pub const fn new(now: Moment, offer: Word, timeout: Option<Duration>, idle_max: Option<Duration>) -> Self {
+        Self {
+            word: offer,
+            since: now,
+            moved: (0, 0),
+            active_at: now,
+            output_at: None,
+            stuck_since: None,
+            left_at: None,
+            looked_at: now,
+            has_paused: false,
+            timeout,
+            idle_max,
+        }
+    }
+
+    /// The client's first request, of so many bytes, has arrived before the offer.
+    pub const fn on_first_request(&mut self, bytes: usize) {
+        (self.moved, self.stuck_since) = ((bytes as u64, 0), Some(self.looked_at));
+    }
+
+    /// When the server has last sent something, if it has done so since the last call.
+    pub const fn take_output(&mut self) -> Option<Moment> {
+        self.output_at.take()
+    }
+
+    /// Whether requests have a deadline.
+    pub const fn has_timeout(&self) -> bool {
+        self.timeout.is_some()
+    }
+
+    /// Whether a deadline that began at this time has passed.
+    pub fn is_late(&self, now: Moment, began_at: Moment) -> bool {
+        self.timeout.is_some_and(|timeout| now.since(began_at) >= timeout)
+    }
+
+    /// When the client has sent a request that the thread does not read, according to at least two looks.
+    pub fn stuck_since(&self) -> Option<Moment> {
+        self.stuck_since
+            .filter(|at| self.word.phase <= Phase::Idle && *at < self.looked_at)
+    }
+
+    /// When the client has sent its first request, if the thread has not taken the offer.
+    pub fn asked_at(&self) -> Option<Moment> {
+        self.stuck_since.filter(|_| self.word.phase == Phase::Offered)
+    }
+
+    /// When bytes have last moved.
+    pub const fn active_at(&self) -> Moment {
+        self.active_at
+    }
+
+    /// The requests at the last look.
+    pub fn progress(&self) -> End {
+        self.word.progress()
+    }
+
+    /// When the current request began, or the last one ended.
+    pub const fn since(&self) -> Moment {
+        self.since
+    }
+
+    /// Whether this word can follow the last one. A faulty server can write anything into the memory.
+    pub fn is_possible(&self, word: Word) -> bool {
+        let is_old = word.phase == Phase::Back
+            || (word.phase == Phase::Offered && (self.word.phase != Phase::Offered || word.request > 0));
+        word.loan == self.word.loan && word.request >= self.word.request && !is_old
+    }
+
+    /// Notes the current word. Returns whether a request has begun or ended since the last one.
+    pub fn follow(&mut self, now: Moment, word: Word, times: (Moment, Moment)) -> bool {
+        let state = |word: Word| {
+            let End { answered, begun, .. } = word.progress();
+            (answered, begun.is_some())
+        };
+        let (before, after) = (state(std::mem::replace(&mut self.word, word)), state(word));
+        if before != after {
+            let (began, ended) = times;
+            let time = if after.1 { began } else { ended };
+            (self.since, self.stuck_since) = (time.clamp(self.looked_at, now), None);
+            self.active_at = self.since;
+        }
+        before != after
+    }
+
+    /// Looks at the loan. Returns why the slot must end it.
+    pub fn look(&mut self, now: Moment, view: &View) -> Option<Cause> {
+        let (word, last_look) = (view.word, self.looked_at);
+        // After a pause, this process looks again before it judges others.
+        self.has_paused = !self.has_paused && now.since(last_look) > self.look_every() * 2;
+        let moved = std::mem::replace(&mut self.moved, view.moved);
+        let before = self.word.progress();
+        let waits = view.has_unread && !view.is_incomplete;
+        if !self.follow(now, word, view.times) && (view.moved != moved || waits) {
+            self.active_at = now;
+        }
+        self.looked_at = now;
+        if word.progress().answered > before.answered {
+            self.output_at = Some(self.since);
+        } else if view.moved.1 > moved.1 {
+            self.output_at = Some(now);
+        }
+        if view.has_line_ended {
+            // A client that has left before the server ended has lost nothing.
+            let cause = if view.has_client_left {
+                Cause::ClientLeft
+            } else {
+                Cause::LineEnded
+            };
+            return Some(cause);
+        }
+        if view.has_client_left || word.phase == Phase::Over {
+            // The thread notices this, too, and then ends the line.
+            let left_at = *self.left_at.get_or_insert(now);
+            return (now.since(left_at) >= LOOK_EVERY).then_some(Cause::ClientLeft);
+        }
+        if self.has_paused {
+            return None;
+        }
+        let passed = |since: Moment, limit: Option<Duration>| limit.is_some_and(|limit| now.since(since) >= limit);
+        if word.phase == Phase::Offered && view.has_unread {
+            // While the server prepares itself, the request stays in the client's connection, and can still move to another server.
+            self.stuck_since.get_or_insert(now);
+        }
+        // Only the worker can end the request at its deadline. It must read the whole request before, or the Hit would end, too.
+        let is_late_soon = |at| self.is_late(now + self.look_every(), at);
+        let needs_worker = view.needs_worker || self.asked_at().is_some_and(is_late_soon);
+        match word.phase {
+            Phase::Offered | Phase::Run if needs_worker => Some(Cause::Recall),
+            Phase::Idle if view.has_unread && moved == view.moved => {
+                let since = *self.stuck_since.get_or_insert(now);
+                passed(since, self.timeout).then_some(Cause::Late)
+            }
+            Phase::Idle => {
+                self.stuck_since = None;
+                passed(self.active_at, self.idle_max).then_some(Cause::Idle)
+            }
+            Phase::Read | Phase::Run if passed(self.since, self.timeout) => Some(Cause::Late),
+            Phase::Offered | Phase::Read => passed(self.active_at, self.idle_max).then_some(Cause::Idle),
+            // The thread needs microseconds for a frame, unless its process is stopped.
+            Phase::Write | Phase::Given if passed(self.since, self.timeout) && moved == view.moved => {
+                let since = *self.stuck_since.get_or_insert(now);
+                (now.since(since) >= WRITE_MAX).then_some(Cause::Late)
+            }
+            Phase::Write | Phase::Given => {
+                self.stuck_since = None;
+                None
+            }
+            Phase::Run | Phase::Over | Phase::Back => None,
+        }
+    }
+
+    fn look_every(&self) -> Duration {
+        self.timeout.map_or(LOOK_EVERY, |timeout| LOOK_EVERY.min(timeout / 2))
+    }
+
+    /// When to look again at the latest.
+    pub fn next_look(&self) -> Moment {
+        let is_asked = self.word.progress().begun.is_some();
+        let is_writing = matches!(self.word.phase, Phase::Write | Phase::Given);
+        let is_stuck = |since| self.looked_at.since(since) >= WRITE_MAX;
+        if is_writing && self.is_late(self.looked_at, self.since) && !self.stuck_since.is_some_and(is_stuck) {
+            return self.looked_at + LOOK_AGAIN;
+        }
+        let late_at = self.timeout.filter(|_| is_asked).map(|limit| self.since + limit);
+        let idle_at = self.idle_max.map(|limit| self.active_at + limit);
+        let due = [late_at, idle_at]
+            .into_iter()
+            .flatten()
+            .filter(|due| *due > self.looked_at);
+        due.chain([self.looked_at + self.look_every()])
+            .min()
+            .unwrap_or(self.looked_at)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,25 @@
+//! The decisions of zhit: its protocol and its state machines.
+//!
+//! A machine gets the time and an event, and returns actions. Nothing here reads a clock, a file or a socket, so tests and simulators run
+//! the same code as the program. Each module uses only modules below it in this list (`tests/repository/modules.rs`).
+
+pub mod broadcast;
+pub mod broker;
+pub mod fleet;
+pub mod leadership;
+pub mod slot;
+
+pub mod lender;
+pub mod session;
+
+pub mod frame;
+pub mod permissions;
+pub mod state;
+
+mod exit;
+pub mod key;
+pub mod protocol;
+
+pub mod text;
+
+pub use exit::Exit;

@@ -1,0 +1,36 @@
+//! The protocol: all messages, the streams of a Hit, and all limits. Every other module uses it.
+//!
+//! This module is pure: it reads no clock, file or socket. Time comes in as a [`Moment`], and bytes as
+//! [`bytes::Bytes`]. Invalid input from a peer returns an error, and never causes a panic.
+//!
+//! Start with the table in [`message`], then read [`stream`]. `docs/how-it-works.md` explains the rules that comments
+//! cite by number, such as O4. With [`mutation`], tests switch off one rule at a time.
+
+#![cfg_attr(not(test), deny(clippy::indexing_slicing))]
+
+mod broadcast;
+mod codec;
+mod fields;
+pub mod frame;
+mod hit;
+pub mod ids;
+mod leasing;
+pub mod limits;
+pub mod mesh;
+pub mod message;
+pub mod mutation;
+mod pace;
+mod ping;
+mod registration;
+pub mod route;
+pub mod status;
+pub mod stream;
+#[cfg(test)]
+pub(crate) mod tables;
+pub mod time;
+
+pub use ids::{Attach, Attempt, DirId, HitId, HitKey, Incarnation, Member, Peer, SlotId, Term, WorkerId};
+pub use message::Message;
+pub use route::SocketFraming;
+pub use status::Status;
+pub use time::{Moment, Timing};

@@ -1,0 +1,157 @@
+//! The head: 32 bytes at the start of every message. They are all that a broker needs to route it.
+//!
+//! ```text
+//! offset size field
+//!      0    2 magic      "ZH"
+//!      2    1 version    2
+//!      3    1 command    see Command
+//!      4    1 direction  1: from client to slot, 0: any other
+//!      5    3 reserved   zero; readers ignore them
+//!      8   16 hit        key of the Hit, or zero
+//!     24    4 attach     attach number (rule O8), or zero
+//!     28    4 attempt    attempt of an OPEN and of its answers (rule O1), or zero
+//! ```
+//!
+//! Numbers are in network byte order. Behind the head, the header frame has the other fields (`codec.rs`) and a short
+//! body. A longer body is a second frame.
+
+use bytes::Bytes;
+
+use super::ids::{Attach, Attempt, HitKey};
+use super::limits::{FRAME_BYTES_MAX, PROTOCOL_VERSION};
+use super::message::Direction;
+
+pub use super::message::Command;
+
+/// Length of the head.
+pub const HEAD_BYTES: usize = 32;
+
+/// The first two bytes of every message.
+pub const MAGIC: [u8; 2] = *b"ZH";
+
+/// Why a frame cannot be read.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "the error messages describe the variants")]
+pub enum FrameError {
+    #[error("the message has only {0} bytes")]
+    Short(usize),
+    #[error("the frame of {0} bytes is too long")]
+    TooLarge(usize),
+    #[error("the message begins with {0:02x?}, not with ZH")]
+    Magic([u8; 2]),
+    #[error("protocol version {0}; this release has version {PROTOCOL_VERSION}")]
+    Version(u8),
+    /// A newer release may know this command.
+    #[error("unknown command {0:#04x}")]
+    UnknownCommand(u8),
+    /// The command, and what is wrong with the fields or the body.
+    #[error("{0:?}: {1}")]
+    Bad(Command, String),
+}
+
+impl Command {
+    /// Whether the message belongs to an open Hit. A broker forwards it by its head alone, even if the command is
+    /// unknown.
+    pub const fn is_routed(self) -> bool {
+        matches!(self.number(), 0x30..0x40)
+    }
+
+    /// Returns an error if this release does not know the command.
+    pub const fn known(self) -> Result<Self, FrameError> {
+        match self {
+            Self::Unknown(number) => Err(FrameError::UnknownCommand(number)),
+            _ => Ok(self),
+        }
+    }
+}
+
+/// The head of a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Head {
+    /// The kind of the message.
+    pub command: Command,
+    /// The direction, if the message belongs to an open Hit.
+    pub direction: Direction,
+    /// Key of the Hit, or zero.
+    pub hit: HitKey,
+    /// Attach number, or zero.
+    pub attach: Attach,
+    /// Attempt, or zero.
+    pub attempt: Attempt,
+}
+
+impl Head {
+    /// A head without a Hit.
+    pub(super) fn new(command: Command) -> Self {
+        let direction = match command {
+            Command::Attach | Command::KeepAlive | Command::Close => Direction::ToSlot,
+            _ => Direction::ToClient,
+        };
+        Self {
+            command,
+            direction,
+            hit: HitKey::default(),
+            attach: Attach::default(),
+            attempt: Attempt::default(),
+        }
+    }
+
+    /// Reads the head of a header frame. The command may be unknown.
+    ///
+    /// # Errors
+    /// [`FrameError`] if the frame is too short or too long, or has another magic or version.
+    #[inline(never)] // Inlined, it needs a fifth more instructions.
+    pub fn peek(frame: &[u8]) -> Result<Self, FrameError> {
+        if frame.len() > FRAME_BYTES_MAX {
+            return Err(FrameError::TooLarge(frame.len()));
+        }
+        let Some((head, _)) = frame.split_first_chunk::<HEAD_BYTES>() else {
+            return Err(FrameError::Short(frame.len()));
+        };
+        let [m0, m1, version, number, direction, _, _, _, rest @ ..] = *head;
+        if [m0, m1] != MAGIC {
+            return Err(FrameError::Magic([m0, m1]));
+        }
+        if version != PROTOCOL_VERSION {
+            return Err(FrameError::Version(version));
+        }
+        let command = Command::from_number(number);
+        let [hit @ .., a0, a1, a2, a3, n0, n1, n2, n3] = rest;
+        let head = Self {
+            command,
+            direction: match direction {
+                1 => Direction::ToSlot,
+                _ => Direction::ToClient,
+            },
+            hit: HitKey::from_bytes(hit),
+            attach: Attach(u32::from_be_bytes([a0, a1, a2, a3])),
+            attempt: Attempt(u32::from_be_bytes([n0, n1, n2, n3])),
+        };
+        if matches!(number, 0x10..0x40) && head.hit.is_none() {
+            return Err(FrameError::Bad(command, "the Hit has no key".to_owned()));
+        }
+        Ok(head)
+    }
+
+    pub(super) fn to_bytes(self) -> [u8; HEAD_BYTES] {
+        let mut bytes = [0; HEAD_BYTES];
+        bytes[..2].copy_from_slice(&MAGIC);
+        bytes[2..5].copy_from_slice(&[PROTOCOL_VERSION, self.command.number(), self.direction as u8]);
+        bytes[8..24].copy_from_slice(self.hit.as_bytes());
+        bytes[24..28].copy_from_slice(&self.attach.0.to_be_bytes());
+        bytes[28..].copy_from_slice(&self.attempt.0.to_be_bytes());
+        bytes
+    }
+}
+
+/// A message as it travels.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Frames {
+    /// The head, the other fields, and a short body.
+    pub header: Bytes,
+    /// A longer body.
+    pub body: Option<Bytes>,
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,139 @@
+//! How a request ended. DATA carries this at the end of each request and reply.
+
+use std::fmt;
+
+use super::limits::NOTE_BYTES_MAX;
+use crate::text::without_secrets;
+
+/// The result of a request. The end of the request itself always has [`Status::Ok`], and the end of its reply has the
+/// handler's result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
+pub enum Status {
+    /// The handler succeeded.
+    #[default]
+    Ok,
+    /// The handler exited with this code, or reported it.
+    Exit(u8),
+    /// The handler is a server and reported this code, which is too high for an exit code.
+    Failed(u32),
+    /// This signal killed the handler.
+    Signal(u8),
+    /// The deadline passed, and the slot ended the handler.
+    Deadline,
+    /// The handler did not start. A note gives the reason.
+    NotStarted,
+    /// The slot refused the request, because it exceeds a limit or does not fit the handler. A note gives the reason.
+    Refused,
+    /// The client cancelled the request, another client took over the Hit, or the worker exited.
+    Cancelled,
+}
+
+const EXIT_MAX: u32 = 0xff;
+const FAILED: u32 = 0x8000_0000;
+const SIGNAL_BASE: u32 = 0x100;
+const DEADLINE: u32 = 0x1_0000;
+const NOT_STARTED: u32 = 0x1_0001;
+const REFUSED: u32 = 0x1_0002;
+const CANCELLED: u32 = 0x1_0003;
+
+impl Status {
+    /// The number in messages.
+    pub const fn to_wire(self) -> u32 {
+        match self {
+            Self::Ok => 0,
+            Self::Exit(code) => code as u32,
+            Self::Failed(code) => FAILED | code,
+            Self::Signal(number) => SIGNAL_BASE + number as u32,
+            Self::Deadline => DEADLINE,
+            Self::NotStarted => NOT_STARTED,
+            Self::Refused => REFUSED,
+            Self::Cancelled => CANCELLED,
+        }
+    }
+
+    /// The status with this number. A number that only newer releases know counts as a failure.
+    pub const fn from_wire(number: u32) -> Self {
+        match number {
+            0 => Self::Ok,
+            1..=EXIT_MAX => Self::Exit(number as u8),
+            SIGNAL_BASE..=0x1ff => Self::Signal((number - SIGNAL_BASE) as u8),
+            DEADLINE => Self::Deadline,
+            NOT_STARTED => Self::NotStarted,
+            REFUSED => Self::Refused,
+            CANCELLED => Self::Cancelled,
+            FAILED.. => Self::Failed(number & !FAILED),
+            _ => Self::Failed(number),
+        }
+    }
+
+    /// The result of a request that a server has failed with this code. Codes above 2^31 - 1 become 2^31 - 1.
+    pub const fn of_code(code: u32) -> Self {
+        match code {
+            0 => Self::Exit(1),
+            1..=EXIT_MAX => Self::Exit(code as u8),
+            FAILED.. => Self::Failed(FAILED - 1),
+            _ => Self::Failed(code),
+        }
+    }
+
+    /// The code of a failed request on plain sockets, as in a shell, or the server's own code.
+    pub const fn code(self) -> u32 {
+        match self {
+            Self::Ok => 0,
+            Self::Exit(code) => code as u32,
+            Self::Failed(code) => code,
+            Self::Signal(number) => 128 + number as u32,
+            Self::Deadline => 124,
+            Self::Cancelled => 125,
+            Self::Refused => 126,
+            Self::NotStarted => 127,
+        }
+    }
+
+    /// Whether the handler succeeded.
+    pub const fn is_ok(self) -> bool {
+        matches!(self, Self::Ok)
+    }
+}
+
+impl fmt::Display for Status {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Ok => f.write_str("ok"),
+            Self::Exit(code) => write!(f, "exit {code}"),
+            Self::Failed(code) => write!(f, "failed with code {code}"),
+            Self::Signal(number) => write!(f, "signal {number}"),
+            Self::Deadline => f.write_str("deadline"),
+            Self::NotStarted => f.write_str("not started"),
+            Self::Refused => f.write_str("refused"),
+            Self::Cancelled => f.write_str("cancelled"),
+        }
+    }
+}
+
+/// An explanation for people, as messages carry it: without secret keys, and not too long.
+pub fn note(text: &str) -> String {
+    // Each reply and each CLOSED has a note, and most of them are empty.
+    if text.is_empty() {
+        return String::new();
+    }
+    let mut note = without_secrets(text);
+    note.truncate(note.floor_char_boundary(NOTE_BYTES_MAX));
+    note
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_known_number_reads_back() {
+        let all = (0..0x2_0000).map(|number| (number, Status::from_wire(number)));
+        let mut count = 0;
+        for (number, status) in all.filter(|(_, status)| !matches!(status, Status::Failed(_))) {
+            assert_eq!(status.to_wire(), number);
+            count += 1;
+        }
+        assert_eq!(count, 256 + 256 + 4);
+    }
+}

@@ -1,0 +1,649 @@
+//! The client's state machine for a Hit. `zhit client`, `zhit ping --hops` and plain sockets use it.
+//!
+//! It opens the Hit, sends requests and receives replies. If the broker dies, it resumes the Hit. At the end, it knows
+//! which requests were answered, which may have run, and which never ran.
+//!
+//! The machine is pure: its callers send the returned messages and read the clock. `phase.rs` has the phases,
+//! `exchange.rs` the requests and replies, `inbound.rs` the received messages, and `outbound.rs` the sent ones.
+
+use std::time::Duration;
+
+use crate::protocol::limits::{BROKER_REPLACED_WITHIN, FIRST_CREDIT_BYTES, INTERVAL, LIVENESS, TTL, WINDOW_BYTES};
+use crate::protocol::message::{Close, CloseReason, Message, Opened, Process, RefusalReason, WorkState, Working};
+use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::route::{Route, Routing};
+use crate::protocol::time::milliseconds;
+use crate::protocol::{Attach, Attempt, HitKey, Moment, SlotId};
+
+pub mod describe;
+mod direct;
+mod exchange;
+mod host_selector;
+mod inbound;
+mod name;
+mod outbound;
+mod outcome;
+mod phase;
+
+use direct::Direct;
+use exchange::Exchange;
+use host_selector::{HostSelector, Next};
+use phase::{Asking, OpenHit, Phase, Sent, Step};
+
+pub use host_selector::Hosts;
+pub use name::HitName;
+pub use outcome::{Ledger, Lost, NoSlot, Outcome};
+
+/// Messages to send, each with its route.
+pub type Outbox = Vec<(Route, Message)>;
+
+/// A host, or `None` for the client's own, and messages for its broker.
+pub type Farewell = (Option<String>, [Message; 2]);
+
+/// Pause before the next OPEN while no broker is connected.
+const REOPEN_WITHOUT_ROUTE: Duration = Duration::from_millis(20);
+
+/// Options of a client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Config {
+    /// The pool.
+    pub pool: String,
+    /// A name for the Hit, for `zhit ping`; empty: none.
+    pub label: String,
+    /// How long to wait for a slot. `None`: without a limit, but only for [`WAIT`](crate::protocol::limits::WAIT) if
+    /// there is no broker, or no worker of the pool.
+    pub wait: Option<Duration>,
+    /// How long the Hit survives if the client is silent.
+    pub ttl: Duration,
+    /// Deadline of each request. The slot should end the request then. If it does not, the client gives up one interval
+    /// later.
+    pub timeout: Option<Duration>,
+    /// Period of heartbeats.
+    pub interval: Duration,
+    /// How many heartbeats may be missing.
+    pub liveness: u32,
+    /// How this client leaves the Hit when it has finished.
+    pub leave: Leave,
+    /// The Hit ends with this process.
+    pub process: Option<Process>,
+    /// Routes that the client may use.
+    pub routing: Routing,
+    /// Hosts that the client may ask for a slot.
+    pub hosts: Hosts,
+    /// Most bytes of replies that this process buffers.
+    pub replies_max: u64,
+    /// Whether the slot also sends OPENED directly to this process ([`zhit::sockets::handover::Answers`]).
+    pub tell: bool,
+    /// The first request starts before its first byte, because its server speaks first.
+    pub server_speaks_first: bool,
+    /// Whether the user counts its own requests from 1, also in a Hit that earlier clients have used.
+    pub counts_from_one: bool,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self {
+            pool: String::new(),
+            label: String::new(),
+            wait: None,
+            ttl: TTL,
+            timeout: None,
+            interval: INTERVAL,
+            liveness: LIVENESS,
+            leave: Leave::Close,
+            process: None,
+            routing: Routing::Auto,
+            hosts: Hosts::default(),
+            replies_max: WINDOW_BYTES,
+            tell: false,
+            server_speaks_first: false,
+            counts_from_one: false,
+        }
+    }
+}
+
+/// How a client leaves its Hit when it has finished.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Leave {
+    /// The Hit ends.
+    Close,
+    /// The Hit waits for another client, up to its ttl.
+    Detach,
+    /// The same, also if this client [abandons](Session::abandon) it: another one knows its key already.
+    Keep,
+    /// This client keeps the Hit for other clients, until it [abandons](Session::abandon) the Hit.
+    Hold,
+}
+
+/// Times that follow from the options.
+impl Config {
+    /// The deadline of each request in milliseconds, as messages have it; 0: none.
+    pub fn timeout_ms(&self) -> u32 {
+        self.timeout.map_or(0, |timeout| milliseconds(timeout).max(1))
+    }
+
+    /// After a silence of this length, an answer is overdue.
+    fn silence_max(&self) -> Duration {
+        self.interval * self.liveness
+    }
+
+    /// How long to look for a slot that does not answer.
+    fn silence_before_loss(&self) -> Duration {
+        match self.leave {
+            Leave::Close | Leave::Detach => self.ttl,
+            // A kept Hit can be silent for longer, but its client cannot wait that long.
+            Leave::Keep => self.ttl.min(self.broker_replaced_within()),
+            // While a slot has no broker, it does not end a Hit because of a silent holder (rule A4).
+            Leave::Hold => self.ttl.max(self.broker_replaced_within()),
+        }
+    }
+
+    /// The workers replace a hanging broker within this time.
+    fn broker_replaced_within(&self) -> Duration {
+        TTL.max(self.silence_max() * BROKER_REPLACED_WITHIN)
+    }
+
+    /// How often a waiting client sends a message.
+    fn keep_alive_interval(&self) -> Duration {
+        self.interval.min(self.ttl / 3)
+    }
+}
+
+/// The state machine.
+#[derive(Debug)]
+pub struct Session {
+    /// The options. Another Hit of the same client can use them, too.
+    pub config: Config,
+    key: HitKey,
+    /// Counts the clients of the Hit, from 1. A holder has the number 0.
+    attach: Attach,
+    /// Random number of a client that takes over the Hit; 0 for the client that has opened it.
+    client: u64,
+    /// Counts the OPENs or ATTACHs of this client.
+    attempt: Attempt,
+    exchange: Exchange,
+    selector: HostSelector,
+    /// The last messages to a host that the client has left.
+    farewell: Option<Farewell>,
+    /// When this machine last ran (rule A3).
+    checked_at: Moment,
+    phase: Phase,
+    /// When to send the message that the phase repeats: OPEN, ATTACH, WITHDRAW or KEEPALIVE.
+    send_at: Moment,
+    /// Since when the broker and the slot are silent, although one of them owes an answer.
+    silent_since: Moment,
+    /// The newest OPENED of the slot that serves the Hit, or has served it. From then on, requests may have run.
+    opened: Option<Opened>,
+    /// Why the pool has no slots, if the last broker has named a problem with a server.
+    trouble: String,
+}
+
+impl Session {
+    /// Opens a new Hit with this key.
+    pub fn open(now: Moment, key: HitKey, mut config: Config) -> Self {
+        // Slots accept no shorter ttl.
+        config.ttl = config.ttl.max(config.interval);
+        let mut exchange = Exchange::new(1, FIRST_CREDIT_BYTES, config.replies_max);
+        // Other clients may know the host of a Hit that outlives this one, so it should stay there.
+        exchange.requests.keep_beginning(config.leave == Leave::Close);
+        Self {
+            key,
+            attach: Attach(1),
+            client: 0,
+            attempt: Attempt(0),
+            exchange,
+            selector: HostSelector::new(config.hosts.clone()),
+            farewell: None,
+            checked_at: now,
+            phase: Phase::Asking(Asking::new(now, Duration::ZERO)),
+            send_at: now,
+            silent_since: now,
+            opened: None,
+            config,
+            trouble: String::new(),
+        }
+    }
+
+    /// Takes over a Hit that another client has opened. `client` is a random number.
+    ///
+    /// # Panics
+    /// If `client` is zero, because that means the client that has opened the Hit.
+    pub fn attach(now: Moment, key: HitKey, client: u64, config: Config) -> Self {
+        assert!(client != 0, "zero means the client that has opened the Hit");
+        let mut session = Self::open(now, key, config);
+        (session.attach, session.client) = (Attach(2), client);
+        // The slot's answer has the number of this client's first request. Until then, nothing may be written.
+        session.exchange = Exchange::new(1, 0, session.config.replies_max);
+        session
+    }
+
+    /// Continues a Hit in the thread of its slot, which has answered `opened`. The client's connection was passed to that
+    /// thread, so there is no broker in between. The server may have answered earlier requests of this client itself.
+    pub fn in_slot_thread(now: Moment, opened: &Opened, config: Config) -> Self {
+        let ttl = Duration::from_millis(opened.ttl_ms.into());
+        let mut session = Self::open(now, opened.hit, Config { ttl, ..config });
+        // The Hit may have started over (rule O3).
+        (session.attach, session.attempt) = (opened.attach, opened.attempt);
+        session.opened = Some(opened.clone());
+        session.exchange = Exchange {
+            first_seq: 1,
+            ..Exchange::new(opened.first_seq, FIRST_CREDIT_BYTES, session.config.replies_max)
+        };
+        session.phase = Phase::Open(Box::new(OpenHit {
+            direct: Direct::Up,
+            ..OpenHit::new(now, None)
+        }));
+        session.send_at = now + session.config.keep_alive_interval();
+        session
+    }
+
+    /// Why the client still waits for a slot; `None`: it does not wait.
+    pub fn wait_reason(&self) -> Option<&NoSlot> {
+        match &self.phase {
+            Phase::Asking(asking) if asking.step != Step::Withdrawing => Some(&asking.why),
+            _ => None,
+        }
+    }
+
+    /// The key of the Hit.
+    pub const fn key(&self) -> HitKey {
+        self.key
+    }
+
+    /// How the Hit has ended; `None`: it has not. From then on, the machine sends and accepts no messages. There may still be
+    /// replies to read.
+    pub const fn outcome(&self) -> Option<&Outcome> {
+        match &self.phase {
+            Phase::Ended { outcome, .. } => Some(outcome),
+            _ => None,
+        }
+    }
+
+    /// The host whose broker the client needs now; `None`: its own host. Close any connection to another broker.
+    pub fn host(&self) -> Option<&str> {
+        self.selector.other_host()
+    }
+
+    /// The host and slot that serve the Hit, or have served it.
+    pub fn slot(&self) -> Option<(&String, &SlotId)> {
+        self.opened.as_ref().map(|opened| (&opened.host, &opened.slot))
+    }
+
+    /// The name of the Hit, once it has a slot.
+    pub fn name(&self) -> Option<HitName> {
+        let (host, key) = (self.slot()?.0.clone(), self.key);
+        Some(HitName { host, key })
+    }
+
+    /// The host and slot as text, such as `alpha/w3/2`; empty if there is no slot yet.
+    pub fn slot_name(&self) -> String {
+        self.slot()
+            .map_or_else(String::new, |(host, slot)| format!("{host}/{slot}"))
+    }
+
+    /// The newest report of the slot.
+    pub fn work(&self) -> Option<&Working> {
+        self.phase.open_hit()?.work.as_ref()
+    }
+
+    /// Whether a slot serves the Hit, even if it is silent at the moment.
+    pub fn is_open(&self) -> bool {
+        self.phase.open_hit().is_some()
+    }
+
+    /// How long the slot has been silent, if its answer is overdue.
+    pub fn silence(&self, now: Moment) -> Option<Duration> {
+        let hit = self.phase.open_hit().filter(|_| self.is_outstanding())?;
+        let silent = now.since(hit.last_message_at);
+        (silent >= self.config.silence_max()).then_some(silent)
+    }
+
+    /// Which requests were answered, may have run, or never ran.
+    pub fn ledger(&self) -> Ledger {
+        if let Phase::Ended { ledger, .. } = &self.phase {
+            return *ledger;
+        }
+        let (answered, last_sent) = (self.answered(), self.exchange.requests.last_sent());
+        let maybe = if self.may_have_run() {
+            last_sent.max(answered)
+        } else {
+            answered
+        };
+        Ledger {
+            first: self.exchange.first_seq,
+            answered,
+            maybe,
+            exact: maybe == answered,
+        }
+    }
+
+    /// How much lower the user's numbers of requests are than the numbers in the Hit.
+    pub const fn number_offset(&self) -> u64 {
+        if self.config.counts_from_one {
+            self.exchange.first_seq.saturating_sub(1)
+        } else {
+            0
+        }
+    }
+
+    /// The [ledger](Self::ledger) with the user's numbers.
+    pub fn ledger_for_user(&self) -> Ledger {
+        let ledger = self.ledger();
+        let [first, answered, maybe] =
+            [ledger.first, ledger.answered, ledger.maybe].map(|seq| seq.saturating_sub(self.number_offset()));
+        Ledger {
+            first,
+            answered,
+            maybe,
+            ..ledger
+        }
+    }
+
+    /// Whether the pool has no slots because of a problem with a server.
+    pub const fn has_trouble(&self) -> bool {
+        !self.trouble.is_empty()
+    }
+
+    /// Whether a slot may have started a request of this client since its last reply.
+    fn may_have_run(&self) -> bool {
+        self.opened.is_some() || self.sent().is_some_and(|sent| sent.may_have_run)
+    }
+
+    /// The client's OPEN, if a broker may have it, and no slot has answered.
+    fn sent(&self) -> Option<Sent> {
+        self.phase.asking()?.sent
+    }
+
+    /// Whether this client has opened the Hit. Otherwise it has taken over the Hit of another client, or tries to.
+    pub const fn is_opener(&self) -> bool {
+        self.client == 0
+    }
+
+    /// Whether this client may ask for another slot if the Hit ends before it has begun (rule O3). A server that speaks
+    /// first may already have greeted the caller.
+    fn may_start_over(&self) -> bool {
+        let is_silent = self.exchange.replies.next() == (1, 0);
+        is_silent && self.is_opener() && self.phase.waited(self.checked_at).is_some() && !is_off(Rule::O3)
+    }
+
+    // Time, connections, and decisions of the user.
+
+    /// A broker is connected again, so the next message can leave now.
+    pub const fn on_route(&mut self, now: Moment) {
+        self.send_at = now;
+    }
+
+    /// Restarts the clocks if this process was stopped, before it judges others (rule A3). A running client calls this
+    /// at least every interval, so a gap of two intervals shows a stop. The user's `--wait` and `--timeout` go on.
+    fn check_clock(&mut self, now: Moment) {
+        if self.outcome().is_some() {
+            return;
+        }
+        if now.since(self.checked_at) > self.config.interval * 2 && !is_off(Rule::A3) {
+            self.on_slot_message(now);
+            if let Phase::Asking(asking) = &mut self.phase {
+                asking.last_hope_at = now;
+            }
+        }
+        self.checked_at = now;
+    }
+
+    /// The slot has sent a message.
+    fn on_slot_message(&mut self, now: Moment) {
+        self.silent_since = now;
+        if let Some(hit) = self.phase.open_hit_mut() {
+            hit.last_message_at = now;
+        }
+    }
+
+    /// This message could not be sent, because its route has no connection. If the broker of an open Hit has died, the
+    /// machine resumes the Hit through the next broker.
+    pub fn on_no_route(&mut self, now: Moment, route: Route, message: &Message, out: &mut Outbox) {
+        self.check_clock(now);
+        if route == Route::Direct {
+            self.on_direct_lost(now);
+            if let Message::Close(_) = message {
+                // This is the last message of the client, so it has to go through the broker.
+                out.push((Route::Broker, message.clone()));
+            }
+            return;
+        }
+        if let Phase::Asking(asking) = &mut self.phase
+            && let Some(sent) = asking.sent
+        {
+            if asking.step == Step::Opening && sent.attempt == message.head().attempt {
+                // No broker knows the Hit, so the next OPEN counts as the first one.
+                asking.sent = None;
+                self.attempt.0 -= 1;
+                self.exchange.requests.rewind();
+            } else if asking.step == Step::Withdrawing && !sent.may_have_run {
+                // The broker has exited, and its queue with it. No request can run.
+                asking.why = NoSlot::Refused(RefusalReason::Leaving);
+                return self.end_without_slot();
+            }
+        }
+        if self.outcome().is_none() {
+            self.on_route_lost(now);
+            self.send_at = now + REOPEN_WITHOUT_ROUTE;
+        }
+    }
+
+    /// The broker or the slot does not answer, or its connection broke. The client asks again.
+    fn on_route_lost(&mut self, now: Moment) {
+        match &mut self.phase {
+            // The broker may have leased a slot since its last message.
+            Phase::Asking(asking) if asking.step == Step::Waiting => asking.step = Step::Opening,
+            Phase::Open(hit) if !hit.is_resuming => {
+                hit.is_resuming = true;
+                // The client asks the broker only now, so the broker gets an interval to answer, even if the ttl is short.
+                let asks_at = (now + self.config.interval).before(self.config.ttl);
+                self.silent_since = hit.last_message_at.max(asks_at);
+            }
+            _ => return,
+        }
+        self.send_at = now;
+    }
+
+    /// There has been no connection to the broker of [`host`](Self::host) for some time. The client asks another host,
+    /// unless this one may run its request (rule O6).
+    pub fn on_unreachable(&mut self, now: Moment, out: &mut Outbox) {
+        if self.phase.step() != Some(Step::Withdrawing) {
+            self.leave_host(now);
+            self.flush(now, out);
+        }
+    }
+
+    /// The messages by which the client withdraws its OPEN from a host that it has left. If the host does not get them, a
+    /// slot there may wait for the client until the ttl is over.
+    pub const fn take_farewell(&mut self) -> Option<Farewell> {
+        self.farewell.take()
+    }
+
+    /// Asks another host, because this one does not answer. Stays if there is no other, or if this one may run a request
+    /// (rule O6).
+    fn leave_host(&mut self, now: Moment) {
+        if !self.selector.has_others() || !self.may_start_over() || self.ledger().maybe > 0 {
+            return;
+        }
+        let next = if self.is_open() || self.sent().is_some() {
+            let messages = [self.withdrawal().1, self.close(CloseReason::Abandoned).1];
+            self.farewell = Some((self.host().map(str::to_owned), messages));
+            self.selector.on_lost(self.key)
+        } else {
+            self.selector.on_unreachable(self.key)
+        };
+        self.start_again(now, next);
+    }
+
+    /// The Hit has ended before it has begun, so the client asks for another slot (rule O3). A higher attach number
+    /// distinguishes the new slot from the old one.
+    fn start_over(&mut self, now: Moment) {
+        let is_first = self.attach == Attach(1);
+        let next = match &mut self.phase {
+            Phase::Asking(asking) if asking.step == Step::Withdrawing => return self.end_without_slot(),
+            // The broker has not found a slot.
+            Phase::Asking(asking) => {
+                asking.why = NoSlot::Refused(RefusalReason::Busy);
+                self.selector.on_lost(self.key)
+            }
+            _ => {
+                self.selector.restart();
+                if is_first { Next::Ask } else { Next::Pause }
+            }
+        };
+        self.attach.0 = self.attach.0.saturating_add(1);
+        self.start_again(now, next);
+    }
+
+    /// Whether the client keeps the Hit for others.
+    pub const fn is_held(&self) -> bool {
+        matches!(self.phase, Phase::Held)
+    }
+
+    /// Ends the Hit at once, because of a signal, a closed output, or the end of `--hold`.
+    pub fn abandon(&mut self, out: &mut Outbox) {
+        match &self.phase {
+            Phase::Ended { .. } => return,
+            Phase::Held => out.push(self.close(CloseReason::Done)),
+            _ if self.is_open() => self.give_up(out),
+            _ if self.sent().is_some() && self.is_opener() => {
+                out.push(self.withdrawal());
+                self.give_up(out);
+            }
+            // There is nothing to end: no broker has the Hit, it is over, or another client uses it.
+            _ => {}
+        }
+        self.end(Outcome::Abandoned);
+    }
+
+    /// CLOSE without waiting for the answers. If other clients use the Hit too, it continues (rule O8).
+    fn give_up(&mut self, out: &mut Outbox) {
+        let (route, close) = self.close(match self.config.leave {
+            Leave::Keep if self.is_open() => CloseReason::Detached,
+            Leave::Detach if !self.is_opener() => CloseReason::Detached,
+            _ => CloseReason::Abandoned,
+        });
+        if route == Route::Direct {
+            // On the direct connection, CLOSE may have to wait behind the data of a request.
+            out.push((Route::Broker, close.clone()));
+        }
+        out.push((route, close));
+    }
+
+    fn close(&mut self, reason: CloseReason) -> (Route, Message) {
+        let close = Close {
+            hit: self.key,
+            attach: self.attach,
+            reason,
+            ack: self.exchange.replies.ack(),
+            note: String::new(),
+        };
+        (self.route(), Message::Close(close))
+    }
+
+    fn end(&mut self, outcome: Outcome) {
+        let ledger = self.ledger();
+        self.phase = Phase::Ended { outcome, ledger };
+    }
+
+    /// Ends the Hit of a client that has got no slot. Nothing has run.
+    fn end_without_slot(&mut self) {
+        if let Phase::Asking(asking) = &self.phase {
+            self.end(Outcome::NoSlot(asking.why.clone()));
+        }
+    }
+
+    /// Ends the Hit with an error, unless the client has all its replies already.
+    fn lose(&mut self, why: Lost) {
+        let has_all = self.is_finished() && self.answered() >= self.exchange.first_seq;
+        self.end(if has_all && !self.is_held() {
+            Outcome::Done
+        } else {
+            Outcome::Lost(why)
+        });
+    }
+
+    /// Does what is due. Calls that come too early have no effect.
+    pub fn on_tick(&mut self, now: Moment, out: &mut Outbox) {
+        self.check_clock(now);
+        let silence_max = self.config.silence_max();
+        let silent = now.since(self.silent_since);
+        match &self.phase {
+            Phase::Asking(asking) if asking.waits_until(&self.config).is_some_and(|until| until <= now) => {
+                self.stop_waiting(now);
+            }
+            Phase::Asking(asking) if asking.sent.is_some() => match asking.step {
+                Step::Waiting if silent >= silence_max => self.on_route_lost(now),
+                // A broker answers OPEN at once.
+                Step::Opening if silent >= self.answer_within() => self.leave_host(now),
+                _ => {}
+            },
+            Phase::Open(hit) if !hit.is_resuming => {
+                if self.is_direct() && now.since(hit.last_message_at) >= self.direct_silence_max() {
+                    self.fall_back(now);
+                } else if self.silence(now).is_some() {
+                    self.on_route_lost(now);
+                }
+            }
+            Phase::Open(_) | Phase::Held if silent >= self.config.silence_before_loss() => {
+                self.lose(Lost::Silence(self.config.silence_before_loss()));
+            }
+            _ => {}
+        }
+        if self.request_deadline().is_some_and(|at| at <= now) {
+            self.give_up(out);
+            self.end(Outcome::Deadline);
+        }
+        self.flush(now, out);
+    }
+
+    /// How long a broker may need to answer OPEN. If the client could ask a third host, there must be time for that within `--wait`.
+    fn answer_within(&self) -> Duration {
+        let interval = self.config.interval;
+        let wait = self.config.wait.filter(|_| self.selector.has_alternative());
+        wait.map_or(interval, |wait| (wait / 2).clamp(interval / 4, interval))
+    }
+
+    /// The wait for a slot is over. If a broker may have leased a slot, the client must first withdraw its OPEN (rule
+    /// O6).
+    fn stop_waiting(&mut self, now: Moment) {
+        let is_opener = self.is_opener();
+        let Phase::Asking(asking) = &mut self.phase else { return };
+        if asking.sent.is_none() && asking.why == NoSlot::Unknown {
+            self.end(Outcome::NoBroker);
+        } else if asking.sent.is_some() && is_opener && !is_off(Rule::O6) {
+            asking.step = Step::Withdrawing;
+            (self.silent_since, self.send_at) = (now, now);
+        } else {
+            self.end_without_slot();
+        }
+    }
+
+    /// When the client gives up the oldest request: an interval after the slot should have ended it.
+    fn request_deadline(&self) -> Option<Moment> {
+        let counts = self.is_outstanding() && !self.is_held_by_debugger();
+        let hit = self.phase.open_hit().filter(|_| counts)?;
+        Some(hit.oldest_request_at + self.config.timeout? + self.config.interval)
+    }
+
+    /// When to call [`on_tick`](Self::on_tick) next, at the latest.
+    pub fn next_deadline(&self) -> Option<Moment> {
+        let due_at = match &self.phase {
+            Phase::Asking(asking) => asking.waits_until(&self.config),
+            Phase::Open(hit) if !hit.is_resuming && self.takes_packets() => self.exchange.replies.next_deadline(),
+            Phase::Open(_) | Phase::Held => None,
+            Phase::Ended { .. } => return None,
+        };
+        let always = self.send_at.min(self.checked_at + self.config.interval);
+        let others = [due_at, self.request_deadline(), self.direct_deadline()];
+        others.into_iter().flatten().chain([always]).min()
+    }
+
+    /// Whether a debugger has stopped the handler, according to the slot's newest report.
+    pub fn is_held_by_debugger(&self) -> bool {
+        self.work().is_some_and(|work| work.state == WorkState::Held)
+    }
+}
+
+#[cfg(test)]
+mod tests;

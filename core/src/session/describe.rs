@@ -1,0 +1,213 @@
+//! Explains to users how a Hit has ended.
+
+use std::fmt::Display;
+use std::path::Path;
+
+use super::{Ledger, Lost, NoSlot, Outcome, Session};
+use crate::Exit;
+use crate::protocol::limits::WAIT;
+use crate::protocol::message::{Closed, ClosedReason, RefusalReason};
+use crate::text::human::count;
+use crate::text::one_line;
+
+/// The exit code and the error message of an ended Hit; `None` if it succeeded or has not ended. `socket` is the path
+/// of this host's broker, and `advice` says how to start it.
+pub fn ending(session: &Session, socket: &Path, advice: &dyn Display) -> Option<(Exit, String)> {
+    Some(match session.outcome()? {
+        Outcome::Done => return None,
+        Outcome::Abandoned => (Exit::Lost, "the client gave up the Hit".to_owned()),
+        Outcome::NoBroker => (Exit::NoBroker, no_broker(session, socket, advice)),
+        Outcome::NoSlot(why @ NoSlot::Refused(RefusalReason::Forbidden)) => {
+            (Exit::Refused, no_slot(why, session, advice))
+        }
+        Outcome::NoSlot(why) => (Exit::NoSlot, no_slot(why, session, advice)),
+        Outcome::Deadline => (Exit::Deadline, format!("the deadline passed; {}", ledger(session))),
+        Outcome::Lost(Lost::Closed(ClosedReason::Unknown | ClosedReason::Done, _))
+            if !session.is_opener() && session.slot().is_none() =>
+        {
+            let text = "there is no such Hit here: it has ended, or never existed; open a new one";
+            (Exit::Lost, text.to_owned())
+        }
+        Outcome::Lost(why) => {
+            let text = format!("the Hit was lost: {}; {}", lost(why), ledger(session));
+            (Exit::Lost, text)
+        }
+    })
+}
+
+/// Describes the loss of a Hit, as its slot or broker has reported it to a process that no longer relays it.
+pub fn loss(end: &Closed) -> String {
+    let why = lost(&Lost::Closed(end.reason, end.note.clone()));
+    if end.started == u64::MAX {
+        return format!("the Hit was lost: {why}; its requests may have run");
+    }
+    let ledger = Ledger {
+        first: 1,
+        answered: end.answered,
+        maybe: end.started,
+        exact: has_read_requests(end.reason),
+    };
+    format!("the Hit was lost: {why}; {}", results(&ledger))
+}
+
+/// Whether the handler has certainly read the requests that its slot has given to it. This is unknown if the handler has ended.
+pub(super) fn has_read_requests(reason: ClosedReason) -> bool {
+    reason != ClosedReason::HandlerEnded
+}
+
+/// Lists which requests were answered, which may have run, and which never ran.
+pub fn ledger(session: &Session) -> String {
+    let all = session.ledger_for_user();
+    let next = all.maybe + 1;
+    if session.is_complete() && next + session.number_offset() >= session.seq() {
+        return results(&all);
+    }
+    format!("{}; request {next} and later never ran", results(&all))
+}
+
+/// Lists which requests were answered, and which have run or may have run.
+fn results(all: &Ledger) -> String {
+    let was = if all.first == all.answered { "was" } else { "were" };
+    let ran = if all.exact { "ran" } else { "may have run" };
+    let answered = requests(all.first, all.answered, &format!("{was} answered"));
+    let answered = answered.unwrap_or_else(|| "no request was answered".to_owned());
+    match requests(all.answered + 1, all.maybe, &format!("{ran} without a complete answer")) {
+        Some(others) => format!("{answered}; {others}"),
+        None => answered,
+    }
+}
+
+/// A text such as `requests 3 to 5 never ran`; `None` if `last` is less than `first`.
+pub fn requests(first: u64, last: u64, what: &str) -> Option<String> {
+    match last.checked_sub(first)? {
+        0 => Some(format!("request {first} {what}")),
+        _ => Some(format!("requests {first} to {last} {what}")),
+    }
+}
+
+/// The time that the client has waited, for error messages.
+fn within(session: &Session) -> String {
+    match session.config.wait {
+        Some(_) => "within --wait".to_owned(),
+        None => format!("within {}", humantime::format_duration(WAIT)),
+    }
+}
+
+fn no_broker(session: &Session, socket: &Path, advice: &dyn Display) -> String {
+    let (socket, within) = (socket.display(), within(session));
+    match session.host() {
+        _ if session.selector.has_others() => format!(
+            "no broker reached {within}, neither on this host at {socket}, nor on another host of the layout; wait longer (--wait 1m), \
+             or {advice}"
+        ),
+        Some(host) => format!("no broker reached on {host} {within}; to see the reason, run zhit ping {host}"),
+        None => format!("no broker reached at {socket} {within}; {advice}"),
+    }
+}
+
+fn no_slot(why: &NoSlot, session: &Session, advice: &dyn Display) -> String {
+    let pool = &session.config.pool;
+    let place = match session.host() {
+        _ if session.selector.has_others() => "any host that was reached",
+        Some(host) => host,
+        None => "this host",
+    };
+    match why {
+        _ if session.config.wait.is_none() && !why.has_no_slots() => {
+            "the broker stopped answering while this client waited for a slot; try again".to_owned()
+        }
+        _ if why.is_without_worker() && !session.trouble.is_empty() => {
+            format!("no worker of pool {pool} can serve: {}", one_line(&session.trouble))
+        }
+        _ if why.is_without_worker() => {
+            let others = if session.selector.has_others() {
+                " (zhit ping shows the others)"
+            } else {
+                ""
+            };
+            format!(
+                "no worker serves pool {pool} on {place}{others}; start one (zhit worker --pool {pool} -- CMD), or choose another pool \
+                 with --pool"
+            )
+        }
+        NoSlot::Queued { slots, busy, .. } if busy < slots => {
+            let free = slots - busy;
+            format!(
+                "no slot of pool {pool} could serve within --wait: {busy} of {slots} are leased, and {free} cannot serve yet, for \
+                 example because their server is starting; zhit ping or the worker's log has the reason"
+            )
+        }
+        NoSlot::Queued { ahead, slots, busy } => {
+            let at = session.host().map_or_else(String::new, |host| format!(" of {host}"));
+            let ahead = count((*ahead).into(), "client");
+            format!(
+                "no slot of pool {pool} became free within --wait: {busy} of {slots}{at} are leased, with {ahead} ahead in \
+                 the queue; wait longer (--wait 1m), add slots, or run zhit ping to find hung ones"
+            )
+        }
+        NoSlot::Refused(RefusalReason::Leaving) if session.host().is_some() => {
+            format!(
+                "no slot was found {}, and the broker of a host does not answer; run zhit ping",
+                within(session)
+            )
+        }
+        NoSlot::Refused(RefusalReason::Leaving) => format!(
+            "this host's broker has exited, and no other has replaced it {}; {advice}",
+            within(session)
+        ),
+        NoSlot::Refused(RefusalReason::QueueFull) => "the broker's queue is full; try again later".to_owned(),
+        NoSlot::Refused(RefusalReason::Forbidden) => {
+            let host = session.selector.forbidden_by.as_deref().unwrap_or(place);
+            format!(
+                "your key may not use pool {pool} on {host}; add the pool to your entry under access, in the layout on {host}"
+            )
+        }
+        NoSlot::Refused(RefusalReason::Limit) => format!(
+            "your key has reached its limit of Hits on {place}, and none of them ended within --wait; wait longer, or raise hits \
+             under access in its layout"
+        ),
+        NoSlot::Occupied => "another client uses this Hit, and did not leave it within --wait; wait longer".to_owned(),
+        NoSlot::Refused(_) => "no slot became free within --wait".to_owned(),
+        NoSlot::Unknown => "no slot answered within --wait; zhit ping shows workers that hang".to_owned(),
+    }
+}
+
+fn lost(why: &Lost) -> String {
+    match why {
+        Lost::Closed(reason, note) if note.is_empty() => closed(*reason).to_owned(),
+        // The note names who has ended it.
+        Lost::Closed(ClosedReason::Done | ClosedReason::HandlerEnded, note) => one_line(note).into_owned(),
+        Lost::Closed(reason, note) => format!("{} ({})", closed(*reason), one_line(note)),
+        Lost::Silence(ttl) => format!("no broker answered for {} s", ttl.as_secs_f32()),
+        Lost::Unconfirmed => {
+            "no broker has confirmed whether a slot serves it; run zhit ping to see the brokers".to_owned()
+        }
+        Lost::Violation(what) => format!("the slot broke the protocol: {what}"),
+        Lost::OldHost(host) => format!(
+            "the broker or worker on {host} has an older release of zhit, without --server-speaks-first; restart them with this release"
+        ),
+        Lost::NoDirect(None) => {
+            "this client cannot connect to its slot, and --route direct allows no other route".to_owned()
+        }
+        Lost::NoDirect(Some(wait)) => {
+            let wait = humantime::format_duration(*wait);
+            format!(
+                "its slot's own socket did not answer within --wait ({wait}), and --route direct allows no other route"
+            )
+        }
+    }
+}
+
+const fn closed(reason: ClosedReason) -> &'static str {
+    match reason {
+        ClosedReason::Done => "another command closed it (zhit client --close), or your key may no longer use its pool",
+        ClosedReason::ClientSilent => "the slot got no message from this client for the ttl",
+        ClosedReason::WorkerLeft => "its worker was asked to end",
+        ClosedReason::WorkerDied => "its worker died",
+        ClosedReason::HandlerEnded => "the program or server of its slot has ended it",
+        ClosedReason::Violation => "this client sent invalid data to the slot",
+        ClosedReason::Unknown => "its broker has exited, and no slot knows it",
+        ClosedReason::Superseded => "another client took it over",
+        ClosedReason::HolderGone => "its holder has exited",
+    }
+}

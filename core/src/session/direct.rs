@@ -1,0 +1,194 @@
+//! The direct route of a client's Hit: when to connect to the slot, and when to return to the broker's route.
+//! `docs/how-it-works.md` explains it under "The direct route".
+
+use std::path::Path;
+use std::time::Duration;
+
+use super::{Leave, Lost, Outbox, Session};
+use crate::protocol::limits::{DIRECT_AFTER_BYTES, DIRECT_FAILURES_MAX, WAIT};
+use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::route::{Route, Routing, handover_path};
+use crate::protocol::time::{Moment, earliest};
+
+/// The direct connection to the slot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub(super) enum Direct {
+    /// The client needs none, or the slot has no socket that it can reach.
+    #[default]
+    Unused,
+    /// The client waits before it connects. The Hit may end soon, or the last attempt has failed.
+    Paused { until: Moment },
+    /// The client connects, and then resumes the Hit on this connection. `resume_at`: when to send the next OPEN;
+    /// `None`: there is no connection yet.
+    Connecting { until: Moment, resume_at: Option<Moment> },
+    /// The slot has resumed the Hit on this connection.
+    Up,
+}
+
+impl Session {
+    /// The socket to connect to; `None`: no direct connection is needed now.
+    pub fn direct_endpoint(&self) -> Option<&str> {
+        let is_wanted = matches!(self.phase.open_hit()?.direct, Direct::Connecting { .. } | Direct::Up);
+        self.slot_socket().filter(|_| is_wanted)
+    }
+
+    /// The slot's own socket that this client can reach.
+    pub(super) fn slot_socket(&self) -> Option<&str> {
+        let kind = if self.host().is_none() { "ipc://" } else { "tcp://" };
+        let mut endpoints = self.opened.as_ref()?.endpoints.iter();
+        endpoints.find(|one| one.starts_with(kind)).map(String::as_str)
+    }
+
+    /// The socket to which a listener can pass its client's connection; `None`: the slot has none or is on another host, or
+    /// the Hit can have other clients before or after this one.
+    pub fn handover(&self) -> Option<&Path> {
+        let is_own = self.is_open() && self.is_opener() && self.config.leave != Leave::Keep;
+        let opened = self.opened.as_ref().filter(|_| is_own && self.host().is_none())?;
+        opened.endpoints.iter().find_map(|one| handover_path(one))
+    }
+
+    /// Whether requests go to the slot directly.
+    pub fn is_direct(&self) -> bool {
+        self.phase.open_hit().is_some_and(|hit| hit.direct == Direct::Up)
+    }
+
+    /// The route of messages to and from the slot: the one on which the Hit was resumed last.
+    pub(super) fn route(&self) -> Route {
+        if self.is_direct() { Route::Direct } else { Route::Broker }
+    }
+
+    /// Whether requests must not go through the broker.
+    pub(super) fn is_direct_only(&self) -> bool {
+        self.config.routing == Routing::Direct
+    }
+
+    /// There is a connection to [`direct_endpoint`](Self::direct_endpoint), so the client can resume the Hit there.
+    /// Repeated calls have no effect.
+    pub fn on_direct_route(&mut self, now: Moment) {
+        if let Some(hit) = self.phase.open_hit_mut()
+            && let Direct::Connecting { resume_at, .. } = &mut hit.direct
+        {
+            resume_at.get_or_insert(now);
+        }
+    }
+
+    /// The direct connection has broken.
+    pub fn on_direct_lost(&mut self, now: Moment) {
+        let direct = self.phase.open_hit().map(|hit| hit.direct);
+        // The slot may have resumed the Hit there already.
+        if let Some(Direct::Up | Direct::Connecting { resume_at: Some(_), .. }) = direct {
+            self.fall_back(now);
+        }
+    }
+
+    /// The client cannot connect to the slot's socket.
+    pub fn on_direct_impossible(&mut self, out: &mut Outbox) {
+        if let Some(hit) = self.phase.open_hit_mut() {
+            hit.direct = Direct::Unused;
+            if self.is_direct_only() {
+                self.end_without_direct(None, out);
+            }
+        }
+    }
+
+    /// The slot does not answer on the direct connection. If it may have resumed the Hit there, the client resumes the Hit
+    /// through the broker, at the byte where the direct route stopped.
+    pub(super) fn fall_back(&mut self, now: Moment) {
+        let silence_max = self.config.silence_max();
+        let Some(hit) = self.phase.open_hit_mut().filter(|_| !is_off(Rule::R1)) else {
+            return;
+        };
+        hit.direct_failures = (hit.direct_failures + 1).min(DIRECT_FAILURES_MAX);
+        let until = now + silence_max * hit.direct_failures;
+        let last = std::mem::replace(&mut hit.direct, Direct::Paused { until });
+        if !matches!(last, Direct::Connecting { resume_at: None, .. }) {
+            self.on_route_lost(now);
+        }
+    }
+
+    /// Ends the Hit as the broker has reported, if the slot has had its time or its connection is lost.
+    pub(super) fn end_as_reported(&mut self, now: Moment) {
+        let is_direct = self.is_direct();
+        let Some(hit) = self.phase.open_hit_mut() else { return };
+        if let Some((closed, _)) = hit.reported_end.take_if(|(_, until)| *until <= now || !is_direct) {
+            self.on_closed(now, closed);
+        }
+    }
+
+    /// Does what is due for the direct route: connects, resumes the Hit, or gives up.
+    pub(super) fn update_direct(&mut self, now: Moment, out: &mut Outbox) {
+        if self.direct_due().is_none_or(|at| at > now) {
+            return;
+        }
+        let (patience, is_direct_only) = (self.direct_patience(), self.is_direct_only());
+        let Some(hit) = self.phase.open_hit_mut() else { return };
+        match &mut hit.direct {
+            Direct::Connecting { until, .. } if *until <= now => {
+                if is_direct_only {
+                    self.end_without_direct(Some(patience), out);
+                } else {
+                    self.fall_back(now);
+                }
+            }
+            Direct::Connecting { resume_at, .. } => {
+                *resume_at = Some(now + self.config.interval);
+                self.resume_at_slot(now, out);
+            }
+            direct => {
+                *direct = Direct::Connecting {
+                    until: now + patience,
+                    resume_at: None,
+                }
+            }
+        }
+    }
+
+    /// How long the slot may be silent on the direct route. An idle client sends KEEPALIVE less often. After the ttl, the
+    /// slot would end the Hit, so the client must return to the broker's route before.
+    pub(super) fn direct_silence_max(&self) -> Duration {
+        let limits = if self.is_outstanding() { 1 } else { 2 };
+        (self.config.silence_max() * limits).min(self.config.ttl * 2 / 3)
+    }
+
+    /// How long the slot may need to answer on a new direct connection.
+    fn direct_patience(&self) -> Duration {
+        if self.is_direct_only() {
+            self.config.wait.unwrap_or(WAIT)
+        } else {
+            self.config.silence_max()
+        }
+    }
+
+    /// When something is due for the direct route; `None`: nothing.
+    fn direct_due(&self) -> Option<Moment> {
+        let hit = self.phase.open_hit()?;
+        match hit.direct {
+            Direct::Unused | Direct::Up => None,
+            Direct::Paused { .. } if self.is_direct_only() => Some(Moment::ZERO),
+            Direct::Paused { until } => {
+                // A direct connection is worthwhile if there are more requests, a long reply, or a long wait.
+                let is_long = self.exchange.replies.next().1 >= DIRECT_AFTER_BYTES;
+                if !self.exchange.is_complete || self.exchange.requests.has_unsent() || is_long {
+                    return Some(until);
+                }
+                let waits_long_at = hit.oldest_request_at + self.config.interval;
+                self.is_outstanding().then(|| until.max(waits_long_at))
+            }
+            Direct::Connecting { until, resume_at, .. } => Some(resume_at.map_or(until, |at| at.min(until))),
+        }
+    }
+
+    /// When the direct route, or a reported end of the Hit, needs the next tick.
+    pub(super) fn direct_deadline(&self) -> Option<Moment> {
+        let reported_end = self.phase.open_hit()?.reported_end.as_ref();
+        earliest(reported_end.map(|(_, until)| *until), self.direct_due())
+    }
+
+    fn end_without_direct(&mut self, waited: Option<Duration>, out: &mut Outbox) {
+        self.give_up(out);
+        self.lose(Lost::NoDirect(waited));
+    }
+}
+
+#[cfg(test)]
+mod tests;

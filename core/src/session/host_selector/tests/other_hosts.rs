@@ -1,0 +1,304 @@
+//! A client that asks several hosts.
+
+use std::time::Duration;
+
+use crate::protocol::message::{Hint, Message, Open, Placement, RefusalReason};
+use crate::protocol::route::Route;
+use crate::protocol::{Attempt, DirId, Moment};
+use crate::session::tests::{Bench, INTERVAL, config, key};
+use crate::session::{Config, Hosts, NoSlot, Outcome, Session};
+
+fn bench() -> Bench {
+    let hosts = Hosts {
+        here: "alpha".to_owned(),
+        others: vec!["beta".to_owned(), "gamma".to_owned()],
+        may_join: false,
+        only: None,
+    };
+    Bench::new(|now| Session::open(now, key(), Config { hosts, ..config() }))
+}
+
+fn refused(attempt: u32, reason: RefusalReason, hints: &[(&str, u32)]) -> Message {
+    let hint = |(host, idle): &(&str, u32)| Hint {
+        host: (*host).to_owned(),
+        idle: *idle,
+    };
+    Message::Placement(Placement {
+        hit: key(),
+        attempt: Attempt(attempt),
+        refusal: Some(reason),
+        hints: hints.iter().map(hint).collect(),
+        ..Placement::default()
+    })
+}
+
+/// The last OPEN that the client has sent.
+fn open(bench: &mut Bench) -> Open {
+    let sent = std::mem::take(&mut bench.out);
+    let opens = sent.into_iter().filter_map(|(_, message)| match message {
+        Message::Open(open) => Some(open),
+        _ => None,
+    });
+    opens.last().expect("an OPEN")
+}
+
+/// All hosts are full for a long time.
+#[test]
+fn without_wait_a_client_asks_all_hosts_again_and_again() {
+    let hosts = Hosts {
+        here: "alpha".to_owned(),
+        others: vec!["beta".to_owned()],
+        may_join: false,
+        only: None,
+    };
+    let wait = None;
+    let mut bench = Bench::new(|now| {
+        Session::open(
+            now,
+            key(),
+            Config {
+                wait,
+                hosts,
+                ..config()
+            },
+        )
+    });
+    for _ in 0..1000 {
+        let attempt = bench.hit.attempt.0;
+        bench.receive(refused(attempt, RefusalReason::QueueFull, &[("beta", 0)]));
+        bench.pass(INTERVAL / 4);
+        assert!(bench.hit.wait_reason().is_some(), "{:?}", bench.hit.outcome());
+    }
+}
+
+/// Rule O6: only a refusal sends the client to another host. That host gets the first request, too.
+#[test]
+fn a_refused_client_sends_its_request_to_an_idle_host() {
+    let mut bench = bench();
+    let first = open(&mut bench);
+    assert!(!first.queue && bench.hit.host().is_none());
+    assert_eq!((first.attempt, first.packet.body.len()), (Attempt(1), 4));
+    // A refusal of an unknown attempt does not count.
+    bench.receive(refused(7, RefusalReason::Busy, &[("beta", 1)]));
+    assert_eq!(bench.hit.host(), None);
+    bench.step(Duration::from_millis(100));
+    bench.receive(refused(1, RefusalReason::Busy, &[("beta", 1)]));
+    assert_eq!(bench.hit.host(), Some("beta"));
+    let second = open(&mut bench);
+    assert!(!second.queue && !second.resume);
+    assert_eq!(
+        (second.attempt, second.age_ms, second.dir),
+        (Attempt(2), 0, DirId::default())
+    );
+    assert_eq!(second.packet.body, first.packet.body);
+    // A repeated refusal from alpha does not count.
+    bench.receive(refused(1, RefusalReason::Busy, &[("gamma", 1)]));
+    assert_eq!(bench.hit.host(), Some("beta"));
+    bench.receive(Message::Opened(bench.opened()));
+    assert!(bench.hit.is_open());
+}
+
+/// The client asks all hosts in turns, until its time is over.
+#[test]
+fn the_host_that_serves_the_pool_gives_the_reason() {
+    let mut bench = bench();
+    bench.receive(refused(1, RefusalReason::NoWorker, &[("beta", 1)]));
+    assert!(bench.hit.wait_reason().is_some_and(NoSlot::is_without_worker));
+    bench.receive(refused(2, RefusalReason::Limit, &[]));
+    let limit = NoSlot::Refused(RefusalReason::Limit);
+    assert_eq!(bench.hit.wait_reason(), Some(&limit));
+    for _ in 0..4 {
+        bench.pass(INTERVAL / 4);
+        let attempt = bench.hit.attempt.0;
+        bench.receive(refused(attempt, RefusalReason::NoWorker, &[("beta", 1)]));
+        assert_eq!(bench.hit.wait_reason(), Some(&limit));
+    }
+}
+
+#[test]
+fn if_all_hosts_are_full_a_client_queues_at_its_own() {
+    let mut bench = bench();
+    bench.receive(refused(1, RefusalReason::Busy, &[("gamma", 1), ("beta", 0)]));
+    assert_eq!(bench.hit.host(), Some("gamma"));
+    bench.receive(refused(2, RefusalReason::Busy, &[]));
+    assert_eq!(bench.hit.host(), None);
+    let queued = open(&mut bench);
+    assert!(queued.queue);
+    assert_eq!(queued.attempt, Attempt(3));
+    bench.pass(INTERVAL * 6);
+    assert_eq!(
+        bench.hit.outcome(),
+        None,
+        "a slot may be leased, so the client withdraws first"
+    );
+    bench.receive(refused(bench.hit.attempt.0, RefusalReason::Withdrawn, &[]));
+    assert_eq!(
+        bench.hit.outcome(),
+        Some(&Outcome::NoSlot(NoSlot::Refused(RefusalReason::Busy)))
+    );
+}
+
+/// If a message could not be sent, no host has the Hit. After a message was sent, the client stays with that host.
+#[test]
+fn a_client_leaves_a_host_without_a_broker_only_if_it_has_sent_nothing() {
+    let mut bench = bench();
+    let lost = |bench: &mut Bench| {
+        for (route, message) in std::mem::take(&mut bench.out) {
+            bench.hit.on_no_route(bench.now, route, &message, &mut bench.out);
+        }
+    };
+    lost(&mut bench);
+    assert_eq!(bench.hit.host(), None, "the broker may be replaced soon");
+    bench.hit.on_unreachable(bench.now, &mut bench.out);
+    let host = bench.hit.host().map(str::to_owned);
+    assert!(host.is_some());
+    let asked = open(&mut bench);
+    assert_eq!((asked.attempt, asked.packet.body.len()), (Attempt(1), 4));
+    // This host may run the request, so the client asks no other one.
+    for _ in 0..30 {
+        bench.step(INTERVAL / 10);
+        lost(&mut bench);
+        bench.hit.on_unreachable(bench.now, &mut bench.out);
+        assert_eq!(bench.hit.host(), host.as_deref());
+    }
+}
+
+/// Rule O6: a listener asks for a slot before it reads the request. So nothing can run on an unplugged host.
+#[test]
+fn a_client_that_has_sent_no_request_leaves_a_silent_host() {
+    for is_noticed in [true, false] {
+        let hosts = Hosts {
+            here: "alpha".to_owned(),
+            others: vec!["beta".to_owned(), "gamma".to_owned()],
+            may_join: false,
+            only: None,
+        };
+        let now = Moment::from_micros(1_000_000);
+        let (hit, out) = (Session::open(now, key(), Config { hosts, ..config() }), Vec::new());
+        let mut bench = Bench { hit, now, out };
+        bench.step(Duration::ZERO);
+        let hints = [("beta", 1), ("gamma", 1)];
+        bench.receive(refused(1, RefusalReason::Busy, &hints));
+        let unplugged = bench.hit.host().map(str::to_owned);
+        assert!(unplugged.is_some());
+        bench.step(INTERVAL / 2);
+        if is_noticed {
+            bench.hit.on_unreachable(bench.now, &mut bench.out);
+        } else {
+            bench.pass(INTERVAL);
+        }
+        assert_eq!(bench.hit.host(), None, "its own host has newer hints");
+        let (left, messages) = bench.hit.take_farewell().expect("the OPEN is withdrawn");
+        assert_eq!(left, unplugged);
+        assert!(matches!(messages, [Message::Withdraw(_), Message::Close(_)]));
+        let attempt = open(&mut bench).attempt.0;
+        bench.receive(refused(attempt, RefusalReason::Busy, &hints));
+        assert!(bench.hit.host().is_some() && bench.hit.host() != unplugged.as_deref());
+        bench.receive(Message::Opened(bench.opened()));
+        assert!(bench.hit.is_open());
+    }
+}
+
+#[test]
+fn a_client_with_a_short_wait_has_time_for_the_next_host() {
+    let config = Config {
+        wait: Some(INTERVAL),
+        hosts: bench().hit.config.hosts,
+        ..config()
+    };
+    let now = Moment::from_micros(1_000_000);
+    let (hit, out) = (Session::open(now, key(), config), Vec::new());
+    let mut bench = Bench { hit, now, out };
+    bench.step(Duration::ZERO);
+    bench.receive(refused(1, RefusalReason::NoWorker, &[("beta", 1)]));
+    assert_eq!(bench.hit.host(), Some("beta"));
+    assert_eq!(bench.hit.next_deadline(), Some(bench.now + INTERVAL / 2));
+    bench.pass(INTERVAL / 2);
+    assert_eq!((bench.hit.host(), bench.hit.outcome()), (None, None));
+}
+
+#[test]
+fn a_refused_client_that_then_reaches_no_broker_reports_no_slot() {
+    let mut bench = bench();
+    bench.out.clear();
+    bench.receive(refused(1, RefusalReason::NoWorker, &[("beta", 1)]));
+    let until = bench.now + INTERVAL * 6;
+    while bench.now < until && bench.hit.outcome().is_none() {
+        for (route, message) in std::mem::take(&mut bench.out) {
+            bench.hit.on_no_route(bench.now, route, &message, &mut bench.out);
+            bench.hit.on_unreachable(bench.now, &mut bench.out);
+        }
+        bench.step(Duration::from_millis(20));
+    }
+    assert_eq!(
+        bench.hit.outcome(),
+        Some(&Outcome::NoSlot(NoSlot::Refused(RefusalReason::NoWorker)))
+    );
+}
+
+#[test]
+fn a_queued_client_moves_to_a_host_with_an_idle_slot() {
+    let mut bench = bench();
+    bench.receive(refused(1, RefusalReason::Busy, &[]));
+    let unread = open(&mut bench);
+    assert!(unread.queue && unread.moves);
+    bench.receive(Message::Placement(Placement {
+        hit: key(),
+        attempt: unread.attempt,
+        ahead: Some(0),
+        slots: 1,
+        busy: 1,
+        ..Placement::default()
+    }));
+    bench.pass(INTERVAL);
+    bench.receive(refused(unread.attempt.0, RefusalReason::Busy, &[("gamma", 1)]));
+    assert_eq!(bench.hit.host(), Some("gamma"));
+    let next = open(&mut bench);
+    assert!(!next.queue);
+    assert_eq!(
+        next.packet.body.len(),
+        4,
+        "the first request again, because no host has it"
+    );
+}
+
+#[test]
+fn after_a_pause_a_client_asks_its_own_host_first() {
+    let mut bench = bench();
+    bench.receive(refused(1, RefusalReason::Busy, &[]));
+    bench.receive(refused(2, RefusalReason::QueueFull, &[]));
+    bench.out.clear();
+    bench.step(INTERVAL / 4);
+    assert_eq!(bench.hit.host(), None);
+    assert_eq!(open(&mut bench).attempt, Attempt(3));
+}
+
+/// An OPEN that could not be sent does not count as an attempt.
+#[test]
+fn attempts_never_fall() {
+    let mut bench = bench();
+    bench.receive(refused(1, RefusalReason::Busy, &[("beta", 1)]));
+    let unsent = Message::Open(open(&mut bench));
+    bench.hit.on_no_route(bench.now, Route::Broker, &unsent, &mut bench.out);
+    bench.hit.on_route(bench.now);
+    bench.step(Duration::ZERO);
+    assert_eq!(open(&mut bench).attempt, Attempt(2));
+}
+
+/// The client's key may use the pool only on alpha.
+#[test]
+fn a_host_that_forbids_the_pool_is_not_asked_again() {
+    let hosts = Hosts {
+        here: "alpha".to_owned(),
+        others: vec!["beta".to_owned()],
+        may_join: false,
+        only: None,
+    };
+    let mut bench = Bench::new(|now| Session::open(now, key(), Config { hosts, ..config() }));
+    bench.receive(refused(1, RefusalReason::Busy, &[("beta", 1)]));
+    assert_eq!(bench.hit.host(), Some("beta"));
+    bench.receive(refused(2, RefusalReason::Forbidden, &[("alpha", 1)]));
+    assert_eq!(bench.hit.host(), None, "the client's own host may have a slot by now");
+    assert!(open(&mut bench).queue);
+    assert!(bench.hit.wait_reason().is_some());
+}

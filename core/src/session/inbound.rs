@@ -1,0 +1,300 @@
+//! The messages that a client receives for its Hit.
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use super::direct::Direct;
+use super::exchange::Exchange;
+use super::host_selector::Next;
+use super::phase::{Asking, OpenHit, Phase, Step};
+use super::{Lost, NoSlot, Outbox, Outcome, Session, describe};
+use crate::protocol::limits::{DIRECT_AFTER, LAST_BYTES_WITHIN};
+use crate::protocol::message::{
+    Closed, ClosedReason, Data, Direction, Message, Opened, Placement, RefusalReason, WorkState, Working,
+};
+use crate::protocol::route::{Route, Routing};
+use crate::protocol::{Attach, Moment};
+
+/// How often a client asks for another slot, if each one ends before the Hit has begun. Without a limit, a client without
+/// `--wait` could go on for ever.
+const SLOTS_ENDED_MAX: u32 = 20;
+
+impl Session {
+    /// Processes a message that arrived on this route.
+    pub fn on_message(&mut self, now: Moment, route: Route, message: Message, out: &mut Outbox) {
+        let head = message.head();
+        // On the direct connection, the slot of an earlier client or Hit may still answer.
+        let is_foreign = route == Route::Direct && !(self.is_open() && self.is_mine(head.attach));
+        if self.outcome().is_some() || head.hit != self.key || is_foreign {
+            return;
+        }
+        self.check_clock(now);
+        match message {
+            // Rule R1: other bytes are no sign of a loss.
+            Message::Data(data) if route != self.route() && !self.exchange.replies.continues_with(&data.packet) => {}
+            Message::Data(data) if self.is_mine(data.attach) && data.direction == Direction::ToClient => {
+                self.on_data(now, &data);
+            }
+            Message::Opened(opened) => self.on_opened(now, route, opened, out),
+            Message::Working(working) => self.on_working(now, working),
+            Message::Closed(closed) if self.ends_by(closed.attach) => {
+                match self.phase.open_hit_mut().filter(|hit| hit.direct == Direct::Up) {
+                    // The slot's last bytes may still be on their way on the direct route.
+                    Some(hit) if route == Route::Broker && closed.reason != ClosedReason::WorkerDied => {
+                        hit.reported_end.get_or_insert((closed, now + LAST_BYTES_WITHIN));
+                    }
+                    _ => self.on_closed(now, closed),
+                }
+            }
+            Message::Occupied(occupied)
+                if !self.is_opener() && (occupied.attach, occupied.client) == (self.attach, self.client) =>
+            {
+                self.on_occupied(now, occupied.current);
+            }
+            Message::Placement(placement) if self.is_opener() => self.on_placement(now, &placement),
+            // The message belongs to an old attempt, or to another kind of process.
+            _ => {}
+        }
+        self.flush(now, out);
+    }
+
+    /// Whether CLOSED with this attach number ends the Hit for this client. The client's earlier slots have lower numbers
+    /// (rule O3), and so has the answer to WITHDRAW.
+    fn ends_by(&self, attach: Attach) -> bool {
+        let may_be_lower = !self.is_opener() || self.phase.step() == Some(Step::Withdrawing);
+        attach == self.attach || (attach < self.attach && may_be_lower)
+    }
+
+    /// Whether a message of the Hit is for this client. While it waits for OPENED, another client may have the same attach
+    /// number.
+    fn is_mine(&self, attach: Attach) -> bool {
+        attach == self.attach && !self.is_attaching()
+    }
+
+    /// Whether the client asks for a Hit that another client has opened.
+    const fn is_attaching(&self) -> bool {
+        !self.is_opener() && matches!(self.phase, Phase::Asking(_))
+    }
+
+    fn on_opened(&mut self, now: Moment, route: Route, opened: Opened, out: &mut Outbox) {
+        let is_mine = (opened.attach, opened.client) == (self.attach, self.client) && opened.attempt <= self.attempt;
+        // The slot may have answered a newer attempt already.
+        let is_old = self.opened.as_ref().is_some_and(|last| opened.attempt <= last.attempt);
+        if !is_mine || is_old || self.is_held() {
+            return;
+        }
+        if self.config.server_speaks_first && !opened.server_speaks_first && !self.is_open() {
+            // The slot would wait for the client's first byte.
+            self.give_up(out);
+            return self.end(Outcome::Lost(Lost::OldHost(opened.host)));
+        }
+        if self.is_attaching() {
+            if opened.first_seq == 0 {
+                return self.end_by_violation(&"its first request has number 0");
+            }
+            self.config.ttl = Duration::from_millis(u64::from(opened.ttl_ms)).max(self.config.interval);
+            self.exchange = Exchange {
+                left: Some(opened.left),
+                is_complete: self.exchange.is_complete,
+                ..Exchange::new(opened.first_seq, opened.ack.limit, self.config.replies_max)
+            };
+            // No other message tells the slot the credit of this client.
+            self.exchange.replies.ack_within(now, Duration::ZERO);
+        }
+        let is_direct = route == Route::Direct;
+        let old_route_works =
+            matches!(&self.phase, Phase::Open(hit) if !hit.is_resuming && self.is_direct() != is_direct);
+        if let Phase::Asking(asking) = &self.phase {
+            self.phase = Phase::Open(Box::new(OpenHit::new(now, Some(now.since(asking.began_at)))));
+        }
+        // The old route may have lost it.
+        self.exchange.cancelled.1 = now;
+        let requests = &mut self.exchange.requests;
+        let taken = requests.on_new_route(now, opened.ack, opened.takes_late && old_route_works);
+        self.opened = Some(opened);
+        self.send_at = now + self.config.keep_alive_interval();
+        self.on_slot_message(now);
+        let may_connect = self.config.routing != Routing::Broker && self.slot_socket().is_some();
+        let Some(hit) = self.phase.open_hit_mut() else { return };
+        hit.is_resuming = false;
+        if is_direct {
+            (hit.direct, hit.direct_failures) = (Direct::Up, 0);
+        } else if hit.direct == Direct::Up || (hit.direct == Direct::Unused && may_connect) {
+            // A listener passes the client's connection to the slot at once, and connects itself only if that fails.
+            let pause = if self.config.tell {
+                self.config.interval
+            } else {
+                DIRECT_AFTER
+            };
+            hit.direct = Direct::Paused { until: now + pause };
+        }
+        let is_unused = hit.direct == Direct::Unused;
+        if let Err(violation) = taken {
+            self.end_by_violation(&violation);
+        } else if is_unused {
+            self.on_direct_impossible(out);
+        }
+    }
+
+    fn on_data(&mut self, now: Moment, data: &Data) {
+        self.on_slot_message(now);
+        let answered = self.answered();
+        let Exchange { requests, replies, .. } = &mut self.exchange;
+        let taken = replies.on_packet(now, &data.packet);
+        let taken = taken.and_then(|()| requests.on_ack(now, data.packet.ack, data.gap));
+        let last = replies.next().0 - 1;
+        if !data.packet.segments.is_empty() {
+            requests.keep_beginning(false);
+        }
+        if self.answered() > answered
+            && let Some(hit) = self.phase.open_hit_mut()
+        {
+            hit.oldest_request_at = now;
+        }
+        if last > self.written() {
+            self.end_by_violation(&format_args!("it answered request {last}, which was not sent"));
+        } else if let Err(violation) = taken {
+            self.end_by_violation(&violation);
+        }
+    }
+
+    fn on_working(&mut self, now: Moment, working: Working) {
+        if !self.is_mine(working.attach) {
+            return;
+        }
+        self.on_slot_message(now);
+        if self.is_held() {
+            // The requests belong to other clients.
+        } else if let Err(violation) = self.exchange.requests.on_ack(now, working.ack, false) {
+            self.end_by_violation(&violation);
+        } else if let Some(hit) = self.phase.open_hit_mut() {
+            let runs_earlier_request = working.state != WorkState::Idle && working.seq < self.exchange.first_seq;
+            let last = hit.work.as_ref().map(|work| work.state);
+            let is_or_was_held = [Some(working.state), last].contains(&Some(WorkState::Held));
+            if runs_earlier_request || is_or_was_held {
+                // The deadline begins when the request of an earlier client has ended, and anew when a debugger lets the handler
+                // go on.
+                hit.oldest_request_at = now;
+            }
+            hit.work = Some(working);
+        }
+    }
+
+    fn end_by_violation(&mut self, what: &dyn Display) {
+        self.end(Outcome::Lost(Lost::Violation(what.to_string())));
+    }
+
+    pub(super) fn on_closed(&mut self, now: Moment, closed: Closed) {
+        let mut ledger = self.ledger();
+        let has_sent_request = ledger.maybe > 0 || self.config.server_speaks_first;
+        if closed.started != u64::MAX {
+            ledger.maybe = closed.started.min(ledger.maybe).max(ledger.answered);
+            // The slot knows which requests this handler got, but not which of them it has read.
+            ledger.exact = describe::has_read_requests(closed.reason) || ledger.maybe == ledger.answered;
+        }
+        let is_slot_gone = match closed.reason {
+            // With ClientSilent, this process was stopped while it waited for the slot.
+            ClosedReason::WorkerLeft
+            | ClosedReason::WorkerDied
+            | ClosedReason::Unknown
+            | ClosedReason::ClientSilent => true,
+            // The server has ended before it has got the request. A handler that ends the Hit without a request would do the
+            // same in each slot.
+            ClosedReason::HandlerEnded => closed.started == 0 && has_sent_request,
+            // Without a slot, this client cannot have closed the Hit. So its broker no longer knows what happened to it, unless a
+            // note says who has ended it.
+            ClosedReason::Done => !self.is_open() && closed.note.is_empty(),
+            _ => false,
+        };
+        // Brokers of older releases do not know that a Hit can start over, and answer its OPEN with the end of the last slot.
+        let is_end_again =
+            self.attach > Attach(1) && self.wait_reason().is_some() && closed.reason != ClosedReason::Unknown;
+        let may_start_over = is_slot_gone
+            && ledger.maybe == 0
+            && self.may_start_over()
+            && self.attach.0 <= SLOTS_ENDED_MAX
+            && (self.selector.has_others() || !is_end_again);
+        if may_start_over && self.exchange.requests.restart() {
+            return self.start_over(now);
+        }
+        self.lose(Lost::Closed(closed.reason, closed.note));
+        if let Phase::Ended { ledger: at_end, .. } = &mut self.phase {
+            *at_end = ledger;
+        }
+    }
+
+    /// Another client uses the Hit, with this attach number.
+    fn on_occupied(&mut self, now: Moment, current: Attach) {
+        match &mut self.phase {
+            Phase::Asking(asking) => {
+                asking.note(now, NoSlot::Occupied, false);
+                self.send_at = now + self.config.interval / 4;
+                if current >= self.attach {
+                    (self.attach, self.send_at) = (Attach(current.0.saturating_add(1)), now);
+                }
+            }
+            // This client was silent for too long, and another one has taken over the Hit (rule O8).
+            _ if current > self.attach => {
+                let note = "another client uses the Hit".to_owned();
+                self.lose(Lost::Closed(ClosedReason::Superseded, note));
+            }
+            _ => self.silent_since = now,
+        }
+    }
+
+    fn on_placement(&mut self, now: Moment, placement: &Placement) {
+        // After a WITHDRAW, the earlier answer says more.
+        if placement.refusal != Some(RefusalReason::Withdrawn) {
+            self.trouble.clone_from(&placement.trouble);
+        }
+        if self.is_open() {
+            self.silent_since = now;
+        }
+        let Phase::Asking(asking) = &mut self.phase else { return };
+        let is_newest = placement.attempt == self.attempt;
+        if let Some(reason) = placement.refusal {
+            // Only a refusal of the newest attempt means that nothing is leased (rule O6).
+            if !is_newest || asking.sent.take().is_none() {
+                return;
+            }
+            // The hints name hosts that serve the pool.
+            asking.note(now, NoSlot::Refused(reason), !placement.hints.is_empty());
+            if asking.step == Step::Withdrawing {
+                return self.end_without_slot();
+            }
+            match self.selector.on_refused(reason, &placement.hints, self.key) {
+                Some(next) => self.start_again(now, next),
+                None => self.end_without_slot(),
+            }
+        } else if let Some(ahead) = placement.ahead {
+            // The client is in the queue. The broker has leased nothing for this OPEN, and has dropped its request.
+            let (slots, busy) = (placement.slots, placement.busy);
+            asking.note(now, NoSlot::Queued { ahead, slots, busy }, false);
+            if let Some(sent) = asking.sent.as_mut().filter(|sent| sent.attempt <= placement.attempt) {
+                // Only the first OPEN carried the request. But a later attempt may have a slot by now.
+                sent.may_have_run = false;
+                if is_newest && asking.step != Step::Withdrawing {
+                    (sent.attempt, sent.since) = (placement.attempt, now);
+                    (asking.step, self.silent_since) = (Step::Waiting, now);
+                }
+            }
+        }
+        // Otherwise the OPEN has a slot, which answers itself.
+    }
+
+    /// Starts again with a host where no broker has the Hit. The time that the client has waited so far counts.
+    pub(super) fn start_again(&mut self, now: Moment, next: Next) {
+        self.exchange.requests.rewind();
+        let waited = self.phase.waited(now).unwrap_or_default();
+        self.opened = None;
+        self.send_at = match next {
+            Next::Ask => now,
+            Next::Pause => now + self.config.interval / 4,
+        };
+        if let Phase::Asking(asking) = &mut self.phase {
+            (asking.step, asking.sent) = (Step::Opening, None);
+        } else {
+            self.phase = Phase::Asking(Asking::new(now, waited));
+        }
+    }
+}

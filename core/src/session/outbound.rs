@@ -1,0 +1,222 @@
+//! The messages that a client sends for its Hit.
+
+use super::phase::{Phase, Sent, Step};
+use super::{Leave, Lost, Outbox, Outcome, Session};
+use crate::protocol::message::{CloseReason, Direction, KeepAlive, Message, Open, Packet, Reattach, Withdraw};
+use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::route::Route;
+use crate::protocol::stream::next_data;
+use crate::protocol::time::milliseconds;
+use crate::protocol::{Attach, Moment};
+
+impl Session {
+    /// Sends what is due. Methods with `out` call this themselves. After [`write`](Self::write) and
+    /// [`consumed`](Self::consumed), the caller does so, once for several calls.
+    pub fn flush(&mut self, now: Moment, out: &mut Outbox) {
+        self.check_clock(now);
+        self.end_as_reported(now);
+        match &self.phase {
+            Phase::Asking(asking) if asking.step == Step::Withdrawing => self.withdraw(now, out),
+            Phase::Asking(_) => self.ask(now, out),
+            Phase::Open(hit) if hit.is_resuming => {
+                self.ask(now, out);
+                self.update_direct(now, out);
+            }
+            // CLOSE also acknowledges the last reply.
+            Phase::Open(_) if self.is_finished() => self.finish(now, out),
+            Phase::Open(_) => {
+                self.send_packets(now, out);
+                self.send_cancel(now, out);
+                self.keep_alive(now, out);
+                self.update_direct(now, out);
+            }
+            Phase::Held => self.keep_alive(now, out),
+            Phase::Ended { .. } => {}
+        }
+    }
+
+    /// Sends OPEN or ATTACH, and repeats it until the slot answers.
+    fn ask(&mut self, now: Moment, out: &mut Outbox) {
+        if self.send_at > now {
+            return;
+        }
+        let is_opener = self.is_opener();
+        let pause = if self.phase.step() == Some(Step::Opening) && is_opener {
+            self.config.keep_alive_interval().min(self.answer_within())
+        } else if is_opener {
+            self.config.keep_alive_interval()
+        } else {
+            // No message reports that another client has left the Hit, so ask more often.
+            self.config.interval / 4
+        };
+        self.send_at = now + pause;
+        if let Some(sent) = self.sent()
+            && sent.may_have_run
+            && now.since(sent.since) >= self.config.ttl.max(self.config.silence_max())
+            && !is_off(Rule::O5)
+        {
+            // No broker is certain to remember the key after this time (rule O5).
+            return self.lose(Lost::Unconfirmed);
+        }
+        if self.phase.step() != Some(Step::Waiting) {
+            self.attempt.0 = self.attempt.0.saturating_add(1);
+        }
+        let (mut packet, is_direct_only) = (None, self.is_direct_only());
+        if let Phase::Asking(asking) = &mut self.phase
+            && asking.sent.is_none()
+        {
+            // The first OPEN carries the first request, unless the broker has just reached a limit. After a slot has ended,
+            // more may be written than the next slot accepts at once.
+            let is_first = is_opener && self.attach == Attach(1);
+            if is_first && !is_direct_only && !asking.why.is_limit_reached() {
+                packet = self.exchange.requests.next_packet(now, self.exchange.replies.ack());
+            }
+            asking.sent = Some(Sent {
+                attempt: self.attempt,
+                since: now,
+                may_have_run: packet.is_some(),
+            });
+            self.silent_since = now;
+        }
+        let message = if is_opener {
+            Message::Open(self.open_message(now, packet))
+        } else {
+            Message::Attach(Reattach {
+                hit: self.key,
+                attach: self.attach,
+                attempt: self.attempt,
+                client: self.client,
+                timeout_ms: self.config.timeout_ms(),
+            })
+        };
+        out.push((Route::Broker, message));
+    }
+
+    fn open_message(&mut self, now: Moment, packet: Option<Packet>) -> Open {
+        let config = &self.config;
+        let (began_at, sent_at) = match &self.phase {
+            Phase::Asking(asking) => (asking.began_at, asking.sent.map_or(now, |sent| sent.since)),
+            _ => (now, now),
+        };
+        let lease = self.opened.as_ref().map(|opened| (opened.term, opened.dir));
+        let (term, dir) = lease.unwrap_or_default();
+        // Only hosts that come and go can get each other's address.
+        let wanted_host = self.host().filter(|_| config.hosts.may_join);
+        Open {
+            hit: self.key,
+            attach: self.attach,
+            attempt: self.attempt,
+            resume: self.is_open(),
+            takes_late: matches!(&self.phase, Phase::Open(hit) if !hit.is_resuming),
+            term,
+            dir,
+            queue: self.selector.joins_queue,
+            moves: self.selector.has_others(),
+            spreads: self.selector.spreads(),
+            host: self.host().map_or_else(String::new, |_| config.hosts.here.clone()),
+            wanted_host: wanted_host.unwrap_or_default().to_owned(),
+            age_ms: milliseconds(now.since(sent_at)),
+            waited_ms: milliseconds(now.since(began_at)),
+            ttl_ms: milliseconds(config.ttl),
+            timeout_ms: config.timeout_ms(),
+            hold: config.leave == Leave::Hold,
+            pool: config.pool.clone(),
+            tell: config.tell,
+            process: config.process,
+            label: config.label.clone(),
+            server_speaks_first: config.server_speaks_first,
+            starts_over: self.exchange.requests.has_beginning(),
+            packet: packet.unwrap_or_else(|| Packet::of_ack(self.exchange.replies.ack())),
+            ..Open::default()
+        }
+    }
+
+    /// Resumes the Hit on the direct connection to the slot.
+    pub(super) fn resume_at_slot(&mut self, now: Moment, out: &mut Outbox) {
+        self.attempt.0 = self.attempt.0.saturating_add(1);
+        out.push((Route::Direct, Message::Open(self.open_message(now, None))));
+    }
+
+    /// Sends WITHDRAW, and repeats it until a broker confirms it.
+    fn withdraw(&mut self, now: Moment, out: &mut Outbox) {
+        // A new broker answers only after the silence limit, when the slots have registered.
+        let patience = match self.host() {
+            // The host may be unplugged, and the user has waited long enough.
+            Some(_) if !self.may_have_run() => self.answer_within(),
+            _ => self.config.silence_max() * 2,
+        };
+        if now.since(self.silent_since) >= patience {
+            if self.may_have_run() {
+                return self.lose(Lost::Unconfirmed);
+            }
+            // If a slot was leased after all, it has no request to run. CLOSE frees it.
+            self.give_up(out);
+            self.end_without_slot();
+        } else if self.send_at <= now {
+            self.send_at = now + self.config.interval / 4;
+            out.push(self.withdrawal());
+        }
+    }
+
+    pub(super) fn withdrawal(&self) -> (Route, Message) {
+        let (hit, attempt) = (self.key, self.attempt);
+        (Route::Broker, Message::Withdraw(Withdraw { hit, attempt }))
+    }
+
+    /// Whether the route of an open Hit may carry DATA.
+    pub(super) fn takes_packets(&self) -> bool {
+        self.is_direct() || !self.is_direct_only()
+    }
+
+    fn send_packets(&mut self, now: Moment, out: &mut Outbox) {
+        if !self.takes_packets() {
+            return;
+        }
+        let to = (self.key, self.attach, Direction::ToSlot);
+        while let Some(data) = next_data(now, to, &mut self.exchange.requests, &mut self.exchange.replies) {
+            out.push((self.route(), Message::Data(data)));
+        }
+    }
+
+    /// Sends CLOSE for a cancelled request, and repeats it until the request is answered. A broker that dies can lose this
+    /// message, and the slot ignores it while it runs a request of an earlier client.
+    fn send_cancel(&mut self, now: Moment, out: &mut Outbox) {
+        let (request, at) = self.exchange.cancelled;
+        // Otherwise the server could run an incomplete request.
+        let is_complete = self.seq() > request;
+        if request == self.answered() + 1 && is_complete && at <= now {
+            self.exchange.cancelled.1 = now + self.config.interval;
+            out.push(self.close(CloseReason::CancelRequest));
+        }
+    }
+
+    /// Sends KEEPALIVE if it is due.
+    fn keep_alive(&mut self, now: Moment, out: &mut Outbox) {
+        if self.send_at > now {
+            return;
+        }
+        // After liveness × interval of silence, other clients may take over the Hit (rule O8).
+        let is_idle = !self.is_outstanding() && !self.is_held();
+        let intervals = if is_idle { self.config.liveness - 1 } else { 1 };
+        self.send_at = now + (self.config.interval * intervals).min(self.config.ttl / 3);
+        let (hit, attach, ack) = (self.key, self.attach, self.exchange.replies.ack());
+        out.push((self.route(), Message::KeepAlive(KeepAlive { hit, attach, ack })));
+    }
+
+    /// All replies have arrived: ends the Hit, leaves it, or starts to hold it. So the slot serves others while the user still reads.
+    fn finish(&mut self, now: Moment, out: &mut Outbox) {
+        let reason = match self.config.leave {
+            Leave::Close => CloseReason::Done,
+            Leave::Detach | Leave::Keep | Leave::Hold => CloseReason::Detached,
+        };
+        out.push(self.close(reason));
+        if self.config.leave == Leave::Hold {
+            (self.phase, self.attach, self.silent_since) = (Phase::Held, Attach(0), now);
+            // At once, so that the broker knows the holder.
+            self.send_at = now;
+            self.keep_alive(now, out);
+        } else {
+            self.end(Outcome::Done);
+        }
+    }
+}

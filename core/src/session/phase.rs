@@ -1,0 +1,188 @@
+//! The phases of a client's Hit, and the data of each phase:
+//!
+//! | phase | data | ends when |
+//! |---|---|---|
+//! | `Asking` | the step (ask, wait in the queue, or withdraw), the OPENs that may have got a slot, why there is none yet, and since when the client waits | a slot answers: `Open`; the client has waited too long: `Ended` |
+//! | `Open` | how long the client has waited for slots; when the slot last sent a message, and its last report; since when the oldest request waits for its reply; the direct connection and its failures; whether the client must resume the Hit; a CLOSED that has overtaken the last reply | all replies have arrived: `Held` with `--hold`, otherwise `Ended`; the slot has left before anything ran: `Asking` (rules O3 and O6); the Hit is lost: `Ended` |
+//! | `Held` | none: the client has finished, and keeps the Hit for others (`--hold`) | the user ends it, or the slot: `Ended` |
+//! | `Ended` | how the Hit has ended, and which requests have run | |
+//!
+//! All phases share the numbers of the Hit, its requests and replies, the choice of a host, the slot's last OPENED, since when the
+//! broker or the slot owes an answer, and the time of the next message. These are in [`Session`](super::Session).
+
+use std::time::Duration;
+
+use super::direct::Direct;
+use super::{Config, Ledger, NoSlot, Outcome};
+use crate::protocol::limits::WAIT;
+use crate::protocol::message::{Closed, RefusalReason, Working};
+use crate::protocol::{Attempt, Moment};
+
+/// The phase of a client's Hit.
+#[derive(Debug)]
+pub(super) enum Phase {
+    /// The client has no slot, or has lost it before anything ran.
+    Asking(Asking),
+    /// A slot serves the Hit.
+    Open(Box<OpenHit>),
+    /// The client has finished, and keeps the Hit for others.
+    Held,
+    /// The client knows how the Hit has ended. There may still be replies to read.
+    Ended { outcome: Outcome, ledger: Ledger },
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Asking {
+    pub(super) step: Step,
+    /// When the client began to wait for a slot. If it starts over, its earlier waits count, too.
+    pub(super) began_at: Moment,
+    /// When a broker last reported that the pool has slots; at first, when the client began to ask. Without `--wait`, the client
+    /// waits for a limited time after that.
+    pub(super) last_hope_at: Moment,
+    /// The last reason why there is no slot.
+    pub(super) why: NoSlot,
+    /// `None`: no broker can have leased a slot, because nothing was sent, or no broker has the Hit any more.
+    pub(super) sent: Option<Sent>,
+}
+
+/// What a client without a slot does.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Step {
+    /// It repeats OPEN until a broker or a slot answers; or ATTACH, if another client has opened the Hit.
+    #[default]
+    Opening,
+    /// It is in the queue of a broker, and repeats OPEN to keep its place.
+    Waiting,
+    /// It has waited long enough, and repeats WITHDRAW until a broker confirms that no slot is leased.
+    Withdrawing,
+}
+
+/// The messages by which the client may have got a slot.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Sent {
+    /// The first attempt that a broker may know.
+    pub(super) attempt: Attempt,
+    /// A broker may have leased a slot since then: since the first OPEN, or since the broker's last message that the client is
+    /// in the queue.
+    pub(super) since: Moment,
+    /// Whether the first OPEN carried a request that a slot may have got. A broker drops the request when it puts the Hit into its
+    /// queue. While this is true, the client must not ask another host (rule O6).
+    pub(super) may_have_run: bool,
+}
+
+/// A Hit that a slot serves.
+#[derive(Debug, Default)]
+pub(super) struct OpenHit {
+    /// How long the client has waited for slots in total. `None`: it cannot ask for another one, because another process has
+    /// opened the Hit.
+    pub(super) waited: Option<Duration>,
+    /// Whether the slot or the broker does not answer. Then the client repeats OPEN or ATTACH until the slot does.
+    pub(super) is_resuming: bool,
+    /// When the slot last sent a message.
+    pub(super) last_message_at: Moment,
+    /// The newest report of the slot.
+    pub(super) work: Option<Working>,
+    /// When the oldest request without a reply began to wait. Without one, it has no meaning.
+    pub(super) oldest_request_at: Moment,
+    pub(super) direct: Direct,
+    /// Failures of the direct route since it last worked.
+    pub(super) direct_failures: u32,
+    /// The end of the Hit as the broker has reported it, and until when the client waits for the slot's last bytes on the
+    /// direct route.
+    pub(super) reported_end: Option<(Closed, Moment)>,
+}
+
+impl Phase {
+    pub(super) const fn asking(&self) -> Option<&Asking> {
+        match self {
+            Self::Asking(asking) => Some(asking),
+            _ => None,
+        }
+    }
+
+    /// What the client does, if it has no slot yet.
+    pub(super) fn step(&self) -> Option<Step> {
+        Some(self.asking()?.step)
+    }
+
+    /// The Hit, if a slot serves it. The slot may be silent at the moment.
+    pub(super) fn open_hit(&self) -> Option<&OpenHit> {
+        match self {
+            Self::Open(hit) => Some(hit),
+            _ => None,
+        }
+    }
+
+    pub(super) fn open_hit_mut(&mut self) -> Option<&mut OpenHit> {
+        match self {
+            Self::Open(hit) => Some(hit),
+            _ => None,
+        }
+    }
+
+    /// How long the client has waited for a slot; `None`: it cannot ask for one.
+    pub(super) fn waited(&self, now: Moment) -> Option<Duration> {
+        match self {
+            Self::Asking(asking) => Some(now.since(asking.began_at)),
+            _ => self.open_hit()?.waited,
+        }
+    }
+}
+
+impl Asking {
+    /// A client that asks for a slot, after it has `waited` so long for earlier ones.
+    pub(super) fn new(now: Moment, waited: Duration) -> Self {
+        Self {
+            began_at: now.before(waited),
+            last_hope_at: now,
+            ..Self::default()
+        }
+    }
+
+    /// A broker or a slot has explained why the client must wait. `has_hints`: it has named other hosts that serve the
+    /// pool.
+    pub(super) fn note(&mut self, now: Moment, why: NoSlot, has_hints: bool) {
+        let says_less = match (&self.why, &why) {
+            // This only confirms that the client waits no longer.
+            (_, NoSlot::Refused(RefusalReason::Withdrawn)) => true,
+            // The key has reached its limit on one host, and the others have no slots.
+            (NoSlot::Refused(RefusalReason::Limit), _) => {
+                why.is_without_worker() || why == NoSlot::Refused(RefusalReason::Busy)
+            }
+            // Only another host serves the pool, and has answered.
+            (before, NoSlot::Refused(RefusalReason::NoWorker)) => has_hints && *before != NoSlot::Unknown,
+            _ => false,
+        };
+        if !says_less {
+            self.why = why;
+        }
+        if has_hints || !self.why.has_no_slots() {
+            self.last_hope_at = now;
+        }
+    }
+
+    /// When the client stops waiting for a slot; `None`: it does not wait.
+    pub(super) fn waits_until(&self, config: &Config) -> Option<Moment> {
+        Some(match config.wait {
+            _ if self.step == Step::Withdrawing => return None,
+            Some(longest) => self.began_at + longest,
+            // If a broker has the OPEN and is silent, it may hang. Then the workers replace it.
+            None if self.sent.is_some() && !self.why.has_no_slots() => {
+                self.last_hope_at + config.broker_replaced_within()
+            }
+            None => self.last_hope_at + WAIT,
+        })
+    }
+}
+
+impl OpenHit {
+    /// A Hit that a slot serves since now.
+    pub(super) fn new(now: Moment, waited: Option<Duration>) -> Self {
+        Self {
+            waited,
+            last_message_at: now,
+            oldest_request_at: now,
+            ..Self::default()
+        }
+    }
+}

@@ -1,0 +1,444 @@
+//! The state machine of a slot. Pure: `thread.rs` passes it messages and events of the handler, and performs the
+//! [`Action`]s that it returns.
+//!
+//! A slot serves one [`Hit`] at a time. See "Hits" in docs/how-it-works.md.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use crate::protocol::frame::Head;
+use crate::protocol::limits::{TTL, TTL_MAX};
+use crate::protocol::message::{
+    Close, CloseReason, ClosedReason, DeclineReason, Declined, Offer, Open, Opened, Probe, Process, Register, Released,
+    State,
+};
+use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::time::{earliest, milliseconds};
+use crate::protocol::{Attach, HitKey, Message, Moment, Peer, SlotId};
+use crate::state::Step;
+
+mod hit;
+mod registration;
+
+pub use hit::{End, Hit, Next, Reply};
+use registration::Registration;
+
+/// The broker takes a slot for idle that has got a client by its own offer, but no longer than this. Most pages end earlier.
+const SECRET_MAX: Duration = Duration::from_millis(5);
+
+/// How many ended Hits a slot remembers, to decline a late OPEN. Far fewer OPENs can be under way to one slot.
+const ENDED_MAX: usize = 64;
+
+/// An action for the slot's thread.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Send this message to the broker.
+    Send(Message),
+    /// Send this message over the slot's own socket. If the connection has ended, call [`Hit::on_direct_disconnected`].
+    SendDirect(Peer, Message),
+    /// Send this message directly to a process of this host, if it listens ([`zhit::sockets::handover::Answers`]).
+    SendToProcess(Process, Message),
+    /// Watch this process. If that is possible, call [`Hit::on_process_watched`], and [`Hit::on_process_ended`] when it
+    /// ends.
+    Watch(Process),
+    /// Write this step into the worker's state file before the next action. After [`Step::Ended`], remove the Hit's
+    /// scratch directory.
+    Record(Step),
+    /// The Hit has ended before its listener has passed the client's connection. If the connection has arrived, return it.
+    /// From now on, the listener must get an error. Both before the next action, which reports the end.
+    TurnAway,
+    /// Start the handler for this request. [`Hit::next_input`] returns its input.
+    Start {
+        /// The request.
+        seq: u64,
+        /// The longest time for it, from now.
+        timeout: Option<Duration>,
+    },
+    /// End the running request: send SIGTERM to the handler, and SIGKILL after the grace. Then call [`Hit::on_end`].
+    Stop,
+    /// The Hit is over: let the handler that served all of it exit, and kill it after the grace. Then call
+    /// [`Hit::on_end`].
+    Retire,
+}
+
+impl Action {
+    /// Sends a message over this connection to the slot's own socket, or to the broker if there is none.
+    fn send_by(route: Option<Peer>, message: Message) -> Self {
+        match route {
+            Some(peer) => Self::SendDirect(peer, message),
+            None => Self::Send(message),
+        }
+    }
+}
+
+/// The state machine.
+#[derive(Clone, Debug)]
+pub struct Slot {
+    registration: Registration,
+    /// The current Hit. It stays here until its handler has ended.
+    hit: Option<Box<Hit>>,
+    /// The lease of the Hit that the slot offers to a listener, until the listener's next client comes (rule O7).
+    offer: Option<Box<Open>>,
+    /// The newest Hit that has ended.
+    last_hit: Option<Box<Hit>>,
+    /// When to report its end. The slot repeats this each interval until the broker answers RELEASED.
+    report_end_at: Option<Moment>,
+    /// Each with the attach number of its last client. A client that starts again has a higher one (rule O3).
+    ended_hits: VecDeque<(HitKey, Attach)>,
+    /// Addresses of the slot's own socket, which OPENED names.
+    endpoints: Vec<String>,
+}
+
+impl Slot {
+    /// A slot that is not registered. `me` has the constant fields of its REGISTER.
+    pub const fn new(me: Register, interval: Duration, liveness: u32) -> Self {
+        Self {
+            registration: Registration::new(me, interval, liveness),
+            hit: None,
+            offer: None,
+            last_hit: None,
+            report_end_at: None,
+            ended_hits: VecDeque::new(),
+            endpoints: Vec::new(),
+        }
+    }
+
+    /// The numbers of its worker and of the slot.
+    pub const fn id(&self) -> SlotId {
+        self.registration.me.slot
+    }
+
+    /// The current Hit, also if it is over and its handler has not ended.
+    pub fn hit(&mut self) -> Option<&mut Hit> {
+        self.hit.as_deref_mut()
+    }
+
+    /// Whether the handler runs a request.
+    pub fn is_running(&self) -> bool {
+        self.hit.as_ref().is_some_and(|hit| hit.is_running())
+    }
+
+    /// The key of the current Hit, and whether the Hit is over.
+    pub fn serving(&self) -> Option<(HitKey, bool)> {
+        self.hit.as_ref().map(|hit| (hit.key(), hit.is_over()))
+    }
+
+    /// Offers a Hit to a listener, which passes its next client to this slot at once (rule O7). Returns OPENED for the
+    /// listener. `None`: the broker does not know yet that the slot is idle, or the slot takes no Hits.
+    ///
+    /// Call this only after the Hit of one of the listener's clients. The next one usually expects the same deadline.
+    pub fn offer(&mut self, key: impl FnOnce() -> Option<HitKey>) -> Option<Message> {
+        let is_idle = self.hit.is_none() && self.offer.is_none() && self.report_end_at.is_none();
+        if !is_idle || self.registration.is_draining() || self.registration.broker.is_none() {
+            return None;
+        }
+        let last = self.last_hit.as_ref();
+        let open = Open {
+            hit: key()?,
+            attach: Attach(1),
+            ttl_ms: milliseconds(TTL),
+            timeout_ms: last.map_or(0, |hit| hit.lease().timeout_ms),
+            server_speaks_first: last.is_some_and(|hit| hit.lease().server_speaks_first),
+            tell: true,
+            ..Open::default()
+        };
+        let offer = Offer {
+            pool: self.registration.me.pool.clone(),
+            timeout_ms: open.timeout_ms,
+            ended: None,
+        };
+        let opened = Opened {
+            offer: Some(offer),
+            ..self.opened(&open)?
+        };
+        self.offer = Some(Box::new(open));
+        Some(Message::Opened(opened))
+    }
+
+    /// Whether the slot waits for the client to whom it has offered a Hit.
+    pub const fn has_offered(&self) -> bool {
+        self.offer.is_some()
+    }
+
+    /// Takes the offer back, if no client has come. It leaves no trace.
+    pub fn withdraw_offer(&mut self) {
+        self.offer = None;
+    }
+
+    /// The client of this Hit has come. If the slot has only offered the Hit, it serves the Hit from now on. Its handler may not
+    /// be ready yet.
+    pub fn on_client_came(&mut self, now: Moment, key: HitKey, out: &mut Vec<Action>) -> Option<&mut Hit> {
+        if let Some(open) = self.offer.take_if(|open| open.hit == key) {
+            let opened = self.opened(&open)?;
+            let hit = self.hit.insert(Box::new(Hit::new(now, *open, opened, out)));
+            hit.secret_until = Some(now + SECRET_MAX);
+        }
+        self.open_hit(key)
+    }
+
+    /// Why the last Hit has ended, for people; empty: its client has closed it, or has exited.
+    pub fn why_ended(&self) -> &str {
+        let over = self.last_hit.as_ref().and_then(|hit| hit.why_ended());
+        over.map_or("", |(_, note)| note)
+    }
+
+    /// The current Hit, if it has this key and is not over.
+    pub fn open_hit(&mut self, key: HitKey) -> Option<&mut Hit> {
+        self.hit().filter(|hit| hit.key() == key && !hit.is_over())
+    }
+
+    /// The answer to a question about what the slot does. The caller adds the processes.
+    pub fn state(&self, now: Moment, probe: Probe) -> State {
+        State {
+            nonce: probe.nonce,
+            slot: probe.slot,
+            path: probe.path,
+            ..self.hit.as_ref().map(|hit| hit.describe(now)).unwrap_or_default()
+        }
+    }
+
+    /// Whether the slot has deregistered, or has no broker to tell.
+    pub fn has_left(&self) -> bool {
+        self.registration.has_left()
+    }
+
+    /// Sets the addresses of the slot's own socket.
+    pub fn set_endpoints(&mut self, endpoints: Vec<String>) {
+        self.endpoints = endpoints;
+    }
+
+    /// Handles a message from the broker.
+    pub fn on_message(&mut self, now: Moment, message: Message, out: &mut Vec<Action>) {
+        let key = message.head().hit;
+        match message {
+            Message::Registered(registered) => {
+                if self.registration.on_registered(now, registered) {
+                    self.report_end_at = self.report_end_at.map(|_| now);
+                }
+            }
+            Message::Disconnect(reason) => self.registration.on_disconnect(now, reason),
+            Message::Released(Released { hit }) => {
+                if let Some(last) = self.last_hit.as_ref().filter(|last| last.key() == hit) {
+                    out.extend(last.closed_directly(true));
+                    self.report_end_at = None;
+                }
+            }
+            message => {
+                if let Some(hit) = self.hit.as_mut().filter(|hit| hit.key() == key) {
+                    hit.on_message(now, None, &message, &self.registration, out);
+                } else if let Message::Open(open) = message {
+                    self.on_open(now, open, out);
+                }
+            }
+        }
+        self.flush(now, out);
+    }
+
+    /// Handles a message from a connection to the slot's own socket. See "The direct route" in docs/how-it-works.md.
+    ///
+    /// Other processes can connect there, too. Rule R2: the slot accepts only messages that name the current Hit and
+    /// its attach number, and no lease. It drops all others.
+    pub fn on_direct(&mut self, now: Moment, from: Peer, message: &Message, out: &mut Vec<Action>) {
+        let Head { hit: key, attach, .. } = message.head();
+        let is_lease = matches!(message, Message::Open(open) if !open.resume);
+        let is_its = |hit: &&mut Box<Hit>| hit.key() == key && attach != Attach(0) && !is_lease;
+        let Some(hit) = self.hit.as_mut().filter(is_its) else {
+            return;
+        };
+        if hit.is_attached(attach) {
+            hit.on_message(now, Some(from), message, &self.registration, out);
+            self.flush(now, out);
+        } else if let Message::KeepAlive(_) = message {
+            // Another client has taken over the Hit (rule O8). The broker would send the same answer.
+            let superseded = hit.superseded(attach);
+            out.extend(superseded.map(|closed| Action::SendDirect(from, closed)));
+        }
+    }
+
+    /// Whether the slot would accept this lease. Then its thread connects to the server first. If that fails, it calls
+    /// [`decline`](Self::decline) instead of [`on_message`](Self::on_message).
+    pub fn would_accept(&self, open: &Open) -> bool {
+        self.hit.is_none() && self.registration.broker.is_some() && self.decline_reason(open).is_none()
+    }
+
+    fn decline_reason(&self, open: &Open) -> Option<DeclineReason> {
+        let is_ended = |(key, attach): &(HitKey, Attach)| *key == open.hit && open.attach <= *attach;
+        match &self.hit {
+            // Rule L17: a newer broker may have leased the Hit to another slot.
+            _ if open.term < self.registration.term() && !is_off(Rule::L17) => Some(DeclineReason::StaleTerm),
+            _ if self.ended_hits.iter().any(is_ended) => Some(DeclineReason::Ended),
+            Some(_) if !is_off(Rule::DoubleLease) && !is_off(Rule::O7) => Some(DeclineReason::Busy),
+            _ if self.registration.is_draining() => Some(DeclineReason::Draining),
+            _ if open.resume => Some(DeclineReason::Unknown),
+            _ => None,
+        }
+    }
+
+    /// Declines a lease, so that the broker gives the Hit to another slot. If this slot serves no Hit, it gets none until it
+    /// registers again.
+    pub fn decline(&mut self, now: Moment, open: &Open, reason: DeclineReason, out: &mut Vec<Action>) {
+        if self.hit.as_ref().is_some_and(|hit| hit.secret_until.is_some()) {
+            // The broker learns of the Hit now, so it must learn the rest, too.
+            self.register_again(now);
+        }
+        out.push(Action::Send(Message::Declined(Declined {
+            hit: open.hit,
+            attempt: open.attempt,
+            reason,
+            serving: self.serving().map(|(key, _)| key),
+        })));
+    }
+
+    /// Handles CLOSE while a lease waits until the slot [can accept it](Self::would_accept). If the Hit has ended with it,
+    /// takes the lease, and reports the end. Otherwise the slot would wait for a client that has left.
+    pub fn close_waiting(&mut self, now: Moment, waiting: &mut Option<Open>, close: &Close, out: &mut Vec<Action>) {
+        // The broker sends attach number 0.
+        let is_end = matches!(close.reason, CloseReason::Done | CloseReason::Abandoned);
+        let is_ended =
+            |open: &mut Open| is_end && open.hit == close.hit && [Attach(0), open.attach].contains(&close.attach);
+        if let Some(open) = waiting.take_if(is_ended)
+            && let Some(opened) = self.opened(&open)
+        {
+            // The Hit has not begun, so there is nothing to record.
+            let mut hit = Box::new(Hit::new(now, open, opened, &mut Vec::new()));
+            hit.end(ClosedReason::Done, close.note.clone(), &mut Vec::new());
+            self.on_hit_ended(now, hit, out);
+            self.flush(now, out);
+        }
+    }
+
+    fn on_open(&mut self, now: Moment, open: Open, out: &mut Vec<Action>) {
+        // Without REGISTERED, the slot does not know its broker yet. The client's next OPEN repeats this lease.
+        let Some(opened) = self.opened(&open) else { return };
+        if let Some(reason) = self.decline_reason(&open) {
+            return self.decline(now, &open, reason, out);
+        }
+        (self.offer, self.report_end_at) = (None, None);
+        let Open {
+            attempt, process, tell, ..
+        } = open;
+        let hit = self.hit.insert(Box::new(Hit::new(now, open, opened, out)));
+        let opened = hit.opened(attempt);
+        let listener = process.filter(|_| tell);
+        out.extend(listener.map(|process| Action::SendToProcess(process, opened.clone())));
+        out.push(Action::Send(opened));
+        hit.start_next(now, out);
+        // Last, because the handler already works meanwhile.
+        out.extend(process.map(Action::Watch));
+    }
+
+    /// The fields of OPENED for this lease; `None`: the slot is not registered.
+    fn opened(&self, open: &Open) -> Option<Opened> {
+        let broker = self.registration.broker.as_ref()?;
+        let ttl = Duration::from_millis(open.ttl_ms.into()).clamp(self.registration.interval, TTL_MAX);
+        Some(Opened {
+            hit: open.hit,
+            attach: open.attach,
+            attempt: open.attempt,
+            term: broker.term.max(open.term),
+            dir: broker.dir,
+            host: broker.host.clone(),
+            slot: self.id(),
+            first_seq: 1,
+            ttl_ms: milliseconds(ttl),
+            endpoints: self.endpoints.clone(),
+            takes_late: true,
+            server_speaks_first: open.server_speaks_first,
+            ..Opened::default()
+        })
+    }
+
+    /// Registers soon, because the broker is new or has forgotten this slot.
+    pub fn register_again(&mut self, now: Moment) {
+        self.registration.register_within(now, Duration::ZERO);
+    }
+
+    /// The slot has no connection to a broker. Clients cannot reach it, so their silence does not count (rule A4). It
+    /// registers when a broker is there.
+    pub fn on_no_route(&mut self, now: Moment) {
+        if let Some(hit) = &mut self.hit {
+            hit.restart_clocks(now);
+        }
+        self.registration.register_within(now, self.registration.interval);
+        // No broker can confirm that the slot leaves. So it leaves now, unless it still has to report the end of a Hit.
+        if self.report_end_at.is_none() {
+            self.registration.on_deregistered();
+        }
+    }
+
+    /// Takes no new Hits from now on. An idle slot deregisters.
+    pub fn drain(&mut self, now: Moment, out: &mut Vec<Action>) {
+        self.registration.drain(now);
+        self.withdraw_offer();
+        self.flush(now, out);
+    }
+
+    /// The grace of the exiting worker is over: ends the Hit.
+    pub fn abandon(&mut self, now: Moment, out: &mut Vec<Action>) {
+        if let Some(hit) = &mut self.hit {
+            hit.end(ClosedReason::WorkerLeft, "the worker's grace is over".to_owned(), out);
+        }
+        self.flush(now, out);
+    }
+
+    /// Does what is due at this time. An early or repeated call changes nothing.
+    pub fn on_tick(&mut self, now: Moment, out: &mut Vec<Action>) {
+        if let Some(hit) = &mut self.hit {
+            hit.check_for_pause(now, self.registration.interval);
+            hit.on_tick(now, out);
+            if hit.secret_until.is_some_and(|at| at <= now) {
+                self.register_again(now);
+            }
+        }
+        self.flush(now, out);
+    }
+
+    /// Sends what is due, and finishes a Hit whose handler has ended. After events of the handler, the caller must call
+    /// this once; the other methods do so themselves.
+    pub fn flush(&mut self, now: Moment, out: &mut Vec<Action>) {
+        if let Some(hit) = &mut self.hit {
+            hit.flush(now, out);
+        }
+        if let Some(hit) = self.hit.take_if(|hit| hit.is_gone()) {
+            out.extend(hit.why_ended().map(|(reason, _)| Action::Record(Step::Ended(*reason))));
+            out.extend(hit.awaits_connection.then_some(Action::TurnAway));
+            self.on_hit_ended(now, hit, out);
+        }
+        let newest = self.hit.as_mut().or(self.last_hit.as_mut());
+        out.extend(self.registration.register(now, || newest.map(|hit| hit.report())));
+        if let Some(last) = &self.last_hit
+            && self.report_end_at.is_some_and(|at| at <= now)
+        {
+            out.extend(last.closed_messages());
+            self.report_end_at = Some(now + self.registration.interval);
+        }
+        if self.hit.is_none() {
+            self.registration.deregister_if_draining(now, out);
+        }
+    }
+
+    /// Remembers an ended Hit. The next flush reports its end.
+    fn on_hit_ended(&mut self, now: Moment, hit: Box<Hit>, out: &mut Vec<Action>) {
+        if hit.secret_until.is_some() {
+            // The broker confirms only the ends of Hits that it knows.
+            out.extend(hit.closed_messages());
+        } else {
+            self.report_end_at = Some(now);
+            self.ended_hits.push_back((hit.key(), hit.as_opened().attach));
+            if self.ended_hits.len() > ENDED_MAX {
+                self.ended_hits.pop_front();
+            }
+        }
+        self.last_hit = Some(hit);
+    }
+
+    /// When to call [`on_tick`](Self::on_tick) at the latest.
+    pub fn next_deadline(&self) -> Option<Moment> {
+        let interval = self.registration.interval;
+        let hit = self.hit.as_ref().and_then(|hit| hit.next_deadline(interval));
+        earliest(earliest(hit, self.report_end_at), self.registration.next_deadline())
+    }
+}
+
+#[cfg(test)]
+mod tests;

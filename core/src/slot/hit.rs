@@ -1,0 +1,485 @@
+//! The Hit that a slot serves: its phase, its requests and replies, and its end. Part of the slot's state machine.
+//!
+//! Requests run one at a time, in order. None runs twice, because the stream accepts each byte only once (rule S1).
+//!
+//! The phases of a Hit, and the data that only one phase has:
+//!
+//! | phase | data | ends when |
+//! |---|---|---|
+//! | `Idle` | the handler for the next request | a request arrives: `Running`; the Hit is over: `Ending`, or `Ended` without a handler |
+//! | `Running` | the request, perhaps of a client that has left | the handler ends it: `Idle`; the Hit is over: `Ending` |
+//! | `Ending` | why the Hit is over, and the request, if one still runs | the handler has ended: `Ended` |
+//! | `Ended` | why the Hit is over | |
+//!
+//! All phases share the fields of [`Hit`]: the lease and its answer, the client and the holder with their clocks, the numbers of the
+//! newest request and reply, and whether the Hit was offered or lent. The requests and replies that wait are dropped when the Hit is over.
+
+mod client;
+mod messages;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use self::client::Client;
+use super::Action;
+use crate::protocol::limits::{NOTE_BYTES_MAX, WINDOW_BYTES};
+use crate::protocol::message::{Channel, ClosedReason, Direction, Open, Opened, Progress, State, WorkState};
+use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::stream::{Piece, Receiver, Sender, next_data};
+use crate::protocol::{HitKey, Message, Moment, Peer, Status, status};
+use crate::state::Step;
+
+/// The end of a reply: the request's status, and a note for people, which is empty if the request succeeded.
+pub type Reply = (Status, String);
+
+/// The end of a request, of a handler, or of both.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct End {
+    /// The end of the reply; `None` if no request ran, or its reply is lost.
+    pub reply: Option<Reply>,
+    /// The handler of the Hit's next request.
+    pub next: Next,
+}
+
+impl End {
+    /// The end of a request whose handler served only this one.
+    pub const fn replied(reply: Reply) -> Self {
+        Self {
+            reply: Some(reply),
+            next: Next::New,
+        }
+    }
+}
+
+/// Which handler serves the next request of a Hit.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Next {
+    /// A new handler.
+    #[default]
+    New,
+    /// The same handler, because it serves the whole Hit.
+    Same,
+    /// None: the handler of the whole Hit has ended for this reason. The Hit ends, too, when the client has all replies.
+    Nothing(String),
+    /// None, because no handler could take the last request. That request never ran, and the Hit ends for this reason.
+    NotBegun(String),
+}
+
+/// Why a Hit has ended, with a note for people. The note is empty if its client has closed it, or has exited.
+pub(super) type Over = (ClosedReason, String);
+
+/// The phases of a Hit. After its end, the Hit stays until no process of its handlers runs.
+#[derive(Clone, Debug)]
+enum Phase {
+    /// No request runs. This handler will serve the next one.
+    Idle(Next),
+    /// The handler runs a request.
+    Running(Request),
+    /// The Hit is over, and the handler must end: first its request, if it runs one, then the handler itself.
+    Ending(Over, Option<Request>),
+    /// The Hit is over, and its handler has ended.
+    Ended(Over),
+}
+
+/// A request that has started.
+#[derive(Clone, Debug)]
+struct Request {
+    started_at: Moment,
+    /// State, progress and sizes, for WORKING and `zhit ping`.
+    report: State,
+    /// The rest of the input, after the client has left (rule O8) or the Hit has ended. From then on, the reply is dropped.
+    left_input: Option<Receiver>,
+}
+
+impl Request {
+    /// Ends the request. Only the first call has an effect.
+    fn stop(&mut self, out: &mut Vec<Action>) {
+        if self.report.state != WorkState::Ending {
+            self.report.state = WorkState::Ending;
+            out.push(Action::Stop);
+        }
+    }
+}
+
+impl Phase {
+    /// The request that the handler runs now.
+    const fn request(&self) -> Option<&Request> {
+        match self {
+            Self::Running(request) | Self::Ending(_, Some(request)) => Some(request),
+            _ => None,
+        }
+    }
+
+    fn request_mut(&mut self) -> Option<&mut Request> {
+        match self {
+            Self::Running(request) | Self::Ending(_, Some(request)) => Some(request),
+            _ => None,
+        }
+    }
+
+    /// Moves the phase out, so that the caller can build the next one from it.
+    fn take(&mut self) -> Self {
+        std::mem::replace(self, Self::Idle(Next::New))
+    }
+}
+
+/// The Hit. The slot's thread reports events of the handler and of the client's process here, and then calls
+/// [`Slot::flush`](super::Slot::flush).
+#[derive(Clone, Debug)]
+pub struct Hit {
+    phase: Phase,
+    /// The lease by which it was opened, without the request. The deadline is that of the current client.
+    lease: Open,
+    /// The fields of OPENED: key, attach number and newest attempt of the client, ttl, and the requests that the previous client
+    /// has left.
+    opened: Opened,
+    began_at: Moment,
+    /// When the last request ended, or the Hit began.
+    idle_since: Moment,
+    /// When the holder (`--hold`) last sent a message. `None`: the slot watches the holder's process instead, because a
+    /// stopped holder is silent but alive.
+    holder_heard_at: Option<Moment>,
+    client: Client,
+    requests: Receiver,
+    replies: Sender,
+    /// Numbers of the newest started and of the newest answered request; 0: none.
+    started: u64,
+    answered: u64,
+    /// The next request has begun while the connection was lent to the server. This has its start, and the sizes of the request and
+    /// of its reply so far.
+    begun_on_lent: Option<(Moment, [u64; 2])>,
+    /// Whether a listener will pass the client's connection to this slot, or relay it. Until then, a reply would go to the
+    /// wrong process.
+    pub(super) awaits_connection: bool,
+    /// The slot itself has offered the Hit (rule O7), and must report it to the broker at this time. `None`: the broker knows the Hit.
+    pub(super) secret_until: Option<Moment>,
+    /// When [`check_for_pause`](Self::check_for_pause) was last called.
+    checked_at: Moment,
+    /// Whether processes of its handlers still run although they were killed. Until they have ended, the slot serves no
+    /// other Hit.
+    has_remains: bool,
+}
+
+impl Hit {
+    /// The Hit that this lease opens. `opened` has the fields of the answer.
+    pub(super) fn new(now: Moment, mut lease: Open, opened: Opened, out: &mut Vec<Action>) -> Self {
+        let packet = std::mem::take(&mut lease.packet);
+        let mut hit = Self {
+            phase: Phase::Idle(Next::New),
+            began_at: now,
+            idle_since: now,
+            holder_heard_at: Some(now),
+            client: Client::new(now),
+            requests: Receiver::new(1, WINDOW_BYTES, true),
+            replies: Sender::new(1, packet.ack.limit),
+            started: 0,
+            answered: 0,
+            begun_on_lent: None,
+            awaits_connection: lease.tell,
+            secret_until: None,
+            checked_at: now,
+            has_remains: false,
+            lease,
+            opened,
+        };
+        out.push(Action::Record(Step::Leased {
+            key: hit.key(),
+            ttl: hit.ttl(),
+            attach: hit.opened.attach,
+        }));
+        let result = hit.requests.on_packet(now, &packet);
+        hit.end_on_violation(result, out);
+        hit
+    }
+
+    /// Its key.
+    pub const fn key(&self) -> HitKey {
+        self.opened.hit
+    }
+
+    /// The answer that the client has got when the Hit was opened.
+    pub const fn as_opened(&self) -> &Opened {
+        &self.opened
+    }
+
+    /// The OPEN of its client, without the request. Later clients change the deadline.
+    pub const fn lease(&self) -> &Open {
+        &self.lease
+    }
+
+    /// The guest or host that opened it from another host, for people; empty: it was opened on this one. If several hosts have
+    /// one key, their owner is an entry in the layout.
+    pub fn origin(&self) -> &str {
+        let Open { host, owner, .. } = &self.lease;
+        if host.is_empty() { owner } else { host }
+    }
+
+    /// How long the client may be silent before the Hit ends.
+    fn ttl(&self) -> Duration {
+        Duration::from_millis(self.opened.ttl_ms.into())
+    }
+
+    /// Whether the Hit is over. Its handler may still run.
+    pub const fn is_over(&self) -> bool {
+        matches!(self.phase, Phase::Ending(..) | Phase::Ended(_))
+    }
+
+    /// Why the Hit is over; `None`: it is not, or its handler still runs.
+    pub(super) const fn why_ended(&self) -> Option<&Over> {
+        match &self.phase {
+            Phase::Ended(over) => Some(over),
+            _ => None,
+        }
+    }
+
+    /// Whether the Hit is over and its handlers have ended with all their processes.
+    pub(super) const fn is_gone(&self) -> bool {
+        self.why_ended().is_some() && !self.has_remains
+    }
+
+    /// Reports whether processes of ended handlers still run.
+    pub const fn set_remains(&mut self, has_remains: bool) {
+        self.has_remains = has_remains;
+    }
+
+    /// Whether the handler runs a request.
+    pub const fn is_running(&self) -> bool {
+        self.phase.request().is_some()
+    }
+
+    /// The number of the running request, when it began, and the bytes of it and of its reply so far.
+    pub fn running(&self) -> Option<(u64, Moment, [u64; 2])> {
+        let Request { started_at, report, .. } = self.phase.request()?;
+        Some((self.started, *started_at, [report.bytes_in, report.bytes_out]))
+    }
+
+    // Requests and the handler.
+
+    /// Starts the oldest waiting request if no other runs.
+    pub(super) fn start_next(&mut self, now: Moment, out: &mut Vec<Action>) {
+        if !matches!(self.phase, Phase::Idle(Next::New | Next::Same)) {
+            return;
+        }
+        // The handler may have answered a request before it had read all of it. Drop the rest.
+        while let Some(piece) = self.requests.take_if(|piece| piece.seq <= self.started) {
+            self.requests.consumed(piece.bytes.len() as u64, piece.end.is_some());
+        }
+        if self.replies.room().is_none_or(|room| room < NOTE_BYTES_MAX) {
+            // There must be credit for the end of the reply.
+            return;
+        }
+        let next = self.requests.peek().map(|piece| piece.seq);
+        let starts_empty = self.lease.server_speaks_first && self.started == 0 && !self.awaits_connection;
+        let Some(seq) = next.or_else(|| starts_empty.then_some(self.opened.first_seq)) else {
+            return;
+        };
+        self.started = seq;
+        let (started_at, [bytes_in, bytes_out]) = self.begun_on_lent.take().unwrap_or((now, [0, 0]));
+        self.phase = Phase::Running(Request {
+            started_at,
+            report: State {
+                state: WorkState::Running,
+                bytes_in,
+                bytes_out,
+                ..State::default()
+            },
+            left_input: None,
+        });
+        if !is_off(Rule::O2) {
+            // Rule O2: record the request before its handler starts.
+            out.push(Action::Record(Step::Started(seq)));
+        }
+        let timeout = self.timeout();
+        out.push(Action::Start { seq, timeout });
+    }
+
+    /// Whether [`next_input`](Self::next_input) would return something.
+    pub fn has_input(&self) -> bool {
+        let Phase::Running(request) = &self.phase else {
+            return false;
+        };
+        let requests = request.left_input.as_ref().unwrap_or(&self.requests);
+        requests.peek().is_some_and(|piece| piece.seq == self.started)
+    }
+
+    /// Whether bytes of any request wait here.
+    pub fn has_unread(&self) -> bool {
+        self.requests.peek().is_some()
+    }
+
+    /// The next bytes for the running handler, if some have arrived.
+    pub fn next_input(&mut self) -> Option<Piece> {
+        let Phase::Running(request) = &mut self.phase else {
+            return None;
+        };
+        let requests = request.left_input.as_mut().unwrap_or(&mut self.requests);
+        let piece = requests.take_if(|piece| piece.seq == self.started)?;
+        requests.consumed(0, piece.end.is_some());
+        Some(piece)
+    }
+
+    /// The running handler has read this many bytes. This gives the client new credit, unless another client has sent
+    /// them.
+    pub fn on_taken(&mut self, bytes: u64) {
+        let Some(request) = self.phase.request_mut() else {
+            return;
+        };
+        request.report.bytes_in += bytes;
+        if request.left_input.is_none() {
+            self.requests.consumed(bytes, false);
+        }
+    }
+
+    /// Whether no bytes of the running request or of its reply wait here.
+    pub fn is_quiet(&self) -> bool {
+        self.is_running() && !self.has_input() && !self.replies.has_unsent()
+    }
+
+    /// The relay has forwarded so many bytes of the running request, and of its reply.
+    pub fn on_relayed(&mut self, [bytes_in, bytes_out]: [u64; 2]) {
+        if let Some(Request { report, .. }) = self.phase.request_mut() {
+            report.bytes_in += bytes_in;
+            report.bytes_out += bytes_out;
+        }
+    }
+
+    /// How many bytes of output the handler may produce now.
+    pub fn output_room(&self) -> usize {
+        match &self.phase {
+            // The end of the reply needs the rest.
+            Phase::Running(request) if request.left_input.is_none() => {
+                self.replies.room().unwrap_or(0).saturating_sub(NOTE_BYTES_MAX)
+            }
+            // The output is dropped. Accept all of it, so that the handler can end.
+            _ => usize::MAX,
+        }
+    }
+
+    /// Output of the handler, at most [`output_room`](Self::output_room) bytes.
+    pub fn on_output(&mut self, channel: Channel, bytes: Bytes) {
+        let Some(request) = self.phase.request_mut() else {
+            return;
+        };
+        request.report.bytes_out += bytes.len() as u64;
+        if request.left_input.is_none() {
+            self.replies.write(channel, bytes, None);
+        }
+    }
+
+    /// The handler's state and progress (rule A2). The next WORKING reports them. If a debugger holds the handler, or no longer
+    /// does, the client must know it at once. Otherwise it could give up the request.
+    pub fn on_handler_state(&mut self, state: WorkState, progress: Option<&Progress>, out: &mut Vec<Action>) {
+        let Some(Request { report, .. }) = self.phase.request_mut() else {
+            return;
+        };
+        report.progress = progress.cloned();
+        if report.state != WorkState::Ending {
+            let last = std::mem::replace(&mut report.state, state);
+            if (last == WorkState::Held) != (state == WorkState::Held) {
+                out.push(Action::send_by(self.client.route, self.working(self.opened.attach)));
+            }
+        }
+    }
+
+    /// A handler for the whole Hit was started before its first request arrived.
+    pub fn on_handler_ready(&mut self) {
+        if let Phase::Idle(next) = &mut self.phase {
+            *next = Next::Same;
+        }
+    }
+
+    /// The handler has ended the running request, or itself, and reads no more input of it. The next request starts at
+    /// once. The next flush sends the end of the reply, so that many short replies share a packet.
+    pub fn on_end(&mut self, now: Moment, End { reply, next }: End, out: &mut Vec<Action>) {
+        let next = match next {
+            Next::NotBegun(why) => {
+                self.started = self.answered;
+                Next::Nothing(why)
+            }
+            next => next,
+        };
+        self.phase = match self.phase.take() {
+            Phase::Running(request) => {
+                if let Some(reply) = reply {
+                    self.end_reply(now, &request, reply, out);
+                }
+                Phase::Idle(next)
+            }
+            Phase::Idle(_) => Phase::Idle(next),
+            Phase::Ending(over, Some(_)) if next == Next::Same => {
+                out.push(Action::Retire);
+                Phase::Ending(over, None)
+            }
+            Phase::Ending(over, _) | Phase::Ended(over) => Phase::Ended(over),
+        };
+        self.start_next(now, out);
+    }
+
+    /// The request has a reply: writes its end, unless the client has left.
+    fn end_reply(&mut self, now: Moment, request: &Request, (status, note): Reply, out: &mut Vec<Action>) {
+        if request.left_input.is_none() {
+            self.replies.write(Channel::Note, status::note(&note).into(), None);
+            self.replies.write(Channel::Body, Bytes::new(), Some(status));
+        }
+        (self.idle_since, self.answered) = (now, self.started);
+        if is_off(Rule::O2) {
+            // A test has switched the rule off, so the start is recorded too late.
+            out.push(Action::Record(Step::Started(self.answered)));
+        }
+        // Record that the reply is complete before the client can know it.
+        out.push(Action::Record(Step::Answered(self.answered)));
+    }
+
+    // The end of the Hit.
+
+    /// Ends the Hit, and its handler with it. If the Hit is already over, the first reason stays.
+    pub(super) fn end(&mut self, reason: ClosedReason, note: String, out: &mut Vec<Action>) {
+        let over = (reason, note);
+        (self.requests, self.replies) = Default::default();
+        self.phase = match self.phase.take() {
+            Phase::Running(mut request) => {
+                request.stop(out);
+                request.left_input = Some(Receiver::default());
+                Phase::Ending(over, Some(request))
+            }
+            Phase::Idle(Next::Same) => {
+                out.push(Action::Retire);
+                Phase::Ending(over, None)
+            }
+            Phase::Idle(_) => Phase::Ended(over),
+            phase @ (Phase::Ending(..) | Phase::Ended(_)) => phase,
+        };
+    }
+
+    /// Client and handler have both ended the Hit in order, while the connection was lent.
+    pub fn finish(&mut self) {
+        self.phase = match self.phase.take() {
+            Phase::Ending(over, _) | Phase::Ended(over) => Phase::Ended(over),
+            Phase::Idle(_) | Phase::Running(_) => Phase::Ended((ClosedReason::Done, String::new())),
+        };
+    }
+
+    /// Sends packets and acknowledgements that are due. If the handler of the whole Hit has ended, ends the Hit when the client has
+    /// all replies.
+    pub(super) fn flush(&mut self, now: Moment, out: &mut Vec<Action>) {
+        if self.is_over() {
+            return;
+        }
+        self.start_next(now, out);
+        // The client is on this thread and may wait for credit. The message costs nothing here, so acknowledge at once.
+        if self.client.route == Some(Peer::SAME_THREAD) && self.requests.has_unsent_credit() {
+            self.requests.ack_within(now, Duration::ZERO);
+        }
+        let to = (self.opened.hit, self.opened.attach, Direction::ToClient);
+        while let Some(data) = next_data(now, to, &mut self.replies, &mut self.requests) {
+            out.push(Action::send_by(self.client.route, Message::Data(data)));
+        }
+        if let Phase::Idle(Next::Nothing(why)) = &self.phase
+            && self.replies.is_all_acked()
+        {
+            let why = why.clone();
+            self.end(ClosedReason::HandlerEnded, why, out);
+        }
+    }
+}

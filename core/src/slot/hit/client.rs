@@ -1,0 +1,342 @@
+//! The client of a Hit and its holder: how they attach and leave, and when their silence ends the Hit.
+
+use std::time::Duration;
+
+use super::{Hit, Phase};
+use crate::protocol::limits::{CALLER_BYTES_MAX, REPEATABLE_BYTES_MAX, WINDOW_BYTES};
+use crate::protocol::message::{Close, CloseReason, ClosedReason, Data, KeepAlive, Left, Occupied, Open, Reattach};
+use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::stream::{Receiver, Sender, Violation};
+use crate::protocol::time::earliest;
+use crate::protocol::{Attach, Attempt, Message, Moment, Peer};
+use crate::slot::{Action, Registration};
+use crate::state::Step;
+
+/// An error means that the client has broken the protocol (rule S3).
+type Verdict = Result<(), Violation>;
+
+/// The client that is attached, or was attached last.
+#[derive(Clone, Debug)]
+pub(super) struct Client {
+    /// Its connection to the slot's own socket; `None`: it uses the broker.
+    pub(super) route: Option<Peer>,
+    last_message_at: Moment,
+    has_left: bool,
+}
+
+impl Client {
+    pub(super) const fn new(now: Moment) -> Self {
+        Self {
+            route: None,
+            last_message_at: now,
+            has_left: false,
+        }
+    }
+}
+
+impl Hit {
+    /// Whether the client with this attach number is attached now (rule O8).
+    pub(in crate::slot) fn is_attached(&self, attach: Attach) -> bool {
+        self.opened.attach == attach && !self.client.has_left
+    }
+
+    /// Whether the client still has all that it has sent, and would ask for another slot (rule O3).
+    pub fn client_can_start_over(&self) -> bool {
+        let is_at_start = self.answered == 0 && self.requests.received() <= REPEATABLE_BYTES_MAX;
+        is_at_start && self.lease.starts_over && self.opened.client == 0
+    }
+
+    /// Whether the process that opened it holds it for other clients.
+    pub const fn has_holder(&self) -> bool {
+        self.lease.hold
+    }
+
+    /// Handles a message about this Hit, which arrived on this route.
+    pub(in crate::slot) fn on_message(
+        &mut self,
+        now: Moment,
+        route: Option<Peer>,
+        message: &Message,
+        registration: &Registration,
+        out: &mut Vec<Action>,
+    ) {
+        self.check_for_pause(now, registration.interval);
+        let attach = message.head().attach;
+        let result = match message {
+            Message::Open(_) | Message::Attach(_) | Message::KeepAlive(_) if self.is_over() => {
+                // The handler has not ended yet. Without an answer, the client and the holder would take the slot for silent.
+                if self.is_attached(attach) || (attach == Attach(0) && self.has_holder()) {
+                    out.push(Action::send_by(route, self.working(attach)));
+                }
+                Ok(())
+            }
+            _ if self.is_over() => Ok(()),
+            Message::Open(open) => self.on_open(now, route, open, out),
+            Message::Attach(reattach) => self.on_attach(now, reattach, registration.silence_limit(), out),
+            _ if attach == Attach(0) => {
+                self.on_holder(now, message, out);
+                Ok(())
+            }
+            _ if self.is_attached(attach) || is_off(Rule::O8) => self.on_client(now, route, message, out),
+            _ => Ok(()),
+        };
+        self.end_on_violation(result, out);
+    }
+
+    fn on_client(&mut self, now: Moment, route: Option<Peer>, message: &Message, out: &mut Vec<Action>) -> Verdict {
+        let is_other_route = self.client.route != route;
+        self.awaits_connection = false;
+        match message {
+            // Rule R1: other bytes are no sign of a loss.
+            Message::Data(data) if is_other_route && !self.requests.continues_with(&data.packet) => return Ok(()),
+            Message::Data(Data { packet, gap, .. }) => {
+                self.replies.on_ack(now, packet.ack, *gap)?;
+                self.requests.on_packet(now, packet)?;
+            }
+            Message::KeepAlive(KeepAlive { ack, .. }) => {
+                self.replies.on_ack(now, *ack, false)?;
+                // Without an answer on this route, the client notices that it must resume the Hit.
+                if !is_other_route {
+                    out.push(Action::send_by(route, self.working(self.opened.attach)));
+                }
+            }
+            Message::Close(Close { ack, reason, .. }) => {
+                self.replies.on_ack(now, *ack, false)?;
+                match reason {
+                    CloseReason::Done | CloseReason::Abandoned => self.end(ClosedReason::Done, String::new(), out),
+                    CloseReason::Detached => self.detach(out),
+                    CloseReason::CancelRequest => {
+                        if let Phase::Running(request) = &mut self.phase
+                            && self.started == ack.seq
+                        {
+                            request.stop(out);
+                        }
+                    }
+                }
+            }
+            _ => {}
+        }
+        self.client.last_message_at = now;
+        Ok(())
+    }
+
+    /// Handles a message with attach number 0: from the holder, or from the broker if the client may never come.
+    fn on_holder(&mut self, now: Moment, message: &Message, out: &mut Vec<Action>) {
+        match message {
+            Message::KeepAlive(_) if self.has_holder() => {
+                self.holder_heard_at = self.holder_heard_at.map(|_| now);
+                out.push(Action::Send(self.working(Attach(0))));
+            }
+            Message::Close(close) if self.has_holder() || close.reason == CloseReason::Abandoned => {
+                self.end(ClosedReason::Done, close.note.clone(), out);
+            }
+            _ => {}
+        }
+    }
+
+    /// Ends the Hit if the client has broken the protocol (rule S3).
+    pub(super) fn end_on_violation(&mut self, result: Verdict, out: &mut Vec<Action>) {
+        if let Err(violation) = result {
+            self.end(ClosedReason::Violation, violation.to_string(), out);
+        }
+    }
+
+    /// Continues the Hit on this route, from the byte that the client needs next. Only the newest attempt counts (rule
+    /// R1); returns whether this is the newest.
+    fn resume(&mut self, now: Moment, route: Option<Peer>, open: &Open) -> Result<bool, Violation> {
+        self.client.last_message_at = now;
+        let is_passed = self.client.route == Some(Peer::SAME_THREAD) && route.is_none();
+        if open.attempt <= self.opened.attempt || is_passed {
+            return Ok(open.attempt == self.opened.attempt);
+        }
+        let old_route_works = open.takes_late && self.client.route != route;
+        (self.client.route, self.opened.attempt) = (route, open.attempt);
+        self.replies.on_new_route(now, open.packet.ack, old_route_works)?;
+        self.requests.on_packet(now, &open.packet)?;
+        Ok(true)
+    }
+
+    /// The client resumes the Hit, or the broker repeats its lease.
+    fn on_open(&mut self, now: Moment, route: Option<Peer>, open: &Open, out: &mut Vec<Action>) -> Verdict {
+        let mut attempt = open.attempt;
+        if open.attach == self.opened.attach {
+            let is_newest = self.resume(now, route, open)?;
+            if route.is_some() && !is_newest {
+                // The client must not return to this route.
+                return Ok(());
+            }
+        } else if open.attach != Attach(0) || self.opened.client != 0 {
+            // The client of this OPEN is not attached. Attempt 0 answers only the broker.
+            attempt = Attempt(0);
+        }
+        out.push(Action::send_by(route, self.opened(attempt)));
+        Ok(())
+    }
+
+    /// Attaches a client again, or in place of a client that has left or was silent for `silence_limit`. Answers
+    /// OPENED, or OCCUPIED if another client is attached.
+    fn on_attach(
+        &mut self,
+        now: Moment,
+        reattach: &Reattach,
+        silence_limit: Duration,
+        out: &mut Vec<Action>,
+    ) -> Verdict {
+        let client = &self.client;
+        if reattach.client == self.opened.client && self.is_attached(reattach.attach) {
+            // The client's broker has died or was silent. The client reports what it has received after OPENED.
+            let open = Open {
+                attempt: reattach.attempt,
+                ..Open::default()
+            };
+            self.resume(now, None, &open)?;
+        } else if reattach.attach > self.opened.attach
+            && (client.has_left || now.since(client.last_message_at) >= silence_limit)
+        {
+            out.push(Action::Record(Step::Attached(reattach.attach)));
+            self.detach(out);
+            (self.opened.attach, self.opened.client) = (reattach.attach, reattach.client);
+            (self.opened.attempt, self.lease.timeout_ms) = (reattach.attempt, reattach.timeout_ms);
+            self.client = Client::new(now);
+        } else {
+            out.push(Action::Send(Message::Occupied(Occupied {
+                hit: reattach.hit,
+                attach: reattach.attach,
+                client: reattach.client,
+                current: self.opened.attach,
+            })));
+            return Ok(());
+        }
+        out.push(Action::Send(self.opened(reattach.attempt)));
+        Ok(())
+    }
+
+    /// Handles the client's departure (rule O8): a complete request that runs goes on, an incomplete one is stopped,
+    /// and waiting ones are dropped. The next client starts with the next free request number.
+    fn detach(&mut self, out: &mut Vec<Action>) {
+        if self.client.has_left {
+            return;
+        }
+        (self.client.has_left, self.client.route) = (true, None);
+        let (seq, offset) = self.requests.next();
+        self.opened.left = Left {
+            started: self.started,
+            answered: self.answered,
+            stopped: self.started >= seq && matches!(self.phase, Phase::Running(_)),
+        };
+        if let Phase::Running(request) = &mut self.phase {
+            if self.opened.left.stopped {
+                request.stop(out);
+            }
+            request.left_input.get_or_insert(std::mem::take(&mut self.requests));
+        }
+        self.opened.first_seq = (seq + u64::from(offset > 0)).max(self.started + 1);
+        self.requests = Receiver::new(self.opened.first_seq, WINDOW_BYTES, true);
+        self.replies = Sender::new(self.opened.first_seq, 0);
+    }
+
+    /// A listener has passed the client's connection to this thread. From now on, the client uses only
+    /// [`Peer::SAME_THREAD`]. After an offer, and from listeners of earlier releases, the label comes only here.
+    pub fn on_client_passed(&mut self, label: &str) {
+        label.clone_into(&mut self.lease.label);
+        self.awaits_connection = false;
+        self.client.route = Some(Peer::SAME_THREAD);
+        self.begin_streams_of_caller(self.opened.first_seq);
+    }
+
+    /// Begins the requests and replies of a client on this thread. Their bytes wait in its socket, and not here.
+    fn begin_streams_of_caller(&mut self, first_seq: u64) {
+        self.opened.first_seq = first_seq;
+        self.requests = Receiver::new(first_seq, CALLER_BYTES_MAX as u64, true);
+        self.replies = Sender::new(first_seq, CALLER_BYTES_MAX as u64);
+    }
+
+    /// The longest time for each request of the client.
+    pub fn timeout(&self) -> Option<Duration> {
+        let timeout = Duration::from_millis(self.lease.timeout_ms.into());
+        Some(timeout).filter(|timeout| !timeout.is_zero())
+    }
+
+    /// The server has served the client's own connection, and has begun and answered so many requests. The next ones come from the
+    /// client's connection on this thread. `since`: when the last request began or ended. `next`: if the client has sent another request,
+    /// when that began, and the bytes of it and of its reply so far.
+    pub fn continue_after(
+        &mut self,
+        [started, answered]: [u64; 2],
+        since: Moment,
+        next: Option<(Moment, [u64; 2])>,
+        out: &mut Vec<Action>,
+    ) {
+        self.begun_on_lent = next;
+        self.idle_since = since;
+        self.begin_streams_of_caller(answered + 1);
+        (self.started, self.answered) = (answered, answered);
+        // In the other order, a crash report that reads the record between the two steps would name an answered request as running.
+        out.extend([Step::Answered(answered), Step::Started(started)].map(Action::Record));
+    }
+
+    /// A connection to the slot's own socket has ended. If it was the client's, the client gets its bytes through the
+    /// broker until it resumes the Hit.
+    pub fn on_direct_disconnected(&mut self, peer: Peer) {
+        if self.client.route == Some(peer) {
+            self.client.route = None;
+            self.replies.rewind();
+        }
+    }
+
+    /// The slot can see the end of the process that opened the Hit.
+    pub const fn on_process_watched(&mut self) {
+        self.holder_heard_at = None;
+    }
+
+    /// The process that opened the Hit has ended, perhaps without sending CLOSE. This ends the Hit, unless that process
+    /// has left the Hit to other clients.
+    pub fn on_process_ended(&mut self, out: &mut Vec<Action>) {
+        let is_its_client = self.opened.client == 0 && !self.client.has_left;
+        if self.has_holder() || is_its_client {
+            self.end(ClosedReason::HolderGone, String::new(), out);
+        }
+    }
+
+    /// Starts all silence limits anew, because the slot could not receive messages (rules A3, A4).
+    pub fn restart_clocks(&mut self, now: Moment) {
+        self.client.last_message_at = now;
+        self.holder_heard_at = self.holder_heard_at.map(|_| now);
+    }
+
+    /// Rule A3: if the slot's own thread has paused, restart the clocks before judging the client. Without a pause, at
+    /// most an interval passes between two calls; the limit is two.
+    pub(in crate::slot) fn check_for_pause(&mut self, now: Moment, interval: Duration) {
+        if self.is_over() {
+            return;
+        }
+        if now.since(self.checked_at) > interval * 2 && !is_off(Rule::A3) {
+            self.restart_clocks(now);
+        }
+        self.checked_at = now;
+    }
+
+    /// When the Hit ends unless its holder sends something, or its client, if there is no holder.
+    fn expires_at(&self) -> Option<Moment> {
+        let client = Some(self.client.last_message_at).filter(|_| !self.has_holder());
+        Some(client.or(self.holder_heard_at)? + self.ttl())
+    }
+
+    /// Ends the Hit if its client or holder has been silent for the ttl.
+    pub(in crate::slot) fn on_tick(&mut self, now: Moment, out: &mut Vec<Action>) {
+        if self.expires_at().is_some_and(|at| at <= now) {
+            let (who, reason) = if self.has_holder() {
+                ("holder", ClosedReason::HolderGone)
+            } else {
+                ("client", ClosedReason::ClientSilent)
+            };
+            let note = format!("its {who} was silent for its ttl of {:?}", self.ttl());
+            self.end(reason, note, out);
+        }
+    }
+
+    pub(in crate::slot) fn next_deadline(&self, interval: Duration) -> Option<Moment> {
+        let due = earliest(self.requests.next_deadline(), Some(self.checked_at + interval));
+        earliest(due.filter(|_| !self.is_over()), self.secret_until)
+    }
+}

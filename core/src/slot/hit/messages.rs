@@ -1,0 +1,123 @@
+//! The messages about a Hit that its slot sends to clients, the holder and the broker.
+
+use super::Hit;
+use crate::protocol::message::{Closed, ClosedReason, LastHit, Opened, State, WorkState, Working};
+use crate::protocol::{Attach, Attempt, Message, Moment, Peer};
+use crate::slot::Action;
+
+impl Hit {
+    /// OPENED, as the answer to this attempt.
+    pub(in crate::slot) fn opened(&mut self, attempt: Attempt) -> Message {
+        let ack = self.requests.ack();
+        Message::Opened(Opened {
+            attempt,
+            ack,
+            ..self.opened.clone()
+        })
+    }
+
+    /// WORKING, for the client with this attach number, or for the holder (0).
+    pub(super) fn working(&mut self, attach: Attach) -> Message {
+        let State { state, progress, .. } = self.work();
+        Message::Working(Working {
+            hit: self.opened.hit,
+            attach,
+            ack: self.requests.ack(),
+            state,
+            seq: self.started,
+            progress,
+        })
+    }
+
+    /// State, progress and sizes of the request that runs.
+    fn work(&self) -> State {
+        let request = self.phase.request();
+        let report = request.map(|request| request.report.clone()).unwrap_or_default();
+        let state = if self.is_over() {
+            WorkState::Ending
+        } else {
+            report.state
+        };
+        State { state, ..report }
+    }
+
+    /// STATE, which `zhit ping HOST/WORKER` shows.
+    pub(in crate::slot) fn describe(&self, now: Moment) -> State {
+        let ms_since = |at: Moment| now.since(at).as_millis() as u64;
+        let request = self.phase.request();
+        State {
+            hit: self.opened.hit.id(),
+            held_ms: ms_since(self.began_at),
+            seq: self.started,
+            elapsed_ms: request.map_or(0, |request| ms_since(request.started_at)),
+            label: self.lease.label.clone(),
+            user: self.origin().to_owned(),
+            idle_ms: request.is_none().then(|| ms_since(self.idle_since)),
+            ..self.work()
+        }
+    }
+
+    /// The Hit and its requests so far, for the slot's next REGISTER. From that, the broker learns of the Hit.
+    pub(in crate::slot) fn report(&mut self) -> LastHit {
+        self.secret_until = None;
+        LastHit {
+            key: self.opened.hit,
+            attach: self.opened.attach,
+            ttl_ms: self.opened.ttl_ms,
+            started: self.started,
+            answered: self.answered,
+            over: self.why_ended().map(|(reason, _)| *reason),
+            owner: self.lease.owner.clone(),
+        }
+    }
+
+    fn closed(&self, attach: Attach, reason: ClosedReason, note: &str) -> Message {
+        // The slot no longer knows which requests of an earlier client were answered.
+        let is_earlier = (Attach(1)..self.opened.attach).contains(&attach);
+        let count = |seq: u64| if is_earlier { u64::MAX } else { seq };
+        Message::Closed(Closed {
+            hit: self.opened.hit,
+            attach,
+            reason,
+            started: count(self.started),
+            answered: count(self.answered),
+            note: note.to_owned(),
+        })
+    }
+
+    /// CLOSED for a client that another one has replaced (rule O8).
+    pub(in crate::slot) fn superseded(&self, attach: Attach) -> Option<Message> {
+        (attach < self.opened.attach).then(|| self.closed(attach, ClosedReason::Superseded, ""))
+    }
+
+    /// CLOSED for the holder and for the client. The broker needs it, too, even if the client has a direct connection.
+    pub(in crate::slot) fn closed_messages(&self) -> Vec<Action> {
+        let Some((reason, note)) = self.why_ended() else {
+            return Vec::new();
+        };
+        let closed = |attach| Action::Send(self.closed(attach, *reason, note));
+        let holder = self.has_holder().then(|| closed(Attach(0)));
+        let through_broker = self.secret_until.is_none().then(|| closed(self.opened.attach));
+        holder
+            .into_iter()
+            .chain(self.closed_directly(false))
+            .chain(through_broker)
+            .collect()
+    }
+
+    /// CLOSED on the client's direct connection, if it is due now. A client that may start over would ask the broker for another slot, so
+    /// it gets this message only when the broker has confirmed the end (rule O3). Other clients get it before.
+    pub(in crate::slot) fn closed_directly(&self, is_confirmed: bool) -> Option<Action> {
+        let ((reason, note), peer) = (self.why_ended()?, self.client.route?);
+        let is_slot_gone = matches!(reason, ClosedReason::HandlerEnded | ClosedReason::WorkerLeft);
+        let may_start_over = is_slot_gone && self.started == 0 && peer != Peer::SAME_THREAD;
+        (may_start_over == is_confirmed)
+            .then(|| Action::SendDirect(peer, self.closed(self.opened.attach, *reason, note)))
+    }
+
+    /// Memory use, which the simulators check: waiting pieces of requests, their bytes, and bytes of replies.
+    pub fn buffered(&self) -> (usize, u64, usize) {
+        let (pieces, bytes) = self.requests.unread();
+        (pieces, bytes, self.replies.kept_bytes())
+    }
+}
