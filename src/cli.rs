@@ -32,13 +32,14 @@ use zhit_core::session::HitName;
 
 use crate::broadcast::{BroadcastOptions, ReportFormat};
 use crate::broker::BrokerOptions;
-use crate::client::{ClientOptions, HitToClose, HopsOptions, ListenOptions};
+use crate::client::{ClientOptions, HitToClose};
 use crate::layout::{
     AnyFraming, AtLeastOne, Builtin, Count, Kind as _, Liveness, Name, Period, SLOTS_MAX, ServerAddress, Span,
     SpanOrZero,
 };
+use crate::listener::ListenOptions;
 use crate::net::Address;
-use crate::ping::{PingFormat, PingOptions, Target};
+use crate::ping::{HopsOptions, PingFormat, PingOptions, Target};
 use crate::term::{Format, Progress};
 use crate::worker::WorkerOptions;
 

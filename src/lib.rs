@@ -11,7 +11,10 @@ pub mod cli;
 
 pub mod broadcast;
 pub mod client;
+pub mod listener;
 pub mod ping;
+
+mod driver;
 
 pub mod broker;
 pub mod worker;
@@ -22,7 +25,10 @@ pub mod sockets;
 pub mod layout;
 pub mod net;
 
-pub mod host;
+pub mod runtime;
+
+pub mod os;
+
 pub mod term;
 
 #[cfg(test)]

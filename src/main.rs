@@ -3,7 +3,8 @@
 use std::process::ExitCode;
 
 use zhit::cli::{self, roles};
-use zhit::host::signals::{self, Unfinished};
+use zhit::os::signals;
+use zhit::os::signals::Unfinished;
 use zhit::term;
 use zhit_core::Exit;
 

@@ -43,7 +43,7 @@ use std::path::PathBuf;
 
 use zhit_core::protocol::limits::SOCKET_PATH_BYTES_MAX;
 
-use crate::host::RuntimeError;
+use crate::runtime::RuntimeError;
 
 /// Errors of this module.
 #[derive(Debug, thiserror::Error)]
@@ -72,6 +72,8 @@ pub enum NetError {
     KeyNotHere,
     #[error(transparent)]
     Runtime(#[from] RuntimeError),
+    #[error(transparent)]
+    Waker(#[from] crate::os::NoEventfd),
     #[error("cannot start a thread: {0}; raise the limit of processes (ulimit -u)")]
     Thread(io::Error),
 }

@@ -20,9 +20,9 @@
 
 use zhit_core::Exit;
 
-use crate::host::Place;
-use crate::host::signals::Stop;
 use crate::net::Context;
+use crate::os::signals::Stop;
+use crate::runtime::Place;
 use crate::term::exit::Failure;
 
 mod cluster;
@@ -30,6 +30,7 @@ mod end;
 mod failure;
 mod health;
 mod hits;
+mod hops;
 mod hosts;
 mod http;
 mod inquiry;
@@ -44,8 +45,9 @@ mod slots;
 mod votes;
 mod watch;
 
+pub use hops::hops;
 pub use names::{NameKind, Names};
-pub use options::{PingFormat, PingOptions, Target, Task};
+pub use options::{HopsOptions, PingFormat, PingOptions, Target, Task};
 use prober::Prober;
 
 /// Runs the command, prints its results, and returns the exit code.

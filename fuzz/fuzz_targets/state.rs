@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use libfuzzer_sys::fuzz_target;
 use zhit_core::broker::{Config, EarlierState, Machine};
-use zhit::host::mapped::Words;
-use zhit::host::state::{BrokerFile, WorkerFile};
+use zhit::os::Words;
+use zhit::runtime::state::{BrokerFile, WorkerFile};
 use zhit_core::state::Step;
 use zhit_core::protocol::ids::{BroadcastId, Member};
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS};

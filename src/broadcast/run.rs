@@ -17,10 +17,11 @@ use zhit_core::protocol::limits::{
 use super::BroadcastOptions;
 use super::fold::fold;
 use super::report::{self, Report, ReportText};
-use crate::host::signals::Stop;
-use crate::host::{Place, Waker, advice_without_broker, broker_of, clock};
 use crate::net::broker_client::BrokerClient;
 use crate::net::{Context, Dealer, Interest, Poll, Sent};
+use crate::os::signals::Stop;
+use crate::os::{Waker, clock};
+use crate::runtime::{Place, advice_without_broker, broker_of};
 use crate::term::exit::{Ended, Failure};
 use crate::term::{Bar, Output, Screen, Stdin, error, note, print, shell};
 

@@ -14,10 +14,10 @@ use zhit_core::state::WorkerState;
 use zhit_core::text::human::count;
 
 use super::groups::kill_groups;
-use crate::host::state::WorkerFile;
-use crate::host::{
-    Life, RuntimeDir, RuntimeError, Waker, Workers, clean_up_after, clock, dead_workers_without_file, life_of_worker,
-    remove_state_file, signals,
+use crate::os::{Life, Waker, clock, signals};
+use crate::runtime::state::WorkerFile;
+use crate::runtime::{
+    RuntimeDir, RuntimeError, Workers, clean_up_after, dead_workers_without_file, life_of_worker, remove_state_file,
 };
 use crate::term::exit::Failure;
 

@@ -8,8 +8,8 @@ use rustix::process::Signal;
 use tracing::warn;
 use zhit_core::state::WorkerState;
 
-use crate::host::family::{all_processes, belongs_to_worker, outlives_handler};
-use crate::host::{Signalled, Stat, clock, signal_process};
+use crate::os::family::{all_processes, belongs_to_worker, outlives_handler};
+use crate::os::{Signalled, Stat, clock, signal_process};
 
 /// Most scans for the processes of a group. Each scan finds processes that were forked during the scan before.
 const SCANS_MAX: u32 = 8;

@@ -19,10 +19,11 @@ use super::final_messages::FinalMessages;
 use super::groups::has_groups;
 use super::sockets::{From, Sockets};
 use super::watch::Watch;
-use crate::host::state::{BrokerFile, WorkerFile};
-use crate::host::{Life, RuntimeDir, Waker, Workers, clock, descriptors_max, fault, flood};
 use crate::layout::Layout;
 use crate::net::{self, Context, Incoming, Interest, Listed, Poll, Received, Sent};
+use crate::os::{Life, Waker, clock, descriptors_max, fault, flood};
+use crate::runtime::state::{BrokerFile, WorkerFile};
+use crate::runtime::{RuntimeDir, Workers};
 use crate::term::exit::Failure;
 
 /// Shortest pause between two checks of the workers' loops, however many questions arrive.

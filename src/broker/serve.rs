@@ -6,14 +6,15 @@ use zhit_core::protocol::Term;
 
 use super::run::Loop;
 use super::{BrokerOptions, Origin};
-use crate::host::fault::{self, Point};
-use crate::host::signals::Stop;
-use crate::host::state::BrokerFile;
-use crate::host::{HostLock, RuntimeDir, Waker, clock, notify, raise_descriptor_limit};
 use crate::layout::Place;
 use crate::leadership::incident::Incident;
 use crate::leadership::takeover;
 use crate::net::{Context, KeyChecker};
+use crate::os::fault::Point;
+use crate::os::signals::Stop;
+use crate::os::{Waker, clock, fault, notify, raise_descriptor_limit};
+use crate::runtime::state::BrokerFile;
+use crate::runtime::{HostLock, RuntimeDir};
 use crate::term::exit::Failure;
 
 /// Serves until `stop` gets a signal. A broker that a worker has started also exits if it is unused. `read_options`

@@ -14,11 +14,11 @@ use zhit_core::protocol::frame::Frames;
 use zhit_core::protocol::ids::{Peer, Side};
 use zhit_core::protocol::limits::{HOST_MESSAGES_PER_TURN_MAX, MESSAGES_PER_TURN_MAX};
 
-use crate::host::RuntimeDir;
 use crate::layout::Layout;
 use crate::net::{
     Address, Context, Dealer, Incoming, Interest, Key, NetError, Poll, Ready, Received, Remote, Router, Sent,
 };
+use crate::runtime::RuntimeDir;
 
 /// Pause before another attempt to listen at an address. The socket of an earlier broker closes within milliseconds.
 const BIND_RETRY_PAUSE: Duration = Duration::from_millis(200);

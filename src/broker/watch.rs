@@ -11,8 +11,9 @@ use rustix::event::{Timespec, epoll};
 use rustix::io::Errno;
 use zhit_core::protocol::Member;
 
-use crate::host::state::WorkerFile;
-use crate::host::{HeldProcess, Life, RuntimeDir, life_of_worker};
+use crate::os::{HeldProcess, Life};
+use crate::runtime::state::WorkerFile;
+use crate::runtime::{RuntimeDir, life_of_worker};
 
 /// Most ends that one call of [`Watch::ended`] returns. The next poll reports the others.
 const ENDS_PER_CALL_MAX: usize = 256;
@@ -134,8 +135,9 @@ mod tests {
     use zhit_core::protocol::ids::{Incarnation, WorkerId};
 
     use super::*;
-    use crate::host::tests::{opened, worker_info};
-    use crate::host::{Presence, start_ticks};
+    use crate::os::start_ticks;
+    use crate::runtime::Presence;
+    use crate::runtime::tests::{opened, worker_info};
 
     const WORKER: Member = Member::new(WorkerId(1), Incarnation(7));
 

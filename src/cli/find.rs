@@ -7,10 +7,11 @@ use std::time::Duration;
 use zhit_core::text::choice::nearest;
 
 use super::PlaceArgs;
-use crate::host::{self, Identity};
 use crate::layout::{self, Layout, Place, Search};
 use crate::net::Listing;
 use crate::net::keys::{KeyPair, file as keys};
+use crate::runtime;
+use crate::runtime::Identity;
 
 /// Name of the cluster, and of a client's pool, if neither a flag nor the layout has one.
 pub(super) const DEFAULT: &str = "default";
@@ -76,8 +77,8 @@ impl Site {
         }
         if serves && layout.remotes().contains_key(&place.host) {
             // If this fails, opening the directory returns the error.
-            let dir = host::Place::from_env(&place.cluster, &place.host).ok();
-            notes.extend(dir.and_then(|dir| host::rivals(&dir)));
+            let dir = runtime::Place::from_env(&place.cluster, &place.host).ok();
+            notes.extend(dir.and_then(|dir| runtime::rivals(&dir)));
         }
         let mut others = layout.hosts.iter().filter(|(name, _)| **name != place.host);
         let has_others = others.any(|(_, host)| host.address.is_some()) || !layout.listings.is_empty();
@@ -121,13 +122,13 @@ fn add_listed(layout: &mut Layout, place: &Place, serves: bool) -> Option<String
         return None;
     }
     let find = if serves {
-        host::Place::from_env
+        runtime::Place::from_env
     } else {
-        host::Place::for_client
+        runtime::Place::for_client
     };
     // If this fails, opening the directory returns the error.
     let home = find(&place.cluster, &place.dir).ok()?;
-    let timeout = match host::expects_broker(&home) {
+    let timeout = match runtime::expects_broker(&home) {
         // A broker looks for hosts regularly, and a worker does not need them.
         _ if serves => Duration::ZERO,
         Ok(false) => LISTED_WITHIN,

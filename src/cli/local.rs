@@ -10,10 +10,12 @@ use zhit_core::Exit;
 
 use crate::broker::{self, BrokerOptions, Origin, Takeover};
 use crate::client::{self, ClientOptions};
-use crate::host::signals::{self, Stop};
-use crate::host::{self, RuntimeDir};
 use crate::layout::{Handler, Layout};
 use crate::net::{Context, Dealer};
+use crate::os::signals;
+use crate::os::signals::Stop;
+use crate::runtime;
+use crate::runtime::RuntimeDir;
 use crate::term::exit::Failure;
 use crate::worker::{self, OnBroadcast, WorkerOptions};
 
@@ -29,7 +31,7 @@ const SIGTERM: i32 = 15;
 /// If the client, the broker or the worker cannot start.
 pub(super) fn run(options: ClientOptions, handler: Handler, stop: &Arc<Stop>) -> Result<Exit, Failure> {
     let parent = std::env::temp_dir();
-    let base = host::TemporaryBase::make(&parent).map_err(|error| {
+    let base = runtime::TemporaryBase::make(&parent).map_err(|error| {
         format!(
             "cannot create a directory for --local in {}: {error}; set TMPDIR to a writable directory",
             parent.display()
@@ -39,7 +41,7 @@ pub(super) fn run(options: ClientOptions, handler: Handler, stop: &Arc<Stop>) ->
 }
 
 fn run_in(base: &Path, mut options: ClientOptions, handler: Handler, stop: &Arc<Stop>) -> Result<Exit, Failure> {
-    let place = host::Place::new(Some(base), &options.place.cluster, &options.place.host)?;
+    let place = runtime::Place::new(Some(base), &options.place.cluster, &options.place.host)?;
     let context = Context::new()?;
     // So the threads do not look for another name, and no error asks for a key.
     (options.place.is_given, options.place.lacks_key) = (true, false);

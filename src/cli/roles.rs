@@ -12,17 +12,21 @@ use super::log::{log, log_to};
 use super::{Command, local, parse_again};
 use crate::broadcast::{self, BroadcastOptions};
 use crate::broker::{self, BrokerOptions, Origin};
-use crate::client::{self, ClientOptions, HopsOptions, ListenOptions};
-use crate::host::signals::{Hangup, Stop, Unfinished, run_role};
-use crate::host::state::BrokerState;
-use crate::host::{self, HostLog, RuntimeDir, RuntimeError, kernel};
+use crate::client::ClientOptions;
 use crate::layout::{self, Layout, Place};
+use crate::listener::ListenOptions;
 use crate::net::keys::file as keys;
 use crate::net::{self, Context, Dealer, KeyPair};
+use crate::os::kernel;
+use crate::os::signals::{Hangup, Stop, Unfinished, run_role};
+use crate::ping::HopsOptions;
 use crate::ping::{self, PingOptions, Task};
+use crate::runtime::state::BrokerState;
+use crate::runtime::{HostLog, RuntimeDir, RuntimeError};
 use crate::term::exit::{Ended, Failure};
 use crate::term::{self, Format, Output};
 use crate::worker::{self, WorkerOptions};
+use crate::{client, runtime};
 
 /// `zhit keygen`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -126,7 +130,7 @@ fn listen(options: &ListenOptions, stop: &Stop) -> Result<Exit, Failure> {
     log();
     let dir = open(&options.place)?;
     let context = Context::new()?.with_key(key_of(&options.place));
-    let command = client::listen(options, &dir, &context, stop)?;
+    let command = crate::listener::listen(options, &dir, &context, stop)?;
     Ok(command.unwrap_or_else(|| exit_of(stop)))
 }
 
@@ -149,7 +153,7 @@ fn ping(options: &PingOptions, stop: &Stop) -> Result<Exit, Failure> {
 
 fn hops(options: &HopsOptions, stop: &Stop) -> Result<Exit, Failure> {
     let dealer = Dealer::new(&Context::small()?)?;
-    client::hops(options, dealer, &runtime_place(&options.place)?, stop)
+    ping::hops(options, dealer, &runtime_place(&options.place)?, stop)
 }
 
 fn keygen(options: &KeygenOptions) -> Result<Exit, Failure> {
@@ -233,12 +237,12 @@ fn layout_in_force(place: &Place) -> String {
 
 /// Opens the host's runtime directory, or creates it.
 fn open(place: &Place) -> Result<RuntimeDir, RuntimeError> {
-    RuntimeDir::open(&host::Place::from_env(&place.cluster, &place.dir)?)
+    RuntimeDir::open(&runtime::Place::from_env(&place.cluster, &place.dir)?)
 }
 
 /// The path of the host's runtime directory, for a command that only sends requests.
-fn runtime_place(place: &Place) -> Result<host::Place, RuntimeError> {
-    host::Place::for_client(&place.cluster, &place.dir)
+fn runtime_place(place: &Place) -> Result<runtime::Place, RuntimeError> {
+    runtime::Place::for_client(&place.cluster, &place.dir)
 }
 
 /// Prints the error of a command, and returns its exit code.

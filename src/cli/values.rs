@@ -11,9 +11,9 @@ use zhit_core::protocol::limits::LABEL_BYTES_MAX;
 use zhit_core::text;
 use zhit_core::text::Choice;
 
-use crate::host::typed_path;
 use crate::layout::{Kind as _, Name, ServerAddress};
 use crate::net::Address;
+use crate::os::typed_path;
 
 /// A host's name. It may be empty, because `$ZHIT_HOST` may be; `convert.rs` then uses the default.
 pub(super) fn host(typed: &str) -> Result<String, String> {

@@ -8,7 +8,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 
 use bytes::Bytes;
 
-use crate::host::{Waker, signals};
+use crate::os::{Waker, signals};
 use crate::term::log::{AT_ONCE_BYTES_MAX, takes_at_once};
 use crate::term::{Bar, Output};
 

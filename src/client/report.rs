@@ -8,14 +8,15 @@ use std::thread;
 use zhit_core::Exit;
 use zhit_core::protocol::Message;
 use zhit_core::protocol::message::{Left, Ping, RefusalReason};
-use zhit_core::session::{HitName, NoSlot, Outcome, Session, describe};
+use zhit_core::session::{NoSlot, Outcome, Session, describe};
 use zhit_core::text::choice::nearest;
 use zhit_core::text::one_line;
 
-use super::driver::WAIT_MIN;
-use crate::host::{START_WORKER, clock, other_brokers};
+use crate::driver::WAIT_MIN;
 use crate::net::broker_client::BrokerClient;
 use crate::net::{NetError, Remote, Sent, dial};
+use crate::os::clock;
+use crate::runtime::{START_WORKER, other_brokers};
 use crate::term::style;
 
 /// Most hosts that are checked if no broker was reached.

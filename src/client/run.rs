@@ -12,18 +12,19 @@ use zhit_core::protocol::message::WorkState;
 use zhit_core::protocol::route::Routing;
 use zhit_core::session::{Leave, Outcome, Session};
 
-use super::command::Command;
-use super::driver::{Driver, WAIT_MIN};
 use super::input::Source;
 use super::output::Sink;
 use super::printer::Printer;
 use super::replay::Replay;
 use super::report;
 use crate::client::{ClientOptions, HitUse, Input};
-use crate::host::signals::Stop;
-use crate::host::{self, Waker, clock, random_key, this_process};
+use crate::driver::{Driver, WAIT_MIN};
 use crate::net::broker_client::BrokerClient;
 use crate::net::{Dealer, Interest, Poll};
+use crate::os::command::Command;
+use crate::os::signals::Stop;
+use crate::os::{Waker, clock, random_key, this_process};
+use crate::runtime;
 use crate::term::exit::{Ended, Failure};
 use crate::term::{self, Bar, Output, Screen, print};
 
@@ -53,7 +54,7 @@ struct Client {
 }
 
 /// Runs the client, prints all messages, and returns the exit code.
-pub fn run(options: ClientOptions, dealer: Dealer, home: &host::Place, stop: &Stop) -> Result<Exit, Failure> {
+pub fn run(options: ClientOptions, dealer: Dealer, home: &runtime::Place, stop: &Stop) -> Result<Exit, Failure> {
     let waker = Waker::new()?;
     stop.register(&waker);
     let mut client = Client::new(options, dealer, home, &waker)?;
@@ -80,7 +81,7 @@ fn wait_for_connection(broker: &mut BrokerClient, waker: &Waker, until: Moment) 
 }
 
 impl Client {
-    fn new(options: ClientOptions, dealer: Dealer, home: &host::Place, waker: &Waker) -> Result<Self, Failure> {
+    fn new(options: ClientOptions, dealer: Dealer, home: &runtime::Place, waker: &Waker) -> Result<Self, Failure> {
         let mut started_at = clock::now();
         let (place, timing, mut hit) = (options.place, options.timing, options.hit);
         let silence_max = timing.interval * timing.liveness;
@@ -89,7 +90,7 @@ impl Client {
         if !place.is_given {
             broker.follow_host();
         }
-        if hit.wait.is_some_and(|wait| wait < WAIT_MIN) && matches!(host::broker_of(home), Ok(Some(_))) {
+        if hit.wait.is_some_and(|wait| wait < WAIT_MIN) && matches!(runtime::broker_of(home), Ok(Some(_))) {
             wait_for_connection(&mut broker, waker, started_at + silence_max)?;
             started_at = clock::now();
         }

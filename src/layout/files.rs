@@ -10,7 +10,7 @@ use rustix::fs::{MemfdFlags, memfd_create};
 use zhit_core::text;
 
 use super::LAYOUT_BYTES_MAX;
-use crate::host::config_places;
+use crate::os::config_places;
 use crate::term::Stdin;
 
 /// The directory for zhit among the configuration files of a user or a machine.

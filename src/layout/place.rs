@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use zhit_core::protocol::ids::is_name;
-use zhit_core::protocol::limits;
 
 use super::Layout;
-use crate::host::{self, Identity};
 use crate::net::{Address, KeyPair, is_own};
+use crate::runtime;
+use crate::runtime::Identity;
 
 /// Shortest duration that a flag takes, zero apart: below it a busy machine cannot tell late from lost.
 pub const DURATION_MIN: Duration = Duration::from_millis(1);
@@ -73,9 +73,9 @@ pub fn identify(cluster: &str, given: Option<String>, layout: &Layout, serves: b
     let fallback = if is_name(&hostname) { &hostname } else { "localhost" };
     // If this fails, opening the directory returns the error.
     let name = given.as_deref().unwrap_or(fallback);
-    let place = host::Place::from_env(cluster, name).ok();
+    let place = runtime::Place::from_env(cluster, name).ok();
     // A client may use the services of this machine, if its user has no workers.
-    let of_services = || Identity::recorded(&host::Place::for_client(cluster, name).ok()?);
+    let of_services = || Identity::recorded(&runtime::Place::for_client(cluster, name).ok()?);
     let recorded = place.as_ref().and_then(Identity::recorded);
     let recorded = recorded.or_else(|| if serves { None } else { of_services() });
     if let Some(host) = given {
@@ -96,7 +96,7 @@ pub fn identify(cluster: &str, given: Option<String>, layout: &Layout, serves: b
         (Some(host), Some(recorded)) => {
             // The processes keep their directory, unless others already use the one with the right name.
             let own = place.and_then(|place| place.with_host(&host).ok());
-            let is_free = own.is_some_and(|own| matches!(host::expects_broker(&own), Ok(false)));
+            let is_free = own.is_some_and(|own| matches!(runtime::expects_broker(&own), Ok(false)));
             let dir = if is_free { recorded.dir } else { host.clone() };
             Identity { host, dir }
         }
@@ -118,7 +118,7 @@ impl Place {
 
     /// Records the host for other processes, unless the user has chosen it. Brokers and workers call this when they have
     /// locked their role in the runtime directory `dir`.
-    pub fn record(&self, dir: &host::Place) {
+    pub fn record(&self, dir: &runtime::Place) {
         if !self.is_given {
             Identity::record(&self.host, dir);
         }
@@ -126,7 +126,7 @@ impl Place {
 
     /// Whether this machine may be another host now, so that the options must be read again. Brokers and workers call this
     /// once an interval. It never waits for name servers.
-    pub fn is_outdated(&self, dir: &host::Place) -> bool {
+    pub fn is_outdated(&self, dir: &runtime::Place) -> bool {
         let Some(recorded) = Identity::recorded(dir) else {
             // Another program may have removed the record.
             self.record(dir);
@@ -182,10 +182,10 @@ fn host_by_lookup(layout: &Layout) -> Option<String> {
     for (_, address) in &named {
         drop(address.addresses());
     }
-    let until = host::clock::now() + LOOKUP_MAX;
+    let until = crate::os::clock::now() + LOOKUP_MAX;
     let mut here = named.into_iter().filter(|(_, address)| {
         let found = address
-            .addresses_within(until.since(host::clock::now()))
+            .addresses_within(until.since(crate::os::clock::now()))
             .unwrap_or_default();
         found.iter().any(|found| is_external(found.ip()))
     });

@@ -13,8 +13,9 @@ use zhit_core::leadership::detector::{Evidence, Tally};
 use zhit_core::protocol::{Moment, Term};
 use zhit_core::text::human::span;
 
-use crate::host::state::BrokerState;
-use crate::host::{RuntimeDir, RuntimeError, Stat, Workers};
+use crate::os::Stat;
+use crate::runtime::state::BrokerState;
+use crate::runtime::{RuntimeDir, RuntimeError, Workers};
 
 /// The JSON object. Programs read it: add fields, but never change one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,11 +7,11 @@ use std::process::{Command, Stdio};
 use rustix::io::Errno;
 use zhit_core::protocol::Timing;
 
-use crate::host::family::KEEP;
-use crate::host::mapped::spawn;
-use crate::host::{HeldProcess, HostLog, RuntimeDir, signals};
 use crate::layout;
 use crate::layout::Place;
+use crate::os::family::KEEP;
+use crate::os::{HeldProcess, signals, spawn};
+use crate::runtime::{HostLog, RuntimeDir};
 use crate::term::shell;
 
 /// The program of this process, even if its file has been replaced since.

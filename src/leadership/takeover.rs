@@ -8,10 +8,11 @@ use rustix::process::Signal;
 use tracing::{info, warn};
 use zhit_core::protocol::Term;
 
-use crate::host::signals::Stop;
-use crate::host::state::BrokerState;
-use crate::host::{HeldProcess, HeldRole, HostLock, Role, RuntimeDir, RuntimeError, Waker, clock};
 use crate::net::{Interest, Poll};
+use crate::os::signals::Stop;
+use crate::os::{HeldProcess, Waker, clock};
+use crate::runtime::state::BrokerState;
+use crate::runtime::{HeldRole, HostLock, Role, RuntimeDir, RuntimeError};
 use crate::term::exit::Failure;
 
 /// How long the current broker may take to exit after a signal. It does not wait for Hits, so milliseconds suffice.

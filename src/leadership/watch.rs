@@ -15,10 +15,11 @@ use zhit_core::text::human::span;
 use super::incident::Incident;
 use super::spawn::start_broker;
 use super::watcher::{Host, Watcher};
-use crate::host::fault::{self, Point};
-use crate::host::state::{BrokerFile, WorkerFile};
-use crate::host::{HeldProcess, HeldRole, HostLock, Presence, Role, RuntimeDir, RuntimeError, Workers, clock};
 use crate::layout::Place;
+use crate::os::fault::Point;
+use crate::os::{HeldProcess, clock, fault};
+use crate::runtime::state::{BrokerFile, WorkerFile};
+use crate::runtime::{HeldRole, HostLock, Presence, Role, RuntimeDir, RuntimeError, Workers};
 
 /// How long to wait until a killed process has ended. This takes longer only if the process waits for a disk.
 const KILLED_WITHIN: Duration = Duration::from_millis(100);

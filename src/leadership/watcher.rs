@@ -12,8 +12,8 @@ use zhit_core::leadership::starter::{BrokerPhase, Starter};
 use zhit_core::leadership::{detector, starter};
 use zhit_core::protocol::{Moment, Term, Timing, WorkerId};
 
-use crate::host::RuntimeError;
-use crate::host::state::BrokerFile;
+use crate::runtime::RuntimeError;
+use crate::runtime::state::BrokerFile;
 
 /// The host of a worker.
 pub trait Host {

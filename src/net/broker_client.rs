@@ -9,11 +9,12 @@ use zhit_core::protocol::mesh::Relay;
 use zhit_core::protocol::message::{Disconnect, Ping, RefusalReason};
 use zhit_core::protocol::{Message, Moment};
 
-use crate::host::{Identity, Place, RuntimeDir, clock, expects_broker, has_workers};
 use crate::net::link::Link;
 use crate::net::{
     Dealer, Interest, Key, NetError, Others, Poll, Ready, Remote, Sent, dial, endpoint_address, endpoint_path, loss,
 };
+use crate::os::clock;
+use crate::runtime::{Identity, Place, RuntimeDir, expects_broker, has_workers};
 
 /// Pause between two checks whether this host has another name.
 const NAME_CHECK_PAUSE: Duration = Duration::from_millis(500);

@@ -15,7 +15,7 @@ use zhit_core::protocol::Moment;
 use zhit_core::protocol::limits::CONNECT_TIMEOUT;
 
 use super::{Address, Interest, Poll, Unresolved};
-use crate::host::clock;
+use crate::os::clock;
 
 /// Pause before the next address is tried, if the earlier ones are silent. It is longer than most round trips, and two
 /// addresses fit into [`CONNECT_TIMEOUT`].

@@ -11,8 +11,8 @@ use zmq::{DONTWAIT, Error, Socket};
 
 use super::polled::Polled;
 use super::{AnySocket, Context, Interest, NetError, Poll};
-use crate::host::{Waker, clock, flood, signals};
 use crate::net::keys::KeyPair;
+use crate::os::{Waker, clock, flood, signals};
 
 /// Address of the questions, according to RFC 27.
 const ENDPOINT: &str = "inproc://zeromq.zap.01";

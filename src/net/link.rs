@@ -7,7 +7,7 @@ use std::path::Path;
 use zhit_core::protocol::Message;
 
 use super::{Context, DROPPED_PER_CALL_MAX, Dealer, Interest, Key, NetError, Poll, Ready, Received, Sent};
-use crate::host::{clock, flood};
+use crate::os::{clock, flood};
 
 /// A connection to a broker or a slot.
 pub struct Link {

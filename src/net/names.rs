@@ -12,7 +12,7 @@ use zhit_core::protocol::Moment;
 
 use super::dial;
 use super::records::{self, Listed};
-use crate::host::{clock, signals};
+use crate::os::{clock, signals};
 
 /// How long a result is used before the name server is asked again.
 const REFRESH_AFTER: Duration = Duration::from_secs(2);

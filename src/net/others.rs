@@ -17,7 +17,8 @@ use zhit_core::protocol::Moment;
 use super::names::HOSTS;
 use super::records::Listed;
 use super::{Remote, Unresolved};
-use crate::host::{Place, RuntimeDir, broker_of, clock, expects_broker};
+use crate::os::clock;
+use crate::runtime::{Place, RuntimeDir, broker_of, expects_broker};
 
 /// The broker's file: the hosts in the SRV records of each name. Members of the services' group cannot open the runtime
 /// directory, so they have a copy beside their socket.

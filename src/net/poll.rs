@@ -13,7 +13,7 @@ use zmq::PollEvents;
 
 use super::polled::Polled;
 use super::{Dealer, NetError, Router};
-use crate::host::clock;
+use crate::os::clock;
 
 /// The events to wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -23,7 +23,8 @@ use super::gate::Keyring;
 use super::monitor::{Monitor, Refusal};
 use super::polled::Polled;
 use super::{Context, NetError, Remote};
-use crate::host::{PlacedFile, clock};
+use crate::os::clock;
+use crate::runtime::PlacedFile;
 
 /// Longest pause between two attempts to connect, in milliseconds. A new broker is noticed at most this late.
 const RECONNECT_MS_MAX: i32 = 500;

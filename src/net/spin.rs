@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use zhit_core::protocol::limits::SPIN_FOR;
 
-use crate::host::clock;
 use crate::net::{NetError, Poll, Ready};
+use crate::os::clock;
 
 /// Waits, and remembers whether polling is worthwhile.
 #[derive(Debug, Default)]
@@ -47,8 +47,8 @@ impl Spin {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::Waker;
     use crate::net::Interest;
+    use crate::os::Waker;
 
     #[test]
     fn after_polling_in_vain_it_sleeps_until_a_message_comes_soon() {

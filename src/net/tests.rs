@@ -19,8 +19,8 @@ use zhit_core::protocol::limits::{CHUNK_BYTES_MAX, FRAME_BYTES_MAX};
 
 use super::socket::MONITOR_AFTER;
 use super::*;
-use crate::host::{Waker, clock};
 use crate::net::keys::KeyPair;
+use crate::os::{Waker, clock};
 
 /// The longest time that a test waits.
 const LIMIT: Duration = Duration::from_secs(20);

@@ -8,7 +8,7 @@ use zhit_core::protocol::{SlotId, WorkerId};
 use super::inquiry::{Answer, Inquiry, Question, Recipient};
 use super::prober::Prober;
 use super::{PingOptions, Target};
-use crate::host::expects_broker;
+use crate::runtime::expects_broker;
 use crate::term::exit::Failure;
 
 impl Prober<'_> {

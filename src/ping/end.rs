@@ -10,7 +10,7 @@ use zhit_core::protocol::message::EndResult;
 use super::PingOptions;
 use super::inquiry::{Answer, Inquiry, Question};
 use super::prober::Prober;
-use crate::host::clock;
+use crate::os::clock;
 use crate::term::exit::{Ended, Failure};
 
 /// Pause between two questions whether the Hit has ended.

@@ -5,8 +5,8 @@ use zhit_core::Exit;
 use super::PingOptions;
 use super::health::{no_broker, silent_broker};
 use super::prober::Prober;
-use crate::host::broker_of;
 use crate::net::dial;
+use crate::runtime::broker_of;
 use crate::term::exit::{Ended, Failure};
 
 impl Prober<'_> {

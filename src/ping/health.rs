@@ -10,8 +10,8 @@ use super::inquiry::Answer;
 use super::prober::Prober;
 use super::series::has_slot;
 use super::{PingOptions, metrics};
-use crate::host::state::BrokerState;
-use crate::host::{Place, RuntimeDir, advice_without_broker, broker_of};
+use crate::runtime::state::BrokerState;
+use crate::runtime::{Place, RuntimeDir, advice_without_broker, broker_of};
 use crate::term::exit::{Ended, Failure};
 use crate::term::{Output, print, shell};
 

@@ -126,3 +126,22 @@ pub struct PingOptions {
     /// Format of the output.
     pub format: Format,
 }
+
+/// The options of `zhit ping --hops`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HopsOptions {
+    /// Host, cluster and layout.
+    pub place: Place,
+    /// Name of the pool whose slot is measured.
+    pub pool: String,
+    /// Request for the handler, sent once in each round on each route; `None`: do not measure the handler.
+    pub request: Option<Vec<u8>>,
+    /// Number of rounds; at least 1.
+    pub count: u32,
+    /// Time from the start of a round to the start of the next one.
+    pub interval: Duration,
+    /// How long to wait for a slot, and for each answer.
+    pub wait: Duration,
+    /// Format of the output.
+    pub format: Format,
+}

@@ -11,10 +11,11 @@ use zhit_core::protocol::{Message, Moment};
 
 use super::PingOptions;
 use super::inquiry::{Answer, Inquiry};
-use crate::host::signals::Stop;
-use crate::host::{Place, Waker, clock, expects_broker};
 use crate::net::broker_client::BrokerClient;
 use crate::net::{Context, Dealer, Interest, NetError, Poll, Sent};
+use crate::os::signals::Stop;
+use crate::os::{Waker, clock};
+use crate::runtime::{Place, expects_broker};
 
 /// After this time, unanswered questions are sent again. A broker that dies loses questions and answers.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);

@@ -10,8 +10,9 @@ use super::inquiry::{Answer, Inquiry};
 use super::prober::{Obstacle, Prober};
 use super::report::Report;
 use super::{PingOptions, hosts, slots};
-use crate::host::{RuntimeDir, clock, expects_broker};
 use crate::leadership::incident::Incident;
+use crate::os::clock;
+use crate::runtime::{RuntimeDir, expects_broker};
 use crate::term::exit::{Ended, Failure};
 use crate::term::{Output, Screen, error, note, print, shell};
 

@@ -18,9 +18,10 @@ use super::PingOptions;
 use super::health::Health;
 use super::http::{self, HEAD_BYTES_MAX, Page, Request};
 use super::prober::Prober;
-use crate::host::signals::Stop;
-use crate::host::{Place, Waker, clock, notify};
 use crate::net::{Address, Context, Interest, NetError, Poll};
+use crate::os::signals::Stop;
+use crate::os::{Waker, clock, notify};
+use crate::runtime::Place;
 use crate::sockets::{Acceptor, Leaving, Listening, Stream, own_address};
 use crate::term::exit::Failure;
 

@@ -6,8 +6,9 @@ use zhit_core::leadership::detector::Voter;
 use zhit_core::protocol::Moment;
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
 
-use crate::host::{HostLock, Place, RuntimeDir, clock};
 use crate::leadership::watch::voters;
+use crate::os::clock;
+use crate::runtime::{HostLock, Place, RuntimeDir};
 use crate::term::exit::Failure;
 use crate::term::{Cell, Format, Output, Paint, Screen, Table, json, print};
 

@@ -36,9 +36,9 @@ use super::PingOptions;
 use super::cluster::busy_slots;
 use super::inquiry::{Inquiry, Question};
 use super::prober::Prober;
-use crate::host::clock;
-use crate::host::fault::{self, Point};
-use crate::host::signals::Stop;
+use crate::os::fault::Point;
+use crate::os::signals::Stop;
+use crate::os::{clock, fault};
 use crate::term::exit::Failure;
 use crate::term::{Output, Screen, print};
 

@@ -18,7 +18,7 @@ use zhit_core::{Exit, frame};
 
 use super::leaving::Leaving;
 use super::stream::Stream;
-use crate::host::START_WORKER;
+use crate::runtime::START_WORKER;
 
 /// How many bytes of its handler's standard error a failed request reports to the client.
 const STDERR_TAIL_BYTES: usize = 2048;

@@ -18,7 +18,7 @@ use rustix::net::{
 use zhit_core::protocol::limits::{LABEL_BYTES_MAX, NOTE_BYTES_MAX};
 use zhit_core::protocol::{HitKey, SocketFraming};
 
-use crate::host::PlacedFile;
+use crate::runtime::PlacedFile;
 
 /// Longest answer: an OPENED with all its endpoints, or a CLOSED with the longest note.
 const ANSWER_BYTES_MAX: usize = 4096 + NOTE_BYTES_MAX;

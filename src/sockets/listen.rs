@@ -19,9 +19,9 @@ use rustix::net::{
 };
 use rustix::process::geteuid;
 
-use crate::host::mapped::spawn::InheritedSocket;
-use crate::host::{PlacedFile, RuntimeError};
 use crate::net::{Address, is_own};
+use crate::os::spawn::InheritedSocket;
+use crate::runtime::{PlacedFile, RuntimeError};
 use crate::term::shell;
 
 /// Most connections that wait to be accepted.

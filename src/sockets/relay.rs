@@ -16,7 +16,7 @@ use tracing::warn;
 use zhit_core::protocol::Moment;
 
 use super::stream::Stream;
-use crate::host::{Waker, clock, signals};
+use crate::os::{Waker, clock, signals};
 
 /// Most bytes of one read. Large bodies soon fill a socket. Then their owner forwards them, and reads larger pieces.
 const PIECE_BYTES: usize = 16 * 1024;

@@ -16,10 +16,10 @@ use super::server::ServerBroadcast;
 use super::shared::Worker;
 use super::stall::Stall;
 use super::{OnBroadcast, stats};
-use crate::host::clock;
-use crate::host::fault::{self, Point};
 use crate::layout::Handler;
 use crate::net::Poll;
+use crate::os::fault::Point;
+use crate::os::{clock, fault};
 use crate::sockets::keep_tail;
 
 /// How much of a failed handler's standard error the answer contains, from the end.

@@ -7,7 +7,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use tracing::{info, warn};
-use zhit_core::broadcast::answers as broadcasts;
+use zhit_core::broadcast::answers;
 use zhit_core::broadcast::answers::Broadcasts;
 use zhit_core::protocol::limits::{LIVENESS_MIN, MESSAGES_PER_TURN_MAX};
 use zhit_core::protocol::message::{Disconnect, Ping, Register, Registered, ServerState};
@@ -17,10 +17,10 @@ use zhit_core::text::human::count;
 use super::broadcast_runner::BroadcastRunner;
 use super::server::Supervisor;
 use super::shared::{Order, Worker};
-use crate::host::{HeldProcess, Waker, clock, flood, notify};
 use crate::leadership::watch::BrokerWatch;
 use crate::net::link::Link;
 use crate::net::{Interest, NetError, Poll, Sent};
+use crate::os::{HeldProcess, Waker, clock, flood, notify};
 use crate::term::shell;
 use crate::worker::{OnBroadcast, WorkerOptions};
 
@@ -52,7 +52,7 @@ pub(super) struct Control {
     is_disconnected: bool,
     pub(super) broadcasts: Broadcasts,
     runner: BroadcastRunner,
-    actions: Vec<broadcasts::Action>,
+    actions: Vec<answers::Action>,
     servers: Supervisor,
     /// The state of the server in the last REGISTER, and its problem.
     server_state: (ServerState, String),
@@ -131,10 +131,10 @@ impl Control {
         while !self.actions.is_empty() {
             for action in std::mem::take(&mut self.actions) {
                 match action {
-                    broadcasts::Action::Send(answer) => {
+                    answers::Action::Send(answer) => {
                         self.send(&Message::Answer(answer))?;
                     }
-                    broadcasts::Action::Run(ask) => {
+                    answers::Action::Run(ask) => {
                         if let Some(done) = self.runner.run(now, ask) {
                             self.broadcasts.on_done(now, done, &mut self.actions);
                         }

@@ -5,7 +5,6 @@
 //! when output has room again, and at [`next_deadline`](Instance::next_deadline). An unnecessary turn does nothing.
 
 mod builtin;
-mod connection;
 mod control;
 mod coprocess;
 mod drain;
@@ -24,7 +23,6 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use self::builtin::BuiltinRun;
-pub use self::connection::Connection;
 pub use self::coprocess::Coprocess;
 pub use self::leader::{Exit, Leader};
 pub use self::notes::{cannot_start, name_of, path_of, start_error};
@@ -36,15 +34,15 @@ use zhit_core::protocol::message::{Channel, Progress, WorkState};
 use zhit_core::protocol::{HitKey, Moment, SlotId, Status};
 use zhit_core::slot::End;
 
-use super::lend::{Answered, Loan, Returned, Terms};
 use super::scratch::Scratch;
-use crate::host::mapped::Words;
+use super::server::lend::{Answered, Loan, Returned, Terms};
 use crate::layout::Handler;
 use crate::net::Poll;
+use crate::os::Words;
 use crate::sockets::Stream;
 
 /// Most bytes of output in one turn, so that the slot's loop turns soon (rule A1).
-const TURN_BYTES_MAX: usize = 4 * CHUNK_BYTES_MAX;
+pub(super) const TURN_BYTES_MAX: usize = 4 * CHUNK_BYTES_MAX;
 
 /// The Hit or broadcast that a handler serves, its place, and its limits.
 #[derive(Clone, Debug)]

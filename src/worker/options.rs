@@ -10,9 +10,9 @@ use zhit_core::key::PublicKey;
 use zhit_core::protocol::Timing;
 use zhit_core::text::human::count;
 
-use crate::host::descriptors_max;
 use crate::layout::{Handler, Place};
 use crate::net::Remote;
+use crate::os::descriptors_max;
 
 /// Open files of a worker besides those of its slots.
 const WORKER_FILES: usize = 40;

@@ -9,22 +9,21 @@ use std::time::Duration;
 use tracing::{error, info, warn};
 use zhit_core::text::human::count;
 
-use super::access_log::AccessLog;
 use super::control::Control;
-use super::crashes::{self, CrashReports};
 use super::handler;
-use super::recorder::Recorder;
-use super::server::Servers;
+use super::journal::access_log::AccessLog;
+use super::journal::records::Recorder;
+use super::server::crashes::CrashReports;
+use super::server::{Servers, crashes};
 use super::shared::{Order, Worker};
-use super::thread::SlotThread;
-use crate::host::signals::{self, Stop};
-use crate::host::state::WorkerInfo;
-use crate::host::{
-    HeldProcess, Presence, RuntimeDir, RuntimeError, Waker, clock, family, notify, raise_descriptor_limit,
-};
+use super::slot::thread::SlotThread;
 use crate::layout::Place;
 use crate::leadership::watch::BrokerWatch;
 use crate::net::{Context, Interest, KeyChecker, Poll};
+use crate::os::signals::Stop;
+use crate::os::{HeldProcess, Waker, clock, family, notify, raise_descriptor_limit, signals};
+use crate::runtime::state::WorkerInfo;
+use crate::runtime::{Presence, RuntimeDir, RuntimeError};
 use crate::term::exit::Failure;
 use crate::worker::WorkerOptions;
 

@@ -15,8 +15,11 @@
 
 mod broadcast;
 mod claim;
+mod connection;
+pub(super) mod crashes;
 mod debugger;
 mod dial;
+pub mod lend;
 mod probe;
 mod process;
 mod socket;
@@ -38,6 +41,7 @@ use self::claim::Silence;
 pub use self::claim::{Claim, Connecting};
 use zhit_core::fleet::{Action, Fleet, Policy, ServerId};
 
+pub use self::connection::Connection;
 use self::debugger::Debugger;
 pub use self::socket::REFUSAL_BYTES;
 use self::socket::{Refusal, ServerSocket};
@@ -45,11 +49,11 @@ pub(super) use self::supervisor::Supervisor;
 use zhit_core::protocol::message::ServerState;
 use zhit_core::protocol::{Moment, SocketFraming, Status, WorkerId};
 
-use crate::host::{Waker, clock};
 use crate::layout::{Handler, Server, ServerAddress, ServerSource};
+use crate::os::{Waker, clock};
 use crate::worker::WorkerOptions;
-use crate::worker::crashes::CrashReports;
-use crate::worker::lend::Memory;
+use crate::worker::server::crashes::CrashReports;
+use crate::worker::server::lend::Memory;
 
 /// How long an unused connection to an address waits for a Hit. Some servers have few places.
 const SPARE_MAX: Duration = Duration::from_secs(10);

@@ -10,13 +10,14 @@ use zhit_core::protocol::message::{Register, Work};
 use zhit_core::protocol::{Member, SlotId};
 
 use super::WorkerOptions;
-use super::access_log::AccessLog;
 use super::handler::RequestContext;
-use super::recorder::Recorder;
+use super::journal::access_log::AccessLog;
+use super::journal::records::Recorder;
 use super::scratch::Scratch;
 use super::server::Servers;
-use crate::host::{Presence, start_ticks};
 use crate::net::Context;
+use crate::os::start_ticks;
+use crate::runtime::Presence;
 
 /// An order from the control thread to all slots. Each order includes the ones before it.
 #[derive(Clone, Copy, Debug)]

@@ -11,7 +11,7 @@ use std::ops::{Deref, DerefMut};
 use std::rc::Rc;
 
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
-use zhit::host::state::WorkerFile;
+use zhit::runtime::state::WorkerFile;
 use zhit_core::broker::{Action, Config, EarlierState, Machine};
 use zhit_core::protocol::ids::Member;
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS, WINDOW_BYTES};

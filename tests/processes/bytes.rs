@@ -138,11 +138,11 @@ fn json_does_not_count_the_time_between_requests() {
     let host = Host::with_script(1, &[], "[ $ZHIT_SEQ = 2 ] || sleep 0.3");
     let mut client = host.client(&["--lines", "--format", "json"]).hold_stdin().start();
     let mut ask = |seen: usize| {
-        let request_sent_at = zhit::host::clock::now();
+        let request_sent_at = zhit::os::clock::now();
         let stdin = client.stdin.as_mut().expect("stdin is a pipe");
         stdin.write_all(b"x\n").expect("the client reads");
         client.wait_for_stdout(seen);
-        zhit::host::clock::now().since(request_sent_at)
+        zhit::os::clock::now().since(request_sent_at)
     };
     ask(1);
     let took = ask(150);

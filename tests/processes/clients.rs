@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use rustix::process::Signal;
-use zhit::host::clock;
+use zhit::os::clock;
 
 use crate::support::cluster::Cluster;
 use crate::support::host::{Ended, Host, Process};

@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use xxhash_rust::xxh3::xxh3_64;
-use zhit::host::state::WorkerFile;
-use zhit::host::{Stat, Workers, clock};
 use zhit::net::{Context, Dealer, Interest, Poll, Received, Sent, endpoint_path};
+use zhit::os::{Stat, clock};
+use zhit::runtime::Workers;
+use zhit::runtime::state::WorkerFile;
 use zhit_core::protocol::frame::Frames;
 use zhit_core::protocol::limits::{FIRST_CREDIT_BYTES, WINDOW_BYTES};
 use zhit_core::protocol::message::{

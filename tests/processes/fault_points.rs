@@ -7,7 +7,7 @@ use std::fs;
 
 use rustix::process::Signal;
 
-use zhit::host::Stat;
+use zhit::os::Stat;
 
 use crate::support::cluster::{LONG_SILENCE, short_silence};
 use crate::support::host::{Host, Process, Start, eventually, try_signal};

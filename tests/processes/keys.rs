@@ -8,9 +8,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
-use zhit::host::raise_descriptor_limit;
 use zhit::net::keys::{self, KeyPair};
 use zhit::net::{Context, Dealer, Received, Remote, Sent};
+use zhit::os::raise_descriptor_limit;
 use zhit_core::permissions::Role;
 use zhit_core::protocol::Message;
 use zhit_core::protocol::mesh::{Greeting, Relay};

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use rustix::process::Signal;
-use zhit::host::Stat;
+use zhit::os::Stat;
 
 use crate::support::host::{Host, eventually};
 

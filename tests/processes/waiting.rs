@@ -1,7 +1,7 @@
 //! How long clients wait for a broker, a worker and a slot.
 
 use rustix::process::Signal;
-use zhit::host::clock;
+use zhit::os::clock;
 use zhit_core::protocol::limits::WAIT;
 
 use crate::support::host::{Host, eventually, wait_until_asleep};

@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
-use zhit::host::state::BrokerState;
-use zhit::host::{Place, RuntimeDir};
 use zhit::leadership::incident::Incident;
 use zhit::net::{Context, Dealer, Interest, Poll, Received, Sent};
+use zhit::runtime::state::BrokerState;
+use zhit::runtime::{Place, RuntimeDir};
 use zhit_core::protocol::Message;
 use zhit_core::protocol::message::{Ping, Pong};
 

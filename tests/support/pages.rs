@@ -1,6 +1,6 @@
 //! Creates a worker's state file in memory, for the simulators.
 
-use zhit::host::state::{WorkerFile, WorkerInfo};
+use zhit::runtime::state::{WorkerFile, WorkerInfo};
 use zhit_core::protocol::Incarnation;
 
 /// Returns the state file of a worker that has just started.

@@ -5,7 +5,7 @@ use std::os::unix::fs::{PermissionsExt as _, chown};
 
 use harness::Test;
 use rustix::process::Signal;
-use zhit::host::{Place, RuntimeDir, RuntimeError};
+use zhit::runtime::{Place, RuntimeDir, RuntimeError};
 
 use crate::support::host::Host;
 use crate::test;

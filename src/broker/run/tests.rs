@@ -5,9 +5,10 @@ use zhit_core::protocol::message::Register;
 use zhit_core::protocol::{DirId, Incarnation, SlotId, Term, Timing, WorkerId};
 
 use super::*;
-use crate::host::tests::opened;
-use crate::host::{HostLock, Role, start_ticks};
 use crate::net::{Dealer, Sent};
+use crate::os::start_ticks;
+use crate::runtime::tests::opened;
+use crate::runtime::{HostLock, Role};
 
 /// No test waits longer than this.
 const LIMIT: Duration = Duration::from_secs(20);

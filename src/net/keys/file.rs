@@ -11,7 +11,7 @@ use zhit_core::text;
 use zhit_core::text::without_secrets;
 
 use super::KeyPair;
-use crate::host::config_places;
+use crate::os::config_places;
 use crate::term::shell;
 
 /// Path of the file in a configuration directory.

@@ -20,8 +20,8 @@ use super::leader::Exit;
 use super::notes::excerpt;
 use super::process::Process;
 use super::{Done, Instance, RequestContext};
-use crate::host::start_ticks;
 use crate::layout::{AnyFraming, Framing, Handler};
+use crate::os::start_ticks;
 
 /// How long a co-process may run after its Hit and after the end of its input.
 const END_OF_INPUT_PATIENCE: Duration = Duration::from_secs(1);

@@ -14,9 +14,8 @@ use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, WaitIdStatus};
 use tracing::warn;
 use zhit_core::protocol::Status;
 
-use crate::host::family::{Family, has_orphans_in, leaders};
-use crate::host::mapped::{Words, spawn};
-use crate::host::{Stat, signals, watch_child};
+use crate::os::family::{Family, has_orphans_in, leaders};
+use crate::os::{Stat, Words, signals, spawn, watch_child};
 
 /// How long a drop waits for the killed process. Only a process that is stuck in the kernel takes longer.
 const REAP_MAX: Timespec = Timespec { tv_sec: 1, tv_nsec: 0 };

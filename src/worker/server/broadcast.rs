@@ -21,8 +21,9 @@ use super::claim::Claim;
 use super::supervisor::START_PATIENCES;
 use crate::net::Poll;
 use crate::sockets::Stream;
-use crate::worker::handler::{Connection, Done, Instance, RequestContext};
+use crate::worker::handler::{Done, Instance, RequestContext};
 use crate::worker::scratch::Scratch;
+use crate::worker::server::Connection;
 use crate::worker::shared::Worker;
 
 /// How often to check whether a process can take the broadcast.

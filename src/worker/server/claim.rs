@@ -14,17 +14,17 @@ use zhit_core::fleet::ServerId;
 
 use super::debugger::Debugger;
 use super::{Entry, Servers, dial, probe};
-use crate::host::{Debugged, Stat, clock, flood};
 #[cfg(test)]
 use crate::layout::{Handler, ServerAddress};
+use crate::os::{Debugged, Stat, clock, flood};
 use zhit_core::protocol::message::ServerState;
 use zhit_core::protocol::{Moment, SlotId, SocketFraming};
 
 use crate::layout::{Server, ServerSource};
 use crate::sockets::Stream;
-use crate::worker::crashes::with_report;
-use crate::worker::handler::Connection;
-use crate::worker::lend::Memory;
+use crate::worker::server::Connection;
+use crate::worker::server::crashes::with_report;
+use crate::worker::server::lend::Memory;
 
 /// A connection of a Hit to its server, which may not stand yet.
 pub struct Connecting {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use zhit_core::protocol::Moment;
 
-use crate::host::{Debugged, family, thread_named};
+use crate::os::{Debugged, family, thread_named};
 
 /// How long a look stays valid. So many slots cost no more than one.
 pub(super) const LOOK_EVERY: Duration = Duration::from_millis(250);

@@ -12,10 +12,10 @@ use zhit_core::fleet::ServerId;
 use zhit_core::protocol::Moment;
 
 use super::debugger::Debugger;
-use crate::host::mapped::spawn::LENDING_VARIABLE;
 use crate::layout::Handler;
-use crate::worker::crashes::Program;
+use crate::os::spawn::LENDING_VARIABLE;
 use crate::worker::handler::{self, Leader, Lines};
+use crate::worker::server::crashes::Program;
 use crate::worker::shared::Worker;
 
 pub(super) struct Process {
@@ -33,7 +33,7 @@ pub(super) struct Process {
 
 impl Process {
     /// Starts a server that accepts connections from `listener`, or returns the reason why that fails, for people. `memory`
-    /// is the file for [lending](crate::worker::lend).
+    /// is the file for [lending](crate::worker::server::lend).
     pub(super) fn start(
         worker: &Worker,
         id: ServerId,

@@ -17,8 +17,8 @@ use rustix::net::{SendFlags, Shutdown};
 use rustix::process::getpid;
 
 use super::dial;
-use crate::host::PlacedFile;
 use crate::layout::SLOTS_MAX;
+use crate::runtime::PlacedFile;
 
 const NOW: Timespec = Timespec { tv_sec: 0, tv_nsec: 0 };
 

@@ -21,13 +21,13 @@ use super::probe::{Finding, Probe};
 use super::process::{self, Process};
 use super::socket::ServerSocket;
 use super::{Entry, LINE_MAX, SPARE_MAX, dial};
-use crate::host::{Debugged, clock, start_ticks};
 use crate::layout::{Handler, ServerAddress, ServerSource};
 use crate::net::{Interest, Poll};
+use crate::os::{Debugged, clock, start_ticks};
 use crate::term::log::SERVER_OUTPUT;
-use crate::worker::crashes::with_report;
 use crate::worker::handler;
-use crate::worker::lend::Memory;
+use crate::worker::server::crashes::with_report;
+use crate::worker::server::lend::Memory;
 use crate::worker::shared::Worker;
 
 /// A new server may need a minute until it takes connections: this many times the patience. Then clients without a

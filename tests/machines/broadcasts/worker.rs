@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use zhit_core::broadcast::answers as broadcasts;
+use zhit_core::broadcast::answers;
 use zhit_core::broadcast::answers::Broadcasts;
 use zhit_core::protocol::ids::{Member, SlotId};
 use zhit_core::protocol::message::{Answer, Ask, Register, WorkState};
@@ -156,8 +156,8 @@ impl Worker {
         self.run_jobs(now, &mut out);
         for action in out {
             match action {
-                broadcasts::Action::Send(answer) => self.send(net, 0, &Message::Answer(answer)),
-                broadcasts::Action::Run(job) => {
+                answers::Action::Send(answer) => self.send(net, 0, &Message::Answer(answer)),
+                answers::Action::Run(job) => {
                     self.runs += 1;
                     let until = now + rng.millis(1..self.longest_job_ms);
                     self.jobs.push((job, until));
@@ -174,7 +174,7 @@ impl Worker {
     }
 
     /// Ends a request whose time is over, and reports the state of the others.
-    fn run_jobs(&mut self, now: Moment, out: &mut Vec<broadcasts::Action>) {
+    fn run_jobs(&mut self, now: Moment, out: &mut Vec<answers::Action>) {
         let stopped = now < self.stopped.until;
         if let Some((job, _)) = self.jobs.first().filter(|(_, until)| *until <= now && !stopped) {
             let status = if self.member.incarnation.0.is_multiple_of(5) {

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use zhit::broker;
-use zhit::host::state::{SlotFile, WorkerFile};
+use zhit::runtime::state::{SlotFile, WorkerFile};
+use zhit_core::broker;
 use zhit_core::protocol::ids::Member;
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
 use zhit_core::protocol::message::{Message, Register};

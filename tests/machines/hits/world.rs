@@ -523,7 +523,7 @@ impl World {
             format!("{node:?} at {now:?}: {}", self.describe_busy())
         })?;
         match node {
-            Node::Broker => self.with_broker(zhit_core::broker::Machine::on_tick),
+            Node::Broker => self.with_broker(broker::Machine::on_tick),
             Node::Slot(index) => self.with_slot(index, zhit_core::slot::Slot::on_tick),
             Node::Client(index) => self.with_client(index, zhit_core::session::Session::on_tick),
             Node::Control(_) => Ok(()),

@@ -3,10 +3,10 @@
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-use zhit::host::RuntimeError;
-use zhit::host::mapped::Words;
-use zhit::host::state::{BrokerFile, next_term};
 use zhit::leadership::watcher::{Host, Watcher};
+use zhit::os::Words;
+use zhit::runtime::RuntimeError;
+use zhit::runtime::state::{BrokerFile, next_term};
 use zhit_core::leadership::detector::{Action, Evidence, LastTurn, Tally as Votes, Voter};
 use zhit_core::protocol::{Moment, Term, Timing, WorkerId};
 

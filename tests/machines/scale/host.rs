@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use zhit_core::broadcast::answers::Broadcasts;
-use zhit_core::broker as machine;
+use zhit_core::broker;
 use zhit_core::broker::Machine;
 use zhit_core::protocol::mesh::Relay;
 use zhit_core::protocol::{Message, Moment, Peer};
@@ -80,7 +80,7 @@ impl OtherHosts {
         let mut out = Vec::new();
         broker.on_public_message(now, (caller, None), Message::Greet(greeting(0, hosts)), &mut out);
         let news = out.into_iter().find_map(|action| match action {
-            machine::Action::Send(_, message @ Message::News(_)) => Some(message),
+            broker::Action::Send(_, message @ Message::News(_)) => Some(message),
             _ => None,
         });
         Self {
@@ -167,13 +167,13 @@ impl OtherHosts {
         &mut self,
         place: usize,
         host: &mut Host,
-        out: Vec<machine::Action>,
+        out: Vec<broker::Action>,
         hops: u32,
         sum: &mut Totals,
     ) -> Vec<(Delivery, u32)> {
         let mut replies = Vec::new();
         for action in out {
-            let machine::Action::Send(to, message) = action else {
+            let broker::Action::Send(to, message) = action else {
                 continue;
             };
             host.free_at += SEND;

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use zhit::host::clock;
-use zhit_core::broker as machine;
+use zhit::os::clock;
+use zhit_core::broker;
 use zhit_core::broker::Machine;
 use zhit_core::protocol::{Message, Moment};
 
@@ -66,7 +66,7 @@ fn connect_all(machine: &mut Machine, began: Moment, hosts: usize) -> Message {
         let greet = Message::Greet(greeting(other, hosts));
         machine.on_public_message(began, (peer(other as u64).public(), None), greet, &mut out);
         let news_message = out.into_iter().find_map(|action| match action {
-            machine::Action::Send(_, message @ Message::News(_)) => Some(message),
+            broker::Action::Send(_, message @ Message::News(_)) => Some(message),
             _ => None,
         });
         // The other brokers send the same NEWS as this one.
@@ -124,11 +124,11 @@ pub(crate) fn idle(hosts: usize, workers: u32) -> Idle {
 
 impl Idle {
     /// Counts the broker's messages, and answers its greetings.
-    fn perform(&mut self, machine: &mut Machine, now: Moment, hosts: usize, out: Vec<machine::Action>) {
+    fn perform(&mut self, machine: &mut Machine, now: Moment, hosts: usize, out: Vec<broker::Action>) {
         for action in out {
             match action {
-                machine::Action::Send(_, message) => self.counted.send(wire_bytes(&message)),
-                machine::Action::SendToHost(host, message) => {
+                broker::Action::Send(_, message) => self.counted.send(wire_bytes(&message)),
+                broker::Action::SendToHost(host, message) => {
                     self.counted.send(wire_bytes(&message));
                     let other: usize = host[1..].parse().expect("an invalid host name");
                     let answer = Message::Greet(greeting(other, hosts));

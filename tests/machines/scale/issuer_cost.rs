@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use zhit::host::clock;
+use zhit::os::clock;
 use zhit_core::broadcast::Targets;
 use zhit_core::broadcast::coordinator::{Action, Config, Coordinator, Phase};
 use zhit_core::protocol::ids::{BroadcastId, ReturnPath};

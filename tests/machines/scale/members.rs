@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use zhit_core::broadcast::answers as broadcasts;
+use zhit_core::broadcast::answers;
 use zhit_core::broadcast::answers::Broadcasts;
-use zhit_core::broker as machine;
+use zhit_core::broker;
 use zhit_core::broker::{EarlierState, Machine};
 use zhit_core::protocol::ids::{DirId, Incarnation, Member, SlotId, WorkerId};
 use zhit_core::protocol::limits::MESH_NEWS_PER_INTERVAL;
@@ -63,7 +63,7 @@ pub(crate) fn greeting(host: usize, hosts: usize) -> Greeting {
 
 /// Creates a broker whose workers are all registered.
 pub(crate) fn broker(now: Moment, host: usize, workers: u32) -> Machine {
-    let config = machine::Config {
+    let config = broker::Config {
         host: host_name(host),
         pid: 1,
         term: TERM,
@@ -123,8 +123,8 @@ pub(crate) fn worker_replies(worker: &mut Broadcasts, at: Moment, message: Messa
     let mut replies = Vec::new();
     for action in out {
         match action {
-            broadcasts::Action::Send(answer) => replies.push((now + SEND, Message::Answer(answer))),
-            broadcasts::Action::Run(job) => {
+            answers::Action::Send(answer) => replies.push((now + SEND, Message::Answer(answer))),
+            answers::Action::Run(job) => {
                 let (now, mut out) = (now + SEND + HANDLER, Vec::new());
                 let done = Answer {
                     id: job.id,
@@ -134,8 +134,8 @@ pub(crate) fn worker_replies(worker: &mut Broadcasts, at: Moment, message: Messa
                 };
                 worker.on_done(now, done, &mut out);
                 replies.extend(out.into_iter().filter_map(|action| match action {
-                    broadcasts::Action::Send(answer) => Some((now + SEND, Message::Answer(answer))),
-                    broadcasts::Action::Run(_) => None,
+                    answers::Action::Send(answer) => Some((now + SEND, Message::Answer(answer))),
+                    answers::Action::Run(_) => None,
                 }));
             }
         }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use zhit::host::clock;
+use zhit::os::clock;
 use zhit_core::broadcast::answers::Broadcasts;
 use zhit_core::broadcast::coordinator::{Config, Coordinator, Phase};
 use zhit_core::broadcast::member::Books;

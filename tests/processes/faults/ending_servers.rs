@@ -2,7 +2,7 @@
 //! them.
 
 use rustix::process::Signal;
-use zhit::host::clock;
+use zhit::os::clock;
 use zhit_core::protocol::limits::GRACE;
 
 use super::{END_SIGNALS, IGNORES_SIGTERM, WAITS_FOR_GO};

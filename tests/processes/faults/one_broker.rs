@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::FileExt as _;
 
 use rustix::process::{Pid, Signal};
-use zhit::host::HostLock;
+use zhit::runtime::HostLock;
 use zhit_core::protocol::Term;
 
 use super::WAITS_FOR_GO;

@@ -109,10 +109,10 @@ fn a_slow_handler_is_not_hung() {
     let host = Host::with_script(1, &SHORT_PATIENCE, WAITS_FOR_GO);
     let client = host.client(&[&SHORT_PATIENCE[..], &["x"]].concat()).start();
     host.wait_for_file("started");
-    let started_at = zhit::host::clock::now();
+    let started_at = zhit::os::clock::now();
     host.wait_for("more than the patience without a hung slot", |pong| {
         assert!(pong.workers.iter().all(|worker| worker.hung == 0), "{pong:?}");
-        zhit::host::clock::now().since(started_at) > 2 * SECOND
+        zhit::os::clock::now().since(started_at) > 2 * SECOND
     });
     host.make_file("go");
     client.wait().code(0).quiet().wrote("x\n");

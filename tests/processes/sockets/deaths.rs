@@ -3,8 +3,9 @@
 use std::{fs, thread};
 
 use rustix::process::{Pid, Signal, kill_process};
-use zhit::host::state::WorkerFile;
-use zhit::host::{Workers, clock};
+use zhit::os::clock;
+use zhit::runtime::Workers;
+use zhit::runtime::state::WorkerFile;
 
 use crate::support::host::{Host, NEVER, eventually, signal, stop_process};
 use crate::support::site::{Client, Reply, Site, compile, listen, server, text};

@@ -3,8 +3,9 @@
 use std::fs;
 
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, prlimit};
-use zhit::host::state::BrokerFile;
-use zhit::host::{Stat, Workers, remove_state_file};
+use zhit::os::Stat;
+use zhit::runtime::state::BrokerFile;
+use zhit::runtime::{Workers, remove_state_file};
 
 use crate::support::cluster::{short_patience, short_silence};
 use crate::support::host::{AMPLE, Host, Process, eventually, try_signal, wait_until_asleep};

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use rustix::process::Signal;
-use zhit::host::clock;
+use zhit::os::clock;
 use zhit_core::frame::{Frame, Over, head_of_body};
 use zhit_core::protocol::Moment;
 

@@ -7,7 +7,7 @@ use std::sync::Mutex;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 
 use rustix::process::Signal;
-use zhit::host::Stat;
+use zhit::os::Stat;
 
 use crate::support::host::{AMPLE, Host, eventually};
 use crate::support::site::{Client, Reply, Site, listen, server, text};

@@ -7,7 +7,7 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
-use zhit::host::clock;
+use zhit::os::clock;
 use zhit_core::protocol::Moment;
 
 use super::capture::{Captured, closed_pipe, full_pipe};

@@ -11,8 +11,7 @@ use zhit_core::protocol::message::Progress;
 use super::*;
 use crate::layout::ServerAddress;
 use crate::sockets::Stream;
-use crate::worker::handler::Connection;
-use crate::worker::server::Claim;
+use crate::worker::server::{Claim, Connection};
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 const GRACE: Duration = Duration::from_secs(4);

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use zhit_core::broker as machine;
+use zhit_core::broker;
 use zhit_core::protocol::Moment;
 use zhit_core::protocol::limits::{HOST_MESSAGES_PER_TURN_MAX, MESSAGES_PER_TURN_MAX};
 
@@ -109,10 +109,10 @@ impl World {
         self.waiting.insert((at, host));
     }
 
-    fn perform_broker_actions(&mut self, out: Vec<machine::Action>, hops: u32) {
+    fn perform_broker_actions(&mut self, out: Vec<broker::Action>, hops: u32) {
         for action in out {
             match action {
-                machine::Action::Send(to, message) => {
+                broker::Action::Send(to, message) => {
                     let Some((to, message)) = self.broker.wrap_for_relay(to, message) else {
                         continue;
                     };
@@ -129,7 +129,7 @@ impl World {
                         None => self.send_to_issuer(Delivery { at, hops, message }),
                     }
                 }
-                machine::Action::SendToHost(host, message) => {
+                broker::Action::SendToHost(host, message) => {
                     self.broker_busy_until += SEND;
                     if is_of_mesh(&message) {
                         self.outcome.mesh.send(wire_bytes(&message));

@@ -1,0 +1,263 @@
+//! Connects a session to the network: sends its messages to the broker and the slot, and gives it their answers and the
+//! time.
+
+use std::time::Duration;
+
+use zhit_core::protocol::Message;
+use zhit_core::protocol::limits::MESSAGES_PER_TURN_MAX;
+use zhit_core::protocol::route::Route;
+use zhit_core::session::{Outbox, Session};
+
+use crate::net::broker_client::BrokerClient;
+use crate::net::link::Link;
+use crate::net::spin::Spin;
+use crate::net::{NetError, Poll, Ready, Sent};
+use crate::os::clock;
+
+/// A client waits at least this long for an answer, even with `--wait 0s`. A running broker usually answers sooner.
+pub(crate) const WAIT_MIN: Duration = Duration::from_millis(250);
+
+/// The connections to brokers that a session can use.
+pub(crate) trait Brokers {
+    /// The connection to the broker of this host; `None`: this client's own host.
+    fn of(&mut self, host: Option<&str>) -> Result<&mut BrokerClient, NetError>;
+}
+
+/// A connection for one session only. It follows the session to another host.
+impl Brokers for BrokerClient {
+    fn of(&mut self, host: Option<&str>) -> Result<&mut BrokerClient, NetError> {
+        self.connect_to_host(host)?;
+        Ok(self)
+    }
+}
+
+/// The host of a slot, or `None` for the client's own, and the slot's endpoint there. Slots of two hosts can have the same
+/// endpoint.
+type SlotAddress = (Option<String>, String);
+
+/// A session with its own connection to its slot. The connections to brokers can be shared, so each call gets them as
+/// an argument.
+///
+/// The loop around a driver calls `receive`, works with the session, and then calls [`turn`](Self::turn) and
+/// [`wait`](Self::wait).
+pub(crate) struct Driver {
+    pub(crate) session: Session,
+    /// Messages for the next turn to send.
+    pub(crate) outbox: Outbox,
+    /// The direct connection to the slot, with its address.
+    slot: Option<(SlotAddress, Link)>,
+    /// How many direct connections there have been.
+    slots_dialled: u32,
+    spin: Spin,
+}
+
+impl Driver {
+    pub(crate) fn new(session: Session) -> Self {
+        Self {
+            session,
+            outbox: Outbox::new(),
+            slot: None,
+            slots_dialled: 0,
+            spin: Spin::default(),
+        }
+    }
+
+    /// Receives all messages, and sends the answers. `on_broker_message` sees each message of the broker first.
+    pub(crate) fn receive(
+        &mut self,
+        broker: &mut BrokerClient,
+        mut on_broker_message: impl FnMut(&Message),
+    ) -> Result<(), NetError> {
+        // Read the slot's messages first. The slot may have answered before it died, and the broker reports the death.
+        self.receive_from_slot()?;
+        for _ in 0..MESSAGES_PER_TURN_MAX {
+            let Some(message) = broker.recv()? else { break };
+            on_broker_message(&message);
+            self.session
+                .on_message(clock::now(), Route::Broker, message, &mut self.outbox);
+            // Send now, because the answer may lead the session to another host. Messages of the previous host are then
+            // ignored.
+            self.send(broker)?;
+        }
+        Ok(())
+    }
+
+    /// Receives the messages on the direct connection.
+    pub(crate) fn receive_from_slot(&mut self) -> Result<(), NetError> {
+        for _ in 0..MESSAGES_PER_TURN_MAX {
+            let received = self.slot.as_mut().map(|(_, slot)| slot.recv()).transpose()?;
+            let Some(message) = received.flatten() else { break };
+            self.session
+                .on_message(clock::now(), Route::Direct, message, &mut self.outbox);
+        }
+        Ok(())
+    }
+
+    /// Gives the session the time, connects to its slot if it wants that, and sends its messages.
+    pub(crate) fn turn(&mut self, brokers: &mut impl Brokers) -> Result<(), NetError> {
+        self.session.on_tick(clock::now(), &mut self.outbox);
+        if let Some(endpoint) = self.session.direct_endpoint() {
+            // If the Hit has got another slot, this closes the connection to the old one.
+            let host = self.session.host();
+            let is_other = |((known, at), _): &(SlotAddress, Link)| (known.as_deref(), at.as_str()) != (host, endpoint);
+            if self.slot.as_ref().is_none_or(is_other) {
+                let link = brokers.of(host)?.dial_slot(endpoint)?;
+                self.slot = link.map(|link| ((host.map(str::to_owned), endpoint.to_owned()), link));
+                self.slots_dialled += 1;
+            }
+            match self.slot.as_mut().map(|(_, slot)| slot.check_connected()) {
+                Some(true) => self.session.on_direct_route(clock::now()),
+                Some(false) => {}
+                None => self.session.on_direct_impossible(&mut self.outbox),
+            }
+        }
+        self.send(brokers)
+    }
+
+    /// Gives up the Hit, and informs the broker and the slot.
+    pub(crate) fn abandon(&mut self, brokers: &mut impl Brokers) -> Result<(), NetError> {
+        self.session.abandon(&mut self.outbox);
+        self.send(brokers)
+    }
+
+    /// Sends the session's messages to the broker of its current host, or to its slot. If a host cannot be reached, the
+    /// session may choose another one, which gets the next messages.
+    fn send(&mut self, brokers: &mut impl Brokers) -> Result<(), NetError> {
+        loop {
+            if let Some((host, messages)) = self.session.take_farewell() {
+                let before = brokers.of(host.as_deref())?;
+                for message in messages {
+                    let (Sent::Done | Sent::NoRoute) = before.say(&message)?;
+                }
+            }
+            let broker = brokers.of(self.session.host())?;
+            if self.outbox.is_empty() {
+                return Ok(());
+            }
+            for (route, message) in std::mem::take(&mut self.outbox) {
+                let sent = match (route, &mut self.slot) {
+                    (Route::Broker, _) => broker.say(&message)?,
+                    (Route::Direct, Some((_, slot))) => slot.send(&message)?,
+                    (Route::Direct, None) => Sent::NoRoute,
+                };
+                if sent == Sent::Done {
+                    continue;
+                }
+                let now = clock::now();
+                self.session.on_no_route(now, route, &message, &mut self.outbox);
+                if route == Route::Broker && broker.is_unreachable() {
+                    self.session.on_unreachable(now, &mut self.outbox);
+                }
+            }
+        }
+    }
+
+    /// Waits for a message, for an event in `poll`, or for the session's next deadline, but no longer than `longest`.
+    pub(crate) fn wait(
+        &mut self,
+        broker: &mut BrokerClient,
+        poll: Poll<'_>,
+        longest: Duration,
+    ) -> Result<Ready, NetError> {
+        let mut poll = poll;
+        let due = self.session.next_deadline();
+        let timeout = due.map_or(longest, |due| due.since(clock::now()).min(longest));
+        let key = broker.watch(&mut poll);
+        if let Some((_, slot)) = &self.slot {
+            slot.watch(&mut poll, self.session.direct_endpoint().is_some());
+        }
+        let expects = self.session.outcome().is_none() && self.session.is_outstanding();
+        let ready = self.spin.wait(poll, timeout, expects)?;
+        if broker.has_connected(&ready, key) {
+            self.session.on_route(clock::now());
+        }
+        self.check_slot_connection(&ready);
+        Ok(ready)
+    }
+
+    /// The direct connection to the slot, if there is one, and its number. A Hit that gets another slot has a new one.
+    pub(crate) fn slot(&self) -> Option<(u32, &Link)> {
+        self.slot.as_ref().map(|(_, slot)| (self.slots_dialled, slot))
+    }
+
+    /// Whether the direct connection has messages for the next turn. If you wait for its [signal](Link::signal), call
+    /// this after each turn.
+    pub(crate) fn has_input(&mut self) -> Result<bool, NetError> {
+        let Some((_, slot)) = &mut self.slot else {
+            return Ok(false);
+        };
+        let mut poll = Poll::new();
+        // A new connection does not matter if the session does not want one.
+        slot.watch(&mut poll, self.session.direct_endpoint().is_some());
+        if poll.check_ready()? {
+            return Ok(true);
+        }
+        drop(poll);
+        let is_lost = self.session.is_direct() && slot.check_disconnected();
+        if is_lost {
+            self.session.on_direct_lost(clock::now());
+        }
+        Ok(is_lost)
+    }
+
+    /// After a wait without an event, checks whether the slot has disconnected.
+    fn check_slot_connection(&mut self, ready: &Ready) {
+        // A connection that has ended causes no event.
+        let slot = self
+            .slot
+            .as_mut()
+            .filter(|_| self.session.is_direct() && ready.is_empty());
+        if slot.is_some_and(|(_, slot)| slot.check_disconnected()) {
+            self.session.on_direct_lost(clock::now());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use zhit_core::protocol::HitKey;
+    use zhit_core::protocol::message::Opened;
+    use zhit_core::protocol::route::Routing;
+    use zhit_core::session::Config;
+
+    use super::*;
+    use crate::net::{Context, Dealer, Others};
+    use crate::runtime::Place;
+
+    /// The Hit has moved, and its new slot has the same endpoint as the old one on another host.
+    #[test]
+    fn a_slot_of_another_host_gets_a_new_connection() {
+        let base = tempfile::tempdir().unwrap();
+        let place = Place::new(Some(&base.path().join("rt")), "c", "alpha").unwrap();
+        let endpoint = format!("ipc://{}", place.path().join("members/slot").display());
+        let context = Context::new().unwrap();
+        let dealer = || Dealer::new(&context).unwrap();
+        let mut broker = BrokerClient::new(dealer(), &place, "alpha", &Others::default(), Duration::MAX).unwrap();
+        for (host, dialled) in [(None, 0), (Some("beta".to_owned()), 1)] {
+            let config = Config {
+                routing: Routing::Direct,
+                ..Config::default()
+            };
+            let key = HitKey::from_bytes([1; 16]);
+            let mut driver = Driver::new(Session::open(clock::now(), key, config));
+            driver.session.on_tick(clock::now(), &mut driver.outbox);
+            let Some((_, Message::Open(open))) = driver.outbox.pop() else {
+                panic!("no OPEN")
+            };
+            let opened = Opened {
+                hit: key,
+                attach: open.attach,
+                attempt: open.attempt,
+                endpoints: vec![endpoint.clone()],
+                ..Opened::default()
+            };
+            let message = Message::Opened(opened);
+            driver
+                .session
+                .on_message(clock::now(), Route::Broker, message, &mut driver.outbox);
+            driver.slot = Some(((host, endpoint.clone()), Link::new(dealer())));
+            driver.turn(&mut broker).unwrap();
+            assert_eq!(driver.slots_dialled, dialled);
+        }
+    }
+}

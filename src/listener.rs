@@ -1,0 +1,297 @@
+//! `zhit client --listen`: each connection to a Unix socket or a TCP port is a Hit.
+//!
+//! This file has the life of the process: it serves, is replaced by the next process after SIGHUP, and exits. Accepting
+//! clients, a client's life, and the replacement have a file each.
+
+mod brokers;
+mod connection;
+mod greeting;
+mod guest;
+mod hits;
+mod listener;
+mod messages;
+mod offers;
+mod options;
+mod readers;
+mod relayed;
+mod replacement;
+mod sessions;
+mod shared;
+mod stopped;
+mod tcp;
+mod timetable;
+mod workers;
+
+use std::os::fd::AsFd;
+use std::os::unix::fs::MetadataExt as _;
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process};
+use tracing::{error, info, warn};
+use zhit_core::Exit;
+use zhit_core::protocol::Moment;
+use zhit_core::protocol::limits::GRACE;
+use zhit_core::text::human::count;
+
+use self::listener::Listener;
+pub use self::options::{ListenOptions, TlsFiles};
+use self::replacement::{Predecessor, Successor};
+use crate::layout::ServerAddress;
+use crate::net::Context;
+use crate::os::command::Command;
+use crate::os::signals::Stop;
+use crate::os::spawn::{InheritedSocket, inherited_sockets};
+use crate::os::{Waker, clock, notify, raise_descriptor_limit};
+use crate::runtime::RuntimeDir;
+use crate::sockets::{Listening, own_address};
+use crate::term::exit::Failure;
+
+/// When the listener exits, clients that have connected and sent nothing have this long to send their first byte.
+const FIRST_BYTE_WITHIN: Duration = Duration::from_secs(1);
+
+/// The bit of a socket's mode that lets its group connect.
+const GROUP_MAY_CONNECT: u32 = 0o020;
+
+/// The bit of a socket's mode that lets all other users connect.
+const OTHERS_MAY_CONNECT: u32 = 0o002;
+
+/// The phases of the process.
+enum Phase {
+    Serving,
+    /// The next process starts. `again`: another SIGHUP has arrived, which is for that process.
+    Starting {
+        successor: Successor,
+        again: bool,
+    },
+    /// The next process serves new clients, and this one finishes its Hits.
+    Replaced(Successor),
+    /// The process serves the clients that it has, at most until this time.
+    Exiting(Moment),
+}
+
+/// Serves the clients of a socket until `stop` asks for the end, the command of `--listen` has ended, or the next process
+/// has taken over. Returns the exit code of the command, if there is one.
+pub fn listen(
+    options: &ListenOptions,
+    dir: &RuntimeDir,
+    context: &Context,
+    stop: &Stop,
+) -> Result<Option<Exit>, Failure> {
+    raise_descriptor_limit();
+    let waker = Waker::new()?;
+    stop.register(&waker);
+    let socket = open_socket(options, inherited_sockets())?;
+    let predecessor = Predecessor::of(&socket);
+    if options.command.is_empty() {
+        let address = socket
+            .port()
+            .map_or_else(|| options.address.to_string(), |real| real.to_string());
+        info!("listening on {address}; each connection is a Hit");
+    }
+    let mut listener = Listener::new(options, dir, context, socket, predecessor)?;
+    listener.report_ready();
+    let mut command = match &options.command[..] {
+        [] => None,
+        words => Some(Command::start(words, &[], stop)?),
+    };
+    let mut phase = Phase::Serving;
+    loop {
+        let exit = command.as_mut().and_then(|command| command.turn(stop));
+        // If there is a command, signals are for the command, and its end ends the listener.
+        let is_over = exit.is_some() || (command.is_none() && stop.stage() > 0);
+        if is_over && !matches!(phase, Phase::Exiting(_)) {
+            if let Some(Exit::Signal(signal)) = exit
+                && stop.stage() == 0
+            {
+                // Ctrl-C has ended the command. The next signal is the second one.
+                stop.raise(signal.into());
+            }
+            phase = exit_soon(phase, &mut listener);
+        }
+        if stop.take_reload() {
+            phase = match &mut command {
+                Some(command) => {
+                    command.hang_up();
+                    phase
+                }
+                None => replace(phase, &mut listener),
+            };
+        }
+        phase = phase.turn(&mut listener);
+        if stop.stage() > 1 || phase.is_done(&listener) {
+            listener.cut();
+            return Ok(exit);
+        }
+        listener.turn()?;
+        let command = command
+            .as_ref()
+            .filter(|_| !is_over)
+            .map(|command| command as &dyn AsFd);
+        let others: Vec<&dyn AsFd> = command.into_iter().chain(phase.watched()).collect();
+        listener.wait(&waker, &others, phase.next_deadline())?;
+    }
+}
+
+/// Creates the socket of a listener, or uses one that another process has passed to this one.
+fn open_socket(options: &ListenOptions, inherited: Vec<InheritedSocket>) -> Result<Listening, Failure> {
+    let address = match &options.address {
+        ServerAddress::Path(path) => {
+            let socket = Listening::new(path, options.mode, options.group.as_deref(), inherited)?;
+            if let Some(group) = options.group.as_ref().filter(|_| options.mode & GROUP_MAY_CONNECT == 0) {
+                warn!("the members of group {group} cannot connect to the socket; add --mode 660");
+            }
+            // The default of systemd is SocketMode=0666.
+            if path
+                .metadata()
+                .is_ok_and(|file| file.mode() & !options.mode & OTHERS_MAY_CONNECT != 0)
+            {
+                warn!(
+                    "the inherited socket {} lets every user connect, and --mode does not change it; set SocketMode= in its unit",
+                    path.display()
+                );
+            }
+            return Ok(socket);
+        }
+        ServerAddress::Tcp(address) => own_address(address)?,
+    };
+    if options.tls.is_some() || options.insecure {
+        return Ok(Listening::on_port(address, inherited)?);
+    }
+    let advice = "add --tls-cert, --tls-key and --tls-clients, or --insecure if something else encrypts the connections, such as WireGuard";
+    let danger = "other machines could connect without a key, and read everything";
+    if !address.ip().is_loopback() {
+        return Err(format!("cannot listen on {address}: over TCP, {danger}; {advice}").into());
+    }
+    let socket = Listening::on_port(address, inherited)?;
+    // An inherited socket can have another address than --listen.
+    let real = socket.port().unwrap_or(address);
+    if !real.ip().to_canonical().is_loopback() {
+        return Err(format!(
+            "cannot use the inherited socket: it listens on {real}, so {danger}; write ListenStream={address} in its unit and restart \
+             that, or {advice}"
+        )
+        .into());
+    }
+    warn!("every user of this machine may connect to {real}");
+    Ok(socket)
+}
+
+/// Accepts no new clients, and gives the connected ones some time.
+fn exit_soon(phase: Phase, listener: &mut Listener<'_>) -> Phase {
+    if let Phase::Starting { successor, .. } = phase {
+        successor.stop();
+    }
+    notify::stopping();
+    let now = clock::now();
+    listener.close(now + FIRST_BYTE_WITHIN);
+    if listener.clients() > 0 {
+        let clients = count(listener.clients() as u64, "client");
+        info!(
+            "exiting; {clients} may finish within {}",
+            humantime::format_duration(GRACE)
+        );
+    }
+    Phase::Exiting(now + GRACE)
+}
+
+/// Starts the next process after SIGHUP. If this fails, the current process goes on.
+fn replace(phase: Phase, listener: &mut Listener<'_>) -> Phase {
+    match phase {
+        Phase::Serving => {
+            if let Err(error) = listener.restore_socket() {
+                error!("cannot create the socket again: {error}; until then, clients cannot connect");
+                return Phase::Serving;
+            }
+            let Some(socket) = listener.acceptor.socket() else {
+                return Phase::Serving;
+            };
+            match Successor::start(clock::now(), socket) {
+                Ok(successor) => Phase::Starting {
+                    successor,
+                    again: false,
+                },
+                Err(error) => {
+                    error!("cannot start the next process: {error}; this one goes on");
+                    Phase::Serving
+                }
+            }
+        }
+        Phase::Starting { successor, .. } => {
+            info!("the next process is still starting; it will get this SIGHUP when it is ready");
+            Phase::Starting { successor, again: true }
+        }
+        Phase::Replaced(_) => {
+            warn!("ignoring SIGHUP: another process has already taken over the socket");
+            phase
+        }
+        Phase::Exiting(_) => phase,
+    }
+}
+
+impl Phase {
+    /// Continues the replacement.
+    fn turn(self, listener: &mut Listener<'_>) -> Self {
+        let now = clock::now();
+        match self {
+            Self::Starting { mut successor, again } => match successor.ready(now, listener.hits()) {
+                Ok(None) => Self::Starting { successor, again },
+                Ok(Some(pid)) => {
+                    take_over(pid, again, listener, now);
+                    Self::Replaced(successor)
+                }
+                Err(why) => {
+                    error!("cannot start the next process: {why}; this one goes on");
+                    Self::Serving
+                }
+            },
+            Self::Replaced(mut successor) => {
+                successor.report_hits(listener.hits());
+                Self::Replaced(successor)
+            }
+            phase => phase,
+        }
+    }
+
+    /// Whether the process can exit.
+    fn is_done(&self, listener: &Listener<'_>) -> bool {
+        match self {
+            Self::Serving | Self::Starting { .. } => false,
+            // It also counts and logs the Hits whose connections were passed to their slots.
+            Self::Replaced(_) => listener.is_done() && listener.hits() == 0,
+            Self::Exiting(until) => listener.is_done() || clock::now() >= *until,
+        }
+    }
+
+    /// The descriptor that ends a wait in this phase.
+    fn watched(&self) -> Option<&dyn AsFd> {
+        match self {
+            Self::Starting { successor, .. } => Some(successor),
+            _ => None,
+        }
+    }
+
+    fn next_deadline(&self) -> Option<Moment> {
+        match self {
+            Self::Serving | Self::Replaced(_) => None,
+            Self::Starting { successor, .. } => Some(successor.next_deadline()),
+            Self::Exiting(until) => Some(*until),
+        }
+    }
+}
+
+/// The next process is ready. `again`: another SIGHUP was meant for it.
+fn take_over(pid: Pid, again: bool, listener: &mut Listener<'_>, now: Moment) {
+    listener.hand_over(now);
+    notify::continued_by(pid.as_raw_pid().cast_unsigned());
+    info!(
+        "process {pid} has taken over the socket; this one exits after its last Hit ({} now)",
+        listener.hits()
+    );
+    if again {
+        // This fails only if the process has exited.
+        let _ = kill_process(pid, Signal::HUP);
+    }
+}
+
+#[cfg(test)]
+mod tests;

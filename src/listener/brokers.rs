@@ -1,0 +1,115 @@
+//! The connections to brokers that all Hits of a listener share: one for each host.
+
+use std::fmt::Display;
+use std::path::PathBuf;
+
+use tracing::warn;
+use zhit_core::session::{Hosts, Outbox, Session};
+
+use crate::driver::{Brokers, Driver};
+use crate::listener::ListenOptions;
+use crate::net::broker_client::{BrokerClient, hosts_in_turn};
+use crate::net::{Context, Dealer, NetError, Others};
+use crate::runtime::{RuntimeDir, other_brokers};
+
+pub(super) struct SharedBrokers<'a> {
+    options: &'a ListenOptions,
+    pub(super) dir: &'a RuntimeDir,
+    context: &'a Context,
+    others: Others,
+    pub(super) clients: Vec<BrokerClient>,
+    has_logged_others: bool,
+}
+
+impl Brokers for SharedBrokers<'_> {
+    fn of(&mut self, host: Option<&str>) -> Result<&mut BrokerClient, NetError> {
+        let known = self.clients.iter().position(|broker| broker.other_host() == host);
+        let at = match known {
+            Some(at) => at,
+            None => self.add()?,
+        };
+        let broker = &mut self.clients[at];
+        // The first attempt fails if the host's runtime directory does not exist yet.
+        broker.connect_to_host(host)?;
+        Ok(broker)
+    }
+}
+
+impl<'a> SharedBrokers<'a> {
+    /// Connects to the broker of this host.
+    pub(super) fn new(options: &'a ListenOptions, dir: &'a RuntimeDir, context: &'a Context) -> Result<Self, NetError> {
+        let mut brokers = Self {
+            options,
+            dir,
+            context,
+            others: options.others.clone(),
+            clients: Vec::new(),
+            has_logged_others: false,
+        };
+        brokers.of(None)?;
+        Ok(brokers)
+    }
+
+    /// Updates the hosts that a new Hit can use.
+    pub(super) fn update(&mut self, hosts: &mut Hosts) {
+        if self.others.may_change() {
+            self.others.update(self.dir.place());
+            hosts.others = hosts_in_turn(&hosts.here, &self.others).cloned().collect();
+        }
+    }
+
+    /// Whether this is the name of another host.
+    pub(super) fn knows(&self, host: &str) -> bool {
+        self.others.contains_key(host)
+    }
+
+    /// Path of the socket of this host's broker.
+    pub(super) fn home_socket(&self) -> PathBuf {
+        self.dir.broker_socket()
+    }
+
+    /// A client has reached no broker. Logs how to use the brokers that run here with other settings. The search reads the list of all
+    /// sockets, so only the first call does this.
+    pub(super) fn log_others(&mut self) {
+        if !std::mem::replace(&mut self.has_logged_others, true)
+            && let Some(advice) = other_brokers(self.dir.place())
+        {
+            warn!("{advice}");
+        }
+    }
+
+    /// Adds a connection, and returns its index.
+    fn add(&mut self) -> Result<usize, NetError> {
+        let ListenOptions { place, timing, .. } = self.options;
+        let (dealer, silence_max) = (Dealer::new(self.context)?, timing.interval * timing.liveness);
+        let mut broker = BrokerClient::new(dealer, self.dir.place(), &place.host, &self.others, silence_max)?;
+        if !place.is_given {
+            broker.follow_host();
+        }
+        self.clients.push(broker);
+        Ok(self.clients.len() - 1)
+    }
+
+    /// Receives from the slot, calls `work`, and sends what the session has to say.
+    pub(super) fn turn(&mut self, driver: &mut Driver, work: impl FnOnce(&mut Session, &mut Outbox)) {
+        let turn = || {
+            driver.receive_from_slot()?;
+            work(&mut driver.session, &mut driver.outbox);
+            driver.turn(self)
+        };
+        if let Err(error) = turn() {
+            self.give_up(driver, &error);
+        }
+    }
+
+    /// Ends a Hit because of an error of this process.
+    pub(super) fn give_up(&mut self, driver: &mut Driver, why: &dyn Display) {
+        warn!("cannot relay a Hit: {why}");
+        self.abandon(driver);
+    }
+
+    /// Ends a Hit. If this cannot be sent, the Hit ends after its ttl.
+    pub(super) fn abandon(&mut self, driver: &mut Driver) {
+        let _ = driver.abandon(self);
+    }
+}

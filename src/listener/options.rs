@@ -1,0 +1,58 @@
+//! The options of a listener, as plain types.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use zhit_core::permissions::Principal;
+use zhit_core::protocol::{SocketFraming, Timing};
+use zhit_core::session::Config;
+
+use crate::layout::{Place, ServerAddress};
+use crate::net::Others;
+
+/// The files that a listener needs for TLS, in PEM form.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TlsFiles {
+    /// Its own certificate, and those between this one and its CA.
+    pub certificate: PathBuf,
+    /// The key of that certificate.
+    pub key: PathBuf,
+    /// The CA that signs the certificates of its clients.
+    pub clients: PathBuf,
+}
+
+/// The options of `zhit client --listen`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListenOptions {
+    /// Host, cluster and layout.
+    pub place: Place,
+    /// Interval, liveness and patience.
+    pub timing: Timing,
+    /// Settings of the Hits. Clients of the socket can change some of them.
+    pub hit: Config,
+    /// Path of the socket, or the address of a TCP port.
+    pub address: ServerAddress,
+    /// The certificates for TCP clients; `None`: they connect without encryption.
+    pub tls: Option<TlsFiles>,
+    /// Whether other machines may connect without encryption.
+    pub insecure: bool,
+    /// The TCP clients with their permissions; `None`: everybody whose certificate is valid.
+    pub guests: Option<Vec<Principal>>,
+    /// Command that runs while the socket exists; empty: none.
+    pub command: Vec<OsString>,
+    /// Permissions of the socket's file, as for chmod(1).
+    pub mode: u32,
+    /// Group of the socket's file.
+    pub group: Option<String>,
+    /// Framing of the connections.
+    pub framing: SocketFraming,
+    /// The only pool that clients can use; `None`: they can choose one.
+    pub pool: Option<String>,
+    /// End a Hit after this long without a request.
+    pub idle: Option<Duration>,
+    /// Most Hits at the same time.
+    pub limit: Option<u32>,
+    /// Addresses of the brokers of other hosts, by host.
+    pub others: Others,
+}

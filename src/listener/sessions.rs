@@ -1,0 +1,95 @@
+//! Counts the sessions of guests that have a limit (`hits`). A session holds its slot also while no client is connected.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use zhit_core::protocol::message::{AckPoint, KeepAlive};
+use zhit_core::protocol::{Attach, HitKey, Message, Moment};
+use zhit_core::session::Session;
+
+use super::brokers::SharedBrokers;
+use super::guest::{Counted, Guest};
+use crate::driver::Brokers as _;
+use crate::net::Sent;
+
+#[derive(Debug)]
+struct Kept {
+    guest: Counted,
+    /// The host of its slot; `None`: this one.
+    host: Option<String>,
+    ttl: Duration,
+    /// When the broker of that host could last be asked.
+    asked_at: Moment,
+}
+
+/// The sessions that guests have opened through this listener, until their brokers report the end.
+#[derive(Debug, Default)]
+pub(super) struct Sessions(HashMap<HitKey, Kept>);
+
+impl Sessions {
+    /// Counts a session that has got its slot.
+    pub(super) fn add(&mut self, now: Moment, session: &Session, guest: Counted) {
+        let kept = Kept {
+            guest,
+            host: session.host().map(str::to_owned),
+            ttl: session.config.ttl,
+            asked_at: now,
+        };
+        self.0.insert(session.key(), kept);
+    }
+
+    /// Whether this session counts for this guest already.
+    pub(super) fn is_of(&self, hit: HitKey, guest: &Guest) -> bool {
+        self.0.get(&hit).is_some_and(|kept| kept.guest.is_of(guest))
+    }
+
+    /// The broker of a host reports that a Hit has ended. Returns whether it was counted. A client can name the key of a session together
+    /// with another host, which does not know it.
+    pub(super) fn end(&mut self, hit: HitKey, host: Option<&str>) -> bool {
+        let is_its_host = self.0.get(&hit).is_some_and(|kept| kept.host.as_deref() == host);
+        is_its_host && self.0.remove(&hit).is_some()
+    }
+
+    /// Asks the brokers which sessions have ended. Forgets the sessions of a host that has been unreachable for their ttl, and returns
+    /// whether there were any.
+    pub(super) fn ask_about_all(&mut self, now: Moment, brokers: &mut SharedBrokers<'_>) -> bool {
+        let before = self.0.len();
+        self.0.retain(|hit, kept| {
+            if ask_about(*hit, kept.host.as_deref(), brokers) {
+                kept.asked_at = now;
+            }
+            now.since(kept.asked_at) < kept.ttl
+        });
+        self.0.len() < before
+    }
+}
+
+/// Asks a broker to report the end of a Hit. Returns whether the question was sent.
+pub(super) fn ask_about(hit: HitKey, host: Option<&str>, brokers: &mut SharedBrokers<'_>) -> bool {
+    // With attach number 0, this does not show that a client lives.
+    let question = Message::KeepAlive(KeepAlive {
+        hit,
+        attach: Attach(0),
+        ack: AckPoint::default(),
+    });
+    let sent = brokers.of(host).and_then(|broker| broker.say(&question));
+    sent.is_ok_and(|sent| sent == Sent::Done)
+}
+
+#[cfg(test)]
+mod tests {
+    use zhit_core::session::Config;
+
+    use super::*;
+
+    #[test]
+    fn only_the_host_of_a_session_can_report_its_end() {
+        let (key, mut sessions) = (HitKey::from_bytes([7; 16]), Sessions::default());
+        let session = Session::open(Moment::ZERO, key, Config::default());
+        sessions.add(Moment::ZERO, &session, Guest::default().count());
+        assert_eq!(
+            [Some("beta"), None, None].map(|host| sessions.end(key, host)),
+            [false, true, false]
+        );
+    }
+}

@@ -1,0 +1,183 @@
+//! A listener, with a thread in the roles of the broker and its slots.
+
+use std::io::Write as _;
+use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::thread;
+
+use zhit_core::frame;
+use zhit_core::protocol::limits::WINDOW_BYTES;
+use zhit_core::protocol::message::{AckPoint, Message, Opened};
+use zhit_core::protocol::{SocketFraming, Timing};
+use zhit_core::session::Config;
+
+use super::connection::Connection;
+use super::*;
+use crate::layout::Place;
+use crate::net::{Interest, Others, Poll, Received, Router, Sent};
+use crate::runtime;
+
+/// No test waits longer than this.
+const LIMIT: Duration = Duration::from_secs(20);
+
+/// Longer than a test takes, so no heartbeat is due.
+const INTERVAL: Duration = Duration::from_secs(80);
+
+fn options(path: PathBuf) -> ListenOptions {
+    let interval = INTERVAL;
+    ListenOptions {
+        place: Place {
+            host: "alpha".to_owned(),
+            dir: "alpha".to_owned(),
+            possible_hosts: std::collections::BTreeMap::new(),
+            cluster: "c".to_owned(),
+            layout: None,
+            key: None,
+            lacks_key: false,
+            is_given: true,
+        },
+        timing: Timing {
+            interval,
+            ..Timing::default()
+        },
+        hit: Config {
+            pool: "default".to_owned(),
+            ttl: INTERVAL * 3,
+            interval,
+            ..Config::default()
+        },
+        address: ServerAddress::Path(path),
+        tls: None,
+        insecure: false,
+        guests: None,
+        command: Vec::new(),
+        mode: 0o600,
+        group: None,
+        framing: SocketFraming::Zhit,
+        pool: None,
+        idle: None,
+        limit: None,
+        others: Others::default(),
+    }
+}
+
+/// Gives each Hit a slot that accepts no connections, and reports each request. Ends when `woken` is woken.
+fn serve(mut router: Router, woken: &Waker, requests: &Sender<()>) {
+    loop {
+        while let Some((Some(peer), Received::Frames(frames))) = router.recv().unwrap() {
+            match Message::decode(&frames.header, frames.body).unwrap() {
+                Message::Open(open) => {
+                    let opened = Opened {
+                        hit: open.hit,
+                        attach: open.attach,
+                        attempt: open.attempt,
+                        host: "alpha".to_owned(),
+                        first_seq: 1,
+                        ack: AckPoint {
+                            seq: 1,
+                            offset: 0,
+                            limit: WINDOW_BYTES,
+                        },
+                        ttl_ms: 15_000,
+                        ..Opened::default()
+                    };
+                    assert_eq!(router.send(peer, Message::Opened(opened).encode()).unwrap(), Sent::Done);
+                }
+                Message::Data(data) if !data.packet.segments.is_empty() => requests.send(()).unwrap(),
+                _ => {}
+            }
+        }
+        let mut poll = Poll::new();
+        poll.socket(&router, Interest::READ);
+        let end = poll.fd(woken, Interest::READ);
+        if poll.wait(Some(LIMIT)).unwrap().readable(end) {
+            return;
+        }
+    }
+}
+
+/// How many turns connections have for each request of one client, while `others` have idle Hits. This is the median, because repeated
+/// answers to OPEN can arrive late, and give their connections one more turn.
+fn turns_beside(others: usize) -> usize {
+    const REQUESTS: usize = 20;
+    let base = tempfile::tempdir().unwrap();
+    let place = runtime::Place::new(Some(&base.path().join("rt")), "c", "alpha").unwrap();
+    let (dir, context) = (RuntimeDir::open(&place).unwrap(), Context::new().unwrap());
+    let mut router = Router::new(&context).unwrap();
+    router.bind(&dir.broker_socket()).unwrap();
+    let (end, waker) = (Waker::new().unwrap(), Waker::new().unwrap());
+    let (request_arrived, requests): (_, Receiver<()>) = channel();
+    let woken = end.clone();
+    let slots = thread::spawn(move || serve(router, &woken, &request_arrived));
+
+    let path = base.path().join("socket");
+    let options = options(path.clone());
+    let socket = open_socket(&options, Vec::new()).unwrap();
+    let mut listener = Listener::new(&options, &dir, &context, socket, None).unwrap();
+    let connect = || {
+        let mut client = UnixStream::connect(&path).unwrap();
+        // The first byte of a request. It gets a slot, but sends no complete request.
+        client.write_all(&frame::head_of_body(1, true)[..1]).unwrap();
+        client
+    };
+    let mut clients: Vec<UnixStream> = (0..=others).map(|_| connect()).collect();
+    let is_relayed = |connection: &&Connection| matches!(connection, Connection::Relayed(_));
+    loop {
+        listener.turn().unwrap();
+        if listener.connections.values().filter(is_relayed).count() > others {
+            break;
+        }
+        listener.wait(&waker, &[], None).unwrap();
+    }
+    let mut turns = Vec::new();
+    let request = [&frame::head_of_body(1, true)[..], b"x"].concat();
+    let mut rest = &request[1..];
+    for _ in 0..REQUESTS {
+        let before = listener.turns;
+        clients[0].write_all(rest).unwrap();
+        rest = &request;
+        listener.wait(&waker, &[], None).unwrap();
+        listener.turn().unwrap();
+        requests.recv_timeout(LIMIT).unwrap();
+        turns.push(listener.turns - before);
+    }
+    end.wake();
+    slots.join().unwrap();
+    turns.sort_unstable();
+    turns[REQUESTS / 2]
+}
+
+#[test]
+fn idle_hits_do_not_slow_down_a_request() {
+    let [few, many] = [1, 100].map(turns_beside);
+    assert_eq!((few, many), (1, 1), "turns beside one other Hit, and beside 100");
+}
+
+/// The sockets do not listen, so no other machine can connect during this test.
+#[test]
+fn the_real_address_of_an_inherited_socket_decides_whether_it_needs_tls() {
+    use std::net::{Ipv4Addr, SocketAddr};
+
+    use rustix::net::{AddressFamily, SocketType, bind, getsockname, socket};
+
+    let open = |real: Ipv4Addr, name: &str, insecure: bool| {
+        let socket = socket(AddressFamily::INET, SocketType::STREAM, None).unwrap();
+        bind(&socket, &SocketAddr::from((real, 0))).unwrap();
+        let port = SocketAddr::try_from(getsockname(&socket).unwrap()).unwrap().port();
+        let options = ListenOptions {
+            address: ServerAddress::Tcp(SocketAddr::from((Ipv4Addr::LOCALHOST, port)).into()),
+            insecure,
+            ..options(PathBuf::new())
+        };
+        let name = name.to_owned();
+        open_socket(&options, vec![InheritedSocket { name, socket }])
+    };
+    // The names from systemd, and from the previous process after SIGHUP.
+    for name in ["shop.socket", "zhit-inherited"] {
+        let refusal = format!("{:?}", open(Ipv4Addr::UNSPECIFIED, name, false).unwrap_err());
+        assert!(refusal.contains("it listens on 0.0.0.0:"), "{refusal}");
+        open(Ipv4Addr::UNSPECIFIED, name, true).unwrap();
+        open(Ipv4Addr::LOCALHOST, name, false).unwrap();
+    }
+}

@@ -1,0 +1,38 @@
+//! The operating system: processes, signals, the clock, and the user's configuration. It knows nothing of the runtime directory.
+//!
+//! All unsafe code of this crate is in `mapped`, `spawn` and `exec`. Each block says why it is sound.
+
+mod archive;
+mod cgroup;
+pub mod clock;
+pub mod command;
+mod debugger;
+mod descriptors;
+mod exec;
+pub mod family;
+pub mod fault;
+pub mod flood;
+pub mod kernel;
+#[expect(unsafe_code, reason = "mapping a file and reading it as numbers needs unsafe code")]
+pub(crate) mod mapped;
+mod names;
+pub mod notify;
+mod paths;
+mod process;
+mod random;
+pub mod signals;
+pub mod spawn;
+mod waker;
+
+pub use archive::{Archive, ArchiveLimits};
+pub use debugger::{Debugged, thread_named};
+pub use descriptors::{descriptors_max, raise_descriptor_limit};
+pub use mapped::Words;
+pub use names::{program_name, user_name, user_of};
+pub use paths::{config_places, typed_path};
+pub use process::{
+    Container, HeldProcess, Life, Signalled, Stat, has_ended, is_running, moment_of, signal_process, start_ticks,
+    this_process, watch_child,
+};
+pub use random::random_key;
+pub use waker::{NoEventfd, Waker};

@@ -1,0 +1,55 @@
+//! Kills processes of other users by their control group (`cgroups(7)`). The kernel allows this if a service manager has
+//! delegated the control group of this process to its user, for example with `Delegate=yes` in a systemd unit.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use rustix::io::Errno;
+
+use super::process::has_number;
+
+/// Where control groups of version 2 are mounted, also next to groups of version 1.
+const MOUNTS: [&str; 2] = ["/sys/fs/cgroup", "/sys/fs/cgroup/unified"];
+
+/// The control group of killed processes. Dropping this removes it, if they have ended.
+pub(crate) struct KilledGroup(PathBuf);
+
+impl Drop for KilledGroup {
+    fn drop(&mut self) {
+        // If a process still ends, an empty group stays until the service manager removes it.
+        let _ = fs::remove_dir(&self.0);
+    }
+}
+
+/// Moves these processes into a new control group, and kills it. Each has a number and a start time.
+///
+/// # Errors
+/// If this process may not do so, or the kernel is older than Linux 5.14.
+pub(crate) fn kill(processes: &[(u32, u64)]) -> io::Result<KilledGroup> {
+    static COUNT: AtomicU64 = AtomicU64::new(0);
+    let count = COUNT.fetch_add(1, Ordering::Relaxed);
+    let group = own()?.join(format!("zhit-kill.{}.{count}", std::process::id()));
+    fs::create_dir(&group)?;
+    let group = KilledGroup(group);
+    for (pid, _) in processes.iter().filter(|(pid, started)| has_number(*pid, *started)) {
+        match fs::write(group.0.join("cgroup.procs"), pid.to_string()) {
+            // The process has ended.
+            Err(error) if error.raw_os_error() == Some(Errno::SRCH.raw_os_error()) => {}
+            moved => moved?,
+        }
+    }
+    fs::write(group.0.join("cgroup.kill"), "1")?;
+    Ok(group)
+}
+
+/// The control group of this process.
+fn own() -> io::Result<PathBuf> {
+    let groups = fs::read_to_string("/proc/self/cgroup")?;
+    let path = groups.lines().find_map(|line| line.strip_prefix("0::/"));
+    let path = path.ok_or(io::ErrorKind::NotFound)?;
+    let places = MOUNTS.map(|mount| Path::new(mount).join(path));
+    let found = places.into_iter().find(|place| place.join("cgroup.procs").exists());
+    found.ok_or_else(|| io::ErrorKind::NotFound.into())
+}

@@ -1,0 +1,132 @@
+//! Runs the command of `--hold` or `--listen` beside the client.
+
+use std::ffi::OsString;
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::unix::process::ExitStatusExt as _;
+use std::process::{self, Child, ExitStatus};
+
+use nix::unistd::{self, getpgid, getpgrp};
+use rustix::process::{Pid, Signal, kill_process};
+use zhit_core::Exit;
+
+use crate::os::signals::Stop;
+use crate::os::{signals, spawn, watch_child};
+use crate::term::exit::{Ended, Failure};
+
+/// Exit codes for a missing command, and for a command that cannot be started. Shells and env(1) use the same.
+const NOT_FOUND: u8 = 127;
+const NOT_STARTED: u8 = 126;
+
+/// Exit code if the kernel does not report one.
+const LOST_EXIT: u8 = 255;
+
+/// A running command. Its descriptor becomes readable when it ends.
+pub(crate) struct Command {
+    child: Child,
+    /// Becomes readable when the command ends.
+    end: OwnedFd,
+    /// The highest signal so far. 1: SIGINT, after which the command may continue; 2: a signal that ends it; 3:
+    /// SIGKILL.
+    last_stage: u8,
+}
+
+impl Command {
+    /// Starts the command in the foreground of this terminal, with additional `variables`. Until it ends, typed signals
+    /// such as Ctrl-C are for the command.
+    ///
+    /// # Errors
+    /// An [`Ended`] with the exit code that a shell uses in this case.
+    pub(crate) fn start(words: &[OsString], variables: &[(&str, String)], stop: &Stop) -> Result<Self, Failure> {
+        stop.share_terminal(true);
+        Self::spawn(words, variables).map_err(|error| {
+            let program = words.first().map(|word| word.to_string_lossy()).unwrap_or_default();
+            let is_missing = error.kind() == io::ErrorKind::NotFound;
+            let exit = Exit::Command(if is_missing { NOT_FOUND } else { NOT_STARTED });
+            Ended::with(exit, format!("cannot start {program}: {error}"))
+        })
+    }
+
+    fn spawn(words: &[OsString], variables: &[(&str, String)]) -> io::Result<Self> {
+        let (program, arguments) = words
+            .split_first()
+            .ok_or_else(|| io::Error::other("the command is empty"))?;
+        let mut command = process::Command::new(program);
+        command
+            .args(arguments)
+            .envs(variables.iter().map(|(name, value)| (name, value)));
+        spawn::end_with_this_thread(&mut command);
+        let mut child = signals::unblocked(|| command.spawn())?;
+        match watch_child(Pid::from_child(&child)) {
+            Ok(end) => Ok(Self {
+                child,
+                end,
+                last_stage: 0,
+            }),
+            Err(error) => {
+                // Without a descriptor, this client would not notice the end of the command.
+                let _ = child.kill();
+                let _ = child.wait();
+                Err(error)
+            }
+        }
+    }
+
+    /// Asks the command to end.
+    pub(crate) fn end(&mut self) {
+        self.signal_once(2, Signal::TERM);
+    }
+
+    /// Sends SIGHUP to the command. Many programs then read their configuration again.
+    pub(crate) fn hang_up(&mut self) {
+        self.signal(Signal::HUP);
+    }
+
+    /// Forwards this process's signals to the command. The second signal kills it. Returns the exit code when the
+    /// command has ended.
+    pub(crate) fn turn(&mut self, stop: &Stop) -> Option<Exit> {
+        match (stop.stage(), stop.signal()) {
+            (0, _) => {}
+            (1, number) if number == Signal::INT.as_raw() => self.signal_once(1, Signal::INT),
+            (1, number) => self.signal_once(2, Signal::from_named_raw(number).unwrap_or(Signal::TERM)),
+            (_, _) => self.signal_once(3, Signal::KILL),
+        }
+        let exit = self.child.try_wait().ok().flatten().map(exit_of);
+        // A command in another process group, such as timeout(1), does not get typed signals itself.
+        // In a container, the group can have no number here, which rustix does not expect.
+        let pid = unistd::Pid::from_raw(self.child.id().cast_signed());
+        let gets_typed_signals = getpgid(Some(pid)) == Ok(getpgrp());
+        stop.share_terminal(exit.is_none() && gets_typed_signals);
+        exit
+    }
+
+    /// Sends a signal, unless this stage or a higher one was reached before.
+    fn signal_once(&mut self, stage: u8, signal: Signal) {
+        if self.last_stage < stage {
+            self.last_stage = stage;
+            self.signal(signal);
+        }
+    }
+
+    fn signal(&mut self, signal: Signal) {
+        // If the command has ended and is reaped, its number may belong to another process.
+        if let Ok(None) = self.child.try_wait() {
+            let _ = kill_process(Pid::from_child(&self.child), signal);
+        }
+    }
+}
+
+impl AsFd for Command {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.end.as_fd()
+    }
+}
+
+fn exit_of(status: ExitStatus) -> Exit {
+    match (status.code(), status.signal()) {
+        (Some(0), _) => Exit::Success,
+        (Some(code), _) => Exit::Command(u8::try_from(code).unwrap_or(LOST_EXIT)),
+        (None, Some(signal)) => Exit::of_signal(signal),
+        (None, None) => Exit::Command(LOST_EXIT),
+    }
+}

@@ -1,0 +1,44 @@
+//! The limit of open files. zhit raises its own soft limit to the hard one. Programs that it starts get the original
+//! soft limit, because `select(2)` fails for descriptors from 1,024 on.
+
+use std::sync::OnceLock;
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+/// The limit before this process has raised it.
+static ORIGINAL: OnceLock<Rlimit> = OnceLock::new();
+
+/// Raises the soft limit of open files to the hard limit.
+pub fn raise_descriptor_limit() {
+    let original = *ORIGINAL.get_or_init(|| getrlimit(Resource::Nofile));
+    let raised = Rlimit {
+        current: original.maximum,
+        ..original
+    };
+    // The system always allows this. If the call fails anyway, the process keeps the old limit.
+    let _ = setrlimit(Resource::Nofile, raised);
+}
+
+/// The limit for programs that this process starts; `None`: the limit was not raised.
+pub(crate) fn original_limit() -> Option<Rlimit> {
+    ORIGINAL.get().copied()
+}
+
+/// How many files this process may have open after it has raised its limit.
+pub fn descriptors_max() -> usize {
+    let max = getrlimit(Resource::Nofile).maximum;
+    max.map_or(usize::MAX, |max| usize::try_from(max).unwrap_or(usize::MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_soft_limit_ends_at_the_hard_one() {
+        raise_descriptor_limit();
+        let limit = getrlimit(Resource::Nofile);
+        assert_eq!(limit.current, limit.maximum);
+        assert_eq!(original_limit().map(|original| original.maximum), Some(limit.maximum));
+    }
+}

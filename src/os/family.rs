@@ -1,0 +1,441 @@
+//! Finds and ends the processes that a handler has started. Some of them leave its process group: `timeout(1)`, `setsid(1)`,
+//! daemons, and programs that run as another user.
+//!
+//! While the handler runs, its descendants are found through their parents. When a process exits, its children get
+//! another parent: the worker, because it [adopts](adopt_orphans) them. A variable in their environment tells to which
+//! handler they belong. If a process has no such variable, because `sudo` or the process itself has removed it, it belongs to
+//! the handler whose pipes it holds, or to the only handler that can have started it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::Read as _;
+use std::os::fd::BorrowedFd;
+use std::os::unix::fs::FileExt as _;
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use std::{fmt, fs};
+
+use nix::unistd::getpgid;
+use rustix::fs::fstat;
+use rustix::io::Errno;
+use rustix::process::{Signal, WaitId, WaitIdOptions, getpid, set_child_subreaper, test_kill_process, waitid};
+
+use super::cgroup::{self, KilledGroup};
+use super::clock;
+use super::clock::pause;
+use super::names::program_name;
+use super::process::{Signalled, Stat, is_running, number, signal_process, start_ticks};
+
+/// The variable that marks all processes of a handler.
+const OWNER: &str = "ZHIT_OWNER";
+
+/// How long to wait for killed processes. Slots do this in their loop (rule A1).
+const END_WAIT: Duration = Duration::from_millis(50);
+
+/// How long to wait for the environment of a program that is just starting. This takes a millisecond, unless the machine is busy.
+const START_WAIT: Duration = Duration::from_millis(200);
+
+/// A process with this variable outlives its handler, with everything that it starts.
+pub const KEEP: &str = "ZHIT_KEEP";
+
+/// Most attempts to read something that may change meanwhile.
+const TRIES: u32 = 8;
+
+/// Whether handlers have started all processes that this one adopts. Process 1 of a container also adopts others.
+static ADOPTS_ONLY_OURS: AtomicBool = AtomicBool::new(false);
+
+/// Makes the kernel give orphans to this process: descendants whose parents have exited. Otherwise they would become
+/// children of process 1. Call this before the first handler starts.
+pub fn adopt_orphans() {
+    // A shell may have started processes, and then become this one by exec.
+    let is_alone = std::process::id() != 1 && adopted().is_some_and(|children| children.is_empty());
+    ADOPTS_ONLY_OURS.store(is_alone, Ordering::Relaxed);
+    // All kernels have this call.
+    let _ = set_child_subreaper(Some(getpid()));
+}
+
+/// Removes adopted processes that have exited from the kernel's table of processes.
+pub fn reap_orphans() {
+    for pid in adopted().into_iter().flatten() {
+        reap(pid, start_ticks(pid).unwrap_or(0));
+    }
+}
+
+/// Reaps the process with this number and start time. This does nothing while it runs, or if another thread has reaped it.
+fn reap(pid: u32, started: u64) {
+    // The number may belong to another handler by now, whose exit status its slot needs.
+    if start_ticks(pid).is_none_or(|now| now == started) {
+        let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG;
+        let _ = number(pid).map(|pid| waitid(WaitId::Pid(pid), options));
+    }
+}
+
+/// The adopted processes. The kernel makes them children of the main thread, which starts no processes itself. `None`:
+/// this kernel does not tell.
+fn adopted() -> Option<BTreeSet<u32>> {
+    complete(|| {
+        let children = fs::read_to_string(format!("/proc/self/task/{}/children", std::process::id()));
+        Some(children.ok()?.split_ascii_whitespace().flat_map(str::parse).collect())
+    })
+}
+
+/// Reads a list of children until it is complete. If a child is reaped while the kernel writes the list, the kernel may
+/// leave out another one (proc(5)). The next list then lacks the reaped child. So a list is complete if the next one has
+/// all its processes.
+fn complete(read: impl Fn() -> Option<BTreeSet<u32>>) -> Option<BTreeSet<u32>> {
+    let mut last = read()?;
+    let mut all = last.clone();
+    for _ in 0..TRIES {
+        if last.is_empty() {
+            break;
+        }
+        let next = read()?;
+        all.extend(&next);
+        if last.is_subset(&next) {
+            break;
+        }
+        last = next;
+    }
+    Some(all)
+}
+
+/// Processes that may be orphans of a handler.
+fn orphans() -> BTreeSet<u32> {
+    adopted().unwrap_or_else(|| {
+        let children = all_processes().filter(|(_, stat)| stat.parent == std::process::id());
+        children.map(|(pid, _)| pid).collect()
+    })
+}
+
+/// The process group of a process, even if `/proc` hides it; `None`: it has ended, or its group is outside this container.
+fn group_of(pid: u32) -> Option<u32> {
+    // The function of rustix panics in the second case.
+    let group = getpgid(Some(nix::unistd::Pid::from_raw(i32::try_from(pid).ok()?))).ok()?;
+    u32::try_from(group.as_raw()).ok().filter(|group| *group > 0)
+}
+
+/// All processes that `/proc` shows.
+pub fn all_processes() -> impl Iterator<Item = (u32, Stat)> {
+    let entries = fs::read_dir("/proc").into_iter().flatten().filter_map(Result::ok);
+    let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+    pids.filter_map(|pid| Some((pid, Stat::of(pid)?)))
+}
+
+/// The running processes that `leader` has started and that end with it, and whether another process of its group
+/// outlives it.
+fn descendants(leader: u32) -> (Vec<(u32, Stat)>, bool) {
+    let mut children: BTreeMap<u32, Vec<(u32, Stat)>> = BTreeMap::new();
+    for (pid, stat) in all_processes() {
+        children.entry(stat.parent).or_default().push((pid, stat));
+    }
+    let mut next = children.remove(&leader).unwrap_or_default();
+    // The parents of these have exited.
+    let adopted = children.remove(&std::process::id()).unwrap_or_default().into_iter();
+    next.extend(adopted.filter(|(pid, stat)| stat.group == leader && *pid != leader));
+    let (mut found, mut keeps_some) = (Vec::new(), false);
+    while let Some((pid, stat)) = next.pop() {
+        if outlives_handler(pid) {
+            keeps_some |= stat.group == leader;
+            continue;
+        }
+        next.extend(children.remove(&pid).unwrap_or_default());
+        found.push((pid, stat));
+    }
+    found.retain(|(_, stat)| !stat.has_ended());
+    (found, keeps_some)
+}
+
+/// The running processes that `leader` has started and that end with it.
+pub fn started_by(leader: u32) -> Vec<u32> {
+    descendants(leader).0.into_iter().map(|(pid, _)| pid).collect()
+}
+
+/// The variables of a process that matter here.
+struct Marks {
+    owner: String,
+    keep: bool,
+}
+
+impl Marks {
+    /// `None`: the process has ended, or its environment cannot be read: it belongs to another user, or protects its memory
+    /// (`PR_SET_DUMPABLE`). Programs that overwrite their environment have no marks.
+    fn of(pid: u32) -> Option<Self> {
+        Some(Self::parse(&read_variables(pid)?))
+    }
+
+    /// The same, but if the process is just starting a program, waits briefly until that has an environment.
+    fn of_started(pid: u32) -> Option<Self> {
+        let until = clock::now() + START_WAIT;
+        loop {
+            let is_late = clock::now() >= until;
+            let variables = read_variables(pid)?;
+            let has_none = || Stat::of(pid).is_none_or(|stat| stat.is_exiting || stat.has_no_variables);
+            if !variables.is_empty() || is_late || has_none() {
+                return Some(Self::parse(&variables));
+            }
+            pause();
+        }
+    }
+
+    fn parse(variables: &[u8]) -> Self {
+        let value = |name: &str| {
+            let mut variables = variables.split(|byte| *byte == 0);
+            variables.find_map(|variable| variable.strip_prefix(name.as_bytes())?.strip_prefix(b"="))
+        };
+        Self {
+            owner: String::from_utf8_lossy(value(OWNER).unwrap_or_default()).into_owned(),
+            keep: value(KEEP).is_some_and(|value| !value.is_empty()),
+        }
+    }
+}
+
+/// The environment of a process. It is empty if the process starts another program meanwhile.
+fn read_variables(pid: u32) -> Option<Vec<u8>> {
+    let (mut file, mut variables) = (File::open(format!("/proc/{pid}/environ")).ok()?, Vec::new());
+    file.read_to_end(&mut variables).ok()?;
+    // The file belongs to one program. When that is replaced, the file ends at once, also in the middle.
+    let is_whole = file.read_at(&mut [0], 0).ok()? > 0;
+    Some(if is_whole { variables } else { Vec::new() })
+}
+
+/// Whether the group of a handler that has exited has more processes.
+pub fn has_orphans_in(group: u32) -> bool {
+    orphans()
+        .into_iter()
+        .any(|pid| pid != group && group_of(pid) == Some(group))
+}
+
+/// Whether this process of a handler outlives it.
+pub fn outlives_handler(pid: u32) -> bool {
+    Marks::of_started(pid).is_some_and(|marks| marks.keep)
+}
+
+/// Whether a handler of this worker has started the process, and the process does not outlive it. The worker is given by
+/// its process number and start time.
+pub fn belongs_to_worker(pid: u32, (worker, started): (u32, u64)) -> bool {
+    let owner = format!("{worker}-{started}-");
+    Marks::of(pid).is_some_and(|marks| marks.owner.starts_with(&owner) && !marks.keep)
+}
+
+/// The leaders of all handlers and servers of this process that have not been reaped.
+pub fn leaders() -> MutexGuard<'static, BTreeSet<u32>> {
+    static LEADERS: Mutex<BTreeSet<u32>> = Mutex::new(BTreeSet::new());
+    LEADERS.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Whether no other handler, and no process that outlives its handler, can have started this orphan: all of them are younger.
+fn is_only_of(leader: u32, orphan: u32, orphans: &BTreeSet<u32>) -> bool {
+    let Some(started) = start_ticks(orphan) else {
+        return false;
+    };
+    let is_older = |pid: &u32| start_ticks(*pid).is_some_and(|ticks| ticks <= started);
+    ADOPTS_ONLY_OURS.load(Ordering::Relaxed)
+        && leaders().iter().filter(|pid| is_older(pid)).eq([&leader])
+        && !orphans
+            .iter()
+            .any(|pid| *pid != orphan && is_older(pid) && outlives_handler(*pid))
+}
+
+/// Whether this process may not send signals to that one, because that one belongs to another user.
+fn is_protected(pid: u32) -> bool {
+    number(pid).is_some_and(|pid| test_kill_process(pid) == Err(Errno::PERM))
+}
+
+/// Whether the process has one of these pipes open.
+fn holds_one_of(pid: u32, pipes: &[BorrowedFd<'_>]) -> bool {
+    let names = pipes
+        .iter()
+        .filter_map(|pipe| Some(format!("pipe:[{}]", fstat(pipe).ok()?.st_ino)));
+    let names: Vec<_> = names.collect();
+    let mut files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
+    files.any(|file| {
+        fs::read_link(file.path()).is_ok_and(|target| names.iter().any(|name| target.as_os_str() == name.as_str()))
+    })
+}
+
+/// The processes that one handler has started. Its own process, the leader of its group, is not among them.
+#[derive(Debug)]
+pub struct Family {
+    /// The value of [`OWNER`].
+    mark: String,
+    /// Processes that may still run: number and start time, and why the kernel does not kill the process.
+    found: BTreeMap<(u32, u64), Option<String>>,
+}
+
+impl Family {
+    /// Marks the process of `command` and all that it starts.
+    pub fn mark(command: &mut Command) -> Self {
+        static WORKER: LazyLock<(u32, u64)> = LazyLock::new(|| {
+            let pid = std::process::id();
+            (pid, start_ticks(pid).unwrap_or(0))
+        });
+        static COUNT: AtomicU64 = AtomicU64::new(0);
+        let (worker, started) = *WORKER;
+        let mark = format!("{worker}-{started}-{}", COUNT.fetch_add(1, Ordering::Relaxed));
+        // If this worker itself outlives a handler that has started it, its own handlers do not.
+        command.env(OWNER, &mark).env_remove(KEEP);
+        let found = BTreeMap::new();
+        Self { mark, found }
+    }
+
+    /// Sends a signal to the processes that `leader` has started, except those that outlive it. Returns `true` if the
+    /// whole process group of `leader` may get the signal. Then this leaves out the group, because a signal to the group
+    /// also reaches processes that are just being started.
+    #[must_use]
+    pub fn signal(&mut self, leader: u32, signal: Signal) -> bool {
+        let (found, keeps_some) = descendants(leader);
+        for (pid, stat) in found {
+            if stat.group == leader && !keeps_some {
+                // Remember it: the kernel may refuse to kill it with the group.
+                self.found.insert((pid, stat.start_ticks), None);
+            } else {
+                self.signal_one((pid, stat.start_ticks), signal);
+            }
+        }
+        !keeps_some
+    }
+
+    /// Adds a process that could not be killed.
+    pub fn add(&mut self, pid: u32) {
+        self.found.insert((pid, start_ticks(pid).unwrap_or(0)), None);
+    }
+
+    /// Kills the processes that are left after the leader has exited. Waits briefly until they have ended. `pipes`: this
+    /// process's ends of the handler's pipes.
+    pub fn end(&mut self, leader: u32, pipes: &[BorrowedFd<'_>]) {
+        self.end_all(Some(leader), pipes);
+    }
+
+    /// Tries again to kill the processes that are left. Returns whether all have ended.
+    pub fn end_found(&mut self) -> bool {
+        self.found.is_empty() || self.end_all(None, &[])
+    }
+
+    fn end_all(&mut self, leader: Option<u32>, pipes: &[BorrowedFd<'_>]) -> bool {
+        let until = clock::now() + END_WAIT;
+        self.find_orphans(leader, pipes);
+        while !self.found.is_empty() {
+            let count = self.found.len();
+            let (killed, group) = self.kill();
+            for process in &killed {
+                process.ends_within(until.since(clock::now()));
+            }
+            drop(group);
+            self.found.retain(|(pid, started), _| {
+                reap(*pid, *started);
+                is_running(*pid, *started)
+            });
+            if killed.is_empty() && self.found.len() == count {
+                break;
+            }
+            // The children of the ended processes are orphans now. If the time is over, the next attempt kills them.
+            self.find_orphans(leader, pipes);
+            if clock::now() >= until {
+                break;
+            }
+        }
+        self.found.is_empty()
+    }
+
+    /// Finds adopted processes of this handler.
+    fn find_orphans(&mut self, leader: Option<u32>, pipes: &[BorrowedFd<'_>]) {
+        let mut orphans = orphans();
+        orphans.retain(|pid| Some(*pid) != leader);
+        for pid in &orphans {
+            let id = (*pid, start_ticks(*pid).unwrap_or(0));
+            let is_in_group = || leader.is_some() && group_of(*pid) == leader;
+            let is_ours = || match Marks::of_started(*pid) {
+                Some(marks) if marks.keep => false,
+                Some(marks) if !marks.owner.is_empty() => marks.owner == self.mark || is_in_group(),
+                // If its environment is hidden, it may be a process that outlives the handler. But programs that change their
+                // user, such as `sudo`, do not pass on the variable for that.
+                marks => {
+                    let is_known = || marks.is_some() || is_protected(*pid);
+                    let is_only_ours = |leader| is_known() && is_only_of(leader, *pid, &orphans);
+                    is_in_group() || holds_one_of(*pid, pipes) || leader.is_some_and(is_only_ours)
+                }
+            };
+            if !self.found.contains_key(&id) && is_ours() {
+                self.found.insert(id, None);
+            }
+        }
+    }
+
+    /// Kills all processes that were found. Returns the processes that will end. If the kernel has refused a signal, this
+    /// needs a control group, which is returned, too.
+    fn kill(&mut self) -> (Vec<Signalled>, Option<KilledGroup>) {
+        // A shell starts a process first, and then gives it the variables of its command.
+        self.found
+            .retain(|(pid, _), _| Marks::of_started(*pid).is_none_or(|marks| !marks.keep));
+        let found: Vec<_> = self.found.keys().copied().collect();
+        let signalled = found.into_iter().filter_map(|one| self.signal_one(one, Signal::KILL));
+        let (refused, mut ending): (Vec<_>, Vec<_>) = signalled.partition(|process| process.refusal.is_some());
+        if refused.is_empty() {
+            return (ending, None);
+        }
+        let ids: Vec<_> = refused.iter().map(Signalled::id).collect();
+        // If this is not allowed, `Display` names the processes.
+        let group = cgroup::kill(&ids).ok();
+        if group.is_some() {
+            ending.extend(refused);
+        }
+        (ending, group)
+    }
+
+    /// Sends a signal to a process, and remembers the process. `None`: it has ended.
+    fn signal_one(&mut self, (pid, started): (u32, u64), signal: Signal) -> Option<Signalled> {
+        let process = signal_process(pid, started, signal)?;
+        let refusal = process.refusal.as_ref().map(ToString::to_string);
+        self.found.insert((pid, started), refusal);
+        Some(process)
+    }
+}
+
+impl fmt::Display for Family {
+    /// Lists the processes that still run, for people.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (place, ((pid, _), refusal)) in self.found.iter().enumerate() {
+            let separator = if place > 0 { ", " } else { "" };
+            write!(f, "{separator}{} (pid {pid}): ", program_name(*pid))?;
+            match refusal {
+                Some(refusal) => f.write_str(refusal)?,
+                None => f.write_str("it does not end")?,
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[test]
+    fn a_process_keeps_its_mark_while_it_starts_other_programs() {
+        let again = r#"exec /bin/sh -c "$0" "$0""#;
+        let mut command = Command::new("/bin/sh");
+        let mut process = command.args(["-c", again, again]).env(KEEP, "1").spawn().unwrap();
+        let missed = (0..500).filter(|_| !outlives_handler(process.id())).count();
+        process.kill().unwrap();
+        process.wait().unwrap();
+        assert_eq!(missed, 0);
+    }
+
+    #[test]
+    fn a_list_of_children_is_complete_if_the_next_one_has_them_all() {
+        let read = |lists: &[&[u32]]| {
+            let count = Cell::new(0);
+            let all = complete(|| Some(lists[count.replace(count.get() + 1)].iter().copied().collect()));
+            (all.unwrap().into_iter().collect::<Vec<_>>(), count.get())
+        };
+        assert_eq!(read(&[&[]]), (vec![], 1));
+        assert_eq!(read(&[&[1, 2], &[1, 2, 3]]), (vec![1, 2, 3], 2));
+        // Process 1 was reaped after the kernel had written it, so process 2 is missing.
+        assert_eq!(read(&[&[1, 3], &[2, 3], &[2, 3]]), (vec![1, 2, 3], 3));
+        assert_eq!(complete(|| None), None);
+    }
+}

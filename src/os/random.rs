@@ -1,0 +1,35 @@
+//! Random bytes from the kernel.
+
+use std::cell::RefCell;
+
+use zhit_core::protocol::HitKey;
+
+/// A new key for a Hit, which other users cannot guess.
+pub fn random_key() -> Result<HitKey, String> {
+    /// One system call gets this many keys.
+    const KEYS: usize = 16;
+    thread_local!(static UNUSED: RefCell<Vec<[u8; 16]>> = const { RefCell::new(Vec::new()) });
+    UNUSED.with_borrow_mut(|unused| {
+        if let Some(key) = unused.pop() {
+            return Ok(HitKey::from_bytes(key));
+        }
+        let mut keys = [[0; 16]; KEYS];
+        getrandom::fill(keys.as_flattened_mut()).map_err(|error| format!("cannot get random bytes: {error}"))?;
+        let [key, others @ ..] = keys;
+        unused.extend(others);
+        Ok(HitKey::from_bytes(key))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn no_key_comes_twice() {
+        let keys: BTreeSet<_> = (0..100).map(|_| random_key().unwrap().number()).collect();
+        assert_eq!(keys.len(), 100);
+    }
+}

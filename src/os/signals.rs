@@ -1,0 +1,300 @@
+//! Handles signals: the main thread receives them, and a [`Stop`] passes them to the threads of a role.
+//!
+//! All other threads block signals, so none of their system calls is interrupted. The first SIGINT, SIGTERM or SIGHUP
+//! asks the role to finish, and the second one ends it at once. For servers without a terminal, SIGHUP means "read the
+//! layout again". SIGPIPE only makes the write fail. All other signals keep their default effect.
+//!
+//! The main thread starts no processes. So if this process is PID 1 of a container, all children of the main thread are
+//! orphans, and it collects their exit statuses.
+
+use std::fs::File;
+use std::io;
+use std::panic::{self, AssertUnwindSafe};
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use nix::sys::signal::{SigSet, SigmaskHow, Signal};
+use rustix::process::{DumpableBehavior, WaitOptions, set_dumpable_behavior};
+use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGPIPE, SIGTERM};
+use signal_hook::iterator::exfiltrator::WithOrigin;
+use signal_hook::iterator::{Handle, SignalsInfo};
+use signal_hook::low_level::siginfo::{Cause, Origin};
+use zhit_core::protocol::Moment;
+
+use crate::os::{Waker, clock};
+
+/// Signals are handled from this age of the process on. Most clients have ended by then, and save the time for it.
+const HANDLE_AFTER: Duration = Duration::from_millis(3);
+
+/// How long a role may take after the second signal to kill its processes and remove its files.
+const STOP_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// The same signal within this time counts once: timeout(1), for example, signals first the process and then its group.
+const REPEAT_WITHIN: Duration = Duration::from_millis(50);
+
+/// PID 1: it gets all orphans, and only signals that it handles can end it.
+const INIT: u32 = 1;
+
+/// `__WNOTHREAD` of wait(2): only children of the calling thread.
+const OWN_CHILDREN: WaitOptions = WaitOptions::from_bits_retain(0x2000_0000);
+
+/// The signals with handlers. A thread that does not block them can be interrupted.
+const HANDLED: [Signal; 4] = [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP, Signal::SIGCHLD];
+
+/// Locked from the start of a role until the signals have their handlers. Until then, a signal would end the process at once if any
+/// thread unblocked it.
+static WITHOUT_HANDLERS: Mutex<()> = Mutex::new(());
+
+/// Blocks these signals in this thread, and returns the previous signal mask.
+fn block_handled() -> io::Result<SigSet> {
+    let handled: SigSet = HANDLED.into_iter().collect();
+    Ok(handled.thread_swap_mask(SigmaskHow::SIG_BLOCK)?)
+}
+
+/// The effect of SIGHUP on a role.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hangup {
+    /// The terminal was closed: finish.
+    End,
+    /// Read the layout again.
+    Reload,
+}
+
+impl Hangup {
+    /// For a broker or worker: finish, if the process has a controlling terminal; otherwise read the layout again.
+    pub fn of_server() -> Self {
+        // /dev/tty can only be opened by processes with a controlling terminal (tty(4)).
+        if File::open("/dev/tty").is_ok() {
+            Self::End
+        } else {
+            Self::Reload
+        }
+    }
+}
+
+/// Why a role has no result.
+#[derive(Debug, thiserror::Error)]
+pub enum Unfinished {
+    /// The role could not be started.
+    #[error("cannot start: {0}")]
+    Start(#[from] io::Error),
+    /// The role did not end in time after the second signal. The number belongs to the first signal. The role's thread
+    /// still runs, so exit with 128 + n.
+    #[error("stopped by signal {0}")]
+    Signalled(i32),
+}
+
+/// The requests that signals have made to a role. All its threads share them.
+#[derive(Debug, Default)]
+pub struct Stop(Mutex<Requests>);
+
+/// The state behind [`Stop`].
+#[derive(Debug, Default)]
+struct Requests {
+    stage: u8,
+    signal: i32,
+    shares_terminal: bool,
+    has_reload_request: bool,
+    wakers: Vec<Waker>,
+}
+
+impl Requests {
+    fn wake(&self) {
+        self.wakers.iter().for_each(Waker::wake);
+    }
+}
+
+impl Stop {
+    fn requests(&self) -> MutexGuard<'_, Requests> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// 0: continue. 1: take no new work, finish the running work, and deregister. 2: stop at once.
+    pub fn stage(&self) -> u8 {
+        self.requests().stage
+    }
+
+    /// Number of the first signal; 0: there was none.
+    pub fn signal(&self) -> i32 {
+        self.requests().signal
+    }
+
+    /// Sets whether a command runs beside this process in the same terminal. The command gets Ctrl-C, too, and may
+    /// continue after it, so this process ignores it.
+    pub fn share_terminal(&self, shares: bool) {
+        self.requests().shares_terminal = shares;
+    }
+
+    /// Whether SIGHUP has asked for the layout to be read again. This resets the request.
+    pub fn take_reload(&self) -> bool {
+        std::mem::take(&mut self.requests().has_reload_request)
+    }
+
+    /// Wakes this waker at each new stage, and now if there was a signal already.
+    pub fn register(&self, waker: &Waker) {
+        let mut requests = self.requests();
+        requests.wakers.push(waker.clone());
+        if requests.stage > 0 {
+            waker.wake();
+        }
+    }
+
+    /// Goes to the next stage, as if this signal had arrived.
+    pub fn raise(&self, signal: i32) {
+        let mut requests = self.requests();
+        if requests.stage == 0 {
+            requests.signal = signal;
+        }
+        requests.stage = (requests.stage + 1).min(2);
+        requests.wake();
+    }
+
+    /// Asks the role to read its layout again.
+    pub fn reload(&self) {
+        let mut requests = self.requests();
+        requests.has_reload_request = true;
+        requests.wake();
+    }
+}
+
+/// Ends this process by a signal, from any thread. So the parent sees the true reason: after Ctrl-C, a shell ends its
+/// loop only if the child was killed by the signal.
+///
+/// Returns if the signal cannot end the process. This happens to PID 1 of a container.
+pub fn end_by_signal(signal: u8) {
+    if std::process::id() != INIT {
+        // Some of these signals write a core dump, but there is no fault to examine.
+        let _ = set_dumpable_behavior(DumpableBehavior::NotDumpable);
+        // This fails for invalid signal numbers.
+        let _ = signal_hook::low_level::emulate_default_handler(signal.into());
+    }
+}
+
+/// Runs a role on its own thread, and handles signals meanwhile. Call it on the main thread, before there is any other
+/// thread.
+///
+/// If the role ends within 200 ms after the second signal, its result still counts.
+///
+/// # Panics
+/// If the role panics.
+pub fn run_role<T, F>(name: &str, hangup: Hangup, role: F) -> Result<T, Unfinished>
+where
+    T: Send + 'static,
+    F: FnOnce(Arc<Stop>) -> T + Send + 'static,
+{
+    // A worker starts a broker as /proc/self/exe, and the kernel would name that process "exe".
+    let _ = rustix::thread::set_name(c"zhit");
+    // With a handler, SIGPIPE has its default effect again in programs that this process starts. If it were ignored,
+    // they would inherit that. Nothing reads the flag.
+    signal_hook::flag::register(SIGPIPE, Arc::new(AtomicBool::new(false)))?;
+    // Signals that arrive now wait until they are unblocked below.
+    let before = block_handled()?;
+    let without_handlers = WITHOUT_HANDLERS.lock();
+    let stop = Arc::new(Stop::default());
+    let (done, result) = mpsc::channel();
+    let (lend, waiting) = mpsc::channel::<Handle>();
+    let of_role = Arc::clone(&stop);
+    spawn(name, move || {
+        // Closing the signals ends the main thread's wait, so it reads the result at once.
+        let _ = done.send(panic::catch_unwind(AssertUnwindSafe(|| role(of_role))));
+        if let Ok(signals) = waiting.recv() {
+            signals.close();
+        }
+    })?;
+    if let Ok(result) = result.recv_timeout(HANDLE_AFTER) {
+        // A waiting Ctrl-C ends this process now, so a shell ends its loop, too.
+        before.thread_set_mask().map_err(io::Error::from)?;
+        return result.or_else(|panicked| panic::resume_unwind(panicked));
+    }
+    let mut signals = SignalsInfo::<WithOrigin>::new(handled_signals())?;
+    drop(without_handlers);
+    before.thread_set_mask().map_err(io::Error::from)?;
+    let handle = signals.handle();
+    let _ = lend.send(handle.clone());
+    let mut last = (0, Moment::ZERO);
+    while !handle.is_closed() && stop.stage() < 2 {
+        for Origin { signal, cause, .. } in signals.wait() {
+            match signal {
+                SIGCHLD => while let Ok(Some(_)) = rustix::process::wait(WaitOptions::NOHANG | OWN_CHILDREN) {},
+                SIGHUP if hangup == Hangup::Reload => stop.reload(),
+                // If a key was typed, the cause is the kernel.
+                SIGINT if cause == Cause::Kernel && stop.requests().shares_terminal => {}
+                _ if is_another(&mut last, clock::now(), signal) => stop.raise(signal),
+                _ => {}
+            }
+        }
+    }
+    match result.recv_timeout(STOP_TIMEOUT) {
+        Ok(result) => result.or_else(|panicked| panic::resume_unwind(panicked)),
+        Err(_) => Err(Unfinished::Signalled(stop.signal())),
+    }
+}
+
+/// Whether this is a new signal, and not a repetition of the `last` one.
+fn is_another(last: &mut (i32, Moment), now: Moment, signal: i32) -> bool {
+    let is_another = signal != last.0 || now.since(last.1) >= REPEAT_WITHIN;
+    if is_another {
+        *last = (signal, now);
+    }
+    is_another
+}
+
+/// Starts a thread that blocks signals. Its own threads inherit that.
+///
+/// # Errors
+/// If the system cannot start another thread.
+pub fn spawn<T, F>(name: &str, work: F) -> io::Result<JoinHandle<T>>
+where
+    T: Send + 'static,
+    F: FnOnce() -> T + Send + 'static,
+{
+    // Block them before the start, so that the thread never runs without the mask.
+    let before = block_handled()?;
+    let thread = thread::Builder::new().name(name.to_owned()).spawn(work);
+    before.thread_set_mask()?;
+    thread
+}
+
+/// Runs `work` while this thread blocks no signal. Use it to start processes: they inherit the mask, and could not be
+/// ended by SIGTERM otherwise.
+///
+/// # Errors
+/// The errors of `work`.
+pub fn unblocked<T>(work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    drop(WITHOUT_HANDLERS.lock());
+    let before = SigSet::empty().thread_swap_mask(SigmaskHow::SIG_SETMASK)?;
+    let result = work();
+    before.thread_set_mask()?;
+    result
+}
+
+/// Makes the kernel keep the exit statuses of children. If a parent process has set SIGCHLD to "ignored", the kernel
+/// discards them.
+pub fn keep_exit_statuses() -> io::Result<()> {
+    // Any handler has this effect. Nothing reads the flag.
+    signal_hook::flag::register(SIGCHLD, Arc::new(AtomicBool::new(false))).map(drop)
+}
+
+/// The signals that this process handles. Signals that were ignored at the start stay ignored, because `nohup` and `&`
+/// of a shell rely on that. SIGTERM is always handled, so `kill -9` is never necessary.
+fn handled_signals() -> Vec<i32> {
+    let ignored = ignored_at_start().unwrap_or(0);
+    let mut caught = vec![SIGTERM, SIGINT, SIGHUP];
+    caught.retain(|signal| *signal == SIGTERM || ignored >> (signal - 1) & 1 == 0);
+    if std::process::id() == INIT {
+        caught.push(SIGCHLD);
+    }
+    caught
+}
+
+/// The signals that were ignored at the start. Signal n is bit n - 1 (proc(5)).
+fn ignored_at_start() -> Option<u64> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"))?;
+    u64::from_str_radix(ignored.trim(), 16).ok()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,272 @@
+//! Code that runs in a new process between fork and exec. It connects the life of a handler to its slot's thread (rule
+//! O9), and closes the worker's files there.
+//!
+//! Before this code, the standard library has moved the pipes to the descriptors 0, 1 and 2, set the process group,
+//! emptied the signal mask, and given SIGPIPE its default effect. After it, exec resets all signal handlers.
+
+#![allow(unsafe_code, reason = "only `pre_exec` can run code between fork and exec")]
+
+use std::io;
+use std::os::fd::{AsRawFd as _, BorrowedFd, FromRawFd as _, IntoRawFd as _, OwnedFd, RawFd};
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+use std::sync::Once;
+
+use nix::libc;
+use rustix::fs::{Mode, OFlags};
+use rustix::io::Errno;
+use rustix::net::sockopt::socket_acceptconn;
+use rustix::process::{
+    PTracer, Pid, Resource, Rlimit, Signal, getpid, getppid, set_parent_process_death_signal, set_ptracer, setrlimit,
+    setsid,
+};
+use rustix::stdio::stdin;
+
+use super::Words;
+use super::exec::add_listen_pid;
+use crate::os::Stat;
+use crate::os::descriptors::original_limit;
+
+/// The handler's file descriptor for control lines.
+const CONTROL_FD: libc::c_int = 3;
+
+/// Most sockets that this process takes from a service manager.
+const INHERITED_MAX: u32 = 64;
+
+/// The first file descriptor after the three standard ones and the one for control lines.
+const FIRST_OTHER_FD: libc::c_uint = 4;
+
+/// The variable with the number of the descriptor through which a server borrows connections.
+pub const LENDING_VARIABLE: &str = "ZHIT_LEND";
+
+/// Makes the process of `command` the leader of a new process group. The kernel kills this leader (SIGKILL) when the
+/// calling *thread* ends. The process inherits only its three standard files, and `control` as descriptor 3.
+///
+/// Call this on the thread that starts the process, after all other changes of `command`. The start fails with `ESRCH`
+/// if the parent process has ended meanwhile. If the command has the variable `LISTEN_FDS`, it gets `LISTEN_PID`, too. If it
+/// has [`LENDING_VARIABLE`], it inherits that descriptor.
+///
+/// `group_record`: two words into which the new process writes its group and start time before exec. So its processes
+/// can be found even if this process dies at once (rule L21).
+pub fn tie_to_this_thread(command: &mut Command, control: OwnedFd, group_record: Option<Words>) -> io::Result<()> {
+    reserve_control_number();
+    let (parent, file_limit) = (getpid(), original_limit());
+    let lending = command.get_envs().find(|(name, _)| *name == LENDING_VARIABLE);
+    let memory = lending.and_then(|(_, number)| number?.to_str()?.parse::<RawFd>().ok());
+    command.process_group(0);
+    // SAFETY: the closure runs in the forked child, where only async-signal-safe calls are sound. It makes bare system
+    // calls (rustix's linux_raw backend, `syscall`) and builds errors from numbers. Nothing allocates, locks or panics.
+    unsafe {
+        command.pre_exec(move || {
+            tie(parent, Signal::KILL)?;
+            restore_file_limit(file_limit);
+            keep_no_files_from(FIRST_OTHER_FD);
+            give_control(control.as_raw_fd())?;
+            if let Some(memory) = memory {
+                libc::fcntl(memory, libc::F_SETFD, 0);
+            }
+            if let Some(group_record) = &group_record {
+                write_group(group_record);
+            }
+            Ok(())
+        });
+    }
+    if command.get_envs().any(|(name, _)| name == "LISTEN_FDS") {
+        add_listen_pid(command)?;
+    }
+    Ok(())
+}
+
+/// Lets debuggers that this process starts read the process of `command`, which Ubuntu forbids by default (`ptrace_scope`). The
+/// permission includes all other processes that this one starts. `core_files`: the new limit for core files.
+pub fn allow_debuggers(command: &mut Command, core_files: Option<Rlimit>) {
+    let parent = getpid();
+    // SAFETY: as in `tie_to_this_thread`: only bare system calls.
+    unsafe {
+        command.pre_exec(move || {
+            // Kernels without this rule refuse the call.
+            let _ = set_ptracer(PTracer::ProcessID(parent));
+            if let Some(limit) = core_files {
+                let _ = setrlimit(Resource::Core, limit);
+            }
+            Ok(())
+        });
+    }
+}
+
+/// Makes the kernel send SIGTERM to the process of `command` when the calling *thread* ends for any reason. Call this
+/// on the thread that starts the process.
+pub fn end_with_this_thread(command: &mut Command) {
+    let (parent, file_limit) = (getpid(), original_limit());
+    // SAFETY: as in `tie_to_this_thread`: only bare system calls, and errors from numbers.
+    unsafe {
+        command.pre_exec(move || {
+            restore_file_limit(file_limit);
+            tie(parent, Signal::TERM)
+        });
+    }
+}
+
+/// Starts the process of `command` in a new session, which Ctrl-C and Ctrl-Z of a terminal do not reach. It inherits
+/// only its three standard files.
+pub fn in_own_session(command: &mut Command) {
+    // SAFETY: as in `tie_to_this_thread`: only bare system calls, and errors from numbers.
+    unsafe {
+        command.pre_exec(|| {
+            setsid()?;
+            keep_no_files_from(CONTROL_FD.cast_unsigned());
+            Ok(())
+        });
+    }
+}
+
+/// Makes the process of `command` continue the work of this one. It inherits `listener` like a socket of a service manager,
+/// and its standard files. It first writes its number to stdin, which must be a socket: four bytes, in native order.
+///
+/// The process becomes a child of the service manager, or of process 1, which learns when it ends. The child that
+/// `command` returns exits at once. Call this after all other changes of `command`.
+///
+/// # Errors
+/// If a word of the command contains a zero byte.
+pub fn succeed_this_process(command: &mut Command, listener: OwnedFd) -> io::Result<()> {
+    reserve_control_number();
+    let file_limit = original_limit();
+    // SAFETY: as in `tie_to_this_thread`: only bare system calls, and errors from numbers. With these arguments, clone(2)
+    // is fork(2): the new process continues here with a copy of the memory. `_exit` runs no handlers.
+    unsafe {
+        command.pre_exec(move || {
+            match libc::syscall(
+                libc::SYS_clone,
+                libc::SIGCHLD as usize,
+                0_usize,
+                0_usize,
+                0_usize,
+                0_usize,
+            ) {
+                0 => {}
+                -1 => return Err(io::Error::last_os_error()),
+                _ => libc::_exit(0),
+            }
+            restore_file_limit(file_limit);
+            rustix::io::write(stdin(), &getpid().as_raw_pid().to_ne_bytes())?;
+            keep_no_files_from(FIRST_OTHER_FD);
+            give_control(listener.as_raw_fd())
+        });
+    }
+    add_listen_pid(command)
+}
+
+/// Runs in the child: stores its process group and start time. This uses atomic stores and allocates nothing.
+fn write_group(group_record: &Words) {
+    let Some(stat) = Stat::own() else { return };
+    group_record.store(1, stat.start_ticks);
+    // The process leads its group, so both have the same number. Do not take it from /proc, which may belong to another
+    // container.
+    group_record.store(0, getpid().as_raw_pid().unsigned_abs().into());
+}
+
+/// Runs in the child: the kernel will send it this signal when the thread that has started it ends.
+fn tie(parent: Pid, signal: Signal) -> io::Result<()> {
+    set_parent_process_death_signal(Some(signal))?;
+    // If the parent ended before the call above, the kernel sends no signal.
+    let is_orphan = getppid() != Some(parent);
+    if is_orphan { Err(Errno::SRCH.into()) } else { Ok(()) }
+}
+
+/// Runs in the child: gives the program the limit of open files that zhit had at its start.
+fn restore_file_limit(original: Option<Rlimit>) {
+    if let Some(original) = original {
+        // The system always allows to lower a soft limit.
+        let _ = setrlimit(Resource::Nofile, original);
+    }
+}
+
+/// Runs in the child: moves its end of the control pipe to descriptor 3.
+fn give_control(control: RawFd) -> io::Result<()> {
+    // SAFETY: dup2(2) and fcntl(2) take numbers and touch no memory. Nothing else in the child uses descriptor 3; see
+    // `reserve_control_number`.
+    let given = unsafe {
+        if control == CONTROL_FD {
+            libc::fcntl(control, libc::F_SETFD, 0)
+        } else {
+            libc::dup2(control, CONTROL_FD)
+        }
+    };
+    if given < 0 {
+        Err(io::Error::last_os_error())
+    } else {
+        Ok(())
+    }
+}
+
+/// A socket that another process has passed to this one, by the convention of `sd_listen_fds(3)`.
+#[derive(Debug)]
+pub struct InheritedSocket {
+    /// Its name in `$LISTEN_FDNAMES`; empty if it has none.
+    pub name: String,
+    /// The socket.
+    pub socket: OwnedFd,
+}
+
+/// The sockets that a service manager, or an earlier process of this program, has passed to this process. Further calls
+/// return none.
+pub fn inherited_sockets() -> Vec<InheritedSocket> {
+    static TAKEN: Once = Once::new();
+    let number = |name| std::env::var(name).ok().and_then(|text| text.parse::<u32>().ok());
+    let mut sockets = Vec::new();
+    TAKEN.call_once(|| {
+        if number("LISTEN_PID") != Some(std::process::id()) {
+            return;
+        }
+        let names = std::env::var("LISTEN_FDNAMES").unwrap_or_default();
+        let names = names
+            .split(':')
+            .map(str::to_owned)
+            .chain(std::iter::repeat(String::new()));
+        let count = number("LISTEN_FDS").unwrap_or(0).min(INHERITED_MAX) as usize;
+        for (fd, name) in (CONTROL_FD..).zip(names).take(count) {
+            // SAFETY: the descriptor is borrowed for this statement only. The kernel refuses a number that is not open.
+            let listens = socket_acceptconn(unsafe { BorrowedFd::borrow_raw(fd) }) == Ok(true);
+            // If the promised socket is missing, this process may have opened another file with its number, so check
+            // the type.
+            // SAFETY: fcntl(2) takes numbers and touches no memory.
+            if listens && unsafe { libc::fcntl(fd, libc::F_SETFD, libc::FD_CLOEXEC) } == 0 {
+                // SAFETY: the descriptor is open, and by convention only this function uses it. It runs once.
+                let socket = unsafe { OwnedFd::from_raw_fd(fd) };
+                sockets.push(InheritedSocket { name, socket });
+            }
+        }
+    });
+    sockets
+}
+
+/// Keeps descriptor 3 of this process in use forever. Otherwise the standard library's pipe for a failed exec could get
+/// this number, and the child would replace it by the control pipe.
+fn reserve_control_number() {
+    static RESERVED: Once = Once::new();
+    RESERVED.call_once(|| {
+        // open(2) returns the lowest free number. Without /dev/null, no handler can start anyway.
+        while let Ok(null) = rustix::fs::open("/dev/null", OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty()) {
+            if null.as_raw_fd() > CONTROL_FD {
+                return;
+            }
+            let _ = null.into_raw_fd();
+        }
+    });
+}
+
+/// Marks all files from this number on as close-on-exec. zhit opens its own files in this way. This is for files that a
+/// parent process has left open, and for libraries. Otherwise a daemon of a handler could keep a lock forever.
+fn keep_no_files_from(first: libc::c_uint) {
+    // SAFETY: close_range(2) takes three numbers and touches no memory. With CLOEXEC it does not close anything yet, so
+    // the standard library's pipe for a failed exec stays open. Kernels before 5.11 refuse this flag, and then nothing
+    // happens.
+    unsafe {
+        libc::syscall(
+            libc::SYS_close_range,
+            first,
+            libc::c_uint::MAX,
+            libc::CLOSE_RANGE_CLOEXEC,
+        );
+    }
+}

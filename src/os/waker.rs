@@ -1,0 +1,47 @@
+//! Wakes a thread that waits in a `Poll`.
+
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::sync::Arc;
+
+use rustix::event::{EventfdFlags, eventfd};
+
+/// An eventfd, which is readable from [`wake`](Self::wake) until [`drain`](Self::drain). All clones share it.
+///
+/// One thread waits for it and drains it; any thread may wake that one. Write shared data before you call `wake`, and
+/// read it after `drain`.
+#[derive(Clone, Debug)]
+pub struct Waker(Arc<OwnedFd>);
+
+/// The process has no free file descriptor for a [`Waker`].
+#[derive(Debug, thiserror::Error)]
+#[error("cannot create an eventfd: {0}; raise the limit of open files (ulimit -n)")]
+pub struct NoEventfd(std::io::Error);
+
+impl Waker {
+    /// A waker that is not awake.
+    ///
+    /// # Errors
+    /// If no file descriptor is free.
+    pub fn new() -> Result<Self, NoEventfd> {
+        let fd = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK);
+        fd.map(|fd| Self(Arc::new(fd))).map_err(|errno| NoEventfd(errno.into()))
+    }
+
+    /// Ends the current wait of the other thread, or the next one. Never blocks.
+    pub fn wake(&self) {
+        // This fails only if the counter is full, and then the waker is awake already.
+        let _ = rustix::io::write(&self.0, &1u64.to_ne_bytes());
+    }
+
+    /// Resets the waker. Never blocks.
+    pub fn drain(&self) {
+        // This fails if there was no call of `wake`, which is fine.
+        let _ = rustix::io::read(&self.0, &mut [0u8; 8]);
+    }
+}
+
+impl AsFd for Waker {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.0.as_fd()
+    }
+}

@@ -1,0 +1,102 @@
+//! Everything that the processes of a host share: the runtime directory, its locks and its state files.
+//!
+//! ```text
+//! BASE/.this-host-…       which host this machine is (`identity.rs`)
+//! BASE/.starting          workers and brokers lock it while they start (`services.rs`)
+//! BASE/CLUSTER/HOST/      mode 0700; BASE is $ZHIT_RUNTIME_DIR, or /tmp/zhit-UID, or /run/zhit (`services.rs`)
+//!     host.lock           a process locks the byte of its role (`lock.rs`)
+//!     broker.state        the broker's state file (`state/broker.rs`)
+//!     broker.sock         the broker's socket for this host
+//!     broker.log          the log of brokers that workers have started; broker.log.1 is the older part
+//!     members/w3.…        the state file of worker w3 (`state/worker.rs`), also for a while after its death
+//!     members/w3.2        the socket of its slot 2
+//!     scratch/w3.…/       directories for its handlers ($ZHIT_DIR)
+//!     crashes/w3-….txt    reports about servers that crashed or hung (`worker/crashes/`)
+//! ```
+
+mod dir;
+mod files;
+mod identity;
+mod lock;
+mod log;
+mod presence;
+mod running;
+mod services;
+pub mod state;
+mod temporary;
+
+use dir::DIR_BYTES_MAX;
+pub use dir::{Place, RuntimeDir};
+pub use files::PlacedFile;
+pub use identity::Identity;
+pub use lock::{HeldRole, HostLock, Role, broker_of, expects_broker, has_workers};
+pub use log::HostLog;
+pub use presence::{Presence, Workers, clean_up_after, dead_workers_without_file, life_of_worker, remove_state_file};
+pub use running::{START_WORKER, advice_without_broker, other_brokers, rivals};
+pub use services::announce_start;
+pub use temporary::TemporaryBase;
+
+use std::io;
+use std::path::PathBuf;
+
+use crate::term::shell;
+
+/// Why the runtime directory, or a file in it, cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the variants")]
+pub enum RuntimeError {
+    #[error(
+        "invalid name of a {0}: {1:?}; use 1 to 64 letters (a-z, A-Z), digits, '.', '_' or '-', and do not start with '.' or '-'"
+    )]
+    Name(&'static str, String),
+    #[error(
+        "the path of the runtime directory {} is too long: it has {} bytes, and may have {DIR_BYTES_MAX}; \
+         set ZHIT_RUNTIME_DIR to a shorter path", .0.display(), .0.as_os_str().len()
+    )]
+    TooLong(PathBuf),
+    /// Another user may have created the link to redirect this process.
+    #[error("the runtime directory {} is a symbolic link; remove it, or set ZHIT_RUNTIME_DIR to a directory of yours", .0.display())]
+    Link(PathBuf),
+    #[error("the runtime directory {} is not a directory; move it away, or set ZHIT_RUNTIME_DIR to a directory of yours", .0.display())]
+    NotADirectory(PathBuf),
+    #[error(
+        "the runtime directory {path} belongs to uid {1}, not to you (uid {us}); to use the workers of that user, connect to a socket \
+         that the user creates: zhit client --listen PATH --mode 660 --group GROUP; for workers of your own, set ZHIT_RUNTIME_DIR to \
+         a directory of yours",
+        path = .0.display(), us = rustix::process::geteuid().as_raw()
+    )]
+    NotOurs(PathBuf, u32),
+    /// With this mode, other users could put their sockets into the directory.
+    #[error("cannot use the runtime directory {path}: other users may write to it (mode {1:03o}); run: chmod go-w {word}", path = .0.display(), word = shell::quote(.0))]
+    OthersMayWrite(PathBuf, u32),
+    #[error("cannot {0} the runtime directory {path}: {2}; set ZHIT_RUNTIME_DIR to a directory of yours", path = .1.display())]
+    Refused(&'static str, PathBuf, io::Error),
+    #[error("cannot start another worker: all worker numbers in {} are taken; stop some workers", .0.display())]
+    Full(PathBuf),
+    #[error(
+        "cannot use the runtime directory {}: /proc hides the id of this boot (ProcSubset=pid), so files from before a reboot \
+         cannot be recognized; set ZHIT_RUNTIME_DIR to a directory in /run", .0.display()
+    )]
+    NoBootId(PathBuf),
+    #[error("cannot {doing} {}: {source}", path.display())]
+    Io {
+        doing: &'static str,
+        path: PathBuf,
+        source: io::Error,
+    },
+}
+
+impl RuntimeError {
+    /// Adds the operation and the path to an error of the system.
+    pub(crate) fn io<E: Into<io::Error>>(doing: &'static str, path: impl Into<PathBuf>) -> impl FnOnce(E) -> Self {
+        let path = path.into();
+        move |source| Self::Io {
+            doing,
+            path,
+            source: source.into(),
+        }
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

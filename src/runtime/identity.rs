@@ -1,0 +1,132 @@
+//! Remembers which host this machine is, so that all of its processes agree.
+//!
+//! A runtime directory has the name of its host. But a machine can be renamed while zhit runs, and the address that the
+//! layout has for it can come late, or go away for a while. So brokers and workers record the name of the host and of
+//! their directory. All processes of the cluster use both, for as long as a broker or worker runs there.
+
+use std::fs;
+use std::io;
+use std::os::unix::fs::{MetadataExt as _, symlink};
+use std::path::{Path, PathBuf};
+
+use zhit_core::protocol::ids::is_name;
+
+use super::dir::Place;
+use super::lock::expects_broker;
+
+/// A symbolic link beside the directories of the clusters. Its text is CLUSTER/DIR/HOST. No process follows it: a link is
+/// just a text that can be read and replaced in one step. The name also has the cluster, and the number of the network
+/// namespace, because containers with their own address are machines of their own, even if they share a volume.
+const RECORD: &str = ".this-host-";
+
+/// Which host this machine is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Identity {
+    /// Its name in the cluster.
+    pub host: String,
+    /// The name of its runtime directory: the name that the host had when its first process started.
+    pub dir: String,
+}
+
+impl Identity {
+    /// A host whose directory has its own name.
+    pub fn new(host: String) -> Self {
+        Self {
+            dir: host.clone(),
+            host,
+        }
+    }
+
+    /// What the processes of this cluster have recorded. `place`: any directory of the cluster. `None`: there is no
+    /// record, or no broker or worker runs in its directory.
+    pub fn recorded(place: &Place) -> Option<Self> {
+        Self::read(&record(place))
+    }
+
+    fn read(record: &Path) -> Option<Self> {
+        let text = record.read_link().ok()?;
+        let (cluster, rest) = text.to_str()?.split_once('/')?;
+        let (dir, host) = rest.split_once('/')?;
+        let place = Place::new(record.parent(), cluster, dir).ok()?;
+        // If that is unknown, a worker may run, and the caller gets the error when it opens the directory itself.
+        let is_used = || expects_broker(&place).unwrap_or(true);
+        (is_name(host) && is_used()).then(|| Self {
+            host: host.to_owned(),
+            dir: dir.to_owned(),
+        })
+    }
+
+    /// Records that this machine is `host`, and that its processes use the directory `place`. Removes old records of
+    /// containers that have ended.
+    pub fn record(host: &str, place: &Place) {
+        let path = record(place);
+        let write = || {
+            let new = path.with_file_name(format!(".{:016x}", getrandom::u64()?));
+            symlink(format!("{}/{}/{host}", place.cluster(), place.host()), &new)?;
+            fs::rename(new, &path)
+        };
+        let written: io::Result<()> = write();
+        if let Err(error) = written {
+            tracing::warn!(
+                "cannot write {}: {error}; if this machine gets another name or address, its clients may not find their workers",
+                path.display()
+            );
+        }
+        let others = path.parent().and_then(|parent| fs::read_dir(parent).ok());
+        for other in others.into_iter().flatten().flatten() {
+            let is_record = other.file_name().to_string_lossy().starts_with(RECORD);
+            if is_record && Self::read(&other.path()).is_none() {
+                // If this fails, the record stays, and nobody uses it.
+                let _ = fs::remove_file(other.path());
+            }
+        }
+    }
+}
+
+/// The record of this machine.
+fn record(place: &Place) -> PathBuf {
+    let namespace = fs::metadata("/proc/self/ns/net").map_or(0, |namespace| namespace.ino());
+    place.base().join(format!("{RECORD}{}-{namespace}", place.cluster()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::runtime::{HostLock, Role, RuntimeDir};
+
+    #[test]
+    fn a_record_counts_while_a_process_runs_in_its_directory() {
+        let base = tempfile::tempdir().unwrap();
+        let place = |host| Place::new(Some(&base.path().join("rt")), "shop", host).unwrap();
+        let dir = RuntimeDir::open(&place("vm")).unwrap();
+        let role = HostLock::open(&dir).unwrap().try_take(Role::BROKER).unwrap();
+        assert_eq!(Identity::recorded(&place("beta")), None);
+        Identity::record("alpha", &place("vm"));
+        let expected = Identity {
+            host: "alpha".to_owned(),
+            dir: "vm".to_owned(),
+        };
+        assert_eq!(Identity::recorded(&place("beta")), Some(expected));
+        Identity::record("gamma", &place("vm"));
+        assert_eq!(Identity::recorded(&place("vm")).unwrap().host, "gamma");
+        drop(role);
+        assert_eq!(Identity::recorded(&place("vm")), None);
+    }
+
+    #[test]
+    fn invalid_and_old_records_are_ignored_and_removed() {
+        let base = tempfile::tempdir().unwrap();
+        let place = Place::new(Some(&base.path().join("rt")), "shop", "vm").unwrap();
+        let dir = RuntimeDir::open(&place).unwrap();
+        let _role = HostLock::open(&dir).unwrap().try_take(Role::BROKER).unwrap();
+        for text in ["vm", "../../x", "/etc/passwd", "shop/vm/a/b", "shop/ended/ended"] {
+            let path = record(&place);
+            symlink(text, &path).unwrap();
+            assert_eq!(Identity::recorded(&place), None, "{text}");
+            fs::rename(&path, path.with_file_name(format!("{RECORD}0"))).unwrap();
+            Identity::record("vm", &place);
+            assert!(!path.with_file_name(format!("{RECORD}0")).exists(), "{text}");
+            fs::remove_file(path).unwrap();
+        }
+    }
+}

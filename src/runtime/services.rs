@@ -1,0 +1,159 @@
+//! The runtime directory of this machine's services, `/run/zhit`.
+//!
+//! Only the services' user can open the directories below it. If only its group may enter it, brokers have a
+//! second socket there for the members of the group, `/run/zhit/CLUSTER@HOST.sock`. So commands of these users find
+//! the services without a setting. The broker limits what they may do (`broker/run.rs`).
+
+use std::fs::{self, File, Metadata};
+use std::io::{self, IsTerminal as _};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, Once, PoisonError};
+use std::time::Duration;
+
+use nix::fcntl::{FcntlArg, fcntl};
+use nix::libc;
+use nix::unistd::{Gid, Group, Uid, User};
+use rustix::fs::{Access, AtFlags, CWD, OFlags, accessat};
+use rustix::process::geteuid;
+
+use super::dir::{Place, RuntimeDir};
+use super::lock::{expects_broker, range};
+use super::{RuntimeError, dir, files};
+use crate::os::clock;
+use crate::term::shell;
+
+const BASE: &str = "/run/zhit";
+
+/// A file in the base directory of a user. Workers and brokers lock it until other processes can see their role.
+const STARTING: &str = ".starting";
+
+/// How long a client waits for workers of its user that are starting.
+const START_WITHIN: Duration = Duration::from_secs(5);
+
+/// Pauses in a terminal before a client looks for workers that are starting. A person can paste several commands at once, and a
+/// worker that was started a moment earlier needs some milliseconds to lock the file.
+const PAUSES_IN_TERMINAL: u32 = 4;
+
+/// The lock of this process.
+static START: Mutex<Option<File>> = Mutex::new(None);
+
+/// The directory, if there is one.
+fn found(base: &Path) -> Option<Metadata> {
+    let is_services = base == Path::new(BASE);
+    let found = is_services.then(|| fs::symlink_metadata(base).ok()).flatten();
+    found.filter(Metadata::is_dir)
+}
+
+/// Whether the members of its group may enter the directory, and no others.
+fn serves_group(found: &Metadata) -> bool {
+    found.mode() & 0o017 == 0o010
+}
+
+/// Whether this process may use everything in the directory.
+fn is_ours(found: &Metadata) -> bool {
+    geteuid().is_root() || geteuid().as_raw() == found.uid()
+}
+
+fn may_enter(base: &Path) -> bool {
+    accessat(CWD, base, Access::EXEC_OK, AtFlags::EACCESS).is_ok()
+}
+
+/// Announces that this process is about to be a worker or a broker. So clients of its user wait for it, and do not send their
+/// requests to the services of this machine.
+pub fn announce_start() {
+    if dir::chosen_base().is_some() || found(Path::new(BASE)).is_none() {
+        return;
+    }
+    // The names do not matter. If something fails, opening the runtime directory returns the error.
+    let own = Place::new(None, "default", "localhost").ok();
+    let file = own.and_then(|own| open_start(&own, OFlags::CREATE));
+    let lock = FcntlArg::F_OFD_SETLK(&range(libc::F_RDLCK, 0, 0));
+    *START.lock().unwrap_or_else(PoisonError::into_inner) = file.filter(|file| fcntl(file, lock).is_ok());
+}
+
+/// Ends the announcement, because this process has its role.
+pub(super) fn has_started() {
+    START.lock().unwrap_or_else(PoisonError::into_inner).take();
+}
+
+fn open_start(own: &Place, flags: OFlags) -> Option<File> {
+    let creates = flags.contains(OFlags::CREATE);
+    let base = dir::open_level(CWD, own.base().as_os_str(), own.base(), creates).ok()??;
+    files::open(base, STARTING, OFlags::RDWR | flags).ok()?
+}
+
+/// Waits until no worker or broker of this user is starting. Returns `false` if that takes too long.
+fn wait_for_starts(own: &Place) -> bool {
+    static FIRST: Once = Once::new();
+    if io::stderr().is_terminal() {
+        FIRST.call_once(|| (0..PAUSES_IN_TERMINAL).for_each(|_| clock::pause()));
+    }
+    let Some(file) = open_start(own, OFlags::empty()) else {
+        return true;
+    };
+    let until = clock::now() + START_WITHIN;
+    loop {
+        let mut lock = range(libc::F_WRLCK, 0, 0);
+        let read = fcntl(&file, FcntlArg::F_OFD_GETLK(&mut lock));
+        if read.is_err() || i32::from(lock.l_type) == libc::F_UNLCK {
+            return true;
+        }
+        if clock::now() >= until {
+            return false;
+        }
+        clock::pause();
+    }
+}
+
+impl Place {
+    /// The path for a process that only sends requests. Without `$ZHIT_RUNTIME_DIR`, this process uses the workers of its
+    /// user if there are any or if some are starting, and otherwise the services of this machine if it may.
+    pub fn for_client(cluster: &str, host: &str) -> Result<Self, RuntimeError> {
+        let own = Self::from_env(cluster, host)?;
+        let base = Path::new(BASE);
+        let may_use = found(base).is_some_and(|found| is_ours(&found) || (serves_group(&found) && may_enter(base)));
+        let has_workers = || expects_broker(&own).unwrap_or(true);
+        if dir::chosen_base().is_some() || !may_use || has_workers() || !wait_for_starts(&own) || has_workers() {
+            return Ok(own);
+        }
+        Self::new(Some(base), cluster, host)
+    }
+
+    /// Path and group of the broker's socket for other users; `None`: there is none here.
+    pub fn group_socket(&self) -> Option<(PathBuf, u32)> {
+        let found = found(self.base()).filter(serves_group)?;
+        let name = format!("{}@{}.sock", self.cluster(), self.host());
+        Some((self.base().join(name), found.gid()))
+    }
+
+    /// The broker's socket for this process, if the directory belongs to the services, and this process only to a member
+    /// of their group.
+    pub fn socket_for_member(&self) -> Option<PathBuf> {
+        let is_member = found(self.base()).is_some_and(|found| !is_ours(&found)) && may_enter(self.base());
+        self.group_socket().filter(|_| is_member).map(|(path, _)| path)
+    }
+}
+
+impl RuntimeDir {
+    /// Opens the directory, if it exists and this process may read it.
+    pub fn open_readable(place: &Place) -> Result<Option<Self>, RuntimeError> {
+        match place.socket_for_member() {
+            Some(_) => Ok(None),
+            None => Self::open_existing(place),
+        }
+    }
+}
+
+/// The command that lets this process use the services in this directory. `None`: that is not what it lacks.
+pub(super) fn how_to_join(base: &Path) -> Option<String> {
+    let found = found(base).filter(|found| serves_group(found) && !is_ours(found) && !may_enter(base))?;
+    let group = Group::from_gid(Gid::from_raw(found.gid())).ok().flatten()?;
+    let user = User::from_uid(Uid::from_raw(geteuid().as_raw())).ok().flatten()?;
+    Some(format!(
+        "sudo usermod -aG {} {}, and log in again (this makes you an operator; a web server needs only a socket that the user of \
+         the services creates: zhit client --listen PATH --mode 660 --group GROUP)",
+        shell::quote(group.name),
+        shell::quote(user.name)
+    ))
+}

@@ -1,0 +1,240 @@
+//! The state file of the broker, `broker.state`. The next broker takes it over (rule L10). It has a record for each of
+//! the latest leases.
+
+use std::time::Duration;
+
+use zhit_core::protocol::limits::{INCIDENT_WORDS, LEASES_KEPT};
+use zhit_core::protocol::{DirId, HitKey, Incarnation, Member, Moment, Term, WorkerId};
+use zhit_core::state::LeaseRecord;
+
+use super::{Shape, StateFile, WorkerFile, head};
+use crate::os::{Life, Words, clock};
+use crate::runtime::presence::{Workers, life_of_worker};
+use crate::runtime::{HeldRole, RuntimeDir, RuntimeError};
+
+const FILE: &str = "broker.state";
+
+/// "ZHITBRK" and the version.
+const MAGIC: u64 = 0x5a48_4954_4252_4b01;
+
+/// When the file was created, in microseconds since the boot.
+const MADE: usize = 8;
+/// Term of the broker. Each broker has a higher one.
+const TERM: usize = 9;
+/// 1: a worker has started the broker.
+const ELECTED: usize = 10;
+/// Digest of the broker's layout, two words.
+const LAYOUT: usize = 11;
+/// 1: the broker serves.
+const SERVES: usize = 13;
+/// The last incident with a broker (`leadership/incident.rs`), a text.
+const INCIDENT: usize = 14;
+/// How many leases all brokers of this file have recorded.
+const LEASES: usize = INCIDENT + INCIDENT_WORDS;
+
+/// The words of a lease.
+mod lease {
+    /// Key of the Hit, two words.
+    pub(super) const KEY: usize = 0;
+    /// Number of the worker in the upper half, and of the slot in the lower one.
+    pub(super) const SLOT: usize = 2;
+    pub(super) const INCARNATION: usize = 3;
+    pub(super) const AT: usize = 4;
+    pub(super) const TTL_MS: usize = 5;
+    pub(super) const WORDS: usize = 6;
+}
+
+const SHAPE: Shape = Shape {
+    magic: MAGIC,
+    header: LEASES + 1,
+    record: lease::WORDS,
+    records: LEASES_KEPT,
+};
+
+/// The broker's state file. Only the process with the broker's role writes it, and other processes read it.
+#[derive(Debug)]
+pub struct BrokerFile(StateFile);
+
+impl BrokerFile {
+    /// Takes over the file of the previous broker. If it is missing, damaged or from an earlier boot, this creates a
+    /// new one.
+    pub fn take(dir: &RuntimeDir, _role: &HeldRole) -> Result<Self, RuntimeError> {
+        let found = open(dir)?;
+        if let Some(file) = found.filter(|file| file.shape == SHAPE) {
+            return Ok(Self(file));
+        }
+        // Remove a damaged file. If there is none, this has no effect.
+        let _ = std::fs::remove_file(dir.open_path().join(FILE));
+        let begin = |file: &StateFile| file.words.store(MADE, clock::now().as_micros());
+        StateFile::create(dir, FILE, SHAPE, begin).map(Self)
+    }
+
+    /// Opens the file for reading; `None`: it does not exist.
+    pub fn find(dir: &RuntimeDir) -> Result<Option<Self>, RuntimeError> {
+        Ok(open(dir)?.map(Self))
+    }
+
+    /// Interprets these words as a file, without any check.
+    pub fn of(words: Words) -> Self {
+        Self(StateFile {
+            words,
+            shape: SHAPE,
+            place: None,
+        })
+    }
+
+    /// Begins a new term. The broker does not serve yet.
+    pub fn begin(&self, elected: bool) -> Term {
+        let header = self.0.header();
+        let term = next_term(Term(header.load(TERM)), clock::unix_seconds());
+        header.store(SERVES, 0);
+        header.store(TERM, term.0);
+        header.store(ELECTED, elected.into());
+        self.0.set_process();
+        term
+    }
+
+    /// Records that the broker serves, with this layout.
+    pub fn serve(&self, layout: [u8; 16]) {
+        self.0.words.store_bytes(LAYOUT, layout);
+        self.0.header().store(SERVES, 1);
+    }
+
+    /// Stores a term that others have mentioned, so that the next broker's term is higher.
+    pub fn raise_term(&self, known: Term) {
+        self.0.header().store(TERM, known.0);
+    }
+
+    /// Records that the broker no longer serves.
+    pub fn leave(&self) {
+        self.0.header().store(SERVES, 0);
+    }
+
+    /// Records that the broker's loop has turned.
+    pub fn record_turn(&self, now: Moment) {
+        self.0.set_turned(now);
+    }
+
+    /// When the broker's loop last turned.
+    pub fn turned_at(&self) -> Moment {
+        self.0.turned_at()
+    }
+
+    /// Records a lease, in place of the oldest one.
+    pub fn lease(&self, lease: &LeaseRecord) {
+        let count = self.0.header().load(LEASES);
+        let record = self.0.record((count % LEASES_KEPT as u64) as usize);
+        // Slots are numbered from 1, so 0 means that there is none.
+        let (member, slot) = lease.slot.unwrap_or_default();
+        record.store_bytes(lease::KEY, *lease.key.as_bytes());
+        record.store(lease::SLOT, u64::from(member.worker.0) << 32 | u64::from(slot));
+        record.store(lease::INCARNATION, member.incarnation.0);
+        record.store(lease::AT, lease.at.as_micros());
+        record.store(lease::TTL_MS, u64::try_from(lease.ttl.as_millis()).unwrap_or(u64::MAX));
+        self.0.header().store(LEASES, count.saturating_add(1));
+    }
+
+    /// Stores the last incident with a broker.
+    pub fn keep_incident(&self, text: &str) {
+        self.0.words.store_text(INCIDENT, INCIDENT_WORDS, text);
+    }
+
+    /// The latest leases, in order. The list has all leases since the returned time.
+    pub fn leases(&self) -> (Vec<LeaseRecord>, Moment) {
+        let count = self.0.header().load(LEASES);
+        // If a broker died while it wrote a lease, the oldest record is damaged. So leave it out.
+        let first = count.saturating_sub(LEASES_KEPT as u64 - 1);
+        let read = |number| {
+            let record = self.0.record((number % LEASES_KEPT as u64) as usize);
+            let slot = record.load(lease::SLOT);
+            let worker = WorkerId((slot >> 32) as u32);
+            let member = Member::new(worker, Incarnation(record.load(lease::INCARNATION)));
+            LeaseRecord {
+                key: HitKey::from_bytes(record.bytes(lease::KEY)),
+                slot: (slot != 0).then_some((member, slot as u32)),
+                at: Moment::from_micros(record.load(lease::AT)),
+                ttl: Duration::from_millis(record.load(lease::TTL_MS)),
+            }
+        };
+        let all: Vec<_> = (first..count).map(read).collect();
+        let made_at = Moment::from_micros(self.0.header().load(MADE));
+        let forgotten_until = all.first().filter(|_| first > 0).map(|oldest| oldest.at);
+        (all, forgotten_until.unwrap_or_default().max(made_at))
+    }
+
+    /// Identifies the file, and so the directory. After a reboot, or if the directory was wiped, there is another id,
+    /// because the records of earlier leases are lost (rule O5).
+    pub fn id(&self) -> DirId {
+        let header = self.0.header();
+        let number = u128::from(header.load(head::BOOT)) << 64 | u128::from(header.load(MADE));
+        DirId(number.to_be_bytes())
+    }
+
+    /// Whether the path still leads to this file.
+    pub fn is_in_place(&self) -> bool {
+        self.0.is_in_place()
+    }
+
+    /// The current state of the broker.
+    pub fn state(&self) -> BrokerState {
+        let header = self.0.header();
+        BrokerState {
+            pid: u32::try_from(header.load(head::PID)).unwrap_or(0),
+            start_ticks: header.load(head::STARTED),
+            term: Term(header.load(TERM)),
+            elected: header.load(ELECTED) != 0,
+            serves: header.load(SERVES) != 0,
+            layout: header.bytes(LAYOUT),
+            turned_at: self.turned_at(),
+            incident: header.text(INCIDENT, INCIDENT_WORDS),
+        }
+    }
+}
+
+/// Opens the file. A worker that lives now has started after the last boot. So the boot id in its file is current, even if
+/// this process has another one.
+fn open(dir: &RuntimeDir) -> Result<Option<StateFile>, RuntimeError> {
+    let boot = |words: &Words| words.load(head::BOOT);
+    StateFile::open(dir, FILE, MAGIC, |file| {
+        let workers = Workers::with_file(dir).unwrap_or_default().into_iter();
+        let living = workers.filter(|worker| life_of_worker(dir, *worker) == Life::Runs);
+        let files = living.filter_map(|worker| WorkerFile::open(dir, worker).ok().flatten());
+        files
+            .into_iter()
+            .any(|worker| boot(worker.words()) == boot(&file.words))
+    })
+}
+
+/// The next term. It is higher than all earlier ones, even if the file was lost, unless the clock was set back
+/// (rule L10).
+pub fn next_term(stored: Term, unix_seconds: u64) -> Term {
+    Term(stored.0.saturating_add(1).max(unix_seconds))
+}
+
+/// The state of the last broker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BrokerState {
+    /// Number of its process.
+    pub pid: u32,
+    /// Start time of that process, in clock ticks since the boot.
+    pub start_ticks: u64,
+    /// Its term.
+    pub term: Term,
+    /// Whether a worker has started it.
+    pub elected: bool,
+    /// Whether it serves, or served until it died.
+    pub serves: bool,
+    /// Digest of its layout; zeros: it has none.
+    pub layout: [u8; 16],
+    /// When its loop last turned.
+    pub turned_at: Moment,
+    /// The last incident with a broker.
+    pub incident: String,
+}
+
+impl BrokerState {
+    /// Reads the file; `None`: it does not exist.
+    pub fn read(dir: &RuntimeDir) -> Result<Option<Self>, RuntimeError> {
+        Ok(BrokerFile::find(dir)?.map(|file| file.state()))
+    }
+}

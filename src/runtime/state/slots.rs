@@ -1,0 +1,237 @@
+//! The record of a slot in its worker's state file: the slot's newest Hit and its requests.
+//!
+//! The worker can die between any two stores, so each step is stored before it is taken (rule L9): a request before its
+//! handler starts, the end of a reply before the slot sends it, a process group between fork and exec.
+
+use std::time::Duration;
+
+use zhit_core::protocol::limits::{LABEL_BYTES_MAX, WARM_MAX};
+use zhit_core::protocol::message::{ClosedReason, LastHit};
+use zhit_core::protocol::{Attach, HitId, HitKey, Moment};
+use zhit_core::state::{SlotState, Step};
+
+use crate::os::{Words, clock, moment_of};
+
+/// When the slot's loop last turned, in microseconds since the boot.
+const TURNED: usize = 0;
+/// 1: the handler hangs.
+const HUNG: usize = 1;
+/// State of the newest Hit: 0 (there is none), `SERVES`, or `OVER` plus the reason of its end.
+const STATE: usize = 2;
+/// Key of the Hit, two words.
+const KEY: usize = 3;
+const ATTACH: usize = 5;
+const TTL_MS: usize = 6;
+/// Number of the last request whose handler was started.
+const STARTED: usize = 7;
+/// Number of the last request whose reply was complete.
+const ANSWERED: usize = 8;
+/// Process group of the handler, and the start time of its leader.
+const GROUP: usize = 9;
+/// How many Hits have ended on this slot.
+const ENDED: usize = 11;
+/// Process groups of spare processes (`--warm`), in the form of `GROUP`; 0: the place is free.
+const AHEAD: usize = 12;
+/// One more place than spare processes, because a process that serves a Hit keeps its place.
+const AHEAD_PLACES: usize = WARM_MAX as usize + 1;
+/// Process id of the client; 0: unknown.
+const CLIENT: usize = AHEAD + AHEAD_PLACES * 2;
+/// The label that the client has given its Hit, a text.
+const LABEL: usize = CLIENT + 1;
+const LABEL_WORDS: usize = 1 + LABEL_BYTES_MAX.div_ceil(8);
+/// How many requests the server still runs or has not read, although they have ended for the client.
+const LATE: usize = LABEL + LABEL_WORDS;
+/// Process group of the last handler that ends or has ended, and when it began to, in microseconds since the boot; 0: the newest
+/// Hit still goes on.
+const ENDED_GROUP: usize = LATE + 1;
+const ENDED_AT: usize = ENDED_GROUP + 1;
+pub(super) const WORDS: usize = ENDED_AT + 1;
+
+const SERVES: u64 = 1;
+const OVER: u64 = 0x100;
+
+/// The record of a slot, for its worker.
+#[derive(Clone, Debug)]
+pub struct SlotFile(pub(super) Words);
+
+impl SlotFile {
+    /// Records a step. Other processes see it when this returns.
+    pub fn write(&self, step: Step) {
+        let slot = &self.0;
+        match step {
+            Step::Leased { key, ttl, attach } => {
+                // Until the last store, this slot has no newest Hit. That is true, because the new one has not begun,
+                // and the broker knows how the last one ended.
+                slot.store(STATE, 0);
+                slot.store_bytes(KEY, *key.as_bytes());
+                slot.store(TTL_MS, u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
+                slot.store(ATTACH, attach.0.into());
+                // The group stays: the slot connects to a server before it accepts the Hit.
+                for word in [STARTED, ANSWERED, CLIENT, LABEL, LATE, ENDED_AT] {
+                    slot.store(word, 0);
+                }
+                slot.store(STATE, SERVES);
+            }
+            Step::Attached(attach) => slot.store(ATTACH, attach.0.into()),
+            Step::Started(seq) => slot.store(STARTED, seq),
+            Step::Answered(seq) => slot.store(ANSWERED, seq),
+            Step::Ended(reason) => {
+                slot.store(STATE, OVER + reason as u64);
+                slot.store(GROUP, 0);
+                slot.store(ENDED, slot.load(ENDED) + 1);
+            }
+        }
+    }
+
+    /// Records that the Hit ends now, and which process group has served it. The server may still free the Hit's state. Call this
+    /// before the end itself is recorded.
+    pub fn record_end(&self, now: Moment) {
+        self.0.store(ENDED_GROUP, self.0.load(GROUP));
+        self.0.store(ENDED_AT, now.as_micros());
+    }
+
+    /// Records that the slot's loop has turned.
+    pub fn record_turn(&self, now: Moment) {
+        self.0.store(TURNED, now.as_micros());
+    }
+
+    /// Records whether the handler hangs (rule A2 b, c).
+    pub fn set_hung(&self, hung: bool) {
+        self.0.store(HUNG, hung.into());
+    }
+
+    /// Records how many requests the server still has to end, although their deadline has passed.
+    pub fn set_late(&self, count: u32) {
+        self.0.store(LATE, count.into());
+    }
+
+    /// Records the client of the Hit: its process id, or 0, and the label that it has chosen.
+    pub fn set_client(&self, pid: u32, label: &str) {
+        self.0.store(CLIENT, pid.into());
+        self.0.store_text(LABEL, LABEL_WORDS, label);
+    }
+
+    /// The Hit that the slot serves; `None`: it serves none.
+    pub fn served(&self) -> Option<ServedHit> {
+        self.newest().filter(|hit| hit.stage != HitStage::Ended)
+    }
+
+    /// The slot's newest Hit, if this process group served it and it ended at most `span` ago.
+    pub(super) fn just_ended(&self, group: u32, span: Duration) -> Option<ServedHit> {
+        let ended_at = Moment::from_micros(self.0.load(ENDED_AT));
+        let is_new = self.0.load(ENDED_GROUP) == u64::from(group) && clock::now().since(ended_at) <= span;
+        self.newest().filter(|hit| hit.stage == HitStage::Ended && is_new)
+    }
+
+    fn newest(&self) -> Option<ServedHit> {
+        let state = read_slot(&self.0);
+        let last = state.last?;
+        // The server's thread is still in the first of these requests.
+        let unfinished = self.0.load(LATE) + u64::from(last.started > last.answered);
+        Some(ServedHit {
+            hit: last.key.id(),
+            group: state.group.map_or(0, |(group, _)| group),
+            request: last.started.saturating_sub(unfinished.saturating_sub(1)),
+            stage: match last.over {
+                Some(_) => HitStage::Ended,
+                None if unfinished > 0 => HitStage::Runs,
+                None if self.0.load(ENDED_AT) > 0 => HitStage::Ends,
+                None => HitStage::Waits,
+            },
+            client: u32::try_from(self.0.load(CLIENT)).unwrap_or(0),
+            label: self.0.text(LABEL, LABEL_WORDS),
+            thread: 0,
+        })
+    }
+
+    /// Records that a spare process serves the Hit: its process group, and the start time of its leader.
+    pub fn set_group(&self, group: u32, leader_started: u64) {
+        self.0.store(GROUP + 1, leader_started);
+        self.0.store(GROUP, group.into());
+    }
+
+    /// When the process was started that serves the Hit; `None`: unknown, or not started yet.
+    pub fn process_started_at(&self) -> Option<Moment> {
+        self.0.group(GROUP).map(|(_, ticks)| moment_of(ticks))
+    }
+
+    /// The words into which the handler's process writes its group and start time, between fork and exec.
+    pub fn group(&self) -> Words {
+        self.0.part(GROUP, 2)
+    }
+
+    /// The same for a spare process; `None`: all places are taken.
+    pub fn group_ahead(&self) -> Option<Words> {
+        let mut places = (0..AHEAD_PLACES).map(|place| self.0.part(AHEAD + place * 2, 2));
+        places.find(|place| place.load(0) == 0)
+    }
+}
+
+/// The stages of a Hit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HitStage {
+    /// It runs a request.
+    Runs,
+    /// It waits for a request.
+    Waits,
+    /// The client has gone, and the server frees the Hit's state.
+    Ends,
+    /// The Hit has ended.
+    Ended,
+}
+
+/// A Hit that a slot serves or has served last, for reports to people.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ServedHit {
+    /// Id of the Hit.
+    pub hit: HitId,
+    /// Process group of its handler or server; 0: it has none yet.
+    pub group: u32,
+    /// Number of the request that the handler runs, or has run last; 0: none.
+    pub request: u64,
+    /// The stage of the Hit.
+    pub stage: HitStage,
+    /// Process id of the client; 0: it is unknown, or runs on another host.
+    pub client: u32,
+    /// The label that the client has chosen.
+    pub label: String,
+    /// The thread that serves it, as gdb shows it; 0: unknown. The state file does not have it.
+    pub thread: u64,
+}
+
+/// The process groups of a slot's spare processes.
+pub(super) fn groups_ahead(slot: Words) -> impl Iterator<Item = (u32, u64)> {
+    (0..AHEAD_PLACES).filter_map(move |place| slot.group(AHEAD + place * 2))
+}
+
+/// When the slot's loop last turned, and whether its handler hangs.
+pub(super) fn activity(slot: &Words) -> (Moment, bool) {
+    (Moment::from_micros(slot.load(TURNED)), slot.load(HUNG) != 0)
+}
+
+/// Whether the slot serves a Hit, and how many have ended on it.
+pub(super) fn tally(slot: &Words) -> (bool, u64) {
+    (slot.load(STATE) == SERVES, slot.load(ENDED))
+}
+
+/// Reads the state of a slot from its part of the file.
+pub(super) fn read_slot(slot: &Words) -> SlotState {
+    let state = slot.load(STATE);
+    let last = LastHit {
+        key: HitKey::from_bytes(slot.bytes(KEY)),
+        // No client can have a larger number. It counts as unknown.
+        attach: Attach(u32::try_from(slot.load(ATTACH)).unwrap_or(0)),
+        ttl_ms: u32::try_from(slot.load(TTL_MS)).unwrap_or(u32::MAX),
+        started: slot.load(STARTED),
+        answered: slot.load(ANSWERED),
+        over: state
+            .checked_sub(OVER)
+            // A later release may have more reasons. The Hit has ended anyway.
+            .map(|reason| ClosedReason::from_number(reason).unwrap_or(ClosedReason::Done)),
+        owner: String::new(),
+    };
+    SlotState {
+        last: Some(last).filter(|last| state != 0 && !last.key.is_none()),
+        group: slot.group(GROUP),
+    }
+}

@@ -1,0 +1,192 @@
+//! The temporary runtime directory of `zhit client --local`.
+//!
+//! A process that is killed leaves its directory behind. The next client removes it, unless it may still be in use: its
+//! owner holds a lock on it, and the handlers' processes have a `$ZHIT_DIR` in it.
+
+use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+
+use rustix::process::geteuid;
+
+use super::files::{LockedDir, PlacedFile};
+use crate::os::Stat;
+
+/// Start of each directory's name. The number of its process follows.
+const PREFIX: &str = "zhit-local-";
+
+/// How many names to try. All but the first have random digits, so other users cannot block them.
+const TRIES: u32 = 16;
+
+/// The directory of this process. Dropping it removes the directory and its files.
+#[derive(Debug)]
+pub struct TemporaryBase(LockedDir);
+
+impl TemporaryBase {
+    /// Removes the directories of dead processes in `parent`, and creates one for this process.
+    ///
+    /// # Errors
+    /// If no directory can be created.
+    pub fn make(parent: &Path) -> io::Result<Self> {
+        for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
+            let name = entry.file_name();
+            let name = name.to_str().unwrap_or_default();
+            if let Some(pid) = owner(name) {
+                clear(&entry.path(), name, pid);
+            }
+        }
+        let mut name = format!("{PREFIX}{}", std::process::id());
+        for _ in 0..TRIES {
+            if let Some(made) = LockedDir::make(parent.join(&name), |dir| dir.try_lock_shared().is_ok())? {
+                return Ok(Self(made));
+            }
+            name = format!("{PREFIX}{}.{:04x}", std::process::id(), getrandom::u32()? as u16);
+        }
+        Err(io::ErrorKind::AlreadyExists.into())
+    }
+
+    /// Whether this path has the name of such a directory.
+    pub(super) fn is_base(path: &Path) -> bool {
+        let name = path.file_name().and_then(OsStr::to_str);
+        name.is_some_and(|name| owner(name).is_some())
+    }
+
+    /// Path of the directory.
+    pub fn path(&self) -> &Path {
+        self.0.path()
+    }
+}
+
+/// Number of the process whose directory has this name.
+fn owner(name: &str) -> Option<u32> {
+    name.strip_prefix(PREFIX)?.split('.').next()?.parse().ok()
+}
+
+/// Removes the directory of a dead process, if it belongs to this user and is not in use.
+fn clear(path: &Path, name: &str, pid: u32) {
+    let belongs_to_user = |found: fs::Metadata| found.is_dir() && found.uid() == geteuid().as_raw();
+    // If it has the number of this process, an earlier process with that number has left it.
+    let may_live = pid != std::process::id() && Stat::of(pid).is_some_and(|stat| !stat.has_ended());
+    if may_live || !path.symlink_metadata().is_ok_and(belongs_to_user) {
+        return;
+    }
+    // The owner may run in another container, where it has another number. But its lock is visible here.
+    let Ok(dir) = File::open(path) else { return };
+    // A symbolic link at this path may lead elsewhere.
+    let is_here = |found: fs::Metadata| PlacedFile::new(path.to_owned(), &found).is_in_place();
+    if dir.try_lock().is_ok() && dir.metadata().is_ok_and(is_here) && !has_handlers(name) {
+        // If this fails, a temporary directory stays. The next client tries again.
+        let _ = fs::remove_dir_all(path);
+    }
+}
+
+/// Whether a process of a handler still uses this directory.
+fn has_handlers(name: &str) -> bool {
+    let inside = format!("/{name}/");
+    let is_inside = |variable: &[u8]| {
+        let dir = variable.strip_prefix(b"ZHIT_DIR=");
+        dir.is_some_and(|dir| String::from_utf8_lossy(dir).contains(&inside))
+    };
+    let mut processes = fs::read_dir("/proc").into_iter().flatten().flatten();
+    processes.any(|process| {
+        // This is empty for other entries, and for processes of other users.
+        let variables = fs::read(process.path().join("environ")).unwrap_or_default();
+        variables.split(|byte| *byte == 0).any(is_inside)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read as _;
+    use std::os::unix::fs::{chown, symlink};
+    use std::process::{Command, Stdio};
+
+    use super::*;
+
+    /// Higher than the number of any process (`PID_MAX_LIMIT`).
+    const GONE: u32 = 1 << 22;
+
+    fn names(dir: &Path) -> Vec<String> {
+        let names = fs::read_dir(dir).unwrap().flatten();
+        let mut names: Vec<_> = names.filter_map(|entry| entry.file_name().into_string().ok()).collect();
+        names.sort();
+        names
+    }
+
+    #[test]
+    fn only_unused_directories_of_dead_processes_are_removed() {
+        let parent = tempfile::tempdir().unwrap();
+        let at = |name: &str| parent.path().join(name);
+        let dead = |more: &str| format!("{PREFIX}{GONE}{more}");
+        fs::create_dir_all(at(&dead("")).join("c/h")).unwrap();
+        fs::create_dir(at(&dead(".00ff"))).unwrap();
+        let kept = ["a file", "a link", "locked", "another user's"].map(|what| (what, dead(&format!(".{what}"))));
+        let [file, link, locked, foreign] = kept.each_ref().map(|(_, name)| at(name));
+        fs::write(&file, "").unwrap();
+        fs::create_dir(at("elsewhere")).unwrap();
+        symlink("elsewhere", &link).unwrap();
+        fs::create_dir(&locked).unwrap();
+        let lock = File::open(&locked).unwrap();
+        lock.try_lock_shared().unwrap();
+        fs::create_dir(&foreign).unwrap();
+        let is_root = geteuid().is_root();
+        if is_root {
+            chown(&foreign, Some(1), None).unwrap();
+        }
+        let mut living = Command::new("cat").stdin(Stdio::piped()).spawn().unwrap();
+        let of_living = format!("{PREFIX}{}", living.id());
+        fs::create_dir(at(&of_living)).unwrap();
+
+        let base = TemporaryBase::make(parent.path()).unwrap();
+        assert_eq!(base.path(), at(&format!("{PREFIX}{}", std::process::id())));
+        let left = names(parent.path());
+        for (what, name) in &kept {
+            // Only root can create a directory of another user.
+            let stays = is_root || *what != "another user's";
+            assert_eq!(left.contains(name), stays, "{what}");
+        }
+        assert!(left.contains(&of_living) && at("elsewhere").exists());
+        assert!(!left.contains(&dead("")) && !left.contains(&dead(".00ff")), "{left:?}");
+        drop(base);
+        assert_eq!(names(parent.path()).len(), left.len() - 1);
+        living.kill().unwrap();
+        living.wait().unwrap();
+    }
+
+    #[test]
+    fn a_directory_stays_while_its_handler_runs() {
+        let parent = tempfile::tempdir().unwrap();
+        // The number differs in each test process: other tests look for handlers, too.
+        let room = parent.path().join(format!("{PREFIX}{}", GONE + std::process::id()));
+        let scratch = room.join("c/h/scratch/w1");
+        fs::create_dir_all(&scratch).unwrap();
+        let mut handler = Command::new("sh")
+            .args(["-c", "echo; read line"])
+            .env("ZHIT_DIR", &scratch)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        // The variables of a process are not visible until its program runs.
+        handler.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+        drop(TemporaryBase::make(parent.path()).unwrap());
+        assert!(scratch.exists());
+        handler.kill().unwrap();
+        handler.wait().unwrap();
+        drop(TemporaryBase::make(parent.path()).unwrap());
+        assert!(!room.exists());
+    }
+
+    #[test]
+    fn another_name_is_used_if_the_first_is_taken() {
+        let parent = tempfile::tempdir().unwrap();
+        let first = TemporaryBase::make(parent.path()).unwrap();
+        let second = TemporaryBase::make(parent.path()).unwrap();
+        assert_ne!(first.path(), second.path());
+        assert_eq!(names(parent.path()).len(), 2);
+        drop((first, second));
+        assert_eq!(names(parent.path()), [] as [&str; 0]);
+    }
+}

@@ -1,0 +1,59 @@
+//! The Hits of workers that were killed. Such a worker cannot log them, so the next worker of its pool reads them from its state file.
+
+use std::sync::Arc;
+
+use tracing::warn;
+use zhit_core::protocol::{Member, SlotId};
+
+use super::{AccessLog, Client, Event};
+use crate::os::Life;
+use crate::runtime::state::{HitStage, ServedHit, WorkerFile};
+use crate::runtime::{RuntimeDir, RuntimeError, Workers, life_of_worker};
+
+impl AccessLog {
+    /// Adds the Hits that workers of this pool served when they died. `own`: the calling worker.
+    pub(in crate::worker) fn add_lost_hits(&self, dir: &RuntimeDir, own: Member, pool: &str) {
+        let is_dead = |member: &Member| {
+            if member.worker == own.worker {
+                // The caller has its number now.
+                *member != own
+            } else {
+                life_of_worker(dir, *member) == Life::Ended
+            }
+        };
+        let added = Workers::with_file(dir).and_then(|members| {
+            let mut dead = members.into_iter().filter(is_dead);
+            dead.try_for_each(|member| self.add_hits_of(dir, member, pool))
+        });
+        if let Err(error) = added {
+            warn!("the access log lacks the Hits of workers that have died: {error}");
+        }
+    }
+
+    fn add_hits_of(&self, dir: &RuntimeDir, member: Member, pool: &str) -> Result<(), RuntimeError> {
+        let Some(file) = WorkerFile::open(dir, member)? else {
+            return Ok(());
+        };
+        let state = file.state(member).filter(|state| state.pool == pool && !state.left);
+        if state.is_none() || !file.may_log_hits() {
+            return Ok(());
+        }
+        for (number, hit) in file.served() {
+            let ServedHit { request, stage, .. } = hit;
+            // If the server had the client's connection, the number is unknown.
+            let is_known = stage == HitStage::Runs && request != u64::MAX;
+            let client = Client {
+                slot: SlotId::new(member.worker, number),
+                hit: hit.hit,
+                label: hit.label,
+                pid: hit.client,
+                ..Client::default()
+            };
+            let why = format!("worker {} has died", member.worker);
+            // Its loop has turned a quarter of a second before its end, or later.
+            let event = Event::Lost(if is_known { request } else { 0 }, why);
+            self.add(file.turned_at(), &Arc::new(client), event);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,133 @@
+//! Threads that write files for the slots. A slot never waits for a disk: if a queue is full, its data is lost, and the Hit goes on.
+
+use std::io;
+use std::sync::mpsc::{Receiver, channel};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use zhit_core::protocol::limits::LINGER;
+
+use crate::os::signals;
+
+/// Most bytes that wait for the disk.
+const QUEUE_BYTES_MAX: usize = 32 * 1024 * 1024;
+
+/// A thread with a queue of jobs.
+pub(in crate::worker) struct Background<J> {
+    queue: Arc<Queue<J>>,
+    /// Disconnects when the thread has done all jobs.
+    ended: Mutex<Receiver<()>>,
+}
+
+impl<J: Send + 'static> Background<J> {
+    /// Starts the thread. `run` takes jobs until there are no more.
+    pub(in crate::worker) fn start(name: &str, run: impl FnOnce(&Queue<J>) + Send + 'static) -> io::Result<Self> {
+        let (all_done, ended) = channel();
+        let background = Self {
+            queue: Arc::default(),
+            ended: Mutex::new(ended),
+        };
+        let queue = Arc::clone(&background.queue);
+        let run = move || {
+            run(&queue);
+            drop::<std::sync::mpsc::Sender<()>>(all_done);
+        };
+        signals::spawn(name, run)?;
+        Ok(background)
+    }
+
+    /// Only the queue.
+    #[cfg(test)]
+    pub(in crate::worker) fn without_thread() -> Self {
+        Self {
+            queue: Arc::default(),
+            ended: Mutex::new(channel().1),
+        }
+    }
+
+    #[cfg(test)]
+    pub(in crate::worker) fn queue(&self) -> &Queue<J> {
+        &self.queue
+    }
+
+    /// Whether the queue has room for so many bytes.
+    pub(in crate::worker) fn has_room(&self, bytes: usize) -> bool {
+        self.queue.lock().bytes + bytes <= QUEUE_BYTES_MAX
+    }
+
+    /// Adds a job, which holds so many bytes, also if there is no room.
+    pub(in crate::worker) fn send(&self, bytes: usize, job: J) {
+        let mut waiting = self.queue.lock();
+        waiting.bytes += bytes;
+        waiting.jobs.push(job);
+        let is_first = waiting.jobs.len() == 1;
+        drop(waiting);
+        if is_first {
+            self.queue.changed.notify_one();
+        }
+    }
+}
+
+impl<J> Drop for Background<J> {
+    fn drop(&mut self) {
+        self.queue.lock().is_closed = true;
+        self.queue.changed.notify_one();
+        // A disk that hangs must not keep the worker alive.
+        let ended = self.ended.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let _ = ended.recv_timeout(LINGER);
+    }
+}
+
+/// The jobs that wait for a thread.
+pub(in crate::worker) struct Queue<J> {
+    waiting: Mutex<Waiting<J>>,
+    changed: Condvar,
+}
+
+struct Waiting<J> {
+    jobs: Vec<J>,
+    /// Bytes of these jobs, and of the ones that the thread has taken last.
+    bytes: usize,
+    taken: usize,
+    is_closed: bool,
+}
+
+impl<J> Default for Queue<J> {
+    fn default() -> Self {
+        let waiting = Waiting {
+            jobs: Vec::new(),
+            bytes: 0,
+            taken: 0,
+            is_closed: false,
+        };
+        Self {
+            waiting: Mutex::new(waiting),
+            changed: Condvar::new(),
+        }
+    }
+}
+
+impl<J> Queue<J> {
+    fn lock(&self) -> MutexGuard<'_, Waiting<J>> {
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The next jobs. The thread has done the ones before. Waits up to `longest` for the first job, and then collects more for the time
+    /// `collect`, because waking the thread takes longer than a small job. `None`: there will be no more.
+    pub(in crate::worker) fn take(&self, longest: Duration, collect: Duration) -> Option<Vec<J>> {
+        let mut waiting = self.lock();
+        waiting.bytes -= std::mem::take(&mut waiting.taken);
+        let is_empty = |waiting: &mut Waiting<J>| waiting.jobs.is_empty() && !waiting.is_closed;
+        let waited = self.changed.wait_timeout_while(waiting, longest, is_empty);
+        let (mut waiting, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        if !waiting.jobs.is_empty() && !collect.is_zero() {
+            let waited = self
+                .changed
+                .wait_timeout_while(waiting, collect, |waiting| !waiting.is_closed);
+            (waiting, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        }
+        waiting.taken = waiting.bytes;
+        let jobs = std::mem::take(&mut waiting.jobs);
+        (!jobs.is_empty() || !waiting.is_closed).then_some(jobs)
+    }
+}

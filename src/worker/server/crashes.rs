@@ -1,0 +1,504 @@
+//! Reports about servers that have crashed or hang, for the authors of their libraries: the stacks of all threads, and the
+//! Hits that the server served.
+//!
+//! | module | task |
+//! |---|---|
+//! | `core_file` | allows core files, and finds the one of a crashed process |
+//! | `stacks` | reads the stacks of a process or a core file with gdb or eu-stack |
+//!
+//! A thread writes each report, so no loop waits for a debugger or a disk. A new server can start meanwhile.
+
+mod core_file;
+mod stacks;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+use std::fs::{self, File};
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::BytesMut;
+use humantime::format_rfc3339_seconds;
+use tracing::warn;
+use zhit_core::protocol::{Moment, SlotId, Status, WorkerId};
+use zhit_core::text::one_line;
+
+use self::stacks::Subject;
+use super::lend::Memory;
+use crate::os::spawn::allow_debuggers;
+use crate::os::{Archive, ArchiveLimits, Stat, Waker, clock, signals};
+use crate::runtime::state::{HitStage, ServedHit, WorkerFile};
+use crate::sockets::keep_tail;
+use crate::term::shell;
+use crate::worker::handler::Exit;
+use crate::worker::journal::records;
+
+/// A server that crashes at each start must not fill the disk.
+const LIMITS: ArchiveLimits = ArchiveLimits {
+    files: 100,
+    bytes: 64 * 1024 * 1024,
+    age: Duration::from_secs(90 * 24 * 3600),
+};
+
+/// Longest report. A server with a thousand threads needs about 1 MiB.
+const REPORT_BYTES_MAX: u64 = 4 * 1024 * 1024;
+
+/// How long a hung server may wait for its report. A disk can hang, too.
+const WAIT_MAX: Duration = Duration::from_secs(15);
+
+/// A server that still hangs is not stopped again within this time, to read the same stacks.
+const REPORT_EVERY: Duration = Duration::from_secs(60);
+
+/// The report about a crash also names the Hits that ended within this time before. The crash can be in the function that frees
+/// their state.
+const JUST_ENDED: Duration = Duration::from_secs(1);
+
+/// How much of a server's last output a report has. `AddressSanitizer` writes about 5 KB.
+const OUTPUT_BYTES_MAX: usize = 16 * 1024;
+
+/// Signals by which the kernel or the library itself ends a program after an error (signal(7), "Core").
+const CRASHES: [u8; 10] = [3, 4, 5, 6, 7, 8, 11, 24, 25, 31];
+
+/// The program of a server, its working directory and its last output. After a crash, the kernel does not tell them any more.
+#[derive(Clone, Debug)]
+pub struct Program {
+    file: PathBuf,
+    dir: PathBuf,
+    output: BytesMut,
+}
+
+impl Program {
+    /// The program of a command that will start a server. Allows zhit to read the server's stacks.
+    pub fn of(command: &mut Command) -> Self {
+        allow_debuggers(command, core_file::limit());
+        let dir = command.get_current_dir().unwrap_or(Path::new("."));
+        Self {
+            file: dir.join(command.get_program()),
+            dir: dir.to_owned(),
+            output: BytesMut::new(),
+        }
+    }
+
+    /// The server has printed this line.
+    pub fn on_line(&mut self, line: &str) {
+        let line = format!("{}\n", one_line(line));
+        keep_tail(&mut self.output, line.as_bytes(), OUTPUT_BYTES_MAX);
+    }
+
+    /// Reads this while the process runs. A start script may have replaced itself by the server.
+    pub fn update(&mut self, pid: u32) {
+        let read = |name| fs::read_link(format!("/proc/{pid}/{name}"));
+        if let (Ok(file), Ok(dir)) = (read("exe"), read("cwd")) {
+            (self.file, self.dir) = (file, dir);
+        }
+    }
+}
+
+/// The reports of a worker.
+pub struct CrashReports {
+    archive: Archive,
+    worker: WorkerId,
+    /// Names the Hits of each slot.
+    file: WorkerFile,
+    /// Where Hits are recorded.
+    records: Option<Archive>,
+    /// The servers that have counted as hung, and until when their stacks are being read, or were read last.
+    hung: Mutex<BTreeMap<u32, Moment>>,
+    /// The memory of each server that may borrow connections. It says which requests run there.
+    memories: Mutex<BTreeMap<u32, Arc<Memory>>>,
+    /// Wakes the thread that ends servers.
+    waker: Waker,
+    /// There is a second reference while a core file is read. A server that crashes at each start must not occupy all processors
+    /// with debuggers.
+    core_file: Arc<()>,
+}
+
+/// The archive of reports in this directory.
+pub(in crate::worker) fn archive(dir: PathBuf) -> Archive {
+    Archive::new(dir, ".zhit.txt", LIMITS)
+}
+
+impl CrashReports {
+    /// Reports about the servers of this worker. `waker` wakes the thread that ends them.
+    pub fn new(
+        archive: Archive,
+        worker: WorkerId,
+        file: WorkerFile,
+        records: Option<Archive>,
+        waker: Waker,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            archive,
+            worker,
+            file,
+            records,
+            hung: Mutex::default(),
+            memories: Mutex::default(),
+            waker,
+            core_file: Arc::default(),
+        })
+    }
+
+    /// A server has started, with this memory for lending.
+    pub fn on_start(&self, pid: u32, memory: Arc<Memory>) {
+        self.memories().insert(pid, memory);
+    }
+
+    /// A server has ended. If it has crashed, or has left Hits without being `asked` to exit, this begins a report and returns its
+    /// path.
+    pub fn on_end(self: &Arc<Self>, pid: u32, exit: Exit, program: &Program, asked: bool) -> Option<PathBuf> {
+        self.hung().remove(&pid);
+        let is_crash = matches!(exit.status, Status::Signal(number) if CRASHES.contains(&number));
+        let mut hits = self.hits_of(pid);
+        if !exit.status.is_ok() {
+            let ended = self.file.just_ended(pid, JUST_ENDED);
+            for (number, hit) in ended {
+                // The slot may have ended this Hit since its record was read above.
+                hits.retain(|(_, served)| served.hit != hit.hit);
+                hits.push((self.slot(number), hit));
+            }
+        }
+        self.memories().remove(&pid);
+        if !is_crash && (asked || hits.is_empty()) {
+            return None;
+        }
+        let mut head = describe(pid, Some(exit.status), &hits, self.records.as_ref());
+        if !program.output.is_empty() {
+            let output = String::from_utf8_lossy(&program.output);
+            let _ = writeln!(head, "Last output of the server:\n{output}");
+        }
+        if !is_crash {
+            head += "There are no stacks, because the server has not crashed.\n";
+        }
+        // This comes before the next server starts, because the core file of its crash would replace this one.
+        let core = is_crash.then(|| self.find_core_file(pid, program, exit));
+        let program = program.file.clone();
+        self.write(pid, head, move |mut report| {
+            let Some(core) = core else { return Ok(()) };
+            let (file, _reading) = core?;
+            let _ = writeln!(
+                report,
+                "Core file, until the next crash: gdb {} {}\n",
+                shell::quote(&program),
+                shell::quote(&file)
+            );
+            stacks::read(&Subject::Core { program, file }, report)
+        })
+    }
+
+    /// Finds the core file of a server that has just crashed. It is not replaced while the second value exists.
+    fn find_core_file(&self, pid: u32, program: &Program, exit: Exit) -> Result<(PathBuf, Arc<()>), String> {
+        if Arc::strong_count(&self.core_file) > 1 {
+            return Err("zhit was still reading the core file of an earlier crash".to_owned());
+        }
+        let reading = Arc::clone(&self.core_file);
+        let file = core_file::find(pid, program, self.worker, exit.has_core_file)?;
+        Ok((file, reading))
+    }
+
+    /// A server hangs. Begins a report, unless there is a new one, and returns its path. The server must not be ended while
+    /// [`is_reading`](Self::is_reading).
+    pub fn on_hang(self: &Arc<Self>, pid: u32, start_ticks: u64) -> Option<PathBuf> {
+        if !begin_reading(&mut self.hung(), pid, clock::now()) {
+            return Some(self.path_of(pid));
+        }
+        let reports = Arc::clone(self);
+        let head = describe(pid, None, &self.hits_of(pid), self.records.as_ref());
+        let path = self.write(pid, head, move |report| {
+            let read = stacks::read(&Subject::Process { pid, start_ticks }, report);
+            reports.stop_reading(pid);
+            read
+        });
+        if path.is_none() {
+            self.stop_reading(pid);
+        }
+        path
+    }
+
+    /// Whether the stacks of this server are being read. The end wakes the thread that ends servers.
+    pub fn is_reading(&self, pid: u32) -> bool {
+        self.hung().get(&pid).is_some_and(|until| clock::now() < *until)
+    }
+
+    fn stop_reading(&self, pid: u32) {
+        if let Some(until) = self.hung().get_mut(&pid) {
+            *until = clock::now();
+        }
+        self.waker.wake();
+    }
+
+    fn hung(&self) -> MutexGuard<'_, BTreeMap<u32, Moment>> {
+        self.hung.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn memories(&self) -> MutexGuard<'_, BTreeMap<u32, Arc<Memory>>> {
+        self.memories.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn name_of(&self, pid: u32) -> String {
+        format!("{}-{pid}", self.worker)
+    }
+
+    fn path_of(&self, pid: u32) -> PathBuf {
+        self.archive.path_of(&self.name_of(pid))
+    }
+
+    /// The Hits that a server serves now. If their slots know only an earlier process, this one has taken their connections.
+    fn hits_of(&self, pid: u32) -> Vec<(SlotId, ServedHit)> {
+        let memories = self.memories();
+        let has_ended = |pid| Stat::of(pid).is_none_or(|stat| stat.is_exiting);
+        let served = self
+            .file
+            .served()
+            .filter(|(_, hit)| hit.group == pid || has_ended(hit.group));
+        let memory = memories.get(&pid);
+        let served = served.map(|(number, mut hit)| {
+            hit.thread = memory.map_or(0, |memory| memory.thread_of(number));
+            if let Some(memory) = memory.filter(|_| hit.request == u64::MAX) {
+                let (request, is_running) = memory.request_of(number);
+                hit.request = request;
+                hit.stage = if is_running { HitStage::Runs } else { HitStage::Waits };
+            }
+            (self.slot(number), hit)
+        });
+        served.collect()
+    }
+
+    const fn slot(&self, number: u32) -> SlotId {
+        SlotId {
+            worker: self.worker,
+            number,
+        }
+    }
+
+    /// Writes a report on a thread, and returns its path. `add_stacks` returns the reason if there are none.
+    fn write(
+        self: &Arc<Self>,
+        pid: u32,
+        head: String,
+        add_stacks: impl FnOnce(&File) -> Result<(), String> + Send + 'static,
+    ) -> Option<PathBuf> {
+        let (reports, name) = (Arc::clone(self), self.name_of(pid));
+        let write = move || {
+            let written = reports.archive.append(&name).and_then(|mut report| {
+                // The file can have earlier reports about this process.
+                let longest = report.metadata()?.len() + REPORT_BYTES_MAX;
+                report.write_all(head.as_bytes())?;
+                if let Err(why) = add_stacks(&report) {
+                    warn!("stacks of the server (pid {pid}) are missing: {why}");
+                    writeln!(report, "Stacks are missing: {why}")?;
+                }
+                let length = report.metadata()?.len();
+                report.set_len(length.min(longest))
+            });
+            if let Err(error) = written {
+                let path = reports.archive.path_of(&name);
+                warn!(
+                    "cannot write {}: {error}; choose another directory with --crashes. The report begins:",
+                    path.display()
+                );
+                // The output of the server follows, which the log has already.
+                let hits = head.lines().take_while(|line| !line.is_empty());
+                hits.for_each(|line| warn!("{line}"));
+                reports.stop_reading(pid);
+            }
+            reports.archive.prune(&BTreeSet::new());
+        };
+        match signals::spawn("crash report", write) {
+            Ok(_) => Some(self.path_of(pid)),
+            Err(error) => {
+                warn!("cannot write a report about the server (pid {pid}): {error}");
+                None
+            }
+        }
+    }
+}
+
+/// Whether the stacks of this hung server must be read now. Then they count as being read.
+fn begin_reading(hung: &mut BTreeMap<u32, Moment>, pid: u32, now: Moment) -> bool {
+    let must_read = hung.get(&pid).is_none_or(|read_at| now.since(*read_at) >= REPORT_EVERY);
+    if must_read {
+        hung.insert(pid, now + WAIT_MAX);
+    }
+    must_read
+}
+
+/// The first lines of a report: how the server has ended, or that it hangs, and its Hits with the labels of their clients.
+fn describe(pid: u32, end: Option<Status>, hits: &[(SlotId, ServedHit)], records: Option<&Archive>) -> String {
+    let now = format_rfc3339_seconds(clock::system_time());
+    let what = end.map_or_else(|| "hangs".to_owned(), |status| format!("has ended ({status})"));
+    let mut text = format!("{now}: the server (pid {pid}) {what}\n");
+    for (slot, hit) in hits {
+        let does = match hit.stage {
+            HitStage::Runs => "runs",
+            HitStage::Waits => "waits after",
+            HitStage::Ends => "ends after",
+            HitStage::Ended => "has just ended after",
+        };
+        let _ = write!(text, "Slot {slot} {does} request {} of Hit {}", hit.request, hit.hit);
+        if hit.thread > 0 {
+            let _ = write!(text, " on thread {:#x}", hit.thread);
+        }
+        if hit.client > 0 {
+            let _ = write!(text, ", client pid {}", hit.client);
+        }
+        if !hit.label.is_empty() {
+            let _ = write!(text, ": {}", one_line(&hit.label));
+        }
+        text.push('\n');
+        // With --record-failed, a Hit that has ended in time has no record.
+        let is_recorded = match hit.stage {
+            HitStage::Runs | HitStage::Waits => true,
+            HitStage::Ends => end.is_none(),
+            HitStage::Ended => false,
+        };
+        if let Some(records) = records.filter(|_| is_recorded) {
+            let path = records.path_of(&records::name_of(*slot, hit.hit));
+            let _ = writeln!(
+                text,
+                "    {} client --pool debug --replay {}",
+                shell::zhit(),
+                shell::quote(path)
+            );
+        }
+    }
+    text.push('\n');
+    text
+}
+
+/// Adds the path of a report to a sentence about a server. The log says why, if the file is missing or has no stacks.
+pub(in crate::worker) fn with_report(text: String, report: Option<&Path>) -> String {
+    match report {
+        Some(path) => format!("{text}; see the report {}", path.display()),
+        None => text,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use zhit_core::protocol::{Attach, HitId, HitKey, Incarnation};
+    use zhit_core::state::Step;
+
+    use super::*;
+    use crate::runtime::state::WorkerInfo;
+
+    fn file(slots: u32) -> WorkerFile {
+        let info = WorkerInfo {
+            slots,
+            pool: String::new(),
+            votes: true,
+        };
+        WorkerFile::in_memory(Incarnation(1), &info)
+    }
+
+    fn reports(dir: &Path, file: WorkerFile) -> Arc<CrashReports> {
+        let waker = Waker::new().unwrap();
+        CrashReports::new(archive(dir.into()), WorkerId(1), file, None, waker)
+    }
+
+    #[test]
+    fn a_report_names_the_hits_with_their_clients_and_records() {
+        let hit = ServedHit {
+            hit: HitId(0xab),
+            group: 7,
+            request: 2,
+            stage: HitStage::Runs,
+            client: 11,
+            label: "/orders\n?x".to_owned(),
+            thread: 0x7f01,
+        };
+        let unknown = ServedHit {
+            stage: HitStage::Ends,
+            client: 0,
+            label: String::new(),
+            thread: 0,
+            ..hit.clone()
+        };
+        let slot = |number| SlotId {
+            worker: WorkerId(1),
+            number,
+        };
+        let records = records::archive(PathBuf::from("/records"));
+        let text = describe(7, None, &[(slot(3), hit), (slot(4), unknown)], Some(&records));
+        let (first, rest) = text.split_once('\n').unwrap();
+        assert!(first.ends_with("Z: the server (pid 7) hangs"), "{first}");
+        let lines: Vec<_> = rest.lines().collect();
+        assert!(
+            lines[0].starts_with(
+                "Slot w1/3 runs request 2 of Hit 00000000000000ab on thread 0x7f01, client pid 11: /orders"
+            )
+        );
+        assert_eq!(
+            lines[1],
+            "    zhit client --pool debug --replay /records/w1.3-00000000000000ab.zhit"
+        );
+        assert_eq!(lines[2], "Slot w1/4 ends after request 2 of Hit 00000000000000ab");
+        assert_eq!(lines.len(), 5);
+    }
+
+    /// Each crash can give the waiting connections of several pages to the next process.
+    #[test]
+    fn a_report_has_hits_whose_slots_know_only_an_ended_process() {
+        let (dir, own) = (tempfile::tempdir().unwrap(), std::process::id());
+        let file = file(4);
+        let mut ended = Command::new("true").spawn().unwrap();
+        ended.wait().unwrap();
+        for (number, group) in [(1, 4711), (2, own), (3, ended.id())] {
+            let slot = file.slot(number);
+            slot.set_group(group, 0);
+            slot.write(Step::Leased {
+                key: HitKey::from_bytes([7; 16]),
+                ttl: Duration::ZERO,
+                attach: Attach(1),
+            });
+        }
+        let reports = reports(dir.path(), file);
+        let slots = reports.hits_of(4711).into_iter().map(|(slot, _)| slot.number);
+        assert_eq!(slots.collect::<Vec<_>>(), [1, 3], "another server serves slot 2");
+    }
+
+    /// Otherwise the first report would have the stacks of the second crash.
+    #[test]
+    fn a_core_file_is_not_replaced_while_it_is_read() {
+        let dir = tempfile::tempdir().unwrap();
+        let reports = reports(dir.path(), file(1));
+        for name in ["core", "core.w1"] {
+            fs::write(dir.path().join(name), name).unwrap();
+        }
+        let program = Program {
+            file: "server".into(),
+            dir: dir.path().into(),
+            output: BytesMut::new(),
+        };
+        let exit = Exit {
+            status: Status::Signal(6),
+            has_core_file: true,
+        };
+        let reading = Arc::clone(&reports.core_file);
+        let report = reports.on_end(4711, exit, &program, false).unwrap();
+        while !fs::read_to_string(&report).is_ok_and(|text| text.contains("Stacks are missing")) {
+            std::thread::yield_now();
+        }
+        drop(reading);
+        assert_eq!(fs::read_to_string(dir.path().join("core.w1")).unwrap(), "core.w1");
+        // Where the kernel leaves core files, the next one has its own name before another server can crash.
+        let is_left = fs::read_to_string("/proc/sys/kernel/core_pattern").is_ok_and(|pattern| pattern == "core\n");
+        if is_left && core_file::limit().is_some() {
+            reports.on_end(4712, exit, &program, false).unwrap();
+            assert_eq!(fs::read_to_string(dir.path().join("core.w1")).unwrap(), "core");
+        }
+    }
+
+    #[test]
+    fn a_server_that_hangs_again_later_gets_another_report() {
+        let (mut hung, mut now) = (BTreeMap::new(), Moment::from_micros(1));
+        assert!(begin_reading(&mut hung, 7, now));
+        now += WAIT_MAX;
+        assert!(!begin_reading(&mut hung, 7, now));
+        assert!(begin_reading(&mut hung, 8, now));
+        assert!(begin_reading(&mut hung, 7, now + REPORT_EVERY));
+    }
+}

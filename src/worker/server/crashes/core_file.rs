@@ -1,0 +1,180 @@
+//! Allows core files for servers, and finds the core file of a crashed one, where the kernel puts it (core(5)).
+
+use std::fs;
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use rustix::process::{Resource, Rlimit, getrlimit};
+use zhit_core::protocol::WorkerId;
+
+use super::Program;
+use crate::os::clock;
+
+/// Most bytes of a core file. Other pages wait for a new server until the kernel has written it, a second or two for this size.
+const CORE_BYTES_MAX: u64 = 512 * 1024 * 1024;
+
+/// The kernel has written the core file just before the process ended. An older file belongs to another process.
+const AGE_MAX: Duration = Duration::from_secs(5);
+
+const PATTERN: &str = "/proc/sys/kernel/core_pattern";
+const USES_PID: &str = "/proc/sys/kernel/core_uses_pid";
+
+/// Whether the kernel gives each core file another name. Then zhit allows none: if a program that the server starts crashes again
+/// and again, its files would fill the disk.
+fn has_many_names(pattern: &str) -> bool {
+    let uses_pid = || fs::read_to_string(USES_PID).is_ok_and(|text| text.trim_end() != "0");
+    !pattern.starts_with('|') && (pattern.contains('%') || uses_pid())
+}
+
+/// The limits of this process, which its servers inherit. A soft limit of 0 is the default of Linux.
+fn is_default(limit: &Rlimit) -> bool {
+    limit.current == Some(0)
+}
+
+/// The limit for the core files of a new server; `None`: it keeps the limit of this process, which the user may have set
+/// (`ulimit -c`, `LimitCORE=`). The server may lower it later, for example to protect keys in its memory.
+pub(super) fn limit() -> Option<Rlimit> {
+    let limit = getrlimit(Resource::Core);
+    let may_raise = is_default(&limit) && fs::read_to_string(PATTERN).is_ok_and(|pattern| !has_many_names(&pattern));
+    let current = Some(limit.maximum.unwrap_or(CORE_BYTES_MAX).min(CORE_BYTES_MAX));
+    may_raise.then_some(Rlimit { current, ..limit })
+}
+
+/// Finds the core file of a server that has just crashed, or returns the reason why there is none. If zhit has allowed the core
+/// file, this renames it, so that each worker keeps only the last one.
+pub(super) fn find(pid: u32, program: &Program, worker: WorkerId, is_written: bool) -> Result<PathBuf, String> {
+    let limit = getrlimit(Resource::Core);
+    if limit.maximum == Some(0) {
+        let text = "core files are forbidden; raise the limit: ulimit -Hc unlimited, or LimitCORE=infinity in the unit";
+        return Err(text.to_owned());
+    }
+    let pattern = fs::read_to_string(PATTERN).map_err(|error| format!("cannot read {PATTERN}: {error}"))?;
+    let pattern = pattern.trim_end_matches('\n');
+    if let Some(program) = pattern.strip_prefix('|') {
+        return Err(keeper(program, pid));
+    }
+    if is_default(&limit) && has_many_names(pattern) {
+        return Err(format!(
+            "the kernel gives each core file another name ({PATTERN}), so zhit allows none; to get them, and delete them yourself, \
+             set a limit: ulimit -c unlimited, or LimitCORE=infinity in the unit"
+        ));
+    }
+    let (dir, name) = match pattern.rsplit_once('/') {
+        Some((below, name)) => (program.dir.join(if below.is_empty() { "/" } else { below }), name),
+        None => (program.dir.clone(), pattern),
+    };
+    let found = newest(&dir, name, pid).filter(|_| is_written);
+    let found = found.ok_or_else(|| {
+        format!(
+            "the server left no core file in {}; it must be able to write there, and must not forbid core files itself",
+            dir.display()
+        )
+    })?;
+    if !is_default(&limit) {
+        return Ok(found);
+    }
+    if found.metadata().is_ok_and(|file| file.blocks() * 512 >= CORE_BYTES_MAX) {
+        // The kernel has cut it off before the stacks.
+        let _ = fs::remove_file(found);
+        return Err(format!(
+            "the server used more than {} MiB of memory; to get larger core files, set a limit: ulimit -c unlimited, or \
+             LimitCORE=infinity in the unit",
+            CORE_BYTES_MAX >> 20
+        ));
+    }
+    let own = dir.join(format!("core.{worker}"));
+    Ok(fs::rename(&found, &own).map_or(found, |()| own))
+}
+
+/// Explains where the core file is if the kernel passes it to a program.
+fn keeper(program: &str, pid: u32) -> String {
+    let program = program.split_ascii_whitespace().next().unwrap_or_default();
+    if program.ends_with("systemd-coredump") {
+        format!("systemd keeps the core file; run: coredumpctl debug {pid}")
+    } else {
+        format!("{program} has got the core file, as {PATTERN} says")
+    }
+}
+
+/// The newest file in `dir` that can be the core file of this process.
+fn newest(dir: &Path, pattern: &str, pid: u32) -> Option<PathBuf> {
+    let since = clock::system_time() - AGE_MAX;
+    let changed = |path: &Path| -> io::Result<SystemTime> { path.symlink_metadata()?.modified() };
+    let names = fs::read_dir(dir).ok()?.flatten();
+    let ours = names.filter(|entry| {
+        let name = entry.file_name();
+        let name = name.to_string_lossy();
+        // With `core_uses_pid`, the kernel adds the number to a pattern without %p.
+        fits(pattern, &name, pid) || fits(&format!("{pattern}.%p"), &name, pid)
+    });
+    let dated = ours.filter_map(|entry| Some((changed(&entry.path()).ok()?, entry.path())));
+    dated
+        .filter(|(changed, _)| *changed >= since)
+        .max()
+        .map(|(_, path)| path)
+}
+
+/// Whether a core file of this process can have this name. Only the number of the process is known; other parts, such as
+/// the time, can be any text.
+fn fits(pattern: &str, name: &str, pid: u32) -> bool {
+    let Some((literal, rest)) = pattern.split_once('%') else {
+        return name == pattern;
+    };
+    let Some(name) = name.strip_prefix(literal) else {
+        return false;
+    };
+    let mut rest = rest.chars();
+    let specifier = rest.next();
+    let rest = rest.as_str();
+    let after = |part: &str| name.strip_prefix(part).is_some_and(|name| fits(rest, name, pid));
+    match specifier {
+        None => name.is_empty(),
+        Some('%') => after("%"),
+        Some('p') => after(&pid.to_string()),
+        Some(_) => name.char_indices().any(|(at, _)| fits(rest, &name[at..], pid)) || fits(rest, "", pid),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn core_files_are_recognized_by_the_pattern_of_the_kernel() {
+        for (pattern, name, is_ours) in [
+            ("core", "core", true),
+            ("core", "core.12", false),
+            ("core.%p", "core.12", true),
+            ("core.%p", "core.123", false),
+            ("core.%p", "core.w1", false),
+            ("%e-%p-%t.core", "tcl-12-1700000000.core", true),
+            ("%e-%p-%t.core", "tcl-13-1700000000.core", false),
+            ("100%%.%h", "100%.alpha", true),
+            ("core%", "core", true),
+        ] {
+            assert_eq!(fits(pattern, name, 12), is_ours, "{pattern} {name}");
+        }
+    }
+
+    #[test]
+    fn only_a_new_core_file_belongs_to_the_crash() {
+        let dir = tempfile::tempdir().unwrap();
+        let now = clock::system_time();
+        for (name, age) in [("core.12", 0), ("core", 60), ("core.13", 0)] {
+            let file = fs::File::create(dir.path().join(name)).unwrap();
+            file.set_modified(now - Duration::from_secs(age)).unwrap();
+        }
+        assert_eq!(newest(dir.path(), "core", 12), Some(dir.path().join("core.12")));
+        assert_eq!(newest(dir.path(), "core", 14), None);
+    }
+
+    #[test]
+    fn a_program_that_keeps_core_files_is_named() {
+        let systemd = keeper("/usr/lib/systemd/systemd-coredump %P %u", 12);
+        assert!(systemd.ends_with("run: coredumpctl debug 12"), "{systemd}");
+        let other = keeper("/usr/share/apport/apport -p%p", 12);
+        assert!(other.starts_with("/usr/share/apport/apport has got"), "{other}");
+    }
+}

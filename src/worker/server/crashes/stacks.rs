@@ -1,0 +1,98 @@
+//! Reads the stacks of all threads of a process or a core file with gdb or eu-stack, whichever is installed.
+
+use std::fs::File;
+use std::io;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use humantime::format_duration;
+use rustix::process::Signal;
+
+use crate::net::{Interest, Poll};
+use crate::os::{Stat, signal_process};
+use crate::worker::handler::Leader;
+
+/// How long a tool may read a process. The other pages of a hung server wait meanwhile.
+const PROCESS_MAX: Duration = Duration::from_secs(10);
+
+/// How long it may read a core file. Only the report waits for that.
+const CORE_FILE_MAX: Duration = Duration::from_secs(60);
+
+/// Most frames of each thread. An endless recursion has a hundred thousand.
+const FRAMES_MAX: &str = "50";
+
+/// The stacks to read.
+pub(super) enum Subject {
+    /// Of a running process.
+    Process { pid: u32, start_ticks: u64 },
+    /// Of a crashed process.
+    Core { program: PathBuf, file: PathBuf },
+}
+
+/// Writes the stacks to the end of a report, or returns the reason why that fails.
+pub(super) fn read(subject: &Subject, report: &File) -> Result<(), String> {
+    if let Subject::Process { pid, .. } = subject {
+        match Stat::of(*pid).map(|stat| stat.state) {
+            Some('T') => return Err(format!("a signal has stopped it; to continue it: kill -CONT {pid}")),
+            Some('t') => return Err("a debugger holds it".to_owned()),
+            _ => {}
+        }
+    }
+    let longest = match subject {
+        Subject::Process { .. } => PROCESS_MAX,
+        Subject::Core { .. } => CORE_FILE_MAX,
+    };
+    for (name, mut command) in [("gdb", gdb(subject)), ("eu-stack", eu_stack(subject))] {
+        match run(&mut command, report, longest) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(format!("cannot run {name}: {error}")),
+            Ok(true) => return Ok(()),
+            Ok(false) => {
+                if let Subject::Process { pid, start_ticks } = subject {
+                    // The killed tool may have left the process stopped.
+                    let _ = signal_process(*pid, *start_ticks, Signal::CONT);
+                }
+                return Err(format!("{name} took longer than {}", format_duration(longest)));
+            }
+        }
+    }
+    Err("install gdb or eu-stack (Debian: apt install gdb)".to_owned())
+}
+
+/// Runs a tool that writes to the end of the report. Returns whether it has finished in time.
+fn run(command: &mut Command, report: &File, longest: Duration) -> io::Result<bool> {
+    command
+        .stdin(Stdio::null())
+        .stdout(report.try_clone()?)
+        .stderr(report.try_clone()?)
+        // Otherwise the tools would download symbols.
+        .env("DEBUGINFOD_URLS", "");
+    // Dropping it kills a tool that has not finished.
+    let mut tool = Leader::start(command, File::open("/dev/null")?.into(), None)?;
+    let mut poll = Poll::new();
+    poll.fd(&tool, Interest::READ);
+    poll.wait(Some(longest)).map_err(io::Error::other)?;
+    Ok(tool.exit().is_some())
+}
+
+fn gdb(subject: &Subject) -> Command {
+    let mut command = Command::new("gdb");
+    let stacks = format!("thread apply all -ascending backtrace {FRAMES_MAX}");
+    command.args(["-nx", "-batch", "-ex", &stacks]);
+    match subject {
+        Subject::Process { pid, .. } => command.args(["-p", &pid.to_string()]),
+        Subject::Core { program, file } => command.arg(program).arg(file),
+    };
+    command
+}
+
+fn eu_stack(subject: &Subject) -> Command {
+    let mut command = Command::new("eu-stack");
+    command.args(["-n", FRAMES_MAX]);
+    match subject {
+        Subject::Process { pid, .. } => command.args(["-p", &pid.to_string()]),
+        Subject::Core { program, file } => command.arg("-e").arg(program).arg("--core").arg(file),
+    };
+    command
+}

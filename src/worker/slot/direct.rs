@@ -1,0 +1,161 @@
+//! The slot's own sockets, which clients use instead of the broker ("The direct route" in docs/how-it-works.md).
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use tracing::{debug, warn};
+use zhit_core::protocol::limits::DIRECT_PORTS_TRIED_MAX;
+use zhit_core::protocol::route::handover_endpoint;
+use zhit_core::protocol::{Message, Peer, SlotId, Timing};
+
+use crate::layout::SLOTS_MAX;
+use crate::net::link::decode;
+use crate::net::{DROPPED_PER_CALL_MAX, NetError, Router, endpoint, endpoint_at};
+use crate::sockets::handover::Inbox;
+use crate::worker::shared::Worker;
+
+/// Most messages that a client may leave unread on a direct connection: 32 MB if all of them are full.
+const UNREAD_MESSAGES_MAX: i32 = 4096;
+
+/// The two sockets: one for messages, and one for connections that listeners pass to the slot.
+pub(in crate::worker) struct DirectListener {
+    slot: SlotId,
+    pub(in crate::worker) router: Router,
+    path: PathBuf,
+    /// The addresses of `router`.
+    addresses: Vec<String>,
+    /// `None` if this socket could not be created.
+    pub(in crate::worker) inbox: Option<Inbox>,
+    /// The extension of the second socket's path. Each new socket has another one, also after a restart of the worker. So a
+    /// listener that has not noticed the end of the last socket gets an error, and asks for another slot.
+    extension: u16,
+}
+
+impl DirectListener {
+    /// Listens at `path`, and for clients of other hosts at a port of the worker's range.
+    pub(in crate::worker) fn new(slot: SlotId, path: &Path, worker: &Worker) -> Result<Self, NetError> {
+        let mut router = Router::new(&worker.context)?;
+        // If a client leaves more unread, the slot drops the rest, and the client resumes the Hit through the broker.
+        router.drop_unread(UNREAD_MESSAGES_MAX)?;
+        router.bind(path)?;
+        let mut addresses = vec![endpoint(path)?];
+        addresses.extend(bind_port(slot, worker, &mut router).map(endpoint_at));
+        let mut listener = Self {
+            slot,
+            router,
+            path: path.to_owned(),
+            addresses,
+            inbox: None,
+            extension: worker.presence.member().incarnation.0 as u16,
+        };
+        listener.renew_inbox();
+        Ok(listener)
+    }
+
+    /// Replaces the second socket, at another path.
+    pub(in crate::worker) fn renew_inbox(&mut self) {
+        self.extension = self.extension.wrapping_add(1);
+        self.inbox = None;
+        let path = self.path.with_added_extension(format!("{:04x}", self.extension));
+        let slot = self.slot;
+        self.inbox = Inbox::new(path)
+            .inspect_err(|error| warn!(%slot, %error, "cannot take over connections; listeners relay them instead"))
+            .ok();
+    }
+
+    /// The addresses that OPENED names.
+    pub(in crate::worker) fn endpoints(&self) -> Vec<String> {
+        let inbox = self.inbox.iter().map(|inbox| handover_endpoint(inbox.path()));
+        self.addresses.iter().cloned().chain(inbox).collect()
+    }
+
+    /// The next message. `None` if there is none now, or after [`DROPPED_PER_CALL_MAX`] invalid messages in a row; the
+    /// next poll finds the rest.
+    pub(in crate::worker) fn recv(&mut self) -> Result<Option<(Peer, Message)>, NetError> {
+        for _ in 0..DROPPED_PER_CALL_MAX {
+            let Some((peer, received)) = self.router.recv()? else {
+                break;
+            };
+            if let (Some(peer), Some(message)) = (peer, decode(received, self.slot)) {
+                return Ok(Some((peer, message)));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// Listens at a free port of the host's range, if it has one. All slots of the host share the range, and each begins
+/// its search at a different port. Returns the address for OPENED. Clients use its port, and the IP address of the
+/// broker.
+fn bind_port(slot: SlotId, worker: &Worker, router: &mut Router) -> Option<SocketAddr> {
+    let (remote, ports) = worker.options.direct.as_ref()?;
+    let Timing { interval, liveness, .. } = worker.options.timing;
+    // If this is unknown, the broker's log has the reason.
+    let places = remote.places().ok()?.addresses;
+    let shown = remote.address.addresses().ok().and_then(|all| all.first().copied());
+    let count = usize::from(ports.end() - ports.start()) + 1;
+    let first = (slot.worker.0 as usize)
+        .wrapping_mul(SLOTS_MAX as usize)
+        .wrapping_add(slot.number as usize - 1)
+        % count;
+    let in_turn = ports.clone().cycle().skip(first);
+    for port in in_turn.take(count.min(DIRECT_PORTS_TRIED_MAX)) {
+        let mut is_bound = false;
+        for place in &places {
+            let address = SocketAddr::new(place.ip(), port);
+            // After this silence, the connection of a client counts as broken.
+            match router.bind_to(address, &remote.keys, interval * liveness) {
+                Ok(()) => is_bound = true,
+                Err(error) => debug!(%slot, %address, %error, "cannot listen at this port"),
+            }
+        }
+        if is_bound {
+            return Some(SocketAddr::new(shown.or(places.first().copied())?.ip(), port));
+        }
+    }
+    let (from, to) = (ports.start(), ports.end());
+    warn!(%slot, "no free port in {from}-{to}; clients of other hosts reach this slot only through its broker");
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use zhit_core::protocol::WorkerId;
+    use zhit_core::protocol::frame::Frames;
+    use zhit_core::protocol::message::Ping;
+
+    use super::*;
+    use crate::net::tests::wait_for;
+    use crate::net::{Context, Dealer, Interest, Sent};
+
+    /// Otherwise garbage at the slot's port would stop its Hit (rule A1).
+    #[test]
+    fn a_flood_of_invalid_messages_is_read_a_few_at_a_time() {
+        let (dir, context) = (tempfile::tempdir().unwrap(), Context::new().unwrap());
+        let mut listener = DirectListener {
+            slot: SlotId::new(WorkerId(1), 1),
+            router: Router::new(&context).unwrap(),
+            path: dir.path().join("slot"),
+            addresses: Vec::new(),
+            inbox: None,
+            extension: 0,
+        };
+        listener.router.bind(&listener.path).unwrap();
+        let mut dealer = Dealer::new(&context).unwrap();
+        dealer.connect(&listener.path).unwrap();
+        wait_for(&dealer, Interest::WRITE);
+        let garbage = Frames {
+            header: "garbage".into(),
+            body: None,
+        };
+        let flood = std::iter::repeat_n(garbage, DROPPED_PER_CALL_MAX * 3);
+        for frames in flood.chain([Message::Ping(Ping { nonce: 1 }).encode()]) {
+            assert_eq!(dealer.send(frames).unwrap(), Sent::Done);
+        }
+        let calls = std::iter::repeat_with(|| {
+            wait_for(&listener.router, Interest::READ);
+            listener.recv().unwrap()
+        });
+        assert!(calls.take_while(Option::is_none).count() >= 3);
+    }
+}

@@ -1,0 +1,135 @@
+//! Clients of ended Hits that still read their last replies.
+
+use std::time::Duration;
+
+use tracing::warn;
+use zhit_core::protocol::Moment;
+
+use crate::net::Poll;
+use crate::os::{clock, flood};
+use crate::sockets::Leaving;
+use crate::worker::slot::passed;
+
+/// If so many clients have not read everything, or the slot holds so many bytes for them, it takes no new Hit.
+const READERS_MAX: usize = 128;
+const UNREAD_BYTES_MAX: usize = 8 << 20;
+
+/// How many connections stay open although their clients have got everything.
+const FINISHED_MAX: usize = 16;
+
+/// A client that has got everything does not wake the slot for this long. The next client usually does that before.
+const QUIET_FOR: Duration = Duration::from_millis(5);
+
+#[derive(Default)]
+pub(crate) struct LeavingClients(Vec<Leaving>);
+
+impl LeavingClients {
+    /// Keeps a connection until its client has read everything.
+    pub(crate) fn keep(&mut self, leaving: Leaving) {
+        let was_full = self.is_full();
+        self.0.push(leaving);
+        if self.is_full() && !was_full && flood::may_log_line(clock::now()) {
+            let readers = self.readers().count();
+            warn!(
+                "a slot takes no new Hits for now, because {readers} clients have not read the ends of their replies"
+            );
+        }
+        if self.0.len() - self.readers().count() > FINISHED_MAX
+            && let Some(oldest) = self.0.iter().position(|leaving| !leaving.is_unread())
+        {
+            // Its client can still read what is in the socket.
+            self.0.remove(oldest);
+        }
+    }
+
+    fn readers(&self) -> impl Iterator<Item = &Leaving> {
+        self.0.iter().filter(|leaving| leaving.is_unread())
+    }
+
+    /// Whether there is no room for the client of another Hit.
+    pub(crate) fn is_full(&self) -> bool {
+        let bytes: usize = self.readers().map(Leaving::unread_bytes).sum();
+        self.readers().count() >= READERS_MAX || bytes >= UNREAD_BYTES_MAX
+    }
+
+    /// Writes and reads what is possible, and closes the connections that are finished.
+    pub(crate) fn turn(&mut self, now: Moment) {
+        self.0.retain_mut(|leaving| !leaving.turn(now));
+        while self.is_full()
+            && let Some(stalled) = self.0.iter().position(|leaving| leaving.is_stalled(now))
+        {
+            self.0.remove(stalled).disconnect();
+        }
+    }
+
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn next_deadline(&self, now: Moment) -> Option<Moment> {
+        let due = |leaving| quiet_until(leaving, now).or_else(|| leaving.next_deadline());
+        self.0.iter().filter_map(due).min()
+    }
+
+    pub(crate) fn wait_for<'a>(&'a self, now: Moment, poll: &mut Poll<'a>) {
+        for leaving in self.0.iter().filter(|leaving| quiet_until(leaving, now).is_none()) {
+            poll.fd(leaving, passed::interest(leaving.interests()));
+        }
+    }
+}
+
+impl Drop for LeavingClients {
+    fn drop(&mut self) {
+        if let readers @ 1.. = self.readers().count() {
+            warn!(
+                "the worker exits, so {readers} clients of a slot lose the ends of their replies; a longer --grace gives them more time"
+            );
+        }
+    }
+}
+
+/// Until when this client does not wake the slot; `None`: it does.
+fn quiet_until(leaving: &Leaving, now: Moment) -> Option<Moment> {
+    Some(leaving.silent_since() + QUIET_FOR).filter(|until| now < *until && !leaving.is_unread())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read as _;
+    use std::os::unix::net::UnixStream;
+
+    use super::*;
+    use crate::sockets::Stream;
+
+    /// Adds a client with a reply of this size.
+    fn add(clients: &mut LeavingClients, bytes: usize) -> UnixStream {
+        let (ours, client) = UnixStream::pair().unwrap();
+        let mut stream = Stream::new(ours.into());
+        stream.write(vec![7; bytes].into());
+        stream.close_output();
+        stream.flush();
+        clients.keep(Leaving::new(Moment::ZERO, stream));
+        client
+    }
+
+    #[test]
+    fn finished_clients_make_room_for_each_other_and_lose_nothing() {
+        let mut clients = LeavingClients::default();
+        let _slow = add(&mut clients, UNREAD_BYTES_MAX / 2);
+        let finished: Vec<_> = (0..FINISHED_MAX * 2).map(|_| add(&mut clients, 5)).collect();
+        assert_eq!((clients.readers().count(), clients.0.len()), (1, 1 + FINISHED_MAX));
+        for mut client in finished {
+            assert_eq!(client.read_to_end(&mut Vec::new()).unwrap(), 5);
+        }
+    }
+
+    #[test]
+    fn only_a_full_slot_disconnects_a_stalled_client() {
+        let (mut clients, much_later) = (LeavingClients::default(), Moment::ZERO + Duration::from_secs(3600));
+        let _slow = [(); 2].map(|()| add(&mut clients, UNREAD_BYTES_MAX * 3 / 4));
+        clients.turn(Moment::ZERO + Duration::from_secs(10));
+        assert!(clients.is_full());
+        clients.turn(much_later);
+        assert_eq!((clients.is_full(), clients.readers().count()), (false, 1));
+    }
+}
