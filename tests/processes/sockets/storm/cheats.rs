@@ -1,0 +1,78 @@
+//! Servers that cheat prove that the checks of the storm can fail.
+
+use std::time::Duration;
+
+use super::page::{Player, Record};
+use super::plan::{Act, Page, Spot, Step, Transport};
+use super::processes::{Processes, Server};
+use super::verdict::check_truth;
+use crate::support::host::NEVER;
+use crate::support::rng::Rng;
+
+/// Plays a page with one request, and returns the verdict.
+fn verdict(server: Server, cheat: &str, act: Act) -> Result<(), String> {
+    let step = Step {
+        act,
+        // A server in Python reads pieces of 64 KiB.
+        request_bytes: 100_000,
+        reply_bytes: 100,
+        frames: 1,
+        pause: Duration::ZERO,
+    };
+    let page = Page {
+        transport: Transport::Unix,
+        language: server.language,
+        deadline: None,
+        keeps_hit: false,
+        steps: vec![step],
+    };
+    let (all, addresses) = Processes::start(&[server], &["--grace", NEVER], cheat);
+    let (room, rng) = (&all.host.room(), &mut Rng::new(0));
+    let mut connection = addresses.connect(page.transport, rng);
+    let (wire, record) = (&mut connection, Record::new("0.0.0".to_owned(), page, None));
+    let record = Player {
+        wire,
+        room,
+        rng,
+        record,
+    }
+    .play(NEVER);
+    if cheat == "cut" {
+        // If the page disconnected earlier, the server might get no byte.
+        all.host.wait_for_file("reading");
+    }
+    drop(connection);
+    let notes = all.stop();
+    check_truth(&[record?], &notes)
+}
+
+#[track_caller]
+fn assert_noticed(cheat: &str, act: Act, message: &str) {
+    for server in Server::all() {
+        let language = server.language;
+        let verdict = verdict(server, cheat, act);
+        assert!(
+            verdict.as_ref().is_err_and(|error| error.contains(message)),
+            "{language:?}: {verdict:?}"
+        );
+    }
+}
+
+#[test]
+fn a_cut_request_that_runs_is_noticed() {
+    assert_noticed(
+        "cut",
+        Act::CutRequest(Spot::LastByte),
+        "request 0.0.0.1 ran although it was cut",
+    );
+}
+
+#[test]
+fn a_request_that_runs_twice_is_noticed() {
+    assert_noticed("twice", Act::Ask, "request 0.0.0.1 ran twice");
+}
+
+#[test]
+fn a_wrong_reply_is_noticed() {
+    assert_noticed("wrong", Act::Ask, "wrong reply to request 1");
+}

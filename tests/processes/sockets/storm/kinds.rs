@@ -1,0 +1,90 @@
+//! Counts the kinds of pages that have really happened. A run goes on until it has seen each kind with each transport and server.
+
+use std::collections::BTreeMap;
+
+use super::page::{End, Ran, Record};
+use super::plan::{ACTS, Act, Language, Page, TRANSPORTS, Transport};
+use super::request::FAILED;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Kind {
+    /// A request has ended as its act intends.
+    Act(Act),
+    /// A request of several frames was answered.
+    ManyFrames,
+    /// A later page of a session got a reply.
+    Session,
+    /// A page has disconnected before its first request.
+    CutGreeting,
+}
+
+type Case = (Kind, Transport, Language);
+
+#[derive(Debug)]
+pub(super) struct Kinds(BTreeMap<Case, u64>);
+
+impl Kinds {
+    pub(super) fn new(languages: &[Language]) -> Self {
+        let acts = ACTS.map(|(_, act)| Kind::Act(act));
+        let mut counts = BTreeMap::new();
+        for kind in acts
+            .into_iter()
+            .chain([Kind::ManyFrames, Kind::Session, Kind::CutGreeting])
+        {
+            for transport in TRANSPORTS {
+                counts.extend(languages.iter().map(|language| ((kind, transport, *language), 0)));
+            }
+        }
+        Self(counts)
+    }
+
+    pub(super) fn count(&mut self, record: &Record) {
+        let page = &record.page;
+        let mut count = |kind, has_happened: bool| {
+            *self.0.entry((kind, page.transport, page.language)).or_default() += u64::from(has_happened);
+        };
+        count(Kind::CutGreeting, page.steps.is_empty());
+        for (step, (ran, end)) in page.steps.iter().zip(&record.requests) {
+            count(Kind::Act(step.act), is_intended(step.act, *ran, end));
+            count(Kind::ManyFrames, step.frames > 1 && *end == End::Answered);
+            count(Kind::Session, record.continues && *end == End::Answered);
+        }
+    }
+
+    pub(super) fn missing(&self) -> Vec<Case> {
+        self.0
+            .iter()
+            .filter(|(_, count)| **count == 0)
+            .map(|(case, _)| *case)
+            .collect()
+    }
+
+    /// Whether one of the first steps of this Hit aims at a kind that has not happened yet.
+    pub(super) fn needs(&self, pages: &[Page]) -> bool {
+        pages.iter().take(2).any(|page| {
+            let is_missing = |kind| self.0.get(&(kind, page.transport, page.language)) == Some(&0);
+            (page.steps.is_empty() && is_missing(Kind::CutGreeting))
+                || page.steps.iter().take(2).any(|step| is_missing(Kind::Act(step.act)))
+        })
+    }
+
+    pub(super) fn totals(&self) -> BTreeMap<Kind, u64> {
+        let mut totals = BTreeMap::new();
+        for ((kind, ..), count) in &self.0 {
+            *totals.entry(*kind).or_default() += count;
+        }
+        totals
+    }
+}
+
+fn is_intended(act: Act, ran: Ran, end: &End) -> bool {
+    match act {
+        Act::Ask => *end == End::Answered,
+        Act::Fail => *end == End::Failed(FAILED),
+        Act::MissDeadline => *end == End::LATE,
+        Act::CancelAtOnce | Act::CancelRunning => end.is_reply() && *end != End::LATE,
+        Act::LoseHit => matches!(end, End::Over(over) if over.maybe > 0),
+        Act::CutRequest(_) | Act::CutReplyHead => *end == End::Cut,
+        Act::CutReply => *end == End::Cut && ran == Ran::Yes,
+    }
+}

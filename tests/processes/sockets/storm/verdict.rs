@@ -1,0 +1,132 @@
+//! Compares what the pages know with the notes of the servers.
+//!
+//! A server notes each request that it runs, in a line `PID STATE ROUTE CHECK NAME`. STATE is a random name of the Hit's state in the
+//! server. ROUTE is `lent` or `passed`, CHECK is `intact` or `damaged`, and NAME is `CLIENT.HIT.PAGE.REQUEST`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use zhit::sockets::frame::Over;
+
+use super::page::{End, Ran, Record};
+use super::plan::{self, Act, Language};
+use crate::support::rng::Rng;
+
+const HIT_LOST: u32 = 6;
+
+/// Returns the first broken promise. These promises also hold while processes are killed.
+pub(super) fn check_truth(records: &[Record], notes: &str) -> Result<(), String> {
+    let mut ran = requests_that_ran(notes)?;
+    for record in records {
+        for (number, (known, _)) in (1..).zip(&record.requests) {
+            let name = format!("{}.{number}", record.name);
+            match (known, ran.remove(name.as_str())) {
+                (Ran::Yes, false) => return Err(format!("request {name} has a reply, but never ran; {record:?}")),
+                (Ran::No, true) => {
+                    return Err(format!(
+                        "request {name} ran, but its page knows that it did not; {record:?}"
+                    ));
+                }
+                _ => {}
+            }
+        }
+    }
+    ran.first().map_or(Ok(()), |name| {
+        Err(format!("request {name} ran, but no page has sent it"))
+    })
+}
+
+/// Checks that requests are intact, and run once, in order, and with the state of their own Hit.
+fn requests_that_ran(notes: &str) -> Result<BTreeSet<&str>, String> {
+    let (mut ran, mut last_of_hits, mut hits_of_states) = (BTreeSet::new(), BTreeMap::new(), BTreeMap::new());
+    for note in notes.lines() {
+        let [_, state, _, check, name] = note.split(' ').collect::<Vec<_>>()[..] else {
+            return Err(format!("invalid note: {note}"));
+        };
+        if check != "intact" {
+            return Err(format!("request {name} ran although it was cut or damaged"));
+        }
+        if !ran.insert(name) {
+            return Err(format!("request {name} ran twice"));
+        }
+        let numbers: Vec<u64> = name.split('.').filter_map(|number| number.parse().ok()).collect();
+        let [client, hit, page, request] = numbers[..] else {
+            return Err(format!("invalid note: {note}"));
+        };
+        if *hits_of_states.entry(state).or_insert((client, hit)) != (client, hit) {
+            return Err(format!("request {name} ran with the state of another Hit"));
+        }
+        match last_of_hits.insert((client, hit), (state, (page, request))) {
+            Some((before, _)) if before != state => {
+                return Err(format!("request {name} ran without the state of its Hit"));
+            }
+            Some((_, before)) if before > (page, request) => {
+                return Err(format!("request {name} ran after a later one"));
+            }
+            _ => {}
+        }
+    }
+    Ok(ran)
+}
+
+/// Checks that no page has lost its Hit without a cause. This holds only while no process is killed or stopped.
+pub(super) fn check_losses(records: &[Record]) -> Result<(), String> {
+    for (at, record) in records.iter().enumerate() {
+        let previous = record.continues.then(|| &records[at - 1]);
+        let has_cause = match record.requests.last() {
+            Some((_, End::Closed)) => false,
+            Some((_, End::Over(over))) => {
+                let was_over = record.requests.len() == 1 && previous.is_some_and(may_have_ended_session);
+                over.code == HIT_LOST && (was_over || has_ended_hit(record, over))
+            }
+            _ => true,
+        };
+        if !has_cause {
+            return Err(format!(
+                "a page lost its Hit without a cause: {record:?}; previous page: {previous:?}"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Whether the page has caused its own `X`.
+fn has_ended_hit(record: &Record, over: &Over) -> bool {
+    let mut requests = record.page.steps.iter().zip(&record.requests).rev();
+    let act = requests.next().map(|(step, _)| step.act);
+    let blames_server = over.text.contains("closed the connection before it had replied");
+    // A known fault: if `C` overtakes the end of a complete request, zhit cuts the request, and the Hit is lost.
+    let is_lost_by_cancel = act == Some(Act::CancelAtOnce) && blames_server;
+    let follows_deadline = requests.next().is_some_and(|(_, (_, end))| *end == End::LATE);
+    (act == Some(Act::LoseHit) && blames_server)
+        || is_lost_by_cancel
+        || (follows_deadline && over.text.contains("passed before the request was complete"))
+}
+
+/// Whether the next page may find that the session has ended: it was lost, or the server may have only a part of the last request.
+fn may_have_ended_session(record: &Record) -> bool {
+    matches!(
+        record.requests.last(),
+        Some((_, End::Over(_)) | (Ran::No | Ran::Maybe, End::Cut | End::LATE))
+    )
+}
+
+#[test]
+fn notes_reveal_mixed_states_and_a_wrong_order() {
+    let error = |notes| requests_that_ran(notes).unwrap_err();
+    assert!(error("1 a lent intact 0.0.0.1\n1 a lent intact 0.1.0.1").contains("state of another Hit"));
+    assert!(error("1 a lent intact 0.0.0.1\n1 b lent intact 0.0.1.1").contains("without the state"));
+    assert!(error("1 a lent intact 0.0.1.1\n1 a lent intact 0.0.0.2").contains("after a later one"));
+}
+
+#[test]
+fn notes_reveal_pages_that_were_misled() {
+    let error = |ran, notes| {
+        let page = plan::hit(&[Language::C], None, &mut Rng::new(0)).remove(0);
+        let mut record = Record::new("0.0.0".to_owned(), page, None);
+        record.requests.push((ran, End::Closed));
+        check_truth(&[record], notes).unwrap_err()
+    };
+    assert!(error(Ran::Yes, "").contains("has a reply, but never ran"));
+    assert!(error(Ran::No, "1 a lent intact 0.0.0.1").contains("its page knows that it did not"));
+    assert!(error(Ran::Maybe, "1 a lent intact 0.0.0.2").contains("no page has sent it"));
+}
