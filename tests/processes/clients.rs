@@ -4,7 +4,6 @@ use std::fs;
 use std::time::Duration;
 
 use rustix::process::Signal;
-use zhit::host::clock;
 
 use crate::support::cluster::Cluster;
 use crate::support::host::{Ended, Host, Process};
@@ -13,15 +12,16 @@ const SECOND: Duration = Duration::from_secs(1);
 
 const WAITS_FOR_GO: &str = "echo started > $ROOM/started; until [ -e $ROOM/go ]; do sleep 0.01; done; cat";
 
-/// Fails unless a queued client exits after its `--wait 2s`. The upper limit counts from the call, because a busy machine delays the
-/// start of a process much more than its timers.
+/// Fails unless a queued client exits after its `--wait 2s`. Another client with `--wait 3s` is the upper limit, because a busy machine
+/// delays that one, too.
 #[track_caller]
 fn exits_after_two_seconds(client: Process) -> Ended {
-    let queued_at = clock::now();
+    let empty_host = Host::new();
+    let mut later = empty_host.client(&["--wait", "3s", "x"]).start();
     let ended = client.wait();
-    let (waited, took) = (clock::now().since(queued_at), ended.took);
+    let took = ended.took;
     assert!(took >= 2 * SECOND, "the client gave up after {took:?}");
-    assert!(waited < 3 * SECOND, "the client waited for {waited:?}");
+    assert!(later.is_running(), "the client gave up only after {took:?}");
     ended
 }
 
