@@ -55,7 +55,7 @@ fn a_worker_returns_the_memory_of_large_bodies() {
     host.stop();
 }
 
-#[test]
+#[test(alone)]
 fn two_hundred_hits_on_four_slots_each_have_their_own_process() {
     let host = host_with_framing(4, &[], "lines", COUNTER);
     let start = |number: u32| {

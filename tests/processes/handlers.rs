@@ -13,7 +13,7 @@ const SECOND: Duration = Duration::from_secs(1);
 /// No process may need more memory than this, however large a body is.
 const PEAK_KIB_MAX: u64 = 32 * 1024;
 
-#[test]
+#[test(alone)]
 fn two_hundred_clients_on_four_slots_never_start_a_fifth_handler() {
     // Each handler holds one of four locks until it exits, so a fifth one would find no free lock.
     // The first handlers wait until the fourth has started.

@@ -569,7 +569,7 @@ fn replacing_the_key_of_a_host_loses_no_hit() {
     site.cluster.stop();
 }
 
-#[test]
+#[test(alone)]
 fn a_guest_that_never_reads_does_not_fill_the_brokers_memory() {
     const QUESTIONS: u64 = 50_000;
     let mut site = Site::new();
@@ -665,7 +665,7 @@ fn unknown_connections_do_not_block_clients_of_the_same_host() {
     site.cluster.stop();
 }
 
-#[test]
+#[test(alone)]
 fn four_thousand_invalid_connections_do_not_disturb_clients() {
     const CONNECTIONS: usize = 4000;
     raise_descriptor_limit();

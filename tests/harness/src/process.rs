@@ -37,7 +37,12 @@ const FOREIGN: [&str; 9] = [
 ];
 
 /// Variables that are meant for the tests.
-const FOR_TESTS: [&str; 3] = ["ZHIT_GENERATE", "ZHIT_LAYOUTS_WRITE", "ZHIT_STORM"];
+const FOR_TESTS: [&str; 4] = [
+    "ZHIT_GENERATE",
+    "ZHIT_LAYOUTS_WRITE",
+    "ZHIT_STORM",
+    "ZHIT_STORM_PROGRAM",
+];
 
 /// Runs a test in a new process of this program. `captures`: show its output only if it fails.
 pub(crate) fn run(name: &str, is_alone: bool, captures: bool) -> Result<Completion, Failed> {

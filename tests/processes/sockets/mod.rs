@@ -51,7 +51,7 @@ fn each_connection_is_a_hit_on_one_thread() {
     site.stop();
 }
 
-#[test]
+#[test(alone)]
 fn two_hundred_pages_share_sixteen_slots() {
     let site = Site::new(16, &[], &[]);
     let path = site.path();

@@ -38,7 +38,7 @@ fn scale() -> (u64, u64) {
     }
 }
 
-#[test]
+#[test(alone)]
 fn pages_learn_the_truth_when_processes_are_killed_or_stopped() {
     let (clients, planned_faults) = scale();
     let mut servers = Server::all();
@@ -75,7 +75,7 @@ fn pages_learn_the_truth_when_processes_are_killed_or_stopped() {
 }
 
 /// The storm accepts any loss that is reported truthfully. So only this test notices if zhit loses Hits needlessly.
-#[test]
+#[test(alone)]
 fn pages_keep_their_hits_when_no_process_fails() {
     let servers = Server::all();
     let (all, addresses) = Processes::start(&servers, &["--grace", NEVER], "honest");
