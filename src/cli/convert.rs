@@ -56,7 +56,7 @@ pub(super) fn parse(
     let words: Vec<OsString> = words.into_iter().collect();
     let command = match long_dash(&words) {
         Some(cause) => Err(usage_error(&cause)),
-        None => parse_words(words, stdin_is_terminal, is_reload),
+        None => parse_words(&words, stdin_is_terminal, is_reload),
     };
     command.map_err(without_keys)
 }
@@ -101,12 +101,12 @@ fn without_keys(error: clap::Error) -> clap::Error {
     clap::Error::raw(error.kind(), safe.strip_prefix("error: ").unwrap_or(&safe))
 }
 
-fn parse_words(words: Vec<OsString>, stdin_is_terminal: bool, is_reload: bool) -> Result<Command, clap::Error> {
-    if let Some(line) = complete::line(&words) {
+fn parse_words(words: &[OsString], stdin_is_terminal: bool, is_reload: bool) -> Result<Command, clap::Error> {
+    if let Some(line) = complete::line(words) {
         return complete::parse(line).map_err(|text| usage_error(&text));
     }
     let ends_in_dashes = words.last().is_some_and(|last| last == "--");
-    let cli = Cli::try_parse_from(&words).map_err(|error| with_tip(with_short_values(error), &words))?;
+    let cli = Cli::try_parse_from(words).map_err(|error| with_tip(with_short_values(error), words))?;
     if ends_in_dashes && matches!(&cli.role, Role::Worker(args) if args.cmd.is_empty()) {
         return Err(usage_error("there is no CMD after --: name a program, or omit --"));
     }

@@ -593,7 +593,7 @@ fn a_guest_that_never_reads_does_not_fill_the_brokers_memory() {
 }
 
 /// The broker cannot keep all these small replies. It drops some, and the slot sends them again.
-#[test]
+#[test(alone)]
 fn a_stopped_guest_gets_all_replies_when_it_continues() {
     let mut site = Site::new();
     let (web, web_key) = site.guest("web");

@@ -1,4 +1,9 @@
 //! Tests with real processes, as users start them: what they print and how they exit.
+#![allow(
+    clippy::unwrap_used,
+    clippy::wildcard_imports,
+    reason = "clippy allows both only in programs with the standard harness"
+)]
 
 #[macro_use]
 extern crate harness;

@@ -333,7 +333,7 @@ fn commands_skip_hosts_without_a_broker() {
 }
 
 /// Each of about two hundred broadcasts from three hosts gets its own answers.
-#[test]
+#[test(alone)]
 fn concurrent_broadcasts_do_not_mix() {
     const EACH: usize = 67;
     let cluster = serving(&["alpha", "beta", "gamma"], 2, "cat");

@@ -73,7 +73,7 @@ fn clients_of_a_full_host_use_idle_slots_of_other_hosts() {
 }
 
 /// The handler fails if another one runs on the same slot.
-#[test]
+#[test(alone)]
 fn many_clients_of_all_hosts_share_all_slots() {
     let script = "mkdir $ROOM/${ZHIT_SLOT#*/} || exit 1; cat; rmdir $ROOM/${ZHIT_SLOT#*/}";
     let cluster = serving(2, &["--", "sh", "-c", script]);

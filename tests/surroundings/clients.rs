@@ -1,7 +1,6 @@
 //! The clients and servers in examples/, each in its language.
 
 mod calls;
-pub(crate) mod probes;
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddrV4, TcpStream};
@@ -13,7 +12,6 @@ use rustix::net::sockopt::set_socket_reuseaddr;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, getsockname, socket_with};
 use rustix::process::Signal;
 
-use self::probes::{probed, probed_test};
 use crate::support::host::{Ended, Host, Process, Start, eventually, signal};
 use crate::support::site::{Client, Reply, Site, compile, listen, text};
 use crate::{named, test};
@@ -77,13 +75,13 @@ pub(crate) fn trials() -> Vec<Test> {
     let clients = CLIENTS.into_iter().filter(|(language, ..)| *language != "mono");
     let clients = clients.map(|(language, program, source)| {
         let name = format!("clients::the_{language}_client_distinguishes_all_outcomes");
-        probed(name, &[program], move || {
+        named(name, &[program], move || {
             client_distinguishes_all_outcomes(program, source);
         })
     });
     let options = OPTIONS.map(|(program, flag, script)| {
         let name = format!("clients::a_page_can_choose_options_in_{program}");
-        probed(name, &[program], move || page_can_choose_options(program, flag, script))
+        named(name, &[program], move || page_can_choose_options(program, flag, script))
     });
     let compilers = [
         ("gcc", GCC_WARNINGS),
@@ -103,7 +101,7 @@ pub(crate) fn trials() -> Vec<Test> {
     ];
     let sanitizers = sanitizers.map(|(sanitizer, flag)| {
         let name = format!("clients::a_hundred_hits_at_once_pass_under_the_{sanitizer}_sanitizer");
-        named(name, &[flag], move || hundred_hits_pass_under_sanitizer(flag))
+        named(name, &[flag], move || hundred_hits_pass_under_sanitizer(flag)).alone()
     });
     let others = [
         test(&[], a_request_that_is_too_long_fails_and_no_part_of_it_runs),
@@ -113,9 +111,9 @@ pub(crate) fn trials() -> Vec<Test> {
         ),
         test(&["python3"], a_server_in_python_forgets_a_hit_that_ends_in_a_request),
         test(&["python3"], a_page_outlives_a_server_in_python_that_dies_in_open),
-        probed_test(&["java"], a_server_in_java_inherits_its_socket_as_descriptor_0),
+        test(&["java"], a_server_in_java_inherits_its_socket_as_descriptor_0),
         test(&[], a_library_that_leaks_is_replaced_after_max_hits),
-        probed_test(
+        test(
             &[TCL, "curl", "python3"],
             pages_of_a_threaded_web_server_ask_the_tcl_library,
         ),

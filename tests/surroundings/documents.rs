@@ -6,9 +6,8 @@ use std::path::Path;
 use harness::Test;
 
 use crate::clients::TCL;
-use crate::clients::probes::{probed, probed_test};
 use crate::support::host::{Ended, Host};
-use crate::{name_of, test};
+use crate::{name_of, named, test};
 
 const README: &str = include_str!("../../README.md");
 const GUIDE: &str = include_str!("../../docs/guide.md");
@@ -38,8 +37,8 @@ pub(crate) fn trials() -> Vec<Test> {
     let scripts = documents.into_iter().flat_map(|(name, text)| scripts(name, text));
     let others = [
         test(&[], every_recipe_of_the_guide_is_tested),
-        probed_test(&["python3", TCL], the_page_of_the_readme_counts_to_21),
-        probed_test(&["php"], the_page_in_php_answers_503_if_no_listener_runs),
+        test(&["python3", TCL], the_page_of_the_readme_counts_to_21),
+        test(&["php"], the_page_in_php_answers_503_if_no_listener_runs),
         test(
             &["kubectl", "kubernetes-validate"],
             the_example_for_kubernetes_has_only_known_keys,
@@ -66,7 +65,7 @@ fn scripts(document: &str, text: &'static str) -> Vec<Test> {
         }
         let needs: Vec<&str> = words.collect();
         let (script, wanted) = (script.text.clone(), printed.text.clone());
-        trials.push(probed(name, &needs, move || prints(&script, &wanted)));
+        trials.push(named(name, &needs, move || prints(&script, &wanted)));
     }
     trials
 }

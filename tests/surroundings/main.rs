@@ -20,6 +20,7 @@ mod examples;
 mod joining;
 mod kernels;
 mod namespaces;
+mod needs;
 mod packaging;
 mod postgres;
 mod prometheus;
@@ -31,7 +32,7 @@ mod upgrade;
 mod users;
 
 use std::any::type_name;
-use std::process::{Command, ExitCode};
+use std::process::ExitCode;
 
 use harness::Test;
 
@@ -63,18 +64,14 @@ fn main() -> ExitCode {
     harness::run(trials.into_iter().flatten().collect())
 }
 
-/// A test that has the name of its function. For `needs` see [`missing`].
+/// A test that has the name of its function. For `needs` see [`needs::check`].
 fn test<F: FnOnce() + Send + 'static>(needs: &[&'static str], run: F) -> Test {
     named(path_of::<F>(), needs, run)
 }
 
 fn named(name: impl Into<String>, needs: &[&'static str], run: impl FnOnce() + Send + 'static) -> Test {
     let needs = needs.to_vec();
-    prepared(
-        name,
-        move || needs.into_iter().find_map(missing).map_or(Ok(()), Err),
-        |()| run(),
-    )
+    prepared(name, move || needs.into_iter().try_for_each(needs::check), |()| run())
 }
 
 /// A test that runs with what `prepare` returns. An error there is the reason to ignore the test.
@@ -90,27 +87,6 @@ fn prepared<T>(
 fn path_of<F>() -> &'static str {
     let path = type_name::<F>();
     path.split_once("::").map_or(path, |(_, rest)| rest)
-}
-
-/// The reason if a need is not met: `root`, `containers`, `bridges`, `cgroups`, `core files` in the working directory, a flag of the C
-/// compiler, a program, or a file by its whole path.
-fn missing(need: &str) -> Option<String> {
-    let check = match need {
-        "root" => "[ $(id -u) = 0 ]".to_owned(),
-        "containers" => "unshare --user --map-root-user --pid --fork --kill-child --mount-proc true".to_owned(),
-        "cgroups" => "group=$(findmnt -n -o TARGET -t cgroup2 | head -n 1)/zhit-test.$$ && mkdir $group && ls $group/cgroup.kill && \
-                      rmdir $group"
-            .to_owned(),
-        "core files" => "! grep -q '[|/%]' /proc/sys/kernel/core_pattern".to_owned(),
-        "bridges" => "unshare --net ip link add br0 type bridge".to_owned(),
-        flag if flag.starts_with('-') => format!(
-            "program=$(mktemp) && trap 'rm $program' EXIT && echo 'int main(void) {{ return 0; }}' | cc {flag} -x c - -o $program && $program"
-        ),
-        _ => format!("command -v {need} || ls {need} 2>/dev/null"),
-    };
-    let tried = Command::new("sh").args(["-c", &check]).output().expect("sh starts");
-    let error = String::from_utf8_lossy(&tried.stderr);
-    (!tried.status.success()).then(|| format!("needs {need} {}", error.trim()).trim_end().to_owned())
 }
 
 /// A text as the name of a test: `The first, and the second` becomes `the_first_and_the_second`.

@@ -24,7 +24,7 @@ const PATIENCE: Duration = Duration::from_secs(3);
 pub(crate) fn trials() -> Vec<Test> {
     let needs = ["root", "nsenter", "bridges"];
     vec![
-        test(&needs, a_broadcast_names_the_result_of_each_of_a_hundred_workers),
+        test(&needs, a_broadcast_names_the_result_of_each_of_a_hundred_workers).alone(),
         test(
             &["root", "nsenter", "bridges", "iptables"],
             a_body_goes_on_through_the_broker_when_a_firewall_closes_the_port_of_its_slot,

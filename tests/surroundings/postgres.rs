@@ -8,13 +8,13 @@ use std::process::{Child, Command, Stdio};
 use harness::Test;
 use nix::unistd::{User, geteuid};
 
-use crate::clients::probes::probed_test;
 use crate::support::host::{Host, eventually};
 use crate::support::site::listen;
+use crate::test;
 
 pub(crate) fn trials() -> Vec<Test> {
     let needs = ["postgres", "psql"];
-    vec![probed_test(&needs, a_session_of_postgresql_passes_raw)]
+    vec![test(&needs, a_session_of_postgresql_passes_raw)]
 }
 
 /// The directory of the newest version's programs.

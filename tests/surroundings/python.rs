@@ -5,10 +5,9 @@ use std::process::Command;
 use harness::Test;
 
 use super::documents::bash;
-use crate::clients::probes::{probed, probed_test};
 use crate::support::host::Host;
 use crate::support::site::{Reply, Site};
-use crate::{prepared, test};
+use crate::{named, prepared, test};
 
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/surroundings/python.py");
 
@@ -44,7 +43,7 @@ const PAGES: [(&str, &str, &[&str]); 6] = [
 
 pub(crate) fn trials() -> Vec<Test> {
     let pages = PAGES.map(|(name, page, worker)| {
-        probed(format!("python::{name}"), &["python3"], move || {
+        named(format!("python::{name}"), &["python3"], move || {
             let site = Site::of(Host::serving(1, worker), &[]);
             let path = site.path();
             let words = [SCRIPT, page, path.to_str().expect("a path")];
@@ -61,7 +60,7 @@ pub(crate) fn trials() -> Vec<Test> {
         )
     });
     let others = [
-        probed_test(&["python3", "venv"], the_module_finds_its_program_beside_python),
+        test(&["python3", "venv"], the_module_finds_its_program_beside_python),
         test(&["python3"], a_server_below_a_worker_needs_its_socket),
         test(
             &["python3", "root", "bridges"],

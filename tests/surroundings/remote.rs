@@ -11,10 +11,10 @@ use harness::Test;
 use rustix::net::{AddressFamily, SocketType, bind, getsockname, socket};
 use rustix::process::Signal;
 
-use crate::clients::probes::{probed, probed_test};
 use crate::clients::{CLIENTS, TCL, assert_reports, command, example, reserve_port};
 use crate::support::host::{Ended, Host, Process, Start};
 use crate::support::site::{compile, server};
+use crate::{named, test};
 
 /// Makes CAs, two of which differ only in their keys, and certificates of version 3. Each `.pem` file has a certificate and its key. The
 /// `.pfx` files have an old encryption, because mono and old versions of Windows know no other.
@@ -47,13 +47,13 @@ pub(crate) fn trials() -> Vec<Test> {
             let name = format!("remote::the_{language}_client_finds_a_listener_that_works");
             let tls = (program == "php").then_some("php-openssl");
             let needs: Vec<_> = [program, "openssl"].into_iter().chain(tls).collect();
-            probed(name, &needs, move || {
+            named(name, &needs, move || {
                 client_finds_a_listener_that_works(program, source);
             })
         })
         .chain([
-            probed_test(&["python3", "php", "node"], pages_in_three_languages_share_a_session),
-            probed_test(
+            test(&["python3", "php", "node"], pages_in_three_languages_share_a_session),
+            test(
                 &[TCL, "System.Web", "openssl"],
                 a_page_of_iis_counts_words_with_the_tcl_library,
             ),

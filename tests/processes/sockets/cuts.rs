@@ -1,7 +1,7 @@
 //! A conversation with `zhit.h` ends after each of its bytes. No part of a request runs, and no part of a reply counts as the whole.
 
 use std::fs;
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, BufReader, Read as _, Write as _};
 use std::net::Shutdown;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
@@ -65,7 +65,7 @@ fn pass_replies(entrance: &UnixListener, path: &Path, length: u64) -> Vec<u8> {
             let _ = server.shutdown(Shutdown::Both);
         });
         let mut passed = Vec::new();
-        for byte in (&server).take(length).bytes().map_while(Result::ok) {
+        for byte in BufReader::new(&server).take(length).bytes().map_while(Result::ok) {
             passed.push(byte);
             (&client).write_all(&[byte]).expect("the client reads");
         }

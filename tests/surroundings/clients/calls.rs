@@ -9,7 +9,7 @@ use harness::Test;
 use rustix::process::Signal;
 
 use super::example;
-use super::probes::probed;
+use crate::named;
 use crate::support::host::{Host, signal};
 
 const PAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/surroundings/clients");
@@ -34,7 +34,7 @@ const LANGUAGES: [(&str, &[&str], &str); 5] = [
 pub(super) fn trials() -> impl Iterator<Item = Test> {
     LANGUAGES.into_iter().map(|(language, programs, script)| {
         let name = format!("clients::calls_are_whole_and_get_their_own_replies_in_{language}");
-        probed(name, programs, move || {
+        named(name, programs, move || {
             let host = Host::new();
             let script = format!("IFS=; cd $ROOM && {script}");
             let page = host.run_program("bash", &["-c", &script]);

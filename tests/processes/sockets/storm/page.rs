@@ -146,14 +146,14 @@ impl Player<'_> {
             _ => request.whole(),
         });
         pause(step.pause);
-        let stop = match step.act {
+        let cut_within = match step.act {
             Act::CutRequest(_) => return Ok((Ran::No, End::Cut)),
             Act::CutReplyHead => Some(0..HEAD_BYTES as u64),
             Act::CutReply => Some(HEAD_BYTES as u64..(HEAD_BYTES + request.reply.len()) as u64),
             _ => None,
         };
-        if let Some(stop) = stop {
-            self.wire.stop_after(self.rng.within(stop) as usize);
+        if let Some(cut_within) = cut_within {
+            self.wire.stop_after(self.rng.within(cut_within) as usize);
         }
         let (ran, end) = self.read_reply(number, step.act, &request.reply)?;
         if matches!(step.act, Act::MissDeadline | Act::CancelRunning) {

@@ -1,13 +1,10 @@
-//! Finds programs that are installed only in part, such as Java without its compiler.
+//! Checks what tests need. This also finds programs that are installed only in part, such as Java without its compiler.
 //!
 //! No probe uses a file of zhit. So a fault in zhit or its examples still fails a test.
 
 use std::process::Command;
 
-use harness::Test;
-
-use super::TCL;
-use crate::{missing, path_of, prepared};
+use crate::clients::TCL;
 
 /// A need, what the tests use of it, and a script that fails without that. The script runs in an empty directory.
 const PROBES: [(&str, &str, &str); 14] = [
@@ -76,19 +73,8 @@ const PROBES: [(&str, &str, &str); 14] = [
     ),
 ];
 
-/// A test that is ignored unless all its needs work. A need is a name in [`PROBES`], or one that [`missing`] knows.
-pub(crate) fn probed(name: impl Into<String>, needs: &[&'static str], run: impl FnOnce() + Send + 'static) -> Test {
-    let needs = needs.to_vec();
-    prepared(name, move || needs.into_iter().try_for_each(probe), |()| run())
-}
-
-/// The same, with the name of the test's function.
-pub(crate) fn probed_test<F: FnOnce() + Send + 'static>(needs: &[&'static str], run: F) -> Test {
-    probed(path_of::<F>(), needs, run)
-}
-
-/// Returns the reason if a need is not met.
-fn probe(need: &str) -> Result<(), String> {
+/// Returns the reason if a need is not met. A need is a name in [`PROBES`], or one that [`missing`] knows.
+pub(crate) fn check(need: &str) -> Result<(), String> {
     let Some((_, what, script)) = PROBES.iter().find(|(name, ..)| *name == need) else {
         return missing(need).map_or(Ok(()), Err);
     };
@@ -101,4 +87,25 @@ fn probe(need: &str) -> Result<(), String> {
     let error = String::from_utf8_lossy(&tried.stderr);
     let cause = error.lines().next().map(|line| format!(" ({line})"));
     Err(format!("needs {what}{}", cause.unwrap_or_default()))
+}
+
+/// The reason if a need is not met: `root`, `containers`, `bridges`, `cgroups`, `core files` in the working directory, a flag of the C
+/// compiler, a program, or a file by its whole path.
+fn missing(need: &str) -> Option<String> {
+    let check = match need {
+        "root" => "[ $(id -u) = 0 ]".to_owned(),
+        "containers" => "unshare --user --map-root-user --pid --fork --kill-child --mount-proc true".to_owned(),
+        "cgroups" => "group=$(findmnt -n -o TARGET -t cgroup2 | head -n 1)/zhit-test.$$ && mkdir $group && ls $group/cgroup.kill && \
+                      rmdir $group"
+            .to_owned(),
+        "core files" => "! grep -q '[|/%]' /proc/sys/kernel/core_pattern".to_owned(),
+        "bridges" => "unshare --net ip link add br0 type bridge".to_owned(),
+        flag if flag.starts_with('-') => format!(
+            "program=$(mktemp) && trap 'rm $program' EXIT && echo 'int main(void) {{ return 0; }}' | cc {flag} -x c - -o $program && $program"
+        ),
+        _ => format!("command -v {need} || ls {need} 2>/dev/null"),
+    };
+    let tried = Command::new("sh").args(["-c", &check]).output().expect("sh starts");
+    let error = String::from_utf8_lossy(&tried.stderr);
+    (!tried.status.success()).then(|| format!("needs {need} {}", error.trim()).trim_end().to_owned())
 }
