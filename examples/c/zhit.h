@@ -137,13 +137,6 @@ typedef struct zhit_reply_ {
 
 typedef struct zhit_slot_ zhit_slot_;
 
-/* The threads that zhit_serve must start, each for one of the next Hits. */
-typedef struct zhit_needs_ {
-    sem_t count;
-    pthread_mutex_t lock;
-    zhit_hit *ended; /* Hits whose lines need a thread. If there is none, the thread is for the listening socket */
-} zhit_needs_;
-
 struct zhit_hit {
     zhit_server server;
     zhit_slot_ *slots, *slot; /* the shared memory of all slots; that of the slot that has lent `fd`. Both may be 0 */
@@ -152,9 +145,8 @@ struct zhit_hit {
     uint64_t word;     /* the slot's word as this thread has left it */
     size_t copied;     /* how many bytes of `in` are still in the client's connection, too */
     int line, offered; /* the connection to the worker while `fd` is the client's own; the connection that the worker offers, or -1 */
-    int listener;      /* the socket at which the thread waits for its Hit, unless it has a line already */
-    zhit_needs_ *needs;
-    zhit_hit *next; /* in `needs` */
+    int listener;      /* the socket at which the thread waits for its Hit */
+    sem_t *accepted;   /* tells zhit_serve to start the thread for the next Hit */
     int fd, is_cancelled, has_failed, is_answered; /* has_failed: `out` has the error of the request; is_answered: its reply was sent */
     int is_output_closed, is_input_closed; /* the other end reads no more; it sends no more */
     size_t options_left;          /* bytes of the first frame that must be read alone */
@@ -647,31 +639,13 @@ static inline void zhit_find_options_(zhit_hit *hit) {
     if (size > 0 && size < (size_t)count && hit->in[size] != 'L') hit->options_left = size;
 }
 
-/* Tells the worker that the loan has ended in order. The line then serves another Hit, on a new thread. zhit_serve starts it, so that it
-   inherits nothing from this one, and frees `hit`. */
-static inline void zhit_pass_line_(zhit_hit *hit) {
-    const char frame[6] = {'L', 0, 0, 0, 1, ZHIT_OVER_};
-    zhit_needs_ *needs = hit->needs;
-    zhit_send_line_(hit, frame, sizeof frame);
-    pthread_mutex_lock(&needs->lock);
-    hit->next = needs->ended; needs->ended = hit;
-    pthread_mutex_unlock(&needs->lock);
-    sem_post(&needs->count);
-}
-
 static inline void *zhit_thread_(void *argument) {
     zhit_hit *hit = (zhit_hit *)argument;
-    if (hit->fd < 0) {
-        while ((hit->fd = accept(hit->listener, 0, 0)) < 0)
-            if (errno != EINTR) { perror("cannot accept a connection"); poll(0, 0, 100); } /* too many open files? */
-        sem_post(&hit->needs->count);
-        fcntl(hit->fd, F_SETFD, FD_CLOEXEC);
-        zhit_find_options_(hit);
-    } else { /* the line of an earlier Hit. An offer comes next; if the worker has closed the line since, another thread has the Hit */
-        struct pollfd line = {hit->fd, POLLIN, 0};
-        while (poll(&line, 1, -1) < 0 && errno == EINTR) {}
-        hit->is_input_closed = (line.revents & POLLHUP) != 0;
-    }
+    while ((hit->fd = accept(hit->listener, 0, 0)) < 0)
+        if (errno != EINTR) { perror("cannot accept a connection"); poll(0, 0, 100); } /* too many open files? */
+    sem_post(hit->accepted);
+    fcntl(hit->fd, F_SETFD, FD_CLOEXEC);
+    zhit_find_options_(hit);
     zhit_next_frame_(hit); /* the options. A client without zhit may begin with its first request */
     int is_probe = hit->is_input_closed; /* zhit only checks whether the server accepts connections */
     void *state = hit->server.open && !is_probe ? hit->server.open(hit->server.context) : hit->server.context;
@@ -691,13 +665,11 @@ static inline void *zhit_thread_(void *argument) {
     if (hit->own) (void)ZHIT_SWAP_(&hit->own->thread, &self, 0);
     if (hit->offered >= 0) close(hit->offered);
     free(hit->body);
-    if (is_finished) {
-        zhit_pass_line_(hit);
-    } else {
-        shutdown(hit->fd, SHUT_RDWR); /* also ends the connection if a child process has inherited it */
-        close(hit->fd);
-        free(hit);
-    }
+    const char finished[6] = {'L', 0, 0, 0, 1, ZHIT_OVER_}; /* tells the worker that the loan has ended in order */
+    if (is_finished) zhit_send_line_(hit, finished, sizeof finished);
+    shutdown(hit->fd, SHUT_RDWR); /* also ends the connection if a child process has inherited it */
+    close(hit->fd);
+    free(hit);
     return 0;
 }
 
@@ -752,25 +724,20 @@ static inline int zhit_serve(const zhit_server *server, const char *path) {
     if (!path && !freopen("/dev/null", "r", stdin)) perror("/dev/null"); /* stdin is the same socket, and child processes would inherit it */
     size_t slot_count = 0;
     zhit_slot_ *slots = path ? 0 : zhit_lend_(&slot_count);
-    zhit_needs_ needs;
-    sem_init(&needs.count, 0, 0); pthread_mutex_init(&needs.lock, 0); needs.ended = 0;
+    sem_t accepted;
+    sem_init(&accepted, 0, 0);
     /* One thread always waits for the next Hit, so that no page waits for the start of a thread. */
     for (fcntl(listener, F_SETFD, FD_CLOEXEC);;) {
         pthread_t thread;
-        pthread_mutex_lock(&needs.lock);
-        zhit_hit *hit = needs.ended;
-        if (hit) needs.ended = hit->next;
-        pthread_mutex_unlock(&needs.lock);
-        int line = hit ? hit->line : -1;
-        free(hit);
+        zhit_hit *hit;
         /* Without memory or threads, clients wait until some have ended. */
         while (!(hit = (zhit_hit *)calloc(1, sizeof *hit))) { perror("cannot wait for a Hit"); poll(0, 0, 100); }
-        hit->fd = line; hit->listener = listener; hit->needs = &needs; hit->offered = -1; hit->out_size = ZHIT_PIECE_;
+        hit->listener = listener; hit->accepted = &accepted; hit->offered = -1; hit->out_size = ZHIT_PIECE_;
         hit->slots = slots; hit->slot_count = slot_count;
         memcpy(&hit->server, server, server->size > 0 && server->size < sizeof *server ? server->size : sizeof *server);
         while ((errno = pthread_create(&thread, 0, zhit_thread_, hit)) != 0) { perror("cannot start a thread"); poll(0, 0, 100); }
         pthread_detach(thread);
-        while (sem_wait(&needs.count)) {} /* a signal can interrupt it */
+        while (sem_wait(&accepted)) {} /* a signal can interrupt it */
     }
 }
 

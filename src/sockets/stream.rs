@@ -45,13 +45,8 @@ pub struct Stream {
 impl Stream {
     /// Takes a connected socket.
     pub fn new(fd: OwnedFd) -> Self {
-        Self::shared(Arc::new(fd))
-    }
-
-    /// Takes a connected socket that an earlier stream may have [shared](Self::share).
-    pub fn shared(fd: Arc<OwnedFd>) -> Self {
         Self {
-            fd,
+            fd: Arc::new(fd),
             buffer: ReadBuffer::default(),
             output: VecDeque::new(),
             unwritten: 0,

@@ -58,9 +58,6 @@ use crate::worker::server::lend::Memory;
 /// How long an unused connection to an address waits for a Hit. Some servers have few places.
 const SPARE_MAX: Duration = Duration::from_secs(10);
 
-/// How long the line of an ended Hit waits for the next loan. A thread of the server waits with it.
-const LINE_MAX: Duration = Duration::from_secs(1);
-
 /// How many ended processes to remember for the Hits that they have left.
 const ENDS_MAX: usize = 16;
 
@@ -140,8 +137,6 @@ struct Entry {
     silence: Arc<Silence>,
     /// An unused connection to the address, and since when it is unused.
     spare: Option<(OwnedFd, Moment)>,
-    /// Connections to the process whose loans have ended in order, and since when. The newest is the last.
-    lines: Vec<(Arc<OwnedFd>, Moment)>,
     /// Connections of Hits that are over, and until when the process must close them.
     unended: Vec<(Arc<OwnedFd>, Moment)>,
     /// Since when connections wait, and the newest of them then.
@@ -169,7 +164,6 @@ impl Entry {
             answered: 0,
             silence: Arc::default(),
             spare: None,
-            lines: Vec::new(),
             unended: Vec::new(),
             waiting_since: (now, 0),
             broadcast: None,
@@ -190,18 +184,6 @@ impl Entry {
         let connection = socket.connect()?;
         self.connected += 1;
         Ok(connection)
-    }
-
-    /// Connects a Hit to the process, and returns whether an earlier Hit has used the connection.
-    fn connect_hit(&mut self, is_for_loan: bool) -> (io::Result<Arc<OwnedFd>>, bool) {
-        match self.lines.pop() {
-            Some((line, _)) if is_for_loan => {
-                self.connected += 1;
-                (Ok(line), true)
-            }
-            // This closes the old line, so that the server never has more connections than the worker has slots.
-            _ => (self.connect().map(Arc::new), false),
-        }
     }
 
     /// Connects a broadcast to the process, and numbers the connection. Or says why the broadcast must wait. So a process that
@@ -301,9 +283,8 @@ impl Servers {
         self.tell(state, |fleet, now, out| fleet.renew(now, policy, out));
     }
 
-    /// Begins to connect a Hit to a server; `None`: no server works. `is_for_loan`: the slot will lend a client's connection to the
-    /// server, if that takes loans.
-    pub fn connect(self: &Arc<Self>, is_for_loan: bool) -> Option<Connecting> {
+    /// Begins to connect a Hit to a server; `None`: no server works.
+    pub fn connect(self: &Arc<Self>) -> Option<Connecting> {
         let mut guard = self.lock();
         let state = &mut *guard;
         let now = clock::now();
@@ -314,11 +295,7 @@ impl Servers {
             self.waker.wake();
         }
         let spare = entry.spare.take().map(|(connection, _)| connection);
-        let (to_process, is_reused) = entry
-            .address()
-            .is_none()
-            .then(|| entry.connect_hit(is_for_loan))
-            .unzip();
+        let to_process = entry.address().is_none().then(|| entry.connect());
         // Only TCP needs time to connect.
         let stands = !matches!(entry.address(), Some(ServerAddress::Tcp(_)));
         let claim = Claim {
@@ -329,7 +306,6 @@ impl Servers {
             server: Arc::clone(&entry.server),
             silence: Arc::clone(&entry.silence),
             memory: entry.memory.clone(),
-            is_reused: is_reused == Some(true),
         };
         // Dropping the claim locks the state again.
         drop(guard);
@@ -341,7 +317,7 @@ impl Servers {
             begun.ok_or_else(|| probe::timed_out(false))
         };
         let unused = spare.filter(|spare| dial::is_open(spare)).map(Ok);
-        match to_process.unwrap_or_else(|| unused.unwrap_or_else(to_address).map(Arc::new)) {
+        match to_process.unwrap_or_else(|| unused.unwrap_or_else(to_address)) {
             Ok(connection) => Some(Connecting {
                 connection,
                 claim,
@@ -385,7 +361,6 @@ impl Servers {
                 server,
                 silence: Arc::default(),
                 memory: None,
-                is_reused: false,
             })
         };
         ids.filter_map(claim).collect()

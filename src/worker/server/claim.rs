@@ -13,7 +13,7 @@ use tracing::warn;
 use zhit_core::fleet::ServerId;
 
 use super::debugger::Debugger;
-use super::{Entry, Servers, dial, probe};
+use super::{Servers, dial, probe};
 #[cfg(test)]
 use crate::layout::{Handler, ServerAddress};
 use crate::os::{Debugged, Stat, clock, flood};
@@ -22,13 +22,12 @@ use zhit_core::protocol::{Moment, SlotId, SocketFraming};
 
 use crate::layout::{Server, ServerSource};
 use crate::sockets::Stream;
-use crate::worker::server::Connection;
 use crate::worker::server::crashes::with_report;
 use crate::worker::server::lend::Memory;
 
 /// A connection of a Hit to its server, which may not stand yet.
 pub struct Connecting {
-    pub(super) connection: Arc<OwnedFd>,
+    pub(super) connection: OwnedFd,
     pub(super) claim: Claim,
     pub(super) give_up_at: Moment,
     /// Whether it is known that the connection stands.
@@ -50,10 +49,9 @@ impl Connecting {
         None
     }
 
-    /// The handler that uses the established connection.
-    pub fn into_handler(self, grace: Duration) -> Connection {
-        let framing = self.claim.server.framing;
-        Connection::new(Stream::shared(self.connection), framing, self.claim, grace)
+    /// The established connection, and the claim that it needs.
+    pub(super) fn into_parts(self) -> (Stream, Claim) {
+        (Stream::new(self.connection), self.claim)
     }
 
     /// The server's process id, and its start in clock ticks; zeros if it is not a process of this worker.
@@ -87,8 +85,6 @@ pub struct Claim {
     pub(super) silence: Arc<Silence>,
     /// The memory that it shares with the server, if it may borrow connections.
     pub(super) memory: Option<Arc<Memory>>,
-    /// Whether the connection has served an earlier Hit.
-    pub(super) is_reused: bool,
 }
 
 /// How long a server process has been silent although it had requests. All its Hits share this.
@@ -139,7 +135,6 @@ impl Claim {
             server: Arc::new(server),
             silence: Arc::default(),
             memory: None,
-            is_reused: false,
         }
     }
 
@@ -198,22 +193,6 @@ impl Claim {
         self.memory.as_deref()
     }
 
-    /// Whether the connection has served an earlier Hit. Then it does not show whether the server still accepts connections.
-    pub const fn is_reused(&self) -> bool {
-        self.is_reused
-    }
-
-    /// The server has ended the Hit in order, and a new thread waits at this connection. The next loan uses it.
-    pub fn keep_line(&self, line: Arc<OwnedFd>) {
-        let (Some(servers), Some(memory)) = (&self.servers, &self.memory) else {
-            return;
-        };
-        let is_same_process = |entry: &&mut Entry| entry.memory.as_ref().is_some_and(|its| Arc::ptr_eq(its, memory));
-        if let Some(entry) = servers.lock().entries.get_mut(&self.id).filter(is_same_process) {
-            entry.lines.push((line, clock::now()));
-        }
-    }
-
     /// The Hit is over, but the server has not closed this connection, so it may still run the Hit. A process gets no other Hit in its
     /// place until it closes the connection. If it has not done so `until` this time, another process replaces it.
     pub fn keep_place(&self, connection: Arc<OwnedFd>, until: Moment) {
@@ -250,8 +229,8 @@ impl Claim {
 
     /// Connects to the server that gets new Hits now; `None`: there is none with this framing.
     pub fn connect_again(&self, framing: SocketFraming) -> Option<(Stream, Self)> {
-        let Connecting { connection, claim, .. } = self.servers.as_ref()?.connect(false)?;
-        (claim.server.framing == framing).then(|| (Stream::shared(connection), claim))
+        let connecting = self.servers.as_ref()?.connect()?;
+        (connecting.claim.server.framing == framing).then(|| connecting.into_parts())
     }
 
     /// Whether no other server will work, because the worker exits or has another handler.

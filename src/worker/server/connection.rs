@@ -5,7 +5,6 @@
 //! server does not reply, read on, or close the connection of an ended Hit within the grace, it counts as hung, and the
 //! connection is given up.
 
-mod exchange;
 mod lent;
 
 use std::fmt::Display;
@@ -23,7 +22,7 @@ use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, SlotId, SocketFraming, Status};
 use zhit_core::slot::{End, Next, Reply};
 
-use self::exchange::Exchange;
+use super::Connecting;
 use crate::net::{Interest, Poll};
 use crate::os::clock;
 use crate::sockets::Stream;
@@ -103,8 +102,6 @@ enum Phase {
     Idle,
     /// The server serves the client's own connection.
     Lent(Box<Loan>),
-    /// The server has the first bytes of a `raw` client, and its reply goes straight to the client's connection.
-    Exchange(Exchange),
     /// The server has a request, and replies.
     Replying(Request),
     /// The request has this result, and the server reads the rest of it.
@@ -128,6 +125,12 @@ struct Request {
 }
 
 impl Connection {
+    /// The handler of a Hit that has connected to its server.
+    pub fn of(connecting: Connecting, grace: Duration) -> Self {
+        let (stream, claim) = connecting.into_parts();
+        Self::new(stream, claim.server.framing, claim, grace)
+    }
+
     /// A new connection, over which nothing was sent.
     pub fn new(stream: Stream, framing: SocketFraming, claim: Claim, grace: Duration) -> Self {
         Self {
@@ -231,7 +234,7 @@ impl Connection {
     fn is_watched(&self) -> bool {
         match self.phase {
             Phase::Idle => self.framing == SocketFraming::Zhit,
-            Phase::Retiring | Phase::Lent(_) | Phase::Exchange(_) => true,
+            Phase::Retiring | Phase::Lent(_) => true,
             Phase::Replying(_) | Phase::ReadingRest(_) | Phase::Finished => false,
         }
     }
@@ -596,10 +599,6 @@ impl Instance for Connection {
                 self.phase = self.turn_lent(*loan, now, done);
                 None
             }
-            Phase::Exchange(exchange) => {
-                self.phase = self.turn_exchange(exchange, now, done);
-                None
-            }
             phase => {
                 self.phase = phase;
                 self.turn_idle(now).map(lost)
@@ -628,7 +627,7 @@ impl Instance for Connection {
                 self.phase = Phase::Replying(request);
             }
             Phase::ReadingRest(reply) => self.phase = Phase::ReadingRest(reply),
-            Phase::Idle | Phase::Retiring | Phase::Finished | Phase::Lent(_) | Phase::Exchange(_) => self.retire(now),
+            Phase::Idle | Phase::Retiring | Phase::Finished | Phase::Lent(_) => self.retire(now),
         }
         self.give_up_at = earliest(self.give_up_at, Some(now + grace));
     }
@@ -638,7 +637,6 @@ impl Instance for Connection {
             _ if self.reads_left == 0 => Some(Moment::ZERO),
             Phase::Replying(request) if !request.is_stopped => request.timeout_at,
             Phase::Lent(loan) => Some(loan.next_look()),
-            Phase::Exchange(exchange) => Some(exchange.until),
             _ => None,
         };
         let search_at = self.search.map(|(at, _)| at).filter(|_| self.stream.has_ended());
@@ -654,7 +652,6 @@ impl Instance for Connection {
         poll.fd(&self.stream, reads | Interest::WRITE.when(self.stream.unwritten() > 0));
         match &self.phase {
             Phase::Lent(loan) => _ = loan.watched().map(|client| poll.connection(client, Interest::NONE)),
-            Phase::Exchange(exchange) => _ = poll.fd(&exchange.client, Interest::READ),
             _ => {}
         }
     }
@@ -665,7 +662,7 @@ impl Instance for Connection {
             // The server only understands clients with its own framing.
             framing if framing != terms.framing || !is_unused => Err(client),
             SocketFraming::Zhit => self.lend_to_server(now, client, terms),
-            SocketFraming::Raw => self.begin_exchange(now, client, terms),
+            SocketFraming::Raw => Err(client),
         }
     }
 
@@ -683,7 +680,6 @@ impl Instance for Connection {
     fn lent_client(&self) -> Option<&OwnedFd> {
         match &self.phase {
             Phase::Lent(loan) => Some(loan.client()),
-            Phase::Exchange(exchange) => Some(&exchange.client),
             _ => None,
         }
     }
@@ -712,7 +708,6 @@ impl Instance for Connection {
     fn recall(&mut self) -> Option<Returned> {
         match std::mem::replace(&mut self.phase, Phase::Idle) {
             Phase::Lent(loan) => Some(self.end_loan(loan.recall(clock::now()))),
-            Phase::Exchange(exchange) => Some(self.end_exchange(exchange, clock::now())),
             phase => {
                 self.phase = phase;
                 None

@@ -20,7 +20,7 @@ use self::answered::Reader;
 pub use self::answered::{Answered, Line};
 pub use self::memory::Memory;
 use zhit_core::frame;
-use zhit_core::lender::{Cause, End, LOOK_EVERY, Lender, Next, Phase, View, Word, end, given};
+use zhit_core::lender::{Cause, End, Lender, Next, Phase, View, Word, end, given};
 use zhit_core::protocol::message::{Progress, State, WorkState};
 use zhit_core::protocol::{Moment, SlotId, SocketFraming};
 
@@ -151,9 +151,6 @@ impl Loan {
             self.progress = self.page.progress(word);
             let may_be_stuck = word.phase == Phase::Idle && self.lender.has_timeout();
             let is_offered = word.phase == Phase::Offered;
-            // The server may be stopped, and only a new connection shows that. So the slot gives up an old line whose offer no thread reads.
-            let is_old = server.is_reused() && now.since(self.lender.since()) >= LOOK_EVERY;
-            let is_ignored = is_old && is_offered && !self.page.has_thread();
             let unread = count_unread(&self.client);
             let compare = || frame::compare_with_request(&copy_first_bytes(&self.client), unread);
             let (has_unread, first_request) = (unread > 0, is_offered.then(compare));
@@ -165,7 +162,7 @@ impl Loan {
                 } else {
                     self.page.moved()
                 },
-                has_line_ended: has_line_ended || is_ignored,
+                has_line_ended,
                 has_client_left: self.has_left,
                 has_unread: has_unread || (may_be_stuck && server.is_stopped()),
                 needs_worker: match word.phase {

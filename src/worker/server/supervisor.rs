@@ -20,7 +20,7 @@ use super::debugger::LOOK_EVERY;
 use super::probe::{Finding, Probe};
 use super::process::{self, Process};
 use super::socket::ServerSocket;
-use super::{Entry, LINE_MAX, SPARE_MAX, dial};
+use super::{Entry, SPARE_MAX, dial};
 use crate::layout::{Handler, ServerAddress, ServerSource};
 use crate::net::{Interest, Poll};
 use crate::os::{Debugged, clock, start_ticks};
@@ -209,7 +209,6 @@ impl Supervisor {
                 .for_each(|memory| reports.on_start(pid, Arc::clone(memory)));
             entry.waiting_since = (now, entry.connected);
             entry.silence = Arc::default();
-            entry.lines.clear();
             entry.unended.clear();
         }
         self.processes.insert(id, process);
@@ -294,7 +293,6 @@ impl Supervisor {
                 let _ = name.addresses();
             }
             entry.spare.take_if(|(_, since)| now.since(*since) >= SPARE_MAX);
-            entry.lines.retain(|(_, since)| now.since(*since) < LINE_MAX);
             // Without a reader, a server would wait with its late answer, perhaps with a lock that pages need.
             if let Some(last) = entry.broadcast.as_ref().filter(|last| last.is_over) {
                 dial::discard(&last.connection);

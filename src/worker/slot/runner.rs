@@ -150,14 +150,13 @@ impl Runner {
 
     /// Gets a connection to the server, if the next Hit needs one. Call this again if the answer is [`Reserved::Later`]. `client`: the
     /// framing of the client, if its connection is here.
-    pub(in crate::worker) fn reserve(&mut self, client: Option<SocketFraming>) -> Reserved {
+    pub(in crate::worker) fn reserve(&mut self) -> Reserved {
         if self.connecting.is_none() {
             self.options = self.worker.latest_options();
             if !matches!(self.options.handler, Handler::Server(_)) {
                 return Reserved::Yes;
             }
-            let is_for_loan = client == Some(SocketFraming::Zhit) && self.tape.is_none();
-            self.connecting = self.worker.servers.connect(is_for_loan);
+            self.connecting = self.worker.servers.connect();
         }
         let Some(connecting) = self.connecting.take() else {
             return Reserved::No;

@@ -12,7 +12,7 @@ use crate::layout::Handler;
 use crate::os::clock;
 use crate::worker::handler::{Coprocess, Instance, RequestContext};
 use crate::worker::scratch::Scratch;
-use crate::worker::server::Connecting;
+use crate::worker::server::{Connecting, Connection};
 use crate::worker::shared::{Order, Worker};
 use crate::worker::{WorkerOptions, handler};
 
@@ -134,5 +134,5 @@ pub(in crate::worker) fn use_connection(
     let (pid, started_at) = connecting.process();
     // Rule O9: if this worker dies, the broker ends the server's remaining processes.
     worker.presence.file().slot(slot.number).set_group(pid, started_at);
-    Box::new(connecting.into_handler(grace))
+    Box::new(Connection::of(connecting, grace))
 }

@@ -157,15 +157,15 @@ static void answer_broadcast(void *context, zhit_hit *hit) {
 
 /* Serves one connection at a time, on the main thread. */
 static void serve_alone(const zhit_server *server) {
-    zhit_needs_ needs;
-    sem_init(&needs.count, 0, 0);
+    sem_t accepted;
+    sem_init(&accepted, 0, 0);
     while (1) {
         zhit_hit *hit = (zhit_hit *)calloc(1, sizeof *hit);
         hit->server = *server;
         hit->listener = 3;
-        hit->needs = &needs;
+        hit->accepted = &accepted;
         hit->out_size = ZHIT_PIECE_;
-        hit->fd = hit->offered = -1;
+        hit->offered = -1;
         zhit_thread_(hit);
     }
 }

@@ -87,11 +87,10 @@ impl Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        if matches!(self.phase, Phase::Finished) {
-            if self.stream.is_quiet() && self.input.is_empty() {
-                self.claim.keep_line(self.stream.share());
-            }
-        } else if (self.has_replied || self.requests_sent > 0) && !self.stream.has_ended() {
+        if (self.has_replied || self.requests_sent > 0)
+            && !self.stream.has_ended()
+            && !matches!(self.phase, Phase::Finished)
+        {
             let until = self.give_up_at.unwrap_or_else(|| clock::now() + self.grace);
             self.claim.keep_place(self.stream.share(), until);
         }

@@ -120,11 +120,6 @@ impl Page {
         self.0.load(WORD).into()
     }
 
-    /// Whether a thread has read the offer, and has not ended.
-    pub(super) fn has_thread(&self) -> bool {
-        self.0.load(THREAD) != 0
-    }
-
     /// Changes the word, unless the thread was faster.
     pub(super) fn replace(&self, from: Word, to: Word) -> bool {
         self.0.replace(WORD, from.into(), to.into())

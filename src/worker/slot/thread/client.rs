@@ -49,7 +49,7 @@ impl SlotThread {
         let Some(hit) = self.slot.hit() else { return Ok(true) };
         if !self.runner.has_handler() {
             // The slot has offered the Hit.
-            match self.runner.reserve(Some(handover.framing)) {
+            match self.runner.reserve() {
                 Reserved::Yes if self.runner.has_handler() => hit.on_handler_ready(),
                 Reserved::Yes => {}
                 Reserved::Later => {

@@ -80,7 +80,7 @@ impl SlotThread {
             let reserved = if self.leaving.is_full() {
                 Reserved::No
             } else {
-                self.runner.reserve(None)
+                self.runner.reserve()
             };
             match reserved {
                 Reserved::Yes => {}
