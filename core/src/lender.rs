@@ -77,16 +77,16 @@ impl Word {
     }
 
     /// The requests so far, for a Hit that goes on.
-    fn progress(self) -> End {
+    fn progress(self) -> LoanEnd {
         let begun = match self.phase {
             Phase::Over | Phase::Offered | Phase::Idle => None,
             Phase::Read | Phase::Given => Some(false),
             Phase::Run | Phase::Write | Phase::Back => Some(true),
         };
-        End {
+        LoanEnd {
             answered: self.request.saturating_sub(begun.is_some().into()),
             begun,
-            next: Next::GoesOn,
+            next: AfterLoan::GoesOn,
         }
     }
 }
@@ -128,18 +128,18 @@ pub enum Cause {
 
 /// The end of a loan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct End {
+pub struct LoanEnd {
     /// The last request that was answered. The client may have one reply more.
     pub answered: u64,
     /// The request after it, if it has begun, and whether the thread has all of it.
     pub begun: Option<bool>,
     /// What happens to the Hit.
-    pub next: Next,
+    pub next: AfterLoan,
 }
 
 /// What happens to a Hit after its loan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Next {
+pub enum AfterLoan {
     /// Its requests and replies pass the worker.
     GoesOn,
     /// The request has passed its deadline, and then the Hit is lost.
@@ -152,17 +152,17 @@ pub enum Next {
 
 /// How the slot ends a loan for this reason: the next phase of the word, and what follows if nobody has changed the word
 /// meanwhile.
-pub fn end(word: Word, cause: Cause) -> (Phase, End) {
+pub fn end(word: Word, cause: Cause) -> (Phase, LoanEnd) {
     let next = match (word.phase, cause) {
-        (Phase::Over, _) | (_, Cause::ClientLeft) => Next::Done,
-        (Phase::Offered, _) | (Phase::Run, Cause::Late | Cause::Idle | Cause::Recall) => Next::GoesOn,
-        (Phase::Read, Cause::Late) => Next::Fails,
-        _ => Next::Lost,
+        (Phase::Over, _) | (_, Cause::ClientLeft) => AfterLoan::Done,
+        (Phase::Offered, _) | (Phase::Run, Cause::Late | Cause::Idle | Cause::Recall) => AfterLoan::GoesOn,
+        (Phase::Read, Cause::Late) => AfterLoan::Fails,
+        _ => AfterLoan::Lost,
     };
-    let taken = if next == Next::GoesOn { Phase::Back } else { Phase::Over };
+    let taken = if next == AfterLoan::GoesOn { Phase::Back } else { Phase::Over };
     (
         taken,
-        End {
+        LoanEnd {
             next,
             ..word.progress()
         },
@@ -170,7 +170,7 @@ pub fn end(word: Word, cause: Cause) -> (Phase, End) {
 }
 
 /// The end of a loan whose thread has given the connection back in this phase.
-pub fn given(word: Word, phase: Phase) -> End {
+pub fn given(word: Word, phase: Phase) -> LoanEnd {
     word.with(phase).progress()
 }
 
@@ -221,6 +221,8 @@ pub struct Lender {
     /// The limits for a request, and for the time between two requests.
     timeout: Option<Duration>,
     idle_max: Option<Duration>,
+    /// The limit for silence until the first request is complete.
+    first_idle_max: Option<Duration>,
 }
 
 impl Lender {
@@ -238,7 +240,18 @@ impl Lender {
             has_paused: false,
             timeout,
             idle_max,
+            first_idle_max: idle_max,
         }
+    }
+
+    /// The client may be silent for at most this long until its first request is complete.
+    pub fn expect_request_within(&mut self, limit: Duration) {
+        self.first_idle_max = Some(self.idle_max.map_or(limit, |idle_max| idle_max.min(limit)));
+    }
+
+    /// How long the client may be silent now.
+    fn idle_max(&self) -> Option<Duration> {
+        if self.word.progress().answered == 0 { self.first_idle_max } else { self.idle_max }
     }
 
     /// The client's first request, of so many bytes, has arrived before the offer.
@@ -278,7 +291,7 @@ impl Lender {
     }
 
     /// The requests at the last look.
-    pub fn progress(&self) -> End {
+    pub fn progress(&self) -> LoanEnd {
         self.word.progress()
     }
 
@@ -297,7 +310,7 @@ impl Lender {
     /// Notes the current word. Returns whether a request has begun or ended since the last one.
     pub fn follow(&mut self, now: Moment, word: Word, times: (Moment, Moment)) -> bool {
         let state = |word: Word| {
-            let End { answered, begun, .. } = word.progress();
+            let LoanEnd { answered, begun, .. } = word.progress();
             (answered, begun.is_some())
         };
         let (before, after) = (state(std::mem::replace(&mut self.word, word)), state(word));
@@ -360,10 +373,10 @@ impl Lender {
             }
             Phase::Idle => {
                 self.stuck_since = None;
-                passed(self.active_at, self.idle_max).then_some(Cause::Idle)
+                passed(self.active_at, self.idle_max()).then_some(Cause::Idle)
             }
             Phase::Read | Phase::Run if passed(self.since, self.timeout) => Some(Cause::Late),
-            Phase::Offered | Phase::Read => passed(self.active_at, self.idle_max).then_some(Cause::Idle),
+            Phase::Offered | Phase::Read => passed(self.active_at, self.idle_max()).then_some(Cause::Idle),
             // The thread needs microseconds for a frame, unless its process is stopped.
             Phase::Write | Phase::Given if passed(self.since, self.timeout) && moved == view.moved => {
                 let since = *self.stuck_since.get_or_insert(now);
@@ -390,7 +403,7 @@ impl Lender {
             return self.looked_at + LOOK_AGAIN;
         }
         let late_at = self.timeout.filter(|_| is_asked).map(|limit| self.since + limit);
-        let idle_at = self.idle_max.map(|limit| self.active_at + limit);
+        let idle_at = self.idle_max().map(|limit| self.active_at + limit);
         let due = [late_at, idle_at]
             .into_iter()
             .flatten()

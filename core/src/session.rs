@@ -305,7 +305,7 @@ impl Session {
         }
         let (answered, last_sent) = (self.answered(), self.exchange.requests.last_sent());
         let maybe = if self.may_have_run() {
-            last_sent.max(answered)
+            last_sent.max(answered).max(self.exchange.resumed)
         } else {
             answered
         };

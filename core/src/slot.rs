@@ -1,4 +1,4 @@
-//! The state machine of a slot. Pure: `thread.rs` passes it messages and events of the handler, and performs the
+//! The state machine of a slot. Its thread passes it messages and events of the handler, and performs the
 //! [`Action`]s that it returns.
 //!
 //! A slot serves one [`Hit`] at a time. See "Hits" in docs/how-it-works.md.
@@ -18,13 +18,16 @@ use crate::protocol::{Attach, HitKey, Message, Moment, Peer, SlotId};
 use crate::state::Step;
 
 mod hit;
+mod offering;
+pub mod page;
 mod registration;
 
-pub use hit::{End, Hit, Next, Reply};
+pub use hit::{End, Hit, Next, Reply, Resume, Running};
+pub use offering::Offering;
 use registration::Registration;
 
 /// The broker takes a slot for idle that has got a client by its own offer, but no longer than this. Most pages end earlier.
-const SECRET_MAX: Duration = Duration::from_millis(5);
+const UNKNOWN_TO_BROKER_MAX: Duration = Duration::from_millis(5);
 
 /// How many ended Hits a slot remembers, to decline a late OPEN. Far fewer OPENs can be under way to one slot.
 const ENDED_MAX: usize = 64;
@@ -171,7 +174,7 @@ impl Slot {
         if let Some(open) = self.offer.take_if(|open| open.hit == key) {
             let opened = self.opened(&open)?;
             let hit = self.hit.insert(Box::new(Hit::new(now, *open, opened, out)));
-            hit.secret_until = Some(now + SECRET_MAX);
+            hit.unknown_to_broker_until = Some(now + UNKNOWN_TO_BROKER_MAX);
         }
         self.open_hit(key)
     }
@@ -277,7 +280,7 @@ impl Slot {
     /// Declines a lease, so that the broker gives the Hit to another slot. If this slot serves no Hit, it gets none until it
     /// registers again.
     pub fn decline(&mut self, now: Moment, open: &Open, reason: DeclineReason, out: &mut Vec<Action>) {
-        if self.hit.as_ref().is_some_and(|hit| hit.secret_until.is_some()) {
+        if self.hit.as_ref().is_some_and(|hit| hit.unknown_to_broker_until.is_some()) {
             // The broker learns of the Hit now, so it must learn the rest, too.
             self.register_again(now);
         }
@@ -386,7 +389,7 @@ impl Slot {
         if let Some(hit) = &mut self.hit {
             hit.check_for_pause(now, self.registration.interval);
             hit.on_tick(now, out);
-            if hit.secret_until.is_some_and(|at| at <= now) {
+            if hit.unknown_to_broker_until.is_some_and(|at| at <= now) {
                 self.register_again(now);
             }
         }
@@ -419,7 +422,7 @@ impl Slot {
 
     /// Remembers an ended Hit. The next flush reports its end.
     fn on_hit_ended(&mut self, now: Moment, hit: Box<Hit>, out: &mut Vec<Action>) {
-        if hit.secret_until.is_some() {
+        if hit.unknown_to_broker_until.is_some() {
             // The broker confirms only the ends of Hits that it knows.
             out.extend(hit.closed_messages());
         } else {

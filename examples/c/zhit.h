@@ -59,7 +59,8 @@ static inline char *zhit_read_all(zhit_hit *hit, size_t *length);
 /* Writes a piece of the reply. The reply is complete when `call` returns. Returns -1 if the client no longer waits for it, otherwise 0. */
 static inline int zhit_write(zhit_hit *hit, const void *bytes, size_t length);
 
-/* Reports an error instead of a reply; pieces that you have written before do not count. The Hit goes on with the next request. */
+/* Reports an error instead of a reply; pieces that you have written before do not count. The Hit goes on with the next request.
+   The code 0 counts as 1, and the page gets the first 4,000 bytes of the text. */
 static inline void zhit_fail(zhit_hit *hit, uint32_t code, const char *text);
 
 /* Reports that `done` of `total` steps are finished (`total` 0: unknown). Also sends the pieces that you have written so far. */
@@ -121,6 +122,7 @@ static inline void zhit_close(zhit_client *client);
 /* ==== Implementation: do not use the names below ==== */
 #define ZHIT_PIECE_ 65536    /* small writes are collected up to this size */
 #define ZHIT_OPTION_MAX_ 256 /* the longest value of an option, in bytes */
+#define ZHIT_FAILURE_MAX_ 4000 /* the longest text of zhit_fail, in bytes. The worker passes on no more */
 
 /* What all users of a client share, also after a fork. */
 typedef struct zhit_turn_ {
@@ -502,8 +504,12 @@ static inline int zhit_write(zhit_hit *hit, const void *bytes, size_t length) {
 static inline void zhit_fail(zhit_hit *hit, uint32_t code, const char *text) {
     if (hit->has_failed) return;
     hit->has_failed = 1;
-    zhit_put_number_(hit->out + 5, code, 4);
-    zhit_add_text_(hit, 4, text);
+    zhit_put_number_(hit->out + 5, code ? code : 1, 4);
+    zhit_add_text_(hit, 4, *text ? text : "the request has failed");
+    size_t length = ZHIT_FAILURE_MAX_;
+    if (hit->out_length <= 4 + length) return;
+    while (length > ZHIT_FAILURE_MAX_ - 3 && (text[length] & 0xc0) == 0x80) length--; /* not within a character */
+    hit->out_length = 4 + length;
 }
 
 static inline void zhit_progress(zhit_hit *hit, uint64_t done, uint64_t total, const char *text) {
@@ -618,7 +624,6 @@ static inline int zhit_begin_(zhit_hit *hit) {
 static inline void zhit_finish_(zhit_hit *hit) {
     zhit_slot_ *slot = hit->slot;
     uint64_t code = hit->has_failed ? zhit_get_number_(hit->out + 5, 4) : 0;
-    if (hit->has_failed && !code) code = 1; /* as the worker reads it */
     if (slot) ZHIT_STORE_(&slot->ended, zhit_now_());
     hit->is_answered = !hit->is_input_closed || zhit_is_read_(hit); /* otherwise the client has left in the middle of the request */
     if (hit->is_answered) zhit_send_frame_(hit, hit->has_failed ? 'F' : 'E', 0, 0);

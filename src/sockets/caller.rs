@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use zhit_core::frame::{Decoder, Frame, Over};
-use zhit_core::protocol::limits::{CALLER_BYTES_MAX, GRACE, SOCKET_FRAME_BYTES_MAX, WINDOW_BYTES};
+use zhit_core::protocol::limits::{CALLER_BYTES_MAX, GRACE, NOTE_BYTES_MAX, SOCKET_FRAME_BYTES_MAX, WINDOW_BYTES};
 use zhit_core::protocol::message::{Channel, Progress};
 use zhit_core::protocol::stream::Piece;
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, SocketFraming, Status};
-use zhit_core::session::{Outbox, Outcome, Session, describe};
+use zhit_core::session::{Leave, Outbox, Outcome, Session, describe};
 use zhit_core::{Exit, frame};
 
 use super::leaving::Leaving;
@@ -33,9 +33,8 @@ pub struct Caller {
     input: Bytes,
     /// Bytes of a request that the session has not taken yet, and whether the request ends with them.
     piece: Option<(Bytes, bool)>,
-    /// The last bytes of the current handler's standard error, and of the worker's note about the request.
-    stderr: BytesMut,
-    note: BytesMut,
+    /// The last bytes of the current handler's standard error, and the worker's note about the request.
+    remarks: [BytesMut; 2],
     /// Why a received frame is invalid.
     wrong: Option<String>,
     /// The last progress that was sent.
@@ -44,11 +43,12 @@ pub struct Caller {
     active_at: Moment,
     /// End the Hit after this long without a request.
     idle_max: Option<Duration>,
+    /// The same until the first request is answered.
+    first_idle_max: Option<Duration>,
     /// With `raw`: when the client closed the connection. Its last bytes still go to the handler.
     left_at: Option<Moment>,
-    is_over: bool,
-    /// The reason that the client got for the end of the Hit.
-    reason: String,
+    /// The reason that the client got for the end of the Hit; empty: it needs none. `None`: the Hit is not over.
+    reason: Option<String>,
     /// Most bytes of requests on their way to the handler.
     under_way_max: usize,
 }
@@ -76,15 +76,14 @@ impl Caller {
             decoder: Decoder::default(),
             input: Bytes::new(),
             piece: None,
-            stderr: BytesMut::new(),
-            note: BytesMut::new(),
+            remarks: Default::default(),
             wrong: None,
             told: None,
             active_at: now,
             idle_max,
+            first_idle_max: idle_max,
             left_at: None,
-            is_over: false,
-            reason: String::new(),
+            reason: None,
             under_way_max: CALLER_BYTES_MAX,
         }
     }
@@ -97,6 +96,13 @@ impl Caller {
             input: unread,
             under_way_max: if reads { CALLER_BYTES_MAX } else { 0 },
             ..self
+        }
+    }
+
+    /// The client may be silent for at most this long until its first request is complete. With `raw`, that would be the whole Hit.
+    pub fn expect_request_within(&mut self, limit: Duration) {
+        if self.framing == SocketFraming::Zhit {
+            self.first_idle_max = Some(self.idle_max.map_or(limit, |idle_max| idle_max.min(limit)));
         }
     }
 
@@ -131,22 +137,18 @@ impl Caller {
             self.on_hangup(now, session, out);
         }
         if session.outcome().is_none() && self.idle_at(session).is_some_and(|at| at <= now) {
+            let text = self.describe_idle(session);
             session.abandon(out);
-            let idle = humantime::format_duration(self.idle_max.unwrap_or_default());
-            let text = match self.framing {
-                SocketFraming::Zhit => format!("the Hit is over: the client sent no request for {idle}"),
-                SocketFraming::Raw => format!("the Hit is over: neither client nor server sent anything for {idle}"),
-            };
             self.end(&over(session, Exit::Deadline, text));
         }
-        if !self.is_over && (self.has_whole_reply(session) || self.last_bytes_until().is_some_and(|at| at <= now)) {
+        if !self.is_over() && (self.has_whole_reply(session) || self.last_bytes_until().is_some_and(|at| at <= now)) {
             session.abandon(out);
             self.close();
         }
         session.on_tick(now, out);
         // The client gets all replies before the reason.
         let (unread, ..) = session.buffered();
-        if session.outcome().is_some() && !self.is_over && (unread == 0 || self.stream.is_broken()) {
+        if session.outcome().is_some() && !self.is_over() && (unread == 0 || self.stream.is_broken()) {
             let wrong = self.wrong.take().map(|error| over(session, Exit::Usage, error));
             match wrong.or_else(|| ending(session, Path::new(""))) {
                 Some(over) => self.end(&over),
@@ -162,7 +164,7 @@ impl Caller {
             self.left_at.get_or_insert(now);
         } else {
             session.abandon(out);
-            self.is_over = true;
+            self.reason.get_or_insert_default();
         }
     }
 
@@ -181,7 +183,7 @@ impl Caller {
         let (pieces, _, under_way) = session.buffered();
         let is_raw = self.framing == SocketFraming::Raw && session.is_mid_request();
         let is_quiet = (pieces, under_way) == (0, 0) && !self.has_unsent() && self.stream.is_quiet();
-        let has_end = self.is_over || self.has_left() || session.outcome().is_some();
+        let has_end = self.is_over() || self.has_left() || session.outcome().is_some();
         (is_raw && is_quiet && !has_end).then_some(&self.stream)
     }
 
@@ -274,9 +276,9 @@ impl Caller {
         }
     }
 
-    /// Writes replies to the connection. Returns whether there were any.
+    /// Writes replies to the connection. Returns whether there were any, or the client has read on.
     fn give_replies(&mut self, session: &mut Session) -> bool {
-        let mut moved = false;
+        let (mut moved, before) = (false, self.stream.unwritten());
         loop {
             if self.stream.unwritten() >= CALLER_BYTES_MAX {
                 self.stream.flush();
@@ -295,28 +297,28 @@ impl Caller {
         }
         self.tell_progress(session);
         self.stream.flush();
-        moved
+        moved || self.stream.unwritten() < before
     }
 
     fn give(&mut self, piece: Piece) {
         let is_done_well = piece.end == Some(Status::Ok);
         match piece.channel {
             Channel::Body => self.give_body(piece.bytes, is_done_well),
-            Channel::Stderr => keep_tail(&mut self.stderr, &piece.bytes, STDERR_TAIL_BYTES),
-            Channel::Note => keep_tail(&mut self.note, &piece.bytes, STDERR_TAIL_BYTES),
+            Channel::Stderr => keep_tail(&mut self.remarks[0], &piece.bytes, STDERR_TAIL_BYTES),
+            Channel::Note => keep_tail(&mut self.remarks[1], &piece.bytes, NOTE_BYTES_MAX),
         }
         let Some(status) = piece.end else { return };
+        let [stderr, note] = std::mem::take(&mut self.remarks);
         if !is_done_well {
             // With `raw`, only the log of the worker tells why.
             if self.framing == SocketFraming::Zhit {
-                let text = failure(status, &self.note, &self.stderr);
-                self.stream.write(frame::failed(status.code(), &text));
+                let text = failure(status, &note, &stderr);
+                let (code, text) = status.to_failure(&text);
+                self.stream.write(frame::failed(code, text));
             }
         } else if piece.channel != Channel::Body {
             self.give_body(Bytes::new(), true);
         }
-        self.stderr.clear();
-        self.note.clear();
     }
 
     fn give_body(&mut self, bytes: Bytes, last: bool) {
@@ -356,12 +358,30 @@ impl Caller {
         }
     }
 
-    /// When the Hit ends because the client sends no request; `None` while the handler works or the client reads a reply.
+    /// How long the client may be silent now.
+    fn idle_max(&self, session: &Session) -> Option<Duration> {
+        if session.answered() == session.number_offset() { self.first_idle_max } else { self.idle_max }
+    }
+
+    /// When the Hit ends because the client neither sends nor reads; `None` while it waits for the handler.
     fn idle_at(&self, session: &Session) -> Option<Moment> {
-        let (unread, ..) = session.buffered();
         let works = session.is_outstanding() && !session.is_mid_request();
-        let waits = works || unread > 0 || self.stream.unwritten() > 0;
-        self.idle_max.filter(|_| !waits).map(|most| self.active_at + most)
+        let waits = works && self.stream.unwritten() == 0;
+        self.idle_max(session).filter(|_| !waits).map(|most| self.active_at + most)
+    }
+
+    /// Why the client is disconnected at [`idle_at`](Self::idle_at).
+    fn describe_idle(&self, session: &Session) -> String {
+        let idle = humantime::format_duration(self.idle_max(session).unwrap_or_default());
+        let why = match self.framing {
+            _ if self.stream.unwritten() > 0 => "the client has not read its reply",
+            SocketFraming::Zhit => "the client sent no request",
+            SocketFraming::Raw => "neither client nor server sent anything",
+        };
+        match session.config.leave {
+            Leave::Keep => format!("this connection is over: {why} for {idle}; its session is kept for the ttl"),
+            _ => format!("the Hit is over: {why} for {idle}"),
+        }
     }
 
     /// When the next turn is due without an event.
@@ -370,7 +390,7 @@ impl Caller {
         let has_last_bytes = self.has_left() && self.interests(session).0;
         let at_once = has_last_bytes.then_some(Moment::ZERO);
         let others = earliest(self.idle_at(session), self.last_bytes_until());
-        earliest(at_once, others).filter(|_| !self.is_over)
+        earliest(at_once, others).filter(|_| !self.is_over())
     }
 
     /// Tells the client the name of its Hit, by which a later connection can continue it.
@@ -380,25 +400,25 @@ impl Caller {
 
     /// Tells the client that the Hit is over.
     pub fn end(&mut self, over: &Over) {
-        self.reason.clone_from(&over.text);
+        self.reason = Some(over.text.clone());
         tell(&mut self.stream, self.framing, over);
         self.close();
     }
 
     fn close(&mut self) {
-        self.is_over = true;
+        self.reason.get_or_insert_default();
         self.stream.close_output();
         self.stream.flush();
     }
 
     /// The reason that the client got for the end of the Hit; empty: none, because the Hit has ended in order.
     pub fn reason(&self) -> &str {
-        &self.reason
+        self.reason.as_deref().unwrap_or_default()
     }
 
     /// Whether the Hit is over for this client. Then call [`leave`](Self::leave).
     pub const fn is_over(&self) -> bool {
-        self.is_over
+        self.reason.is_some()
     }
 
     /// Returns the connection, whose client may still read its last reply.
@@ -408,7 +428,7 @@ impl Caller {
 
     /// Whether to poll for bytes to read, and for room to write.
     pub fn interests(&self, session: &Session) -> (bool, bool) {
-        let reads = !self.is_over && !self.stream.has_ended() && self.piece.is_none() && self.room(session) > 0;
+        let reads = !self.is_over() && !self.stream.has_ended() && self.piece.is_none() && self.room(session) > 0;
         (reads, self.stream.unwritten() > 0)
     }
 }
@@ -429,11 +449,11 @@ pub(super) fn tell(stream: &mut Stream, framing: SocketFraming, over: &Over) {
 /// Why a request has failed: the worker's note, and the end of the handler's standard error.
 pub fn failure(status: Status, note: &[u8], stderr: &[u8]) -> String {
     let [note, said] = [note, stderr].map(String::from_utf8_lossy);
-    match (note.trim_end(), said.trim_end()) {
+    match (&*note, said.trim_end()) {
         ("", "") => status.to_string(),
         ("", said) => said.to_owned(),
         (note, "") => note.to_owned(),
-        (note, said) => format!("{note}: {said}"),
+        (note, said) => format!("{}: {said}", note.trim_end()),
     }
 }
 

@@ -8,11 +8,11 @@ use super::*;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Unit {
     Part(u64),
-    End(u64),
+    LoanEnd(u64),
     Cancel,
 }
 
-const UNITS: [&[Unit]; 2] = [&[Unit::Part(1), Unit::End(1)], &[Unit::End(2)]];
+const UNITS: [&[Unit]; 2] = [&[Unit::Part(1), Unit::LoanEnd(1)], &[Unit::LoanEnd(2)]];
 
 /// What the client gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -25,9 +25,9 @@ enum Frame {
 
 /// What the thread sends over the line.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum Line {
+enum AnsweredRequest {
     Frame(Frame),
-    Returned(Phase, Vec<Unit>),
+    EndedLoan(Phase, Vec<Unit>),
 }
 
 /// The next step of the thread.
@@ -129,7 +129,7 @@ struct State {
     to_server: VecDeque<Unit>,
     to_client: VecDeque<Frame>,
     to_thread: VecDeque<Unit>,
-    from_thread: VecDeque<Line>,
+    from_thread: VecDeque<AnsweredRequest>,
     /// Whether the slot has ended the client's connection, and the line.
     is_shut: bool,
     is_line_shut: bool,
@@ -186,9 +186,9 @@ impl State {
     /// The client has sent a short request. The thread gets a copy together with the offer.
     fn start_with_request() -> Self {
         Self {
-            buffer: vec![Unit::End(1)],
+            buffer: vec![Unit::LoanEnd(1)],
             has_copy: true,
-            to_server: VecDeque::from([Unit::End(1)]),
+            to_server: VecDeque::from([Unit::LoanEnd(1)]),
             asks: (1, 2),
             ..Self::start()
         }
@@ -276,13 +276,13 @@ impl State {
             ],
             Thread::Idle => read(&|| match self.buffer[..] {
                 [Unit::Part(_), ..] => vec![self.step(1, Phase::Read, Thread::Read)],
-                [Unit::End(_)] if fault == Fault::RunsEarly => {
+                [Unit::LoanEnd(_)] if fault == Fault::RunsEarly => {
                     vec![self.run(request + 1).step(1, Phase::Run, Thread::Reply)]
                 }
-                [Unit::End(_)] if fault == Fault::KeepsFirst && self.word.phase == Phase::Back => {
+                [Unit::LoanEnd(_)] if fault == Fault::KeepsFirst && self.word.phase == Phase::Back => {
                     vec![self.run(request + 1).with(|state| state.thread = Thread::LineRead)]
                 }
-                [Unit::End(_)] => {
+                [Unit::LoanEnd(_)] => {
                     let (phase, then) = if self.has_copy {
                         (Phase::Read, Thread::Mark)
                     } else {
@@ -295,7 +295,7 @@ impl State {
             Thread::Read => {
                 let mut steps = read(&|| match self.buffer[..] {
                     [Unit::Part(_), ..] => vec![self.without_first()],
-                    [Unit::End(_)] => vec![self.with(|state| state.buffer.clear()).step(0, Phase::Run, Thread::Run)],
+                    [Unit::LoanEnd(_)] => vec![self.with(|state| state.buffer.clear()).step(0, Phase::Run, Thread::Run)],
                     _ => vec![self.without_first().give_back(Phase::Run, After::Runs)],
                 });
                 if self.may_write_early {
@@ -350,7 +350,7 @@ impl State {
             Thread::Return(phase, after) => vec![self.with(|state| {
                 let rest = std::mem::take(&mut state.buffer);
                 let rest = if fault == Fault::KeepsBytes { Vec::new() } else { rest };
-                state.from_thread.push_back(Line::Returned(phase, rest));
+                state.from_thread.push_back(AnsweredRequest::EndedLoan(phase, rest));
                 state.thread = match after {
                     After::Reads => Thread::LineRead,
                     After::Runs => Thread::LineRun,
@@ -361,7 +361,7 @@ impl State {
                 Some(unit) => vec![self.with(|state| {
                     state.to_thread.pop_front();
                     state.thread = match unit {
-                        Unit::End(request) => {
+                        Unit::LoanEnd(request) => {
                             state.left.request = *request;
                             Thread::LineRun
                         }
@@ -380,7 +380,7 @@ impl State {
                 } else {
                     Frame::Piece(request)
                 };
-                state.from_thread.push_back(Line::Frame(frame));
+                state.from_thread.push_back(AnsweredRequest::Frame(frame));
                 state.thread = if is_last {
                     Thread::LineRead
                 } else {
@@ -422,7 +422,7 @@ impl State {
             (Fault::TakesIdle, Phase::Idle) | (Fault::TakesWrite, Phase::Write)
         );
         if is_wrong && cause == Cause::Late {
-            (phase, end.next) = (Phase::Back, Next::GoesOn);
+            (phase, end.next) = (Phase::Back, AfterLoan::GoesOn);
         }
         let is_late = cause == Cause::Late && matches!(self.word.phase, Phase::Read | Phase::Run);
         self.with(|state| {
@@ -431,7 +431,7 @@ impl State {
         })
     }
 
-    fn go_on(&mut self, end: End, is_late: bool) {
+    fn go_on(&mut self, end: LoanEnd, is_late: bool) {
         let maybe = end.answered + u64::from(end.begun.is_some());
         (self.answered, self.started) = (end.answered, maybe);
         if is_late {
@@ -439,12 +439,12 @@ impl State {
             (self.answered, self.owed) = (maybe, 1);
         }
         self.slot = match end.next {
-            Next::GoesOn => Slot::Forwards,
-            Next::Fails | Next::Lost => Slot::Ends {
+            AfterLoan::GoesOn => Slot::Forwards,
+            AfterLoan::Fails | AfterLoan::Lost => Slot::Ends {
                 answered: self.answered,
                 maybe,
             },
-            Next::Done => {
+            AfterLoan::Done => {
                 (self.is_shut, self.is_line_shut) = (true, true);
                 Slot::Waits
             }
@@ -457,7 +457,7 @@ impl State {
         let mut steps = Vec::new();
         match self.slot {
             Slot::Lends => {
-                if let (Phase::Given, Some(Line::Returned(phase, rest))) = (self.word.phase, self.from_thread.front()) {
+                if let (Phase::Given, Some(AnsweredRequest::EndedLoan(phase, rest))) = (self.word.phase, self.from_thread.front()) {
                     return vec![self.with(|state| {
                         state.from_thread.pop_front();
                         rest.iter().rev().for_each(|unit| state.to_server.push_front(*unit));
@@ -484,7 +484,7 @@ impl State {
             }
             Slot::Forwards => {
                 match self.from_thread.front() {
-                    Some(Line::Frame(frame)) => steps.push(self.with(|state| {
+                    Some(AnsweredRequest::Frame(frame)) => steps.push(self.with(|state| {
                         state.from_thread.pop_front();
                         let is_reply = matches!(frame, Frame::Reply(_));
                         if state.owed > 0 {
@@ -494,7 +494,7 @@ impl State {
                             state.send(*frame);
                         }
                     })),
-                    Some(Line::Returned(..)) => unreachable!("the slot has taken the connection back"),
+                    Some(AnsweredRequest::EndedLoan(..)) => unreachable!("the slot has taken the connection back"),
                     None if has_line_ended || self.life == Life::Stopped => steps.push(self.with(|state| {
                         state.slot = Slot::Ends {
                             answered: state.answered,
@@ -507,7 +507,7 @@ impl State {
                     steps.push(self.with(|state| {
                         state.to_server.pop_front();
                         state.to_thread.push_back(*unit);
-                        if let Unit::Part(request) | Unit::End(request) = unit {
+                        if let Unit::Part(request) | Unit::LoanEnd(request) = unit {
                             state.started = state.started.max(*request);
                         }
                     }));

@@ -263,6 +263,12 @@ pub const SOCKET_TEXT_BYTES_MAX: u32 = 64 * 1024;
 /// sides can work at the same time, and hundreds of large bodies need little memory.
 pub const CALLER_BYTES_MAX: usize = 96 * 1024;
 
+/// How long a TCP client may be silent until its first request is complete. Otherwise a single byte would hold a slot for ever.
+pub const FIRST_REQUEST_SILENCE_MAX: Duration = Duration::from_secs(60);
+
+/// Most bytes of the text of a server's `F` frame that reach the page. `zhit.h` has the same limit. With its code, it fits into a note.
+pub const FAILURE_TEXT_BYTES_MAX: usize = 4000;
+
 /// How long a slot waits for the next client of a listener. So an idle cluster stays quiet.
 pub const OFFER_MAX: Duration = Duration::from_secs(1);
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::limits::NOTE_BYTES_MAX;
+use super::limits::{FAILURE_TEXT_BYTES_MAX, NOTE_BYTES_MAX};
 use crate::text::without_secrets;
 
 /// The result of a request. The end of the request itself always has [`Status::Ok`], and the end of its reply has the
@@ -74,6 +74,21 @@ impl Status {
             FAILED.. => Self::Failed(FAILED - 1),
             _ => Self::Failed(code),
         }
+    }
+
+    /// The status and the note for the `F` frame of a server. A status has 31 bits for a code, so the note begins with a higher one.
+    pub fn of_failure(code: u32, text: &str) -> (Self, String) {
+        let text = &text[..text.floor_char_boundary(FAILURE_TEXT_BYTES_MAX)];
+        let text = if text.is_empty() { "the request has failed" } else { text };
+        let note = if code >= FAILED - 1 { format!("code {code}: {text}") } else { text.to_owned() };
+        (Self::of_code(code), note)
+    }
+
+    /// The code and the text of an `F` frame. This reverses [`of_failure`](Self::of_failure).
+    pub fn to_failure(self, note: &str) -> (u32, &str) {
+        let high = note.strip_prefix("code ").filter(|_| self == Self::Failed(FAILED - 1));
+        let high = high.and_then(|rest| rest.split_once(": "));
+        high.and_then(|(code, text)| Some((code.parse().ok()?, text))).unwrap_or((self.code(), note))
     }
 
     /// The code of a failed request on plain sockets, as in a shell, or the server's own code.

@@ -16,6 +16,8 @@ pub(super) struct Exchange {
     pub(super) left: Option<Left>,
     pub(super) requests: Sender,
     pub(super) replies: Receiver,
+    /// The request that a server has begun during a loan; 0: none. It runs although this client has sent no byte of it.
+    pub(super) resumed: u64,
     /// Whether there will be no more requests.
     pub(super) is_complete: bool,
     /// Number of the request to cancel; 0: none. And when to send the next CLOSE for it.
@@ -31,6 +33,7 @@ impl Exchange {
             left: None,
             requests: Sender::new(first_seq, credit),
             replies: Receiver::new(first_seq, replies_max, false),
+            resumed: 0,
             is_complete: false,
             cancelled: (0, Moment::ZERO),
         }
@@ -75,6 +78,14 @@ impl Session {
         self.exchange.requests.write(Channel::Body, bytes, end);
     }
 
+    /// The server has begun the next request during a loan. Only its rest is written here, unless the server `has_all` of it.
+    pub fn resume_request(&mut self, now: Moment, has_all: bool) {
+        self.exchange.resumed = self.seq();
+        if has_all {
+            self.write(now, Bytes::new(), true);
+        }
+    }
+
     /// Writes as many of these bytes as possible and removes them from `bytes`. `last`: the request ends with them.
     /// Returns whether all bytes are written.
     pub fn write_part(&mut self, now: Moment, bytes: &mut Bytes, last: bool) -> bool {
@@ -91,7 +102,7 @@ impl Session {
     pub const fn is_mid_request(&self) -> bool {
         // If the server speaks first, the first request starts before its first byte.
         let starts_empty = self.config.server_speaks_first && self.seq() == self.exchange.first_seq;
-        starts_empty || self.exchange.requests.is_mid_message()
+        starts_empty || self.seq() == self.exchange.resumed || self.exchange.requests.is_mid_message()
     }
 
     /// Whether there are no more requests.

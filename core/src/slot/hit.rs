@@ -66,6 +66,28 @@ pub enum Next {
     NotBegun(String),
 }
 
+/// Where a Hit goes on after its connection was lent to the server.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Resume {
+    /// The last request that the server has answered.
+    pub answered: u64,
+    /// The request after it, if the server has begun it.
+    pub running: Option<Running>,
+    /// When this request began, or else when the last one ended.
+    pub since: Moment,
+    /// When the page sent its first request, if the server has not begun it.
+    pub asked_at: Option<Moment>,
+}
+
+/// A request that a server has begun during a loan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Running {
+    /// Whether the server has all of it.
+    pub is_complete: bool,
+    /// Bytes of the request, and of its reply so far.
+    pub bytes: [u64; 2],
+}
+
 /// Why a Hit has ended, with a note for people. The note is empty if its client has closed it, or has exited.
 pub(super) type Over = (ClosedReason, String);
 
@@ -146,14 +168,13 @@ pub struct Hit {
     /// Numbers of the newest started and of the newest answered request; 0: none.
     started: u64,
     answered: u64,
-    /// The next request has begun while the connection was lent to the server. This has its start, and the sizes of the request and
-    /// of its reply so far.
-    begun_on_lent: Option<(Moment, [u64; 2])>,
+    /// When the next request arrived, if it has waited during a loan.
+    asked_at: Option<Moment>,
     /// Whether a listener will pass the client's connection to this slot, or relay it. Until then, a reply would go to the
     /// wrong process.
     pub(super) awaits_connection: bool,
     /// The slot itself has offered the Hit (rule O7), and must report it to the broker at this time. `None`: the broker knows the Hit.
-    pub(super) secret_until: Option<Moment>,
+    pub(super) unknown_to_broker_until: Option<Moment>,
     /// When [`check_for_pause`](Self::check_for_pause) was last called.
     checked_at: Moment,
     /// Whether processes of its handlers still run although they were killed. Until they have ended, the slot serves no
@@ -175,9 +196,9 @@ impl Hit {
             replies: Sender::new(1, packet.ack.limit),
             started: 0,
             answered: 0,
-            begun_on_lent: None,
+            asked_at: None,
             awaits_connection: lease.tell,
-            secret_until: None,
+            unknown_to_broker_until: None,
             checked_at: now,
             has_remains: false,
             lease,
@@ -248,6 +269,11 @@ impl Hit {
         self.phase.request().is_some()
     }
 
+    /// Whether the handler runs a request for a client that is still there. So all of the request will arrive, also after a cancel.
+    pub fn is_running_for_client(&self) -> bool {
+        matches!(&self.phase, Phase::Running(request) if request.left_input.is_none())
+    }
+
     /// The number of the running request, when it began, and the bytes of it and of its reply so far.
     pub fn running(&self) -> Option<(u64, Moment, [u64; 2])> {
         let Request { started_at, report, .. } = self.phase.request()?;
@@ -274,8 +300,13 @@ impl Hit {
         let Some(seq) = next.or_else(|| starts_empty.then_some(self.opened.first_seq)) else {
             return;
         };
+        let started_at = self.asked_at.take().unwrap_or(now);
+        self.start(seq, started_at, [0, 0], out);
+    }
+
+    /// Starts a request, of which so many bytes have moved in each direction.
+    fn start(&mut self, seq: u64, started_at: Moment, [bytes_in, bytes_out]: [u64; 2], out: &mut Vec<Action>) {
         self.started = seq;
-        let (started_at, [bytes_in, bytes_out]) = self.begun_on_lent.take().unwrap_or((now, [0, 0]));
         self.phase = Phase::Running(Request {
             started_at,
             report: State {

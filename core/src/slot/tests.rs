@@ -170,7 +170,7 @@ impl Bench {
     }
 }
 
-fn registered(term: u64) -> Message {
+pub(super) fn registered(term: u64) -> Message {
     Message::Registered(Registered {
         gone: Vec::new(),
         term: Term(term),

@@ -17,14 +17,14 @@ use rustix::io::Errno;
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, Shutdown};
 
 use self::answered::Reader;
-pub use self::answered::{Answered, Line};
+pub use self::answered::{Answered, AnsweredRequest};
 pub use self::memory::Memory;
 use zhit_core::frame;
-use zhit_core::lender::{Cause, End, Lender, Next, Phase, View, Word, end, given};
+use zhit_core::lender::{Cause, LoanEnd, Lender, AfterLoan, Phase, View, Word, end, given};
 use zhit_core::protocol::message::{Progress, State, WorkState};
 use zhit_core::protocol::{Moment, SlotId, SocketFraming};
 
-use self::memory::Page;
+use self::memory::SlotMemory;
 use crate::sockets::copy_first_bytes;
 use crate::worker::server::Claim;
 
@@ -48,7 +48,7 @@ pub struct Terms {
 #[derive(Debug)]
 pub struct Loan {
     client: OwnedFd,
-    page: Page,
+    page: SlotMemory,
     lender: Lender,
     reader: Reader,
     /// The progress of the current request at the last look.
@@ -61,13 +61,13 @@ pub struct Loan {
 
 /// A connection after its loan.
 #[derive(Debug)]
-pub struct Returned {
+pub struct EndedLoan {
     /// The connection.
     pub client: OwnedFd,
     /// Why the loan has ended; `None`: the server has given the connection back.
     pub cause: Option<Cause>,
     /// The requests so far.
-    pub end: End,
+    pub end: LoanEnd,
     /// The requests that the server has answered since the last look.
     pub answered: Answered,
     /// When the current request began, or the last one ended.
@@ -140,7 +140,7 @@ impl Loan {
 
     /// Looks at the loan, and ends it if necessary. `has_line_ended`: the thread has closed its connection to the worker, or
     /// has died.
-    pub fn turn(mut self, now: Moment, has_line_ended: bool, server: &Claim) -> ControlFlow<Returned, Self> {
+    pub fn turn(mut self, now: Moment, has_line_ended: bool, server: &Claim) -> ControlFlow<EndedLoan, Self> {
         self.must_look = false;
         self.has_left |= has_hung_up(&self.client);
         for _ in 0..TRIES_MAX {
@@ -176,7 +176,7 @@ impl Loan {
                 break;
             };
             let (phase, end) = end(word, cause);
-            let is_lost = cause == Cause::Late && end.next != Next::GoesOn;
+            let is_lost = cause == Cause::Late && end.next != AfterLoan::GoesOn;
             if is_lost && server.held_at(now).is_some_and(|at| !self.lender.is_late(now, at)) {
                 // A debugger has held the server, so it gets the whole time again.
                 break;
@@ -189,18 +189,18 @@ impl Loan {
     }
 
     /// The thread has answered all requests of the client, and has ended the Hit.
-    fn finish(mut self, now: Moment, word: Word) -> Returned {
+    fn finish(mut self, now: Moment, word: Word) -> EndedLoan {
         let (_, end) = end(word, Cause::ClientLeft);
         self.lender.follow(now, word, self.page.times());
         let returned = self.returned(now, word, Some(Cause::ClientLeft), end, Bytes::new());
-        Returned {
+        EndedLoan {
             is_finished: true,
             ..returned
         }
     }
 
     /// Ends the loan, because the worker needs the Hit.
-    pub fn recall(mut self, now: Moment) -> Returned {
+    pub fn recall(mut self, now: Moment) -> EndedLoan {
         for tries in 0.. {
             let word = self.page.word();
             if !self.lender.is_possible(word) {
@@ -221,7 +221,7 @@ impl Loan {
     }
 
     /// The thread has given the connection back, or has finished: its phase in one byte, and the bytes that it has not used.
-    pub fn take(mut self, now: Moment, mut bytes: Bytes) -> Returned {
+    pub fn take(mut self, now: Moment, mut bytes: Bytes) -> EndedLoan {
         let word = self.page.word();
         let phase = Word::from(u64::from(bytes.try_get_u8().unwrap_or(0))).phase;
         let is_finished = (word.phase, phase) == (Phase::Over, Phase::Over);
@@ -236,22 +236,22 @@ impl Loan {
     }
 
     /// Ends a loan about which the server has written nonsense.
-    fn end_unknown(self, now: Moment) -> Returned {
+    fn end_unknown(self, now: Moment) -> EndedLoan {
         let word = self.page.clear();
-        let end = End {
-            next: Next::Lost,
+        let end = LoanEnd {
+            next: AfterLoan::Lost,
             ..self.lender.progress()
         };
         self.returned(now, word, Some(Cause::Damage), end, Bytes::new())
     }
 
-    fn returned(mut self, now: Moment, last: Word, cause: Option<Cause>, end: End, unread: Bytes) -> Returned {
+    fn returned(mut self, now: Moment, last: Word, cause: Option<Cause>, end: LoanEnd, unread: Bytes) -> EndedLoan {
         let (bytes_in, bytes_out) = self.page.bytes();
-        if end.next != Next::GoesOn && (last.phase, end.next) != (Phase::Over, Next::Done) {
+        if end.next != AfterLoan::GoesOn && (last.phase, end.next) != (Phase::Over, AfterLoan::Done) {
             // Wakes the thread, if it waits for the client. This fails if the client has disconnected.
             let _ = rustix::net::shutdown(&self.client, Shutdown::Read);
         }
-        Returned {
+        EndedLoan {
             answered: self.reader.read(now, &self.page, end.answered, true),
             moved: [bytes_in.saturating_sub(unread.len() as u64), bytes_out],
             output_at: self.take_output(),
@@ -286,7 +286,7 @@ impl Loan {
 
     /// The last request at the last look.
     pub fn request(&self) -> u64 {
-        let End { answered, begun, .. } = self.lender.progress();
+        let LoanEnd { answered, begun, .. } = self.lender.progress();
         answered + u64::from(begun.is_some())
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Hit, Phase};
+use super::{Hit, Phase, Resume};
 use crate::protocol::limits::{CALLER_BYTES_MAX, REPEATABLE_BYTES_MAX, WINDOW_BYTES};
 use crate::protocol::message::{Close, CloseReason, ClosedReason, Data, KeepAlive, Left, Occupied, Open, Reattach};
 use crate::protocol::mutation::{Rule, is_off};
@@ -143,7 +143,7 @@ impl Hit {
 
     /// Continues the Hit on this route, from the byte that the client needs next. Only the newest attempt counts (rule
     /// R1); returns whether this is the newest.
-    fn resume(&mut self, now: Moment, route: Option<Peer>, open: &Open) -> Result<bool, Violation> {
+    fn change_route(&mut self, now: Moment, route: Option<Peer>, open: &Open) -> Result<bool, Violation> {
         self.client.last_message_at = now;
         let is_passed = self.client.route == Some(Peer::SAME_THREAD) && route.is_none();
         if open.attempt <= self.opened.attempt || is_passed {
@@ -160,7 +160,7 @@ impl Hit {
     fn on_open(&mut self, now: Moment, route: Option<Peer>, open: &Open, out: &mut Vec<Action>) -> Verdict {
         let mut attempt = open.attempt;
         if open.attach == self.opened.attach {
-            let is_newest = self.resume(now, route, open)?;
+            let is_newest = self.change_route(now, route, open)?;
             if route.is_some() && !is_newest {
                 // The client must not return to this route.
                 return Ok(());
@@ -189,7 +189,7 @@ impl Hit {
                 attempt: reattach.attempt,
                 ..Open::default()
             };
-            self.resume(now, None, &open)?;
+            self.change_route(now, None, &open)?;
         } else if reattach.attach > self.opened.attach
             && (client.has_left || now.since(client.last_message_at) >= silence_limit)
         {
@@ -257,22 +257,18 @@ impl Hit {
         Some(timeout).filter(|timeout| !timeout.is_zero())
     }
 
-    /// The server has served the client's own connection, and has begun and answered so many requests. The next ones come from the
-    /// client's connection on this thread. `since`: when the last request began or ended. `next`: if the client has sent another request,
-    /// when that began, and the bytes of it and of its reply so far.
-    pub fn continue_after(
-        &mut self,
-        [started, answered]: [u64; 2],
-        since: Moment,
-        next: Option<(Moment, [u64; 2])>,
-        out: &mut Vec<Action>,
-    ) {
-        self.begun_on_lent = next;
-        self.idle_since = since;
+    /// The server has served the page's own connection. The next requests, and the rest of a running one, come from this thread.
+    pub fn resume(&mut self, resume: Resume, out: &mut Vec<Action>) {
+        let Resume { answered, running, since, asked_at } = resume;
+        (self.asked_at, self.idle_since) = (asked_at, since);
         self.begin_streams_of_caller(answered + 1);
         (self.started, self.answered) = (answered, answered);
-        // In the other order, a crash report that reads the record between the two steps would name an answered request as running.
-        out.extend([Step::Answered(answered), Step::Started(started)].map(Action::Record));
+        // This comes first. Otherwise a crash report that reads the record between two steps would name an answered request as running.
+        out.push(Action::Record(Step::Answered(answered)));
+        match running {
+            Some(running) => self.start(answered + 1, since, running.bytes, out),
+            None => out.push(Action::Record(Step::Started(answered))),
+        }
     }
 
     /// A connection to the slot's own socket has ended. If it was the client's, the client gets its bytes through the
@@ -337,6 +333,6 @@ impl Hit {
 
     pub(in crate::slot) fn next_deadline(&self, interval: Duration) -> Option<Moment> {
         let due = earliest(self.requests.next_deadline(), Some(self.checked_at + interval));
-        earliest(due.filter(|_| !self.is_over()), self.secret_until)
+        earliest(due.filter(|_| !self.is_over()), self.unknown_to_broker_until)
     }
 }

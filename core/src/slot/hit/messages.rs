@@ -59,7 +59,7 @@ impl Hit {
 
     /// The Hit and its requests so far, for the slot's next REGISTER. From that, the broker learns of the Hit.
     pub(in crate::slot) fn report(&mut self) -> LastHit {
-        self.secret_until = None;
+        self.unknown_to_broker_until = None;
         LastHit {
             key: self.opened.hit,
             attach: self.opened.attach,
@@ -97,7 +97,7 @@ impl Hit {
         };
         let closed = |attach| Action::Send(self.closed(attach, *reason, note));
         let holder = self.has_holder().then(|| closed(Attach(0)));
-        let through_broker = self.secret_until.is_none().then(|| closed(self.opened.attach));
+        let through_broker = self.unknown_to_broker_until.is_none().then(|| closed(self.opened.attach));
         holder
             .into_iter()
             .chain(self.closed_directly(false))

@@ -220,8 +220,8 @@ fn a_request_that_has_waited_for_the_server_began_when_it_arrived() {
     bench.pass_client();
     let arrived_at = bench.now;
     bench.pass(INTERVAL);
-    let (now, next) = (bench.now, Some((arrived_at, [0, 0])));
-    bench.hit().continue_after([0, 0], now, next, &mut Vec::new());
+    let (now, asked_at) = (bench.now, Some(arrived_at));
+    bench.hit().resume(Resume { asked_at, ..Resume::default() }, &mut Vec::new());
     let request = data(1, (1, 0), b"page", true);
     bench.slot.on_direct(now, Peer::SAME_THREAD, &request, &mut bench.out);
     bench.flush();
@@ -233,8 +233,8 @@ fn a_request_that_has_waited_for_the_server_began_when_it_arrived() {
 fn the_record_never_shows_an_answered_request_of_a_loan_as_running() {
     let mut bench = Bench::serving();
     bench.pass_client();
-    let (now, mut actions) = (bench.now, Vec::new());
-    bench.hit().continue_after([1, 1], now, None, &mut actions);
+    let mut actions = Vec::new();
+    bench.hit().resume(Resume { answered: 1, ..Resume::default() }, &mut actions);
     assert_eq!(actions, [Step::Answered(1), Step::Started(1)].map(Action::Record));
 }
 

@@ -10,14 +10,14 @@ use std::time::Duration;
 use zhit_core::lender::{Phase, Word};
 use zhit_core::protocol::Moment;
 
-use super::memory::{LINES, Page};
+use super::memory::{LINES, SlotMemory};
 
 /// Most bytes that a thread can move in a microsecond: 100 GB a second.
 const BYTES_PER_MICRO_MAX: u64 = 100_000;
 
 /// A request that the server has answered itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Line {
+pub struct AnsweredRequest {
     /// Number of the request in its Hit.
     pub seq: u64,
     /// When it ended.
@@ -40,11 +40,11 @@ pub struct Answered {
     /// Bytes of the requests, and of their replies.
     pub bytes: [u64; 2],
     /// The last ones, in order. Of the others, nothing else is known.
-    pub lines: Vec<Line>,
+    pub lines: Vec<AnsweredRequest>,
 }
 
-impl From<Line> for Answered {
-    fn from(line: Line) -> Self {
+impl From<AnsweredRequest> for Answered {
+    fn from(line: AnsweredRequest) -> Self {
         Self {
             requests: 1,
             failed: (line.code != 0).into(),
@@ -68,7 +68,7 @@ pub(super) struct Reader {
 
 impl Reader {
     /// The loan of this offer begins.
-    pub(super) fn new(now: Moment, page: &Page, offer: Word) -> Self {
+    pub(super) fn new(now: Moment, page: &SlotMemory, offer: Word) -> Self {
         Self {
             loan: offer.loan,
             counted: 0,
@@ -79,7 +79,7 @@ impl Reader {
     }
 
     /// The requests since the last call. The thread has answered all up to this one. `is_over`: the loan has ended.
-    pub(super) fn read(&mut self, now: Moment, page: &Page, mut answered: u64, is_over: bool) -> Answered {
+    pub(super) fn read(&mut self, now: Moment, page: &SlotMemory, mut answered: u64, is_over: bool) -> Answered {
         if answered <= self.counted {
             return Answered::default();
         }
@@ -102,17 +102,17 @@ impl Reader {
     }
 
     /// The lines of new requests up to this one, in order.
-    fn lines(&self, now: Moment, page: &Page, answered: u64) -> Vec<Line> {
+    fn lines(&self, now: Moment, page: &SlotMemory, answered: u64) -> Vec<AnsweredRequest> {
         let is_new = |Word { loan, request, phase }| {
             loan == self.loan && phase == Phase::Idle && request > self.counted && request <= answered
         };
-        let mut lines: Vec<Line> = (0..LINES)
+        let mut lines: Vec<AnsweredRequest> = (0..LINES)
             .filter_map(|place| page.line(place, is_new))
             .map(|(word, [began, ended, bytes_in, bytes_out, code])| {
                 let [began_at, ended_at] =
                     [began, ended].map(|at| Moment::from_micros(at).max(self.offered_at).min(now));
                 let took = ended_at.since(began_at);
-                Line {
+                AnsweredRequest {
                     seq: word.request,
                     ended_at,
                     took,
@@ -145,7 +145,7 @@ mod tests {
     const NOW: Moment = Moment::from_micros(2_000_000);
 
     /// A loan after these requests. Each took 30 µs.
-    fn served(requests: u64) -> (Page, Word, Reader) {
+    fn served(requests: u64) -> (SlotMemory, Word, Reader) {
         let (page, word) = (page(), Word::offer(7));
         // An earlier loan.
         finish(&page, Word::offer(6), 1, [900_000, 900_500, 4, 4, 0]);

@@ -98,8 +98,8 @@ impl Memory {
     }
 
     /// The page of a slot, with the word of a new loan.
-    pub(super) fn offer(&self, slot: u32) -> (Page, Word) {
-        let page = Page(self.words.part(slot as usize * PAGE_WORDS, PAGE_WORDS));
+    pub(super) fn offer(&self, slot: u32) -> (SlotMemory, Word) {
+        let page = SlotMemory(self.words.part(slot as usize * PAGE_WORDS, PAGE_WORDS));
         let word = Word::offer(self.loans.fetch_add(1, Ordering::Relaxed) + 1);
         for index in BEGAN..=TOTAL {
             page.0.store(index, 0);
@@ -113,9 +113,9 @@ impl Memory {
 
 /// The page of a slot. The server can write anything into it.
 #[derive(Debug)]
-pub(super) struct Page(Words);
+pub(super) struct SlotMemory(Words);
 
-impl Page {
+impl SlotMemory {
     pub(super) fn word(&self) -> Word {
         self.0.load(WORD).into()
     }
@@ -178,7 +178,7 @@ impl Page {
     }
 }
 
-impl Drop for Page {
+impl Drop for SlotMemory {
     /// Ends a loan that nobody has ended, because the slot's thread exits.
     fn drop(&mut self) {
         let mut word = self.word();
@@ -195,8 +195,8 @@ pub(super) mod tests {
     use super::*;
 
     /// The page of a slot that has served nothing.
-    pub(in crate::worker::server::lend) fn page() -> Page {
-        Page((0..PAGE_WORDS).map(|_| 0).collect())
+    pub(in crate::worker::server::lend) fn page() -> SlotMemory {
+        SlotMemory((0..PAGE_WORDS).map(|_| 0).collect())
     }
 
     /// Lets the thread of this slot begin a request, and return the connection at once.
@@ -212,7 +212,7 @@ pub(super) mod tests {
     }
 
     /// Writes a finished request as `zhit.h` does: when it began and ended, its bytes in and out, and its code.
-    pub(in crate::worker::server::lend) fn finish(page: &Page, word: Word, request: u64, line: [u64; 5]) {
+    pub(in crate::worker::server::lend) fn finish(page: &SlotMemory, word: Word, request: u64, line: [u64; 5]) {
         const FINISHED: usize = 7;
         let (words, [.., bytes_in, bytes_out, code]) = (&page.0, line);
         let word = Word {

@@ -1,0 +1,45 @@
+//! When a slot offers itself to the listener whose page it has served last (rule O7).
+
+use super::Slot;
+use crate::protocol::limits::OFFER_MAX;
+use crate::protocol::{HitKey, Message, Moment};
+
+/// The next offer of a slot.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Offering {
+    /// None is due. Only a page never asks for its Hit again, so after other clients the next broker needs the last lease.
+    #[default]
+    No,
+    /// The slot has got a page. It offers itself as soon as it is idle.
+    Due,
+    /// The slot has made its last offer at this time.
+    MadeAt(Moment),
+}
+
+impl Offering {
+    /// Makes the offer if it is due. `send` returns false if the listener has no room for it. Then this returns false, too, and the next
+    /// call tries again.
+    pub fn make(
+        &mut self,
+        now: Moment,
+        slot: &mut Slot,
+        key: impl FnOnce() -> Option<HitKey>,
+        send: impl FnOnce(Message) -> bool,
+    ) -> bool {
+        let Some(opened) = (*self == Self::Due).then(|| slot.offer(key)).flatten() else {
+            return true;
+        };
+        let is_sent = send(opened);
+        if is_sent {
+            *self = Self::MadeAt(now);
+        } else {
+            slot.withdraw_offer();
+        }
+        is_sent
+    }
+
+    /// Whether the slot has waited long enough for a page, and must take its offer back.
+    pub fn is_over(self, now: Moment, slot: &Slot) -> bool {
+        slot.has_offered() && matches!(self, Self::MadeAt(at) if now.since(at) >= OFFER_MAX)
+    }
+}

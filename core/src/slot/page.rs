@@ -1,0 +1,269 @@
+//! Who has the connection of a page, and what happens to it if its server dies. A page is a client of a listener on this host.
+//!
+//! The listener has the connection until it passes it to the slot. From then on:
+//!
+//! | [`Page`] | the connection is with | if the server dies or does not work | then |
+//! |---|---|---|---|
+//! | `Connecting` | the slot, which reads nothing yet | the slot hands it back | the listener finds another slot |
+//! | `Lent`, the first request has not begun | the server's thread, which has read nothing | the slot hands it back | the same |
+//! | `Lent`, later | the server's thread, which reads and writes it | the slot takes it: `Served` | `X` says which requests may have run |
+//! | `Served`, no server has got a byte | the slot's thread | another server of the worker gets the Hit | without one, the slot hands the connection back, with the bytes that it has read |
+//! | `Served`, later | the slot's thread, which passes requests and replies on | the Hit ends | `X` says which requests may have run |
+//! | `None` | the listener again, or the slot's clients that still read their last replies | nothing | |
+//!
+//! The slot always hands a connection back *before* it ends the Hit, because the listener forgets a Hit that has ended. If the listener
+//! has exited, the page gets `X`, or goes on waiting for a server here. If the whole worker dies, the listener decides, by its own copy of
+//! the connection.
+//!
+//! This type decides, and an [`Io`] moves the connection. [`lender`](crate::lender) decides when a loan ends.
+
+use std::ops::ControlFlow;
+
+use super::hit::{End, Hit, Next, Resume};
+use super::{Action, Slot};
+use crate::protocol::{HitKey, Moment};
+
+/// The connection of the slot's page.
+#[derive(Default)]
+pub enum Page<I: Io> {
+    /// The slot has no connection of a page. It may serve a client that sends messages.
+    #[default]
+    None,
+    /// The connection has arrived, and waits until the slot has connected to a server.
+    Connecting(I::Arrival),
+    /// The slot's thread reads and writes the connection.
+    Served(I::Served),
+    /// The server's thread reads and writes the connection.
+    Lent(I::Loan),
+}
+
+/// Whether a Hit has what it needs to begin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reserved {
+    /// The slot has connected to a server.
+    Server,
+    /// The handler is no server, and starts with the first request.
+    NotNeeded,
+    /// The connection to the server does not stand yet.
+    Later,
+    /// No server works.
+    No,
+}
+
+/// How a loan has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LoanOutcome {
+    /// Page and server have both ended the Hit in order.
+    Finished,
+    /// The server has died or closed its line, and has read nothing.
+    NotBegun,
+    /// The slot must serve the page, if only to tell it that the Hit is lost.
+    NeedsSlot,
+}
+
+/// What a slot can do with the connection of a page.
+pub trait Io {
+    /// A connection that a listener has passed.
+    type Arrival;
+    /// A connection that the slot's thread serves.
+    type Served;
+    /// A lent connection.
+    type Loan;
+    /// A connection after its loan.
+    type EndedLoan;
+
+    /// The Hit of a connection, and the page's label for it.
+    fn describe(arrival: &Self::Arrival) -> (HitKey, &str);
+
+    /// Connects to a server, if the Hit needs one and has none.
+    fn reserve_server(&mut self) -> Reserved;
+
+    /// Lends the connection to the server. Returns it if the server takes no loans.
+    fn lend(&mut self, hit: &Hit, arrival: Self::Arrival) -> Result<Self::Loan, Self::Arrival>;
+
+    /// Begins to serve the connection on the slot's thread.
+    fn serve(&mut self, hit: &Hit, arrival: Self::Arrival) -> Self::Served;
+
+    /// Looks at a loan, and ends it if necessary. `recall`: it must end now, for this reason.
+    fn turn_loan(
+        &mut self,
+        hit: &Hit,
+        loan: Self::Loan,
+        recall: Option<&str>,
+    ) -> ControlFlow<(LoanOutcome, Resume, Self::EndedLoan), Self::Loan>;
+
+    /// Closes the connection of a Hit that is over, and needs no `X`.
+    fn close(&mut self, ended: Self::EndedLoan);
+
+    /// Begins to serve the connection on the slot's thread, where the server has stopped.
+    fn serve_after_loan(&mut self, hit: &Hit, ended: Self::EndedLoan) -> Self::Served;
+
+    /// Hands a connection back to its listener. If that has exited, tells the page that nothing ran.
+    fn turn_away(&mut self, arrival: Self::Arrival);
+
+    /// Hands a connection back to its listener, if its first request has not begun. Returns whether the listener has it.
+    fn hand_back(&mut self, served: &Self::Served) -> bool;
+
+    /// Gives up the search for another server, if none has got a byte of the Hit and none works now. A connection must first return to its
+    /// listener, with the bytes that the slot has read. Returns whether the handler now ends the Hit as not begun.
+    fn give_up_search(&mut self, served: Option<&Self::Served>) -> bool;
+}
+
+impl<I: Io> Page<I> {
+    /// A listener has passed a connection. Perform the actions, and then call [`connect`](Self::connect).
+    pub fn on_arrival(&mut self, now: Moment, arrival: I::Arrival, slot: &mut Slot, io: &mut I, out: &mut Vec<Action>) {
+        let (key, _) = I::describe(&arrival);
+        if self.is_none() && slot.on_client_came(now, key, out).is_some() {
+            *self = Self::Connecting(arrival);
+        } else {
+            io.turn_away(arrival);
+        }
+    }
+
+    /// Gives a connection that waits to its server, or serves it here. Returns whether that has happened now.
+    pub fn connect(&mut self, now: Moment, slot: &mut Slot, io: &mut I, out: &mut Vec<Action>) -> bool {
+        let arrival = match std::mem::take(self) {
+            Self::Connecting(arrival) => arrival,
+            other => {
+                *self = other;
+                return false;
+            }
+        };
+        let (key, label) = I::describe(&arrival);
+        let Some(hit) = slot.open_hit(key) else {
+            io.turn_away(arrival);
+            return false;
+        };
+        match io.reserve_server() {
+            Reserved::Server => hit.on_handler_ready(),
+            Reserved::NotNeeded => {}
+            Reserved::Later => {
+                *self = Self::Connecting(arrival);
+                return false;
+            }
+            Reserved::No => {
+                io.turn_away(arrival);
+                end_unbegun(now, hit, out);
+                return false;
+            }
+        }
+        hit.on_client_passed(label);
+        *self = match io.lend(hit, arrival) {
+            Ok(loan) => Self::Lent(loan),
+            Err(arrival) => Self::Served(io.serve(hit, arrival)),
+        };
+        true
+    }
+
+    /// Looks at the loan, if there is one. `recall`: it must end now, because something else ends the Hit or takes it over. The page gets
+    /// this reason unless it is empty. Returns whether the loan has ended.
+    pub fn turn_loan(&mut self, now: Moment, recall: Option<&str>, slot: &mut Slot, io: &mut I, out: &mut Vec<Action>) -> bool {
+        let Some(hit) = slot.hit() else { return false };
+        let Some(loan) = self.take_loan() else { return false };
+        // The connection itself shows whether the page lives.
+        hit.restart_clocks(now);
+        let (outcome, resume, ended) = match io.turn_loan(hit, loan, recall) {
+            ControlFlow::Break(end) => end,
+            ControlFlow::Continue(loan) => {
+                *self = Self::Lent(loan);
+                return false;
+            }
+        };
+        hit.resume(resume, out);
+        if outcome == LoanOutcome::Finished {
+            hit.finish();
+            io.close(ended);
+            return true;
+        }
+        *self = Self::Served(io.serve_after_loan(hit, ended));
+        if outcome == LoanOutcome::NotBegun && self.hand_back(io) {
+            end_unbegun(now, hit, out);
+        }
+        true
+    }
+
+    /// The grace of the exiting worker is over, so the Hit ends next. A page whose first request has not begun gets another slot.
+    pub fn on_worker_exit(&mut self, now: Moment, slot: &mut Slot, io: &mut I, out: &mut Vec<Action>) {
+        self.turn_loan(now, Some(""), slot, io, out);
+        self.hand_back(io);
+    }
+
+    /// Lets the Hit move to another slot if it has lost its server before it has begun (rule O3). Returns whether it does.
+    pub fn move_if_stranded(&mut self, slot: &mut Slot, io: &mut I) -> bool {
+        let Some(hit) = slot.hit() else { return false };
+        let moves = match self {
+            Self::None => hit.client_can_start_over() && io.give_up_search(None),
+            // The page may have sent its next request already.
+            Self::Served(served) => !hit.has_unread() && io.give_up_search(Some(served)),
+            Self::Connecting(_) | Self::Lent(_) => false,
+        };
+        if moves {
+            *self = Self::None;
+        }
+        moves
+    }
+
+    /// The process that opened the Hit has ended. This ends the Hit, unless that was a listener that has passed the connection.
+    pub fn on_opener_ended(&self, slot: &mut Slot, out: &mut Vec<Action>) {
+        if let Some(hit) = slot.hit().filter(|_| self.is_none()) {
+            hit.on_process_ended(out);
+        }
+    }
+
+    /// Takes the served connection if its Hit `is_over` for the page. The slot can serve others while the page reads its last reply.
+    pub fn release_if(&mut self, is_over: impl FnOnce(&I::Served) -> bool) -> Option<I::Served> {
+        match std::mem::take(self) {
+            Self::Served(served) => {
+                if is_over(&served) {
+                    return Some(served);
+                }
+                *self = Self::Served(served);
+            }
+            other => *self = other,
+        }
+        None
+    }
+
+    /// Takes the loan, if there is one. Only a Hit that has ended without a [recall](Self::turn_loan) needs this.
+    pub fn take_loan(&mut self) -> Option<I::Loan> {
+        match std::mem::take(self) {
+            Self::Lent(loan) => return Some(loan),
+            other => *self = other,
+        }
+        None
+    }
+
+    fn hand_back(&mut self, io: &mut I) -> bool {
+        self.release_if(|served| io.hand_back(served)).is_some()
+    }
+
+    /// Whether the slot has no connection of a page.
+    pub const fn is_none(&self) -> bool {
+        matches!(self, Self::None)
+    }
+
+    /// The connection, if the slot's thread serves it.
+    pub const fn served(&mut self) -> Option<&mut I::Served> {
+        match self {
+            Self::Served(served) => Some(served),
+            _ => None,
+        }
+    }
+
+    /// The loan, if there is one.
+    pub const fn loan(&self) -> Option<&I::Loan> {
+        match self {
+            Self::Lent(loan) => Some(loan),
+            _ => None,
+        }
+    }
+}
+
+/// Ends a Hit whose page has got back to its listener.
+fn end_unbegun(now: Moment, hit: &mut Hit, out: &mut Vec<Action>) {
+    let next = Next::NotBegun("no server works".to_owned());
+    hit.on_end(now, End { reply: None, next }, out);
+}
+
+#[cfg(test)]
+mod tests;
