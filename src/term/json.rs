@@ -1,4 +1,4 @@
-//! Output for programs (`--format json`): one object per line. `tests/manual/json/` documents the keys.
+//! Output for programs (`--format json`): one object per line. `man/source/json/` documents the keys.
 
 use std::time::Duration;
 

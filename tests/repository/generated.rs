@@ -38,9 +38,9 @@ fn every_generated_file_belongs_to_a_command() {
     for folder in ["completions", "man"] {
         for entry in fs::read_dir(root.join(folder)).expect(folder) {
             let path = format!("{folder}/{}", entry.expect(folder).file_name().to_string_lossy());
-            // Section 5 (file formats) is written by hand.
+            // Section 5 (file formats) and the sources are written by hand.
             assert!(
-                path.ends_with(".5") || generated.contains(&path),
+                path.ends_with(".5") || path.ends_with("/source") || generated.contains(&path),
                 "no command generates {path}: remove it"
             );
         }

@@ -1,5 +1,5 @@
 //! Generates the completions and the man pages of section 1, from the flags in `src/cli.rs`, the examples in
-//! `src/cli/texts.rs`, and the texts in `tests/manual/`.
+//! `src/cli/texts.rs`, and the texts in `man/source/` and `completions/source/`.
 //!
 //! `generated.rs` compares them with the files in `completions/` and `man/`, or writes these files.
 
@@ -61,14 +61,14 @@ fn with_names(shell: Shell, script: &str) -> String {
     match shell {
         Shell::Bash => {
             let script = replace("complete -F _zhit ", "complete -F _zhit_names ");
-            include_str!("completions/names.bash").to_owned() + &script
+            include_str!("../../completions/source/names.bash").to_owned() + &script
         }
         Shell::Zsh => {
             let begin = "\n_zhit() {\n";
-            let names = include_str!("completions/names.zsh");
+            let names = include_str!("../../completions/source/names.zsh");
             replace(begin, &format!("\n{names}_zhit() {{\n    _zhit_names && return\n"))
         }
-        _ => script.to_owned() + include_str!("completions/names.fish") + &names_in_fish(),
+        _ => script.to_owned() + include_str!("../../completions/source/names.fish") + &names_in_fish(),
     }
 }
 
@@ -119,9 +119,13 @@ fn overview(zhit: &Command) -> Vec<u8> {
     }
     page.control("SH", ["EXIT CODES"]);
     compact(&mut page, &Exit::TABLE);
-    let environment = include_str!("../manual/environment.txt");
+    let environment = include_str!("../../man/source/environment.txt");
     section(&mut page, "ENVIRONMENT", cli::pairs(environment));
-    section(&mut page, "FILES", cli::pairs(include_str!("../manual/files.txt")));
+    section(
+        &mut page,
+        "FILES",
+        cli::pairs(include_str!("../../man/source/files.txt")),
+    );
     examples(&mut page, "zhit");
     end(page, "zhit", zhit)
 }
@@ -155,17 +159,20 @@ fn page(command: &Command, zhit: &Command) -> Vec<u8> {
             roman(", and the environment variables, files and exit codes."),
         ]);
     if name == "worker" {
-        let environment = include_str!("../manual/handler-environment.txt");
+        let environment = include_str!("../../man/source/handler-environment.txt");
         section(&mut page, "ENVIRONMENT OF CMD", cli::pairs(environment));
         page.control("SH", ["PROGRESS AND ERRORS OF CMD"])
             .text([roman("CMD can write these lines to file descriptor 3:")]);
-        entries(&mut page, cli::pairs(include_str!("../manual/handler-control.txt")));
+        entries(
+            &mut page,
+            cli::pairs(include_str!("../../man/source/handler-control.txt")),
+        );
     }
     examples(&mut page, name);
     // Unit tests compare these with the real output.
     let outputs = match name {
-        "broadcast" => include_str!("../manual/output/broadcast.txt"),
-        "ping" => include_str!("../manual/output/ping.txt"),
+        "broadcast" => include_str!("../../man/source/output/broadcast.txt"),
+        "ping" => include_str!("../../man/source/output/ping.txt"),
         _ => "",
     };
     for (when, output) in parts(outputs) {

@@ -1,4 +1,4 @@
-//! Texts that only the man pages have, from `tests/manual/`. An empty line separates two parts of a file, and the first
+//! Texts that only the man pages have, from `man/source/`. An empty line separates two parts of a file, and the first
 //! line of each part explains the others.
 
 /// The parts of a text: the explanation, and the lines below it.
@@ -12,10 +12,10 @@ pub(crate) fn parts(text: &'static str) -> impl Iterator<Item = (&'static str, &
 /// and its meaning. Programs read these objects, so keys are added, and never renamed or removed.
 pub(crate) fn json_objects(command: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
     parts(match command {
-        "client" => include_str!("../manual/json/client.txt"),
-        "broadcast" => include_str!("../manual/json/broadcast.txt"),
-        "ping" => include_str!("../manual/json/ping.txt"),
-        "worker" => include_str!("../manual/json/worker.txt"),
+        "client" => include_str!("../../man/source/json/client.txt"),
+        "broadcast" => include_str!("../../man/source/json/broadcast.txt"),
+        "ping" => include_str!("../../man/source/json/ping.txt"),
+        "worker" => include_str!("../../man/source/json/worker.txt"),
         _ => "",
     })
 }

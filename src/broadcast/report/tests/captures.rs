@@ -7,7 +7,7 @@ use zhit_core::protocol::message::{Fate, Ran};
 
 use super::super::*;
 
-const MANUAL: &str = include_str!("../../../../tests/manual/output/broadcast.txt");
+const MANUAL: &str = include_str!("../../../../man/source/output/broadcast.txt");
 
 /// A broadcast to alpha, beta and gamma, and what a terminal shows of it: stdout and stderr together.
 struct Terminal {

@@ -1,4 +1,4 @@
-//! A line of the access log. `tests/manual/json/worker.txt` documents its keys.
+//! A line of the access log. `man/source/json/worker.txt` documents its keys.
 
 use std::fmt::{self, Display, Formatter};
 use std::time::{Duration, SystemTime};
