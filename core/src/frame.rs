@@ -55,8 +55,8 @@ pub enum Frame {
     Key(String),
     /// `X`: the Hit is over.
     Over(Over),
-    /// `L`: the server returns a lent connection: its phase in one byte, and the bytes that the server has not used.
-    Returned(Bytes),
+    /// `L`: the server gives a lent connection back: its phase in one byte, and the bytes that the server has not used.
+    GivenBack(Bytes),
 }
 
 /// The end of a Hit, for its client.
@@ -228,7 +228,7 @@ pub fn whole(kind: u8, payload: &[u8]) -> Result<Frame, String> {
             note: text(rest),
         }),
         KEY => Frame::Key(text(rest)),
-        LENT => Frame::Returned(Bytes::copy_from_slice(payload)),
+        LENT => Frame::GivenBack(Bytes::copy_from_slice(payload)),
         _ => Frame::Over(Over {
             code: rest.try_get_u32().map_err(short)?,
             answered: rest.try_get_u64().map_err(short)?,

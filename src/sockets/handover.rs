@@ -40,6 +40,11 @@ pub struct Handover {
 }
 
 impl Handover {
+    /// How long the page may be silent until its first request is complete.
+    pub fn first_request_within(&self) -> Option<Duration> {
+        None
+    }
+
     fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(FIXED_BYTES + self.label.len());
         bytes.put_slice(self.hit.as_bytes());

@@ -170,7 +170,7 @@ impl Control {
 
     fn on_registered(&mut self, now: Moment, registered: &Registered) {
         let term = registered.term;
-        if let Some(log) = &self.worker.access_log {
+        if let Some(log) = &self.worker.journals.access_log {
             registered.gone.iter().for_each(|client| log.add_waiting(now, client));
         }
         self.interval = Duration::from_millis(u64::from(registered.interval_ms.max(1)));
@@ -239,7 +239,7 @@ impl Control {
             server,
             trouble,
             work: Some(Box::new(self.worker.total_work())),
-            logs: self.worker.access_log.is_some(),
+            logs: self.worker.journals.access_log.is_some(),
             draining: self.worker.has_order(Order::Drain),
             term: self.broker.map_or(Term(0), |(term, _)| term),
             ..self.worker.registration_of(0)

@@ -16,7 +16,6 @@ mod process;
 #[cfg(test)]
 mod tests;
 
-use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,11 +34,9 @@ use zhit_core::protocol::{HitKey, Moment, SlotId, Status};
 use zhit_core::slot::End;
 
 use super::scratch::Scratch;
-use super::server::lend::{Answered, Loan, Returned, Terms};
 use crate::layout::Handler;
 use crate::net::Poll;
 use crate::os::Words;
-use crate::sockets::Stream;
 
 /// Most bytes of output in one turn, so that the slot's loop turns soon (rule A1).
 pub(super) const TURN_BYTES_MAX: usize = 4 * CHUNK_BYTES_MAX;
@@ -78,10 +75,6 @@ pub struct TurnResult {
     pub output: Vec<(Channel, Bytes)>,
     /// The end of the request, of the handler, or of both.
     pub end: Option<End>,
-    /// The requests that the server has answered over a lent connection.
-    pub answered: Answered,
-    /// The client's connection, which the server no longer uses.
-    pub returned: Option<Returned>,
 }
 
 /// A running handler. It serves one request, or all requests of a Hit one after the other. Between two requests it must
@@ -121,47 +114,6 @@ pub trait RunningHandler: Send {
         None
     }
 
-    /// Lends the client's connection to a server, so that the requests of the Hit do not pass the slot. Returns the
-    /// connection if the handler takes no loans. At the end of the loan, a turn returns it.
-    fn lend(&mut self, _now: Moment, client: OwnedFd, _terms: Terms) -> Result<(), OwnedFd> {
-        Err(client)
-    }
-
-    /// If the Hit needs another server, and this worker has none, calls `pass` with all that the client has sent. Returns
-    /// whether `pass` has succeeded. Then this handler ends.
-    fn give_back(&mut self, _pass: &mut dyn FnMut(&[u8]) -> bool) -> bool {
-        false
-    }
-
-    /// How many requests the server still has to end, although their deadline has passed, and when it began the first.
-    fn late(&self) -> Option<(u32, Moment)> {
-        None
-    }
-
-    /// The current loan.
-    fn loan(&self) -> Option<&Loan> {
-        None
-    }
-
-    /// The client's connection, while it is lent.
-    fn lent_client(&self) -> Option<&OwnedFd> {
-        None
-    }
-
-    /// Ends the loan at once, if there is one.
-    fn recall(&mut self) -> Option<Returned> {
-        None
-    }
-
-    /// The connection to a server, if it carries plain bytes in the middle of a request, and none of them wait here.
-    fn quiet_stream(&self) -> Option<&Stream> {
-        None
-    }
-
-    /// The relay has forwarded bytes until now. `output_at`: when some of them came from the server. It could not send `unsent` to the
-    /// server.
-    fn on_relayed(&mut self, _output_at: Option<Moment>, _unsent: Bytes) {}
-
     /// When the next turn is due without an event.
     fn next_deadline(&self) -> Option<Moment>;
 
@@ -180,11 +132,6 @@ pub trait RunningHandler: Send {
     /// The handler's process id, if it has a process on this host.
     fn pid(&self) -> Option<u32> {
         self.process()?.pid()
-    }
-
-    /// The process and thread that serve this slot, if the handler has several threads, and tells which is whose.
-    fn thread_of(&self, _slot: SlotId) -> Option<(u32, u32)> {
-        None
     }
 
     /// Whether the handler runs, is stopped by a signal (rule A2 b) or a debugger, or is ending. Asks the kernel.

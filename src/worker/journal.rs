@@ -1,6 +1,10 @@
-//! What a worker notes about its Hits: counts, the access log, and records.
+//! What a worker notes about its Hits: counts for `zhit ping`, the access log, and records.
 
-pub(super) mod access_log;
+mod access_log;
 mod background;
+mod hit;
+mod journals;
 pub(super) mod records;
-pub(super) mod requests;
+
+pub(super) use hit::{HitClient, Journal};
+pub(super) use journals::Journals;

@@ -2,7 +2,7 @@
 //! exits.
 
 use std::sync::atomic::{AtomicU8, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, RwLock};
+use std::sync::{Arc, RwLock};
 use std::thread;
 use std::time::Duration;
 
@@ -11,12 +11,11 @@ use zhit_core::text::human::count;
 
 use super::control::Control;
 use super::handler;
-use super::journal::access_log::AccessLog;
-use super::journal::records::Recorder;
+use super::journal::Journals;
 use super::server::crashes::CrashReports;
 use super::server::{Servers, crashes};
 use super::shared::{Order, Worker};
-use super::slot::thread::SlotThread;
+use super::slot::SlotThread;
 use crate::layout::Place;
 use crate::leadership::this_host::BrokerWatcher;
 use crate::net::{Context, Interest, KeyChecker, Poll};
@@ -146,8 +145,8 @@ impl Entry {
         let presence = Arc::new(Presence::enter(&dir, &info)?);
         handler::warn_if_missing(&options.handler, &options.place.host);
         let id = presence.member().worker;
-        let (recorder, access_log) = (Recorder::start(options)?, AccessLog::start(options)?);
-        if let Some(log) = &access_log {
+        let journals = Journals::start(options)?;
+        if let Some(log) = &journals.access_log {
             log.add_lost_hits(&dir, presence.member(), &options.pool);
         }
         let reports = crashes::archive(options.crashes.clone().unwrap_or_else(|| dir.path().join("crashes")));
@@ -164,7 +163,7 @@ impl Entry {
             reports,
             id,
             presence.file().clone(),
-            recorder.as_ref().map(|recorder| recorder.archive().clone()),
+            journals.recorder.as_ref().map(|recorder| recorder.archive().clone()),
             control_waker.clone(),
         );
         let servers = Servers::new(dir.path().join("scratch"), id, control_waker.clone(), options, reports)?;
@@ -176,12 +175,10 @@ impl Entry {
             context: context.clone(),
             broker_socket: dir.broker_socket(),
             servers,
-            recorder,
-            access_log,
+            journals,
             order: AtomicU8::new(0),
             registrations: AtomicU64::new(0),
             failed_slots: AtomicU32::new(0),
-            work: Mutex::default(),
         });
         let watch = || {
             BrokerWatcher::new(

@@ -20,6 +20,7 @@ pub(super) mod crashes;
 mod debugger;
 mod dial;
 pub mod lend;
+mod lent;
 mod probe;
 mod process;
 mod socket;
@@ -42,8 +43,8 @@ pub use self::claim::{Claim, Connecting};
 use zhit_core::fleet::{Action, Fleet, Policy, ServerId};
 
 pub use self::connection::Connection;
+pub use self::lent::Lent;
 use self::debugger::Debugger;
-pub use self::socket::REFUSAL_BYTES;
 use self::socket::{Refusal, ServerSocket};
 pub(super) use self::supervisor::Supervisor;
 use zhit_core::protocol::message::ServerState;

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU8, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use tracing::{info, warn};
@@ -11,8 +11,7 @@ use zhit_core::protocol::{Member, SlotId};
 
 use super::WorkerOptions;
 use super::handler::RequestContext;
-use super::journal::access_log::AccessLog;
-use super::journal::records::Recorder;
+use super::journal::Journals;
 use super::scratch::Scratch;
 use super::server::Servers;
 use crate::net::Context;
@@ -41,18 +40,13 @@ pub(super) struct Worker {
     pub(super) context: Context,
     pub(super) broker_socket: PathBuf,
     pub(super) servers: Arc<Servers>,
-    /// `None`: no Hits are recorded.
-    pub(super) recorder: Option<Arc<Recorder>>,
-    /// `None`: no requests are logged.
-    pub(super) access_log: Option<AccessLog>,
+    pub(super) journals: Arc<Journals>,
     /// The highest [`Order`] so far; 0: none. A slot reads it in each turn of its loop.
     pub(super) order: AtomicU8,
     /// How often a broker has registered the control thread anew. After each time, the slots must register, too.
     pub(super) registrations: AtomicU64,
     /// Number of slots that have ended with an error.
     pub(super) failed_slots: AtomicU32,
-    /// What all slots have done, without their Hits: the state file counts these.
-    pub(super) work: Mutex<Work>,
 }
 
 impl Worker {
@@ -98,17 +92,12 @@ impl Worker {
         self.order.load(Ordering::Acquire) >= order as u8
     }
 
-    /// The totals of all slots. Hold this only for as long as it takes to add a few numbers, because the slots share it.
-    pub(super) fn work(&self) -> MutexGuard<'_, Work> {
-        self.work.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The totals of all slots, with their Hits.
     pub(super) fn total_work(&self) -> Work {
         let (.., hits) = self.presence.file().tally();
         Work {
             hits,
-            ..self.work().clone()
+            ..self.journals.work().clone()
         }
     }
 

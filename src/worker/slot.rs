@@ -1,9 +1,18 @@
-//! The thread of a slot.
+//! The thread of a slot. All requests of a Hit run on it, and only it uses the slot's sockets.
+//!
+//! The decisions are in `zhit_core::slot`: `Slot` and `Hit` for the protocol, and `Page` for the connection of a page. The files here
+//! carry them out.
 
+mod broker_link;
 mod direct;
+mod factory;
+mod hang_check;
 mod leaving;
-mod listeners;
-mod passed;
+mod listener_link;
+mod page_io;
+mod remains;
 mod runner;
-mod spares;
-pub(super) mod thread;
+mod served;
+mod thread;
+
+pub(super) use thread::SlotThread;

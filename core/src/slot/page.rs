@@ -243,7 +243,15 @@ impl<I: Io> Page<I> {
     }
 
     /// The connection, if the slot's thread serves it.
-    pub const fn served(&mut self) -> Option<&mut I::Served> {
+    pub const fn served(&self) -> Option<&I::Served> {
+        match self {
+            Self::Served(served) => Some(served),
+            _ => None,
+        }
+    }
+
+    /// The same, to read and write it.
+    pub const fn served_mut(&mut self) -> Option<&mut I::Served> {
         match self {
             Self::Served(served) => Some(served),
             _ => None,

@@ -3,6 +3,7 @@
 //!
 //! Slots only put their entries into a queue, and one thread writes them. If that is impossible, the next line says how many are missing.
 
+mod event;
 mod line;
 mod lost;
 mod target;
@@ -15,14 +16,17 @@ use std::time::{Duration, SystemTime};
 use humantime::format_rfc3339_millis;
 use tracing::warn;
 use zhit_core::protocol::message::Waiting;
-use zhit_core::protocol::{HitId, Moment, SlotId, Status};
+use zhit_core::protocol::Moment;
 use zhit_core::text::one_line;
 
+pub(super) use self::event::{Client, Event, Process, Request};
 use self::line::Line;
 use self::target::Target;
 use super::background::{Background, Queue};
 use crate::os::{clock, program_name, user_name, user_of};
-use crate::worker::WorkerOptions;
+use crate::runtime::RuntimeDir;
+use crate::worker::options::WorkerOptions;
+use zhit_core::protocol::Member;
 
 /// How long the thread collects entries. Waking it for each one takes longer than writing the line.
 const COLLECT: Duration = Duration::from_millis(100);
@@ -45,70 +49,6 @@ const PROCESSES_MAX: usize = 1024;
 
 /// How many start times of servers are remembered.
 const SERVERS_MAX: usize = 64;
-
-/// A Hit and its client.
-#[derive(Clone, Debug, Default)]
-pub(in crate::worker) struct Client {
-    /// Number 0: it has got none.
-    pub(in crate::worker) slot: SlotId,
-    pub(in crate::worker) hit: HitId,
-    /// How long it has waited for the slot.
-    pub(in crate::worker) waited: Duration,
-    /// When the server was started; `None`: another process serves the Hit.
-    pub(in crate::worker) server_since: Option<Moment>,
-    pub(in crate::worker) label: String,
-    /// The guest or host from which it comes; empty: from this host.
-    pub(in crate::worker) origin: String,
-    /// Its process; 0: unknown.
-    pub(in crate::worker) pid: u32,
-    pub(in crate::worker) process: Process,
-}
-
-/// A client's process.
-#[derive(Clone, Debug, Default)]
-pub(in crate::worker) struct Process {
-    /// Its name, as ps(1) shows it; empty: unknown.
-    pub(in crate::worker) program: Arc<str>,
-    pub(in crate::worker) uid: Option<u32>,
-}
-
-/// A request that has ended.
-#[derive(Debug, Default)]
-pub(in crate::worker) struct Request {
-    pub(in crate::worker) seq: u64,
-    /// Bytes of the request, and of its reply.
-    pub(in crate::worker) bytes: [u64; 2],
-    pub(in crate::worker) took: Duration,
-    /// `None`: the reply is lost.
-    pub(in crate::worker) status: Option<Status>,
-    /// Why it has failed, and the end of its stderr.
-    pub(in crate::worker) note: String,
-    pub(in crate::worker) stderr: String,
-}
-
-/// What has happened.
-#[derive(Debug)]
-pub(in crate::worker) enum Event {
-    Request(Request),
-    /// The server has answered so many requests of which it has told only their number.
-    Missing(u64),
-    /// The Hit has ended without a request.
-    Unused,
-    /// The Hit has ended for this reason, and its client has not ended it. The number of the request that ran; 0: none, or unknown.
-    Lost(u64, String),
-    /// The client has stopped waiting for a slot.
-    NoSlot,
-}
-
-impl Event {
-    /// How many lines are missing without this entry.
-    const fn lines(&self) -> u64 {
-        match self {
-            Self::Missing(count) => *count,
-            Self::Request(_) | Self::Unused | Self::Lost(..) | Self::NoSlot => 1,
-        }
-    }
-}
 
 /// An entry of the log.
 struct Entry {
@@ -193,6 +133,14 @@ impl AccessLog {
             ..Client::default()
         };
         self.add(ended_at, &Arc::new(client), Event::NoSlot);
+    }
+
+    /// Adds the Hits that workers of this pool served when they died. `own`: the calling worker.
+    pub(in crate::worker) fn add_lost_hits(&self, dir: &RuntimeDir, own: Member, pool: &str) {
+        let add = |at, client, event| self.add(at, &Arc::new(client), event);
+        if let Err(error) = lost::find(dir, own, pool, &add) {
+            warn!("the access log lacks the Hits of workers that have died: {error}");
+        }
     }
 
     /// The program and the user of a process.

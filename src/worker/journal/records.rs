@@ -142,7 +142,7 @@ pub(in crate::worker) struct Tape {
 }
 
 impl Tape {
-    /// A tape for the Hits of this slot.
+    /// A tape for a Hit of this slot.
     pub(in crate::worker) fn new(recorder: Arc<Recorder>, slot: SlotId) -> Self {
         Self {
             recorder,
@@ -233,13 +233,12 @@ impl Tape {
     }
 
     /// The Hit has ended.
-    pub(in crate::worker) fn close(&mut self) {
+    pub(in crate::worker) fn close(self) {
         if self.size > 0 {
             let keep = self.has_failed || !self.recorder.only_failed;
             let slot = self.slot.number;
             self.recorder.writer.send(0, Job::End { slot, keep });
         }
-        *self = Self::new(Arc::clone(&self.recorder), self.slot);
     }
 }
 

@@ -16,17 +16,18 @@ use rustix::event::{PollFd, PollFlags, Timespec};
 use rustix::io::Errno;
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, Shutdown};
 
+use zhit_core::slot::{Resume, Running};
 use self::answered::Reader;
 pub use self::answered::{Answered, AnsweredRequest};
 pub use self::memory::Memory;
 use zhit_core::frame;
 use zhit_core::lender::{Cause, LoanEnd, Lender, AfterLoan, Phase, View, Word, end, given};
 use zhit_core::protocol::message::{Progress, State, WorkState};
-use zhit_core::protocol::{Moment, SlotId, SocketFraming};
+use zhit_core::protocol::{Moment, SlotId};
 
 use self::memory::SlotMemory;
 use crate::sockets::copy_first_bytes;
-use crate::worker::server::Claim;
+use super::claim::Claim;
 
 /// How often one look tries to end a loan. The thread can be faster only if it goes on at the same moment.
 const TRIES_MAX: usize = 8;
@@ -36,19 +37,19 @@ const TRIES_MAX: usize = 8;
 pub struct Terms {
     /// The slot.
     pub slot: SlotId,
-    /// The framing of the client.
-    pub framing: SocketFraming,
     /// The longest time for a request.
     pub timeout: Option<Duration>,
     /// The longest time without a request.
     pub idle_max: Option<Duration>,
+    /// The longest silence until the first request is complete.
+    pub first_request_within: Option<Duration>,
 }
 
 /// A lent connection.
 #[derive(Debug)]
 pub struct Loan {
     client: OwnedFd,
-    page: SlotMemory,
+    memory: SlotMemory,
     lender: Lender,
     reader: Reader,
     /// The progress of the current request at the last look.
@@ -66,16 +67,12 @@ pub struct EndedLoan {
     pub client: OwnedFd,
     /// Why the loan has ended; `None`: the server has given the connection back.
     pub cause: Option<Cause>,
-    /// The requests so far.
-    pub end: LoanEnd,
+    /// What happens to the Hit.
+    pub next: AfterLoan,
+    /// Where it goes on.
+    pub resume: Resume,
     /// The requests that the server has answered since the last look.
     pub answered: Answered,
-    /// When the current request began, or the last one ended.
-    pub since: Moment,
-    /// When the client has sent its first request, if the server has not begun it.
-    pub asked_at: Option<Moment>,
-    /// Bytes of the current request, and of its reply so far.
-    pub moved: [u64; 2],
     /// When bytes have last moved.
     pub active_at: Moment,
     /// Bytes that the server has received and not used.
@@ -99,9 +96,9 @@ impl Loan {
         client: OwnedFd,
         terms: Terms,
     ) -> Result<Self, OwnedFd> {
-        let (page, word) = memory.offer(terms.slot.number);
+        let (memory, word) = memory.offer(terms.slot.number);
         // The thread may answer the first request as soon as it is sent.
-        let reader = Reader::new(now, &page, word);
+        let reader = Reader::new(now, &memory, word);
         let options = frame::options(&format!("slot={}", terms.slot));
         let offer = frame::lent(terms.slot.number, word.into());
         // If the first request is a single short frame, the thread gets a copy. It removes the request from the connection when it begins.
@@ -124,13 +121,16 @@ impl Loan {
             Err(_) => return Err(client),
         }
         let mut lender = Lender::new(now, word, terms.timeout, terms.idle_max);
+        if let Some(limit) = terms.first_request_within {
+            lender.expect_request_within(limit);
+        }
         if !must_look {
             lender.on_first_request(first.len());
         }
         Ok(Self {
             client,
             reader,
-            page,
+            memory,
             lender,
             progress: None,
             has_left: false,
@@ -144,11 +144,11 @@ impl Loan {
         self.must_look = false;
         self.has_left |= has_hung_up(&self.client);
         for _ in 0..TRIES_MAX {
-            let word = self.page.word();
+            let word = self.memory.word();
             if !self.lender.is_possible(word) {
                 return ControlFlow::Break(self.end_unknown(now));
             }
-            self.progress = self.page.progress(word);
+            self.progress = self.memory.progress(word);
             let may_be_stuck = word.phase == Phase::Idle && self.lender.has_timeout();
             let is_offered = word.phase == Phase::Offered;
             let unread = count_unread(&self.client);
@@ -156,11 +156,11 @@ impl Loan {
             let (has_unread, first_request) = (unread > 0, is_offered.then(compare));
             let view = View {
                 word,
-                times: self.page.times(),
+                times: self.memory.times(),
                 moved: if is_offered {
                     (unread as u64, 0)
                 } else {
-                    self.page.moved()
+                    self.memory.moved()
                 },
                 has_line_ended,
                 has_client_left: self.has_left,
@@ -181,8 +181,8 @@ impl Loan {
                 // A debugger has held the server, so it gets the whole time again.
                 break;
             }
-            if self.page.replace(word, word.with(phase)) {
-                return ControlFlow::Break(self.returned(now, word, Some(cause), end, Bytes::new()));
+            if self.memory.replace(word, word.with(phase)) {
+                return ControlFlow::Break(self.ended(now, word, Some(cause), end, Bytes::new()));
             }
         }
         ControlFlow::Continue(self)
@@ -191,18 +191,18 @@ impl Loan {
     /// The thread has answered all requests of the client, and has ended the Hit.
     fn finish(mut self, now: Moment, word: Word) -> EndedLoan {
         let (_, end) = end(word, Cause::ClientLeft);
-        self.lender.follow(now, word, self.page.times());
-        let returned = self.returned(now, word, Some(Cause::ClientLeft), end, Bytes::new());
+        self.lender.follow(now, word, self.memory.times());
+        let ended = self.ended(now, word, Some(Cause::ClientLeft), end, Bytes::new());
         EndedLoan {
             is_finished: true,
-            ..returned
+            ..ended
         }
     }
 
     /// Ends the loan, because the worker needs the Hit.
     pub fn recall(mut self, now: Moment) -> EndedLoan {
         for tries in 0.. {
-            let word = self.page.word();
+            let word = self.memory.word();
             if !self.lender.is_possible(word) {
                 break;
             }
@@ -212,9 +212,9 @@ impl Loan {
                 continue;
             }
             let (phase, end) = end(word, Cause::Recall);
-            if self.page.replace(word, word.with(phase)) {
-                self.lender.follow(now, word, self.page.times());
-                return self.returned(now, word, Some(Cause::Recall), end, Bytes::new());
+            if self.memory.replace(word, word.with(phase)) {
+                self.lender.follow(now, word, self.memory.times());
+                return self.ended(now, word, Some(Cause::Recall), end, Bytes::new());
             }
         }
         self.end_unknown(now)
@@ -222,7 +222,7 @@ impl Loan {
 
     /// The thread has given the connection back, or has finished: its phase in one byte, and the bytes that it has not used.
     pub fn take(mut self, now: Moment, mut bytes: Bytes) -> EndedLoan {
-        let word = self.page.word();
+        let word = self.memory.word();
         let phase = Word::from(u64::from(bytes.try_get_u8().unwrap_or(0))).phase;
         let is_finished = (word.phase, phase) == (Phase::Over, Phase::Over);
         if !self.lender.is_possible(word) || !(is_finished || word.phase == Phase::Given) {
@@ -231,35 +231,39 @@ impl Loan {
         if is_finished {
             return self.finish(now, word);
         }
-        self.lender.follow(now, word.with(phase), self.page.times());
-        self.returned(now, word, None, given(word, phase), bytes)
+        self.lender.follow(now, word.with(phase), self.memory.times());
+        self.ended(now, word, None, given(word, phase), bytes)
     }
 
     /// Ends a loan about which the server has written nonsense.
     fn end_unknown(self, now: Moment) -> EndedLoan {
-        let word = self.page.clear();
+        let word = self.memory.clear();
         let end = LoanEnd {
             next: AfterLoan::Lost,
             ..self.lender.progress()
         };
-        self.returned(now, word, Some(Cause::Damage), end, Bytes::new())
+        self.ended(now, word, Some(Cause::Damage), end, Bytes::new())
     }
 
-    fn returned(mut self, now: Moment, last: Word, cause: Option<Cause>, end: LoanEnd, unread: Bytes) -> EndedLoan {
-        let (bytes_in, bytes_out) = self.page.bytes();
+    fn ended(mut self, now: Moment, last: Word, cause: Option<Cause>, end: LoanEnd, unread: Bytes) -> EndedLoan {
+        let (bytes_in, bytes_out) = self.memory.bytes();
+        let bytes = [bytes_in.saturating_sub(unread.len() as u64), bytes_out];
         if end.next != AfterLoan::GoesOn && (last.phase, end.next) != (Phase::Over, AfterLoan::Done) {
             // Wakes the thread, if it waits for the client. This fails if the client has disconnected.
             let _ = rustix::net::shutdown(&self.client, Shutdown::Read);
         }
         EndedLoan {
-            answered: self.reader.read(now, &self.page, end.answered, true),
-            moved: [bytes_in.saturating_sub(unread.len() as u64), bytes_out],
+            answered: self.reader.read(now, &self.memory, end.answered, true),
             output_at: self.take_output(),
             client: self.client,
             cause,
-            end,
-            since: self.lender.since(),
-            asked_at: self.lender.asked_at(),
+            next: end.next,
+            resume: Resume {
+                answered: end.answered,
+                running: end.begun.map(|is_complete| Running { is_complete, bytes }),
+                since: self.lender.since(),
+                asked_at: self.lender.asked_at(),
+            },
             active_at: self.lender.active_at(),
             unread,
             is_taken: last.phase != Phase::Offered,
@@ -271,7 +275,7 @@ impl Loan {
     /// The requests that the server has answered since the last look.
     pub fn read_answered(&mut self, now: Moment) -> Answered {
         self.reader
-            .read(now, &self.page, self.lender.progress().answered, false)
+            .read(now, &self.memory, self.lender.progress().answered, false)
     }
 
     /// When the server has last sent something, if it has done so since the last call.
@@ -316,15 +320,15 @@ impl Loan {
 
     /// Describes the current request for `zhit ping`, if there is one. Then the server `does` this.
     pub fn describe(&self, now: Moment, does: WorkState, state: &mut State) {
-        let word = self.page.word();
+        let word = self.memory.word();
         state.seq = word.request;
         if matches!(word.phase, Phase::Read | Phase::Run | Phase::Write) {
-            let (began, _) = self.page.times();
-            (state.bytes_in, state.bytes_out) = self.page.bytes();
+            let (began, _) = self.memory.times();
+            (state.bytes_in, state.bytes_out) = self.memory.bytes();
             state.state = does;
             state.elapsed_ms = now.since(began).as_millis() as u64;
             state.idle_ms = None;
-            state.progress = self.page.progress(word);
+            state.progress = self.memory.progress(word);
         } else if let Some(since) = self.lender.stuck_since().filter(|_| count_unread(&self.client) > 0) {
             // The server does not read this request.
             state.seq += 1;
@@ -332,7 +336,7 @@ impl Loan {
             state.elapsed_ms = now.since(since).as_millis() as u64;
             state.idle_ms = None;
         } else if word.request > 0 {
-            let (_, ended) = self.page.times();
+            let (_, ended) = self.memory.times();
             state.idle_ms = Some(now.since(ended).as_millis() as u64);
         }
     }
@@ -379,9 +383,9 @@ mod tests {
                 worker: WorkerId(1),
                 number: 1,
             },
-            framing: SocketFraming::Zhit,
             timeout: Some(TIMEOUT),
             idle_max: None,
+            first_request_within: None,
         };
         Loan::offer(now, line, memory, client.into(), terms).unwrap()
     }
@@ -393,8 +397,8 @@ mod tests {
         let (client, _peer) = UnixStream::pair().unwrap();
         let loan = loan(at(10), &memory, client);
         memory::tests::begin_and_give_back(&memory, 1, at(20));
-        let returned = loan.take(at(21), Bytes::from_static(&[Phase::Run as u8]));
-        assert_eq!((returned.end.begun, returned.since), (Some(true), at(20)));
+        let ended = loan.take(at(21), Bytes::from_static(&[Phase::Run as u8]));
+        assert_eq!((ended.resume.running.unwrap().is_complete, ended.resume.since), (true, at(20)));
     }
 
     /// A slot can get the old line of a server before the worker has noticed that server's death.
@@ -407,9 +411,9 @@ mod tests {
         thread.shutdown(std::net::Shutdown::Both).unwrap();
         let server = Claim::elsewhere(ServerAddress::Path("/run/server".into()));
         let loan = loan_over(&line, at(10), &memory, client);
-        let returned = loan.turn(at(10), true, &server).break_value().unwrap();
-        assert_eq!((returned.cause, returned.is_taken), (Some(Cause::LineEnded), false));
-        assert_eq!(copy_first_bytes(&returned.client).len(), 6, "nothing was read");
+        let ended = loan.turn(at(10), true, &server).break_value().unwrap();
+        assert_eq!((ended.cause, ended.is_taken), (Some(Cause::LineEnded), false));
+        assert_eq!(copy_first_bytes(&ended.client).len(), 6, "nothing was read");
     }
 
     #[test]
@@ -419,14 +423,14 @@ mod tests {
         peer.write_all(b"E\0\0\0\x01t").unwrap();
         let server = Claim::elsewhere(ServerAddress::Path("/run/server".into()));
         let (mut now, mut loan) = (at(10), loan(at(10), &memory, client));
-        let returned = loop {
+        let ended = loop {
             match loan.turn(now, false, &server) {
                 ControlFlow::Continue(next) => (now, loan) = (next.next_look(), next),
-                ControlFlow::Break(returned) => break returned,
+                ControlFlow::Break(ended) => break ended,
             }
         };
         assert!((at(14)..at(15)).contains(&now), "{now:?}");
-        assert_eq!((returned.end.begun, returned.asked_at), (None, Some(at(10))));
-        assert_eq!(copy_first_bytes(&returned.client).len(), 6, "nothing was read");
+        assert_eq!((ended.resume.running, ended.resume.asked_at), (None, Some(at(10))));
+        assert_eq!(copy_first_bytes(&ended.client).len(), 6, "nothing was read");
     }
 }

@@ -1,7 +1,8 @@
 //! The slot's own sockets, which clients use instead of the broker ("The direct route" in docs/how-it-works.md).
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::os::fd::OwnedFd;
+use std::path::PathBuf;
 
 use tracing::{debug, warn};
 use zhit_core::protocol::limits::DIRECT_PORTS_TRIED_MAX;
@@ -10,70 +11,80 @@ use zhit_core::protocol::{Message, Peer, SlotId, Timing};
 
 use crate::layout::SLOTS_MAX;
 use crate::net::link::decode;
-use crate::net::{DROPPED_PER_CALL_MAX, NetError, Router, endpoint, endpoint_at};
-use crate::sockets::handover::Inbox;
+use crate::net::{DROPPED_PER_CALL_MAX, NetError, Router, Sent, endpoint, endpoint_at};
+use crate::sockets::handover::{Handover, Inbox};
 use crate::worker::shared::Worker;
 
 /// Most messages that a client may leave unread on a direct connection: 32 MB if all of them are full.
 const UNREAD_MESSAGES_MAX: i32 = 4096;
 
 /// The two sockets: one for messages, and one for connections that listeners pass to the slot.
-pub(in crate::worker) struct DirectListener {
+pub(super) struct DirectSockets {
     slot: SlotId,
-    pub(in crate::worker) router: Router,
     path: PathBuf,
-    /// The addresses of `router`.
-    addresses: Vec<String>,
-    /// `None` if this socket could not be created.
-    pub(in crate::worker) inbox: Option<Inbox>,
+    /// The first socket, and its addresses; `None` until the first lease.
+    router: Option<(Router, Vec<String>)>,
+    /// `None` until then, too, or if this socket could not be created.
+    inbox: Option<Inbox>,
     /// The extension of the second socket's path. Each new socket has another one, also after a restart of the worker. So a
     /// listener that has not noticed the end of the last socket gets an error, and asks for another slot.
     extension: u16,
 }
 
-impl DirectListener {
-    /// Listens at `path`, and for clients of other hosts at a port of the worker's range.
-    pub(in crate::worker) fn new(slot: SlotId, path: &Path, worker: &Worker) -> Result<Self, NetError> {
+impl DirectSockets {
+    /// The sockets of a slot, which will be at `path`, and beside it.
+    pub(super) const fn new(slot: SlotId, path: PathBuf, extension: u16) -> Self {
+        Self { slot, path, router: None, inbox: None, extension }
+    }
+
+    /// Makes the sockets that are missing. Returns whether one was.
+    pub(super) fn listen(&mut self, worker: &Worker) -> bool {
+        if self.inbox.is_some() {
+            return false;
+        }
+        if self.router.is_none() {
+            let slot = self.slot;
+            let warn = |error: &NetError| warn!(%slot, %error, "cannot listen for clients; they reach this slot through the broker");
+            self.router = self.bind(worker).inspect_err(warn).ok();
+        }
+        self.renew_inbox();
+        true
+    }
+
+    /// Listens at the path, and for clients of other hosts at a port of the worker's range.
+    fn bind(&self, worker: &Worker) -> Result<(Router, Vec<String>), NetError> {
         let mut router = Router::new(&worker.context)?;
         // If a client leaves more unread, the slot drops the rest, and the client resumes the Hit through the broker.
         router.drop_unread(UNREAD_MESSAGES_MAX)?;
-        router.bind(path)?;
-        let mut addresses = vec![endpoint(path)?];
-        addresses.extend(bind_port(slot, worker, &mut router).map(endpoint_at));
-        let mut listener = Self {
-            slot,
-            router,
-            path: path.to_owned(),
-            addresses,
-            inbox: None,
-            extension: worker.presence.member().incarnation.0 as u16,
-        };
-        listener.renew_inbox();
-        Ok(listener)
-    }
-
-    /// Replaces the second socket, at another path.
-    pub(in crate::worker) fn renew_inbox(&mut self) {
-        self.extension = self.extension.wrapping_add(1);
-        self.inbox = None;
-        let path = self.path.with_added_extension(format!("{:04x}", self.extension));
-        let slot = self.slot;
-        self.inbox = Inbox::new(path)
-            .inspect_err(|error| warn!(%slot, %error, "cannot take over connections; listeners relay them instead"))
-            .ok();
+        router.bind(&self.path)?;
+        let mut addresses = vec![endpoint(&self.path)?];
+        addresses.extend(bind_port(self.slot, worker, &mut router).map(endpoint_at));
+        Ok((router, addresses))
     }
 
     /// The addresses that OPENED names.
-    pub(in crate::worker) fn endpoints(&self) -> Vec<String> {
+    pub(super) fn endpoints(&self) -> Vec<String> {
         let inbox = self.inbox.iter().map(|inbox| handover_endpoint(inbox.path()));
-        self.addresses.iter().cloned().chain(inbox).collect()
+        self.router.iter().flat_map(|(_, addresses)| addresses).cloned().chain(inbox).collect()
+    }
+
+    /// The socket for messages.
+    pub(super) fn router(&self) -> Option<&Router> {
+        self.router.as_ref().map(|(router, _)| router)
+    }
+
+    /// Sends a message. Returns false if the client has disconnected, or does not read.
+    pub(super) fn send(&mut self, peer: Peer, message: &Message) -> Result<bool, NetError> {
+        let Some((router, _)) = &mut self.router else { return Ok(false) };
+        Ok(router.send(peer, message.encode())? == Sent::Done)
     }
 
     /// The next message. `None` if there is none now, or after [`DROPPED_PER_CALL_MAX`] invalid messages in a row; the
     /// next poll finds the rest.
-    pub(in crate::worker) fn recv(&mut self) -> Result<Option<(Peer, Message)>, NetError> {
+    pub(super) fn recv(&mut self) -> Result<Option<(Peer, Message)>, NetError> {
+        let Some((router, _)) = &mut self.router else { return Ok(None) };
         for _ in 0..DROPPED_PER_CALL_MAX {
-            let Some((peer, received)) = self.router.recv()? else {
+            let Some((peer, received)) = router.recv()? else {
                 break;
             };
             if let (Some(peer), Some(message)) = (peer, decode(received, self.slot)) {
@@ -81,6 +92,40 @@ impl DirectListener {
             }
         }
         Ok(None)
+    }
+
+    /// The socket for connections.
+    pub(super) const fn inbox(&self) -> Option<&Inbox> {
+        self.inbox.as_ref()
+    }
+
+    /// The next connection that a listener has passed.
+    pub(super) fn take_arrival(&mut self) -> Option<(OwnedFd, Handover)> {
+        self.inbox.as_mut()?.take()
+    }
+
+    /// Whether a connection waits for a free file descriptor.
+    pub(super) fn is_inbox_stuck(&self) -> bool {
+        self.inbox.as_ref().is_some_and(Inbox::is_stuck)
+    }
+
+    /// From now on, listeners get an error. The connections that have arrived can still be taken.
+    pub(super) fn close_inbox(&self) {
+        self.inbox.iter().for_each(Inbox::close);
+    }
+
+    /// Replaces the socket for connections, at another path.
+    pub(super) fn renew_inbox(&mut self) {
+        if self.router.is_none() {
+            return;
+        }
+        self.extension = self.extension.wrapping_add(1);
+        self.inbox = None;
+        let path = self.path.with_added_extension(format!("{:04x}", self.extension));
+        let slot = self.slot;
+        self.inbox = Inbox::new(path)
+            .inspect_err(|error| warn!(%slot, %error, "cannot take over connections; listeners relay them instead"))
+            .ok();
     }
 }
 
@@ -126,21 +171,16 @@ mod tests {
 
     use super::*;
     use crate::net::tests::wait_for;
-    use crate::net::{Context, Dealer, Interest, Sent};
+    use crate::net::{Context, Dealer, Interest};
 
     /// Otherwise garbage at the slot's port would stop its Hit (rule A1).
     #[test]
     fn a_flood_of_invalid_messages_is_read_a_few_at_a_time() {
         let (dir, context) = (tempfile::tempdir().unwrap(), Context::new().unwrap());
-        let mut listener = DirectListener {
-            slot: SlotId::new(WorkerId(1), 1),
-            router: Router::new(&context).unwrap(),
-            path: dir.path().join("slot"),
-            addresses: Vec::new(),
-            inbox: None,
-            extension: 0,
-        };
-        listener.router.bind(&listener.path).unwrap();
+        let mut listener = DirectSockets::new(SlotId::new(WorkerId(1), 1), dir.path().join("slot"), 0);
+        let mut router = Router::new(&context).unwrap();
+        router.bind(&listener.path).unwrap();
+        listener.router = Some((router, Vec::new()));
         let mut dealer = Dealer::new(&context).unwrap();
         dealer.connect(&listener.path).unwrap();
         wait_for(&dealer, Interest::WRITE);
@@ -153,7 +193,7 @@ mod tests {
             assert_eq!(dealer.send(frames).unwrap(), Sent::Done);
         }
         let calls = std::iter::repeat_with(|| {
-            wait_for(&listener.router, Interest::READ);
+            wait_for(listener.router().unwrap(), Interest::READ);
             listener.recv().unwrap()
         });
         assert!(calls.take_while(Option::is_none).count() >= 3);

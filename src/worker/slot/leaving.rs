@@ -5,10 +5,9 @@ use std::time::Duration;
 use tracing::warn;
 use zhit_core::protocol::Moment;
 
-use crate::net::Poll;
+use crate::net::{Interest, Poll};
 use crate::os::{clock, flood};
 use crate::sockets::Leaving;
-use crate::worker::slot::passed;
 
 /// If so many clients have not read everything, or the slot holds so many bytes for them, it takes no new Hit.
 const READERS_MAX: usize = 128;
@@ -21,11 +20,11 @@ const FINISHED_MAX: usize = 16;
 const QUIET_FOR: Duration = Duration::from_millis(5);
 
 #[derive(Default)]
-pub(crate) struct LeavingClients(Vec<Leaving>);
+pub(super) struct LeavingClients(Vec<Leaving>);
 
 impl LeavingClients {
     /// Keeps a connection until its client has read everything.
-    pub(crate) fn keep(&mut self, leaving: Leaving) {
+    pub(super) fn keep(&mut self, leaving: Leaving) {
         let was_full = self.is_full();
         self.0.push(leaving);
         if self.is_full() && !was_full && flood::may_log_line(clock::now()) {
@@ -47,13 +46,13 @@ impl LeavingClients {
     }
 
     /// Whether there is no room for the client of another Hit.
-    pub(crate) fn is_full(&self) -> bool {
+    pub(super) fn is_full(&self) -> bool {
         let bytes: usize = self.readers().map(Leaving::unread_bytes).sum();
         self.readers().count() >= READERS_MAX || bytes >= UNREAD_BYTES_MAX
     }
 
     /// Writes and reads what is possible, and closes the connections that are finished.
-    pub(crate) fn turn(&mut self, now: Moment) {
+    pub(super) fn turn(&mut self, now: Moment) {
         self.0.retain_mut(|leaving| !leaving.turn(now));
         while self.is_full()
             && let Some(stalled) = self.0.iter().position(|leaving| leaving.is_stalled(now))
@@ -62,18 +61,19 @@ impl LeavingClients {
         }
     }
 
-    pub(crate) const fn is_empty(&self) -> bool {
+    pub(super) const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub(crate) fn next_deadline(&self, now: Moment) -> Option<Moment> {
+    pub(super) fn next_deadline(&self, now: Moment) -> Option<Moment> {
         let due = |leaving| quiet_until(leaving, now).or_else(|| leaving.next_deadline());
         self.0.iter().filter_map(due).min()
     }
 
-    pub(crate) fn wait_for<'a>(&'a self, now: Moment, poll: &mut Poll<'a>) {
+    pub(super) fn wait_for<'a>(&'a self, now: Moment, poll: &mut Poll<'a>) {
         for leaving in self.0.iter().filter(|leaving| quiet_until(leaving, now).is_none()) {
-            poll.fd(leaving, passed::interest(leaving.interests()));
+            let (reads, writes) = leaving.interests();
+            poll.fd(leaving, Interest::READ.when(reads) | Interest::WRITE.when(writes));
         }
     }
 }

@@ -1,36 +1,30 @@
-//! The thread of a slot: one loop that waits for messages, clients, and the handler's pipes, and runs the state machine
-//! of `slot.rs`.
-//!
-//! All requests of a Hit run on this thread, and only this thread uses its sockets.
+//! The loop of a slot. It waits for messages, pages and the handler, calls the state machines, and performs their actions.
 
-mod client;
-mod messages;
-mod offers;
-mod opener;
-
-use std::os::fd::OwnedFd;
+use std::os::fd::AsFd as _;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tracing::debug;
-use zhit_core::protocol::limits::{CHUNK_BYTES_MAX, WINDOW_BYTES};
-use zhit_core::protocol::message::{Open, Register};
-use zhit_core::protocol::{Message, Moment, Timing};
-use zhit_core::slot::{Action, End, Next, Slot};
+use zhit_core::protocol::limits::{CHUNK_BYTES_MAX, MESSAGES_PER_TURN_MAX, WINDOW_BYTES};
+use zhit_core::protocol::message::{Close, DeclineReason, Disconnect, Open, Probe, Process, Register};
+use zhit_core::protocol::{Message, Moment, Peer};
+use zhit_core::slot::page::{Page, Reserved};
+use zhit_core::slot::{Action, End, Hit, Next, Offering, Slot};
 use zhit_core::state::Step;
 
-use super::direct::DirectListener;
+use super::broker_link::BrokerLink;
+use super::direct::DirectSockets;
 use super::leaving::LeavingClients;
-use super::listeners::Listeners;
-use super::passed::PassedClient;
+use super::listener_link::ListenerLink;
+use super::page_io::{PageIo, client_of};
 use super::runner::Runner;
-use crate::net::link::Link;
+use super::served::Served;
 use crate::net::spin::Spin;
-use crate::net::{Interest, NetError, Poll};
-use crate::os::{HeldProcess, Waker, clock};
-use crate::sockets::handover::{Handover, Inbox};
+use crate::net::{Interest, NetError, Poll, Sent};
+use crate::os::{HeldProcess, Waker, clock, has_ended, program_name, user_name, user_of};
+use crate::sockets::relay::{self, Relayed};
+use crate::worker::journal::HitClient;
 use crate::worker::shared::{Order, Worker};
 
 /// Most bytes that one turn of the loop takes from a handler before it reads messages again (rule A1).
@@ -39,53 +33,36 @@ const TURN_BYTES_MAX: usize = WINDOW_BYTES as usize;
 /// Why a wait has ended.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Woken {
-    /// A client has come, and its server has the connection now. A turn would find nothing to do.
+    /// A page has come, and its server has the connection now. A turn would find nothing to do.
     OnlyToLend,
     ForTurn,
+}
+
+/// Whether a slot is one of its worker's slots.
+enum Membership {
+    /// The worker counts the copies of this value.
+    Counted { _permit: Arc<()> },
+    /// The slot has deregistered. At this time it disconnects pages that still read their last replies.
+    LeftUntil(Moment),
 }
 
 /// The state of the thread.
 pub(in crate::worker) struct SlotThread {
     worker: Arc<Worker>,
     slot: Slot,
+    /// What the state machines have asked for, and is not done yet.
     actions: Vec<Action>,
-    broker: Link,
-    /// When to connect to the broker again, which had no room for this slot; `None`: the slot is connected.
-    reconnect_at: Option<Moment>,
-    /// Path of the slot's own socket, for the direct route.
-    socket: PathBuf,
-    /// `None` until the first lease.
-    direct: Option<DirectListener>,
-    listeners: Listeners,
-    waker: Waker,
-    spin: Spin,
-    runner: Runner,
-    /// The Hit's client, if a listener has passed its connection to this slot.
-    client: Option<PassedClient>,
-    /// Why the slot has ended the Hit of this client. The listener logs it if the client has lost the Hit.
-    closed: Option<Message>,
-    /// The description of the client's connection, while it is lent to the server, or to the handler for an exchange.
-    lent: Option<Handover>,
-    leaving: LeavingClients,
-    /// The process that opened the Hit, until the Hit ends or the client's connection arrives here.
+    page: Page<PageIo>,
+    io: PageIo,
+    broker: BrokerLink,
+    direct: DirectSockets,
+    /// The process that opened the Hit, until the Hit ends or the connection of its page arrives.
     opener: Option<HeldProcess>,
-    /// The opener before. Its next Hit may come soon, and opening a pidfd takes longer than a small request.
-    last_opener: Option<HeldProcess>,
-    registrations_seen: u64,
     /// A lease that waits for the connection to the server.
     waiting_open: Option<Open>,
-    /// The same for a client that has come after an offer.
-    waiting_client: Option<(OwnedFd, Handover)>,
-    /// Whether the slot may offer itself when its Hit has ended, because a listener has passed its client.
-    may_offer: bool,
-    /// When the slot has offered itself to the listener.
-    offered_at: Moment,
-    /// Whether the slot has declined a Hit, for lack of a server or of room for its client. It registers again when it has both.
-    has_declined: bool,
-    /// Counts this slot among the worker's slots, until it has deregistered.
-    permit: Option<Arc<()>>,
-    /// When a deregistered slot disconnects clients that still read their last replies.
-    disconnect_at: Moment,
+    waker: Waker,
+    spin: Spin,
+    membership: Membership,
 }
 
 impl SlotThread {
@@ -97,80 +74,98 @@ impl SlotThread {
         waker: Waker,
         permit: Arc<()>,
     ) -> Result<Self, NetError> {
-        let Timing { interval, liveness, .. } = worker.options.timing;
+        let timing = worker.options.timing;
         Ok(Self {
-            broker: Link::to(&worker.context, &worker.broker_socket)?,
-            reconnect_at: None,
-            runner: Runner::new(Arc::clone(&worker), me.slot),
-            slot: Slot::new(me, interval, liveness),
-            worker,
             actions: Vec::new(),
-            listeners: Listeners::beside(&socket),
-            socket,
-            direct: None,
+            page: Page::None,
+            io: PageIo {
+                runner: Runner::new(Arc::clone(&worker), me.slot),
+                listener: ListenerLink::beside(&socket),
+                leaving: LeavingClients::default(),
+                timing,
+            },
+            broker: BrokerLink::connect(&worker)?,
+            direct: DirectSockets::new(me.slot, socket, worker.presence.member().incarnation.0 as u16),
+            slot: Slot::new(me, timing.interval, timing.liveness),
+            opener: None,
+            waiting_open: None,
             waker,
             spin: Spin::default(),
-            client: None,
-            closed: None,
-            lent: None,
-            leaving: LeavingClients::default(),
-            opener: None,
-            last_opener: None,
-            registrations_seen: 0,
-            waiting_open: None,
-            waiting_client: None,
-            may_offer: false,
-            offered_at: Moment::ZERO,
-            has_declined: false,
-            permit: Some(permit),
-            disconnect_at: Moment::ZERO,
+            membership: Membership::Counted { _permit: permit },
+            worker,
         })
     }
 
-    /// Runs until the slot has deregistered and its clients have read their last replies.
+    /// Runs until the slot has deregistered and its pages have read their last replies.
     pub(in crate::worker) fn run(mut self) -> Result<(), NetError> {
         loop {
             let now = clock::now();
-            self.runner.file.record_turn(now);
-            self.apply_orders()?;
+            self.io.runner.file.record_turn(now);
+            self.apply_orders(now)?;
             if let Some(open) = self.waiting_open.take() {
                 self.on_open(open)?;
             }
-            if self.waiting_client.is_some() {
-                self.take_connections()?;
-            }
-            self.turn_client()?;
+            self.connect_page()?;
+            self.turn_loan(None)?;
+            self.turn_page()?;
             self.turn_handler()?;
-            if self.take_returned(None)? {
+            if self.page.move_if_stranded(&mut self.slot, &mut self.io) {
                 self.turn_handler()?;
             }
-            if self.give_client_back() {
-                self.turn_handler()?;
-            }
-            self.turn_client()?;
-            if let Some(hit) = self.slot.hit() {
-                self.runner.check_handler_if_due(hit, &mut self.actions);
-            }
+            self.turn_page()?;
+            self.check_hang(false);
             self.act(Slot::on_tick)?;
-            self.turn_offer(now)?;
-            self.leaving.turn(now);
-            if self.slot.has_left() {
-                if self.permit.take().is_some() {
-                    self.disconnect_at = now + self.worker.options.grace;
-                }
-                if self.leaving.is_empty() || now >= self.disconnect_at || self.worker.has_order(Order::Abandon) {
-                    debug!(slot = %self.slot.id(), "left");
-                    return Ok(());
-                }
+            if self.io.listener.offering.is_over(now, &self.slot) {
+                self.withdraw_offer()?;
+            }
+            self.io.listener.turn(now, &mut self.slot, !self.io.leaving.is_full());
+            self.io.leaving.turn(now);
+            if self.is_finished(now) {
+                debug!(slot = %self.slot.id(), "left");
+                return Ok(());
             }
             if !self.slot.is_running() {
-                self.runner.keep_warm();
+                self.io.runner.keep_warm();
             }
             while self.wait()? == Woken::OnlyToLend {
-                self.runner.file.record_turn(clock::now());
+                self.io.runner.file.record_turn(clock::now());
             }
         }
     }
+
+    fn apply_orders(&mut self, now: Moment) -> Result<(), NetError> {
+        let can_serve = || self.worker.servers.can_serve() && !self.io.leaving.is_full();
+        if self.broker.turn(now, &self.worker, can_serve)? {
+            self.slot.register_again(now);
+        }
+        if self.worker.has_order(Order::Drain) {
+            self.withdraw_offer()?;
+            self.act(Slot::drain)?;
+        }
+        if self.worker.has_order(Order::Abandon) {
+            self.page.on_worker_exit(now, &mut self.slot, &mut self.io, &mut self.actions);
+            self.perform()?;
+            self.turn_page()?;
+            self.act(Slot::abandon)?;
+            self.io.runner.abandon();
+        }
+        Ok(())
+    }
+
+    /// Whether the thread ends now.
+    fn is_finished(&mut self, now: Moment) -> bool {
+        if !self.slot.has_left() {
+            return false;
+        }
+        let until = match self.membership {
+            Membership::Counted { .. } => now + self.worker.options.grace,
+            Membership::LeftUntil(until) => until,
+        };
+        self.membership = Membership::LeftUntil(until);
+        self.io.leaving.is_empty() || now >= until || self.worker.has_order(Order::Abandon)
+    }
+
+    // The actions.
 
     /// Calls the state machine, and performs the actions that it returns.
     fn act(&mut self, act: impl FnOnce(&mut Slot, Moment, &mut Vec<Action>)) -> Result<(), NetError> {
@@ -178,86 +173,115 @@ impl SlotThread {
         self.perform()
     }
 
-    fn apply_orders(&mut self) -> Result<(), NetError> {
-        if self.reconnect_at.take_if(|at| *at <= clock::now()).is_some() {
-            self.broker.reconnect(&self.worker.broker_socket)?;
-        }
-        let registrations = self.worker.registrations.load(Ordering::Acquire);
-        if registrations != self.registrations_seen {
-            self.registrations_seen = registrations;
-            // This may be another broker, with more room.
-            self.reconnect_at = self.reconnect_at.map(|_| Moment::ZERO);
-            self.slot.register_again(clock::now());
-        }
-        if self.has_declined && self.worker.servers.can_serve() && !self.leaving.is_full() {
-            self.has_declined = false;
-            self.slot.register_again(clock::now());
-        }
-        if self.worker.has_order(Order::Drain) {
-            self.withdraw_offer()?;
-            self.act(Slot::drain)?;
-        }
-        if self.worker.has_order(Order::Abandon) {
-            self.take_returned(Some(""))?;
-            self.return_silent_client();
-            self.act(Slot::abandon)?;
-            self.runner.abandon();
-        }
-        Ok(())
-    }
-
-    /// Performs the state machine's actions. This may cause further actions.
+    /// Performs the actions. This may cause further actions.
     fn perform(&mut self) -> Result<(), NetError> {
         while !self.actions.is_empty() {
             for action in std::mem::take(&mut self.actions) {
                 match action {
                     Action::Send(message) => self.send(&message)?,
                     Action::SendDirect(peer, message) => self.send_direct(peer, message)?,
+                    Action::SendToProcess(process, message) => _ = self.io.listener.tell(process.pid, &message),
                     Action::Record(step) => self.record(step),
-                    Action::Start { seq, timeout } => {
-                        let is_its = self.client.as_mut().is_none_or(PassedClient::begin);
-                        match self.slot.hit() {
-                            Some(hit) if is_its => self.runner.start(hit, seq, timeout),
-                            Some(hit) => {
-                                let next = Next::Nothing("another process has read the request".to_owned());
-                                hit.on_end(clock::now(), End { reply: None, next }, &mut self.actions);
-                            }
-                            None => {}
+                    Action::Start { seq, timeout } => self.start(seq, timeout),
+                    Action::Stop => self.io.runner.stop(self.slot.hit().is_some_and(|hit| hit.is_running_for_client())),
+                    Action::Retire => {
+                        if let Some(loan) = self.page.take_loan() {
+                            self.io.drop_loan(loan);
                         }
+                        self.io.runner.retire();
                     }
-                    Action::Stop => self.runner.stop(),
                     Action::Watch(process) => self.watch(process)?,
-                    Action::SendToProcess(process, message) => _ = self.listeners.tell(process.pid, &message),
-                    Action::Retire => self.runner.retire(),
-                    Action::TurnAway => _ = self.renew_inbox()?,
+                    Action::TurnAway => {
+                        self.connect_page()?;
+                        self.renew_inbox()?;
+                    }
                 }
             }
         }
         Ok(())
     }
 
+    fn send(&mut self, message: &Message) -> Result<(), NetError> {
+        if self.broker.link.send(message)? == Sent::NoRoute {
+            self.slot.on_no_route(clock::now());
+        }
+        Ok(())
+    }
+
+    fn send_direct(&mut self, peer: Peer, message: Message) -> Result<(), NetError> {
+        if peer == Peer::SAME_THREAD {
+            if let Some(served) = self.page.served_mut() {
+                served.on_message(clock::now(), message);
+            }
+        } else if !self.direct.send(peer, &message)?
+            && let Some(hit) = self.slot.hit()
+        {
+            hit.on_direct_disconnected(peer);
+            self.slot.flush(clock::now(), &mut self.actions);
+        }
+        Ok(())
+    }
+
     fn record(&mut self, step: Step) {
         match step {
-            Step::Attached(_) => self.forget_client(),
-            Step::Ended(_) => {
-                self.last_opener = self.opener.take().or(self.last_opener.take());
-                self.lent = None;
-                // A client on this thread gets the reason later.
-                if self.client.is_none() {
-                    self.runner.requests.on_hit_end(self.slot.why_ended());
+            Step::Attached(_) => {
+                // A holder stays responsible for its clients.
+                if let Some(hit) = self.slot.hit().filter(|hit| !hit.has_holder()) {
+                    self.io.runner.forget_client(hit);
+                    self.opener = None;
                 }
             }
+            Step::Ended(_) => self.io.listener.remember(self.opener.take()),
             _ => {}
         }
-        self.runner.record(step);
+        match (self.io.runner.record(step), self.page.served_mut()) {
+            // The page gets the reason in its next turn.
+            (Some(journal), Some(served)) if served.journal.is_none() => served.journal = Some(journal),
+            (Some(journal), _) => journal.end(self.slot.why_ended()),
+            (None, _) => {}
+        }
     }
+
+    fn start(&mut self, seq: u64, timeout: Option<Duration>) {
+        let Some(hit) = self.slot.hit() else { return };
+        if self.page.served_mut().is_none_or(Served::begin) {
+            self.io.runner.start(hit, seq, timeout);
+        } else {
+            let next = Next::Nothing("another process has read the request".to_owned());
+            hit.on_end(clock::now(), End { reply: None, next }, &mut self.actions);
+        }
+    }
+
+    /// Watches the process that opened the Hit, to notice its end at once. This is impossible for processes on other
+    /// hosts or in other containers; then only the client's silence ends the Hit.
+    fn watch(&mut self, process: Process) -> Result<(), NetError> {
+        self.opener = self.io.listener.take_if_it_is(&process).or_else(|| HeldProcess::of(&process).ok());
+        if self.opener.is_some() {
+            self.slot.hit().map(Hit::on_process_watched);
+        } else if has_ended(&process) {
+            // The process has ended while its Hit waited for this slot.
+            self.on_opener_ended()?;
+        }
+        Ok(())
+    }
+
+    fn on_opener_ended(&mut self) -> Result<(), NetError> {
+        // A listener may have passed a connection before it exited.
+        self.take_arrivals()?;
+        if !self.direct.is_inbox_stuck() {
+            self.page.on_opener_ended(&mut self.slot, &mut self.actions);
+        }
+        Ok(())
+    }
+
+    // The handler.
 
     /// Moves bytes between the stream and the handler until neither can take more.
     fn turn_handler(&mut self) -> Result<(), NetError> {
         let (mut unsent, mut total) = (0, 0);
         while total < TURN_BYTES_MAX
             && let Some(hit) = self.slot.hit()
-            && let Some(output) = self.runner.turn(hit, &mut self.actions)
+            && let Some(output) = self.io.runner.turn(hit, &mut self.actions)
         {
             (unsent, total) = (unsent + output, total + output);
             if unsent >= CHUNK_BYTES_MAX {
@@ -269,14 +293,229 @@ impl SlotThread {
         self.act(Slot::flush)
     }
 
+    fn check_hang(&mut self, at_once: bool) {
+        if let Some(hit) = self.slot.hit() {
+            let lent = self.page.loan().map(|(lent, _)| lent);
+            self.io.runner.check_hang(at_once, hit, lent, &mut self.actions);
+        }
+    }
+
+    // The page.
+
+    /// Takes all connections that listeners have passed to this slot.
+    fn take_arrivals(&mut self) -> Result<(), NetError> {
+        for _ in 0..MESSAGES_PER_TURN_MAX {
+            if !self.take_arrival()? {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes one such connection. Returns whether there was one.
+    fn take_arrival(&mut self) -> Result<bool, NetError> {
+        let Some(arrival) = self.direct.take_arrival() else { return Ok(false) };
+        self.page.on_arrival(clock::now(), arrival, &mut self.slot, &mut self.io, &mut self.actions);
+        self.perform()?;
+        self.connect_page()?;
+        Ok(true)
+    }
+
+    /// Gives a connection that has arrived to its server, as soon as the slot has one.
+    fn connect_page(&mut self) -> Result<(), NetError> {
+        if self.page.connect(clock::now(), &mut self.slot, &mut self.io, &mut self.actions) {
+            // From now on, the connection shows whether the page lives. The opener is only the listener that accepted it.
+            self.io.listener.remember(self.opener.take());
+            self.io.listener.offering = Offering::Due;
+            self.record_client();
+        }
+        self.perform()
+    }
+
+    /// Looks at the loan, if there is one. `recall`: it must end now, for this reason.
+    fn turn_loan(&mut self, recall: Option<&str>) -> Result<(), NetError> {
+        if self.page.turn_loan(clock::now(), recall, &mut self.slot, &mut self.io, &mut self.actions) {
+            self.act(Slot::flush)?;
+            if self.page.served().is_some_and(Served::has_begun) {
+                self.turn_page()?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Carries messages between a served page and the slot's state machine until neither has more.
+    fn turn_page(&mut self) -> Result<(), NetError> {
+        while let Some(served) = self.page.served_mut() {
+            let messages = served.turn(clock::now());
+            let (is_over, is_silent) = (served.caller.is_over(), messages.is_empty());
+            for message in messages {
+                self.act(|slot, now, out| slot.on_direct(now, Peer::SAME_THREAD, &message, out))?;
+            }
+            if let Some(served) = self.page.release_if(|_| is_over) {
+                self.io.release(served);
+            } else if is_silent && !self.page.served_mut().is_some_and(Served::begin_with_part) {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes the offer back, unless a page has come. If one has come and waits for a free file descriptor, the slot declines other Hits.
+    fn withdraw_offer(&mut self) -> Result<(), NetError> {
+        if self.slot.has_offered() && self.renew_inbox()? {
+            self.slot.withdraw_offer();
+        }
+        Ok(())
+    }
+
+    /// Takes the connections that listeners have passed, and replaces the socket. A listener that uses the old one from now on
+    /// gets an error, and asks for another slot. Returns false if a connection waits for a free file descriptor.
+    fn renew_inbox(&mut self) -> Result<bool, NetError> {
+        self.direct.close_inbox();
+        self.take_arrivals()?;
+        if self.direct.is_inbox_stuck() {
+            return Ok(false);
+        }
+        self.direct.renew_inbox();
+        self.slot.set_endpoints(self.direct.endpoints());
+        Ok(true)
+    }
+
+    /// The client of the Hit.
+    fn client(&self) -> HitClient {
+        match &self.page {
+            Page::Connecting((connection, handover)) => client_of(connection.as_fd(), handover),
+            Page::Served(served) => client_of(served.caller.as_fd(), &served.handover),
+            Page::Lent((lent, handover)) => client_of(lent.loan.client().as_fd(), handover),
+            Page::None => HitClient { pid: self.opener.as_ref().map_or(0, HeldProcess::pid), ..HitClient::default() },
+        }
+    }
+
+    fn record_client(&mut self) {
+        let client = self.client();
+        if let Some(hit) = self.slot.hit() {
+            self.io.runner.record_client(hit, &client);
+        }
+    }
+
+    // Messages.
+
+    fn receive(&mut self) -> Result<(), NetError> {
+        for _ in 0..MESSAGES_PER_TURN_MAX {
+            let Some(message) = self.broker.link.recv()? else { break };
+            match message {
+                Message::Probe(probe) => self.on_probe(probe)?,
+                Message::Disconnect(Disconnect::TooMany) => self.broker.make_room(clock::now(), &self.worker, self.slot.id())?,
+                Message::Open(open) => self.on_open(open)?,
+                Message::Close(close) if self.waiting_open.is_some() => self.on_early_close(close)?,
+                message => {
+                    self.recall_for(&message)?;
+                    self.act(|slot, now, out| slot.on_message(now, message, out))?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn receive_direct(&mut self) -> Result<(), NetError> {
+        for _ in 0..MESSAGES_PER_TURN_MAX {
+            let Some((peer, message)) = self.direct.recv()? else { break };
+            self.recall_for(&message)?;
+            self.act(|slot, now, out| slot.on_direct(now, peer, &message, out))?;
+        }
+        Ok(())
+    }
+
+    /// If another process ends the Hit or takes it over, the loan must end first.
+    fn recall_for(&mut self, message: &Message) -> Result<(), NetError> {
+        let why = match message {
+            Message::Close(close) => &close.note,
+            Message::Attach(_) => "",
+            _ => return Ok(()),
+        };
+        if self.slot.open_hit(message.head().hit).is_some() {
+            self.turn_loan(Some(why))?;
+        }
+        Ok(())
+    }
+
+    /// Accepts a new Hit only if a server takes it. Otherwise the broker can still give the Hit to another slot.
+    fn on_open(&mut self, open: Open) -> Result<(), NetError> {
+        // OPENED names the slot's own sockets, so the slot must listen before it answers OPEN.
+        if self.direct.listen(&self.worker) {
+            self.slot.set_endpoints(self.direct.endpoints());
+        }
+        self.withdraw_offer()?;
+        let (key, is_new) = (open.hit, self.slot.would_accept(&open));
+        let reserved = match is_new {
+            false => Reserved::NotNeeded,
+            true if self.io.leaving.is_full() => Reserved::No,
+            true => self.io.runner.reserve(),
+        };
+        if is_new {
+            self.io.listener.offering = Offering::No;
+        } else if self.page.is_none() {
+            self.io.runner.cancel_reservation();
+        }
+        match reserved {
+            Reserved::Later => self.waiting_open = Some(open),
+            Reserved::No => {
+                self.broker.on_declined();
+                self.act(|slot, now, out| slot.decline(now, &open, DeclineReason::Draining, out))?;
+            }
+            Reserved::Server | Reserved::NotNeeded => {
+                self.act(|slot, now, out| slot.on_message(now, Message::Open(open), out))?;
+                if let Some(hit) = self.slot.hit().filter(|_| reserved == Reserved::Server) {
+                    hit.on_handler_ready();
+                }
+                // The slot may have declined this lease, because it still serves another Hit.
+                if self.slot.open_hit(key).is_some() {
+                    self.record_client();
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The client may have given up while the slot connects to the server.
+    fn on_early_close(&mut self, close: Close) -> Result<(), NetError> {
+        self.slot.close_waiting(clock::now(), &mut self.waiting_open, &close, &mut self.actions);
+        if self.waiting_open.is_none() {
+            self.io.runner.cancel_reservation();
+        }
+        self.act(|slot, now, out| slot.on_message(now, Message::Close(close), out))
+    }
+
+    /// Answers a question about what the slot does.
+    fn on_probe(&mut self, probe: Probe) -> Result<(), NetError> {
+        self.check_hang(true);
+        let now = clock::now();
+        let mut state = self.slot.state(now, probe);
+        self.io.runner.describe(now, self.page.loan().map(|(lent, _)| lent), &mut state);
+        if self.slot.serving().is_some() {
+            let client = self.client();
+            state.client_pid = client.pid;
+            state.client_uid = client.uid.or_else(|| user_of(client.pid));
+            if let Some(uid) = state.client_uid {
+                state.user = user_name(uid);
+            }
+            if client.pid > 0 {
+                state.program = program_name(client.pid);
+            }
+        }
+        self.send(&Message::State(state))
+    }
+
+    // The wait.
+
     /// How long to wait for an event. Rule A1: the loop turns at least every quarter of an interval.
     fn longest_wait(&mut self, now: Moment) -> Duration {
-        let hit = self.slot.hit().map(|hit| &*hit);
         let deadlines = [
-            self.runner.next_deadline(hit),
+            self.io.runner.next_deadline(self.slot.hit().map(|hit| &*hit)),
             self.slot.next_deadline(),
-            self.client.as_ref().and_then(PassedClient::next_deadline),
-            self.leaving.next_deadline(now),
+            self.page.served().and_then(Served::next_deadline),
+            self.page.loan().and_then(|(lent, _)| lent.next_deadline()),
+            self.io.leaving.next_deadline(now),
         ];
         let longest = self.worker.options.timing.interval / 4;
         let next = deadlines.into_iter().flatten().min();
@@ -285,57 +524,61 @@ impl SlotThread {
 
     /// Waits for the next event, and receives what has arrived.
     fn wait(&mut self) -> Result<Woken, NetError> {
-        let (relayed, now) = (self.relay(), clock::now());
+        let (relayed, now) = (self.start_relay(), clock::now());
         let timeout = self.longest_wait(now);
         let room = self.slot.hit().map_or(0, |hit| hit.output_room());
         let is_serving = self.slot.serving().is_some();
         // The client may send its next request within microseconds.
-        let expects_message = is_serving && (!self.slot.is_running() || self.client.is_some()) && self.lent.is_none();
-        let waits_for_room = self.listeners.take_no_room();
+        let expects_message = match self.page {
+            Page::None | Page::Connecting(_) => is_serving && !self.slot.is_running(),
+            Page::Served(_) => is_serving && relayed.is_none(),
+            Page::Lent(_) => false,
+        };
+        let waits_for_room = self.io.listener.take_no_room();
+        let is_stuck = self.page.is_none() && self.direct.is_inbox_stuck();
         let mut poll = Poll::new();
         if waits_for_room {
-            self.listeners.wait_for_room(&mut poll);
+            self.io.listener.wait_for_room(&mut poll);
         }
-        let broker = self.broker.watch(&mut poll, true);
-        let listener = self.direct.as_ref();
-        let router = listener.map(|listener| poll.socket(&listener.router, Interest::READ));
-        let inbox = listener.and_then(|listener| listener.inbox.as_ref());
-        let inbox = inbox.filter(|_| self.client.is_none() && self.lent.is_none());
-        let is_stuck = inbox.is_some_and(Inbox::is_stuck);
+        let broker = self.broker.link.watch(&mut poll, true);
+        let router = self.direct.router().map(|router| poll.socket(router, Interest::READ));
+        let inbox = self.direct.inbox().filter(|_| self.page.is_none());
         let inbox = inbox.map(|inbox| poll.fd(inbox, Interest::READ.when(!is_stuck)));
-        let client = self.client.as_ref();
-        let connected = client.filter(|client| relayed.is_none() && !client.caller.has_left());
-        let client_key = connected.map(|client| poll.connection(&client.caller, client.interest()));
-        self.leaving.wait_for(now, &mut poll);
+        let served = self.page.served().filter(|served| relayed.is_none() && !served.caller.has_left());
+        let served = served.map(|served| poll.connection(&served.caller, served.interest()));
+        if let Some((lent, _)) = self.page.loan() {
+            lent.wait_for(&mut poll);
+        }
+        self.io.leaving.wait_for(now, &mut poll);
         let waker = poll.fd(&self.waker, Interest::READ);
         let opener = self.opener.as_ref().map(|opener| poll.fd(opener, Interest::READ));
         if relayed.is_none() {
-            self.runner.wait_for(room, &mut poll);
+            self.io.runner.wait_for(room, &mut poll);
         }
-        let ready = self.spin.wait(poll, timeout, expects_message && relayed.is_none())?;
+        let ready = self.spin.wait(poll, timeout, expects_message)?;
         self.end_relay(relayed, ready.is_empty());
         if ready.readable(waker) {
             self.waker.drain();
         }
-        if ready.is_empty() && is_serving && self.broker.check_disconnected() {
+        if ready.is_empty() && is_serving && self.broker.link.check_disconnected() {
             // Rule A4: clients cannot reach the slot, so their silence does not count.
             self.slot.on_no_route(clock::now());
         }
-        if self.broker.has_connected(&ready, broker) {
+        if self.broker.link.has_connected(&ready, broker) {
             self.slot.register_again(clock::now());
         }
-        if let (Some(client), Some(key)) = (&mut self.client, client_key) {
+        if let (Some(served), Some(key)) = (self.page.served_mut(), served) {
             if ready.readable(key) {
-                client.begin();
+                served.begin();
             }
             if ready.failed(key) {
-                client.on_hangup(clock::now());
+                served.on_hangup(clock::now());
             }
         }
         let is_ready = |key: Option<_>| key.is_some_and(|key| ready.readable(key));
         if is_ready(opener) {
             self.opener = None;
-            self.opener_ended()?;
+            self.on_opener_ended()?;
             self.perform()?;
         }
         if ready.readable(broker) {
@@ -345,11 +588,36 @@ impl SlotThread {
             self.receive_direct()?;
         }
         if is_stuck || is_ready(inbox) {
-            self.take_connection()?;
-            if self.lent.is_some() && ready.count() == 1 && !is_stuck && !waits_for_room {
+            self.take_arrival()?;
+            if self.page.loan().is_some() && ready.count() == 1 && !is_stuck && !waits_for_room {
                 return Ok(Woken::OnlyToLend);
             }
         }
         Ok(Woken::ForTurn)
+    }
+
+    /// Lets the relay forward the bytes while this thread waits, if page and server are busy.
+    fn start_relay(&mut self) -> Option<Relayed> {
+        let page = self.page.served()?.busy_stream()?;
+        let server = self.io.runner.quiet_stream()?;
+        self.slot.hit().filter(|hit| hit.is_quiet())?;
+        relay::start([page, server], &self.waker)
+    }
+
+    /// The wait is over. Takes the connections back from the relay.
+    fn end_relay(&mut self, relayed: Option<Relayed>, has_timed_out: bool) {
+        let moved = relayed.map(Relayed::end);
+        let Some(served) = self.page.served_mut() else { return };
+        let Some(moved) = moved else {
+            return served.on_waited(!has_timed_out);
+        };
+        served.on_waited(moved.at.is_some() && moved.unsent.iter().all(|unsent| unsent.is_empty()));
+        if let (Some(at), [to_server, to_page]) = (moved.at, moved.unsent) {
+            served.caller.on_relayed(at, to_page);
+            if let Some(server) = self.io.runner.server() {
+                server.on_relayed(Some(at).filter(|_| moved.bytes[1] > 0), to_server);
+            }
+            self.slot.hit().into_iter().for_each(|hit| hit.on_relayed(moved.bytes));
+        }
     }
 }

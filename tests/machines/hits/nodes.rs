@@ -10,11 +10,13 @@ use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
 use zhit_core::protocol::message::{Message, Register};
 use zhit_core::protocol::{HitKey, Incarnation, Moment, SlotId, Term, WorkerId};
 use zhit_core::session::{Config, Leave, Outcome, Session};
-use zhit_core::slot::Slot;
+use zhit_core::slot::page::Page;
+use zhit_core::slot::{Offering, Slot};
 use zhit_core::state::{LeaseRecord, WorkerState};
 
 use super::handler::Handler;
 use super::invariants::{Body, Books};
+use super::pages::Connections;
 use super::plan::{ClientPlan, WorkerPlan};
 use crate::support::pages;
 use crate::support::seeds::{Verdict, require};
@@ -121,7 +123,6 @@ impl WorkerNode {
     }
 }
 
-#[derive(Debug)]
 pub(crate) struct SlotNode {
     pub(crate) machine: Slot,
     pub(crate) worker: usize,
@@ -133,8 +134,9 @@ pub(crate) struct SlotNode {
     pub(crate) step_at: Option<Moment>,
     /// Clients whose connections a listener has passed, and that the slot has not taken.
     pub(crate) inbox: Vec<usize>,
-    /// Whether the slot may offer itself to the listener, and the Hit that it has offered.
-    pub(crate) may_offer: bool,
+    pub(crate) page: Page<Connections>,
+    pub(crate) offering: Offering,
+    /// The offered Hit for which the slot's socket accepts a connection.
     pub(crate) offered: Option<HitKey>,
 }
 
@@ -160,7 +162,8 @@ impl SlotNode {
             handler: None,
             step_at: None,
             inbox: Vec::new(),
-            may_offer: false,
+            page: Page::None,
+            offering: Offering::No,
             offered: None,
         }
     }

@@ -1,14 +1,19 @@
 //! The clients of a listener. It opens a Hit for a client, or takes one that a slot has offered, and passes the client's
 //! connection to the slot (rule O7). From then on, the client's state machine runs on the slot's thread.
+//!
+//! The real [`Page`](zhit_core::slot::page::Page) and [`Offering`] decide. The simulated handlers take no loans; `lending.rs` has those.
 
-use std::time::Duration;
+use std::convert::Infallible;
+use std::ops::ControlFlow;
 
 use zhit_core::protocol::frame::Frames;
-use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
-use zhit_core::protocol::message::Message;
+use zhit_core::protocol::limits::{INTERVAL, LIVENESS, OFFER_MAX};
+use zhit_core::protocol::message::{Message, Opened};
 use zhit_core::protocol::route::{Route, Routing};
 use zhit_core::protocol::{HitKey, Peer};
 use zhit_core::session::{Config, Session};
+use zhit_core::slot::page::{Io, LoanOutcome, Reserved};
+use zhit_core::slot::{Hit, Offering, Resume};
 
 use super::invariants::HitBook;
 use super::nodes::pool_name;
@@ -17,8 +22,62 @@ use super::trace::{hit_index, message_text};
 use super::world::{Event, World, decode};
 use crate::support::seeds::{BrokenPromise, Verdict};
 
-/// How long a slot waits for the next client of the listener.
-const OFFER_MAX: Duration = Duration::from_secs(1);
+/// What has happened to the connections of a slot in one step. A connection is the index of its client, and the key of its Hit.
+#[derive(Default)]
+pub(crate) struct Connections {
+    /// Whether the slot can connect to a server.
+    has_server: bool,
+    served: Option<Opened>,
+    is_turned_away: bool,
+}
+
+impl Io for Connections {
+    type Arrival = (usize, HitKey);
+    type Served = (usize, HitKey);
+    type Loan = Infallible;
+    type EndedLoan = Infallible;
+
+    fn describe((_, key): &Self::Arrival) -> (HitKey, &str) {
+        (*key, "")
+    }
+
+    fn reserve_server(&mut self) -> Reserved {
+        if self.has_server { Reserved::NotNeeded } else { Reserved::No }
+    }
+
+    fn lend(&mut self, _: &Hit, arrival: Self::Arrival) -> Result<Infallible, Self::Arrival> {
+        Err(arrival)
+    }
+
+    fn serve(&mut self, hit: &Hit, arrival: Self::Arrival) -> Self::Served {
+        self.served = Some(hit.as_opened().clone());
+        arrival
+    }
+
+    fn turn_loan(&mut self, _: &Hit, loan: Infallible, _: Option<&str>) -> ControlFlow<(LoanOutcome, Resume, Infallible), Infallible> {
+        match loan {}
+    }
+
+    fn close(&mut self, ended: Infallible) {
+        match ended {}
+    }
+
+    fn serve_after_loan(&mut self, _: &Hit, ended: Infallible) -> Self::Served {
+        match ended {}
+    }
+
+    fn turn_away(&mut self, _: Self::Arrival) {
+        self.is_turned_away = true;
+    }
+
+    fn hand_back(&mut self, _: &Self::Served) -> bool {
+        false
+    }
+
+    fn give_up_search(&mut self, _: Option<&Self::Served>) -> bool {
+        false
+    }
+}
 
 impl World {
     /// A client connects to the listener. Returns whether a slot waits for it.
@@ -69,24 +128,35 @@ impl World {
     pub(crate) fn take_clients(&mut self, slot: usize) -> Verdict {
         for client in std::mem::take(&mut self.slots[slot].inbox) {
             let (now, key) = (self.now, self.clients[client].key);
-            let mut out = Vec::new();
+            let fails = self.workers[self.slots[slot].worker].plan.server_fails;
             let node = &mut self.slots[slot];
-            let hit = node.machine.on_client_came(now, key, &mut out);
-            let Some(hit) = hit.filter(|_| node.is_alive) else {
+            if !node.is_alive {
                 self.disconnect(client);
                 continue;
-            };
-            hit.on_client_passed("");
-            let opened = hit.as_opened().clone();
-            (node.offered, node.may_offer) = (None, true);
-            self.books.attached(hit_index(key), opened.attach, client, 1);
-            let config = Config {
-                interval: INTERVAL,
-                liveness: LIVENESS,
-                routing: Routing::Direct,
-                ..Config::default()
-            };
-            self.clients[client].machine = Some(Session::in_slot_thread(now, &opened, config));
+            }
+            // After OPEN, the slot has connected to its server already.
+            let is_offered = node.offered.take_if(|offered| *offered == key).is_some();
+            let has_server = !is_offered || fails.is_none_or(|(from, until)| !(from..until).contains(&now));
+            let (mut io, mut out) = (Connections { has_server, ..Connections::default() }, Vec::new());
+            let serving = node.machine.serving().map(|(key, _)| key);
+            node.page.release_if(|(_, key)| Some(*key) != serving);
+            node.page.on_arrival(now, (client, key), &mut node.machine, &mut io, &mut out);
+            if node.page.connect(now, &mut node.machine, &mut io, &mut out) {
+                node.offering = Offering::Due;
+            }
+            if io.is_turned_away {
+                self.disconnect(client);
+            }
+            if let Some(opened) = io.served {
+                self.books.attached(hit_index(key), opened.attach, client, 1);
+                let config = Config {
+                    interval: INTERVAL,
+                    liveness: LIVENESS,
+                    routing: Routing::Direct,
+                    ..Config::default()
+                };
+                self.clients[client].machine = Some(Session::in_slot_thread(now, &opened, config));
+            }
             self.with_slot(slot, |_, _, actions| actions.append(&mut out))?;
             self.with_client(client, |_, _, _| {})?;
         }
@@ -115,9 +185,8 @@ impl World {
 
     /// The client on the thread of this slot.
     pub(crate) fn client_in(&self, slot: usize) -> Option<usize> {
-        let key = self.slots[slot].machine.serving()?.0;
-        let is_it = |client: &usize| self.clients[*client].slot == Some(slot) && self.clients[*client].key == key;
-        (0..self.clients.len()).find(is_it)
+        let (client, key) = self.slots[slot].page.served()?;
+        (self.slots[slot].machine.serving()?.0 == *key).then_some(*client)
     }
 
     pub(crate) fn arrives_in_thread(&mut self, client: usize, to_slot: bool, frames: &Frames) -> Verdict {
@@ -138,18 +207,23 @@ impl World {
     pub(crate) fn offer_if_idle(&mut self, slot: usize) {
         let (now, hit) = (self.now, self.books.hits.len());
         let node = &mut self.slots[slot];
-        if !node.may_offer || !node.is_alive {
+        if !node.is_alive {
             return;
         }
         let mut key = [7; 16];
         key[14..].copy_from_slice(&(hit as u16).to_be_bytes());
         let key = HitKey::from_bytes(key);
-        if node.machine.offer(|| Some(key)).is_some() {
-            (node.offered, node.may_offer) = (Some(key), false);
+        let mut is_made = false;
+        node.offering.make(now, &mut node.machine, || Some(key), |_| {
+            is_made = true;
+            true
+        });
+        if is_made {
+            node.offered = Some(key);
             self.books.hits.push(HitBook::default());
             let pool = self.workers[self.slots[slot].worker].plan.pool;
             self.offers.push((slot, key, pool));
-            self.push(now + OFFER_MAX, Event::OfferEnds(slot, key));
+            self.push(now + OFFER_MAX, Event::OfferEnds(slot));
             self.note(|| format!("slot {slot} offers hit {hit} of {}", pool_name(pool)));
         }
     }

@@ -68,8 +68,8 @@ pub(crate) enum Event {
     },
     /// Connections of a listener's clients arrive at this slot.
     ClientsPassed(usize),
-    /// The slot has waited long enough for the client to whom it has offered this Hit.
-    OfferEnds(usize, HitKey),
+    /// The slot may have waited long enough for a client.
+    OfferEnds(usize),
     /// A message between a slot and the client on its thread.
     InThread {
         client: usize,
@@ -438,7 +438,7 @@ impl World {
                 self.peer_receives(to, &frames)
             }
             Event::ClientsPassed(slot) => self.take_clients(slot),
-            Event::OfferEnds(slot, key) if self.slots[slot].offered == Some(key) => self.withdraw_offer(slot),
+            Event::OfferEnds(slot) if self.slots[slot].offering.is_over(self.now, &self.slots[slot].machine) => self.withdraw_offer(slot),
             Event::OfferEnds(..) => Ok(()),
             Event::InThread {
                 client,
@@ -464,7 +464,7 @@ impl World {
             } => self.receiver_of(*connection, *to_slot),
             Event::ConnectsDirectly(index) => Node::Client(*index),
             Event::DirectLossNoticed(connection) => self.receiver_of(*connection, false),
-            Event::ClientsPassed(slot) | Event::OfferEnds(slot, _) => Node::Slot(*slot),
+            Event::ClientsPassed(slot) | Event::OfferEnds(slot) => Node::Slot(*slot),
             Event::InThread { client, .. } | Event::Tick(Node::Client(client)) | Event::Step(Node::Client(client)) => {
                 self.thread_of(*client)
             }
@@ -701,7 +701,9 @@ impl World {
         }
         if let (Node::Slot(index), Message::Open(open)) = (node, &message) {
             self.withdraw_offer(index)?;
-            self.slots[index].may_offer &= !self.slots[index].machine.would_accept(open);
+            if self.slots[index].machine.would_accept(open) {
+                self.slots[index].offering = zhit_core::slot::Offering::No;
+            }
         }
         match node {
             Node::Broker => Ok(()),

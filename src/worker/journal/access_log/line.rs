@@ -7,7 +7,7 @@ use humantime::format_rfc3339_millis;
 use serde::{Serialize, Serializer};
 use zhit_core::protocol::{HitId, SlotId, Status};
 
-use super::{Client, Event};
+use super::event::{Client, Event};
 use crate::term::json::millis;
 
 /// The keys, in the order of the line. Missing values leave out their key.

@@ -1,18 +1,14 @@
 //! The Hits of workers that were killed. Such a worker cannot log them, so the next worker of its pool reads them from its state file.
 
-use std::sync::Arc;
+use zhit_core::protocol::{Member, Moment, SlotId};
 
-use tracing::warn;
-use zhit_core::protocol::{Member, SlotId};
-
-use super::{AccessLog, Client, Event};
+use super::event::{Client, Event};
 use crate::os::Life;
 use crate::runtime::state::{HitStage, ServedHit, WorkerFile};
 use crate::runtime::{RuntimeDir, RuntimeError, Workers, life_of_worker};
 
-impl AccessLog {
-    /// Adds the Hits that workers of this pool served when they died. `own`: the calling worker.
-    pub(in crate::worker) fn add_lost_hits(&self, dir: &RuntimeDir, own: Member, pool: &str) {
+/// Calls `add` for each Hit that a worker of this pool served when it died. `own`: the calling worker.
+pub(super) fn find(dir: &RuntimeDir, own: Member, pool: &str, add: &impl Fn(Moment, Client, Event)) -> Result<(), RuntimeError> {
         let is_dead = |member: &Member| {
             if member.worker == own.worker {
                 // The caller has its number now.
@@ -21,16 +17,11 @@ impl AccessLog {
                 life_of_worker(dir, *member) == Life::Ended
             }
         };
-        let added = Workers::with_file(dir).and_then(|members| {
-            let mut dead = members.into_iter().filter(is_dead);
-            dead.try_for_each(|member| self.add_hits_of(dir, member, pool))
-        });
-        if let Err(error) = added {
-            warn!("the access log lacks the Hits of workers that have died: {error}");
-        }
-    }
+let mut dead = Workers::with_file(dir)?.into_iter().filter(is_dead);
+dead.try_for_each(|member| find_hits_of(dir, member, pool, add))
+}
 
-    fn add_hits_of(&self, dir: &RuntimeDir, member: Member, pool: &str) -> Result<(), RuntimeError> {
+fn find_hits_of(dir: &RuntimeDir, member: Member, pool: &str, add: &impl Fn(Moment, Client, Event)) -> Result<(), RuntimeError> {
         let Some(file) = WorkerFile::open(dir, member)? else {
             return Ok(());
         };
@@ -52,8 +43,7 @@ impl AccessLog {
             let why = format!("worker {} has died", member.worker);
             // Its loop has turned a quarter of a second before its end, or later.
             let event = Event::Lost(if is_known { request } else { 0 }, why);
-            self.add(file.turned_at(), &Arc::new(client), event);
+            add(file.turned_at(), client, event);
         }
         Ok(())
-    }
 }

@@ -43,17 +43,6 @@ pub struct Answered {
     pub lines: Vec<AnsweredRequest>,
 }
 
-impl From<AnsweredRequest> for Answered {
-    fn from(line: AnsweredRequest) -> Self {
-        Self {
-            requests: 1,
-            failed: (line.code != 0).into(),
-            bytes: line.bytes,
-            lines: vec![line],
-        }
-    }
-}
-
 /// What was read of a loan.
 #[derive(Debug)]
 pub(super) struct Reader {

@@ -1,20 +1,27 @@
-//! Sends messages and connections directly to the listeners of this host.
+//! The link of a slot to the listener whose page it has served last: offers (rule O7), the ends of Hits, and connections that return.
 
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 
-use zhit_core::protocol::message::{Opened, Released};
-use zhit_core::protocol::{HitKey, Message};
+use zhit_core::protocol::message::{Opened, Process, Released};
+use zhit_core::protocol::{HitKey, Message, Moment};
+use zhit_core::slot::{Offering, Slot};
 
 use crate::net::{Interest, Poll};
+use crate::os::{HeldProcess, random_key};
 use crate::sockets::handover::{self, Teller};
 
 /// How many ends of Hits to remember for listeners that do not read. Usually, such a listener is stopped.
 const UNTOLD_MAX: usize = 64;
 
-/// The listeners, by their process ids.
-pub(crate) struct Listeners {
-    /// The directory with their sockets.
+/// The link. It names listeners by their process ids.
+pub(super) struct ListenerLink {
+    /// The process that opened the last Hit, or passed the current page. Its next Hit may come soon, and opening a pidfd takes longer than
+    /// a small request.
+    process: Option<HeldProcess>,
+    /// The next offer to this process.
+    pub(super) offering: Offering,
+    /// The directory with the sockets of all listeners.
     members: PathBuf,
     teller: Teller,
     /// Ends of Hits that their listeners do not know yet.
@@ -23,10 +30,12 @@ pub(crate) struct Listeners {
     had_no_room: bool,
 }
 
-impl Listeners {
-    /// The listeners of the host on which a slot has this socket.
-    pub(crate) fn beside(socket: &Path) -> Self {
+impl ListenerLink {
+    /// The link of the slot that has this socket.
+    pub(super) fn beside(socket: &Path) -> Self {
         Self {
+            process: None,
+            offering: Offering::No,
             members: socket.parent().unwrap_or(socket).to_owned(),
             teller: Teller::default(),
             untold: Vec::new(),
@@ -34,16 +43,36 @@ impl Listeners {
         }
     }
 
+    /// Keeps the process that has opened a Hit, if it is known.
+    pub(super) fn remember(&mut self, opener: Option<HeldProcess>) {
+        self.process = opener.or(self.process.take());
+    }
+
+    /// Forgets the last process, and returns it if it has opened the next Hit, too.
+    pub(super) fn take_if_it_is(&mut self, opener: &Process) -> Option<HeldProcess> {
+        self.process.take().filter(|known| known.is(opener.pid, opener.start_ticks))
+    }
+
+    /// Offers the slot if that is due and it `has_room` for another page, and reports the ends of Hits.
+    pub(super) fn turn(&mut self, now: Moment, slot: &mut Slot, has_room: bool) {
+        let (mut offering, pid) = (self.offering, self.process.as_ref().map(HeldProcess::pid));
+        let send = |offer| pid.is_none_or(|pid| self.offer(pid, offer));
+        if !has_room || offering.make(now, slot, || random_key().ok(), send) {
+            self.tell_ends();
+        }
+        self.offering = offering;
+    }
+
     /// Sends a message. If the process does not listen, it gets the same message from the broker. Returns false if the process must
     /// first read others.
-    pub(crate) fn tell(&mut self, pid: u32, message: &Message) -> bool {
+    pub(super) fn tell(&mut self, pid: u32, message: &Message) -> bool {
         self.had_no_room = !self.teller.tell(&self.members, pid, &message.encode().header);
         !self.had_no_room
     }
 
     /// Sends an offer, like [`tell`](Self::tell). It also reports the end of the process's last Hit, because few messages fit into the
     /// socket of a busy listener (`net.unix.max_dgram_qlen`).
-    pub(crate) fn offer(&mut self, pid: u32, mut message: Message) -> bool {
+    fn offer(&mut self, pid: u32, mut message: Message) -> bool {
         let ended = match self.untold.last() {
             Some((to, Message::Released(Released { hit }))) if *to == pid => Some(*hit),
             _ => None,
@@ -58,16 +87,16 @@ impl Listeners {
         is_told
     }
 
-    /// Remembers the end of a Hit that the broker may not know. The next [`offer`](Self::offer) or [`tell_ends`](Self::tell_ends)
-    /// reports it.
-    pub(crate) fn add_end(&mut self, pid: u32, end: Message) {
-        if self.untold.len() < UNTOLD_MAX {
-            self.untold.push((pid, end));
+    /// Remembers the end of a Hit, which the broker may not know, for the next [`turn`](Self::turn). `closed`: why the slot has ended it.
+    /// That message is enough then, and few fit into the socket of a busy listener.
+    pub(super) fn add_end(&mut self, hit: HitKey, closed: Option<Message>) {
+        if let Some(process) = self.process.as_ref().filter(|_| self.untold.len() < UNTOLD_MAX) {
+            self.untold.push((process.pid(), closed.unwrap_or(Message::Released(Released { hit }))));
         }
     }
 
     /// Reports the ends of Hits to the listeners that have room.
-    pub(crate) fn tell_ends(&mut self) {
+    fn tell_ends(&mut self) {
         for (pid, end) in std::mem::take(&mut self.untold) {
             if !self.tell(pid, &end) {
                 self.untold.push((pid, end));
@@ -76,20 +105,21 @@ impl Listeners {
     }
 
     /// Whether a message has found no room since the last call.
-    pub(crate) const fn take_no_room(&mut self) -> bool {
+    pub(super) const fn take_no_room(&mut self) -> bool {
         std::mem::replace(&mut self.had_no_room, false)
     }
 
     /// Ends the wait when the listener of the last message has room.
-    pub(crate) fn wait_for_room<'a>(&'a self, poll: &mut Poll<'a>) {
+    pub(super) fn wait_for_room<'a>(&'a self, poll: &mut Poll<'a>) {
         if let Some(socket) = self.teller.socket() {
             poll.fd(socket, Interest::WRITE);
         }
     }
 
-    /// Returns a client's connection, with all that was read from it. Returns whether the process has got it.
-    pub(crate) fn give_back(&self, pid: u32, connection: BorrowedFd<'_>, hit: HitKey, read: &[u8]) -> bool {
-        handover::give_back(&self.members, pid, connection, hit, read).is_ok()
+    /// Hands a page's connection back, with all that was read from it. Returns whether the listener has got it.
+    pub(super) fn hand_back(&self, connection: BorrowedFd<'_>, hit: HitKey, read: &[u8]) -> bool {
+        let hand_back = |process: &HeldProcess| handover::give_back(&self.members, process.pid(), connection, hit, read).is_ok();
+        self.process.as_ref().is_some_and(hand_back)
     }
 }
 
@@ -110,7 +140,7 @@ mod tests {
             HitKey::from_bytes([7; 16]),
         );
         let answers = Answers::new(dir.path()).unwrap();
-        let mut listeners = Listeners::beside(&dir.path().join("slot"));
+        let mut listeners = ListenerLink::beside(&dir.path().join("slot"));
         let offer = |ended| {
             let offer = Offer {
                 pool: "default".to_owned(),
@@ -124,13 +154,13 @@ mod tests {
                 ..Opened::default()
             })
         };
-        let has_room = |listeners: &Listeners| {
+        let has_room = |listeners: &ListenerLink| {
             let mut poll = Poll::new();
             listeners.wait_for_room(&mut poll);
             !poll.wait(Some(Duration::ZERO)).unwrap().is_empty()
         };
         while listeners.offer(pid, offer(None)) {}
-        listeners.add_end(pid, Message::Released(Released { hit }));
+        listeners.untold.push((pid, Message::Released(Released { hit })));
         assert!(!listeners.offer(pid, offer(None)) && listeners.take_no_room() && !has_room(&listeners));
         while answers.take().is_some() {}
         assert!(has_room(&listeners) && listeners.offer(pid, offer(None)));

@@ -1,5 +1,4 @@
-//! Provides the handler of a Hit: a new process, a co-process that was started in advance (`--warm`), or a connection
-//! to a server.
+//! Starts the handlers of a slot: a new process, a builtin, or a co-process that was started in advance (`--warm`).
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,11 +9,10 @@ use zhit_core::protocol::{Moment, SlotId};
 
 use crate::layout::Handler;
 use crate::os::clock;
-use crate::worker::handler::{Coprocess, RequestContext, RunningHandler};
+use crate::worker::handler::{self, Coprocess, RequestContext, RunningHandler};
 use crate::worker::scratch::Scratch;
-use crate::worker::server::{Connecting, Connection};
 use crate::worker::shared::{Order, Worker};
-use crate::worker::{WorkerOptions, handler};
+use crate::worker::options::WorkerOptions;
 
 /// How often the warm co-processes are checked. A co-process that exits at once is replaced only this often.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -25,9 +23,10 @@ const REPLACE_AFTER: Duration = Duration::from_millis(5);
 /// A handler, or the reason why it could not be started.
 type StartResult = Result<Box<dyn RunningHandler>, String>;
 
-/// The warm co-processes of a slot, the oldest first.
+/// Starts handlers, and keeps some warm.
 #[derive(Default)]
-pub(in crate::worker) struct Spares {
+pub(super) struct HandlerFactory {
+    /// The warm co-processes, the oldest first.
     processes: VecDeque<Coprocess>,
     /// The options with which they were started.
     options: Option<Arc<WorkerOptions>>,
@@ -36,9 +35,9 @@ pub(in crate::worker) struct Spares {
     check_at: Option<Moment>,
 }
 
-impl Spares {
+impl HandlerFactory {
     /// Starts the handler for a Hit that has none, or returns the reason why that fails.
-    pub(in crate::worker) fn start(
+    pub(super) fn start(
         &mut self,
         options: &Arc<WorkerOptions>,
         worker: &Worker,
@@ -75,13 +74,13 @@ impl Spares {
     }
 
     /// Ends all warm co-processes.
-    pub(in crate::worker) fn clear(&mut self) {
+    pub(super) fn clear(&mut self) {
         self.processes.clear();
         self.check_at = None;
     }
 
     /// Drops co-processes that have exited or are outdated, and starts one if some are missing.
-    pub(in crate::worker) fn keep_warm(&mut self, worker: &Worker, slot: SlotId) {
+    pub(super) fn keep_warm(&mut self, worker: &Worker, slot: SlotId) {
         let options = worker.latest_options();
         let warm = match options.handler {
             Handler::Coprocess { warm: warm @ 1.., .. } if !worker.has_order(Order::Drain) => warm as usize,
@@ -119,20 +118,7 @@ impl Spares {
     }
 
     /// When to check the warm co-processes next.
-    pub(in crate::worker) const fn next_deadline(&self) -> Option<Moment> {
+    pub(super) const fn next_deadline(&self) -> Option<Moment> {
         self.check_at
     }
-}
-
-/// The handler that serves a Hit over this connection.
-pub(in crate::worker) fn use_connection(
-    connecting: Connecting,
-    worker: &Worker,
-    slot: SlotId,
-    grace: Duration,
-) -> Box<dyn RunningHandler> {
-    let (pid, started_at) = connecting.process();
-    // Rule O9: if this worker dies, the broker ends the server's remaining processes.
-    worker.presence.file().slot(slot.number).set_group(pid, started_at);
-    Box::new(Connection::of(connecting, grace))
 }

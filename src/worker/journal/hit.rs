@@ -1,0 +1,249 @@
+//! The journal of one Hit. It counts, logs and records the requests: those that a handler ends, and those that a server answers over a
+//! lent connection. The end of the Hit consumes it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use tracing::warn;
+use zhit_core::protocol::message::Channel;
+use zhit_core::protocol::{HitId, Moment, SlotId, Status};
+use zhit_core::slot::{End, Hit, Next};
+use zhit_core::text::one_line;
+
+use super::access_log::{Client, Event, Process, Request};
+use super::journals::Journals;
+use super::records::Tape;
+use crate::os::{clock, flood};
+use crate::runtime::state::SlotFile;
+use crate::sockets::{failure, keep_tail};
+use crate::worker::server::lend::{Answered, AnsweredRequest};
+
+/// How many bytes of its handler's standard error are logged for a failed request.
+const STDERR_BYTES: usize = 2048;
+
+/// The client of a Hit, as its slot knows it.
+#[derive(Clone, Debug, Default)]
+pub(in crate::worker) struct HitClient {
+    /// Its process; 0: unknown, as for clients on other hosts.
+    pub(in crate::worker) pid: u32,
+    /// Its user, if the connection tells it.
+    pub(in crate::worker) uid: Option<u32>,
+}
+
+/// What the access log has of a Hit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Logged {
+    /// The Hit has had no request.
+    Nothing,
+    /// It has had a request, so its usual end needs no line.
+    Requests,
+    /// The log has its end, or another slot serves the Hit and logs it.
+    Everything,
+}
+
+/// The journal of a Hit.
+pub(in crate::worker) struct Journal {
+    journals: Arc<Journals>,
+    slot: SlotId,
+    hit: HitId,
+    /// The end of the current handler's standard error.
+    stderr: BytesMut,
+    /// `None` without `--record`, and after the last request.
+    tape: Option<Tape>,
+    /// `None` without an access log.
+    client: Option<Arc<Client>>,
+    /// A request without a whole reply. The end of the Hit may follow, and give the reason.
+    unanswered: Option<(Moment, Request)>,
+    logged: Logged,
+}
+
+impl Journal {
+    /// The journal of a Hit that begins now.
+    pub(in crate::worker) fn begin(journals: &Arc<Journals>, slot: SlotId, hit: HitId) -> Self {
+        let unknown = |_| Arc::new(Client { slot, hit, ..Client::default() });
+        Self {
+            slot,
+            hit,
+            stderr: BytesMut::new(),
+            tape: journals.recorder.clone().map(|recorder| Tape::new(recorder, slot)),
+            client: journals.access_log.as_ref().map(unknown),
+            unanswered: None,
+            logged: Logged::Nothing,
+            journals: Arc::clone(journals),
+        }
+    }
+
+    /// Whether it needs all bytes of requests and replies.
+    pub(in crate::worker) const fn is_recording(&self) -> bool {
+        self.tape.is_some()
+    }
+
+    /// A client uses the Hit. `server_since` returns when its server was started, if it has one.
+    pub(in crate::worker) fn on_client(&mut self, hit: &Hit, client: &HitClient, server_since: impl FnOnce() -> Option<Moment>) {
+        let Some(log) = &self.journals.access_log else { return };
+        let process = log.process(clock::now(), client.pid);
+        self.client = Some(Arc::new(Client {
+            slot: self.slot,
+            hit: self.hit,
+            waited: Duration::from_millis(hit.lease().waited_ms.into()),
+            server_since: server_since(),
+            label: hit.lease().label.clone(),
+            origin: hit.origin().to_owned(),
+            pid: client.pid,
+            process: Process { uid: client.uid.or(process.uid), ..process },
+        }));
+    }
+
+    /// Another client uses the Hit now, and nothing is known about it.
+    pub(in crate::worker) fn forget_client(&mut self) {
+        if let Some(client) = self.client.as_mut().map(Arc::make_mut) {
+            (client.origin, client.pid, client.process) = Default::default();
+        }
+    }
+
+    /// A request begins.
+    pub(in crate::worker) fn on_request(&mut self) {
+        self.logged = self.logged.max(Logged::Requests);
+    }
+
+    /// The handler has got this part of the request.
+    pub(in crate::worker) fn on_input(&mut self, bytes: &[u8], is_end: bool) {
+        if let Some(tape) = &mut self.tape {
+            tape.on_request(bytes, is_end);
+        }
+    }
+
+    /// The handler has written something.
+    pub(in crate::worker) fn on_output(&mut self, channel: Channel, bytes: &Bytes) {
+        if channel == Channel::Stderr {
+            keep_tail(&mut self.stderr, bytes, STDERR_BYTES);
+        }
+        if let Some(tape) = &mut self.tape {
+            tape.on_reply(channel, bytes);
+        }
+    }
+
+    /// The handler has ended a request, or itself. `file` describes the Hit.
+    pub(in crate::worker) fn on_end(&mut self, now: Moment, hit: &Hit, end: &End, file: &SlotFile) {
+        if let Some(tape) = &mut self.tape {
+            tape.on_end(hit, end, file.served().as_ref());
+        }
+        if let Next::NotBegun(_) = end.next {
+            return self.on_moved();
+        }
+        let Some((seq, started_at, bytes)) = hit.running() else {
+            return;
+        };
+        let (took, status) = (now.since(started_at), end.reply.as_ref().map(|(status, _)| *status));
+        let is_ok = status == Some(Status::Ok);
+        let mut work = self.journals.work();
+        work.add(1, u64::from(!is_ok), bytes);
+        work.add_time(took);
+        drop(work);
+        if is_ok {
+            self.stderr.clear();
+        }
+        let stderr = self.stderr.split();
+        let note = match (&end.reply, &end.next) {
+            (Some((_, note)), _) | (None, Next::Nothing(note)) => &**note,
+            _ => "",
+        };
+        // The end of the Hit is logged with the reason, and what a client cancels is no failure.
+        if let Some(status) = status.filter(|status| !matches!(status, Status::Ok | Status::Cancelled)) {
+            self.warn(now, seq, &failure(status, note.as_bytes(), &stderr));
+        }
+        if self.client.is_none() {
+            return;
+        }
+        let (note, stderr) = (note.to_owned(), String::from_utf8_lossy(stderr.trim_ascii_end()).into_owned());
+        let request = Request { seq, bytes, took, status, note, stderr };
+        if matches!(status, None | Some(Status::Cancelled)) {
+            self.add_unanswered();
+            self.unanswered = Some((now, request));
+        } else {
+            self.add(now, Event::Request(request));
+        }
+    }
+
+    /// A server has answered these requests over a lent connection.
+    pub(in crate::worker) fn on_answered(&mut self, now: Moment, answered: Answered) {
+        let Answered { requests, failed, bytes, lines } = answered;
+        if requests == 0 {
+            return;
+        }
+        self.on_request();
+        let mut work = self.journals.work();
+        work.add(requests, failed, bytes);
+        for line in &lines {
+            work.add_time(line.took);
+        }
+        drop(work);
+        let missing = requests - lines.len() as u64;
+        if missing > 0 {
+            self.add(now, Event::Missing(missing));
+        }
+        for AnsweredRequest { seq, ended_at, took, bytes, code } in lines {
+            let status = if code == 0 { Status::Ok } else { Status::of_code(code) };
+            if code != 0 {
+                self.warn(now, seq, &status.to_string());
+            }
+            let status = Some(status);
+            self.add(ended_at, Event::Request(Request { seq, bytes, took, status, ..Request::default() }));
+        }
+    }
+
+    /// No server has got anything of the Hit, so another slot or worker serves it.
+    pub(in crate::worker) const fn on_moved(&mut self) {
+        self.logged = Logged::Everything;
+    }
+
+    /// The Hit is over for its page, for this reason; empty: the page has ended it. The handler may still run.
+    pub(in crate::worker) fn on_page_end(&mut self, why: &str) {
+        let event = match (self.unanswered.take(), self.logged, why) {
+            (Some((at, mut request)), ..) => {
+                if request.note.is_empty() {
+                    why.clone_into(&mut request.note);
+                }
+                (at, Event::Request(request))
+            }
+            (None, Logged::Everything, _) | (None, Logged::Requests, "") => return,
+            (None, Logged::Nothing, "") => (clock::now(), Event::Unused),
+            (None, ..) => (clock::now(), Event::Lost(0, why.to_owned())),
+        };
+        self.logged = Logged::Everything;
+        self.add(event.0, event.1);
+    }
+
+    /// The last handler has ended. This completes the record, before the next Hit of the slot begins its own.
+    pub(in crate::worker) fn on_last_handler_end(&mut self) {
+        if let Some(tape) = self.tape.take() {
+            tape.close();
+        }
+    }
+
+    /// The Hit has ended for this reason; empty: its client has ended it.
+    pub(in crate::worker) fn end(mut self, why: &str) {
+        self.on_page_end(why);
+    }
+
+    /// Adds an entry to the access log.
+    fn add(&mut self, at: Moment, event: Event) {
+        self.add_unanswered();
+        if let (Some(log), Some(client)) = (&self.journals.access_log, &self.client) {
+            log.add(at, client, event);
+        }
+    }
+
+    fn add_unanswered(&mut self) {
+        if let Some((at, request)) = self.unanswered.take() {
+            self.add(at, Event::Request(request));
+        }
+    }
+
+    fn warn(&self, now: Moment, seq: u64, why: &str) {
+        if flood::may_log_line(now) {
+            warn!(slot = %self.slot, hit = %self.hit, "request {seq} has failed: {}", one_line(why));
+        }
+    }
+}

@@ -1,0 +1,35 @@
+//! The places to which the journals of all Hits of a worker write.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use zhit_core::protocol::message::Work;
+
+use super::access_log::AccessLog;
+use super::records::Recorder;
+use crate::worker::options::WorkerOptions;
+
+/// The counts, the access log and the recorder of a worker.
+pub(in crate::worker) struct Journals {
+    /// `None`: no Hits are recorded.
+    pub(in crate::worker) recorder: Option<Arc<Recorder>>,
+    /// `None`: no requests are logged.
+    pub(in crate::worker) access_log: Option<AccessLog>,
+    /// What all slots have done, without their Hits: the state file counts these.
+    work: Mutex<Work>,
+}
+
+impl Journals {
+    /// Opens the files that the options name.
+    pub(in crate::worker) fn start(options: &WorkerOptions) -> Result<Arc<Self>, String> {
+        Ok(Arc::new(Self {
+            recorder: Recorder::start(options)?,
+            access_log: AccessLog::start(options)?,
+            work: Mutex::default(),
+        }))
+    }
+
+    /// The totals of all slots. Hold this only for as long as it takes to add a few numbers, because the slots share it.
+    pub(in crate::worker) fn work(&self) -> MutexGuard<'_, Work> {
+        self.work.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,171 @@
+//! Whether a Hit can still move to another server, because no server has got a byte of it (rule O3). Pure.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use zhit_core::frame;
+use zhit_core::protocol::Moment;
+
+/// If a server ends before it gets anything of a Hit, the Hit waits this long for another server. Some need a minute to start.
+const SEARCH_MAX: Duration = Duration::from_secs(60);
+
+/// The pause between two attempts.
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
+
+/// A socket takes fewer bytes than this for a server that reads none. So if it has taken more, the server has got a part of the request.
+const UNREAD_BYTES_MAX: usize = 256 * 1024;
+
+/// The kernel passes a frame of this size as a whole, and servers must not run an incomplete request (docs/sockets.md). So if a server
+/// dies with unread bytes of it, no part of the request ran.
+const WHOLE_BYTES_MAX: usize = 16 * 1024;
+
+/// When to try something again, and until when.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Retry {
+    pub(super) at: Moment,
+    until: Moment,
+}
+
+impl Retry {
+    /// The first attempt is due now.
+    pub(super) fn within(now: Moment, limit: Duration) -> Self {
+        let until = now + limit;
+        Self { at: now, until }
+    }
+
+    /// Notes an attempt. Returns whether it is the last one.
+    pub(super) fn attempt(&mut self, now: Moment) -> bool {
+        self.at = now + RETRY_PAUSE;
+        now >= self.until
+    }
+}
+
+/// The first request of a Hit.
+#[derive(Debug)]
+pub(super) enum FirstRequest {
+    /// The server may not have got anything. If it never does, another one gets these bytes.
+    Kept(Vec<Bytes>),
+    /// A server has ended without them. `is_stranded`: the last attempt has found no other server.
+    Seeking { sent: Vec<Bytes>, retry: Retry, is_stranded: bool },
+    /// A server may have got a part of it, or it is for this server alone.
+    Taken,
+}
+
+/// What to do about a Hit whose server has ended before it got anything.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Search {
+    /// Try to connect to another server, and call [`FirstRequest::on_found`] if that works.
+    Connect,
+    Wait,
+    GiveUp,
+}
+
+impl FirstRequest {
+    /// All that another server would get.
+    pub(super) fn sent(&self) -> &[Bytes] {
+        match self {
+            Self::Kept(sent) | Self::Seeking { sent, .. } => sent,
+            Self::Taken => &[],
+        }
+    }
+
+    pub(super) fn sent_bytes(&self) -> usize {
+        self.sent().iter().map(Bytes::len).sum()
+    }
+
+    /// The server gets these bytes.
+    pub(super) fn on_sent(&mut self, bytes: &Bytes) {
+        if self.sent_bytes() > UNREAD_BYTES_MAX {
+            *self = Self::Taken;
+        }
+        if let Self::Kept(sent) | Self::Seeking { sent, .. } = self {
+            sent.push(bytes.clone());
+        }
+    }
+
+    /// Whether a server that has left any of it unread cannot have run a part of it.
+    pub(super) fn is_indivisible(&self) -> bool {
+        self.sent_bytes() <= WHOLE_BYTES_MAX && frame::is_one_request(&self.sent().concat())
+    }
+
+    /// The server has ended, and has not got anything. `is_last`: no other server will work.
+    pub(super) fn search(&mut self, now: Moment, is_last: impl FnOnce() -> bool) -> Search {
+        if let Self::Kept(sent) = self {
+            let (sent, retry) = (std::mem::take(sent), Retry::within(now, SEARCH_MAX));
+            *self = Self::Seeking { sent, retry, is_stranded: false };
+        }
+        let Self::Seeking { retry, is_stranded, .. } = self else {
+            return Search::GiveUp;
+        };
+        if now < retry.at {
+            return Search::Wait;
+        }
+        let is_over = retry.attempt(now);
+        // One attempt always comes first, because a stranded page may still return to its listener.
+        if std::mem::replace(is_stranded, true) && (is_over || is_last()) {
+            Search::GiveUp
+        } else {
+            Search::Connect
+        }
+    }
+
+    /// The slot has connected to another server.
+    pub(super) const fn on_found(&mut self) {
+        if let Self::Seeking { is_stranded, .. } = self {
+            *is_stranded = false;
+        }
+    }
+
+    /// Whether no server of this worker can serve the Hit now.
+    pub(super) const fn is_stranded(&self) -> bool {
+        matches!(self, Self::Seeking { is_stranded: true, .. })
+    }
+
+    /// Lets the next [`search`](Self::search) give up.
+    pub(super) fn end_search(&mut self) {
+        if let Self::Seeking { retry, .. } = self {
+            *retry = Retry::within(Moment::ZERO, Duration::ZERO);
+        }
+    }
+
+    /// When to [`search`](Self::search) next.
+    pub(super) const fn search_at(&self) -> Option<Moment> {
+        match self {
+            Self::Seeking { retry, .. } => Some(retry.at),
+            Self::Kept(_) | Self::Taken => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn kept(bytes: &[u8]) -> FirstRequest {
+        let mut first = FirstRequest::Kept(Vec::new());
+        first.on_sent(&Bytes::copy_from_slice(bytes));
+        first
+    }
+
+    #[test]
+    fn a_stranded_hit_tries_with_pauses_until_its_time_is_over() {
+        let (mut first, start) = (kept(b"E\0\0\0\x01x"), Moment::ZERO);
+        let times = [start, start, start + RETRY_PAUSE, start + SEARCH_MAX];
+        let expected = [Search::Connect, Search::Wait, Search::Connect, Search::GiveUp];
+        assert_eq!(times.map(|now| first.search(now, || false)), expected);
+    }
+
+    #[test]
+    fn only_one_short_frame_is_indivisible() {
+        assert!(kept(b"E\0\0\0\x01x").is_indivisible());
+        assert!(!kept(b"D\0\0\0\x01xE\0\0\0\0").is_indivisible());
+        assert!(!FirstRequest::Taken.is_indivisible());
+    }
+
+    #[test]
+    fn a_server_has_read_a_part_of_more_bytes_than_a_socket_takes() {
+        let mut first = kept(&vec![0; UNREAD_BYTES_MAX + 1]);
+        first.on_sent(&Bytes::new());
+        assert_eq!(first.search(Moment::ZERO, || false), Search::GiveUp);
+    }
+}

@@ -1,0 +1,199 @@
+//! The line of a Hit: the socket between its slot and its server. It carries bytes and frames, and knows nothing of deadlines.
+//!
+//! If its server ends before it has got anything, the line connects to another one.
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use bytes::{Buf as _, Bytes};
+use rustix::io::Errno;
+use zhit_core::frame::{Decoder, Frame};
+use zhit_core::protocol::time::earliest;
+use zhit_core::protocol::{Moment, SocketFraming};
+
+use super::first_request::{FirstRequest, Retry, Search};
+use crate::os::clock;
+use crate::sockets::Stream;
+use crate::worker::server::claim::Claim;
+use crate::worker::server::socket::REFUSAL_BYTES;
+
+/// Most frames, or pieces of frames, that one turn reads. So a busy server does not delay the slot's loop (rule A1).
+const READS_MAX: u32 = 64;
+
+/// How long to wait until the worker knows how a server has ended.
+const END_KNOWN_WITHIN: Duration = Duration::from_secs(10);
+
+/// What has come from the server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Heard {
+    Nothing,
+    /// The worker's refusal: the server has never accepted the line.
+    Refusal,
+    /// The server has taken a loan.
+    Loan,
+    /// The server has sent something, and the worker knows that.
+    Output,
+}
+
+/// A line.
+pub(in crate::worker::server) struct Line {
+    pub(in crate::worker::server) stream: Stream,
+    pub(super) framing: SocketFraming,
+    /// It comes after `stream`, because the socket must close before the claim ends.
+    pub(in crate::worker::server) claim: Claim,
+    pub(super) first: FirstRequest,
+    decoder: Decoder,
+    /// Received bytes that the decoder has not read yet.
+    input: Bytes,
+    /// How many more frames or pieces this turn may read.
+    reads_left: u32,
+    heard: Heard,
+    /// When to ask again how the server has ended.
+    inquiry: Option<Retry>,
+}
+
+impl Line {
+    pub(super) fn new(stream: Stream, framing: SocketFraming, claim: Claim) -> Self {
+        Self {
+            stream,
+            framing,
+            claim,
+            first: FirstRequest::Kept(Vec::new()),
+            decoder: Decoder::default(),
+            input: Bytes::new(),
+            reads_left: READS_MAX,
+            heard: Heard::Nothing,
+            inquiry: None,
+        }
+    }
+
+    /// Begins a turn of the slot's loop.
+    pub(in crate::worker::server) fn begin_turn(&mut self) {
+        self.reads_left = READS_MAX;
+        self.stream.flush();
+    }
+
+    /// The next frame, or a piece of one with at most `room` bytes. `None` if nothing has arrived, there is no room, or this turn has read
+    /// enough.
+    pub(in crate::worker::server) fn next(&mut self, room: usize) -> Result<Option<Frame>, String> {
+        while room > 0 && self.reads_left > 0 {
+            self.reads_left -= 1;
+            if self.input.is_empty() {
+                // A refusal must arrive in one piece.
+                let room = if self.has_replied() { room } else { room.max(REFUSAL_BYTES) };
+                match self.stream.read(room) {
+                    Some(bytes) if !self.has_replied() && self.claim.is_refusal(&bytes) => {
+                        self.heard = Heard::Refusal;
+                        continue;
+                    }
+                    Some(bytes) => self.input = bytes,
+                    None => return Ok(None),
+                }
+                self.on_output(clock::now());
+            }
+            // Late and first replies are read with more room than the current one, so `input` can be longer than `room`.
+            let count = room.min(self.input.len());
+            if self.framing == SocketFraming::Raw {
+                let bytes = self.input.split_to(count);
+                return Ok(Some(Frame::Body { bytes, last: false }));
+            }
+            let mut piece = self.input.slice(..count);
+            let found = self.decoder.next(&mut piece);
+            self.input.advance(count - piece.len());
+            let invalid = |error| self.describe(format_args!("sent an invalid frame (see docs/sockets.md): {error}"));
+            if let Some(frame) = found.map_err(invalid)? {
+                return Ok(Some(frame));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Writes a part of a request.
+    pub(super) fn write(&mut self, bytes: Bytes) {
+        self.first.on_sent(&bytes);
+        // If the server has closed the line before the first request, it must not get a part of it.
+        if self.has_replied() || !self.stream.has_ended() {
+            self.stream.write(bytes);
+        }
+    }
+
+    /// The server has sent something at this time, here or to the page.
+    pub(in crate::worker::server) fn on_output(&mut self, at: Moment) {
+        self.claim.report_output(at, self.heard != Heard::Output);
+        (self.heard, self.first) = (Heard::Output, FirstRequest::Taken);
+    }
+
+    /// The server has taken a loan, so the Hit belongs to it.
+    pub(super) fn on_loan_taken(&mut self) {
+        (self.heard, self.first) = (self.heard.max(Heard::Loan), FirstRequest::Taken);
+    }
+
+    /// Whether the server has sent anything, or has taken a loan.
+    pub(super) fn has_replied(&self) -> bool {
+        self.heard >= Heard::Loan
+    }
+
+    /// Whether the server has closed the line, and all its bytes were read.
+    pub(super) const fn has_ended(&self) -> bool {
+        self.stream.has_ended() && self.input.is_empty()
+    }
+
+    /// Whether both directions are open, and no bytes wait here.
+    pub(super) const fn is_quiet(&self) -> bool {
+        self.input.is_empty() && self.reads_left > 0 && self.stream.is_quiet()
+    }
+
+    /// Whether it is certain that the server, which has closed the line, has run nothing (rule O3).
+    pub(super) fn has_run_nothing(&self) -> bool {
+        // If a process ends with unread bytes in a Unix socket, the kernel reports it to the other end.
+        let is_reset = self.stream.error() == Some(Errno::CONNRESET) && self.framing == SocketFraming::Zhit;
+        match self.heard {
+            Heard::Nothing => !self.stream.has_written() || (is_reset && self.first.is_indivisible() && self.claim.has_ended()),
+            Heard::Refusal => true,
+            Heard::Loan | Heard::Output => false,
+        }
+    }
+
+    /// Gives the Hit to another server, because this one [has run nothing](Self::has_run_nothing). `is_complete`: the first request is.
+    /// Returns whether to go on, with that server or without one yet.
+    pub(super) fn find_other_server(&mut self, now: Moment, is_complete: bool) -> bool {
+        let search = self.first.search(now, || self.claim.is_last());
+        if search != Search::Connect {
+            return search == Search::Wait;
+        }
+        // The server may close all its connections.
+        self.claim.report_lost();
+        if let Some((stream, claim)) = self.claim.connect_again(self.framing) {
+            self.stream = stream;
+            (self.claim, self.heard) = (claim, Heard::Nothing);
+            self.first.on_found();
+            for bytes in self.first.sent() {
+                self.stream.write(bytes.clone());
+            }
+            if is_complete && self.framing == SocketFraming::Raw {
+                self.stream.close_output();
+            }
+            self.stream.flush();
+        }
+        true
+    }
+
+    /// A sentence about the server, for people: its name, and what it has done.
+    pub(in crate::worker::server) fn describe(&self, done: impl Display) -> String {
+        format!("{} {done}", self.claim.name())
+    }
+
+    /// Describes that the server has closed the line. `None`: it is just ending, and the worker will soon know how.
+    pub(super) fn describe_loss(&mut self, now: Moment, when: &str) -> Option<String> {
+        let is_last = self.inquiry.get_or_insert(Retry::within(now, END_KNOWN_WITHIN)).attempt(now);
+        let text = self.claim.describe_loss(when);
+        text.or_else(|| is_last.then(|| self.describe("is ending")))
+    }
+
+    /// When the next turn is due without an event.
+    pub(in crate::worker::server) fn next_deadline(&self) -> Option<Moment> {
+        let retry_at = self.inquiry.map(|inquiry| inquiry.at).or(self.first.search_at());
+        let has_more = (self.reads_left == 0).then_some(Moment::ZERO);
+        earliest(has_more, retry_at.filter(|_| self.stream.has_ended()))
+    }
+}

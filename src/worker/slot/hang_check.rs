@@ -1,0 +1,65 @@
+//! Checks whether the handler of a request hangs (rule A2). Its pipes do not show this, so the check asks the kernel.
+
+use zhit_core::protocol::message::WorkState;
+use zhit_core::protocol::{Moment, Timing};
+use zhit_core::slot::{Action, Hit};
+
+use crate::worker::handler::RunningHandler;
+use crate::worker::server::Lent;
+use crate::worker::stall::Stall;
+
+/// The results of the last check.
+pub(super) struct HangCheck {
+    timing: Timing,
+    /// When the next check is due.
+    due_at: Moment,
+    stall: Stall,
+    /// The last request over a lent connection.
+    lent_request: Option<u64>,
+}
+
+impl HangCheck {
+    pub(super) const fn new(timing: Timing) -> Self {
+        Self {
+            stall: Stall::new(Moment::ZERO, timing.patience),
+            timing,
+            due_at: Moment::ZERO,
+            lent_request: None,
+        }
+    }
+
+    /// Whether half an interval has passed since the last check.
+    pub(super) fn is_due(&self, now: Moment) -> bool {
+        self.due_at <= now
+    }
+
+    /// A request has ended, so the next one gets the whole patience.
+    pub(super) fn on_request_end(&mut self, now: Moment) {
+        self.stall = Stall::new(now, self.timing.patience);
+    }
+
+    /// Checks the handler of a running request, and tells the Hit. Returns whether it hangs.
+    pub(super) fn of_handler(&mut self, now: Moment, handler: &dyn RunningHandler, hit: &mut Hit, out: &mut Vec<Action>) -> bool {
+        // A handler that waits for the client does not hang. It may need more input, or room for its output.
+        let is_waiting = hit.output_room() == 0 || (handler.wants_input() && !hit.has_input());
+        let is_new = self.lent_request.take().is_some();
+        let state = handler.state();
+        let state = self.stall.update(now, state, handler.progress(), is_waiting || is_new || state == WorkState::Held);
+        hit.on_handler_state(state, handler.progress(), out);
+        self.finish(now, state)
+    }
+
+    /// Checks a server that has the connection of a page. Returns whether it hangs.
+    pub(super) fn of_loan(&mut self, now: Moment, lent: &Lent) -> bool {
+        let request = lent.loan.request();
+        let is_new = self.lent_request.replace(request) != Some(request);
+        let state = lent.state();
+        let state = self.stall.update(now, state, lent.loan.progress(), is_new || state == WorkState::Held);
+        self.finish(now, state)
+    }
+
+    fn finish(&mut self, now: Moment, state: WorkState) -> bool {
+        self.due_at = now + self.timing.interval / 2;
+        matches!(state, WorkState::Stopped | WorkState::Stalled)
+    }
+}

@@ -1,0 +1,173 @@
+//! Moves the connection of a page between the listener, the slot and the server, as [`Page`](zhit_core::slot::page::Page) decides.
+
+use std::ops::ControlFlow;
+use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
+
+use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
+use zhit_core::Exit;
+use zhit_core::frame::Over;
+use zhit_core::lender::Cause;
+use zhit_core::protocol::{HitKey, SocketFraming, Timing};
+use zhit_core::slot::page::{Io, LoanOutcome, Reserved};
+use zhit_core::slot::{Hit, Resume};
+
+use super::leaving::LeavingClients;
+use super::listener_link::ListenerLink;
+use super::runner::Runner;
+use super::served::Served;
+use crate::os::clock;
+use crate::sockets::Leaving;
+use crate::sockets::handover::{self, Handover};
+use crate::worker::journal::{HitClient, Journal};
+use crate::worker::server::Lent;
+use crate::worker::server::lend::{Answered, EndedLoan};
+
+/// The places where the connection of a page can be, besides the slot's thread.
+pub(super) struct PageIo {
+    /// The way to the server.
+    pub(super) runner: Runner,
+    /// The way back to the listener.
+    pub(super) listener: ListenerLink,
+    /// Pages of ended Hits.
+    pub(super) leaving: LeavingClients,
+    pub(super) timing: Timing,
+}
+
+impl PageIo {
+    /// The Hit of a served page is over for it. The slot can serve others while the page reads its last reply.
+    pub(super) fn release(&mut self, mut served: Served) {
+        // The page knows that the Hit is over, so no other slot may get the connection.
+        served.begin();
+        match (served.journal.take(), &mut self.runner.journal) {
+            (Some(journal), _) => journal.end(served.caller.reason()),
+            (None, Some(journal)) => journal.on_page_end(served.caller.reason()),
+            (None, None) => {}
+        }
+        self.listener.add_end(served.session.key(), served.closed);
+        self.leaving.keep(served.caller.leave(clock::now()));
+    }
+
+    /// Ends the loan of a Hit that is over, and closes the page's connection.
+    pub(super) fn drop_loan(&mut self, loan: <Self as Io>::Loan) {
+        let (mut ended, connection) = loan.0.recall(clock::now());
+        self.runner.after_loan(connection);
+        self.note_answered(std::mem::take(&mut ended.answered));
+        self.close((ended, loan.1));
+    }
+
+    fn note_answered(&mut self, answered: Answered) {
+        if let Some(journal) = &mut self.runner.journal {
+            journal.on_answered(clock::now(), answered);
+        }
+    }
+
+    /// Another slot serves the Hit, and logs it.
+    fn note_moved(&mut self) {
+        self.runner.journal.iter_mut().for_each(Journal::on_moved);
+    }
+}
+
+impl Io for PageIo {
+    type Arrival = (OwnedFd, Handover);
+    type Served = Served;
+    type Loan = (Lent, Handover);
+    type EndedLoan = (EndedLoan, Handover);
+
+    fn describe((_, handover): &Self::Arrival) -> (HitKey, &str) {
+        (handover.hit, &handover.label)
+    }
+
+    fn reserve_server(&mut self) -> Reserved {
+        let reserved = self.runner.reserve();
+        if reserved == Reserved::No {
+            self.note_moved();
+        }
+        reserved
+    }
+
+    fn lend(&mut self, hit: &Hit, (connection, handover): Self::Arrival) -> Result<Self::Loan, Self::Arrival> {
+        if handover.framing == SocketFraming::Raw {
+            return Err((connection, handover));
+        }
+        match self.runner.lend(hit, connection, handover.idle_max, handover.first_request_within()) {
+            Ok(lent) => Ok((lent, handover)),
+            Err(connection) => Err((connection, handover)),
+        }
+    }
+
+    fn serve(&mut self, hit: &Hit, (connection, handover): Self::Arrival) -> Served {
+        Served::new(clock::now(), connection, handover, self.timing, hit)
+    }
+
+    fn turn_loan(
+        &mut self,
+        _: &Hit,
+        (lent, handover): Self::Loan,
+        recall: Option<&str>,
+    ) -> ControlFlow<(LoanOutcome, Resume, Self::EndedLoan), Self::Loan> {
+        let (mut ended, connection) = match (lent.turn(clock::now()), recall) {
+            (ControlFlow::Break(end), _) => end,
+            (ControlFlow::Continue((lent, answered)), None) => {
+                self.note_answered(answered);
+                return ControlFlow::Continue((lent, handover));
+            }
+            (ControlFlow::Continue((lent, answered)), Some(_)) => {
+                self.note_answered(answered);
+                lent.recall(clock::now())
+            }
+        };
+        self.runner.after_loan(connection);
+        self.note_answered(std::mem::take(&mut ended.answered));
+        if let (Some(lost), Some(why)) = (&mut ended.why_lost, recall.filter(|why| !why.is_empty())) {
+            why.clone_into(lost);
+        }
+        let outcome = match ended.cause {
+            _ if ended.is_finished => LoanOutcome::Finished,
+            Some(Cause::LineEnded) if !ended.is_taken => LoanOutcome::NotBegun,
+            _ => LoanOutcome::NeedsSlot,
+        };
+        ControlFlow::Break((outcome, ended.resume, (ended, handover)))
+    }
+
+    fn close(&mut self, (_, handover): Self::EndedLoan) {
+        self.listener.add_end(handover.hit, None);
+    }
+
+    fn serve_after_loan(&mut self, hit: &Hit, (ended, handover): Self::EndedLoan) -> Served {
+        Served::after_loan(clock::now(), ended, handover, self.timing, hit)
+    }
+
+    fn turn_away(&mut self, (connection, handover): Self::Arrival) {
+        if self.listener.hand_back(connection.as_fd(), handover.hit, &[]) {
+            return;
+        }
+        handover::set_begun(&connection, true);
+        let over = Over::new(Exit::Lost, "the Hit was lost: it ended before the connection reached its slot; nothing ran");
+        self.leaving.keep(Leaving::refused(clock::now(), connection, handover.framing, Some(&over)));
+    }
+
+    fn hand_back(&mut self, served: &Served) -> bool {
+        let is_back = !served.has_begun() && self.listener.hand_back(served.caller.as_fd(), served.session.key(), &[]);
+        if is_back {
+            self.note_moved();
+        }
+        is_back
+    }
+
+    fn give_up_search(&mut self, served: Option<&Served>) -> bool {
+        let Some(server) = self.runner.server() else { return false };
+        match served {
+            None => server.give_up_search(|_| true),
+            Some(served) => {
+                let hand_back = |read: &[u8]| self.listener.hand_back(served.caller.as_fd(), served.session.key(), read);
+                served.is_all_taken() && server.give_up_search(hand_back)
+            }
+        }
+    }
+}
+
+/// The process and the user at the other end of a page's connection. The process is 0 if it runs in another container.
+pub(super) fn client_of(connection: BorrowedFd<'_>, _handover: &Handover) -> HitClient {
+    let peer = getsockopt(&connection, PeerCredentials);
+    peer.map_or_else(|_| HitClient::default(), |peer| HitClient { pid: peer.pid().cast_unsigned(), uid: Some(peer.uid()) })
+}

@@ -1,0 +1,187 @@
+//! A page whose connection the slot's thread reads and writes. Its session and the slot's state machine exchange messages on this thread.
+
+use std::os::fd::OwnedFd;
+
+use tracing::warn;
+use zhit_core::Exit;
+use zhit_core::frame::Over;
+use zhit_core::lender::{AfterLoan, Cause};
+use zhit_core::protocol::limits::CALLER_BYTES_MAX;
+use zhit_core::protocol::route::{Route, Routing};
+use zhit_core::protocol::time::earliest;
+use zhit_core::protocol::{Message, Moment, SocketFraming, Timing};
+use zhit_core::session::{Config, Outbox, Session};
+use zhit_core::slot::Hit;
+
+use crate::net::Interest;
+use crate::sockets::handover::{self, Handover};
+use crate::sockets::{Caller, Stream, copy_first_bytes};
+use crate::worker::journal::Journal;
+use crate::worker::server::lend::EndedLoan;
+
+/// After so many waits in a row that did not time out, the relay forwards the bytes.
+const RELAY_AFTER: u32 = 8;
+
+/// The connection, and the page's state machine.
+pub(super) struct Served {
+    pub(super) caller: Caller,
+    pub(super) session: Session,
+    pub(super) handover: Handover,
+    messages: Outbox,
+    /// Until the first request begins: how many bytes the caller has copied from the connection.
+    copied: Option<usize>,
+    /// How many waits in a row have ended because something happened.
+    busy_waits: u32,
+    /// Why the slot has ended the Hit. The listener logs it if the page has lost the Hit.
+    pub(super) closed: Option<Message>,
+    /// The journal of the Hit, from the end of its handler until the page has got the reason.
+    pub(super) journal: Option<Journal>,
+}
+
+impl Served {
+    /// The page of this Hit.
+    pub(super) fn new(now: Moment, connection: OwnedFd, handover: Handover, timing: Timing, hit: &Hit) -> Self {
+        let first = copy_first_bytes(&connection);
+        let copied = Some(first.len());
+        // No deadline here: the slot enforces them.
+        let config = Config {
+            pool: hit.lease().pool.clone(),
+            interval: timing.interval,
+            liveness: timing.liveness,
+            routing: Routing::Direct,
+            replies_max: CALLER_BYTES_MAX as u64,
+            // If the page speaks first, its first byte is here already, and this has no effect.
+            server_speaks_first: handover.framing == SocketFraming::Raw,
+            ..Config::default()
+        };
+        let mut caller = Caller::new(now, connection, handover.framing, handover.idle_max).after_loan(first.into(), false);
+        if let Some(limit) = handover.first_request_within().filter(|_| hit.as_opened().first_seq == 1) {
+            caller.expect_request_within(limit);
+        }
+        Self {
+            caller,
+            session: Session::in_slot_thread(now, hit.as_opened(), config),
+            handover,
+            messages: Outbox::new(),
+            copied,
+            busy_waits: 0,
+            closed: None,
+            journal: None,
+        }
+    }
+
+    /// The page of a Hit that has [resumed](Hit::resume) after a loan.
+    pub(super) fn after_loan(now: Moment, ended: EndedLoan, handover: Handover, timing: Timing, hit: &Hit) -> Self {
+        let mut served = Self::new(now, ended.client, handover, timing, hit);
+        if let Some(running) = ended.resume.running {
+            served.session.resume_request(now, running.is_complete);
+        }
+        let reads = ended.next == AfterLoan::GoesOn;
+        if ended.is_taken || !reads {
+            served.copied = None;
+            handover::set_begun(&served.caller, true);
+            served.caller = served.caller.after_loan(ended.unread, reads);
+        }
+        served.caller.set_active_at(ended.active_at);
+        if let Some(why) = &ended.why_lost {
+            let text = served.cut(now, why, ended.cause == Some(Cause::Damage));
+            warn!(slot = %hit.as_opened().slot, hit = %hit.key().id(), "{text}");
+        }
+        if ended.next == AfterLoan::Done {
+            served.on_hangup(now);
+        }
+        served
+    }
+
+    /// Tells the page at once that its Hit is lost. The slot serves others only when the handler has ended, too.
+    fn cut(&mut self, now: Moment, why: &str, is_unknown: bool) -> String {
+        let Self {
+            caller,
+            session,
+            messages,
+            ..
+        } = self;
+        session.flush(now, messages);
+        if !is_unknown {
+            return caller.cut(session, messages, why);
+        }
+        session.abandon(messages);
+        let text = format!("the Hit was lost: {why}; any request may have run");
+        caller.end(&Over {
+            answered: session.answered(),
+            maybe: u64::MAX,
+            ..Over::new(Exit::Lost, text.clone())
+        });
+        text
+    }
+
+    /// Moves bytes between the connection and the session. Returns messages for the slot's state machine.
+    pub(super) fn turn(&mut self, now: Moment) -> Vec<Message> {
+        self.caller.turn(now, &mut self.session, &mut self.messages);
+        self.messages.drain(..).map(|(_, message)| message).collect()
+    }
+
+    /// The first request begins. Until then, the connection has all bytes, so that the listener can pass it to another slot if this worker
+    /// dies. Returns false if another process has this request.
+    pub(super) fn begin(&mut self) -> bool {
+        let Some(count) = self.copied.take() else { return true };
+        handover::set_begun(&self.caller, true);
+        self.caller.remove_copied(count)
+    }
+
+    /// Begins if the copied bytes are only a part of the first request. Returns whether they are. Without any, the page is silent, and
+    /// [`interest`](Self::interest) waits for its first byte.
+    pub(super) fn begin_with_part(&mut self) -> bool {
+        let has_part = self.copied.is_some_and(|count| count > 0);
+        if has_part {
+            self.begin();
+        }
+        has_part
+    }
+
+    /// Whether the first request has begun.
+    pub(super) const fn has_begun(&self) -> bool {
+        self.copied.is_none()
+    }
+
+    /// Handles a message from the slot's state machine.
+    pub(super) fn on_message(&mut self, now: Moment, message: Message) {
+        if let Message::Closed(_) = message {
+            self.closed = Some(message.clone());
+        }
+        self.session.on_message(now, Route::Direct, message, &mut self.messages);
+    }
+
+    /// The connection, if the relay should forward its bytes.
+    pub(super) fn busy_stream(&self) -> Option<&Stream> {
+        let is_busy = self.busy_waits >= RELAY_AFTER;
+        self.caller.quiet_stream(&self.session).filter(|_| is_busy)
+    }
+
+    /// A wait for events is over. `is_busy`: it has not timed out.
+    pub(super) const fn on_waited(&mut self, is_busy: bool) {
+        self.busy_waits = if is_busy { self.busy_waits.saturating_add(1) } else { 0 };
+    }
+
+    /// Whether the slot has all that was read from the connection.
+    pub(super) fn is_all_taken(&self) -> bool {
+        let (.., under_way) = self.session.buffered();
+        under_way == 0 && !self.caller.has_unsent()
+    }
+
+    /// The page has closed the connection.
+    pub(super) fn on_hangup(&mut self, now: Moment) {
+        self.caller.on_hangup(now, &mut self.session, &mut self.messages);
+    }
+
+    /// The events of the connection that need a turn.
+    pub(super) fn interest(&self) -> Interest {
+        let (reads, writes) = self.caller.interests(&self.session);
+        Interest::READ.when(reads || !self.has_begun()) | Interest::WRITE.when(writes)
+    }
+
+    /// When the next turn is due without an event.
+    pub(super) fn next_deadline(&self) -> Option<Moment> {
+        earliest(self.session.next_deadline(), self.caller.next_deadline(&self.session))
+    }
+}
