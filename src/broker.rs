@@ -6,7 +6,7 @@
 //! | `run` | the loop, which does the I/O |
 //! | `machine` | the decisions |
 //! | `sockets` | sockets for this host and for other hosts |
-//! | `watch`, `final_messages`, `cleanup`, `groups` | what follows when a worker dies, in this order |
+//! | `worker_exits`, `final_messages`, `cleanup`, `groups` | what follows when a worker dies, in this order |
 
 mod cleanup;
 mod final_messages;
@@ -15,7 +15,7 @@ mod options;
 mod run;
 mod serve;
 mod sockets;
-mod watch;
+mod worker_exits;
 
 pub use crate::leadership::{Origin, Takeover};
 pub use options::BrokerOptions;

@@ -5,7 +5,7 @@
 //! | [`watcher`] | in each turn of a worker's control thread, checks the broker and acts |
 //! | [`starter`] | decides when to start a broker |
 //! | [`detector`] | decides whether the broker hangs, and counts the votes |
-//! | [`watch`] | connects these to the real host |
+//! | [`this_host`] | connects these to the real host |
 //! | `spawn` | starts the broker's process |
 //! | [`takeover`] | runs in that process: takes the broker's role |
 //! | [`incident`] | reports what workers have done about a hung broker |
@@ -16,7 +16,7 @@
 pub mod incident;
 mod spawn;
 pub mod takeover;
-pub mod watch;
+pub mod this_host;
 pub mod watcher;
 
 pub use takeover::{Origin, Takeover};

@@ -18,7 +18,7 @@ use super::cleanup::Cleanup;
 use super::final_messages::FinalMessages;
 use super::groups::has_groups;
 use super::sockets::{From, Sockets};
-use super::watch::Watch;
+use super::worker_exits::WorkerExits;
 use crate::layout::Layout;
 use crate::net::{self, Context, Incoming, Interest, Listed, Poll, Received, Sent};
 use crate::os::{Life, Waker, clock, descriptors_max, fault, flood};
@@ -75,7 +75,7 @@ pub(super) struct Loop {
     machine: Machine,
     actions: Vec<Action>,
     sockets: Sockets,
-    watch: Watch,
+    exits: WorkerExits,
     final_messages: FinalMessages,
     cleanup: Cleanup,
     /// The state file of this host's brokers.
@@ -102,7 +102,7 @@ impl Loop {
         machine.limit_slots(descriptors_max() / 2);
         Ok(Self {
             sockets: Sockets::new(context, &dir, silence_max)?,
-            watch: Watch::new().map_err(|error| {
+            exits: WorkerExits::new().map_err(|error| {
                 format!("cannot watch processes: {error}; raise the limit of open files (ulimit -n)")
             })?,
             final_messages: FinalMessages::default(),
@@ -381,7 +381,7 @@ impl Loop {
         }
         flood::log_omitted(now);
         self.workers_checked_at = now;
-        for dead in self.watch.check_locks(&self.dir) {
+        for dead in self.exits.check_locks(&self.dir) {
             self.worker_ended(dead);
         }
         let sockets = &mut self.sockets;
@@ -403,11 +403,11 @@ impl Loop {
     }
 
     fn watch(&mut self, worker: Member, (pid, start_ticks): (u32, u64)) {
-        if self.watch.has(worker) {
+        if self.exits.has(worker) {
             // The process is watched since the start of this broker, because its state file named it.
             return;
         }
-        match self.watch.add(&self.dir, worker, (pid, start_ticks)) {
+        match self.exits.add(&self.dir, worker, (pid, start_ticks)) {
             Life::Runs => return info!("worker {} is running (pid {pid})", worker.worker),
             Life::Unknown(why) => {
                 return info!(
@@ -430,7 +430,7 @@ impl Loop {
     /// Handles the end of a worker's process. Its clients learn of it after the broker has read the worker's last
     /// messages, and no process of its handlers is left (rule O9).
     fn worker_ended(&mut self, worker: Member) {
-        self.watch.remove(worker);
+        self.exits.remove(worker);
         let peers = self.machine.on_process_ended(worker);
         self.final_messages.on_ended(clock::now(), worker, peers);
     }
@@ -476,7 +476,7 @@ impl Loop {
                     Action::Record(lease) => self.file.lease(&lease),
                     Action::Unwatch(worker) => {
                         info!("worker {} is no longer registered", worker.worker);
-                        self.watch.remove(worker);
+                        self.exits.remove(worker);
                         self.worker_files.remove(&worker);
                     }
                 }
@@ -492,7 +492,7 @@ impl Loop {
         let timeout = deadline.since(clock::now()).min(longest);
         let mut poll = Poll::new();
         let stopped = poll.fd(stop, Interest::READ);
-        let ended = poll.fd(&self.watch, Interest::READ);
+        let ended = poll.fd(&self.exits, Interest::READ);
         let cleared = poll.fd(&self.cleanup, Interest::READ);
         let keys = self.sockets.poll(clock::now(), &mut poll);
         let ready = poll.wait(Some(timeout))?;
@@ -501,7 +501,7 @@ impl Loop {
             stop.drain();
         }
         if ready.readable(ended) {
-            for worker in self.watch.ended() {
+            for worker in self.exits.ended() {
                 self.worker_ended(worker);
             }
         }

@@ -1,7 +1,7 @@
 //! Watches the host's broker for one worker, in each turn of its control thread. It asks [`starter`] and [`detector`]
 //! what to do, and does it.
 //!
-//! It reaches the host through the trait [`Host`]. `watch` implements this for the real host, and
+//! It reaches the host through the trait [`Host`]. `this_host` implements this for the real host, and
 //! tests/machines/leadership for a simulated one.
 
 use std::time::Duration;

@@ -6,7 +6,7 @@ use zhit_core::leadership::detector::Voter;
 use zhit_core::protocol::Moment;
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
 
-use crate::leadership::watch::voters;
+use crate::leadership::this_host::voters;
 use crate::os::clock;
 use crate::runtime::{HostLock, Place, RuntimeDir};
 use crate::term::exit::Failure;

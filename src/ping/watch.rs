@@ -47,7 +47,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 
 /// Shows the cluster until the user or a signal ends the command, or `--count` is reached.
 pub(super) fn run(options: &PingOptions, prober: Prober<'_>, stop: &Stop) -> Result<Exit, Failure> {
-    let watcher = Watcher {
+    let poller = Poller {
         options,
         prober,
         rates: Rates::default(),
@@ -56,22 +56,22 @@ pub(super) fn run(options: &PingOptions, prober: Prober<'_>, stop: &Stop) -> Res
     };
     let (screen, choices) = (Screen::stdout(), Choices::new(options.pool.as_deref()));
     if !screen.is_terminal() {
-        return watcher.run(|facts| print(&mut Output::Stdout, view::text(facts, &choices)));
+        return poller.run(|facts| print(&mut Output::Stdout, view::text(facts, &choices)));
     }
     let (sender, events) = channel();
     thread::scope(|scope| {
-        let of_watcher = sender.clone();
-        let watcher = scope.spawn(move || {
-            let _over = Over(of_watcher.clone());
-            watcher.run(|facts| {
-                let _ = of_watcher.send(Event::Facts(Box::new(facts.clone())));
+        let of_poller = sender.clone();
+        let poller = scope.spawn(move || {
+            let _over = Over(of_poller.clone());
+            poller.run(|facts| {
+                let _ = of_poller.send(Event::Facts(Box::new(facts.clone())));
                 Ok(())
             })
         });
         let end = EndWatcher(stop);
         let shown = show(choices, screen, &sender, &events);
         drop(end);
-        let result = watcher.join().unwrap_or_else(|panicked| panic::resume_unwind(panicked));
+        let result = poller.join().unwrap_or_else(|panicked| panic::resume_unwind(panicked));
         match shown? {
             Some(Quit::Done) => Ok(Exit::Success),
             Some(Quit::Interrupted) => Ok(Exit::of_signal(rustix::process::Signal::INT.as_raw())),
@@ -81,7 +81,7 @@ pub(super) fn run(options: &PingOptions, prober: Prober<'_>, stop: &Stop) -> Res
 }
 
 /// Asks the cluster again and again.
-struct Watcher<'a> {
+struct Poller<'a> {
     options: &'a PingOptions,
     prober: Prober<'a>,
     rates: Rates,
@@ -90,7 +90,7 @@ struct Watcher<'a> {
     has_answer: bool,
 }
 
-impl Watcher<'_> {
+impl Poller<'_> {
     /// Passes the facts of each round to `show`. The first round is not shown: rates need two.
     fn run(mut self, mut show: impl FnMut(&Facts) -> Result<(), Failure>) -> Result<Exit, Failure> {
         for round in 0..=self.options.count {
@@ -148,11 +148,11 @@ impl Watcher<'_> {
 enum Event {
     Facts(Box<Facts>),
     Input(io::Result<Input>),
-    /// The watcher has ended.
+    /// The poller has ended.
     Over,
 }
 
-/// Ends the watcher, whatever it waits for, also if the screen panics.
+/// Ends the poller, whatever it waits for, also if the screen panics.
 struct EndWatcher<'a>(&'a Stop);
 
 impl Drop for EndWatcher<'_> {
@@ -161,7 +161,7 @@ impl Drop for EndWatcher<'_> {
     }
 }
 
-/// Tells the screen that the watcher has ended, even by a panic.
+/// Tells the screen that the poller has ended, even by a panic.
 struct Over(Sender<Event>);
 
 impl Drop for Over {
@@ -216,7 +216,7 @@ impl Drop for FullScreen {
     }
 }
 
-/// Draws the facts as they arrive, until the user quits or the watcher ends (`None`).
+/// Draws the facts as they arrive, until the user quits or the poller ends (`None`).
 fn show(
     mut choices: Choices,
     screen: Screen,

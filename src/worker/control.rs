@@ -17,7 +17,7 @@ use zhit_core::text::human::count;
 use super::broadcast_runner::BroadcastRunner;
 use super::server::Supervisor;
 use super::shared::{Order, Worker};
-use crate::leadership::watch::BrokerWatch;
+use crate::leadership::this_host::BrokerWatcher;
 use crate::net::link::Link;
 use crate::net::{Interest, NetError, Poll, Sent};
 use crate::os::{HeldProcess, Waker, clock, flood, notify};
@@ -47,7 +47,7 @@ pub(super) struct Control {
     /// Whether the log already says if the host has a broker.
     has_logged_broker: bool,
     /// `None`: this worker neither starts brokers nor votes on them.
-    watch: Option<BrokerWatch>,
+    watch: Option<BrokerWatcher>,
     /// Whether the broker has answered DISCONNECT.
     is_disconnected: bool,
     pub(super) broadcasts: Broadcasts,
@@ -60,7 +60,7 @@ pub(super) struct Control {
 
 impl Control {
     /// The control thread of a worker whose slots are not started yet.
-    pub(super) fn new(worker: Arc<Worker>, waker: Waker, watch: Option<BrokerWatch>) -> Result<Self, NetError> {
+    pub(super) fn new(worker: Arc<Worker>, waker: Waker, watch: Option<BrokerWatcher>) -> Result<Self, NetError> {
         // Without a program, a broadcast is answered at once.
         let is_prompt = worker.options.on_broadcast == OnBroadcast::Stats;
         let Timing { interval, liveness, .. } = worker.options.timing;
@@ -258,7 +258,7 @@ impl Control {
     /// Stops watching the broker, because the worker's newer entry does so. Returns the brokers that this worker has
     /// started.
     pub(super) fn stop_watching_broker(&mut self) -> Vec<HeldProcess> {
-        self.watch.take().map_or_else(Vec::new, BrokerWatch::into_started)
+        self.watch.take().map_or_else(Vec::new, BrokerWatcher::into_started)
     }
 
     /// Takes no new Hits, and tells the slots and the broker.
@@ -313,11 +313,11 @@ impl Control {
             self.runner.next_deadline(),
             self.broadcasts.next_deadline(),
             self.servers.next_deadline(),
-            watch.map(BrokerWatch::next_deadline),
+            watch.map(BrokerWatcher::next_deadline),
         ];
         let due = deadlines.into_iter().flatten().min();
         let timeout = due.map_or(longest, |at| at.since(clock::now()).min(longest));
-        let ends: Vec<_> = watch.into_iter().flat_map(BrokerWatch::process_descriptors).collect();
+        let ends: Vec<_> = watch.into_iter().flat_map(BrokerWatcher::process_descriptors).collect();
         let mut poll = Poll::new();
         let broker = self.link.watch(&mut poll, true);
         let stopped = poll.fd(&self.waker, Interest::READ);

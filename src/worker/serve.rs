@@ -18,7 +18,7 @@ use super::server::{Servers, crashes};
 use super::shared::{Order, Worker};
 use super::slot::thread::SlotThread;
 use crate::layout::Place;
-use crate::leadership::watch::BrokerWatch;
+use crate::leadership::this_host::BrokerWatcher;
 use crate::net::{Context, Interest, KeyChecker, Poll};
 use crate::os::signals::Stop;
 use crate::os::{HeldProcess, Waker, clock, family, notify, raise_descriptor_limit, signals};
@@ -184,7 +184,7 @@ impl Entry {
             work: Mutex::default(),
         });
         let watch = || {
-            BrokerWatch::new(
+            BrokerWatcher::new(
                 &dir,
                 (options.place.clone(), options.timing),
                 presence,

@@ -39,9 +39,9 @@ pub struct ThisHost {
 }
 
 /// Watches this host's broker.
-pub type BrokerWatch = Watcher<ThisHost>;
+pub type BrokerWatcher = Watcher<ThisHost>;
 
-impl BrokerWatch {
+impl BrokerWatcher {
     /// Begins to watch the broker of this directory. `started`: from [`into_started`](Self::into_started) of the
     /// previous watch.
     pub fn new(

@@ -15,14 +15,14 @@ use crate::os::{HeldProcess, Life};
 use crate::runtime::state::WorkerFile;
 use crate::runtime::{RuntimeDir, life_of_worker};
 
-/// Most ends that one call of [`Watch::ended`] returns. The next poll reports the others.
+/// Most ends that one call of [`WorkerExits::ended`] returns. The next poll reports the others.
 const ENDS_PER_CALL_MAX: usize = 256;
 
 /// The watched processes. Each is held open from its registration on, so a later process with the same number is not
 /// mistaken for it.
 ///
 /// All are in one epoll set. So the loop polls one descriptor, however many workers there are.
-pub(super) struct Watch {
+pub(super) struct WorkerExits {
     epoll: OwnedFd,
     held: HashMap<Member, Watched>,
     /// The worker of each event number.
@@ -37,7 +37,7 @@ struct Watched {
     number: u64,
 }
 
-impl Watch {
+impl WorkerExits {
     pub(super) fn new() -> rustix::io::Result<Self> {
         Ok(Self {
             epoll: epoll::create(epoll::CreateFlags::CLOEXEC)?,
@@ -120,7 +120,7 @@ impl Watch {
     }
 }
 
-impl AsFd for Watch {
+impl AsFd for WorkerExits {
     /// Becomes readable when a watched process has ended.
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.epoll.as_fd()
@@ -154,48 +154,48 @@ mod tests {
         let (_base, dir) = opened();
         let worker = Presence::enter(&dir, &worker_info()).unwrap();
         let member = worker.member();
-        let mut watch = Watch::new().unwrap();
+        let mut exits = WorkerExits::new().unwrap();
         worker.file().move_to_another_container();
-        assert!(matches!(watch.add(&dir, member, (1, 0)), Life::Unknown(_)));
-        assert!(watch.has(member) && watch.check_locks(&dir).is_empty());
+        assert!(matches!(exits.add(&dir, member, (1, 0)), Life::Unknown(_)));
+        assert!(exits.has(member) && exits.check_locks(&dir).is_empty());
         // Another worker with the same number does not count.
         drop(worker);
         let next = Presence::enter(&dir, &worker_info()).unwrap();
         assert_eq!(next.member().worker, member.worker);
-        assert_eq!(watch.check_locks(&dir), [member]);
-        watch.remove(member);
-        assert!(!watch.has(member));
+        assert_eq!(exits.check_locks(&dir), [member]);
+        exits.remove(member);
+        assert!(!exits.has(member));
     }
 
-    fn is_readable(watch: &Watch, seconds: i64) -> bool {
+    fn is_readable(exits: &WorkerExits, seconds: i64) -> bool {
         let longest = Timespec {
             tv_sec: seconds,
             tv_nsec: 0,
         };
-        poll(&mut [PollFd::new(watch, PollFlags::IN)], Some(&longest)).unwrap() > 0
+        poll(&mut [PollFd::new(exits, PollFlags::IN)], Some(&longest)).unwrap() > 0
     }
 
     #[test]
     fn the_end_of_a_process_is_reported_once() {
         let (_base, dir) = opened();
-        let mut watch = Watch::new().unwrap();
+        let mut exits = WorkerExits::new().unwrap();
         let (mut child, started) = process();
-        assert_eq!(watch.add(&dir, WORKER, (child.id(), started)), Life::Runs);
-        assert!(watch.has(WORKER) && !is_readable(&watch, 0));
+        assert_eq!(exits.add(&dir, WORKER, (child.id(), started)), Life::Runs);
+        assert!(exits.has(WORKER) && !is_readable(&exits, 0));
         child.kill().unwrap();
-        assert!(is_readable(&watch, 20));
-        assert_eq!(watch.ended(), [WORKER]);
-        assert!(!is_readable(&watch, 0), "otherwise the loop never sleeps again");
+        assert!(is_readable(&exits, 20));
+        assert_eq!(exits.ended(), [WORKER]);
+        assert!(!is_readable(&exits, 0), "otherwise the loop never sleeps again");
         child.wait().unwrap();
     }
 
     #[test]
     fn a_later_process_of_the_same_number_is_not_watched() {
         let (_base, dir) = opened();
-        let mut watch = Watch::new().unwrap();
+        let mut exits = WorkerExits::new().unwrap();
         let (mut child, started) = process();
-        assert_eq!(watch.add(&dir, WORKER, (child.id(), started - 1)), Life::Ended);
-        assert!(!watch.has(WORKER));
+        assert_eq!(exits.add(&dir, WORKER, (child.id(), started - 1)), Life::Ended);
+        assert!(!exits.has(WORKER));
         child.kill().unwrap();
         child.wait().unwrap();
     }
@@ -203,20 +203,20 @@ mod tests {
     #[test]
     fn only_processes_that_have_ended_are_reported() {
         let (_base, dir) = opened();
-        let mut watch = Watch::new().unwrap();
+        let mut exits = WorkerExits::new().unwrap();
         let mut all: Vec<_> = (1..=3)
             .map(|number| {
                 let member = Member::new(WorkerId(number), Incarnation(7));
                 let (child, started) = process();
-                assert_eq!(watch.add(&dir, member, (child.id(), started)), Life::Runs);
+                assert_eq!(exits.add(&dir, member, (child.id(), started)), Life::Runs);
                 (member, child)
             })
             .collect();
         for at in [1, 0, 0] {
             let (member, mut child) = all.remove(at);
             child.kill().unwrap();
-            assert!(is_readable(&watch, 20));
-            assert_eq!(watch.ended(), [member]);
+            assert!(is_readable(&exits, 20));
+            assert_eq!(exits.ended(), [member]);
             child.wait().unwrap();
         }
     }
