@@ -10,7 +10,7 @@ use zhit_core::protocol::message::{Answer, Ask, Channel, WorkState};
 use zhit_core::protocol::{Moment, SlotId, Status};
 use zhit_core::slot::Reply;
 
-use super::handler::{self, Done, Instance, RequestContext};
+use super::handler::{self, RequestContext, RunningHandler, TurnResult};
 use super::scratch::Scratch;
 use super::server::ServerBroadcast;
 use super::shared::Worker;
@@ -36,7 +36,7 @@ pub(super) struct BroadcastRunner {
 /// The broadcast that runs.
 struct Running {
     id: BroadcastId,
-    handler: Box<dyn Instance>,
+    handler: Box<dyn RunningHandler>,
     reply: Vec<u8>,
     reply_max: usize,
     /// The end of the handler's standard error.
@@ -79,7 +79,7 @@ impl BroadcastRunner {
             group_record: Some(file.broadcast_group()),
             ..worker.request_context(slot, &scratch, worker.options.grace)
         };
-        let mut handler: Box<dyn Instance> = match &worker.options.on_broadcast {
+        let mut handler: Box<dyn RunningHandler> = match &worker.options.on_broadcast {
             OnBroadcast::Command(program) => handler::start(&Handler::Shell(program.clone()), &context, now),
             _ => Box::new(ServerBroadcast::new(Arc::clone(worker), id, &context, now)),
         };
@@ -139,7 +139,7 @@ impl BroadcastRunner {
 impl Running {
     /// Does what is possible now. Returns the end of the reply when the handler has ended.
     fn turn(&mut self, now: Moment, grace: Duration) -> Option<Reply> {
-        let mut done = Done::default();
+        let mut done = TurnResult::default();
         self.handler.turn(now, usize::MAX, &mut done);
         for (channel, bytes) in done.output {
             match channel {

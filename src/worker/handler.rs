@@ -1,8 +1,8 @@
 //! Handlers: the processes, servers and builtins that serve requests. They never wait longer than a turn
 //! of a slot's loop may take (rule A1).
 //!
-//! The loop calls [`turn`](Instance::turn) after each other call, after an event of [`wait_for`](Instance::wait_for),
-//! when output has room again, and at [`next_deadline`](Instance::next_deadline). An unnecessary turn does nothing.
+//! The loop calls [`turn`](RunningHandler::turn) after each other call, after an event of [`wait_for`](RunningHandler::wait_for),
+//! when output has room again, and at [`next_deadline`](RunningHandler::next_deadline). An unnecessary turn does nothing.
 
 mod builtin;
 mod control;
@@ -71,7 +71,7 @@ pub struct RequestContext<'a> {
 
 /// The results of a turn.
 #[derive(Debug, Default)]
-pub struct Done {
+pub struct TurnResult {
     /// How many bytes of the request the handler has read. Bytes that it will never read count, too.
     pub taken: u64,
     /// The reply and standard error, in pieces of at most [`CHUNK_BYTES_MAX`] bytes.
@@ -91,7 +91,7 @@ pub struct Done {
 /// grace to read the rest.
 ///
 /// Dropping a handler kills its process group and reaps it.
-pub trait Instance: Send {
+pub trait RunningHandler: Send {
     /// Begins the next request of the Hit, which may have begun earlier, during a loan. A handler that serves only one request has begun it
     /// when it was started.
     fn begin(&mut self, _context: &RequestContext<'_>, _began_at: Moment) {}
@@ -105,7 +105,7 @@ pub trait Instance: Send {
 
     /// Does what is possible now, with at most `room` bytes of output, and never more than 1 MiB. After the end of a
     /// request, only the handler's own end can follow until the next request begins.
-    fn turn(&mut self, now: Moment, room: usize, done: &mut Done);
+    fn turn(&mut self, now: Moment, room: usize, done: &mut TurnResult);
 
     /// The Hit is over and no request runs: gives the handler time to exit.
     fn retire(&mut self, _now: Moment) {}
@@ -201,7 +201,7 @@ pub trait Instance: Send {
 /// Starts the handler of one request.
 ///
 /// Call this on the slot's thread, because the kernel kills the process when the thread that started it ends.
-pub fn start(handler: &Handler, context: &RequestContext<'_>, now: Moment) -> Box<dyn Instance> {
+pub fn start(handler: &Handler, context: &RequestContext<'_>, now: Moment) -> Box<dyn RunningHandler> {
     if let Handler::Builtin(builtin) = handler {
         return Box::new(BuiltinRun::start(*builtin, context, now));
     }
@@ -212,6 +212,6 @@ pub fn start(handler: &Handler, context: &RequestContext<'_>, now: Moment) -> Bo
 }
 
 /// A handler that could not be started. It accepts the request, and ends it with this note in its first turn.
-pub fn not_started(note: String) -> Box<dyn Instance> {
+pub fn not_started(note: String) -> Box<dyn RunningHandler> {
     Box::new(BuiltinRun::not_started(note))
 }

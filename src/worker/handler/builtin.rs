@@ -15,7 +15,7 @@ use zhit_core::protocol::{Moment, Status};
 use zhit_core::slot::{End, Reply};
 use zhit_core::text::Choice as _;
 
-use super::{Done, Instance, RequestContext, TURN_BYTES_MAX, notes};
+use super::{RequestContext, RunningHandler, TURN_BYTES_MAX, TurnResult, notes};
 use crate::layout::{Builtin, parse_bytes, parse_duration};
 
 /// Most bytes of an argument, such as a duration or a size.
@@ -60,7 +60,7 @@ enum Work {
     Source(Range<u64>),
     /// Has nothing to do, except for the pending bytes.
     #[default]
-    Done,
+    TurnResult,
 }
 
 impl BuiltinRun {
@@ -100,7 +100,7 @@ impl BuiltinRun {
     }
 
     /// Outputs as much of the reply as there is room for. Returns the result of the request, if it has ended.
-    fn reply(&mut self, now: Moment, room: usize, done: &mut Done) -> Option<Reply> {
+    fn reply(&mut self, now: Moment, room: usize, done: &mut TurnResult) -> Option<Reply> {
         if self.is_complete
             && let Err(wanted) = self.answer(now)
         {
@@ -143,7 +143,7 @@ impl BuiltinRun {
     }
 }
 
-impl Instance for BuiltinRun {
+impl RunningHandler for BuiltinRun {
     fn wants_input(&self) -> bool {
         self.pending.is_empty() && !self.is_complete
     }
@@ -158,12 +158,12 @@ impl Instance for BuiltinRun {
                 text.extend(bytes.iter().take(room));
             }
             Work::Sink(hash) => hash.update(&bytes),
-            Work::Answer(_) | Work::Sleep(_) | Work::Source(_) | Work::Done => {}
+            Work::Answer(_) | Work::Sleep(_) | Work::Source(_) | Work::TurnResult => {}
         }
         self.is_complete = end;
     }
 
-    fn turn(&mut self, now: Moment, room: usize, done: &mut Done) {
+    fn turn(&mut self, now: Moment, room: usize, done: &mut TurnResult) {
         if self.timeout_at.is_some_and(|at| now >= at) {
             self.stop(now, Status::Deadline, Duration::ZERO);
         }

@@ -19,7 +19,7 @@ use super::framing::{self, Decoded, Decoder};
 use super::leader::Exit;
 use super::notes::excerpt;
 use super::process::Process;
-use super::{Done, Instance, RequestContext};
+use super::{RequestContext, RunningHandler, TurnResult};
 use crate::layout::{AnyFraming, Framing, Handler};
 use crate::os::start_ticks;
 
@@ -129,7 +129,7 @@ impl Coprocess {
 
     /// Whether a warm co-process can serve a Hit: it runs, and has written nothing.
     pub fn is_usable(&mut self, now: Moment) -> bool {
-        self.turn(now, usize::MAX, &mut Done::default());
+        self.turn(now, usize::MAX, &mut TurnResult::default());
         self.process.is_running() && matches!(self.phase, Phase::Idle)
     }
 
@@ -194,7 +194,7 @@ impl Coprocess {
     }
 
     /// Handles output of the process. Output counts as a reply only if the process has read a part of the request.
-    fn on_output(&mut self, now: Moment, mut bytes: Bytes, done: &mut Done) {
+    fn on_output(&mut self, now: Moment, mut bytes: Bytes, done: &mut TurnResult) {
         while let Phase::Replying(sent) = &mut self.phase {
             let has_read = || {
                 self.process
@@ -231,7 +231,7 @@ impl Coprocess {
 
     /// Warns the client if the process may be buffering its output: it has read the whole request and waits for more
     /// input.
-    fn warn_if_buffering(&mut self, now: Moment, room: usize, done: &mut Done) {
+    fn warn_if_buffering(&mut self, now: Moment, room: usize, done: &mut TurnResult) {
         let Phase::Replying(sent) = &mut self.phase else {
             return;
         };
@@ -283,7 +283,7 @@ impl Coprocess {
     }
 }
 
-impl Instance for Coprocess {
+impl RunningHandler for Coprocess {
     fn begin(&mut self, context: &RequestContext<'_>, now: Moment) {
         (self.process.reported.progress, self.process.reported.failure) = (None, None);
         self.process.timeout = context.timeout;
@@ -315,10 +315,10 @@ impl Instance for Coprocess {
         }
     }
 
-    fn turn(&mut self, now: Moment, room: usize, done: &mut Done) {
+    fn turn(&mut self, now: Moment, room: usize, done: &mut TurnResult) {
         done.taken += std::mem::take(&mut self.taken);
         self.turn_phase(now);
-        let mut pumped = Done::default();
+        let mut pumped = TurnResult::default();
         let read = self.process.pump(now, room, &mut pumped);
         for (channel, bytes) in pumped.output {
             match channel {

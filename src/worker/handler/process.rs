@@ -24,7 +24,7 @@ use super::control::Reported;
 use super::drain::Drain;
 use super::leader::{Exit, Leader};
 use super::pipes::{Inlet, Lines, Outlet};
-use super::{Done, Instance, RequestContext, TURN_BYTES_MAX, notes};
+use super::{RequestContext, RunningHandler, TURN_BYTES_MAX, TurnResult, notes};
 use crate::layout::{BROADCAST_VARIABLE, Handler, Server, ServerSource};
 use crate::net::{Interest, Key, Poll};
 use crate::worker::scratch::Scratch;
@@ -125,7 +125,7 @@ impl Process {
         }
     }
 
-    /// Whether [`stop`](Instance::stop) was called, or the deadline has passed.
+    /// Whether [`stop`](RunningHandler::stop) was called, or the deadline has passed.
     pub(super) const fn is_stopping(&self) -> bool {
         self.stopping.is_some()
     }
@@ -147,7 +147,7 @@ impl Process {
     /// Moves bytes between the process and `done`. Returns how many bytes it has output, at most `room`. When the
     /// process has exited and all its output is read, this kills the rest of the group; then [`exit`](Self::exit)
     /// returns something.
-    pub(super) fn pump(&mut self, now: Moment, room: usize, done: &mut Done) -> usize {
+    pub(super) fn pump(&mut self, now: Moment, room: usize, done: &mut TurnResult) -> usize {
         if self.exit().is_some() {
             return 0;
         }
@@ -184,7 +184,7 @@ impl Process {
 
     /// Reads what a co-process wrote before the end of its request. Passes on its standard error, at most `room` bytes.
     /// If the request `has_failed`, drops the rest of its reply.
-    pub(super) fn read_rest(&mut self, room: usize, has_failed: bool, done: &mut Done) {
+    pub(super) fn read_rest(&mut self, room: usize, has_failed: bool, done: &mut TurnResult) {
         for outlet in &mut self.outlets {
             if outlet.channel == Channel::Stderr {
                 outlet.pass_on(room.min(TURN_BYTES_MAX), true, &mut done.output);
@@ -260,7 +260,7 @@ impl Process {
     }
 }
 
-impl Instance for Process {
+impl RunningHandler for Process {
     fn wants_input(&self) -> bool {
         self.stdin.wants_more()
     }
@@ -269,7 +269,7 @@ impl Instance for Process {
         self.stdin.feed(bytes, end);
     }
 
-    fn turn(&mut self, now: Moment, room: usize, done: &mut Done) {
+    fn turn(&mut self, now: Moment, room: usize, done: &mut TurnResult) {
         self.pump(now, room, done);
         if let Some(exit) = self.exit() {
             let reply = match self.reported.failure.take() {

@@ -19,7 +19,7 @@ use zhit_core::protocol::message::{Channel, WorkState};
 use zhit_core::protocol::{HitKey, Moment, SlotId, Status, WorkerId};
 use zhit_core::slot::{End, Next, Reply};
 
-use super::{Done, Instance, RequestContext, start};
+use super::{RequestContext, RunningHandler, TurnResult, start};
 use crate::layout::{Builtin, Handler};
 use crate::net::Poll;
 use crate::worker::scratch::Scratch;
@@ -59,7 +59,7 @@ impl Drop for TestDir {
 
 /// A request to a handler.
 struct Bench {
-    running: Box<dyn Instance>,
+    running: Box<dyn RunningHandler>,
     /// Bytes of the request that were fed, and that the handler has read.
     fed: u64,
     taken: u64,
@@ -158,7 +158,7 @@ impl Bench {
             self.fed += piece.len() as u64;
             self.running.feed(piece, *fed >= self.body.len());
         }
-        let mut done = Done::default();
+        let mut done = TurnResult::default();
         self.running.turn(now(), self.room, &mut done);
         self.taken += done.taken;
         let mut given = 0;

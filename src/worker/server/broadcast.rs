@@ -21,7 +21,7 @@ use super::claim::Claim;
 use super::supervisor::START_PATIENCES;
 use crate::net::Poll;
 use crate::sockets::Stream;
-use crate::worker::handler::{Done, Instance, RequestContext};
+use crate::worker::handler::{RequestContext, RunningHandler, TurnResult};
 use crate::worker::scratch::Scratch;
 use crate::worker::server::Connection;
 use crate::worker::shared::Worker;
@@ -107,7 +107,7 @@ impl ServerBroadcast {
     }
 
     /// The answers of all processes as one.
-    fn conclude(&mut self, done: &mut Done) {
+    fn conclude(&mut self, done: &mut TurnResult) {
         self.asked.retain(|asked| !matches!(asked.phase, Phase::Replaced));
         let (mut worst, mut notes) = (Status::Ok, Vec::new());
         if self.asked.is_empty() {
@@ -194,7 +194,7 @@ impl Asked {
 
     /// Reads the answer.
     fn read(&mut self, now: Moment, mut connection: Box<Connection>, question: &Question) -> Phase {
-        let mut done = Done::default();
+        let mut done = TurnResult::default();
         connection.turn(now, BROADCAST_BYTES_MAX, &mut done);
         if !done.output.is_empty() || connection.progress() != self.progress.as_ref() {
             (self.progress, self.active_at) = (connection.progress().cloned(), now);
@@ -240,7 +240,7 @@ impl Asked {
     }
 }
 
-impl Instance for ServerBroadcast {
+impl RunningHandler for ServerBroadcast {
     fn wants_input(&self) -> bool {
         self.question.request.is_empty()
     }
@@ -249,7 +249,7 @@ impl Instance for ServerBroadcast {
         self.question.request = bytes;
     }
 
-    fn turn(&mut self, now: Moment, _room: usize, done: &mut Done) {
+    fn turn(&mut self, now: Moment, _room: usize, done: &mut TurnResult) {
         self.turned_at = now;
         for asked in &mut self.asked {
             asked.turn(now, &self.question);

@@ -27,7 +27,7 @@ use crate::net::{Interest, Poll};
 use crate::os::clock;
 use crate::sockets::Stream;
 use crate::sockets::handover::RETURNED_BYTES_MAX;
-use crate::worker::handler::{Done, Instance, RequestContext, TURN_BYTES_MAX};
+use crate::worker::handler::{RequestContext, RunningHandler, TURN_BYTES_MAX, TurnResult};
 use crate::worker::server::crashes::with_report;
 use crate::worker::server::lend::{Loan, Returned, Terms};
 use crate::worker::server::{Claim, REFUSAL_BYTES};
@@ -303,7 +303,7 @@ impl Connection {
     }
 
     /// A turn while the server has a request. Returns the end of the request, if it has ended.
-    fn turn_request(&mut self, request: &mut Request, now: Moment, room: usize, done: &mut Done) -> Option<End> {
+    fn turn_request(&mut self, request: &mut Request, now: Moment, room: usize, done: &mut TurnResult) -> Option<End> {
         if !request.is_stopped && request.timeout_at.is_some_and(|at| at <= now) {
             request.timeout_at = self.delay(now, request.timeout.unwrap_or_default());
             if request.timeout_at.is_none() {
@@ -315,7 +315,7 @@ impl Connection {
     }
 
     /// Reads the reply. Returns the end of the request, if it has ended.
-    fn read(&mut self, request: &mut Request, now: Moment, room: usize, done: &mut Done) -> Option<End> {
+    fn read(&mut self, request: &mut Request, now: Moment, room: usize, done: &mut TurnResult) -> Option<End> {
         let mut left = room.min(TURN_BYTES_MAX);
         loop {
             match self.next_current(left) {
@@ -512,7 +512,7 @@ fn lost(why: String) -> End {
     }
 }
 
-impl Instance for Connection {
+impl RunningHandler for Connection {
     fn begin(&mut self, context: &RequestContext<'_>, began_at: Moment) {
         debug_assert!(self.lent_client().is_none(), "a request starts after the loan");
         if self.requests_sent == 0 && self.framing == SocketFraming::Zhit {
@@ -572,7 +572,7 @@ impl Instance for Connection {
         }
     }
 
-    fn turn(&mut self, now: Moment, room: usize, done: &mut Done) {
+    fn turn(&mut self, now: Moment, room: usize, done: &mut TurnResult) {
         self.reads_left = READS_MAX;
         self.stream.flush();
         done.end = match std::mem::replace(&mut self.phase, Phase::Idle) {

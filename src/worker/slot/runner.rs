@@ -19,7 +19,7 @@ use crate::os::{clock, fault};
 use crate::runtime::state::SlotFile;
 use crate::sockets::Stream;
 use crate::sockets::handover::Handover;
-use crate::worker::handler::{Done, Instance, RequestContext};
+use crate::worker::handler::{RequestContext, RunningHandler, TurnResult};
 use crate::worker::journal::records::Tape;
 use crate::worker::journal::requests::Requests;
 use crate::worker::scratch::Scratch;
@@ -54,15 +54,15 @@ pub(in crate::worker) struct Runner {
     /// The options for the current Hit, or the last one.
     options: Arc<WorkerOptions>,
     /// The handler of the current Hit. Between two requests there is one only if it serves the whole Hit.
-    handler: Option<Box<dyn Instance>>,
+    handler: Option<Box<dyn RunningHandler>>,
     /// A connection to the server for the next Hit.
     connecting: Option<Connecting>,
     /// Ended handlers of the current Hit that have left processes which cannot be killed.
-    remains: Vec<Box<dyn Instance>>,
+    remains: Vec<Box<dyn RunningHandler>>,
     /// When to try again to kill these processes.
     kill_remains_at: Moment,
     /// Results of the handler that the Hit has not got yet.
-    done: Done,
+    done: TurnResult,
     spares: Spares,
     scratch: Option<Arc<Scratch>>,
     /// When to check next whether the handler hangs.
@@ -93,7 +93,7 @@ impl Runner {
             connecting: None,
             remains: Vec::new(),
             kill_remains_at: Moment::ZERO,
-            done: Done::default(),
+            done: TurnResult::default(),
             spares: Spares::default(),
             scratch: None,
             check_at: Moment::ZERO,
@@ -372,7 +372,7 @@ impl Runner {
 
     /// Asks the kernel whether the handler is stopped, and checks its progress. The pipes do not show this.
     pub(in crate::worker) fn check_handler(&mut self, hit: &mut Hit, out: &mut Vec<Action>) {
-        let runs = |handler: &dyn Instance| hit.is_running() || handler.loan().is_some();
+        let runs = |handler: &dyn RunningHandler| hit.is_running() || handler.loan().is_some();
         let Some(running) = self.handler.as_deref().filter(|handler| runs(*handler)) else {
             return;
         };

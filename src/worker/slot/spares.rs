@@ -10,7 +10,7 @@ use zhit_core::protocol::{Moment, SlotId};
 
 use crate::layout::Handler;
 use crate::os::clock;
-use crate::worker::handler::{Coprocess, Instance, RequestContext};
+use crate::worker::handler::{Coprocess, RequestContext, RunningHandler};
 use crate::worker::scratch::Scratch;
 use crate::worker::server::{Connecting, Connection};
 use crate::worker::shared::{Order, Worker};
@@ -23,7 +23,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 const REPLACE_AFTER: Duration = Duration::from_millis(5);
 
 /// A handler, or the reason why it could not be started.
-type StartResult = Result<Box<dyn Instance>, String>;
+type StartResult = Result<Box<dyn RunningHandler>, String>;
 
 /// The warm co-processes of a slot, the oldest first.
 #[derive(Default)]
@@ -130,7 +130,7 @@ pub(in crate::worker) fn use_connection(
     worker: &Worker,
     slot: SlotId,
     grace: Duration,
-) -> Box<dyn Instance> {
+) -> Box<dyn RunningHandler> {
     let (pid, started_at) = connecting.process();
     // Rule O9: if this worker dies, the broker ends the server's remaining processes.
     worker.presence.file().slot(slot.number).set_group(pid, started_at);

@@ -46,8 +46,8 @@ fn begin(connection: &mut Connection, now: Moment) {
     connection.begin(&context(&scratch, &limits), now);
 }
 
-fn turn(connection: &mut Connection, now: Moment, room: usize) -> Done {
-    let mut done = Done::default();
+fn turn(connection: &mut Connection, now: Moment, room: usize) -> TurnResult {
+    let mut done = TurnResult::default();
     connection.turn(now, room, &mut done);
     done
 }

@@ -50,7 +50,7 @@ impl Served {
         self.process.feed(request.into(), true);
         let (mut taken, mut body) = (0, Vec::new());
         loop {
-            let mut done = Done::default();
+            let mut done = TurnResult::default();
             self.process.turn(now(), room, &mut done);
             taken += done.taken;
             let given = done.output.iter().filter(|(channel, _)| *channel == Channel::Body);

@@ -92,7 +92,7 @@ fn the_note_on_a_missing_scratch_directory_names_it() {
         timeout: None,
         group_record: None,
     };
-    let mut done = Done::default();
+    let mut done = TurnResult::default();
     start(&words_handler(&["cat"]), &context, now()).turn(now(), ROOM, &mut done);
     let (status, note) = done.end.and_then(|end| end.reply).expect("an end");
     assert!(status == Status::NotStarted && note.contains("scratch"), "{note}");

@@ -10,7 +10,7 @@ use zhit_core::protocol::limits::CALLER_BYTES_MAX;
 
 use super::{Connection, Phase};
 use crate::os::clock;
-use crate::worker::handler::Done;
+use crate::worker::handler::TurnResult;
 use crate::worker::server::lend::{Loan, Returned, Terms};
 
 impl Connection {
@@ -27,7 +27,7 @@ impl Connection {
     }
 
     /// A turn during a loan. Returns the next phase.
-    pub(super) fn turn_lent(&mut self, loan: Loan, now: Moment, done: &mut Done) -> Phase {
+    pub(super) fn turn_lent(&mut self, loan: Loan, now: Moment, done: &mut TurnResult) -> Phase {
         let unread = loop {
             match self.next(CALLER_BYTES_MAX) {
                 Ok(Some(Frame::Returned(unread))) => break Some(unread),
