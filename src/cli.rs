@@ -124,7 +124,7 @@ struct Cli {
     #[command(flatten)]
     place: PlaceArgs,
     #[command(subcommand)]
-    role: Role,
+    role: CommandArgs,
 }
 
 // Texts that name a variable are in `help`: in a comment, clippy would ask for backticks, and help would show them.
@@ -151,7 +151,7 @@ struct PlaceArgs {
 // `defer`: clap builds only the flags of the command that runs, which saves time in short clients.
 #[derive(Debug, Subcommand)]
 #[command(defer = true)]
-enum Role {
+enum CommandArgs {
     /// Route requests between the clients and workers of this host
     ///
     /// You rarely need this command: workers start a broker if their host has none, and it exits after the last worker

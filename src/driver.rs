@@ -222,13 +222,13 @@ mod tests {
 
     use super::*;
     use crate::net::{Context, Dealer, Others};
-    use crate::runtime::Place;
+    use crate::runtime::RuntimePath;
 
     /// The Hit has moved, and its new slot has the same endpoint as the old one on another host.
     #[test]
     fn a_slot_of_another_host_gets_a_new_connection() {
         let base = tempfile::tempdir().unwrap();
-        let place = Place::new(Some(&base.path().join("rt")), "c", "alpha").unwrap();
+        let place = RuntimePath::new(Some(&base.path().join("rt")), "c", "alpha").unwrap();
         let endpoint = format!("ipc://{}", place.path().join("members/slot").display());
         let context = Context::new().unwrap();
         let dealer = || Dealer::new(&context).unwrap();

@@ -22,7 +22,7 @@ use zhit_core::Exit;
 
 use crate::net::Context;
 use crate::os::signals::Stop;
-use crate::runtime::Place;
+use crate::runtime::RuntimePath;
 use crate::term::exit::Failure;
 
 mod cluster;
@@ -51,7 +51,7 @@ pub use options::{HopsOptions, PingFormat, PingOptions, Target, Task};
 use prober::Prober;
 
 /// Runs the command, prints its results, and returns the exit code.
-pub fn run(options: &PingOptions, context: &Context, home: &Place, stop: &Stop) -> Result<Exit, Failure> {
+pub fn run(options: &PingOptions, context: &Context, home: &RuntimePath, stop: &Stop) -> Result<Exit, Failure> {
     let prober = || Prober::new(options, context, home, stop);
     match &options.task {
         Task::Ping => series::run(options, prober()?),

@@ -26,7 +26,7 @@ pub mod state;
 mod temporary;
 
 use dir::DIR_BYTES_MAX;
-pub use dir::{Place, RuntimeDir};
+pub use dir::{RuntimeDir, RuntimePath};
 pub use files::PlacedFile;
 pub use identity::Identity;
 pub use lock::{HeldRole, HostLock, Role, broker_of, expects_broker, has_workers};

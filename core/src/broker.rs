@@ -34,7 +34,7 @@ use registry::Registry;
 use shared::Shared;
 
 use crate::key::PublicKey;
-use crate::permissions::{Access, Principal, Role};
+use crate::permissions::{Access, AccessRole, Principal};
 use crate::protocol::frame::Head;
 use crate::protocol::limits::{
     BUSY_LISTED_MAX, PONG_WORKERS_MAX, POOLS_LISTED_MAX, UNUSED_BROKER_LIFETIME, WAITING_LISTED_MAX,
@@ -273,14 +273,14 @@ impl Machine {
             if !guests::may_send(&machine.access, guest, &message) {
                 return shared.send(from, Message::Disconnect(Disconnect::Forbidden));
             }
-            if guest.role < Role::Host {
+            if guest.role < AccessRole::Host {
                 guests::sign(guest, &mut message);
             }
             if let Message::Open(open) = &mut message {
                 if !guests::may_be(&machine.access, guest, &open.host) {
                     open.host.clone_from(&guest.name);
                 }
-                if guest.role < Role::Host {
+                if guest.role < AccessRole::Host {
                     // A guest could claim any waiting time. So its wait counts from its first OPEN here.
                     open.waited_ms = 0;
                 }

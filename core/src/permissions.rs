@@ -10,7 +10,7 @@ use crate::protocol::frame::Command;
 
 /// The role of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Role {
+pub enum AccessRole {
     /// A guest: Hits in the pools that the layout names, and `zhit ping`.
     Client,
     /// A guest with `operator: true`: Hits in all pools, and broadcasts.
@@ -20,44 +20,52 @@ pub enum Role {
 }
 
 /// Messages that a broker accepts from other hosts, each with the lowest role that may send it, and its purpose.
-pub const TABLE: [(Command, Role, &str); 14] = [
-    (Command::Open, Role::Client, "lease a slot"),
-    (Command::Withdraw, Role::Client, "cancel this"),
-    (Command::Attach, Role::Client, "take over a Hit, by its secret key"),
-    (Command::Data, Role::Client, "send requests, and acknowledge replies"),
-    (Command::KeepAlive, Role::Client, "keep an idle Hit"),
-    (Command::Close, Role::Client, "end a Hit"),
+pub const TABLE: [(Command, AccessRole, &str); 14] = [
+    (Command::Open, AccessRole::Client, "lease a slot"),
+    (Command::Withdraw, AccessRole::Client, "cancel this"),
+    (
+        Command::Attach,
+        AccessRole::Client,
+        "take over a Hit, by its secret key",
+    ),
+    (
+        Command::Data,
+        AccessRole::Client,
+        "send requests, and acknowledge replies",
+    ),
+    (Command::KeepAlive, AccessRole::Client, "keep an idle Hit"),
+    (Command::Close, AccessRole::Client, "end a Hit"),
     (
         Command::Relay,
-        Role::Client,
+        AccessRole::Client,
         "send one of these messages to the broker of another host",
     ),
-    (Command::Ping, Role::Client, "list hosts, pools and workers"),
+    (Command::Ping, AccessRole::Client, "list hosts, pools and workers"),
     (
         Command::Probe,
-        Role::Operator,
+        AccessRole::Operator,
         "see what slots do, for which clients, and who waits",
     ),
     (
         Command::EndHit,
-        Role::Client,
+        AccessRole::Client,
         "end one of its own Hits, and as an operator any Hit",
     ),
-    (Command::Roll, Role::Operator, "broadcast: list the workers"),
+    (Command::Roll, AccessRole::Operator, "broadcast: list the workers"),
     (
         Command::Ask,
-        Role::Operator,
+        AccessRole::Operator,
         "broadcast: run a request, or acknowledge the answer",
     ),
     (
         Command::Check,
-        Role::Operator,
+        AccessRole::Operator,
         "broadcast: ask why an answer is missing",
     ),
-    (Command::Greet, Role::Host, "introduce the broker of a host"),
+    (Command::Greet, AccessRole::Host, "introduce the broker of a host"),
 ];
 
-impl Role {
+impl AccessRole {
     /// Whether it may send this message.
     pub fn may_send(self, command: Command) -> bool {
         TABLE
@@ -66,7 +74,7 @@ impl Role {
     }
 }
 
-impl fmt::Display for Role {
+impl fmt::Display for AccessRole {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Client => "client",
@@ -82,7 +90,7 @@ pub struct Principal {
     /// Its name in the layout.
     pub name: String,
     /// Its role.
-    pub role: Role,
+    pub role: AccessRole,
     /// Whether all hosts that a name server lists have this key. Each of them has its own name.
     pub is_shared: bool,
     /// The pools of a client.
@@ -94,7 +102,7 @@ pub struct Principal {
 impl Principal {
     /// Whether it may have slots of this pool.
     pub fn may_use(&self, pool: &str) -> bool {
-        self.role > Role::Client || self.pools.iter().any(|one| one == pool)
+        self.role > AccessRole::Client || self.pools.iter().any(|one| one == pool)
     }
 }
 
@@ -109,15 +117,15 @@ mod tests {
     fn what_is_not_in_the_table_is_refused_to_all() {
         let open: Vec<Command> = TABLE.iter().map(|(command, ..)| *command).collect();
         for command in Command::ALL {
-            for role in [Role::Client, Role::Operator, Role::Host] {
+            for role in [AccessRole::Client, AccessRole::Operator, AccessRole::Host] {
                 assert!(
                     open.contains(command) || !role.may_send(*command),
                     "{command:?} of a {role}"
                 );
             }
         }
-        assert!(Role::Client.may_send(Command::Open) && !Role::Client.may_send(Command::Ask));
-        assert!(Role::Operator.may_send(Command::Ask) && !Role::Operator.may_send(Command::Greet));
-        assert!(Role::Host.may_send(Command::Greet) && !Role::Host.may_send(Command::Register));
+        assert!(AccessRole::Client.may_send(Command::Open) && !AccessRole::Client.may_send(Command::Ask));
+        assert!(AccessRole::Operator.may_send(Command::Ask) && !AccessRole::Operator.may_send(Command::Greet));
+        assert!(AccessRole::Host.may_send(Command::Greet) && !AccessRole::Host.may_send(Command::Register));
     }
 }

@@ -21,7 +21,7 @@ use crate::net::broker_client::BrokerClient;
 use crate::net::{Context, Dealer, Interest, Poll, Sent};
 use crate::os::signals::Stop;
 use crate::os::{Waker, clock};
-use crate::runtime::{Place, advice_without_broker, broker_of};
+use crate::runtime::{RuntimePath, advice_without_broker, broker_of};
 use crate::term::exit::{Ended, Failure};
 use crate::term::{Bar, Output, Screen, Stdin, error, note, print, shell};
 
@@ -29,7 +29,7 @@ use crate::term::{Bar, Output, Screen, Stdin, error, note, print, shell};
 const NAMES_FOLDED_MAX: usize = 256;
 
 /// Sends the broadcast, prints the replies, and returns the exit code.
-pub fn run(options: &BroadcastOptions, context: &Context, home: &Place, stop: &Stop) -> Result<Exit, Failure> {
+pub fn run(options: &BroadcastOptions, context: &Context, home: &RuntimePath, stop: &Stop) -> Result<Exit, Failure> {
     let log_failed = |error| {
         let path = options.joblog.as_deref().unwrap_or("".as_ref());
         format!("cannot write the job log {}: {error}", path.display())
@@ -81,14 +81,19 @@ struct Runner<'a> {
     /// When a broker sent something last, or when the command connected to another one.
     last_message_at: Moment,
     /// The runtime directory of this host. It may not exist.
-    home: &'a Place,
+    home: &'a RuntimePath,
     stop: &'a Stop,
     waker: Waker,
     actions: Vec<Action>,
 }
 
 impl<'a> Runner<'a> {
-    fn new(options: &'a BroadcastOptions, context: &Context, home: &'a Place, stop: &'a Stop) -> Result<Self, Failure> {
+    fn new(
+        options: &'a BroadcastOptions,
+        context: &Context,
+        home: &'a RuntimePath,
+        stop: &'a Stop,
+    ) -> Result<Self, Failure> {
         let mut config = options.config.clone();
         config.body = request(options)?;
         getrandom::fill(&mut config.id.0).map_err(|error| format!("cannot get random bytes: {error}"))?;

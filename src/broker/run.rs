@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tracing::{debug, info, warn};
 use zhit_core::broker::{Action, Config, EarlierState, Machine, Notice};
-use zhit_core::permissions::Role;
+use zhit_core::permissions::AccessRole;
 use zhit_core::protocol::frame::{Command, Frames, Head};
 use zhit_core::protocol::limits::MESSAGES_PER_TURN_MAX;
 use zhit_core::protocol::message::Disconnect;
@@ -67,7 +67,7 @@ fn log_missing(change: &str, one: &Layout, other: &Layout) {
 
 /// Whether members of the services' group may send this message. They have the rights of an operator.
 fn may_send(frames: &Frames) -> bool {
-    Head::peek(&frames.header).is_ok_and(|head| Role::Operator.may_send(head.command))
+    Head::peek(&frames.header).is_ok_and(|head| AccessRole::Operator.may_send(head.command))
 }
 
 /// The loop, with its sockets and files.

@@ -62,7 +62,7 @@ pub fn serve(
     options.place.record(dir.place());
     notify::ready();
     report_incident(dir, broker.file(), term);
-    let mut server = Server {
+    let mut running = RunningBroker {
         options,
         place: options.place.clone(),
         dir,
@@ -72,17 +72,17 @@ pub fn serve(
         waker: &waker,
         broker,
     };
-    if server.serve()? {
-        server.finish()?;
+    if running.serve()? {
+        running.finish()?;
     } else {
         info!("exiting: no worker and no client is left");
-        server.broker.refuse_last_clients(&waker)?;
+        running.broker.refuse_last_clients(&waker)?;
     }
     notify::stopping();
-    server.broker.disconnect_workers()?;
-    server.broker.file().leave();
+    running.broker.disconnect_workers()?;
+    running.broker.file().leave();
     // Remove the broker's files and sockets before the lock is released: the next broker creates its own.
-    drop(server);
+    drop(running);
     fault::at(Point::Unlinked);
     drop(role);
     Ok(())
@@ -103,7 +103,7 @@ fn report_incident(dir: &RuntimeDir, file: &BrokerFile, term: Term) {
 }
 
 /// A broker that has started.
-struct Server<'a> {
+struct RunningBroker<'a> {
     options: &'a BrokerOptions,
     /// The host of this broker. The machine can turn out to be another one.
     place: Place,
@@ -115,7 +115,7 @@ struct Server<'a> {
     broker: Loop,
 }
 
-impl Server<'_> {
+impl RunningBroker<'_> {
     /// Serves until a signal arrives (`true`), or the broker is unused (`false`).
     fn serve(&mut self) -> Result<bool, Failure> {
         let (mut checked_at, mut may_change_host) = (clock::now(), true);

@@ -20,8 +20,8 @@ use zhit_core::text::choice::nearest;
 use super::find::{DEFAULT, Site};
 use super::roles::{CheckOptions, KeygenOptions};
 use super::{
-    BroadcastArgs, BrokerArgs, Cli, ClientArgs, Command, ListenArgs, PingArgs, Role, TimingArgs, WorkerArgs, complete,
-    shell,
+    BroadcastArgs, BrokerArgs, Cli, ClientArgs, Command, CommandArgs, ListenArgs, PingArgs, TimingArgs, WorkerArgs,
+    complete, shell,
 };
 use crate::broadcast::{BroadcastOptions, ReportFormat};
 use crate::broker::{BrokerOptions, Origin, Takeover};
@@ -113,7 +113,7 @@ fn parse_words(words: &[OsString], stdin_is_terminal: bool, is_reload: bool) -> 
     }
     let ends_in_dashes = words.last().is_some_and(|last| last == "--");
     let cli = Cli::try_parse_from(words).map_err(|error| with_tip(with_short_values(error), words))?;
-    if ends_in_dashes && matches!(&cli.role, Role::Worker(args) if args.cmd.is_empty()) {
+    if ends_in_dashes && matches!(&cli.role, CommandArgs::Worker(args) if args.cmd.is_empty()) {
         return Err(usage_error("there is no CMD after --: name a program, or omit --"));
     }
     convert(cli, stdin_is_terminal, is_reload).map_err(|text| usage_error(&text))
@@ -162,7 +162,7 @@ fn with_dashes(words: &[OsString]) -> Option<Vec<OsString>> {
     }
     let mut corrected = words.to_vec();
     corrected.insert(at, "--".into());
-    let is_worker = matches!(Cli::try_parse_from(&corrected).ok()?.role, Role::Worker(_));
+    let is_worker = matches!(Cli::try_parse_from(&corrected).ok()?.role, CommandArgs::Worker(_));
     is_worker.then_some(corrected)
 }
 
@@ -172,11 +172,11 @@ fn convert(cli: Cli, stdin_is_terminal: bool, is_reload: bool) -> Result<Command
     for file in [&mut place.layout, &mut place.key] {
         file.take_if(|file| file.as_os_str().is_empty());
     }
-    let serves = matches!(role, Role::Broker(_) | Role::Worker(_));
-    let is_elected = matches!(&role, Role::Broker(args) if args.elected);
-    let is_check = matches!(&role, Role::Ping(args) if args.check.is_some());
+    let serves = matches!(role, CommandArgs::Broker(_) | CommandArgs::Worker(_));
+    let is_elected = matches!(&role, CommandArgs::Broker(args) if args.elected);
+    let is_check = matches!(&role, CommandArgs::Ping(args) if args.check.is_some());
     let cluster = place.cluster.clone();
-    if let Role::Keygen(args) = role {
+    if let CommandArgs::Keygen(args) = role {
         return Ok(Command::Keygen(if args.public {
             KeygenOptions::Show(place.key)
         } else {
@@ -207,7 +207,7 @@ fn convert(cli: Cli, stdin_is_terminal: bool, is_reload: bool) -> Result<Command
         crate::term::note(note);
     }
     if let Some(why) = &site.unlisted {
-        if matches!(role, Role::Broadcast(_)) {
+        if matches!(role, CommandArgs::Broadcast(_)) {
             return Err(format!("{why}. A broadcast must reach all hosts"));
         }
         crate::term::note(why);
@@ -216,8 +216,8 @@ fn convert(cli: Cli, stdin_is_terminal: bool, is_reload: bool) -> Result<Command
     let Site { place, layout, .. } = site;
     let stdin_is_layout = place.layout.as_deref() == Some(Path::new(layout::STDIN));
     let command = match role {
-        Role::Broker(args) => broker(place, &args, &layout).map(Command::Broker),
-        Role::Worker(args) => {
+        CommandArgs::Broker(args) => broker(place, &args, &layout).map(Command::Broker),
+        CommandArgs::Worker(args) => {
             if may_lack_layout && args.cmd.is_empty() && args.builtin.is_none() && args.connect.is_none() {
                 return Err(format!(
                     "cannot choose a handler for pool {}: zhit may have missed its layout, as the lines above say; correct that, or \
@@ -227,14 +227,16 @@ fn convert(cli: Cli, stdin_is_terminal: bool, is_reload: bool) -> Result<Command
             }
             worker(place, args, &layout).map(Command::Worker)
         }
-        Role::Client(mut args) => match args.listen.listen.take() {
+        CommandArgs::Client(mut args) => match args.listen.listen.take() {
             Some(address) => listen(place, args, address, &layout).map(Command::Listen),
             None => client(place, args, stdin_is_terminal, &layout),
         },
-        Role::Broadcast(args) => broadcast(place, args, stdin_is_terminal, &layout).map(Command::Broadcast),
-        Role::Ping(PingArgs { check: Some(file), .. }) => check(place, &file, layout, cluster).map(Command::Check),
-        Role::Ping(args) => ping(place, args, &layout),
-        Role::Keygen(_) => Err("keygen does not use a layout".to_owned()),
+        CommandArgs::Broadcast(args) => broadcast(place, args, stdin_is_terminal, &layout).map(Command::Broadcast),
+        CommandArgs::Ping(PingArgs { check: Some(file), .. }) => {
+            check(place, &file, layout, cluster).map(Command::Check)
+        }
+        CommandArgs::Ping(args) => ping(place, args, &layout),
+        CommandArgs::Keygen(_) => Err("keygen does not use a layout".to_owned()),
     }?;
     let reads_stdin = match &command {
         Command::Client(options) => matches!(options.input, Input::Stdin | Input::Lines),

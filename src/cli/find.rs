@@ -77,7 +77,7 @@ impl Site {
         }
         if serves && layout.remotes().contains_key(&place.host) {
             // If this fails, opening the directory returns the error.
-            let dir = runtime::Place::from_env(&place.cluster, &place.host).ok();
+            let dir = runtime::RuntimePath::from_env(&place.cluster, &place.host).ok();
             notes.extend(dir.and_then(|dir| runtime::rivals(&dir)));
         }
         let mut others = layout.hosts.iter().filter(|(name, _)| **name != place.host);
@@ -122,9 +122,9 @@ fn add_listed(layout: &mut Layout, place: &Place, serves: bool) -> Option<String
         return None;
     }
     let find = if serves {
-        runtime::Place::from_env
+        runtime::RuntimePath::from_env
     } else {
-        runtime::Place::for_client
+        runtime::RuntimePath::for_client
     };
     // If this fails, opening the directory returns the error.
     let home = find(&place.cluster, &place.dir).ok()?;

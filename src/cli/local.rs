@@ -41,7 +41,7 @@ pub(super) fn run(options: ClientOptions, handler: Handler, stop: &Arc<Stop>) ->
 }
 
 fn run_in(base: &Path, mut options: ClientOptions, handler: Handler, stop: &Arc<Stop>) -> Result<Exit, Failure> {
-    let place = runtime::Place::new(Some(base), &options.place.cluster, &options.place.host)?;
+    let place = runtime::RuntimePath::new(Some(base), &options.place.cluster, &options.place.host)?;
     let context = Context::new()?;
     // So the threads do not look for another name, and no error asks for a key.
     (options.place.is_given, options.place.lacks_key) = (true, false);
@@ -74,12 +74,12 @@ fn run_in(base: &Path, mut options: ClientOptions, handler: Handler, stop: &Arc<
     // The directory must exist before the client looks for the broker's socket in it.
     let dir = RuntimeDir::open(&place)?;
     let broker_context = context.clone();
-    let broker = Server::start("broker", stop, move |stop| {
+    let broker = RoleThread::start("broker", stop, move |stop| {
         let reread = || Err("client --local has no layout".to_owned());
         broker::serve(&broker_options, reread, &dir, &broker_context, stop)
     })?;
     let (worker_context, worker_place) = (context.clone(), place.clone());
-    let worker = Server::start("worker", stop, move |stop| {
+    let worker = RoleThread::start("worker", stop, move |stop| {
         let (open, reread) = (|_: &_| RuntimeDir::open(&worker_place), || Ok(worker_options.clone()));
         worker::serve(&worker_options, open, reread, &worker_context, stop)
     })?;
@@ -93,12 +93,12 @@ fn run_in(base: &Path, mut options: ClientOptions, handler: Handler, stop: &Arc<
 }
 
 /// A thread that runs the broker or the worker.
-struct Server {
+struct RoleThread {
     stop: Arc<Stop>,
     thread: JoinHandle<Result<(), Failure>>,
 }
 
-impl Server {
+impl RoleThread {
     /// Starts the thread. If `serve` fails, the client stops waiting.
     fn start<F>(name: &str, client: &Arc<Stop>, serve: F) -> Result<Self, String>
     where

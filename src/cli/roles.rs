@@ -122,7 +122,7 @@ fn client(mut options: ClientOptions, stop: &Arc<Stop>) -> Result<Exit, Failure>
         return local::run(options, handler, stop);
     }
     let dealer = Dealer::new(&Context::small()?.with_key(key_of(&options.place)))?;
-    let home = runtime_place(&options.place)?;
+    let home = runtime_path(&options.place)?;
     client::run(options, dealer, &home, stop)
 }
 
@@ -136,7 +136,7 @@ fn listen(options: &ListenOptions, stop: &Stop) -> Result<Exit, Failure> {
 
 fn broadcast(options: &BroadcastOptions, stop: &Stop) -> Result<Exit, Failure> {
     let context = Context::small()?.with_key(key_of(&options.place));
-    broadcast::run(options, &context, &runtime_place(&options.place)?, stop)
+    broadcast::run(options, &context, &runtime_path(&options.place)?, stop)
 }
 
 fn ping(options: &PingOptions, stop: &Stop) -> Result<Exit, Failure> {
@@ -144,7 +144,7 @@ fn ping(options: &PingOptions, stop: &Stop) -> Result<Exit, Failure> {
         log();
     }
     let context = Context::small()?.with_key(key_of(&options.place));
-    let result = ping::run(options, &context, &runtime_place(&options.place)?, stop);
+    let result = ping::run(options, &context, &runtime_path(&options.place)?, stop);
     if options.format == Format::Text && options.target.is_none() && options.task == Task::Ping {
         print(&layout_in_force(&options.place))?;
     }
@@ -153,7 +153,7 @@ fn ping(options: &PingOptions, stop: &Stop) -> Result<Exit, Failure> {
 
 fn hops(options: &HopsOptions, stop: &Stop) -> Result<Exit, Failure> {
     let dealer = Dealer::new(&Context::small()?)?;
-    ping::hops(options, dealer, &runtime_place(&options.place)?, stop)
+    ping::hops(options, dealer, &runtime_path(&options.place)?, stop)
 }
 
 fn keygen(options: &KeygenOptions) -> Result<Exit, Failure> {
@@ -194,7 +194,7 @@ fn check(options: &CheckOptions) -> Result<Exit, Failure> {
             lines.push(format!("changes to {file}:"));
             lines.extend(changes.iter().map(|change| format!("  {change}")));
         }
-        let dir = runtime_place(place).and_then(|place| RuntimeDir::open_existing(&place));
+        let dir = runtime_path(place).and_then(|place| RuntimeDir::open_existing(&place));
         let running = dir.and_then(|dir| dir.map(|dir| BrokerState::read(&dir)).transpose());
         if matches!(running, Ok(Some(Some(broker))) if broker.serves && broker.layout != now.digest()) {
             lines.push(
@@ -237,12 +237,12 @@ fn layout_in_force(place: &Place) -> String {
 
 /// Opens the host's runtime directory, or creates it.
 fn open(place: &Place) -> Result<RuntimeDir, RuntimeError> {
-    RuntimeDir::open(&runtime::Place::from_env(&place.cluster, &place.dir)?)
+    RuntimeDir::open(&runtime::RuntimePath::from_env(&place.cluster, &place.dir)?)
 }
 
 /// The path of the host's runtime directory, for a command that only sends requests.
-fn runtime_place(place: &Place) -> Result<runtime::Place, RuntimeError> {
-    runtime::Place::for_client(&place.cluster, &place.dir)
+fn runtime_path(place: &Place) -> Result<runtime::RuntimePath, RuntimeError> {
+    runtime::RuntimePath::for_client(&place.cluster, &place.dir)
 }
 
 /// Prints the error of a command, and returns its exit code.

@@ -54,7 +54,7 @@ struct Client {
 }
 
 /// Runs the client, prints all messages, and returns the exit code.
-pub fn run(options: ClientOptions, dealer: Dealer, home: &runtime::Place, stop: &Stop) -> Result<Exit, Failure> {
+pub fn run(options: ClientOptions, dealer: Dealer, home: &runtime::RuntimePath, stop: &Stop) -> Result<Exit, Failure> {
     let waker = Waker::new()?;
     stop.register(&waker);
     let mut client = Client::new(options, dealer, home, &waker)?;
@@ -81,7 +81,12 @@ fn wait_for_connection(broker: &mut BrokerClient, waker: &Waker, until: Moment) 
 }
 
 impl Client {
-    fn new(options: ClientOptions, dealer: Dealer, home: &runtime::Place, waker: &Waker) -> Result<Self, Failure> {
+    fn new(
+        options: ClientOptions,
+        dealer: Dealer,
+        home: &runtime::RuntimePath,
+        waker: &Waker,
+    ) -> Result<Self, Failure> {
         let mut started_at = clock::now();
         let (place, timing, mut hit) = (options.place, options.timing, options.hit);
         let silence_max = timing.interval * timing.liveness;

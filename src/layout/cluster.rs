@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use zhit_core::permissions::{Access, Principal, Role};
+use zhit_core::permissions::{Access, AccessRole, Principal};
 use zhit_core::protocol::mesh::LayoutDigest;
 
 use super::{Host, Layout};
@@ -40,7 +40,7 @@ impl Layout {
         let hosts = entries.iter().map(|(name, host)| {
             let principal = Principal {
                 name: name.clone(),
-                role: Role::Host,
+                role: AccessRole::Host,
                 is_shared: host.srv.is_some(),
                 pools: Vec::new(),
                 hits_max: None,
@@ -57,7 +57,11 @@ impl Layout {
     pub fn guests(&self) -> impl Iterator<Item = Principal> {
         self.access.iter().map(|(name, guest)| Principal {
             name: name.clone(),
-            role: if guest.operator { Role::Operator } else { Role::Client },
+            role: if guest.operator {
+                AccessRole::Operator
+            } else {
+                AccessRole::Client
+            },
             is_shared: false,
             pools: guest.pools.clone(),
             hits_max: guest.hits,

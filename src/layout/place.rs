@@ -73,9 +73,9 @@ pub fn identify(cluster: &str, given: Option<String>, layout: &Layout, serves: b
     let fallback = if is_name(&hostname) { &hostname } else { "localhost" };
     // If this fails, opening the directory returns the error.
     let name = given.as_deref().unwrap_or(fallback);
-    let place = runtime::Place::from_env(cluster, name).ok();
+    let place = runtime::RuntimePath::from_env(cluster, name).ok();
     // A client may use the services of this machine, if its user has no workers.
-    let of_services = || Identity::recorded(&runtime::Place::for_client(cluster, name).ok()?);
+    let of_services = || Identity::recorded(&runtime::RuntimePath::for_client(cluster, name).ok()?);
     let recorded = place.as_ref().and_then(Identity::recorded);
     let recorded = recorded.or_else(|| if serves { None } else { of_services() });
     if let Some(host) = given {
@@ -118,7 +118,7 @@ impl Place {
 
     /// Records the host for other processes, unless the user has chosen it. Brokers and workers call this when they have
     /// locked their role in the runtime directory `dir`.
-    pub fn record(&self, dir: &runtime::Place) {
+    pub fn record(&self, dir: &runtime::RuntimePath) {
         if !self.is_given {
             Identity::record(&self.host, dir);
         }
@@ -126,7 +126,7 @@ impl Place {
 
     /// Whether this machine may be another host now, so that the options must be read again. Brokers and workers call this
     /// once an interval. It never waits for name servers.
-    pub fn is_outdated(&self, dir: &runtime::Place) -> bool {
+    pub fn is_outdated(&self, dir: &runtime::RuntimePath) -> bool {
         let Some(recorded) = Identity::recorded(dir) else {
             // Another program may have removed the record.
             self.record(dir);

@@ -113,14 +113,14 @@ impl Drop for Counted {
 
 #[cfg(test)]
 mod tests {
-    use zhit_core::permissions::Role;
+    use zhit_core::permissions::AccessRole;
 
     use super::*;
 
     fn guest(hits_max: Option<u32>) -> Guest {
         let principal = Principal {
             name: "web1".to_owned(),
-            role: Role::Client,
+            role: AccessRole::Client,
             is_shared: false,
             pools: vec!["lib".to_owned(), "pdf".to_owned()],
             hits_max,

@@ -102,7 +102,7 @@ fn serve(mut router: Router, woken: &Waker, requests: &Sender<()>) {
 fn turns_beside(others: usize) -> usize {
     const REQUESTS: usize = 20;
     let base = tempfile::tempdir().unwrap();
-    let place = runtime::Place::new(Some(&base.path().join("rt")), "c", "alpha").unwrap();
+    let place = runtime::RuntimePath::new(Some(&base.path().join("rt")), "c", "alpha").unwrap();
     let (dir, context) = (RuntimeDir::open(&place).unwrap(), Context::new().unwrap());
     let mut router = Router::new(&context).unwrap();
     router.bind(&dir.broker_socket()).unwrap();

@@ -14,7 +14,7 @@ use crate::net::{
     Dealer, Interest, Key, NetError, Others, Poll, Ready, Remote, Sent, dial, endpoint_address, endpoint_path, loss,
 };
 use crate::os::clock;
-use crate::runtime::{Identity, Place, RuntimeDir, expects_broker, has_workers};
+use crate::runtime::{Identity, RuntimeDir, RuntimePath, expects_broker, has_workers};
 
 /// Pause between two checks whether this host has another name.
 const NAME_CHECK_PAUSE: Duration = Duration::from_millis(500);
@@ -26,7 +26,7 @@ pub type HostMessage = (String, Result<Message, String>);
 pub struct BrokerClient {
     own_host: String,
     /// The runtime directory of this host. It may not exist yet.
-    runtime_dir: Place,
+    runtime_dir: RuntimePath,
     others: Others,
     /// After a silence of this length, a connection to another host counts as broken.
     silence_max: Duration,
@@ -59,7 +59,7 @@ impl BrokerClient {
     /// [`NetError`] if no file descriptors are left, or the path of the runtime directory is too long.
     pub fn new(
         dealer: Dealer,
-        runtime_dir: &Place,
+        runtime_dir: &RuntimePath,
         own_host: &str,
         others: &Others,
         silence_max: Duration,
@@ -113,7 +113,7 @@ impl BrokerClient {
     }
 
     /// The runtime directory of this host. It may not exist.
-    pub const fn home(&self) -> &Place {
+    pub const fn home(&self) -> &RuntimePath {
         &self.runtime_dir
     }
 

@@ -18,7 +18,7 @@ use super::names::HOSTS;
 use super::records::Listed;
 use super::{Remote, Unresolved};
 use crate::os::clock;
-use crate::runtime::{Place, RuntimeDir, broker_of, expects_broker};
+use crate::runtime::{RuntimeDir, RuntimePath, broker_of, expects_broker};
 
 /// The broker's file: the hosts in the SRV records of each name. Members of the services' group cannot open the runtime
 /// directory, so they have a copy beside their socket.
@@ -46,13 +46,13 @@ pub fn listed(records: &str) -> Result<Listed, Unresolved> {
 
 impl Listing {
     /// The hosts that the broker of this host knows. If there is none, asks the name server, and waits up to `timeout`.
-    pub fn hosts(&self, home: &Place, timeout: Duration) -> Result<Listed, Unresolved> {
+    pub fn hosts(&self, home: &RuntimePath, timeout: Duration) -> Result<Listed, Unresolved> {
         let known = known_by_broker(home).and_then(|mut all| all.remove(&self.records));
         known.map_or_else(|| HOSTS.get_within(&self.records, timeout), Ok)
     }
 }
 
-fn known_by_broker(home: &Place) -> Option<BTreeMap<String, Listed>> {
+fn known_by_broker(home: &RuntimePath) -> Option<BTreeMap<String, Listed>> {
     // Without a broker, nobody updates the file.
     let (path, is_current) = if let Some(socket) = home.socket_for_member() {
         (socket.with_extension(FILE), broker_of(home).ok()?.is_some())
@@ -119,7 +119,7 @@ impl Others {
     }
 
     /// Looks for hosts that have joined or left. `home` is the runtime directory of this host. Never waits.
-    pub fn update(&mut self, home: &Place) {
+    pub fn update(&mut self, home: &RuntimePath) {
         let now = clock::now();
         if !self.may_change() || now < self.look_at {
             return;

@@ -11,7 +11,7 @@ use super::prober::Prober;
 use super::series::has_slot;
 use super::{PingOptions, metrics};
 use crate::runtime::state::BrokerState;
-use crate::runtime::{Place, RuntimeDir, advice_without_broker, broker_of};
+use crate::runtime::{RuntimeDir, RuntimePath, advice_without_broker, broker_of};
 use crate::term::exit::{Ended, Failure};
 use crate::term::{Output, print, shell};
 
@@ -77,7 +77,7 @@ pub(super) fn print_metrics(options: &PingOptions, prober: &mut Prober<'_>) -> R
 }
 
 /// Why this host's broker has not answered.
-fn reason(home: &Place) -> Result<(Exit, String), Failure> {
+fn reason(home: &RuntimePath) -> Result<(Exit, String), Failure> {
     Ok(if broker_of(home)?.is_none() {
         (Exit::NoBroker, no_broker(home, "no broker is running there"))
     } else {
@@ -86,13 +86,13 @@ fn reason(home: &Place) -> Result<(Exit, String), Failure> {
 }
 
 /// The text if no broker of this host was reached, for this reason.
-pub(super) fn no_broker(home: &Place, reason: &str) -> String {
+pub(super) fn no_broker(home: &RuntimePath, reason: &str) -> String {
     let (socket, advice) = (home.broker_socket(), advice_without_broker(home));
     format!("no broker reached at {}: {reason}; {advice}", socket.display())
 }
 
 /// The text if this host has a broker that does not answer.
-pub(super) fn silent_broker(home: &Place) -> Result<String, Failure> {
+pub(super) fn silent_broker(home: &RuntimePath) -> Result<String, Failure> {
     let dir = RuntimeDir::open_readable(home)?;
     let broker = match dir.map(|dir| BrokerState::read(&dir)).transpose()?.flatten() {
         Some(broker) => format!("pid {}, term {}", broker.pid, broker.term),

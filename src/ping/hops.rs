@@ -92,7 +92,7 @@ struct Hops<'a> {
 }
 
 /// Measures, prints the results, and returns the exit code.
-pub fn hops(options: &HopsOptions, dealer: Dealer, home: &runtime::Place, stop: &Stop) -> Result<Exit, Failure> {
+pub fn hops(options: &HopsOptions, dealer: Dealer, home: &runtime::RuntimePath, stop: &Stop) -> Result<Exit, Failure> {
     let waker = Waker::new()?;
     stop.register(&waker);
     let mut all = Hops {

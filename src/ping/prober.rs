@@ -15,7 +15,7 @@ use crate::net::broker_client::BrokerClient;
 use crate::net::{Context, Dealer, Interest, NetError, Poll, Sent};
 use crate::os::signals::Stop;
 use crate::os::{Waker, clock};
-use crate::runtime::{Place, expects_broker};
+use crate::runtime::{RuntimePath, expects_broker};
 
 /// After this time, unanswered questions are sent again. A broker that dies loses questions and answers.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
@@ -46,7 +46,7 @@ impl<'a> Prober<'a> {
     pub(super) fn new(
         options: &PingOptions,
         context: &Context,
-        home: &Place,
+        home: &RuntimePath,
         stop: &'a Stop,
     ) -> Result<Self, NetError> {
         let own_host = options.place.host.clone();
@@ -69,7 +69,7 @@ impl<'a> Prober<'a> {
     }
 
     /// The runtime directory of this host. It may not exist.
-    pub(super) const fn home(&self) -> &Place {
+    pub(super) const fn home(&self) -> &RuntimePath {
         self.brokers.home()
     }
 

@@ -21,7 +21,7 @@ use super::prober::Prober;
 use crate::net::{Address, Context, Interest, NetError, Poll};
 use crate::os::signals::Stop;
 use crate::os::{Waker, clock, notify};
-use crate::runtime::Place;
+use crate::runtime::RuntimePath;
 use crate::sockets::{Acceptor, Leaving, Listening, Stream, own_address};
 use crate::term::exit::Failure;
 
@@ -40,7 +40,7 @@ const REPLY_READ_WITHIN: Duration = Duration::from_secs(30);
 /// How long an answer of the broker is used, so that many clients do not load it.
 const ANSWER_USED_FOR: Duration = Duration::from_millis(500);
 
-struct Server<'a> {
+struct HttpServer<'a> {
     acceptor: Acceptor,
     /// The oldest one first.
     clients: VecDeque<Client>,
@@ -69,13 +69,13 @@ pub(super) fn run(
     address: &Address,
     options: &PingOptions,
     context: &Context,
-    home: &Place,
+    home: &RuntimePath,
     stop: &Stop,
 ) -> Result<Exit, Failure> {
     let waker = Waker::new()?;
     stop.register(&waker);
     let socket = Listening::on_port(own_address(address)?, Vec::new())?;
-    let mut server = Server {
+    let mut server = HttpServer {
         acceptor: Acceptor::new(socket),
         clients: VecDeque::new(),
         prober: Prober::new(options, context, home, stop)?,
@@ -92,7 +92,7 @@ pub(super) fn run(
     Ok(Exit::Success)
 }
 
-impl Server<'_> {
+impl HttpServer<'_> {
     fn turn(&mut self) {
         for client in std::mem::take(&mut self.clients) {
             let next = self.drive(client);

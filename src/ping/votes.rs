@@ -8,12 +8,12 @@ use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
 
 use crate::leadership::this_host::voters;
 use crate::os::clock;
-use crate::runtime::{HostLock, Place, RuntimeDir};
+use crate::runtime::{HostLock, RuntimeDir, RuntimePath};
 use crate::term::exit::Failure;
 use crate::term::{Cell, Format, Output, Paint, Screen, Table, json, print};
 
 /// Prints the votes of all living workers that can vote, and returns the exit code.
-pub(super) fn run(home: &Place, host: &str, format: Format) -> Result<Exit, Failure> {
+pub(super) fn run(home: &RuntimePath, host: &str, format: Format) -> Result<Exit, Failure> {
     let dir = RuntimeDir::open_existing(home)?;
     let voters = match &dir {
         Some(dir) => HostLock::find(dir)?.map(|lock| voters(dir, lock)).transpose()?,

@@ -48,9 +48,9 @@ static BOOT: LazyLock<Option<u128>> = LazyLock::new(|| {
 
 /// Path of a host's runtime directory: BASE/CLUSTER/HOST.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place(PathBuf);
+pub struct RuntimePath(PathBuf);
 
-impl Place {
+impl RuntimePath {
     /// The path below `base`, or below `/tmp/zhit-UID` without one.
     ///
     /// # Errors
@@ -118,7 +118,7 @@ pub(super) fn chosen_base() -> Option<PathBuf> {
     base.map(typed_path)
 }
 
-/// The name of a level, which [`Place::new`] has checked.
+/// The name of a level, which [`RuntimePath::new`] has checked.
 fn name_of(level: Option<&Path>) -> &str {
     let name = level.and_then(Path::file_name);
     name.and_then(OsStr::to_str).unwrap_or_default()
@@ -127,7 +127,7 @@ fn name_of(level: Option<&Path>) -> &str {
 /// A host's runtime directory, checked and open.
 #[derive(Clone, Debug)]
 pub struct RuntimeDir {
-    place: Place,
+    place: RuntimePath,
     dir: Arc<File>,
     /// The directories above and below it. They are kept open for their locks; see [`open`](Self::open).
     locked: Vec<Arc<File>>,
@@ -140,7 +140,7 @@ impl RuntimeDir {
     ///
     /// # Errors
     /// Why the directory cannot be used or trusted.
-    pub fn open(place: &Place) -> Result<Self, RuntimeError> {
+    pub fn open(place: &RuntimePath) -> Result<Self, RuntimeError> {
         if let Some(parent) = place.base().parent() {
             // Directories above the base belong to the user, so their modes are not checked.
             let made = DirBuilder::new().recursive(true).mode(0o700).create(parent);
@@ -180,11 +180,11 @@ impl RuntimeDir {
     ///
     /// # Errors
     /// Why the directory cannot be used or trusted.
-    pub fn open_existing(place: &Place) -> Result<Option<Self>, RuntimeError> {
+    pub fn open_existing(place: &RuntimePath) -> Result<Option<Self>, RuntimeError> {
         Self::find(place, false)
     }
 
-    fn find(place: &Place, create: bool) -> Result<Option<Self>, RuntimeError> {
+    fn find(place: &RuntimePath, create: bool) -> Result<Option<Self>, RuntimeError> {
         let path = place.path();
         let Some(mut dir) = open_level(CWD, place.base().as_os_str(), place.base(), create)? else {
             return Ok(None);
@@ -201,7 +201,7 @@ impl RuntimeDir {
     }
 
     /// The place of the directory.
-    pub const fn place(&self) -> &Place {
+    pub const fn place(&self) -> &RuntimePath {
         &self.place
     }
 

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use zhit_core::protocol::ids::is_name;
 
-use super::dir::Place;
+use super::dir::RuntimePath;
 use super::lock::expects_broker;
 
 /// A symbolic link beside the directories of the clusters. Its text is CLUSTER/DIR/HOST. No process follows it: a link is
@@ -39,7 +39,7 @@ impl Identity {
 
     /// What the processes of this cluster have recorded. `place`: any directory of the cluster. `None`: there is no
     /// record, or no broker or worker runs in its directory.
-    pub fn recorded(place: &Place) -> Option<Self> {
+    pub fn recorded(place: &RuntimePath) -> Option<Self> {
         Self::read(&record(place))
     }
 
@@ -47,7 +47,7 @@ impl Identity {
         let text = record.read_link().ok()?;
         let (cluster, rest) = text.to_str()?.split_once('/')?;
         let (dir, host) = rest.split_once('/')?;
-        let place = Place::new(record.parent(), cluster, dir).ok()?;
+        let place = RuntimePath::new(record.parent(), cluster, dir).ok()?;
         // If that is unknown, a worker may run, and the caller gets the error when it opens the directory itself.
         let is_used = || expects_broker(&place).unwrap_or(true);
         (is_name(host) && is_used()).then(|| Self {
@@ -58,7 +58,7 @@ impl Identity {
 
     /// Records that this machine is `host`, and that its processes use the directory `place`. Removes old records of
     /// containers that have ended.
-    pub fn record(host: &str, place: &Place) {
+    pub fn record(host: &str, place: &RuntimePath) {
         let path = record(place);
         let write = || {
             let new = path.with_file_name(format!(".{:016x}", getrandom::u64()?));
@@ -84,7 +84,7 @@ impl Identity {
 }
 
 /// The record of this machine.
-fn record(place: &Place) -> PathBuf {
+fn record(place: &RuntimePath) -> PathBuf {
     let namespace = fs::metadata("/proc/self/ns/net").map_or(0, |namespace| namespace.ino());
     place.base().join(format!("{RECORD}{}-{namespace}", place.cluster()))
 }
@@ -97,7 +97,7 @@ mod tests {
     #[test]
     fn a_record_counts_while_a_process_runs_in_its_directory() {
         let base = tempfile::tempdir().unwrap();
-        let place = |host| Place::new(Some(&base.path().join("rt")), "shop", host).unwrap();
+        let place = |host| RuntimePath::new(Some(&base.path().join("rt")), "shop", host).unwrap();
         let dir = RuntimeDir::open(&place("vm")).unwrap();
         let role = HostLock::open(&dir).unwrap().try_take(Role::BROKER).unwrap();
         assert_eq!(Identity::recorded(&place("beta")), None);
@@ -116,7 +116,7 @@ mod tests {
     #[test]
     fn invalid_and_old_records_are_ignored_and_removed() {
         let base = tempfile::tempdir().unwrap();
-        let place = Place::new(Some(&base.path().join("rt")), "shop", "vm").unwrap();
+        let place = RuntimePath::new(Some(&base.path().join("rt")), "shop", "vm").unwrap();
         let dir = RuntimeDir::open(&place).unwrap();
         let _role = HostLock::open(&dir).unwrap().try_take(Role::BROKER).unwrap();
         for text in ["vm", "../../x", "/etc/passwd", "shop/vm/a/b", "shop/ended/ended"] {

@@ -16,7 +16,7 @@ use rustix::fs::OFlags;
 use rustix::net::{self, AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
 use zhit_core::protocol::WorkerId;
 
-use super::dir::{Place, RuntimeDir};
+use super::dir::{RuntimeDir, RuntimePath};
 use super::files::{self, PlacedFile};
 use super::{RuntimeError, services};
 
@@ -221,7 +221,7 @@ pub(super) fn range(kind: i32, first: u32, last: u32) -> libc::flock {
 }
 
 /// Whether this host has a broker, or a process that may start one. If not, it is useless to wait for its broker.
-pub fn expects_broker(place: &Place) -> Result<bool, RuntimeError> {
+pub fn expects_broker(place: &RuntimePath) -> Result<bool, RuntimeError> {
     if place.socket_for_member().is_some() {
         // This process cannot see the locks, so there may be one.
         return Ok(true);
@@ -232,7 +232,7 @@ pub fn expects_broker(place: &Place) -> Result<bool, RuntimeError> {
 }
 
 /// Whether workers use this directory.
-pub fn has_workers(place: &Place) -> Result<bool, RuntimeError> {
+pub fn has_workers(place: &RuntimePath) -> Result<bool, RuntimeError> {
     let dir = RuntimeDir::open_existing(place)?;
     let lock = dir.map(|dir| HostLock::find(&dir)).transpose()?.flatten();
     let workers = lock.map(HostLock::workers).transpose()?;
@@ -251,7 +251,7 @@ fn is_served(socket: &Path) -> bool {
 }
 
 /// The process of this host's broker; 0 if it runs in another container, or this process may not see it. `None`: there is no broker.
-pub fn broker_of(place: &Place) -> Result<Option<u32>, RuntimeError> {
+pub fn broker_of(place: &RuntimePath) -> Result<Option<u32>, RuntimeError> {
     if let Some(socket) = place.socket_for_member() {
         return Ok(is_served(&socket).then_some(0));
     }

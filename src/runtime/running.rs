@@ -12,7 +12,7 @@ use rustix::process::geteuid;
 use zhit_core::protocol::ids::is_name;
 
 use super::TemporaryBase;
-use super::dir::{BROKER_SOCKET, Place};
+use super::dir::{BROKER_SOCKET, RuntimePath};
 use super::lock::expects_broker;
 use super::services::how_to_join;
 use crate::term::shell;
@@ -86,7 +86,7 @@ impl Running {
     /// Finds a path at which this process can use the directory. Services with `PrivateTmp=yes` and containers have other
     /// files at the same path. `None`: the directory is here, but no broker or worker uses it.
     fn with_path_here(self, socket: &Path) -> Option<(Self, Sight)> {
-        let runs_in = |base: &Path| expects_broker(&Place::new(Some(base), &self.cluster, &self.host)?);
+        let runs_in = |base: &Path| expects_broker(&RuntimePath::new(Some(base), &self.cluster, &self.host)?);
         // If the directory belongs to another user, this is an error.
         if !matches!(runs_in(&self.base), Ok(false)) {
             return Some((self, Sight::Plain));
@@ -107,7 +107,7 @@ impl Running {
 
     /// The beginning of a command that uses this host instead of `place`, for a process of the user `us`. `owner`: the
     /// user of the host's processes, if that is known.
-    fn command(&self, place: &Place, owner: Option<(u32, String)>, us: u32) -> String {
+    fn command(&self, place: &RuntimePath, owner: Option<(u32, String)>, us: u32) -> String {
         let mut words = Vec::new();
         if let Some((uid, name)) = owner
             && uid != us
@@ -164,7 +164,7 @@ fn owner(base: &Path) -> Option<(u32, String)> {
 
 /// For a command that has found no broker at `place`: how to use the brokers that run here with another runtime
 /// directory, user, cluster or host name. `None`: there is no other broker, or the system does not tell.
-pub fn other_brokers(place: &Place) -> Option<String> {
+pub fn other_brokers(place: &RuntimePath) -> Option<String> {
     let all = Running::all().ok()?.into_iter();
     let all = all.filter_map(|(host, socket)| host.with_path_here(&socket));
     let others = all.filter(|(other, _)| {
@@ -175,7 +175,7 @@ pub fn other_brokers(place: &Place) -> Option<String> {
     usable.sort_by_key(|(other, _)| other.cluster != place.cluster());
     let us = geteuid().as_raw();
     let command = |(other, _): &(Running, Sight)| {
-        let is_member = Place::new(Some(&other.base), &other.cluster, &other.host)
+        let is_member = RuntimePath::new(Some(&other.base), &other.cluster, &other.host)
             .is_ok_and(|other| other.socket_for_member().is_some());
         let owner = owner(&other.base).filter(|_| !is_member);
         how_to_join(&other.base).unwrap_or_else(|| format!("{} …", other.command(place, owner, us)))
@@ -204,7 +204,7 @@ pub fn other_brokers(place: &Place) -> Option<String> {
 }
 
 /// For a host with an address: a warning if processes with another runtime directory serve it, too.
-pub fn rivals(place: &Place) -> Option<String> {
+pub fn rivals(place: &RuntimePath) -> Option<String> {
     let mut all = Running::all().ok()?.into_keys();
     let is_rival =
         |other: &Running| other.host == place.host() && other.cluster == place.cluster() && other.base != place.base();
@@ -219,7 +219,7 @@ pub fn rivals(place: &Place) -> Option<String> {
 }
 
 /// What to do if there is no broker at `place`.
-pub fn advice_without_broker(place: &Place) -> String {
+pub fn advice_without_broker(place: &RuntimePath) -> String {
     other_brokers(place).unwrap_or_else(|| START_WORKER.to_string())
 }
 
@@ -256,7 +256,7 @@ ffff9a13: 00000002 00000000 00000000 0002 01 27007
 
     #[test]
     fn a_command_names_only_what_differs() {
-        let place = Place::new(Some(Path::new("/run/zhit")), "shop", "alpha").unwrap();
+        let place = RuntimePath::new(Some(Path::new("/run/zhit")), "shop", "alpha").unwrap();
         let other = |base, cluster, host, owner: Option<(u32, &str)>, us| {
             let owner = owner.map(|(uid, name)| (uid, name.to_owned()));
             running(base, cluster, host).command(&place, owner, us)

@@ -17,7 +17,7 @@ use nix::unistd::{Gid, Group, Uid, User};
 use rustix::fs::{Access, AtFlags, CWD, OFlags, accessat};
 use rustix::process::geteuid;
 
-use super::dir::{Place, RuntimeDir};
+use super::dir::{RuntimeDir, RuntimePath};
 use super::lock::{expects_broker, range};
 use super::{RuntimeError, dir, files};
 use crate::os::clock;
@@ -66,7 +66,7 @@ pub fn announce_start() {
         return;
     }
     // The names do not matter. If something fails, opening the runtime directory returns the error.
-    let own = Place::new(None, "default", "localhost").ok();
+    let own = RuntimePath::new(None, "default", "localhost").ok();
     let file = own.and_then(|own| open_start(&own, OFlags::CREATE));
     let lock = FcntlArg::F_OFD_SETLK(&range(libc::F_RDLCK, 0, 0));
     *START.lock().unwrap_or_else(PoisonError::into_inner) = file.filter(|file| fcntl(file, lock).is_ok());
@@ -77,14 +77,14 @@ pub(super) fn has_started() {
     START.lock().unwrap_or_else(PoisonError::into_inner).take();
 }
 
-fn open_start(own: &Place, flags: OFlags) -> Option<File> {
+fn open_start(own: &RuntimePath, flags: OFlags) -> Option<File> {
     let creates = flags.contains(OFlags::CREATE);
     let base = dir::open_level(CWD, own.base().as_os_str(), own.base(), creates).ok()??;
     files::open(base, STARTING, OFlags::RDWR | flags).ok()?
 }
 
 /// Waits until no worker or broker of this user is starting. Returns `false` if that takes too long.
-fn wait_for_starts(own: &Place) -> bool {
+fn wait_for_starts(own: &RuntimePath) -> bool {
     static FIRST: Once = Once::new();
     if io::stderr().is_terminal() {
         FIRST.call_once(|| (0..PAUSES_IN_TERMINAL).for_each(|_| clock::pause()));
@@ -106,7 +106,7 @@ fn wait_for_starts(own: &Place) -> bool {
     }
 }
 
-impl Place {
+impl RuntimePath {
     /// The path for a process that only sends requests. Without `$ZHIT_RUNTIME_DIR`, this process uses the workers of its
     /// user if there are any or if some are starting, and otherwise the services of this machine if it may.
     pub fn for_client(cluster: &str, host: &str) -> Result<Self, RuntimeError> {
@@ -137,7 +137,7 @@ impl Place {
 
 impl RuntimeDir {
     /// Opens the directory, if it exists and this process may read it.
-    pub fn open_readable(place: &Place) -> Result<Option<Self>, RuntimeError> {
+    pub fn open_readable(place: &RuntimePath) -> Result<Option<Self>, RuntimeError> {
         match place.socket_for_member() {
             Some(_) => Ok(None),
             None => Self::open_existing(place),

@@ -13,8 +13,8 @@ use super::state::{BrokerFile, WorkerInfo};
 use super::*;
 use crate::os::Life;
 
-fn place(base: &Path) -> Place {
-    Place::new(Some(base), "c", "h").unwrap()
+fn place(base: &Path) -> RuntimePath {
+    RuntimePath::new(Some(base), "c", "h").unwrap()
 }
 
 /// A runtime directory of its own for a test.
@@ -46,7 +46,7 @@ fn the_directory_is_created_with_mode_0700() {
 fn the_default_directory_is_in_tmp() {
     let uid = rustix::process::geteuid().as_raw();
     assert_eq!(
-        Place::new(None, "c", "h").unwrap().path(),
+        RuntimePath::new(None, "c", "h").unwrap().path(),
         Path::new(&format!("/tmp/zhit-{uid}/c/h"))
     );
 }
@@ -55,11 +55,11 @@ fn the_default_directory_is_in_tmp() {
 fn names_that_would_leave_the_directory_are_invalid() {
     for bad in ["", "..", "a/b"] {
         assert!(
-            matches!(Place::new(None, bad, "h"), Err(RuntimeError::Name("cluster", _))),
+            matches!(RuntimePath::new(None, bad, "h"), Err(RuntimeError::Name("cluster", _))),
             "{bad}"
         );
         assert!(
-            matches!(Place::new(None, "c", bad), Err(RuntimeError::Name("host", _))),
+            matches!(RuntimePath::new(None, "c", bad), Err(RuntimeError::Name("host", _))),
             "{bad}"
         );
     }
@@ -91,16 +91,18 @@ fn symbolic_links_are_refused_at_every_level() {
 #[test]
 fn the_error_for_a_long_path_says_what_to_do() {
     let base = format!("/tmp/{}", "x".repeat(100));
-    let error = Place::new(Some(Path::new(&base)), "c", "h").unwrap_err().to_string();
+    let error = RuntimePath::new(Some(Path::new(&base)), "c", "h")
+        .unwrap_err()
+        .to_string();
     for part in [&base, "109", "set ZHIT_RUNTIME_DIR"] {
         assert!(error.contains(part), "{error}");
     }
     // The longest valid path has room for the longest name of a socket.
     let base = format!("/tmp/{}", "x".repeat(86 - 5 - 4));
-    let place = Place::new(Some(Path::new(&base)), "c", "h").unwrap();
+    let place = RuntimePath::new(Some(Path::new(&base)), "c", "h").unwrap();
     let longest = place.path().join("members/w65535.65535");
     assert!(crate::net::endpoint(&longest).is_ok());
-    assert!(Place::new(Some(Path::new(&format!("{base}x"))), "c", "h").is_err());
+    assert!(RuntimePath::new(Some(Path::new(&format!("{base}x"))), "c", "h").is_err());
 }
 
 #[test]

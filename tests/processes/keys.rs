@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use zhit::net::keys::{self, KeyPair};
 use zhit::net::{Context, Dealer, Received, Remote, Sent};
 use zhit::os::raise_descriptor_limit;
-use zhit_core::permissions::Role;
+use zhit_core::permissions::AccessRole;
 use zhit_core::protocol::Message;
 use zhit_core::protocol::mesh::{Greeting, Relay};
 use zhit_core::protocol::message::{Disconnect, Ping};
@@ -348,7 +348,11 @@ fn brokers_refuse_every_message_that_a_role_may_not_send() {
     site.cluster.hosts[0].start_worker(&["--builtin", "whoami"]);
     site.cluster.hosts[0].wait_for_slots(1);
     let mut nonce = 0;
-    for (host, role) in [(&web, Role::Client), (&ann, Role::Operator), (&gamma, Role::Host)] {
+    for (host, role) in [
+        (&web, AccessRole::Client),
+        (&ann, AccessRole::Operator),
+        (&gamma, AccessRole::Host),
+    ] {
         let pair = keys::file::read(&key_of(host)).expect("the secret key");
         let mut peer = Peer::connect(&site, Some(pair));
         for Sample { name, message } in samples() {
@@ -383,7 +387,7 @@ fn brokers_refuse_every_message_that_a_role_may_not_send() {
         };
         assert_eq!(
             refused(&ask),
-            role == Role::Client,
+            role == AccessRole::Client,
             "CHECK from a {role}, through alpha"
         );
         let Some(Message::Greet(greeting)) = samples()

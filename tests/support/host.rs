@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use zhit::leadership::incident::Incident;
 use zhit::net::{Context, Dealer, Interest, Poll, Received, Sent};
 use zhit::runtime::state::BrokerState;
-use zhit::runtime::{Place, RuntimeDir};
+use zhit::runtime::{RuntimeDir, RuntimePath};
 use zhit_core::protocol::Message;
 use zhit_core::protocol::message::{Ping, Pong};
 
@@ -297,7 +297,7 @@ impl Host {
 
     /// Opens the runtime directory as a process of this host does.
     pub(crate) fn open_dir(&self) -> RuntimeDir {
-        let place = Place::new(Some(&self.runtime_base()), "default", &self.name).expect("invalid name");
+        let place = RuntimePath::new(Some(&self.runtime_base()), "default", &self.name).expect("invalid name");
         RuntimeDir::open(&place).expect("cannot open the runtime directory")
     }
 

@@ -5,7 +5,7 @@ use std::os::unix::fs::{PermissionsExt as _, chown};
 
 use harness::Test;
 use rustix::process::Signal;
-use zhit::runtime::{Place, RuntimeDir, RuntimeError};
+use zhit::runtime::{RuntimeDir, RuntimeError, RuntimePath};
 
 use crate::support::host::Host;
 use crate::test;
@@ -30,7 +30,7 @@ pub(crate) fn trials() -> Vec<Test> {
 
 fn the_directory_of_a_cluster_is_refused_if_another_user_owns_it() {
     let base = tempfile::tempdir().expect("a directory");
-    let place = Place::new(Some(base.path()), "c", "h").expect("a place");
+    let place = RuntimePath::new(Some(base.path()), "c", "h").expect("a place");
     RuntimeDir::open(&place).expect("a runtime directory");
     chown(base.path().join("c"), Some(OTHER), None).expect("a new owner");
     let error = RuntimeDir::open(&place).expect_err("it belongs to another user");

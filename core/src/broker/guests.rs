@@ -3,7 +3,7 @@
 use super::Shared;
 use super::leasing::Leasing;
 use super::registry::Registry;
-use crate::permissions::{Access, Principal, Role};
+use crate::permissions::{Access, AccessRole, Principal};
 use crate::protocol::frame::Command;
 use crate::protocol::message::{Message, Open, RefusalReason};
 use crate::protocol::{Attach, HitKey};
@@ -16,7 +16,7 @@ pub(super) fn may_send(access: &Access, guest: &Principal, message: &Message) ->
         && match message {
             Message::Greet(greeting) => may_be(access, guest, &greeting.host),
             // Clients may only relay short messages. Otherwise many questions to a slow host would fill the memory.
-            Message::Relay(relay) if guest.role == Role::Client && !relay.is_short() => false,
+            Message::Relay(relay) if guest.role == AccessRole::Client && !relay.is_short() => false,
             Message::Relay(relay) => relay.command().is_some_and(|command| command.is_ok_and(may)),
             _ => true,
         }
@@ -34,7 +34,7 @@ pub(super) fn sign(guest: &Principal, message: &mut Message) {
     match message {
         Message::EndHit(end) => {
             end.by.clone_from(&guest.name);
-            if guest.role == Role::Client {
+            if guest.role == AccessRole::Client {
                 end.owner.clone_from(&guest.name);
             }
         }
@@ -97,7 +97,7 @@ mod tests {
         let [shared, own] = [1, 2].map(|byte| PublicKey::from([byte; 32]));
         let host = |name: &str, is_shared| Principal {
             name: name.to_owned(),
-            role: Role::Host,
+            role: AccessRole::Host,
             is_shared,
             pools: Vec::new(),
             hits_max: None,

@@ -3,7 +3,7 @@ use crate::broker::lease::OWNER_READS;
 use crate::broker::testing::{INTERVAL, config, peer};
 use crate::broker::{Machine, testing};
 use crate::key::PublicKey;
-use crate::permissions::{Principal, Role};
+use crate::permissions::{AccessRole, Principal};
 use crate::protocol::limits::ENDED_KEYS_MAX;
 use crate::protocol::message::{AckPoint, Direction, Disconnect, Packet, Register, Released};
 use crate::protocol::tables::{Table, cell};
@@ -92,7 +92,7 @@ impl Bench {
     }
 
     /// Adds a guest or host to the layout. Returns its key.
-    fn admit(&mut self, name: &str, role: Role, hits_max: Option<u32>) -> PublicKey {
+    fn admit(&mut self, name: &str, role: AccessRole, hits_max: Option<u32>) -> PublicKey {
         let mut bytes = [7; 32];
         bytes[..name.len()].copy_from_slice(name.as_bytes());
         let key = PublicKey::from_bytes(&bytes).expect("32 bytes");
@@ -1253,7 +1253,7 @@ fn an_open_with_attach_number_0_is_refused() {
 fn a_reported_hit_ends_if_its_owner_has_lost_the_permission() {
     for (owner, ends) in [("web", false), ("eve", true), ("", false)] {
         let mut bench = Bench::new();
-        bench.admit("web", Role::Client, None);
+        bench.admit("web", AccessRole::Client, None);
         let found = LastHit {
             owner: owner.to_owned(),
             ..last_hit(key(1), None)
@@ -1269,7 +1269,7 @@ fn a_reported_hit_ends_if_its_owner_has_lost_the_permission() {
 #[test]
 fn a_new_broker_keeps_the_limit_of_a_guests_hits() {
     let mut bench = successor(&[], &[worker_state(true, Some(last_hit(key(2), None)))]);
-    let web_key = bench.admit("web", Role::Client, Some(1));
+    let web_key = bench.admit("web", AccessRole::Client, Some(1));
     let ask = |bench: &mut Bench| {
         bench.receive_open("client", web_key, open(1, 1));
         bench.sent()
@@ -1316,9 +1316,9 @@ fn an_open_for_another_pool_does_not_get_a_reported_hit() {
 #[test]
 fn the_wait_of_a_guest_counts_from_its_first_open() {
     for (role, expected) in [
-        (Role::Client, [1, 2, 3]),
-        (Role::Operator, [1, 2, 3]),
-        (Role::Host, [2, 1, 3]),
+        (AccessRole::Client, [1, 2, 3]),
+        (AccessRole::Operator, [1, 2, 3]),
+        (AccessRole::Host, [2, 1, 3]),
     ] {
         let mut bench = Bench::new();
         let other = bench.admit("other", role, None);
@@ -1346,7 +1346,7 @@ fn the_wait_of_a_guest_counts_from_its_first_open() {
 #[test]
 fn hosts_with_a_shared_key_take_turns() {
     let mut bench = Bench::new();
-    let shared = bench.admit("zhit", Role::Host, None);
+    let shared = bench.admit("zhit", AccessRole::Host, None);
     let owners = bench.machine.access.values_mut();
     owners.for_each(|owner| owner.is_shared = true);
     for (hit, host) in [(1, "zhit-0"), (2, "zhit-0"), (3, "zhit-0"), (4, "zhit-1"), (5, "")] {
@@ -1366,7 +1366,7 @@ fn hosts_with_a_shared_key_take_turns() {
 fn the_hits_of_a_guest_are_counted_without_reading_other_hits() {
     const HITS: u8 = 100;
     let mut bench = Bench::new();
-    let web_key = bench.admit("web", Role::Client, Some(u32::from(HITS) + 2));
+    let web_key = bench.admit("web", AccessRole::Client, Some(u32::from(HITS) + 2));
     let ask = |bench: &mut Bench, hit| bench.receive_open(&format!("web{hit}"), web_key, open(hit, 1));
     for number in 1..=HITS {
         bench.register(&format!("slot{number}"), number.into(), None);
@@ -1412,7 +1412,7 @@ fn the_hits_of_a_guest_are_counted_without_reading_other_hits() {
 #[test]
 fn a_postponed_open_of_a_guest_keeps_its_place() {
     let mut bench = successor(&[lease_record(1, 1, 0)], &[worker_state(true, None)]);
-    let web_key = bench.admit("web", Role::Client, None);
+    let web_key = bench.admit("web", AccessRole::Client, None);
     for attempt in 2..=3 {
         bench.receive_open("web", web_key, open(1, attempt));
         bench.advance(INTERVAL / 4);
