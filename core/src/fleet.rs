@@ -476,6 +476,13 @@ impl Fleet {
         self.current().filter(|id| self.servers.get(id).is_some_and(has_place))
     }
 
+    /// Whether another server than this one takes Hits.
+    pub fn serves_without(&self, id: ServerId) -> bool {
+        self.servers
+            .iter()
+            .any(|(other, server)| *other != id && server.takes_hits())
+    }
+
     /// Does what is due. An early or repeated call changes nothing.
     pub fn on_tick(&mut self, now: Moment, out: &mut Vec<Action>) {
         for id in self.servers.keys().copied().collect::<Vec<_>>() {

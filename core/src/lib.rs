@@ -5,6 +5,7 @@
 
 pub mod broadcast;
 pub mod broker;
+pub mod diagnosis;
 pub mod fleet;
 pub mod leadership;
 pub mod slot;

@@ -1,0 +1,289 @@
+//! Decides what a worker does about a server that fails, hangs or is held by a debugger.
+//!
+//! [`diagnose`] is the table "the server / the worker" of docs/sockets.md. The caller observes the server, and looks for
+//! debuggers. The [`Fleet`] starts and ends servers.
+
+use std::time::Duration;
+
+use humantime::format_duration;
+
+use crate::fleet::{Action, Fleet, ServerId};
+use crate::protocol::message::ServerState;
+use crate::protocol::{Moment, Status, Timing};
+
+/// A new server may need a minute until it takes connections: this many times the patience. Then clients without a
+/// `--wait` no longer wait for it.
+pub const START_PATIENCES: u32 = 12;
+
+/// If a debugger holds a server for this many intervals, waiting Hits get another one. Tools that only read the stacks, such
+/// as `pstack`, need less.
+const HELD_INTERVALS: u32 = 2;
+
+/// The server that shows a symptom, and how long its worker waits for it.
+#[derive(Clone, Debug)]
+pub struct Facts {
+    /// Its number in the fleet.
+    pub id: ServerId,
+    /// Its address; `None`: it is a process of the worker.
+    pub address: Option<String>,
+    /// Its process id; 0: it has none.
+    pub pid: u32,
+    /// The worker's interval and patience.
+    pub timing: Timing,
+    /// Whether the worker waits without a limit (`--no-deadlines`).
+    pub has_no_deadlines: bool,
+}
+
+/// What the worker has observed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Symptom {
+    /// The process cannot start, as this text says.
+    NotStarted(String),
+    /// The process has exited.
+    Exited(Status),
+    /// A connection has failed with this error.
+    Unreachable(String),
+    /// The server has not yet accepted the test connection, or not yet closed it.
+    ProbeWaits {
+        /// For how long.
+        waited: Duration,
+        /// Whether the server has accepted the connection, and must close it.
+        must_close: bool,
+        /// Whether a debugger holds the server.
+        is_held: bool,
+    },
+    /// The server has closed the test connection at once.
+    Closes,
+    /// The process accepts no connection, and no debugger holds it.
+    HitsWait {
+        /// How long connections have waited.
+        waited: Duration,
+        /// How long ago a debugger last held it; `None`: never.
+        held_ago: Option<Duration>,
+    },
+    /// A debugger holds the process while connections wait.
+    Held {
+        /// For how long.
+        held_for: Duration,
+        /// Whether the worker has started the server through this debugger.
+        is_tool: bool,
+    },
+    /// The server has not ended a Hit within the grace.
+    HitNotEnded {
+        /// The grace of that Hit.
+        grace: Duration,
+        /// Whether it has also sent nothing to other Hits for the grace.
+        is_silent: bool,
+    },
+    /// The process has not closed the connection of a Hit that is over.
+    HitNotClosed,
+    /// A request has passed its deadline.
+    Late {
+        /// The grace of its Hit.
+        grace: Duration,
+        /// Whether the server has sent nothing to any Hit for the grace.
+        is_silent: bool,
+    },
+}
+
+/// An event for the fleet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Event {
+    /// See [`Fleet::on_failed`].
+    Failed,
+    /// See [`Fleet::on_hung`].
+    Hung,
+    /// See [`Fleet::on_silent`].
+    Silent,
+    /// See [`Fleet::on_stuck_hit`].
+    StuckHit,
+    /// See [`Fleet::on_held`].
+    Held,
+}
+
+impl Event {
+    /// Reports this event to the fleet. Returns whether it is news; an exit is news if it came too soon.
+    pub fn report(self, fleet: &mut Fleet, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
+        match self {
+            Self::Failed => fleet.on_failed(now, id, out),
+            Self::Hung => fleet.on_hung(now, id, out),
+            Self::Silent => fleet.on_silent(now, id, out),
+            Self::StuckHit => fleet.on_stuck_hit(now, id, out),
+            Self::Held => fleet.on_held(now, id, out),
+        }
+    }
+}
+
+/// Where a text goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Level {
+    /// To the log, and with this state to the broker, for clients and `zhit ping`.
+    Trouble(ServerState),
+    /// To the log.
+    Warning,
+    /// To the log, within its limit of lines per second, because each Hit can cause it.
+    Repeated,
+}
+
+/// What the worker must do, in the order of the fields. The default is nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Verdict {
+    /// End the Hits whose connections the process has not accepted, so that they get another server.
+    pub moves_waiting: bool,
+    /// Begin a report with the stacks of the process, and add its path to the text.
+    pub reads_stacks: bool,
+    /// The event for the fleet.
+    pub event: Option<Event>,
+    /// The text if the event is [news](Event::report).
+    pub if_news: Option<(Level, String)>,
+    /// The text if it is not, or if there is no event.
+    pub otherwise: Option<(Level, String)>,
+}
+
+impl Verdict {
+    fn if_news(event: Event, level: Level, text: String) -> Self {
+        Self {
+            event: Some(event),
+            if_news: Some((level, text)),
+            ..Self::default()
+        }
+    }
+
+    fn always(event: Option<Event>, level: Level, text: String) -> Self {
+        Self {
+            event,
+            if_news: Some((level, text.clone())),
+            otherwise: Some((level, text)),
+            ..Self::default()
+        }
+    }
+
+    const fn with_stacks(mut self, facts: &Facts) -> Self {
+        self.reads_stacks = facts.pid > 0;
+        self
+    }
+}
+
+const FAILED: Level = Level::Trouble(ServerState::Failed);
+
+/// Name of a server, for people. `pid` 0 is left out.
+pub fn name(address: Option<impl std::fmt::Display>, pid: u32) -> String {
+    match (address, pid) {
+        (Some(address), _) => format!("the server at {address}"),
+        (None, 0) => "the server".to_owned(),
+        (None, pid) => format!("the server (pid {pid})"),
+    }
+}
+
+/// Decides what to do about a symptom.
+pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Verdict {
+    let Timing { interval, patience, .. } = facts.timing;
+    let is_process = facts.address.is_none();
+    // Without its pid, so that the log has a repeated problem only once.
+    let any_process = name(facts.address.as_ref(), 0);
+    let name = name(facts.address.as_ref(), facts.pid);
+    // A process that runs must end before another one replaces it. An address is only tried again.
+    let unusable = Some(if is_process { Event::Hung } else { Event::Failed });
+    match symptom {
+        Symptom::NotStarted(why) => Verdict::always(Some(Event::Failed), FAILED, why),
+        Symptom::Exited(status) => {
+            let mut text =
+                format!("the server exited soon after its start ({status}); its output is in the worker's log");
+            if fleet.serves_without(facts.id) {
+                text += "; if it cannot run twice at the same time (a lock, a port, a licence), use --stop-first";
+            }
+            Verdict::if_news(Event::Failed, FAILED, text)
+        }
+        Symptom::Unreachable(error) => {
+            let text = format!("cannot connect to {name}: {error}; start it, or correct its address");
+            Verdict::always(unusable, FAILED, text)
+        }
+        Symptom::ProbeWaits {
+            waited,
+            must_close,
+            is_held,
+        } if waited >= patience && fleet.is_starting(facts.id) => {
+            let may_need_longer = waited < patience * START_PATIENCES && !fleet.has_hung();
+            let is_patient = may_need_longer || is_held || facts.has_no_deadlines;
+            let level = if is_patient {
+                Level::Trouble(ServerState::Starting)
+            } else {
+                FAILED
+            };
+            Verdict::always(None, level, slow_start(facts, must_close, is_held))
+        }
+        Symptom::Closes => {
+            let text = format!("{any_process} closes each connection at once; look into its output or log");
+            Verdict::always(unusable, FAILED, text)
+        }
+        // The patience begins anew after a debugger.
+        Symptom::HitsWait { waited, held_ago } if held_ago.map_or(waited, |ago| ago.min(waited)) < patience => {
+            Verdict::default()
+        }
+        Symptom::HitsWait { .. } | Symptom::Held { .. } if !fleet.is_in_use(facts.id) => Verdict {
+            moves_waiting: fleet.current().is_some(),
+            ..Verdict::default()
+        },
+        Symptom::HitsWait { .. } if !facts.has_no_deadlines => {
+            let span = format_duration(patience);
+            let text = format!("{name} counts as hung: it has taken no connection for {span}");
+            Verdict::always(Some(Event::Hung), FAILED, text).with_stacks(facts)
+        }
+        // A second server would need the port or the terminal of the same tool.
+        Symptom::Held {
+            held_for,
+            is_tool: false,
+        } if !facts.has_no_deadlines && held_for >= interval * HELD_INTERVALS => {
+            let text = format!("a debugger holds {name}; new Hits get another one as soon as that works");
+            Verdict::if_news(Event::Held, Level::Warning, text)
+        }
+        Symptom::HitNotEnded { grace, is_silent } => {
+            let what = format!("has not ended a Hit for {}", format_duration(grace));
+            let verdict = if is_silent {
+                let text = format!("{name} counts as hung: it {what}; look into its log");
+                Verdict {
+                    otherwise: Some((Level::Repeated, format!("{name} {what}; look into its log"))),
+                    ..Verdict::if_news(Event::Hung, FAILED, text)
+                }
+            } else {
+                let text = format!("{name} {what}, but answers; look into its log");
+                Verdict::always(is_process.then_some(Event::StuckHit), Level::Warning, text)
+            };
+            verdict.with_stacks(facts)
+        }
+        Symptom::HitNotClosed => {
+            let text = format!("{name} has not closed the connection of a Hit that is over; starting another one");
+            Verdict::if_news(Event::StuckHit, Level::Warning, text)
+        }
+        // One slow page proves nothing if the server serves others.
+        Symptom::Late { grace, is_silent: true } => {
+            let span = format_duration(grace);
+            let text = format!("{name} counts as hung: it has answered no request for {span}; look into its log");
+            Verdict::if_news(Event::Silent, FAILED, text).with_stacks(facts)
+        }
+        Symptom::ProbeWaits { .. } | Symptom::HitsWait { .. } | Symptom::Held { .. } | Symptom::Late { .. } => {
+            Verdict::default()
+        }
+    }
+}
+
+/// Says why a server that has started gets no Hits yet.
+fn slow_start(facts: &Facts, must_close: bool, is_held: bool) -> String {
+    let what = if must_close {
+        "not closed an unused connection"
+    } else {
+        "taken no connection"
+    };
+    let span = format_duration(facts.timing.patience);
+    match facts.pid {
+        pid if is_held => format!("a debugger holds the server (pid {pid}), so it gets no Hits yet; let it continue"),
+        0 => format!("the server has {what} for {span}; look into its log, or start it again"),
+        pid => format!(
+            "the server has {what} for {span} (pid {pid}); unless it is still starting, it must accept connections on file \
+             descriptor 3, and close each one that ends, and a script must start it with exec"
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests;
