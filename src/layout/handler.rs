@@ -138,6 +138,14 @@ pub struct Server {
 }
 
 impl Server {
+    /// Its address; `None`: the worker starts it.
+    pub const fn address(&self) -> Option<&ServerAddress> {
+        match &self.source {
+            ServerSource::Connected(address) => Some(address),
+            ServerSource::Started { .. } => None,
+        }
+    }
+
     /// Whether it can answer broadcasts. Several workers may use a server that runs elsewhere, and each would ask it.
     pub fn takes_broadcasts(&self) -> bool {
         matches!(self.source, ServerSource::Started { .. }) && self.framing == SocketFraming::Zhit

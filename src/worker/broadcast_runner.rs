@@ -81,7 +81,7 @@ impl BroadcastRunner {
         };
         let mut handler: Box<dyn RunningHandler> = match &worker.options.on_broadcast {
             OnBroadcast::Command(program) => handler::start(&Handler::Shell(program.clone()), &context, now),
-            _ => Box::new(ServerBroadcast::new(Arc::clone(worker), id, &context, now)),
+            _ => Box::new(ServerBroadcast::new(Arc::clone(&worker.servers), id, &context, now)),
         };
         handler.feed(ask.body, true);
         self.running = Some(Running {

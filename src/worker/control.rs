@@ -28,6 +28,52 @@ use crate::worker::{OnBroadcast, WorkerOptions};
 /// once.
 const DEREGISTER_WAIT: Duration = Duration::from_millis(250);
 
+/// When the worker registers, and which broker has answered.
+struct Heartbeats {
+    /// The worker's own values, until a broker sends others.
+    interval: Duration,
+    liveness: u32,
+    /// Term of the broker that has registered this worker, and the time of its last answer.
+    broker: Option<(Term, Moment)>,
+    /// When to send the next REGISTER, which is also the heartbeat.
+    register_at: Moment,
+}
+
+impl Heartbeats {
+    fn term(&self) -> Option<Term> {
+        self.broker.map(|(term, _)| term)
+    }
+
+    /// Returns whether the broker is new, or did not know this worker.
+    fn on_registered(&mut self, now: Moment, registered: &Registered) -> bool {
+        let term = registered.term;
+        self.interval = Duration::from_millis(u64::from(registered.interval_ms.max(1)));
+        self.liveness = registered.liveness.max(LIVENESS_MIN);
+        let known = self.broker.replace((term, now));
+        known.is_none_or(|(known, _)| known != term) || registered.heard != term
+    }
+
+    /// Forgets the broker, because it has changed or does not know this worker, and registers within `span`.
+    fn register_within(&mut self, now: Moment, span: Duration) {
+        self.broker = None;
+        self.register_at = now + span;
+    }
+
+    /// Forgets a silent broker. Returns whether the caller must send REGISTER now.
+    fn take_due(&mut self, now: Moment) -> bool {
+        let silent = self.broker.map(|(_, last_message_at)| now.since(last_message_at));
+        if let Some(silent) = silent.filter(|silent| *silent >= self.interval * self.liveness) {
+            warn!(?silent, "the broker is silent");
+            self.broker = None;
+        }
+        let is_due = now >= self.register_at;
+        if is_due {
+            self.register_at = now + self.interval;
+        }
+        is_due
+    }
+}
+
 /// The state of the control thread.
 pub(super) struct Control {
     pub(super) worker: Arc<Worker>,
@@ -35,13 +81,8 @@ pub(super) struct Control {
     waker: Waker,
     /// For each slot, a waker and its thread.
     pub(super) slots: Vec<(Waker, JoinHandle<()>)>,
-    interval: Duration,
-    liveness: u32,
     link: Link,
-    /// Term of the broker that has registered this worker, and the time of its last answer.
-    broker: Option<(Term, Moment)>,
-    /// When to send the next REGISTER, which is also the heartbeat.
-    register_at: Moment,
+    heartbeats: Heartbeats,
     /// Number of turns so far.
     turns: u64,
     /// Whether the log already says if the host has a broker.
@@ -68,14 +109,16 @@ impl Control {
             link: Link::to(&worker.context, &worker.broker_socket)?,
             broadcasts: Broadcasts::new(worker.presence.member(), interval, is_prompt),
             runner: BroadcastRunner::new(Arc::clone(&worker)),
-            servers: Supervisor::new(Arc::clone(&worker)),
-            interval,
-            liveness,
+            servers: Supervisor::new(&worker.servers, worker.presence.file().clone()),
+            heartbeats: Heartbeats {
+                interval,
+                liveness,
+                broker: None,
+                register_at: Moment::ZERO,
+            },
             worker,
             waker,
             slots: Vec::new(),
-            broker: None,
-            register_at: Moment::ZERO,
             turns: 0,
             has_logged_broker: false,
             watch,
@@ -95,9 +138,9 @@ impl Control {
         if let Some(watch) = &mut self.watch {
             let due = watch.turn();
             // The broker may have answered over its socket before the watch notices it.
-            let known = self.broker.map(|(term, _)| term);
+            let known = self.heartbeats.term();
             if due.new_broker.is_some_and(|term| known != Some(term)) {
-                self.register_within(clock::now(), Duration::ZERO);
+                self.heartbeats.register_within(clock::now(), Duration::ZERO);
                 self.register_slots_again();
             }
             if due.ping {
@@ -105,7 +148,7 @@ impl Control {
             }
         }
         self.register_if_due(clock::now())?;
-        self.wait(longest.min(self.interval / 4))
+        self.wait(longest.min(self.heartbeats.interval / 4))
     }
 
     fn receive(&mut self) -> Result<(), NetError> {
@@ -158,10 +201,10 @@ impl Control {
             Message::Registered(registered) => self.on_registered(now, &registered),
             Message::Ask(ask) => self.broadcasts.on_ask(now, ask, &mut self.actions),
             Message::Disconnect(reason) => {
-                if reason == Disconnect::Leaving && self.broker.is_some() {
+                if reason == Disconnect::Leaving && self.heartbeats.broker.is_some() {
                     info!("the broker is exiting");
                 }
-                self.register_within(now, self.interval / 4);
+                self.heartbeats.register_within(now, self.heartbeats.interval / 4);
                 self.is_disconnected = true;
             }
             _ => {}
@@ -173,10 +216,7 @@ impl Control {
         if let Some(log) = &self.worker.access_log {
             registered.gone.iter().for_each(|client| log.add_waiting(now, client));
         }
-        self.interval = Duration::from_millis(u64::from(registered.interval_ms.max(1)));
-        self.liveness = registered.liveness.max(LIVENESS_MIN);
-        let known = self.broker.replace((term, now));
-        if known.is_none_or(|(known, _)| known != term) || registered.heard != term {
+        if self.heartbeats.on_registered(now, registered) {
             self.register_slots_again();
             let (host, worker) = (&registered.host, self.worker.presence.member().worker);
             let WorkerOptions { pool, slots, .. } = &*self.worker.options;
@@ -187,12 +227,6 @@ impl Control {
         }
     }
 
-    /// Forgets the broker, because it has changed or does not know this worker, and registers within `span`.
-    fn register_within(&mut self, now: Moment, span: Duration) {
-        self.broker = None;
-        self.register_at = now + span;
-    }
-
     /// Makes all slots register, because the current broker may not know them.
     fn register_slots_again(&self) {
         self.worker.registrations.fetch_add(1, Ordering::Release);
@@ -201,15 +235,9 @@ impl Control {
 
     /// Sends the heartbeat if it is due.
     fn register_if_due(&mut self, now: Moment) -> Result<(), NetError> {
-        let silent = self.broker.map(|(_, last_message_at)| now.since(last_message_at));
-        if let Some(silent) = silent.filter(|silent| *silent >= self.interval * self.liveness) {
-            warn!(?silent, "the broker is silent");
-            self.broker = None;
-        }
-        if now < self.register_at {
+        if !self.heartbeats.take_due(now) {
             return Ok(());
         }
-        self.register_at = now + self.interval;
         let has_route = self.send(&Message::Register(self.heartbeat()))?;
         // In the first turn, the socket has not had time to connect.
         if !has_route && !self.has_logged_broker && self.turns > 1 && self.watch.is_none() {
@@ -224,7 +252,7 @@ impl Control {
         let state = self.worker.servers.state();
         if state != self.server_state {
             self.server_state = state;
-            self.register_at = Moment::ZERO;
+            self.heartbeats.register_at = Moment::ZERO;
             // Slots that have declined a Hit register again.
             self.slots.iter().for_each(|(waker, _)| waker.wake());
         }
@@ -241,7 +269,7 @@ impl Control {
             work: Some(Box::new(self.worker.total_work())),
             logs: self.worker.access_log.is_some(),
             draining: self.worker.has_order(Order::Drain),
-            term: self.broker.map_or(Term(0), |(term, _)| term),
+            term: self.heartbeats.term().unwrap_or(Term(0)),
             ..self.worker.registration_of(0)
         }
     }
@@ -249,7 +277,7 @@ impl Control {
     /// Returns whether the message was sent, which means that a broker is connected.
     fn send(&mut self, message: &Message) -> Result<bool, NetError> {
         let has_route = self.link.send(message)? == Sent::Done;
-        if !has_route && self.broker.take().is_some() {
+        if !has_route && self.heartbeats.broker.take().is_some() {
             warn!("lost the connection to the broker");
         }
         Ok(has_route)
@@ -281,7 +309,7 @@ impl Control {
         if !self.link.check_connected() {
             let mut poll = Poll::new();
             self.link.watch(&mut poll, true);
-            poll.wait(Some(self.interval))?;
+            poll.wait(Some(self.heartbeats.interval))?;
         }
         Ok(())
     }
@@ -334,7 +362,7 @@ impl Control {
             watch.on_process_end();
         }
         if self.link.has_connected(&ready, broker) {
-            self.register_within(clock::now(), Duration::ZERO);
+            self.heartbeats.register_within(clock::now(), Duration::ZERO);
         }
         Ok(())
     }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use humantime::format_duration;
+use zhit_core::diagnosis::START_PATIENCES;
 use zhit_core::fleet::ServerId;
 use zhit_core::protocol::ids::BroadcastId;
 use zhit_core::protocol::limits::BROADCAST_BYTES_MAX;
@@ -18,13 +19,12 @@ use zhit_core::protocol::{Moment, SlotId, SocketFraming, Status};
 use zhit_core::slot::{End, Next, Reply};
 
 use super::claim::Claim;
-use super::supervisor::START_PATIENCES;
+use super::connection::Connection;
+use super::servers::Servers;
 use crate::net::Poll;
 use crate::sockets::Stream;
 use crate::worker::handler::{RequestContext, RunningHandler, TurnResult};
 use crate::worker::scratch::Scratch;
-use crate::worker::server::Connection;
-use crate::worker::shared::Worker;
 
 /// How often to check whether a process can take the broadcast.
 const PAUSE: Duration = Duration::from_millis(10);
@@ -38,12 +38,34 @@ pub(in crate::worker) struct ServerBroadcast {
 
 /// What each server process gets.
 struct Question {
-    worker: Arc<Worker>,
+    servers: Arc<Servers>,
     id: BroadcastId,
     slot: SlotId,
     scratch: Arc<Scratch>,
     timeout: Option<Duration>,
     request: Bytes,
+}
+
+impl Question {
+    fn patience(&self) -> Duration {
+        self.servers.0.context.timing.patience
+    }
+
+    fn context(&self) -> RequestContext<'_> {
+        let worker = &self.servers.0.context;
+        RequestContext {
+            hit: None,
+            seq: 0,
+            broadcast: Some(self.id),
+            pool: &worker.pool,
+            host: &worker.host,
+            slot: self.slot,
+            scratch: &self.scratch,
+            grace: self.patience(),
+            timeout: self.timeout,
+            group_record: None,
+        }
+    }
 }
 
 /// A server process that must answer.
@@ -75,12 +97,12 @@ enum Phase {
 impl ServerBroadcast {
     /// A broadcast to all server processes that run now.
     pub(in crate::worker) fn new(
-        worker: Arc<Worker>,
+        servers: Arc<Servers>,
         id: BroadcastId,
         context: &RequestContext<'_>,
         now: Moment,
     ) -> Self {
-        let claims = worker.servers.begin_broadcast().into_iter();
+        let claims = Claim::for_broadcast(&servers.0).into_iter();
         // After SIGHUP, the worker can have a server of another kind.
         let claims = claims.filter(|claim| claim.server.takes_broadcasts());
         let asked = claims.map(|claim| Asked {
@@ -101,7 +123,7 @@ impl ServerBroadcast {
                 scratch: Arc::clone(context.scratch),
                 timeout: context.timeout,
                 request: Bytes::new(),
-                worker,
+                servers,
             },
         }
     }
@@ -111,7 +133,7 @@ impl ServerBroadcast {
         self.asked.retain(|asked| !matches!(asked.phase, Phase::Replaced));
         let (mut worst, mut notes) = (Status::Ok, Vec::new());
         if self.asked.is_empty() {
-            let (_, trouble) = self.question.worker.servers.state();
+            let (_, trouble) = self.question.servers.state();
             let trouble = Some(trouble).filter(|trouble| !trouble.is_empty());
             notes.push(trouble.unwrap_or_else(|| "the worker's server does not run".to_owned()));
             worst = Status::NotStarted;
@@ -155,8 +177,8 @@ impl Asked {
 
     /// Sends the request as soon as the process can take it.
     fn connect(&mut self, now: Moment, mut claim: Claim, question: &Question) -> Phase {
-        let Question { worker, request, .. } = question;
-        let mut state = worker.servers.lock();
+        let servers = &question.servers.0;
+        let mut state = servers.lock();
         let has_started = state.fleet.has_started(self.id);
         // If another server serves the pages, the broadcast does not wait until this one has started.
         let is_awaited = state.fleet.is_starting(self.id) && state.fleet.current().is_none();
@@ -166,7 +188,7 @@ impl Asked {
         };
         let connected = entry.connect_broadcast();
         drop(state);
-        let patience = worker.options.timing.patience;
+        let patience = question.patience();
         let (socket, number) = match connected {
             Ok(connected) => connected,
             Err(why) => {
@@ -182,13 +204,8 @@ impl Asked {
         claim.connection = number;
         // This hangs before the connection itself would report a hang, which replaces the server.
         let mut connection = Connection::new(Stream::new(socket), SocketFraming::Zhit, claim, 2 * patience);
-        let context = RequestContext {
-            broadcast: Some(question.id),
-            timeout: question.timeout,
-            ..worker.request_context(question.slot, &question.scratch, patience)
-        };
-        connection.begin(&context, now);
-        connection.feed(request.clone(), true);
+        connection.begin(&question.context(), now);
+        connection.feed(question.request.clone(), true);
         self.read(now, Box::new(connection), question)
     }
 
@@ -202,7 +219,7 @@ impl Asked {
         for (_, bytes) in done.output {
             self.reply.extend_from_slice(&bytes);
         }
-        let patience = question.worker.options.timing.patience;
+        let patience = question.patience();
         let next = match done.end {
             Some(End { reply: Some(reply), .. }) => Phase::Over(reply),
             Some(End {
@@ -219,13 +236,13 @@ impl Asked {
         };
         // This cancels the request if the server still works on it.
         connection.stop(now, Status::Cancelled, patience);
-        question.worker.servers.end_broadcast(self.id);
+        question.servers.0.end_broadcast(self.id);
         next
     }
 
     /// The process has closed the connection without an answer, for this reason. It may have ended.
     fn closed(&self, why: String, question: &Question) -> Phase {
-        let end = question.worker.servers.lock().end_of(self.id, self.connection);
+        let end = question.servers.0.lock().end_of(self.id, self.connection);
         let status = end.map_or(Status::Refused, |(status, _)| status);
         // It should have answered before it exited.
         Phase::Over((if status.is_ok() { Status::Exit(0) } else { status }, why))
@@ -266,7 +283,7 @@ impl RunningHandler for ServerBroadcast {
     }
 
     fn next_deadline(&self) -> Option<Moment> {
-        let patience = self.question.worker.options.timing.patience;
+        let patience = self.question.patience();
         let due = self.asked.iter().filter_map(|asked| match &asked.phase {
             Phase::Waiting(_) => Some(self.turned_at + PAUSE),
             Phase::Answering(connection) => earliest(connection.next_deadline(), Some(asked.active_at + patience)),

@@ -4,37 +4,80 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use humantime::format_duration;
 use rustix::net::Shutdown;
-use tracing::warn;
+use zhit_core::diagnosis::{self, Symptom};
 use zhit_core::fleet::ServerId;
-
-use super::debugger::Debugger;
-use super::{Servers, dial, probe};
-#[cfg(test)]
-use crate::layout::{Handler, ServerAddress};
-use crate::os::{Debugged, Stat, clock, flood};
-use zhit_core::protocol::message::ServerState;
 use zhit_core::protocol::{Moment, SlotId, SocketFraming};
 
-use crate::layout::{Server, ServerSource};
+use super::debugger::Debugger;
+use super::lend::Memory;
+use super::registry::Registry;
+use super::silence::Silence;
+use super::{dial, probe};
+#[cfg(test)]
+use crate::layout::Handler;
+use crate::layout::{Server, ServerAddress};
+use crate::os::{Debugged, Stat, clock};
 use crate::sockets::Stream;
-use crate::worker::server::crashes::with_report;
-use crate::worker::server::lend::Memory;
 
 /// A connection of a Hit to its server, which may not stand yet.
 pub struct Connecting {
-    pub(super) connection: OwnedFd,
-    pub(super) claim: Claim,
-    pub(super) give_up_at: Moment,
+    connection: OwnedFd,
+    claim: Claim,
+    give_up_at: Moment,
     /// Whether it is known that the connection stands.
-    pub(super) stands: bool,
+    stands: bool,
 }
 
 impl Connecting {
+    /// Begins to connect a Hit to a server; `None`: no server works.
+    pub(super) fn begin(servers: &Arc<Registry>) -> Option<Self> {
+        let mut guard = servers.lock();
+        let state = &mut *guard;
+        let now = clock::now();
+        state.free_places();
+        let entry = state.entries.get_mut(&state.fleet.vacant()?)?;
+        let id = state.fleet.claim(now, &mut state.actions)?;
+        if !state.actions.is_empty() {
+            servers.waker.wake();
+        }
+        let spare = entry.spare.take().map(|(connection, _)| connection);
+        let to_process = entry.address().is_none().then(|| entry.connect());
+        // Only TCP needs time to connect.
+        let stands = !matches!(entry.address(), Some(ServerAddress::Tcp(_)));
+        let claim = Claim {
+            servers: Some(Arc::clone(servers)),
+            id,
+            is_broadcast: false,
+            connection: entry.connected,
+            server: Arc::clone(&entry.server),
+            silence: Arc::clone(&entry.silence),
+            memory: entry.memory.clone(),
+        };
+        // Dropping the claim locks the state again.
+        drop(guard);
+        let to_address = || {
+            let connect = |address| dial::connect(address, servers.context.wait_max());
+            let begun = claim.server.address().map_or(Ok(None), connect)?;
+            begun.ok_or_else(|| probe::timed_out(false))
+        };
+        let unused = spare.filter(|spare| dial::is_open(spare)).map(Ok);
+        match to_process.unwrap_or_else(|| unused.unwrap_or_else(to_address)) {
+            Ok(connection) => Some(Self {
+                connection,
+                claim,
+                give_up_at: now + probe::CONNECT_MAX,
+                stands,
+            }),
+            Err(error) => {
+                claim.report_unreachable(&error);
+                None
+            }
+        }
+    }
+
     /// Whether the connection stands; `None`: it has failed.
     pub fn is_established(&self, now: Moment) -> Option<bool> {
         if self.stands {
@@ -75,52 +118,38 @@ impl AsFd for Connecting {
 /// The share of a Hit or broadcast in a server. Drop it after the connection.
 pub struct Claim {
     /// `None` in tests.
-    pub(super) servers: Option<Arc<Servers>>,
+    servers: Option<Arc<Registry>>,
     pub(super) id: ServerId,
     /// Whether it belongs to a broadcast. This says nothing about how the server serves Hits.
-    pub(super) is_broadcast: bool,
+    is_broadcast: bool,
     /// Number of the Hit's connection.
     pub(super) connection: u64,
     pub(super) server: Arc<Server>,
-    pub(super) silence: Arc<Silence>,
+    silence: Arc<Silence>,
     /// The memory that it shares with the server, if it may borrow connections.
-    pub(super) memory: Option<Arc<Memory>>,
-}
-
-/// How long a server process has been silent although it had requests. All its Hits share this.
-#[derive(Debug, Default)]
-pub(super) struct Silence {
-    /// When it got the first request after its last output, in microseconds; 0: it has got none.
-    since: AtomicU64,
-    /// When it got its last request.
-    last_request: AtomicU64,
-}
-
-impl Silence {
-    /// The server gets a request. If the one before is older than `grace`, its client has given up, and its age proves nothing.
-    fn on_request(&self, now: Moment, grace: Duration) {
-        let last = Moment::from_micros(self.last_request.swap(now.as_micros(), Ordering::Relaxed));
-        if now.since(last) > grace || self.since.load(Ordering::Relaxed) == 0 {
-            self.since.store(now.as_micros(), Ordering::Relaxed);
-        }
-    }
-
-    /// The server has sent something at this time.
-    fn on_output(&self, at: Moment) {
-        let (since, order) = (&self.since, Ordering::Relaxed);
-        // This fails if the server has been silent since a later request.
-        let _ = since.fetch_update(order, order, |since| (since <= at.as_micros()).then_some(0));
-    }
-
-    /// Whether the server has sent nothing to any Hit for this long, although it had requests, and no debugger held it.
-    fn is_for(&self, now: Moment, span: Duration, held_at: Option<Moment>) -> bool {
-        let since = self.since.load(Ordering::Relaxed);
-        let begins_at = Moment::from_micros(since).max(held_at.unwrap_or_default());
-        since > 0 && now.since(begins_at) >= span
-    }
+    memory: Option<Arc<Memory>>,
 }
 
 impl Claim {
+    /// Begins a broadcast, with a claim on each process that it must reach.
+    pub(super) fn for_broadcast(servers: &Arc<Registry>) -> Vec<Self> {
+        let mut state = servers.lock();
+        let ids = state.fleet.begin_broadcast().into_iter();
+        let claim = |id| {
+            let server = Arc::clone(&state.entries.get(&id)?.server);
+            Some(Self {
+                servers: Some(Arc::clone(servers)),
+                id,
+                is_broadcast: true,
+                connection: 0,
+                server,
+                silence: Arc::default(),
+                memory: None,
+            })
+        };
+        ids.filter_map(claim).collect()
+    }
+
     /// A claim on a server that this worker does not know, for tests.
     #[cfg(test)]
     pub fn elsewhere(address: ServerAddress) -> Self {
@@ -140,16 +169,12 @@ impl Claim {
 
     /// Whether the server is a process of this worker.
     pub fn is_of_process(&self) -> bool {
-        matches!(self.server.source, ServerSource::Started { .. })
+        self.server.address().is_none()
     }
 
     /// Name of the server, for people.
     pub fn name(&self) -> String {
-        match (&self.server.source, self.process().0) {
-            (ServerSource::Connected(address), _) => format!("the server at {address}"),
-            (ServerSource::Started { .. }, 0) => "the server".to_owned(),
-            (ServerSource::Started { .. }, pid) => format!("the server (pid {pid})"),
-        }
+        diagnosis::name(self.server.address(), self.process().0)
     }
 
     /// The server's process id, and its start in clock ticks; zeros if it is not a process of this worker.
@@ -168,7 +193,7 @@ impl Claim {
     /// milliseconds, so call it only when a time is over.
     pub fn held_at(&self, now: Moment) -> Option<Moment> {
         let servers = self.servers.as_ref().filter(|servers| !servers.is_exiting())?;
-        if servers.has_no_deadlines {
+        if servers.context.has_no_deadlines {
             return Some(now);
         }
         self.debugger()?.held_at(now)
@@ -176,7 +201,11 @@ impl Claim {
 
     /// Whether a debugger holds the server now. With `--no-deadlines`, zhit assumes this if a request `is_overdue`.
     pub fn is_held(&self, is_overdue: bool) -> bool {
-        if self.servers.as_ref().is_some_and(|servers| servers.has_no_deadlines) {
+        if self
+            .servers
+            .as_ref()
+            .is_some_and(|servers| servers.context.has_no_deadlines)
+        {
             return is_overdue;
         }
         let debugger = self.debugger();
@@ -229,13 +258,13 @@ impl Claim {
 
     /// Connects to the server that gets new Hits now; `None`: there is none with this framing.
     pub fn connect_again(&self, framing: SocketFraming) -> Option<(Stream, Self)> {
-        let connecting = self.servers.as_ref()?.connect()?;
+        let connecting = Connecting::begin(self.servers.as_ref()?)?;
         (connecting.claim.server.framing == framing).then(|| connecting.into_parts())
     }
 
     /// Whether no other server will work, because the worker exits or has another handler.
     pub fn is_last(&self) -> bool {
-        let may_serve = |servers: &Arc<Servers>| servers.lock().fleet.may_serve();
+        let may_serve = |servers: &Arc<Registry>| servers.lock().fleet.may_serve();
         !self.servers.as_ref().is_some_and(may_serve)
     }
 
@@ -288,72 +317,25 @@ impl Claim {
         }
     }
 
-    /// Begins a report about a process that does not answer, and returns its path. Call this before the fleet learns of the
-    /// hang: a server is not ended while its stacks are being read.
-    fn examine(&self, servers: &Servers) -> Option<PathBuf> {
-        let (pid, start_ticks) = self.process();
-        let is_process = pid > 0;
-        is_process.then(|| servers.reports.on_hang(pid, start_ticks)).flatten()
-    }
-
-    /// A request has passed its deadline. One slow page proves nothing if the server serves others.
+    /// A request has passed its deadline.
     pub fn report_late(&self, now: Moment, grace: Duration) {
-        let Some(servers) = self
-            .servers
-            .as_ref()
-            .filter(|_| self.silence.is_for(now, grace, self.held_at(now)))
-        else {
-            return;
-        };
-        let report = self.examine(servers);
-        if servers.tell(servers.lock(), |fleet, now, out| fleet.on_silent(now, self.id, out)) {
-            let (name, span) = (self.name(), format_duration(grace));
-            let text = format!("{name} counts as hung: it has answered no request for {span}; look into its log");
-            servers.report(ServerState::Failed, with_report(text, report.as_deref()));
-        }
+        let is_silent = self.silence.is_for(now, grace, self.held_at(now));
+        self.report(Symptom::Late { grace, is_silent });
     }
 
-    /// The server has not ended the Hit within the grace. If it has sent nothing to other Hits either, it gets no new ones
-    /// until it has proven that it works. Returns the path of the report about it.
+    /// The server has not ended the Hit within the grace. Returns the path of the report about it.
     pub fn report_hung(&self, now: Moment, grace: Duration) -> Option<PathBuf> {
-        let servers = self.servers.as_ref()?;
-        let (name, span) = (self.name(), format_duration(grace));
-        let report = self.examine(servers);
-        if !self.silence.is_for(now, grace, self.held_at(now)) {
-            let text = format!("{name} has not ended a Hit for {span}, but answers; look into its log");
-            warn!("{}", with_report(text, report.as_deref()));
-            if self.is_of_process() {
-                servers.tell(servers.lock(), |fleet, now, out| fleet.on_stuck_hit(now, self.id, out));
-            }
-        } else if servers.tell(servers.lock(), |fleet, now, out| fleet.on_hung(now, self.id, out)) {
-            let text = format!("{name} counts as hung: it has not ended a Hit for {span}; look into its log");
-            servers.report(ServerState::Failed, with_report(text, report.as_deref()));
-        } else if flood::may_log_line(now) {
-            // The server gets no new Hits anyway.
-            let text = format!("{name} has not ended a Hit for {span}; look into its log");
-            warn!("{}", with_report(text, report.as_deref()));
-        }
-        report
+        let is_silent = self.silence.is_for(now, grace, self.held_at(now));
+        self.report(Symptom::HitNotEnded { grace, is_silent })
     }
 
-    /// The Hit cannot connect to the server.
-    pub(super) fn report_unreachable(&self, error: &io::Error) {
-        let Some(servers) = &self.servers else { return };
-        servers.tell(servers.lock(), |fleet, now, out| {
-            if self.is_of_process() {
-                // The process runs, but its socket was removed.
-                fleet.on_hung(now, self.id, out)
-            } else {
-                fleet.on_failed(now, self.id, out)
-            }
-        });
-        servers.report(ServerState::Failed, unreachable_text(&self.name(), error));
+    fn report_unreachable(&self, error: &io::Error) {
+        self.report(Symptom::Unreachable(error.to_string()));
     }
-}
 
-/// Describes a failed connection, for people.
-pub(super) fn unreachable_text(name: &str, error: &io::Error) -> String {
-    format!("cannot connect to {name}: {error}; start it, or correct its address")
+    fn report(&self, symptom: Symptom) -> Option<PathBuf> {
+        self.servers.as_ref()?.treat(self.id, self.server.address(), symptom)
+    }
 }
 
 impl Drop for Claim {
@@ -367,36 +349,5 @@ impl Drop for Claim {
                 }
             });
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// A client that disconnects, or a crash, leaves a request without an answer.
-    #[test]
-    fn an_old_request_without_an_answer_proves_no_hang() {
-        const GRACE: Duration = Duration::from_secs(10);
-        let (silence, start) = (Silence::default(), Moment::from_micros(1));
-        silence.on_request(start, GRACE);
-        let after_pause = start + GRACE * 6;
-        silence.on_request(after_pause, GRACE);
-        assert!(!silence.is_for(after_pause + GRACE / 2, GRACE, None));
-        // Pages go on, and none is answered.
-        silence.on_request(after_pause + GRACE / 2, GRACE);
-        assert!(silence.is_for(after_pause + GRACE, GRACE, None));
-        silence.on_output(after_pause + GRACE);
-        silence.on_request(after_pause + GRACE, GRACE);
-        assert!(!silence.is_for(after_pause + GRACE, GRACE, None));
-    }
-    #[test]
-    fn the_silence_of_a_server_begins_anew_after_a_debugger() {
-        const GRACE: Duration = Duration::from_secs(10);
-        let (silence, start) = (Silence::default(), Moment::from_micros(1));
-        silence.on_request(start, GRACE);
-        let held_at = start + GRACE * 12;
-        assert!(!silence.is_for(held_at + GRACE / 2, GRACE, Some(held_at)));
-        assert!(silence.is_for(held_at + GRACE, GRACE, Some(held_at)));
     }
 }

@@ -195,7 +195,7 @@ impl CrashReports {
             return Err("zhit was still reading the core file of an earlier crash".to_owned());
         }
         let reading = Arc::clone(&self.core_file);
-        let file = core_file::find(pid, program, self.worker, exit.has_core_file)?;
+        let file = core_file::find(pid, &program.dir, self.worker, exit.has_core_file)?;
         Ok((file, reading))
     }
 

@@ -1,7 +1,7 @@
 //! Remembers what debuggers do with a server process. While one holds it, all times for its Hits stand still.
 //!
 //! The slots ask this before they end something, and share each look. Looks take milliseconds, so never ask while the
-//! state of the [`Servers`](super::Servers) is locked.
+//! state of the servers is locked.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

@@ -82,13 +82,9 @@ impl Probe {
         self.check_at
     }
 
-    /// For how long the server has not done what it must do next, and what that is.
-    pub(super) fn waits_for(&self, now: Moment) -> (Duration, &'static str) {
-        let what = match self.step {
-            Step::Closing(_) => "not closed an unused connection",
-            _ => "taken no connection",
-        };
-        (now.since(self.began_at), what)
+    /// For how long the server has not done what it must do next, and whether it must close the connection.
+    pub(super) const fn waits_for(&self, now: Moment) -> (Duration, bool) {
+        (now.since(self.began_at), matches!(self.step, Step::Closing(_)))
     }
 
     /// Continues the probe, or ends it with a finding. `address` is the server's address if it is not a process, and
@@ -167,9 +163,9 @@ mod tests {
             probe.waits_for(now)
         };
         let started = Moment::ZERO + Duration::from_secs(9);
-        assert_eq!(check(started, true), (Duration::from_secs(9), "taken no connection"));
+        assert_eq!(check(started, true), (Duration::from_secs(9), false));
         check(started + PAUSE_MAX, false);
         let closes = check(started + PAUSE_MAX + KEPT_FOR, false);
-        assert_eq!(closes, (Duration::ZERO, "not closed an unused connection"));
+        assert_eq!(closes, (Duration::ZERO, true));
     }
 }

@@ -8,15 +8,15 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::{Arc, OnceLock};
 
-use zhit_core::fleet::ServerId;
 use zhit_core::protocol::Moment;
 
+use super::crashes::Program;
 use super::debugger::Debugger;
+use super::registry::Context;
 use crate::layout::Handler;
+use crate::os::Words;
 use crate::os::spawn::LENDING_VARIABLE;
 use crate::worker::handler::{self, Leader, Lines};
-use crate::worker::server::crashes::Program;
-use crate::worker::shared::Worker;
 
 pub(super) struct Process {
     pub(super) leader: Leader,
@@ -33,10 +33,10 @@ pub(super) struct Process {
 
 impl Process {
     /// Starts a server that accepts connections from `listener`, or returns the reason why that fails, for people. `memory`
-    /// is the file for [lending](crate::worker::server::lend).
+    /// is the file for [lending](crate::worker::server::lend). The process writes its group to `group_record` (rule O2).
     pub(super) fn start(
-        worker: &Worker,
-        id: ServerId,
+        context: &Context,
+        group_record: Words,
         program: &Handler,
         listener: OwnedFd,
         memory: Option<&OwnedFd>,
@@ -53,22 +53,21 @@ impl Process {
         if let Some(memory) = memory {
             command.env(LENDING_VARIABLE, memory.as_raw_fd().to_string());
         }
-        Self::spawn(worker, id, &mut command, listener)
-            .map_err(|error| handler::start_error(command.get_program(), &worker.options.place.host, &error))
+        Self::spawn(context, group_record, &mut command, listener)
+            .map_err(|error| handler::start_error(command.get_program(), &context.host, &error))
     }
 
-    fn spawn(worker: &Worker, id: ServerId, command: &mut Command, listener: OwnedFd) -> io::Result<Self> {
+    fn spawn(context: &Context, group_record: Words, command: &mut Command, listener: OwnedFd) -> io::Result<Self> {
         let (lines, output) = Lines::new()?;
         command
             .env("LISTEN_FDS", "1")
-            .env("ZHIT_POOL", &worker.options.pool)
-            .env("ZHIT_HOST", &worker.options.place.host)
+            .env("ZHIT_POOL", &context.pool)
+            .env("ZHIT_HOST", &context.host)
             .env_remove("NOTIFY_SOCKET")
             // Java's System.inheritedChannel() uses this descriptor.
             .stdin(Stdio::from(listener.try_clone()?))
             .stdout(output.try_clone()?)
             .stderr(output);
-        let group_record = worker.presence.file().server_group(id);
         let mut program = Program::of(command);
         let leader = Leader::start(command, listener, Some(group_record))?;
         program.update(leader.pid());

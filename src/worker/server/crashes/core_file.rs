@@ -9,7 +9,6 @@ use std::time::{Duration, SystemTime};
 use rustix::process::{Resource, Rlimit, getrlimit};
 use zhit_core::protocol::WorkerId;
 
-use super::Program;
 use crate::os::clock;
 
 /// Most bytes of a core file. Other pages wait for a new server until the kernel has written it, a second or two for this size.
@@ -43,8 +42,8 @@ pub(super) fn limit() -> Option<Rlimit> {
 }
 
 /// Finds the core file of a server that has just crashed, or returns the reason why there is none. If zhit has allowed the core
-/// file, this renames it, so that each worker keeps only the last one.
-pub(super) fn find(pid: u32, program: &Program, worker: WorkerId, is_written: bool) -> Result<PathBuf, String> {
+/// file, this renames it, so that each worker keeps only the last one. `dir`: the working directory of the server.
+pub(super) fn find(pid: u32, dir: &Path, worker: WorkerId, is_written: bool) -> Result<PathBuf, String> {
     let limit = getrlimit(Resource::Core);
     if limit.maximum == Some(0) {
         let text = "core files are forbidden; raise the limit: ulimit -Hc unlimited, or LimitCORE=infinity in the unit";
@@ -62,8 +61,8 @@ pub(super) fn find(pid: u32, program: &Program, worker: WorkerId, is_written: bo
         ));
     }
     let (dir, name) = match pattern.rsplit_once('/') {
-        Some((below, name)) => (program.dir.join(if below.is_empty() { "/" } else { below }), name),
-        None => (program.dir.clone(), pattern),
+        Some((below, name)) => (dir.join(if below.is_empty() { "/" } else { below }), name),
+        None => (dir.to_owned(), pattern),
     };
     let found = newest(&dir, name, pid).filter(|_| is_written);
     let found = found.ok_or_else(|| {

@@ -1,0 +1,145 @@
+//! What a worker knows about one server, and its connections to it.
+
+use std::io;
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+use std::time::Duration;
+
+use zhit_core::protocol::Moment;
+
+use super::debugger::Debugger;
+use super::dial;
+use super::lend::Memory;
+use super::silence::Silence;
+use super::socket::{Refusal, ServerSocket};
+use crate::layout::{Server, ServerAddress};
+
+/// A server that has been started, or an address.
+pub(super) struct Entry {
+    pub(super) server: Arc<Server>,
+    /// `None` for an address.
+    pub(super) socket: Option<ServerSocket>,
+    /// Process id, and start in clock ticks; zeros for an address.
+    pub(super) process: (u32, u64),
+    /// `None` for an address.
+    pub(super) debugger: Option<Arc<Debugger>>,
+    /// Through which the process borrows connections.
+    pub(super) memory: Option<Arc<Memory>>,
+    /// Number of connections to the socket so far.
+    pub(super) connected: u64,
+    /// The newest connection that has got a reply.
+    pub(super) answered: u64,
+    pub(super) silence: Arc<Silence>,
+    /// An unused connection to the address, and since when it is unused.
+    pub(super) spare: Option<(OwnedFd, Moment)>,
+    /// Connections of Hits that are over, and until when the process must close them.
+    pub(super) unended: Vec<(Arc<OwnedFd>, Moment)>,
+    /// Since when connections wait, and the newest of them then.
+    pub(super) waiting_since: (Moment, u64),
+    pub(super) broadcast: Option<LastBroadcast>,
+}
+
+/// The connection of a server's last broadcast.
+pub(super) struct LastBroadcast {
+    pub(super) connection: OwnedFd,
+    pub(super) number: u64,
+    /// Whether the broadcast has ended, with or without the answer.
+    pub(super) is_over: bool,
+}
+
+impl Entry {
+    pub(super) fn new(now: Moment, server: Arc<Server>) -> Self {
+        Self {
+            server,
+            socket: None,
+            process: (0, 0),
+            debugger: None,
+            memory: None,
+            connected: 0,
+            answered: 0,
+            silence: Arc::default(),
+            spare: None,
+            unended: Vec::new(),
+            waiting_since: (now, 0),
+            broadcast: None,
+        }
+    }
+
+    /// The address, if the server is not a process of this worker.
+    pub(super) fn address(&self) -> Option<&ServerAddress> {
+        self.server.address()
+    }
+
+    /// Connects to the process.
+    pub(super) fn connect(&mut self) -> io::Result<OwnedFd> {
+        let socket = self.socket.as_ref().ok_or(io::ErrorKind::NotFound)?;
+        let connection = socket.connect()?;
+        self.connected += 1;
+        Ok(connection)
+    }
+
+    /// Connects a broadcast to the process, and numbers the connection. Or says why the broadcast must wait. So a process that
+    /// hangs does not collect broadcasts, each with a thread.
+    pub(super) fn connect_broadcast(&mut self) -> Result<(OwnedFd, u64), &'static str> {
+        let takes_no_connection = "has taken no connection";
+        if self.socket.as_ref().is_none_or(ServerSocket::has_waiting) {
+            return Err(takes_no_connection);
+        }
+        if self
+            .broadcast
+            .as_ref()
+            .is_some_and(|last| !dial::is_closed(&last.connection))
+        {
+            return Err("has not ended the last broadcast");
+        }
+        let connection = self.connect().map_err(|_| takes_no_connection)?;
+        self.broadcast = Some(LastBroadcast {
+            connection: connection.try_clone().map_err(|_| takes_no_connection)?,
+            number: self.connected,
+            is_over: false,
+        });
+        Ok((connection, self.connected))
+    }
+
+    /// How long connections of Hits have waited while no newer one has got a reply. A server that `is_starting` may need longer.
+    pub(super) fn waiting_for(&mut self, now: Moment, is_starting: bool) -> Duration {
+        let has_waiting = self.socket.as_ref().is_some_and(ServerSocket::has_waiting);
+        // No other connection waited before the broadcast. So if none came after it, no Hit waits.
+        let last = self.broadcast.as_ref();
+        let only_broadcast = last.is_some_and(|last| last.number == self.connected);
+        if is_starting || !has_waiting || only_broadcast || self.answered > self.waiting_since.1 {
+            self.waiting_since = (now, self.connected);
+        }
+        now.since(self.waiting_since.0)
+    }
+
+    /// Ends the Hits whose connections the process has not taken.
+    pub(super) fn refuse_waiting(&mut self, refusal: &Refusal) {
+        if let Some(socket) = self.socket.take() {
+            socket.close(refusal);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::layout::Handler;
+
+    /// Otherwise a server that has just started would count as hung at once.
+    #[test]
+    fn the_time_of_the_start_does_not_count_as_waiting() {
+        const START: Duration = Duration::from_secs(30);
+        let (dir, began_at) = (tempfile::tempdir().unwrap(), Moment::from_micros(1));
+        let Handler::Server(server) = Handler::connected(ServerAddress::Path("unused".into())) else {
+            unreachable!("a connected handler is a server");
+        };
+        let mut entry = Entry::new(began_at, Arc::new(server));
+        entry.socket = Some(ServerSocket::create(&dir.path().join("server")).unwrap());
+        let works_at = began_at + START;
+        assert_eq!(entry.waiting_for(works_at, true), Duration::ZERO);
+        let _hit = entry.connect().unwrap();
+        assert_eq!(entry.waiting_for(works_at, false), Duration::ZERO);
+        assert_eq!(entry.waiting_for(works_at + START, false), START);
+    }
+}
