@@ -15,7 +15,8 @@ use zhit_core::protocol::{Moment, Status};
 use zhit_core::slot::{End, Reply};
 use zhit_core::text::Choice as _;
 
-use super::{RequestContext, RunningHandler, TURN_BYTES_MAX, TurnResult, notes};
+use super::notes;
+use super::running::{RequestContext, RunningHandler, TURN_BYTES_MAX, TurnResult};
 use crate::layout::{Builtin, parse_bytes, parse_duration};
 
 /// Most bytes of an argument, such as a duration or a size.

@@ -19,7 +19,7 @@ use super::framing::{self, Decoded, Decoder};
 use super::leader::Exit;
 use super::notes::excerpt;
 use super::process::Process;
-use super::{RequestContext, RunningHandler, TurnResult};
+use super::running::{RequestContext, RunningHandler, TurnResult};
 use crate::layout::{AnyFraming, Framing, Handler};
 use crate::os::start_ticks;
 
@@ -394,7 +394,7 @@ impl RunningHandler for Coprocess {
         self.process.remains()
     }
 
-    fn process(&self) -> Option<&Process> {
+    fn process(&self) -> Option<&dyn RunningHandler> {
         Some(&self.process)
     }
 }

@@ -1,0 +1,178 @@
+//! What a slot may ask of a handler that runs.
+//!
+//! The loop of the slot calls [`turn`](RunningHandler::turn) after each other call, after an event of [`wait_for`](RunningHandler::wait_for),
+//! when output has room again, and at [`next_deadline`](RunningHandler::next_deadline). An unnecessary turn does nothing.
+
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use zhit_core::protocol::ids::BroadcastId;
+use zhit_core::protocol::limits::CHUNK_BYTES_MAX;
+use zhit_core::protocol::message::{Channel, Progress, WorkState};
+use zhit_core::protocol::{HitKey, Moment, SlotId, Status};
+use zhit_core::slot::End;
+
+use crate::net::Poll;
+use crate::os::Words;
+use crate::sockets::Stream;
+use crate::worker::scratch::Scratch;
+use crate::worker::server::lend::{Answered, Loan, Returned, Terms};
+
+/// Most bytes of output in one turn, so that the slot's loop turns soon (rule A1).
+pub(in crate::worker) const TURN_BYTES_MAX: usize = 4 * CHUNK_BYTES_MAX;
+
+/// The Hit or broadcast that a handler serves, its place, and its limits.
+#[derive(Clone, Debug)]
+pub struct RequestContext<'a> {
+    /// The Hit; its id is `ZHIT_HIT_ID`. `None` for a broadcast, or if the handler is started before its Hit.
+    pub hit: Option<HitKey>,
+    /// The request's number in the Hit, from 1 (`ZHIT_SEQ`); 0 if the handler does not serve a single request.
+    pub seq: u64,
+    /// The broadcast (`ZHIT_BROADCAST`).
+    pub broadcast: Option<BroadcastId>,
+    /// The worker's pool (`ZHIT_POOL`).
+    pub pool: &'a str,
+    /// The host's name (`ZHIT_HOST`).
+    pub host: &'a str,
+    /// The slot (`ZHIT_SLOT`, as `w3/2`).
+    pub slot: SlotId,
+    /// The scratch directory (`ZHIT_DIR`). Only processes create it.
+    pub scratch: &'a Arc<Scratch>,
+    /// Time from SIGTERM to SIGKILL.
+    pub grace: Duration,
+    /// Time from the start to SIGTERM.
+    pub timeout: Option<Duration>,
+    /// Where a new process writes its process group (rule O2), so that the broker finds it if the worker dies.
+    pub group_record: Option<Words>,
+}
+
+/// The results of a turn.
+#[derive(Debug, Default)]
+pub struct TurnResult {
+    /// How many bytes of the request the handler has read. Bytes that it will never read count, too.
+    pub taken: u64,
+    /// The reply and standard error, in pieces of at most [`CHUNK_BYTES_MAX`] bytes.
+    pub output: Vec<(Channel, Bytes)>,
+    /// The end of the request, of the handler, or of both.
+    pub end: Option<End>,
+    /// The requests that the server has answered over a lent connection.
+    pub answered: Answered,
+    /// The client's connection, which the server no longer uses.
+    pub returned: Option<Returned>,
+}
+
+/// A running handler. It serves one request, or all requests of a Hit one after the other. Between two requests it must
+/// stay alive and silent.
+///
+/// A request ends when the handler has replied and has read all its input. If the handler replies earlier, it has the
+/// grace to read the rest.
+///
+/// Dropping a handler kills its process group and reaps it.
+pub trait RunningHandler: Send {
+    /// Begins the next request of the Hit, which may have begun earlier, during a loan. A handler that serves only one request has begun it
+    /// when it was started.
+    fn begin(&mut self, _context: &RequestContext<'_>, _began_at: Moment) {}
+
+    /// Whether [`feed`](Self::feed) may be called: the handler has no input left, and the request's end has not been
+    /// fed.
+    fn wants_input(&self) -> bool;
+
+    /// Takes the next piece of the request. `end`: it is the last one.
+    fn feed(&mut self, bytes: Bytes, end: bool);
+
+    /// Does what is possible now, with at most `room` bytes of output, and never more than 1 MiB. After the end of a
+    /// request, only the handler's own end can follow until the next request begins.
+    fn turn(&mut self, now: Moment, room: usize, done: &mut TurnResult);
+
+    /// The Hit is over and no request runs: gives the handler time to exit.
+    fn retire(&mut self, _now: Moment) {}
+
+    /// Ends the handler: sends SIGTERM to its process group, and SIGKILL after the grace. A later call can shorten the
+    /// grace. With no grace, output without room is lost. A running request ends with the status `why` of the first
+    /// call, whatever the handler replies afterwards.
+    fn stop(&mut self, now: Moment, why: Status, grace: Duration);
+
+    /// Lists the processes of an ended handler that still run, because the kernel refuses to kill them, with the reasons.
+    /// Tries again to kill them. `None`: all have ended.
+    fn remains(&mut self) -> Option<String> {
+        None
+    }
+
+    /// Lends the client's connection to a server, so that the requests of the Hit do not pass the slot. Returns the
+    /// connection if the handler takes no loans. At the end of the loan, a turn returns it.
+    fn lend(&mut self, _now: Moment, client: OwnedFd, _terms: Terms) -> Result<(), OwnedFd> {
+        Err(client)
+    }
+
+    /// If the Hit needs another server, and this worker has none, calls `pass` with all that the client has sent. Returns
+    /// whether `pass` has succeeded. Then this handler ends.
+    fn give_back(&mut self, _pass: &mut dyn FnMut(&[u8]) -> bool) -> bool {
+        false
+    }
+
+    /// How many requests the server still has to end, although their deadline has passed, and when it began the first.
+    fn late(&self) -> Option<(u32, Moment)> {
+        None
+    }
+
+    /// The current loan.
+    fn loan(&self) -> Option<&Loan> {
+        None
+    }
+
+    /// The client's connection, while it is lent.
+    fn lent_client(&self) -> Option<&OwnedFd> {
+        None
+    }
+
+    /// Ends the loan at once, if there is one.
+    fn recall(&mut self) -> Option<Returned> {
+        None
+    }
+
+    /// The connection to a server, if it carries plain bytes in the middle of a request, and none of them wait here.
+    fn quiet_stream(&self) -> Option<&Stream> {
+        None
+    }
+
+    /// The relay has forwarded bytes until now. `output_at`: when some of them came from the server. It could not send `unsent` to the
+    /// server.
+    fn on_relayed(&mut self, _output_at: Option<Moment>, _unsent: Bytes) {}
+
+    /// When the next turn is due without an event.
+    fn next_deadline(&self) -> Option<Moment>;
+
+    /// The process of a co-process; the default methods below use it.
+    fn process(&self) -> Option<&dyn RunningHandler> {
+        None
+    }
+
+    /// Adds the handler's events to `poll`. Output is an event only if there is room for it.
+    fn wait_for<'a>(&'a self, room: usize, poll: &mut Poll<'a>) {
+        if let Some(process) = self.process() {
+            process.wait_for(room, poll);
+        }
+    }
+
+    /// The handler's process id, if it has a process on this host.
+    fn pid(&self) -> Option<u32> {
+        self.process()?.pid()
+    }
+
+    /// The process and thread that serve this slot, if the handler has several threads, and tells which is whose.
+    fn thread_of(&self, _slot: SlotId) -> Option<(u32, u32)> {
+        None
+    }
+
+    /// Whether the handler runs, is stopped by a signal (rule A2 b) or a debugger, or is ending. Asks the kernel.
+    fn state(&self) -> WorkState {
+        self.process().map_or(WorkState::Running, RunningHandler::state)
+    }
+
+    /// The last progress of the request that the handler has reported.
+    fn progress(&self) -> Option<&Progress> {
+        self.process()?.progress()
+    }
+}
