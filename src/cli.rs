@@ -8,6 +8,7 @@ mod find;
 mod local;
 mod log;
 pub mod roles;
+mod settings;
 mod shell;
 #[cfg(test)]
 mod tests;
@@ -212,7 +213,7 @@ struct KeygenArgs {
     public: bool,
 }
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 struct TimingArgs {
     /// Time between two heartbeats [default: the layout's, or 1s]
     #[arg(long, value_name = "TIME", value_parser = Period::read)]

@@ -57,7 +57,7 @@ pub fn run(options: &PingOptions, context: &Context, home: &RuntimePath, stop: &
         Task::Ping => series::run(options, prober()?),
         Task::Hits => hits::run(options, &mut prober()?),
         Task::Watch => watch::run(options, prober()?, stop),
-        Task::Votes => votes::run(home, &options.place.host, options.format),
+        Task::Votes => votes::run(options, home),
         Task::End(id) => end::run(options, *id, &mut prober()?),
         Task::Metrics => health::print_metrics(options, &mut prober()?),
         Task::Names(names) => names::run(names, options, &mut prober()?),

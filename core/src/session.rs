@@ -13,7 +13,7 @@ use crate::protocol::message::{Close, CloseReason, Message, Opened, Process, Ref
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::route::{Route, Routing};
 use crate::protocol::time::milliseconds;
-use crate::protocol::{Attach, Attempt, HitKey, Moment, SlotId};
+use crate::protocol::{Attach, Attempt, HitKey, Moment, SlotId, Timing};
 
 pub mod describe;
 mod direct;
@@ -117,6 +117,14 @@ pub enum Leave {
 
 /// Times that follow from the options.
 impl Config {
+    /// The defaults for these heartbeats. The ttl is long enough for the workers to replace a broker that hangs.
+    pub fn with_timing(timing: Timing) -> Self {
+        let mut config = Self::default();
+        (config.interval, config.liveness) = (timing.interval, timing.liveness);
+        config.ttl = config.broker_replaced_within();
+        config
+    }
+
     /// The deadline of each request in milliseconds, as messages have it; 0: none.
     pub fn timeout_ms(&self) -> u32 {
         self.timeout.map_or(0, |timeout| milliseconds(timeout).max(1))

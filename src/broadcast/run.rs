@@ -98,7 +98,7 @@ impl<'a> Runner<'a> {
         config.body = request(options)?;
         getrandom::fill(&mut config.id.0).map_err(|error| format!("cannot get random bytes: {error}"))?;
         let (dealer, here) = (Dealer::new(context)?, &options.place.host);
-        let silence_max = options.timing.interval * options.timing.liveness;
+        let silence_max = options.timing.silence_max();
         let brokers = BrokerClient::new(dealer, home, here, &options.others, silence_max)?;
         let waker = Waker::new()?;
         stop.register(&waker);
@@ -177,7 +177,7 @@ impl<'a> Runner<'a> {
         }
         let now = clock::now();
         let silent = now.since(self.last_message_at);
-        let silent_max = self.options.timing.interval * self.options.timing.liveness;
+        let silent_max = self.options.timing.silence_max();
         let is_absent = || match self.brokers.other_host() {
             Some(_) => Ok(!self.brokers.has_route() && silent >= CONNECT_TIMEOUT),
             // A broker that hangs still counts here: workers replace it, or the silence limit passes.

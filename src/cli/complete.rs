@@ -8,6 +8,7 @@ use std::ffi::{OsStr, OsString};
 use clap::{CommandFactory as _, Parser as _};
 
 use super::find::Site;
+use super::settings::configured_timing;
 use super::{Cli, Command, convert};
 use crate::layout::Layout;
 use crate::ping::{NameKind, Names, Target, Task};
@@ -66,7 +67,8 @@ pub(super) fn parse(words: &[OsString]) -> Result<Command, String> {
     let line = [OsStr::new("zhit"), OsStr::new(PING)].into_iter().chain(place.copied());
     let cli = Cli::try_parse_from(line).map_err(|error| error.to_string())?;
     let site = Site::find(&cli.place, false)?;
-    let mut options = convert::ping_options(site.place, &site.layout);
+    let timing = configured_timing(&site.layout);
+    let mut options = convert::ping_options(site.place, timing, &site.layout);
     if matches!(kind, NameKind::Host | NameKind::Worker) {
         // The workers of all hosts would be too many to choose from.
         let typed = word.split_once('/').map(|(host, _)| host);

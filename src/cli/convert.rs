@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use clap::Parser as _;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use humantime::format_duration;
 use zhit_core::broadcast::coordinator;
 use zhit_core::broadcast::target::{Glob, Targets};
 use zhit_core::protocol::{SocketFraming, Timing, limits};
@@ -19,9 +18,9 @@ use zhit_core::text::choice::nearest;
 
 use super::find::{DEFAULT, Site};
 use super::roles::{CheckOptions, KeygenOptions};
+use super::settings::{self, default_pool};
 use super::{
-    BroadcastArgs, BrokerArgs, Cli, ClientArgs, Command, CommandArgs, ListenArgs, PingArgs, TimingArgs, WorkerArgs,
-    complete, shell,
+    BroadcastArgs, BrokerArgs, Cli, ClientArgs, Command, CommandArgs, ListenArgs, PingArgs, WorkerArgs, complete, shell,
 };
 use crate::broadcast::{BroadcastOptions, ReportFormat};
 use crate::broker::{BrokerOptions, Origin, Takeover};
@@ -215,8 +214,9 @@ fn convert(cli: Cli, stdin_is_terminal: bool, is_reload: bool) -> Result<Command
     let may_lack_layout = site.may_lack_layout();
     let Site { place, layout, .. } = site;
     let stdin_is_layout = place.layout.as_deref() == Some(Path::new(layout::STDIN));
+    let timing = settings::timing_of(&role, &layout)?;
     let command = match role {
-        CommandArgs::Broker(args) => broker(place, &args, &layout).map(Command::Broker),
+        CommandArgs::Broker(args) => Ok(Command::Broker(broker(place, &args, timing, &layout))),
         CommandArgs::Worker(args) => {
             if may_lack_layout && args.cmd.is_empty() && args.builtin.is_none() && args.connect.is_none() {
                 return Err(format!(
@@ -225,17 +225,19 @@ fn convert(cli: Cli, stdin_is_terminal: bool, is_reload: bool) -> Result<Command
                     args.pool
                 ));
             }
-            worker(place, args, &layout).map(Command::Worker)
+            worker(place, args, timing, &layout).map(Command::Worker)
         }
         CommandArgs::Client(mut args) => match args.listen.listen.take() {
-            Some(address) => listen(place, args, address, &layout).map(Command::Listen),
-            None => client(place, args, stdin_is_terminal, &layout),
+            Some(address) => listen(place, args, address, timing, &layout).map(Command::Listen),
+            None => client(place, args, stdin_is_terminal, timing, &layout),
         },
-        CommandArgs::Broadcast(args) => broadcast(place, args, stdin_is_terminal, &layout).map(Command::Broadcast),
+        CommandArgs::Broadcast(args) => {
+            broadcast(place, args, stdin_is_terminal, timing, &layout).map(Command::Broadcast)
+        }
         CommandArgs::Ping(PingArgs { check: Some(file), .. }) => {
             check(place, &file, layout, cluster).map(Command::Check)
         }
-        CommandArgs::Ping(args) => ping(place, args, &layout),
+        CommandArgs::Ping(args) => ping(place, args, timing, &layout),
         CommandArgs::Keygen(_) => Err("keygen does not use a layout".to_owned()),
     }?;
     let reads_stdin = match &command {
@@ -251,38 +253,20 @@ fn convert(cli: Cli, stdin_is_terminal: bool, is_reload: bool) -> Result<Command
     Ok(command)
 }
 
-fn timing(args: &TimingArgs, layout: &Layout) -> Result<Timing, String> {
-    let (configured, default) = (layout.timing, Timing::default());
-    let liveness = args.liveness.or(configured.liveness).unwrap_or(default.liveness);
-    let timing = Timing {
-        interval: args.interval.or(configured.interval).unwrap_or(default.interval),
-        liveness: liveness.max(limits::LIVENESS_MIN),
-        patience: args.patience.or(configured.patience).unwrap_or(default.patience),
-    };
-    if timing.patience < timing.interval {
-        return Err(format!(
-            "--patience {} is shorter than --interval {}: processes send heartbeats once an interval; choose a longer --patience",
-            format_duration(timing.patience),
-            format_duration(timing.interval)
-        ));
-    }
-    Ok(timing)
-}
-
-fn broker(place: Place, args: &BrokerArgs, layout: &Layout) -> Result<BrokerOptions, String> {
+fn broker(place: Place, args: &BrokerArgs, timing: Timing, layout: &Layout) -> BrokerOptions {
     let origin = match (args.elected, args.takeover, args.force) {
         (true, ..) => Origin::Elected,
         (_, false, _) => Origin::Dedicated(Takeover::Refuse),
         (_, true, false) => Origin::Dedicated(Takeover::Ask),
         (_, true, true) => Origin::Dedicated(Takeover::Force),
     };
-    Ok(BrokerOptions {
+    BrokerOptions {
         origin,
         place,
-        timing: timing(&args.timing, layout)?,
+        timing,
         grace: args.grace,
         layout: layout.clone(),
-    })
+    }
 }
 
 /// Says that other hosts cannot reach this worker, if the layout has no entry for this host. This is allowed, but the name may be
@@ -310,7 +294,7 @@ fn warn_if_unreachable(place: &Place, layout: &Layout) {
     ));
 }
 
-fn worker(place: Place, args: WorkerArgs, layout: &Layout) -> Result<WorkerOptions, String> {
+fn worker(place: Place, args: WorkerArgs, timing: Timing, layout: &Layout) -> Result<WorkerOptions, String> {
     let pool = layout.pools.get(&args.pool);
     if args.cmd.first().is_some_and(|program| program.is_empty()) {
         return Err("CMD is empty: name a program after --".to_owned());
@@ -379,7 +363,7 @@ fn worker(place: Place, args: WorkerArgs, layout: &Layout) -> Result<WorkerOptio
         direct: here.and_then(|host| Some((host.remote_here(&place.host)?, host.direct_ports.clone()?))),
         guests: guests.into_keys().collect(),
         place,
-        timing: timing(&args.timing, layout)?,
+        timing,
         pool: args.pool,
         slots: used_slots,
         unused_slots: slots - used_slots,
@@ -465,16 +449,13 @@ fn hit_use(args: &mut ClientArgs, place: &Place, others: &BTreeMap<String, Remot
 
 /// Options of the client's Hits, from its flags, the layout or the defaults.
 fn hit_config(args: &ClientArgs, place: &Place, timing: Timing, others: &Others, layout: &Layout) -> Config {
-    // Long enough for the workers to replace a broker that hangs.
-    let default_ttl = limits::TTL.max(timing.interval * timing.liveness * limits::BROKER_REPLACED_WITHIN);
+    let defaults = Config::with_timing(timing);
     Config {
         pool: args.pool.clone().unwrap_or_else(|| default_pool(layout)),
         label: args.label.clone().unwrap_or_default(),
         wait: args.wait.or(layout.client.wait),
-        ttl: args.ttl.or(layout.client.ttl).unwrap_or(default_ttl),
+        ttl: args.ttl.or(layout.client.ttl).unwrap_or(defaults.ttl),
         timeout: args.timeout.or(layout.client.timeout),
-        interval: timing.interval,
-        liveness: timing.liveness,
         routing: args.route,
         hosts: Hosts {
             here: place.host.clone(),
@@ -482,7 +463,7 @@ fn hit_config(args: &ClientArgs, place: &Place, timing: Timing, others: &Others,
             may_join: others.may_change(),
             only: None,
         },
-        ..Config::default()
+        ..defaults
     }
 }
 
@@ -490,6 +471,7 @@ fn client(
     place: Place,
     mut args: Box<ClientArgs>,
     stdin_is_terminal: bool,
+    timing: Timing,
     layout: &Layout,
 ) -> Result<Command, String> {
     // Clap does not check that these flags require --listen if a flag is present that conflicts with --listen.
@@ -512,11 +494,10 @@ fn client(
             target: target.transpose()?,
             wait: args.wait.unwrap_or(limits::PATIENCE),
             task: Task::End(id),
-            ..ping_options(place, layout)
+            ..ping_options(place, timing, layout)
         }));
     }
     let record = args.replay.as_deref().map(read_record).transpose()?;
-    let timing = timing(&args.timing, layout)?;
     // A client asks other hosts while its own broker does not answer, and the broker of --local needs a moment to start.
     let others = if args.local {
         Others::default()
@@ -565,9 +546,10 @@ fn listen(
     place: Place,
     args: Box<ClientArgs>,
     address: ServerAddress,
+    timing: Timing,
     layout: &Layout,
 ) -> Result<ListenOptions, String> {
-    let (timing, others) = (timing(&args.timing, layout)?, other_hosts(&place, layout));
+    let others = other_hosts(&place, layout);
     let framing = AnyFraming::of_socket(args.framing)?;
     let server_speaks_first = args.listen.server_speaks_first;
     if server_speaks_first && framing != SocketFraming::Raw {
@@ -682,6 +664,7 @@ fn broadcast(
     place: Place,
     args: BroadcastArgs,
     stdin_is_terminal: bool,
+    timing: Timing,
     layout: &Layout,
 ) -> Result<BroadcastOptions, String> {
     if let Some(id) = std::env::var_os(BROADCAST_VARIABLE).filter(|id| !id.is_empty()) {
@@ -707,7 +690,6 @@ fn broadcast(
         .filter(|_| !is_guest(&place, layout))
         .into_iter()
         .chain(others);
-    let timing = timing(&args.timing, layout)?;
     Ok(BroadcastOptions {
         others: other_hosts(&place, layout),
         timing,
@@ -745,11 +727,6 @@ fn other_hosts(place: &Place, layout: &Layout) -> Others {
     layout.others(&place.host)
 }
 
-/// The pool of a client, broadcast or ping without `--pool`.
-fn default_pool(layout: &Layout) -> String {
-    layout.client.pool.clone().unwrap_or_else(|| DEFAULT.to_owned())
-}
-
 /// The command that starts a worker. Without `--pool`, the layout must have the pool `default`.
 fn worker_command(layout: &Layout) -> String {
     let pool = layout.client.pool.as_ref().or_else(|| layout.pools.keys().next());
@@ -764,6 +741,7 @@ fn worker_command(layout: &Layout) -> String {
 fn check(place: Place, file: &Path, now: Layout, cluster: Option<String>) -> Result<CheckOptions, String> {
     let name = layout::name_of(file);
     let check = |layout: &Layout| {
+        settings::check_layout(layout)?;
         let mut doubts = shell::check(layout, &place.host)?;
         doubts.extend(layout::sample_keys(layout));
         Ok(doubts)
@@ -791,11 +769,12 @@ fn known_target(target: Target, place: &Place, layout: &Layout) -> Result<Target
 }
 
 /// The defaults of `zhit ping`.
-pub(super) fn ping_options(place: Place, layout: &Layout) -> PingOptions {
+pub(super) fn ping_options(place: Place, timing: Timing, layout: &Layout) -> PingOptions {
     PingOptions {
         is_guest: is_guest(&place, layout),
         others: other_hosts(&place, layout),
         place,
+        timing,
         target: None,
         count: 1,
         interval: limits::INTERVAL,
@@ -808,7 +787,7 @@ pub(super) fn ping_options(place: Place, layout: &Layout) -> PingOptions {
     }
 }
 
-fn ping(place: Place, args: PingArgs, layout: &Layout) -> Result<Command, String> {
+fn ping(place: Place, args: PingArgs, timing: Timing, layout: &Layout) -> Result<Command, String> {
     let is_single = args.count.is_none() && args.interval.is_none() && args.wait_ready.is_none();
     let (format, task) = match args.format {
         PingFormat::Prometheus if args.target.is_some() || args.vote || args.hops || args.hits || !is_single => {
@@ -831,6 +810,7 @@ fn ping(place: Place, args: PingArgs, layout: &Layout) -> Result<Command, String
     if args.hops {
         return Ok(Command::Hops(HopsOptions {
             place,
+            timing,
             pool: args.pool.unwrap_or_else(|| default_pool(layout)),
             request: args.request.map(OsString::into_vec),
             count: args.count.unwrap_or(HOPS_ROUNDS),
@@ -839,7 +819,7 @@ fn ping(place: Place, args: PingArgs, layout: &Layout) -> Result<Command, String
             format,
         }));
     }
-    let defaults = ping_options(place, layout);
+    let defaults = ping_options(place, timing, layout);
     Ok(Command::Ping(PingOptions {
         target,
         count: args.count.unwrap_or(if args.watch { u32::MAX } else { defaults.count }),

@@ -340,6 +340,73 @@ fn patience_must_not_be_shorter_than_the_interval() {
     assert!(read("zhit broker --interval 10s --patience 20s").is_ok());
 }
 
+/// A command line with this text in its layout. `FILE` stands for the path of the layout.
+fn read_with_layout(text: &str, line: &str) -> Result<Command, clap::Error> {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("layout.yaml");
+    std::fs::write(&file, format!("cluster: c\n{text}\n")).unwrap();
+    read(&format!("zhit --layout FILE {line}").replace("FILE", file.to_str().unwrap()))
+}
+
+#[test]
+fn ping_check_refuses_the_layouts_with_which_commands_do_not_start() {
+    for (timing, error) in [
+        (
+            "{interval: 10s}",
+            Some("layout.yaml:2:20: timing.patience 5s is shorter than timing.interval 10s"),
+        ),
+        (
+            "{patience: 500ms}",
+            Some("layout.yaml:2:20: timing.patience 500ms is shorter than timing.interval 1s"),
+        ),
+        ("{interval: 5s}", None),
+        ("{interval: 10s, patience: 10s}", None),
+    ] {
+        let read = |line| read_with_layout(&format!("timing: {timing}"), line);
+        match (read("ping --check FILE"), error) {
+            (Err(found), Some(error)) => assert!(found.to_string().contains(error), "{found}"),
+            (found, _) => assert!(found.is_ok() && error.is_none(), "{timing}: {found:?}"),
+        }
+        for line in ["broker", "worker", "client x", "client --listen s", "broadcast x"] {
+            assert_eq!(read(line).is_err(), error.is_some(), "{timing}: {line}");
+        }
+        for line in [
+            "worker --patience 10s",
+            "ping",
+            "ping --hops",
+            "client --close 1933f5b764407117",
+        ] {
+            assert!(read(line).is_ok(), "{timing}: {line}");
+        }
+    }
+}
+
+#[test]
+fn ping_has_the_heartbeats_of_the_layout() {
+    for line in ["ping --vote", "ping --hops --interval 5ms"] {
+        let timing = match read_with_layout("timing: {interval: 4s, liveness: 5}", line).expect(line) {
+            Command::Ping(options) => options.timing,
+            Command::Hops(options) => options.timing,
+            other => panic!("{line}: {other:?}"),
+        };
+        assert_eq!(timing.silence_max(), Duration::from_secs(20), "{line}");
+    }
+}
+
+/// A slot would cut it to a day.
+#[test]
+fn a_ttl_above_a_day_is_an_error() {
+    for (layout, line) in [
+        ("", "client --ttl 7d x"),
+        ("", "client --open --ttl 7d"),
+        ("client: {ttl: 7d}", "client x"),
+    ] {
+        let error = read_with_layout(layout, line).expect_err(line).to_string();
+        assert!(error.contains("\"7d\" is too long: the longest is 24h"), "{error}");
+    }
+    assert_eq!(client("zhit client --ttl 1d x").hit.ttl, limits::TTL_MAX);
+}
+
 /// With one interval of patience, each heartbeat would come too late.
 #[test]
 fn a_liveness_of_one_counts_as_two() {

@@ -11,7 +11,6 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 use zhit_core::Exit;
 use zhit_core::protocol::ids::ReturnPath;
-use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
 use zhit_core::protocol::message::{Ping, Pong, Probe};
 use zhit_core::protocol::route::Routing;
 use zhit_core::protocol::{Message, Moment, Status};
@@ -99,7 +98,7 @@ pub fn hops(options: &HopsOptions, dealer: Dealer, home: &runtime::RuntimePath, 
         options,
         stop,
         waker,
-        broker: BrokerClient::new(dealer, home, "", &Others::default(), INTERVAL * LIVENESS)?,
+        broker: BrokerClient::new(dealer, home, "", &Others::default(), options.timing.silence_max())?,
         driver: open(options, Routing::Broker)?,
         nonce: 0,
         answered: 0,
@@ -154,7 +153,7 @@ fn open(options: &HopsOptions, routing: Routing) -> Result<Driver, Failure> {
         wait: Some(options.wait.max(WAIT_MIN)),
         process: this_process(),
         routing,
-        ..Config::default()
+        ..Config::with_timing(options.timing)
     };
     Ok(Driver::new(Session::open(clock::now(), random_key()?, config)))
 }

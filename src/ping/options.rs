@@ -4,7 +4,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use zhit_core::protocol::ids::is_name;
-use zhit_core::protocol::{HitId, WorkerId};
+use zhit_core::protocol::{HitId, Timing, WorkerId};
 use zhit_core::text::Choice;
 
 use super::Names;
@@ -103,6 +103,8 @@ pub enum Task {
 pub struct PingOptions {
     /// Host, cluster and layout of this command.
     pub place: Place,
+    /// The heartbeats of the cluster.
+    pub timing: Timing,
     /// The host, worker or slot to ping; `None`: this host in detail, and the others in a table.
     pub target: Option<Target>,
     /// Whether this machine is outside the cluster. Then it needs no broker.
@@ -132,6 +134,8 @@ pub struct PingOptions {
 pub struct HopsOptions {
     /// Host, cluster and layout.
     pub place: Place,
+    /// The heartbeats of the cluster.
+    pub timing: Timing,
     /// Name of the pool whose slot is measured.
     pub pool: String,
     /// Request for the handler, sent once in each round on each route; `None`: do not measure the handler.

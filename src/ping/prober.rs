@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use nix::unistd::{Uid, User};
-use zhit_core::protocol::limits::{BROKER_ABSENCE_MAX, CONNECT_TIMEOUT, INTERVAL, LIVENESS};
+use zhit_core::protocol::limits::{BROKER_ABSENCE_MAX, CONNECT_TIMEOUT};
 use zhit_core::protocol::message::State;
 use zhit_core::protocol::{Message, Moment};
 
@@ -50,7 +50,7 @@ impl<'a> Prober<'a> {
         stop: &'a Stop,
     ) -> Result<Self, NetError> {
         let own_host = options.place.host.clone();
-        let (dealer, silence_max) = (Dealer::new(context)?, INTERVAL * LIVENESS);
+        let (dealer, silence_max) = (Dealer::new(context)?, options.timing.silence_max());
         let mut brokers = BrokerClient::new(dealer, home, &own_host, &options.others, silence_max)?;
         if !options.place.is_given {
             brokers.follow_host();

@@ -3,9 +3,8 @@
 use serde_json::json;
 use zhit_core::Exit;
 use zhit_core::leadership::detector::Voter;
-use zhit_core::protocol::Moment;
-use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
 
+use super::PingOptions;
 use crate::leadership::this_host::voters;
 use crate::os::clock;
 use crate::runtime::{HostLock, RuntimeDir, RuntimePath};
@@ -13,7 +12,7 @@ use crate::term::exit::Failure;
 use crate::term::{Cell, Format, Output, Paint, Screen, Table, json, print};
 
 /// Prints the votes of all living workers that can vote, and returns the exit code.
-pub(super) fn run(home: &RuntimePath, host: &str, format: Format) -> Result<Exit, Failure> {
+pub(super) fn run(options: &PingOptions, home: &RuntimePath) -> Result<Exit, Failure> {
     let dir = RuntimeDir::open_existing(home)?;
     let voters = match &dir {
         Some(dir) => HostLock::find(dir)?.map(|lock| voters(dir, lock)).transpose()?,
@@ -21,9 +20,15 @@ pub(super) fn run(home: &RuntimePath, host: &str, format: Format) -> Result<Exit
     };
     let voters = voters.unwrap_or_default();
     let now = clock::now();
+    // A vote is unknown if the worker's state file cannot be read, or its own loop has stopped.
+    let is_silent = |voter: &Voter| {
+        voter
+            .turned_at
+            .is_none_or(|at| now.since(at) >= options.timing.silence_max())
+    };
     let hung = voters.iter().filter(|voter| voter.vote != 0).count();
     let (of, needed) = (voters.len(), voters.len() / 2 + 1);
-    let silent = voters.iter().filter(|voter| is_silent(voter, now));
+    let silent = voters.iter().filter(|voter| is_silent(voter));
     let silent: Vec<String> = silent.map(|voter| voter.id.to_string()).collect();
     let sentence = if of == 0 {
         "this host has no worker that can vote, so a broker that hangs is not replaced; start a worker".to_owned()
@@ -39,26 +44,24 @@ pub(super) fn run(home: &RuntimePath, host: &str, format: Format) -> Result<Exit
             format!("; votes unknown: {names} (stopped, or without a state file)"),
         )
     };
-    let text = match format {
+    let text = match options.format {
         Format::Json => json::line(&json!({
-            "kind": "votes", "host": host, "hung": hung, "of": of, "needed": needed, "silent": silent,
+            "kind": "votes", "host": options.place.host, "hung": hung, "of": of, "needed": needed, "silent": silent,
         })),
-        Format::Text => format!("{}{sentence}{unknown}\n", table(&voters, now).render(Screen::stdout())),
+        Format::Text => format!(
+            "{}{sentence}{unknown}\n",
+            table(&voters, is_silent).render(Screen::stdout())
+        ),
     };
     print(&mut Output::Stdout, text)?;
     Ok(exit)
 }
 
-/// Whether the worker's vote is unknown, because its state file cannot be read or its own loop has stopped.
-fn is_silent(voter: &Voter, now: Moment) -> bool {
-    voter.turned_at.is_none_or(|at| now.since(at) >= INTERVAL * LIVENESS)
-}
-
-fn table(voters: &[Voter], now: Moment) -> Table {
+fn table(voters: &[Voter], is_silent: impl Fn(&Voter) -> bool) -> Table {
     let mut table = Table::new(&["WORKER", "VOTE"]);
     for voter in voters {
         let vote = match voter.vote {
-            _ if is_silent(voter, now) => Cell::painted("unknown", Paint::Warn),
+            _ if is_silent(voter) => Cell::painted("unknown", Paint::Warn),
             0 => "the broker works".into(),
             _ => Cell::painted("the broker hangs", Paint::Bad),
         };

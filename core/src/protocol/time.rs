@@ -85,6 +85,13 @@ pub struct Timing {
     pub patience: Duration,
 }
 
+impl Timing {
+    /// The time without a heartbeat after which a process counts as silent.
+    pub fn silence_max(&self) -> Duration {
+        self.interval * self.liveness
+    }
+}
+
 impl Default for Timing {
     fn default() -> Self {
         Self {

@@ -250,3 +250,17 @@ fn ping_shows_the_votes() {
     wait_for_next_broker(&host, broker, 3);
     host.stop();
 }
+
+#[test]
+fn the_vote_of_a_stopped_worker_counts_for_the_silence_that_the_layout_allows() {
+    let mut host = host_with_workers(1, "cat");
+    host.signal_workers(Signal::STOP);
+    eventually("an unknown vote", || {
+        let shown = host.zhit(&["ping", "--vote"]).run();
+        shown.text().contains("votes unknown: w1").then_some(())
+    });
+    let vote = host.zhit(&["--layout", "-", "ping", "--vote"]);
+    vote.stdin("cluster: default\ntiming: {interval: 1h}\n").run().code(0);
+    host.signal_workers(Signal::CONT);
+    host.stop();
+}
