@@ -1,77 +1,244 @@
-//! Tests that each module of `src/` uses only modules below it, so that there are no cycles.
+//! Tests that modules use only modules below them, and that the files of the worker and the listener form no circles.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-/// The top-level modules of `src/` from top to bottom, as in "Modules" of `docs/how-it-works.md`.
-const MODULES: [&str; 14] = [
-    "cli",
-    "ping",
-    "broadcast",
-    "client",
-    "worker",
-    "broker",
-    "leadership",
-    "sockets",
-    "session",
-    "layout",
-    "net",
-    "host",
-    "term",
-    "protocol",
-];
+/// The names that lead to a module or an item, joined by `::`.
+type Name = String;
 
-/// Returns all source files below a folder, without their comments.
-fn sources(folder: &Path) -> Vec<(PathBuf, String)> {
-    let entries = fs::read_dir(folder).expect("cannot read a folder of src");
-    let paths = entries.map(|entry| entry.expect("cannot read an entry of src").path());
-    let sources = paths.flat_map(|path| {
-        if path.is_dir() {
-            return sources(&path);
-        }
-        let text = fs::read_to_string(&path).expect("cannot read a source file");
-        let code = text.lines().filter(|line| !line.trim_start().starts_with("//"));
-        vec![(path, code.collect::<Vec<_>>().join("\n"))]
-    });
-    sources.collect()
+/// For each file, by the name of its module, the other files whose items it uses.
+type Edges = BTreeMap<Name, BTreeSet<Name>>;
+
+/// The paths in a source file, without its comments and unit tests.
+#[derive(Default)]
+struct File {
+    /// The name that each `use` defines, and its path.
+    imports: Vec<(String, Name)>,
+    /// Paths outside of `use`.
+    paths: Vec<Name>,
 }
 
-/// Returns the modules that the code imports: each name behind `crate::`.
-fn imported_modules(code: &str) -> impl Iterator<Item = &str> {
-    let name = |text: &str| {
-        text.find(|c: char| !c.is_alphanumeric() && c != '_')
-            .unwrap_or(text.len())
-    };
-    code.split("crate::").skip(1).map(move |rest| {
+impl File {
+    fn parse(text: &str) -> Self {
+        let (mut file, mut code) = (Self::default(), String::new());
+        let mut lines = text.lines().map(str::trim).filter(|line| !line.starts_with("//"));
+        let mut previous = "";
+        while let Some(line) = lines.next() {
+            let is_for_tests = std::mem::replace(&mut previous, line) == "#[cfg(test)]";
+            let item = line.split_once(") ").filter(|_| line.starts_with("pub("));
+            let item = item.map_or(line.trim_start_matches("pub "), |(_, item)| item);
+            if item == "mod tests {" {
+                break;
+            }
+            let Some(mut tree) = item.strip_prefix("use ").map(str::to_owned) else {
+                code.extend([item, "\n"]);
+                continue;
+            };
+            while !tree.contains(';') {
+                tree += lines.next().expect("the end of a use");
+            }
+            if !is_for_tests {
+                file.add_imports(&tree);
+            }
+        }
+        let words = code.split(|c: char| !c.is_alphanumeric() && c != '_' && c != ':');
+        file.paths = words.filter(|word| word.contains("::")).map(str::to_owned).collect();
+        file
+    }
+
+    /// Adds the leaves of a tree such as `a::{self, b::{C, D as E}};`.
+    fn add_imports(&mut self, tree: &str) {
+        let mut prefixes = Vec::new();
+        for part in tree.split_inclusive(['{', '}', ',', ';']) {
+            let (text, end) = part.split_at(part.len() - 1);
+            let text = text.trim();
+            if end == "{" {
+                prefixes.push(text);
+            } else if !text.is_empty() {
+                let (leaf, alias) = text
+                    .split_once(" as ")
+                    .map_or((text, None), |(leaf, alias)| (leaf, Some(alias)));
+                let path = prefixes.concat() + leaf;
+                let path = path.trim_end_matches("::self");
+                let name = alias.or(path.rsplit("::").next()).expect("a name");
+                self.imports.push((name.to_owned(), path.to_owned()));
+            }
+            if end == "}" {
+                prefixes.pop();
+            }
+        }
+    }
+}
+
+/// The files of a crate, by the names of their modules. The top one is `crate`.
+struct Crate(BTreeMap<Name, File>);
+
+impl Crate {
+    fn read(folder: &Path) -> Self {
+        let mut all = Self(BTreeMap::new());
+        all.add_folder(folder, "crate");
+        all
+    }
+
+    fn add_folder(&mut self, folder: &Path, parent: &str) {
+        for entry in fs::read_dir(folder).expect("cannot read a folder of sources") {
+            let path = entry.expect("cannot read a folder of sources").path();
+            let stem = path.file_stem().expect("a name").to_string_lossy();
+            let name = if stem == "lib" {
+                parent.to_owned()
+            } else {
+                format!("{parent}::{stem}")
+            };
+            // Unit tests may use higher modules, to check how those use this one.
+            if matches!(&*stem, "main" | "tests" | "testing") {
+                continue;
+            }
+            if path.is_dir() {
+                self.add_folder(&path, &name);
+            } else if path.extension().is_some_and(|suffix| suffix == "rs") {
+                let text = fs::read_to_string(&path).expect("cannot read a source file");
+                self.0.insert(name, File::parse(&text));
+            }
+        }
+    }
+
+    /// The file that defines the item at `path`, as `module` writes it. An item of another crate counts as one of the file
+    /// that imports it. `None`: the path names a module.
+    fn resolve(&self, module: &str, path: &str) -> Option<Name> {
+        let (first, rest) = path.split_once("::").unwrap_or((path, ""));
+        let child = format!("{module}::{first}");
+        let next = match first {
+            "" => return None,
+            "crate" => "crate",
+            "self" => module,
+            "super" => module.rsplit_once("::")?.0,
+            _ if self.0.contains_key(&child) => &child,
+            _ => {
+                let mut imports = self.0.get(module)?.imports.iter();
+                return match imports.find(|(name, path)| name == first && path.split("::").next() != Some(first)) {
+                    Some((_, target)) => self.resolve(module, &format!("{target}::{rest}")),
+                    None => Some(module.to_owned()),
+                };
+            }
+        };
+        self.resolve(next, rest)
+    }
+
+    fn edges(&self) -> Edges {
+        let edges = self.0.iter().map(|(module, file)| {
+            let paths = file.imports.iter().map(|(_, path)| path).chain(&file.paths);
+            let used = paths.filter_map(|path| self.resolve(module, path));
+            (module.clone(), used.filter(|used| used != module).collect())
+        });
+        edges.collect()
+    }
+}
+
+/// A shortest chain of at least one edge between two files.
+fn chain<'a>(edges: &'a Edges, from: &'a str, to: &str) -> Option<Vec<&'a str>> {
+    let (mut chains, mut seen) = (VecDeque::from([vec![from]]), BTreeSet::new());
+    while let Some(chain) = chains.pop_front() {
+        for next in edges[*chain.last()?].iter().filter(|next| seen.insert(*next)) {
+            let longer = [&chain[..], &[next]].concat();
+            if next == to {
+                return Some(longer);
+            }
+            chains.push_back(longer);
+        }
+    }
+    None
+}
+
+/// The circles within a top-level module, each of them once.
+fn circles(edges: &Edges, top: &str) -> Vec<String> {
+    let files = edges.keys().filter(|file| top_of(file) == Some(top));
+    let mut seen = BTreeSet::new();
+    let found = files.filter_map(|file| chain(edges, file, file));
+    let new = found.filter(|circle| seen.insert(circle.iter().copied().collect::<BTreeSet<_>>()));
+    new.map(|circle| circle.join(" -> ").replace("crate::", "")).collect()
+}
+
+fn top_of(module: &str) -> Option<&str> {
+    module.split("::").nth(1)
+}
+
+fn edges_in(folder: &str) -> Edges {
+    Crate::read(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)).edges()
+}
+
+/// The order is that of the `mod` lines in each `lib.rs`.
+#[test]
+fn modules_use_only_modules_below_them() {
+    for (folder, lib) in [
+        ("src", include_str!("../../src/lib.rs")),
+        ("core/src", include_str!("../../core/src/lib.rs")),
+    ] {
+        let declared = lib
+            .lines()
+            .filter_map(|line| line.trim_start_matches("pub ").strip_prefix("mod "));
+        let order: Vec<_> = declared.map(|name| name.trim_end_matches(';')).collect();
+        let rank = |top| order.iter().position(|one| *one == top).expect("a module of lib.rs");
+        let mut wrong = Vec::new();
+        for (file, used) in &edges_in(folder) {
+            let Some(own) = top_of(file) else { continue };
+            let above = used
+                .iter()
+                .filter(|used| top_of(used).is_some_and(|top| rank(top) < rank(own)));
+            wrong.extend(above.map(|used| format!("{file} uses {used}")));
+        }
         assert!(
-            !rest.starts_with('{'),
-            "cannot check `use crate::{rest:.60}`: write one `use` for each module"
+            wrong.is_empty(),
+            "files use modules that are higher in {folder}/lib.rs: {wrong:#?}"
         );
-        &rest[..name(rest)]
-    })
+    }
 }
 
 #[test]
-fn modules_use_only_modules_below_them() {
-    let top = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let mut seen = BTreeSet::new();
-    for (path, code) in sources(&top) {
-        let inner = path.strip_prefix(&top).expect("below src");
-        let module = inner.components().next().expect("a name").as_os_str().to_string_lossy();
-        let module = module.trim_end_matches(".rs");
-        // Unit tests may use higher modules, to check how those use this one.
-        if module == "main" || module == "lib" || inner.to_string_lossy().contains("test") {
-            continue;
-        }
-        let place = |name: &str| MODULES.iter().position(|one| *one == name);
-        let own = place(module).unwrap_or_else(|| panic!("cannot check {module}: it is not in MODULES"));
-        seen.insert(own);
-        for used in imported_modules(&code) {
-            let other =
-                place(used).unwrap_or_else(|| panic!("cannot check {}: {used} is not in MODULES", inner.display()));
-            assert!(other >= own, "{} uses {used}, which is above {module}", inner.display());
-        }
+fn files_of_the_worker_and_the_listener_form_no_circles() {
+    let edges = edges_in("src");
+    let found = [circles(&edges, "worker"), circles(&edges, "listener")].concat();
+    assert!(
+        found.is_empty(),
+        "files use each other; move what they share into a file of its own: {found:#?}"
+    );
+}
+
+#[test]
+fn servers_do_not_know_the_whole_worker() {
+    let edges = edges_in("src");
+    for file in edges.keys().filter(|file| file.starts_with("crate::worker::server")) {
+        assert_eq!(chain(&edges, file, "crate::worker::shared"), None);
     }
-    assert_eq!(seen.len(), MODULES.len(), "a module in MODULES has no source file");
+}
+
+#[test]
+fn circles_are_found_through_exports_but_not_through_unit_tests() {
+    let circles_with = |text| {
+        let files = [
+            (
+                "crate::top",
+                "mod a;\nmod b;\npub use self::a::A as Renamed;\npub(crate) use b::B;",
+            ),
+            ("crate::top::a", "use super::{\nB,\n};\npub struct A;"),
+            ("crate::top::b", text),
+            ("crate", "mod top;"),
+        ];
+        let files = files.map(|(name, text)| (name.to_owned(), File::parse(text)));
+        circles(&Crate(files.into()).edges(), "top")
+    };
+    for text in [
+        "use crate::top::Renamed;",
+        "use super::{a::{self}};\nfn f(_: a::A) {}",
+        "fn f(_: super::a::A) {}",
+    ] {
+        assert_eq!(circles_with(text), ["top::a -> top::b -> top::a"], "{text}");
+    }
+    for text in [
+        "// super::a::A",
+        "#[cfg(test)]\nuse super::a::A;",
+        "#[cfg(test)]\nmod tests {\nuse super::super::a::A;\n}",
+    ] {
+        assert!(circles_with(text).is_empty(), "{text}");
+    }
 }
