@@ -172,7 +172,7 @@ mod tests {
             tv_sec: seconds,
             tv_nsec: 0,
         };
-        poll(&mut [PollFd::new(watch, PollFlags::IN)], Some(&longest)).unwrap() > 0
+        poll(&mut [PollFd::new(exits, PollFlags::IN)], Some(&longest)).unwrap() > 0
     }
 
     #[test]

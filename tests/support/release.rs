@@ -89,20 +89,16 @@ fn sources(commit: &str) -> Result<PathBuf, String> {
 fn manifest(previous_manifest: &str, commit: &str) -> String {
     let our_manifest = include_str!("../../Cargo.toml");
     let version = format!("version = \"{}\"", env!("CARGO_PKG_VERSION"));
+    let line_with = |start| our_manifest.lines().find(|line| line.starts_with(start)).unwrap_or(start);
     let changes = [
         (
             &*version,
             format!("version = \"{}-g{commit}\"", env!("CARGO_PKG_VERSION")),
         ),
         ("[[bin]]\nname = \"zhit\"", format!("[[bin]]\nname = \"{NAME}\"")),
-        (
-            "members = [\"benches/machines\", \"libzmq\", \"libzmq/ext\", \"tests/harness\", \"tests/unit\"]",
-            "members = []".to_owned(),
-        ),
-        (
-            "default-members = [\".\", \"libzmq/ext\", \"tests/unit\"]\n",
-            String::new(),
-        ),
+        (line_with("members = "), "members = []".to_owned()),
+        (line_with("default-members = "), String::new()),
+        (line_with("zhit-core = "), String::new()),
         (
             "[dependencies]\n",
             format!("[dependencies]\n{}", removed_libraries(previous_manifest, our_manifest)),
@@ -112,7 +108,7 @@ fn manifest(previous_manifest: &str, commit: &str) -> String {
         .into_iter()
         .fold(our_manifest.to_owned(), |manifest, (old, new)| {
             assert!(manifest.contains(old), "cannot adapt our Cargo.toml: it lacks {old:?}");
-            manifest.replace(old, &new)
+            manifest.replacen(old, &new, 1)
         })
 }
 
@@ -130,7 +126,12 @@ fn removed_libraries(previous_manifest: &str, our_manifest: &str) -> String {
     let lines = libraries(previous_manifest)
         .into_iter()
         .filter(|line| !our_names.contains(&name(line)));
-    lines.map(|line| line + "\n").collect()
+    // A library of the workspace has its version further down.
+    let definition = |line: String| {
+        let start = format!("{} = ", name(&line)?);
+        previous_manifest.lines().find(|line| line.starts_with(&start))
+    };
+    lines.filter_map(definition).flat_map(|line| [line, "\n"]).collect()
 }
 
 fn build(sources: &Path) -> Result<String, String> {

@@ -345,7 +345,7 @@ mod tests {
         };
         let mut request = Vec::new();
         Body::default().write(&mut request);
-        let [mut tape, mut late] = [(); 2].map(|()| Tape::new(Arc::clone(&recorder), slot));
+        let [mut tape, late] = [(); 2].map(|()| Tape::new(Arc::clone(&recorder), slot));
         tape.add(request.clone(), &hit);
         let jobs = || recorder.writer.queue().take(Duration::ZERO, Duration::ZERO);
         let mut written = jobs().unwrap_or_default();
@@ -353,7 +353,7 @@ mod tests {
         let is_full = |bytes: &usize| !recorder.writer.has_room(*bytes);
         let bytes = (0..63).map(|power| 1 << power).find(is_full).unwrap();
         recorder.writer.send(bytes, Job::End { slot: 7, keep: true });
-        for tape in [&mut tape, &mut late] {
+        for mut tape in [tape, late] {
             tape.add(request.clone(), &hit);
             tape.add(request.clone(), &hit);
             tape.close();
