@@ -875,11 +875,11 @@ static inline zhit_answer zhit_exchange_(zhit_client *client, zhit_reply_ *reply
 static inline zhit_answer zhit_ask(zhit_client *client, const void *request, size_t length) {
     static const char refusal[] = "cannot send the request: another thread or process waits for a reply of this Hit; give each its own Hit";
     zhit_answer answer = {ZHIT_FAILED, 126, refusal, sizeof refusal - 1, 0, 0};
-    if (__sync_lock_test_and_set(&client->turn->is_taken, 1)) return answer;
+    if (__atomic_exchange_n(&client->turn->is_taken, 1, __ATOMIC_ACQUIRE)) return answer;
     zhit_reply_ *reply = zhit_own_reply_(client);
     if (reply) answer = zhit_exchange_(client, reply, request, length);
     else { answer.text = "cannot send the request: out of memory"; answer.length = strlen(answer.text); }
-    __sync_lock_release(&client->turn->is_taken);
+    __atomic_store_n(&client->turn->is_taken, 0, __ATOMIC_RELEASE);
     return answer;
 }
 

@@ -134,7 +134,7 @@ fn a_broker_that_is_stopped_briefly_is_not_killed() {
     let broker = host.elected_broker().expect("a broker");
     for _ in 0..10 {
         signal(broker, Signal::STOP);
-        host.client(&["--wait", "100ms", "x"]).run();
+        host.client(&["--wait", "250ms", "x"]).run();
         signal(broker, Signal::CONT);
         host.client(&["x"]).run().code(0).wrote("x\n");
     }

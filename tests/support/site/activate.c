@@ -5,7 +5,9 @@
 
 int main(int count, char **words) {
     char pid[24];
-    int listener = count > 3 ? zhit_socket_(words[1], 1) : -1;
+    int listener;
+    close(3); /* Whoever started the tests may have left a descriptor here. */
+    listener = count > 3 ? zhit_socket_(words[1], 1) : -1;
     if (listener != 3) return 1;
     if (!strcmp(words[2], "passed")) fcntl(listener, F_SETFD, 0);
     snprintf(pid, sizeof pid, "%ld", (long)getpid());
