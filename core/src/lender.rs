@@ -159,7 +159,11 @@ pub fn end(word: Word, cause: Cause) -> (Phase, LoanEnd) {
         (Phase::Read, Cause::Late) => AfterLoan::Fails,
         _ => AfterLoan::Lost,
     };
-    let taken = if next == AfterLoan::GoesOn { Phase::Back } else { Phase::Over };
+    let taken = if next == AfterLoan::GoesOn {
+        Phase::Back
+    } else {
+        Phase::Over
+    };
     (
         taken,
         LoanEnd {
@@ -251,7 +255,11 @@ impl Lender {
 
     /// How long the client may be silent now.
     fn idle_max(&self) -> Option<Duration> {
-        if self.word.progress().answered == 0 { self.first_idle_max } else { self.idle_max }
+        if self.word.progress().answered == 0 {
+            self.first_idle_max
+        } else {
+            self.idle_max
+        }
     }
 
     /// The client's first request, of so many bytes, has arrived before the offer.

@@ -280,7 +280,11 @@ impl Slot {
     /// Declines a lease, so that the broker gives the Hit to another slot. If this slot serves no Hit, it gets none until it
     /// registers again.
     pub fn decline(&mut self, now: Moment, open: &Open, reason: DeclineReason, out: &mut Vec<Action>) {
-        if self.hit.as_ref().is_some_and(|hit| hit.unknown_to_broker_until.is_some()) {
+        if self
+            .hit
+            .as_ref()
+            .is_some_and(|hit| hit.unknown_to_broker_until.is_some())
+        {
             // The broker learns of the Hit now, so it must learn the rest, too.
             self.register_again(now);
         }

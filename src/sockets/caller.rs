@@ -360,14 +360,20 @@ impl Caller {
 
     /// How long the client may be silent now.
     fn idle_max(&self, session: &Session) -> Option<Duration> {
-        if session.answered() == session.number_offset() { self.first_idle_max } else { self.idle_max }
+        if session.answered() == session.number_offset() {
+            self.first_idle_max
+        } else {
+            self.idle_max
+        }
     }
 
     /// When the Hit ends because the client neither sends nor reads; `None` while it waits for the handler.
     fn idle_at(&self, session: &Session) -> Option<Moment> {
         let works = session.is_outstanding() && !session.is_mid_request();
         let waits = works && self.stream.unwritten() == 0;
-        self.idle_max(session).filter(|_| !waits).map(|most| self.active_at + most)
+        self.idle_max(session)
+            .filter(|_| !waits)
+            .map(|most| self.active_at + most)
     }
 
     /// Why the client is disconnected at [`idle_at`](Self::idle_at).

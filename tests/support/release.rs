@@ -89,7 +89,12 @@ fn sources(commit: &str) -> Result<PathBuf, String> {
 fn manifest(previous_manifest: &str, commit: &str) -> String {
     let our_manifest = include_str!("../../Cargo.toml");
     let version = format!("version = \"{}\"", env!("CARGO_PKG_VERSION"));
-    let line_with = |start| our_manifest.lines().find(|line| line.starts_with(start)).unwrap_or(start);
+    let line_with = |start| {
+        our_manifest
+            .lines()
+            .find(|line| line.starts_with(start))
+            .unwrap_or(start)
+    };
     let changes = [
         (
             &*version,

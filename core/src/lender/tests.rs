@@ -295,7 +295,9 @@ impl State {
             Thread::Read => {
                 let mut steps = read(&|| match self.buffer[..] {
                     [Unit::Part(_), ..] => vec![self.without_first()],
-                    [Unit::LoanEnd(_)] => vec![self.with(|state| state.buffer.clear()).step(0, Phase::Run, Thread::Run)],
+                    [Unit::LoanEnd(_)] => {
+                        vec![self.with(|state| state.buffer.clear()).step(0, Phase::Run, Thread::Run)]
+                    }
                     _ => vec![self.without_first().give_back(Phase::Run, After::Runs)],
                 });
                 if self.may_write_early {
@@ -457,7 +459,9 @@ impl State {
         let mut steps = Vec::new();
         match self.slot {
             Slot::Lends => {
-                if let (Phase::Given, Some(AnsweredRequest::EndedLoan(phase, rest))) = (self.word.phase, self.from_thread.front()) {
+                if let (Phase::Given, Some(AnsweredRequest::EndedLoan(phase, rest))) =
+                    (self.word.phase, self.from_thread.front())
+                {
                     return vec![self.with(|state| {
                         state.from_thread.pop_front();
                         rest.iter().rev().for_each(|unit| state.to_server.push_front(*unit));

@@ -79,8 +79,16 @@ impl Status {
     /// The status and the note for the `F` frame of a server. A status has 31 bits for a code, so the note begins with a higher one.
     pub fn of_failure(code: u32, text: &str) -> (Self, String) {
         let text = &text[..text.floor_char_boundary(FAILURE_TEXT_BYTES_MAX)];
-        let text = if text.is_empty() { "the request has failed" } else { text };
-        let note = if code >= FAILED - 1 { format!("code {code}: {text}") } else { text.to_owned() };
+        let text = if text.is_empty() {
+            "the request has failed"
+        } else {
+            text
+        };
+        let note = if code >= FAILED - 1 {
+            format!("code {code}: {text}")
+        } else {
+            text.to_owned()
+        };
         (Self::of_code(code), note)
     }
 
@@ -88,7 +96,8 @@ impl Status {
     pub fn to_failure(self, note: &str) -> (u32, &str) {
         let high = note.strip_prefix("code ").filter(|_| self == Self::Failed(FAILED - 1));
         let high = high.and_then(|rest| rest.split_once(": "));
-        high.and_then(|(code, text)| Some((code.parse().ok()?, text))).unwrap_or((self.code(), note))
+        high.and_then(|(code, text)| Some((code.parse().ok()?, text)))
+            .unwrap_or((self.code(), note))
     }
 
     /// The code of a failed request on plain sockets, as in a shell, or the server's own code.

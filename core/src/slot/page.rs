@@ -157,7 +157,14 @@ impl<I: Io> Page<I> {
 
     /// Looks at the loan, if there is one. `recall`: it must end now, because something else ends the Hit or takes it over. The page gets
     /// this reason unless it is empty. Returns whether the loan has ended.
-    pub fn turn_loan(&mut self, now: Moment, recall: Option<&str>, slot: &mut Slot, io: &mut I, out: &mut Vec<Action>) -> bool {
+    pub fn turn_loan(
+        &mut self,
+        now: Moment,
+        recall: Option<&str>,
+        slot: &mut Slot,
+        io: &mut I,
+        out: &mut Vec<Action>,
+    ) -> bool {
         let Some(hit) = slot.hit() else { return false };
         let Some(loan) = self.take_loan() else { return false };
         // The connection itself shows whether the page lives.

@@ -15,8 +15,8 @@ use std::time::{Duration, SystemTime};
 
 use humantime::format_rfc3339_millis;
 use tracing::warn;
-use zhit_core::protocol::message::Waiting;
 use zhit_core::protocol::Moment;
+use zhit_core::protocol::message::Waiting;
 use zhit_core::text::one_line;
 
 pub(super) use self::event::{Client, Event, Process, Request};

@@ -61,7 +61,13 @@ pub(in crate::worker) struct Journal {
 impl Journal {
     /// The journal of a Hit that begins now.
     pub(in crate::worker) fn begin(journals: &Arc<Journals>, slot: SlotId, hit: HitId) -> Self {
-        let unknown = |_| Arc::new(Client { slot, hit, ..Client::default() });
+        let unknown = |_| {
+            Arc::new(Client {
+                slot,
+                hit,
+                ..Client::default()
+            })
+        };
         Self {
             slot,
             hit,
@@ -80,7 +86,12 @@ impl Journal {
     }
 
     /// A client uses the Hit. `server_since` returns when its server was started, if it has one.
-    pub(in crate::worker) fn on_client(&mut self, hit: &Hit, client: &HitClient, server_since: impl FnOnce() -> Option<Moment>) {
+    pub(in crate::worker) fn on_client(
+        &mut self,
+        hit: &Hit,
+        client: &HitClient,
+        server_since: impl FnOnce() -> Option<Moment>,
+    ) {
         let Some(log) = &self.journals.access_log else { return };
         let process = log.process(clock::now(), client.pid);
         self.client = Some(Arc::new(Client {
@@ -91,7 +102,10 @@ impl Journal {
             label: hit.lease().label.clone(),
             origin: hit.origin().to_owned(),
             pid: client.pid,
-            process: Process { uid: client.uid.or(process.uid), ..process },
+            process: Process {
+                uid: client.uid.or(process.uid),
+                ..process
+            },
         }));
     }
 
@@ -156,8 +170,18 @@ impl Journal {
         if self.client.is_none() {
             return;
         }
-        let (note, stderr) = (note.to_owned(), String::from_utf8_lossy(stderr.trim_ascii_end()).into_owned());
-        let request = Request { seq, bytes, took, status, note, stderr };
+        let (note, stderr) = (
+            note.to_owned(),
+            String::from_utf8_lossy(stderr.trim_ascii_end()).into_owned(),
+        );
+        let request = Request {
+            seq,
+            bytes,
+            took,
+            status,
+            note,
+            stderr,
+        };
         if matches!(status, None | Some(Status::Cancelled)) {
             self.add_unanswered();
             self.unanswered = Some((now, request));
@@ -168,7 +192,12 @@ impl Journal {
 
     /// A server has answered these requests over a lent connection.
     pub(in crate::worker) fn on_answered(&mut self, now: Moment, answered: Answered) {
-        let Answered { requests, failed, bytes, lines } = answered;
+        let Answered {
+            requests,
+            failed,
+            bytes,
+            lines,
+        } = answered;
         if requests == 0 {
             return;
         }
@@ -183,13 +212,29 @@ impl Journal {
         if missing > 0 {
             self.add(now, Event::Missing(missing));
         }
-        for AnsweredRequest { seq, ended_at, took, bytes, code } in lines {
+        for AnsweredRequest {
+            seq,
+            ended_at,
+            took,
+            bytes,
+            code,
+        } in lines
+        {
             let status = if code == 0 { Status::Ok } else { Status::of_code(code) };
             if code != 0 {
                 self.warn(now, seq, &status.to_string());
             }
             let status = Some(status);
-            self.add(ended_at, Event::Request(Request { seq, bytes, took, status, ..Request::default() }));
+            self.add(
+                ended_at,
+                Event::Request(Request {
+                    seq,
+                    bytes,
+                    took,
+                    status,
+                    ..Request::default()
+                }),
+            );
         }
     }
 

@@ -187,7 +187,11 @@ impl Connection {
     /// Whether the server could get a loan over this connection.
     pub fn takes_loan(&self) -> bool {
         let line = &self.line;
-        line.claim.memory().is_some_and(|memory| memory.is_used()) && line.framing == SocketFraming::Zhit && self.requests_sent == 0 && !line.has_replied() && !line.stream.has_written()
+        line.claim.memory().is_some_and(|memory| memory.is_used())
+            && line.framing == SocketFraming::Zhit
+            && self.requests_sent == 0
+            && !line.has_replied()
+            && !line.stream.has_written()
     }
 
     /// A loan has ended, which the server `has_taken` or not. `resume`: where the Hit goes on; `None`: the server has ended it in order.
@@ -199,7 +203,9 @@ impl Connection {
         self.phase = match resume.map(|resume| resume.running) {
             None => Phase::Finished,
             Some(None) => Phase::Idle,
-            Some(Some(running)) => Phase::Resumed { is_complete: running.is_complete },
+            Some(Some(running)) => Phase::Resumed {
+                is_complete: running.is_complete,
+            },
         };
     }
 
@@ -250,8 +256,13 @@ impl Connection {
             self.give_up_at = Some(later);
             return None;
         }
-        let (report, grace) = (self.line.claim.report_hung(now, self.grace), format_duration(self.grace));
-        let text = self.line.describe(format_args!("has not ended this Hit for {grace}: it counts as hung"));
+        let (report, grace) = (
+            self.line.claim.report_hung(now, self.grace),
+            format_duration(self.grace),
+        );
+        let text = self
+            .line
+            .describe(format_args!("has not ended this Hit for {grace}: it counts as hung"));
         Some(with_report(text, report.as_deref()))
     }
 
@@ -264,7 +275,10 @@ impl Connection {
         loop {
             match self.next_current(CALLER_BYTES_MAX) {
                 Ok(Some(Frame::Body { .. } | Frame::Failed { .. })) if !is_retired => {
-                    return Some(self.line.describe("replied without a request, so its replies cannot be trusted"));
+                    return Some(
+                        self.line
+                            .describe("replied without a request, so its replies cannot be trusted"),
+                    );
                 }
                 // After the Hit, output does not matter.
                 Ok(Some(_)) => {}
@@ -288,7 +302,13 @@ impl Connection {
     }
 
     /// A turn while the server has a request. Returns the end of the request, if it has ended.
-    fn turn_request(&mut self, request: &mut Request, now: Moment, room: usize, result: &mut TurnResult) -> Option<End> {
+    fn turn_request(
+        &mut self,
+        request: &mut Request,
+        now: Moment,
+        room: usize,
+        result: &mut TurnResult,
+    ) -> Option<End> {
         if request.cancel == Cancel::Due && request.is_complete {
             self.cancel(request, now);
         }
@@ -319,10 +339,14 @@ impl Connection {
                         return Some(replied((Status::Ok, String::new()), Next::Same));
                     }
                 }
-                Ok(Some(Frame::Failed { code, text })) => return Some(replied(Status::of_failure(code, &text), Next::Same)),
+                Ok(Some(Frame::Failed { code, text })) => {
+                    return Some(replied(Status::of_failure(code, &text), Next::Same));
+                }
                 Ok(Some(Frame::Progress(progress))) => request.progress = Some(progress),
                 Ok(Some(Frame::Over(over))) => {
-                    return Some(lost(self.line.describe(format_args!("has ended the Hit: {}", over.text))));
+                    return Some(lost(
+                        self.line.describe(format_args!("has ended the Hit: {}", over.text)),
+                    ));
                 }
                 Ok(Some(_)) => {}
                 Err(why) => return Some(lost(why)),
@@ -348,7 +372,10 @@ impl Connection {
             // The slot itself has closed the line.
             return Some(lost("a client has disconnected in the middle of a request".to_owned()));
         }
-        let how = line.stream.error().map_or_else(String::new, |error| format!(" ({error})"));
+        let how = line
+            .stream
+            .error()
+            .map_or_else(String::new, |error| format!(" ({error})"));
         let why = line.describe_loss(now, &format!(" before it had replied{how}"))?;
         if !line.has_replied() {
             line.claim.report_lost();
@@ -408,20 +435,31 @@ impl Connection {
 
 /// The end of a request with this reply.
 fn replied(reply: Reply, next: Next) -> End {
-    End { reply: Some(reply), next }
+    End {
+        reply: Some(reply),
+        next,
+    }
 }
 
 /// The end of the Hit for this reason, without a reply.
 fn lost(why: String) -> End {
-    End { reply: None, next: Next::Nothing(why) }
+    End {
+        reply: None,
+        next: Next::Nothing(why),
+    }
 }
 
 impl RunningHandler for Connection {
     fn begin(&mut self, context: &RequestContext<'_>, began_at: Moment) {
-        let is_first = matches!(self.phase, Phase::Idle) && self.requests_sent == 0 && self.line.framing == SocketFraming::Zhit;
+        let is_first =
+            matches!(self.phase, Phase::Idle) && self.requests_sent == 0 && self.line.framing == SocketFraming::Zhit;
         let purpose = || {
             // A server that runs elsewhere may be a listener, which refuses options that it does not know.
-            let slot = self.line.claim.is_of_process().then(|| format!("slot={}", context.slot));
+            let slot = self
+                .line
+                .claim
+                .is_of_process()
+                .then(|| format!("slot={}", context.slot));
             context.broadcast.map(|id| format!("broadcast={id}")).or(slot)
         };
         self.phase = Phase::Replying(Request {
@@ -475,7 +513,10 @@ impl RunningHandler for Connection {
                     self.phase = Phase::Replying(request);
                     None
                 }
-                Some(End { reply: Some(reply), next: Next::Same }) => {
+                Some(End {
+                    reply: Some(reply),
+                    next: Next::Same,
+                }) => {
                     if !request.is_complete {
                         // The server replied early, so the rest of the request is not sent. This frame ends it.
                         self.line.stream.write(frame::head_of_body(0, true));
@@ -491,7 +532,11 @@ impl RunningHandler for Connection {
                 self.turn_idle(now).map(lost)
             }
         };
-        let unwritten = if result.end.is_some() { 0 } else { self.line.stream.unwritten() as u64 };
+        let unwritten = if result.end.is_some() {
+            0
+        } else {
+            self.line.stream.unwritten() as u64
+        };
         let unwritten_bytes = self.unwritten_bytes.min(unwritten);
         result.taken += std::mem::replace(&mut self.unwritten_bytes, unwritten_bytes) - unwritten_bytes;
     }

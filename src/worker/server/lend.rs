@@ -16,18 +16,18 @@ use rustix::event::{PollFd, PollFlags, Timespec};
 use rustix::io::Errno;
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, Shutdown};
 
-use zhit_core::slot::{Resume, Running};
 use self::answered::Reader;
 pub use self::answered::{Answered, AnsweredRequest};
 pub use self::memory::Memory;
 use zhit_core::frame;
-use zhit_core::lender::{Cause, LoanEnd, Lender, AfterLoan, Phase, View, Word, end, given};
+use zhit_core::lender::{AfterLoan, Cause, Lender, LoanEnd, Phase, View, Word, end, given};
 use zhit_core::protocol::message::{Progress, State, WorkState};
 use zhit_core::protocol::{Moment, SlotId};
+use zhit_core::slot::{Resume, Running};
 
 use self::memory::SlotMemory;
-use crate::sockets::copy_first_bytes;
 use super::claim::Claim;
+use crate::sockets::copy_first_bytes;
 
 /// How often one look tries to end a loan. The thread can be faster only if it goes on at the same moment.
 const TRIES_MAX: usize = 8;
@@ -398,7 +398,10 @@ mod tests {
         let loan = loan(at(10), &memory, client);
         memory::tests::begin_and_give_back(&memory, 1, at(20));
         let ended = loan.take(at(21), Bytes::from_static(&[Phase::Run as u8]));
-        assert_eq!((ended.resume.running.unwrap().is_complete, ended.resume.since), (true, at(20)));
+        assert_eq!(
+            (ended.resume.running.unwrap().is_complete, ended.resume.since),
+            (true, at(20))
+        );
     }
 
     /// A slot can get the old line of a server before the worker has noticed that server's death.

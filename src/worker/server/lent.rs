@@ -25,7 +25,12 @@ pub struct Lent {
 
 impl Lent {
     /// Lends a page's connection to the server. Returns both connections if the server takes no loans.
-    pub fn offer(now: Moment, connection: Box<Connection>, page: OwnedFd, terms: Terms) -> Result<Self, (Box<Connection>, OwnedFd)> {
+    pub fn offer(
+        now: Moment,
+        connection: Box<Connection>,
+        page: OwnedFd,
+        terms: Terms,
+    ) -> Result<Self, (Box<Connection>, OwnedFd)> {
         let line = &connection.line;
         let offered = match line.claim.memory().filter(|_| connection.takes_loan()) {
             Some(memory) => Loan::offer(now, &line.stream, memory, page, terms),

@@ -36,7 +36,12 @@ impl BrokerLink {
 
     /// Connects again if that is due. Returns whether the slot must register again: the broker is new, or the slot has declined a Hit and
     /// `can_serve` now.
-    pub(super) fn turn(&mut self, now: Moment, worker: &Worker, can_serve: impl FnOnce() -> bool) -> Result<bool, NetError> {
+    pub(super) fn turn(
+        &mut self,
+        now: Moment,
+        worker: &Worker,
+        can_serve: impl FnOnce() -> bool,
+    ) -> Result<bool, NetError> {
         if self.reconnect_at.take_if(|at| *at <= now).is_some() {
             self.link.reconnect(&worker.broker_socket)?;
         }

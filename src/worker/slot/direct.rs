@@ -34,7 +34,13 @@ pub(super) struct DirectSockets {
 impl DirectSockets {
     /// The sockets of a slot, which will be at `path`, and beside it.
     pub(super) const fn new(slot: SlotId, path: PathBuf, extension: u16) -> Self {
-        Self { slot, path, router: None, inbox: None, extension }
+        Self {
+            slot,
+            path,
+            router: None,
+            inbox: None,
+            extension,
+        }
     }
 
     /// Makes the sockets that are missing. Returns whether one was.
@@ -65,7 +71,12 @@ impl DirectSockets {
     /// The addresses that OPENED names.
     pub(super) fn endpoints(&self) -> Vec<String> {
         let inbox = self.inbox.iter().map(|inbox| handover_endpoint(inbox.path()));
-        self.router.iter().flat_map(|(_, addresses)| addresses).cloned().chain(inbox).collect()
+        self.router
+            .iter()
+            .flat_map(|(_, addresses)| addresses)
+            .cloned()
+            .chain(inbox)
+            .collect()
     }
 
     /// The socket for messages.
@@ -75,14 +86,18 @@ impl DirectSockets {
 
     /// Sends a message. Returns false if the client has disconnected, or does not read.
     pub(super) fn send(&mut self, peer: Peer, message: &Message) -> Result<bool, NetError> {
-        let Some((router, _)) = &mut self.router else { return Ok(false) };
+        let Some((router, _)) = &mut self.router else {
+            return Ok(false);
+        };
         Ok(router.send(peer, message.encode())? == Sent::Done)
     }
 
     /// The next message. `None` if there is none now, or after [`DROPPED_PER_CALL_MAX`] invalid messages in a row; the
     /// next poll finds the rest.
     pub(super) fn recv(&mut self) -> Result<Option<(Peer, Message)>, NetError> {
-        let Some((router, _)) = &mut self.router else { return Ok(None) };
+        let Some((router, _)) = &mut self.router else {
+            return Ok(None);
+        };
         for _ in 0..DROPPED_PER_CALL_MAX {
             let Some((peer, received)) = router.recv()? else {
                 break;

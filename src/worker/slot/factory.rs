@@ -10,9 +10,9 @@ use zhit_core::protocol::{Moment, SlotId};
 use crate::layout::Handler;
 use crate::os::clock;
 use crate::worker::handler::{self, Coprocess, RequestContext, RunningHandler};
+use crate::worker::options::WorkerOptions;
 use crate::worker::scratch::Scratch;
 use crate::worker::shared::{Order, Worker};
-use crate::worker::options::WorkerOptions;
 
 /// How often the warm co-processes are checked. A co-process that exits at once is replaced only this often.
 const CHECK_EVERY: Duration = Duration::from_secs(1);

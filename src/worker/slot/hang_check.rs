@@ -39,12 +39,23 @@ impl HangCheck {
     }
 
     /// Checks the handler of a running request, and tells the Hit. Returns whether it hangs.
-    pub(super) fn of_handler(&mut self, now: Moment, handler: &dyn RunningHandler, hit: &mut Hit, out: &mut Vec<Action>) -> bool {
+    pub(super) fn of_handler(
+        &mut self,
+        now: Moment,
+        handler: &dyn RunningHandler,
+        hit: &mut Hit,
+        out: &mut Vec<Action>,
+    ) -> bool {
         // A handler that waits for the client does not hang. It may need more input, or room for its output.
         let is_waiting = hit.output_room() == 0 || (handler.wants_input() && !hit.has_input());
         let is_new = self.lent_request.take().is_some();
         let state = handler.state();
-        let state = self.stall.update(now, state, handler.progress(), is_waiting || is_new || state == WorkState::Held);
+        let state = self.stall.update(
+            now,
+            state,
+            handler.progress(),
+            is_waiting || is_new || state == WorkState::Held,
+        );
         hit.on_handler_state(state, handler.progress(), out);
         self.finish(now, state)
     }
@@ -54,7 +65,9 @@ impl HangCheck {
         let request = lent.loan.request();
         let is_new = self.lent_request.replace(request) != Some(request);
         let state = lent.state();
-        let state = self.stall.update(now, state, lent.loan.progress(), is_new || state == WorkState::Held);
+        let state = self
+            .stall
+            .update(now, state, lent.loan.progress(), is_new || state == WorkState::Held);
         self.finish(now, state)
     }
 

@@ -50,7 +50,9 @@ impl ListenerLink {
 
     /// Forgets the last process, and returns it if it has opened the next Hit, too.
     pub(super) fn take_if_it_is(&mut self, opener: &Process) -> Option<HeldProcess> {
-        self.process.take().filter(|known| known.is(opener.pid, opener.start_ticks))
+        self.process
+            .take()
+            .filter(|known| known.is(opener.pid, opener.start_ticks))
     }
 
     /// Offers the slot if that is due and it `has_room` for another page, and reports the ends of Hits.
@@ -91,7 +93,8 @@ impl ListenerLink {
     /// That message is enough then, and few fit into the socket of a busy listener.
     pub(super) fn add_end(&mut self, hit: HitKey, closed: Option<Message>) {
         if let Some(process) = self.process.as_ref().filter(|_| self.untold.len() < UNTOLD_MAX) {
-            self.untold.push((process.pid(), closed.unwrap_or(Message::Released(Released { hit }))));
+            self.untold
+                .push((process.pid(), closed.unwrap_or(Message::Released(Released { hit }))));
         }
     }
 
@@ -118,7 +121,8 @@ impl ListenerLink {
 
     /// Hands a page's connection back, with all that was read from it. Returns whether the listener has got it.
     pub(super) fn hand_back(&self, connection: BorrowedFd<'_>, hit: HitKey, read: &[u8]) -> bool {
-        let hand_back = |process: &HeldProcess| handover::give_back(&self.members, process.pid(), connection, hit, read).is_ok();
+        let hand_back =
+            |process: &HeldProcess| handover::give_back(&self.members, process.pid(), connection, hit, read).is_ok();
         self.process.as_ref().is_some_and(hand_back)
     }
 }

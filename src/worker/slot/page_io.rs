@@ -89,7 +89,10 @@ impl Io for PageIo {
         if handover.framing == SocketFraming::Raw {
             return Err((connection, handover));
         }
-        match self.runner.lend(hit, connection, handover.idle_max, handover.first_request_within()) {
+        match self
+            .runner
+            .lend(hit, connection, handover.idle_max, handover.first_request_within())
+        {
             Ok(lent) => Ok((lent, handover)),
             Err(connection) => Err((connection, handover)),
         }
@@ -142,12 +145,23 @@ impl Io for PageIo {
             return;
         }
         handover::set_begun(&connection, true);
-        let over = Over::new(Exit::Lost, "the Hit was lost: it ended before the connection reached its slot; nothing ran");
-        self.leaving.keep(Leaving::refused(clock::now(), connection, handover.framing, Some(&over)));
+        let over = Over::new(
+            Exit::Lost,
+            "the Hit was lost: it ended before the connection reached its slot; nothing ran",
+        );
+        self.leaving.keep(Leaving::refused(
+            clock::now(),
+            connection,
+            handover.framing,
+            Some(&over),
+        ));
     }
 
     fn hand_back(&mut self, served: &Served) -> bool {
-        let is_back = !served.has_begun() && self.listener.hand_back(served.caller.as_fd(), served.session.key(), &[]);
+        let is_back = !served.has_begun()
+            && self
+                .listener
+                .hand_back(served.caller.as_fd(), served.session.key(), &[]);
         if is_back {
             self.note_moved();
         }
@@ -155,11 +169,16 @@ impl Io for PageIo {
     }
 
     fn give_up_search(&mut self, served: Option<&Served>) -> bool {
-        let Some(server) = self.runner.server() else { return false };
+        let Some(server) = self.runner.server() else {
+            return false;
+        };
         match served {
             None => server.give_up_search(|_| true),
             Some(served) => {
-                let hand_back = |read: &[u8]| self.listener.hand_back(served.caller.as_fd(), served.session.key(), read);
+                let hand_back = |read: &[u8]| {
+                    self.listener
+                        .hand_back(served.caller.as_fd(), served.session.key(), read)
+                };
                 served.is_all_taken() && server.give_up_search(hand_back)
             }
         }
@@ -169,5 +188,11 @@ impl Io for PageIo {
 /// The process and the user at the other end of a page's connection. The process is 0 if it runs in another container.
 pub(super) fn client_of(connection: BorrowedFd<'_>, _handover: &Handover) -> HitClient {
     let peer = getsockopt(&connection, PeerCredentials);
-    peer.map_or_else(|_| HitClient::default(), |peer| HitClient { pid: peer.pid().cast_unsigned(), uid: Some(peer.uid()) })
+    peer.map_or_else(
+        |_| HitClient::default(),
+        |peer| HitClient {
+            pid: peer.pid().cast_unsigned(),
+            uid: Some(peer.uid()),
+        },
+    )
 }

@@ -39,7 +39,8 @@ impl Remains {
             return;
         }
         self.kill_at = now + KILL_AGAIN_AFTER;
-        self.handlers.retain_mut(|ended| !is_exiting && ended.remains().is_some());
+        self.handlers
+            .retain_mut(|ended| !is_exiting && ended.remains().is_some());
         hit.set_remains(!self.handlers.is_empty());
     }
 }

@@ -168,7 +168,9 @@ impl Runner {
                 return self.handler.server().map_or(Reserved::NotNeeded, |_| Reserved::Server);
             }
         };
-        let Some(connecting) = connecting else { return Reserved::No };
+        let Some(connecting) = connecting else {
+            return Reserved::No;
+        };
         match connecting.is_established(clock::now()) {
             Some(true) => {
                 let (pid, started_at) = connecting.process();
@@ -193,7 +195,13 @@ impl Runner {
     }
 
     /// Lends a page's connection to the server. Returns it if the Hit's requests must pass the slot.
-    pub(super) fn lend(&mut self, hit: &Hit, page: OwnedFd, idle_max: Option<Duration>, first_request_within: Option<Duration>) -> Result<Lent, OwnedFd> {
+    pub(super) fn lend(
+        &mut self,
+        hit: &Hit,
+        page: OwnedFd,
+        idle_max: Option<Duration>,
+        first_request_within: Option<Duration>,
+    ) -> Result<Lent, OwnedFd> {
         // A recorder needs all bytes.
         let is_recording = self.journal.as_ref().is_some_and(Journal::is_recording);
         let connection = match std::mem::take(&mut self.handler) {
@@ -206,7 +214,12 @@ impl Runner {
         // Rule O2: until the loan ends, the slot does not know which requests run.
         self.file.write(Step::Started(u64::MAX));
         let timeout = self.limit(hit.timeout());
-        let terms = Terms { slot: self.slot, timeout, idle_max, first_request_within };
+        let terms = Terms {
+            slot: self.slot,
+            timeout,
+            idle_max,
+            first_request_within,
+        };
         Lent::offer(clock::now(), connection, page, terms).map_err(|(connection, page)| {
             self.file.write(Step::Started(0));
             self.handler = HitHandler::Server(connection);
@@ -297,7 +310,8 @@ impl Runner {
     /// Moves bytes between the Hit and its handler. Returns the size of the handler's output; `None` if nothing could
     /// be moved.
     pub(super) fn turn(&mut self, hit: &mut Hit, out: &mut Vec<Action>) -> Option<usize> {
-        self.remains.turn(clock::now(), self.worker.has_order(Order::Abandon), hit);
+        self.remains
+            .turn(clock::now(), self.worker.has_order(Order::Abandon), hit);
         if !hit.is_running_for_client() && self.handler.server().is_some_and(Connection::is_cancel_due) {
             // The rest of the cancelled request will not arrive any more.
             self.stop(false);
@@ -388,7 +402,8 @@ impl Runner {
         let server = lent.map(Lent::connection).or_else(|| self.handler.server());
         let pid = server.map_or_else(|| self.handler.get()?.pid(), Connection::pid);
         let thread = server.and_then(|server| server.thread_of(self.slot));
-        (state.pid, state.thread) = thread.unwrap_or_else(|| (pid.or_else(|| self.worker.servers.pid()).unwrap_or(0), 0));
+        (state.pid, state.thread) =
+            thread.unwrap_or_else(|| (pid.or_else(|| self.worker.servers.pid()).unwrap_or(0), 0));
         if let (Some(late), Some(served)) = (server.and_then(Connection::late), self.file.served()) {
             state.seq = served.request;
             state.elapsed_ms = now.since(late.since).as_millis() as u64;
@@ -421,7 +436,10 @@ impl Runner {
                 handler => handler.and_then(RunningHandler::next_deadline),
             },
         };
-        let warm = self.factory.next_deadline().filter(|_| !hit.is_some_and(Hit::is_running));
+        let warm = self
+            .factory
+            .next_deadline()
+            .filter(|_| !hit.is_some_and(Hit::is_running));
         handler.into_iter().chain(warm).min()
     }
 }

@@ -54,8 +54,12 @@ impl Served {
             server_speaks_first: handover.framing == SocketFraming::Raw,
             ..Config::default()
         };
-        let mut caller = Caller::new(now, connection, handover.framing, handover.idle_max).after_loan(first.into(), false);
-        if let Some(limit) = handover.first_request_within().filter(|_| hit.as_opened().first_seq == 1) {
+        let mut caller =
+            Caller::new(now, connection, handover.framing, handover.idle_max).after_loan(first.into(), false);
+        if let Some(limit) = handover
+            .first_request_within()
+            .filter(|_| hit.as_opened().first_seq == 1)
+        {
             caller.expect_request_within(limit);
         }
         Self {

@@ -143,7 +143,8 @@ impl SlotThread {
             self.act(Slot::drain)?;
         }
         if self.worker.has_order(Order::Abandon) {
-            self.page.on_worker_exit(now, &mut self.slot, &mut self.io, &mut self.actions);
+            self.page
+                .on_worker_exit(now, &mut self.slot, &mut self.io, &mut self.actions);
             self.perform()?;
             self.turn_page()?;
             self.act(Slot::abandon)?;
@@ -183,7 +184,10 @@ impl SlotThread {
                     Action::SendToProcess(process, message) => _ = self.io.listener.tell(process.pid, &message),
                     Action::Record(step) => self.record(step),
                     Action::Start { seq, timeout } => self.start(seq, timeout),
-                    Action::Stop => self.io.runner.stop(self.slot.hit().is_some_and(|hit| hit.is_running_for_client())),
+                    Action::Stop => self
+                        .io
+                        .runner
+                        .stop(self.slot.hit().is_some_and(|hit| hit.is_running_for_client())),
                     Action::Retire => {
                         if let Some(loan) = self.page.take_loan() {
                             self.io.drop_loan(loan);
@@ -255,7 +259,11 @@ impl SlotThread {
     /// Watches the process that opened the Hit, to notice its end at once. This is impossible for processes on other
     /// hosts or in other containers; then only the client's silence ends the Hit.
     fn watch(&mut self, process: Process) -> Result<(), NetError> {
-        self.opener = self.io.listener.take_if_it_is(&process).or_else(|| HeldProcess::of(&process).ok());
+        self.opener = self
+            .io
+            .listener
+            .take_if_it_is(&process)
+            .or_else(|| HeldProcess::of(&process).ok());
         if self.opener.is_some() {
             self.slot.hit().map(Hit::on_process_watched);
         } else if has_ended(&process) {
@@ -314,8 +322,11 @@ impl SlotThread {
 
     /// Takes one such connection. Returns whether there was one.
     fn take_arrival(&mut self) -> Result<bool, NetError> {
-        let Some(arrival) = self.direct.take_arrival() else { return Ok(false) };
-        self.page.on_arrival(clock::now(), arrival, &mut self.slot, &mut self.io, &mut self.actions);
+        let Some(arrival) = self.direct.take_arrival() else {
+            return Ok(false);
+        };
+        self.page
+            .on_arrival(clock::now(), arrival, &mut self.slot, &mut self.io, &mut self.actions);
         self.perform()?;
         self.connect_page()?;
         Ok(true)
@@ -323,7 +334,10 @@ impl SlotThread {
 
     /// Gives a connection that has arrived to its server, as soon as the slot has one.
     fn connect_page(&mut self) -> Result<(), NetError> {
-        if self.page.connect(clock::now(), &mut self.slot, &mut self.io, &mut self.actions) {
+        if self
+            .page
+            .connect(clock::now(), &mut self.slot, &mut self.io, &mut self.actions)
+        {
             // From now on, the connection shows whether the page lives. The opener is only the listener that accepted it.
             self.io.listener.remember(self.opener.take());
             self.io.listener.offering = Offering::Due;
@@ -334,7 +348,10 @@ impl SlotThread {
 
     /// Looks at the loan, if there is one. `recall`: it must end now, for this reason.
     fn turn_loan(&mut self, recall: Option<&str>) -> Result<(), NetError> {
-        if self.page.turn_loan(clock::now(), recall, &mut self.slot, &mut self.io, &mut self.actions) {
+        if self
+            .page
+            .turn_loan(clock::now(), recall, &mut self.slot, &mut self.io, &mut self.actions)
+        {
             self.act(Slot::flush)?;
             if self.page.served().is_some_and(Served::has_begun) {
                 self.turn_page()?;
@@ -387,7 +404,10 @@ impl SlotThread {
             Page::Connecting((connection, handover)) => client_of(connection.as_fd(), handover),
             Page::Served(served) => client_of(served.caller.as_fd(), &served.handover),
             Page::Lent((lent, handover)) => client_of(lent.loan.client().as_fd(), handover),
-            Page::None => HitClient { pid: self.opener.as_ref().map_or(0, HeldProcess::pid), ..HitClient::default() },
+            Page::None => HitClient {
+                pid: self.opener.as_ref().map_or(0, HeldProcess::pid),
+                ..HitClient::default()
+            },
         }
     }
 
@@ -405,7 +425,9 @@ impl SlotThread {
             let Some(message) = self.broker.link.recv()? else { break };
             match message {
                 Message::Probe(probe) => self.on_probe(probe)?,
-                Message::Disconnect(Disconnect::TooMany) => self.broker.make_room(clock::now(), &self.worker, self.slot.id())?,
+                Message::Disconnect(Disconnect::TooMany) => {
+                    self.broker.make_room(clock::now(), &self.worker, self.slot.id())?
+                }
                 Message::Open(open) => self.on_open(open)?,
                 Message::Close(close) if self.waiting_open.is_some() => self.on_early_close(close)?,
                 message => {
@@ -419,7 +441,9 @@ impl SlotThread {
 
     fn receive_direct(&mut self) -> Result<(), NetError> {
         for _ in 0..MESSAGES_PER_TURN_MAX {
-            let Some((peer, message)) = self.direct.recv()? else { break };
+            let Some((peer, message)) = self.direct.recv()? else {
+                break;
+            };
             self.recall_for(&message)?;
             self.act(|slot, now, out| slot.on_direct(now, peer, &message, out))?;
         }
@@ -479,7 +503,8 @@ impl SlotThread {
 
     /// The client may have given up while the slot connects to the server.
     fn on_early_close(&mut self, close: Close) -> Result<(), NetError> {
-        self.slot.close_waiting(clock::now(), &mut self.waiting_open, &close, &mut self.actions);
+        self.slot
+            .close_waiting(clock::now(), &mut self.waiting_open, &close, &mut self.actions);
         if self.waiting_open.is_none() {
             self.io.runner.cancel_reservation();
         }
@@ -491,7 +516,9 @@ impl SlotThread {
         self.check_hang(true);
         let now = clock::now();
         let mut state = self.slot.state(now, probe);
-        self.io.runner.describe(now, self.page.loan().map(|(lent, _)| lent), &mut state);
+        self.io
+            .runner
+            .describe(now, self.page.loan().map(|(lent, _)| lent), &mut state);
         if self.slot.serving().is_some() {
             let client = self.client();
             state.client_pid = client.pid;
@@ -544,7 +571,10 @@ impl SlotThread {
         let router = self.direct.router().map(|router| poll.socket(router, Interest::READ));
         let inbox = self.direct.inbox().filter(|_| self.page.is_none());
         let inbox = inbox.map(|inbox| poll.fd(inbox, Interest::READ.when(!is_stuck)));
-        let served = self.page.served().filter(|served| relayed.is_none() && !served.caller.has_left());
+        let served = self
+            .page
+            .served()
+            .filter(|served| relayed.is_none() && !served.caller.has_left());
         let served = served.map(|served| poll.connection(&served.caller, served.interest()));
         if let Some((lent, _)) = self.page.loan() {
             lent.wait_for(&mut poll);

@@ -42,7 +42,11 @@ impl Io for Connections {
     }
 
     fn reserve_server(&mut self) -> Reserved {
-        if self.has_server { Reserved::NotNeeded } else { Reserved::No }
+        if self.has_server {
+            Reserved::NotNeeded
+        } else {
+            Reserved::No
+        }
     }
 
     fn lend(&mut self, _: &Hit, arrival: Self::Arrival) -> Result<Infallible, Self::Arrival> {
@@ -54,7 +58,12 @@ impl Io for Connections {
         arrival
     }
 
-    fn turn_loan(&mut self, _: &Hit, loan: Infallible, _: Option<&str>) -> ControlFlow<(LoanOutcome, Resume, Infallible), Infallible> {
+    fn turn_loan(
+        &mut self,
+        _: &Hit,
+        loan: Infallible,
+        _: Option<&str>,
+    ) -> ControlFlow<(LoanOutcome, Resume, Infallible), Infallible> {
         match loan {}
     }
 
@@ -137,10 +146,17 @@ impl World {
             // After OPEN, the slot has connected to its server already.
             let is_offered = node.offered.take_if(|offered| *offered == key).is_some();
             let has_server = !is_offered || fails.is_none_or(|(from, until)| !(from..until).contains(&now));
-            let (mut io, mut out) = (Connections { has_server, ..Connections::default() }, Vec::new());
+            let (mut io, mut out) = (
+                Connections {
+                    has_server,
+                    ..Connections::default()
+                },
+                Vec::new(),
+            );
             let serving = node.machine.serving().map(|(key, _)| key);
             node.page.release_if(|(_, key)| Some(*key) != serving);
-            node.page.on_arrival(now, (client, key), &mut node.machine, &mut io, &mut out);
+            node.page
+                .on_arrival(now, (client, key), &mut node.machine, &mut io, &mut out);
             if node.page.connect(now, &mut node.machine, &mut io, &mut out) {
                 node.offering = Offering::Due;
             }
@@ -214,10 +230,15 @@ impl World {
         key[14..].copy_from_slice(&(hit as u16).to_be_bytes());
         let key = HitKey::from_bytes(key);
         let mut is_made = false;
-        node.offering.make(now, &mut node.machine, || Some(key), |_| {
-            is_made = true;
-            true
-        });
+        node.offering.make(
+            now,
+            &mut node.machine,
+            || Some(key),
+            |_| {
+                is_made = true;
+                true
+            },
+        );
         if is_made {
             node.offered = Some(key);
             self.books.hits.push(HitBook::default());

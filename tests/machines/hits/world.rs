@@ -438,7 +438,9 @@ impl World {
                 self.peer_receives(to, &frames)
             }
             Event::ClientsPassed(slot) => self.take_clients(slot),
-            Event::OfferEnds(slot) if self.slots[slot].offering.is_over(self.now, &self.slots[slot].machine) => self.withdraw_offer(slot),
+            Event::OfferEnds(slot) if self.slots[slot].offering.is_over(self.now, &self.slots[slot].machine) => {
+                self.withdraw_offer(slot)
+            }
             Event::OfferEnds(..) => Ok(()),
             Event::InThread {
                 client,

@@ -259,7 +259,12 @@ impl Hit {
 
     /// The server has served the page's own connection. The next requests, and the rest of a running one, come from this thread.
     pub fn resume(&mut self, resume: Resume, out: &mut Vec<Action>) {
-        let Resume { answered, running, since, asked_at } = resume;
+        let Resume {
+            answered,
+            running,
+            since,
+            asked_at,
+        } = resume;
         (self.asked_at, self.idle_since) = (asked_at, since);
         self.begin_streams_of_caller(answered + 1);
         (self.started, self.answered) = (answered, answered);

@@ -97,7 +97,10 @@ impl Hit {
         };
         let closed = |attach| Action::Send(self.closed(attach, *reason, note));
         let holder = self.has_holder().then(|| closed(Attach(0)));
-        let through_broker = self.unknown_to_broker_until.is_none().then(|| closed(self.opened.attach));
+        let through_broker = self
+            .unknown_to_broker_until
+            .is_none()
+            .then(|| closed(self.opened.attach));
         holder
             .into_iter()
             .chain(self.closed_directly(false))

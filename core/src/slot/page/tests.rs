@@ -41,7 +41,10 @@ impl Io for Script {
     }
 
     fn turn_loan(&mut self, _: &Hit, (): (), recall: Option<&str>) -> ControlFlow<(LoanOutcome, Resume, ())> {
-        match self.loan_end.or(recall.map(|_| (LoanOutcome::NeedsSlot, Resume::default()))) {
+        match self
+            .loan_end
+            .or(recall.map(|_| (LoanOutcome::NeedsSlot, Resume::default())))
+        {
             Some((outcome, resume)) => ControlFlow::Break((outcome, resume, ())),
             None => ControlFlow::Continue(()),
         }
@@ -80,12 +83,28 @@ struct Bench {
 impl Bench {
     fn new(reserved: Reserved, takes_loans: bool) -> Self {
         let mut slot = Slot::new(Register::default(), Duration::from_secs(1), 3);
-        let lease = Open { hit: KEY, attach: Attach(1), tell: true, ..Open::default() };
+        let lease = Open {
+            hit: KEY,
+            attach: Attach(1),
+            tell: true,
+            ..Open::default()
+        };
         for message in [crate::slot::tests::registered(1), Message::Open(lease)] {
             slot.on_message(NOW, message, &mut Vec::new());
         }
-        let io = Script { reserved, takes_loans, loan_end: None, has_listener: true, done: Vec::new() };
-        Self { page: Page::None, slot, io, out: Vec::new() }
+        let io = Script {
+            reserved,
+            takes_loans,
+            loan_end: None,
+            has_listener: true,
+            done: Vec::new(),
+        };
+        Self {
+            page: Page::None,
+            slot,
+            io,
+            out: Vec::new(),
+        }
     }
 
     /// The server has the connection.
@@ -96,7 +115,8 @@ impl Bench {
     }
 
     fn arrive(&mut self, key: HitKey) -> Vec<&'static str> {
-        self.page.on_arrival(NOW, key, &mut self.slot, &mut self.io, &mut self.out);
+        self.page
+            .on_arrival(NOW, key, &mut self.slot, &mut self.io, &mut self.out);
         self.connect()
     }
 
@@ -107,7 +127,8 @@ impl Bench {
 
     fn end_loan(&mut self, outcome: LoanOutcome, resume: Resume) -> Vec<&'static str> {
         self.io.loan_end = Some((outcome, resume));
-        self.page.turn_loan(NOW, None, &mut self.slot, &mut self.io, &mut self.out);
+        self.page
+            .turn_loan(NOW, None, &mut self.slot, &mut self.io, &mut self.out);
         self.done()
     }
 
@@ -140,7 +161,10 @@ fn without_a_server_the_connection_returns_and_the_hit_ends() {
 
 #[test]
 fn a_connection_of_another_hit_or_a_second_one_is_turned_away() {
-    assert_eq!(Bench::new(Reserved::Server, true).arrive(HitKey::from_bytes([2; 16])), ["turn away"]);
+    assert_eq!(
+        Bench::new(Reserved::Server, true).arrive(HitKey::from_bytes([2; 16])),
+        ["turn away"]
+    );
     let mut bench = Bench::lent();
     assert_eq!(bench.arrive(KEY), ["turn away"]);
     assert!(bench.page.loan().is_some());
@@ -157,7 +181,10 @@ fn a_connection_whose_hit_ends_while_it_waits_is_turned_away() {
 #[test]
 fn a_finished_loan_ends_the_hit() {
     let mut bench = Bench::lent();
-    assert_eq!(bench.end_loan(LoanOutcome::Finished, Resume::default()), ["close", "done"]);
+    assert_eq!(
+        bench.end_loan(LoanOutcome::Finished, Resume::default()),
+        ["close", "done"]
+    );
     assert!(bench.page.is_none());
 }
 
@@ -178,8 +205,15 @@ fn without_its_listener_such_a_page_waits_for_a_server_here() {
 #[test]
 fn a_request_of_the_loan_goes_on_without_another_byte() {
     let mut bench = Bench::lent();
-    let running = Some(Running { is_complete: false, bytes: [7, 2] });
-    let resume = Resume { answered: 3, running, ..Resume::default() };
+    let running = Some(Running {
+        is_complete: false,
+        bytes: [7, 2],
+    });
+    let resume = Resume {
+        answered: 3,
+        running,
+        ..Resume::default()
+    };
     assert_eq!(bench.end_loan(LoanOutcome::NeedsSlot, resume), ["serve", "start"]);
     assert_eq!(bench.slot.hit().unwrap().running(), Some((4, NOW, [7, 2])));
 }
@@ -187,7 +221,9 @@ fn a_request_of_the_loan_goes_on_without_another_byte() {
 #[test]
 fn an_exiting_worker_hands_back_a_page_that_has_not_begun() {
     let mut bench = Bench::lent();
-    bench.page.on_worker_exit(NOW, &mut bench.slot, &mut bench.io, &mut bench.out);
+    bench
+        .page
+        .on_worker_exit(NOW, &mut bench.slot, &mut bench.io, &mut bench.out);
     assert_eq!(bench.done(), ["serve", "hand back"]);
 }
 

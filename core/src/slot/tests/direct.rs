@@ -221,7 +221,13 @@ fn a_request_that_has_waited_for_the_server_began_when_it_arrived() {
     let arrived_at = bench.now;
     bench.pass(INTERVAL);
     let (now, asked_at) = (bench.now, Some(arrived_at));
-    bench.hit().resume(Resume { asked_at, ..Resume::default() }, &mut Vec::new());
+    bench.hit().resume(
+        Resume {
+            asked_at,
+            ..Resume::default()
+        },
+        &mut Vec::new(),
+    );
     let request = data(1, (1, 0), b"page", true);
     bench.slot.on_direct(now, Peer::SAME_THREAD, &request, &mut bench.out);
     bench.flush();
@@ -234,7 +240,13 @@ fn the_record_never_shows_an_answered_request_of_a_loan_as_running() {
     let mut bench = Bench::serving();
     bench.pass_client();
     let mut actions = Vec::new();
-    bench.hit().resume(Resume { answered: 1, ..Resume::default() }, &mut actions);
+    bench.hit().resume(
+        Resume {
+            answered: 1,
+            ..Resume::default()
+        },
+        &mut actions,
+    );
     assert_eq!(actions, [Step::Answered(1), Step::Started(1)].map(Action::Record));
 }
 

@@ -46,7 +46,11 @@ pub(super) enum FirstRequest {
     /// The server may not have got anything. If it never does, another one gets these bytes.
     Kept(Vec<Bytes>),
     /// A server has ended without them. `is_stranded`: the last attempt has found no other server.
-    Seeking { sent: Vec<Bytes>, retry: Retry, is_stranded: bool },
+    Seeking {
+        sent: Vec<Bytes>,
+        retry: Retry,
+        is_stranded: bool,
+    },
     /// A server may have got a part of it, or it is for this server alone.
     Taken,
 }
@@ -92,7 +96,11 @@ impl FirstRequest {
     pub(super) fn search(&mut self, now: Moment, is_last: impl FnOnce() -> bool) -> Search {
         if let Self::Kept(sent) = self {
             let (sent, retry) = (std::mem::take(sent), Retry::within(now, SEARCH_MAX));
-            *self = Self::Seeking { sent, retry, is_stranded: false };
+            *self = Self::Seeking {
+                sent,
+                retry,
+                is_stranded: false,
+            };
         }
         let Self::Seeking { retry, is_stranded, .. } = self else {
             return Search::GiveUp;

@@ -80,7 +80,11 @@ impl Line {
             self.reads_left -= 1;
             if self.input.is_empty() {
                 // A refusal must arrive in one piece.
-                let room = if self.has_replied() { room } else { room.max(REFUSAL_BYTES) };
+                let room = if self.has_replied() {
+                    room
+                } else {
+                    room.max(REFUSAL_BYTES)
+                };
                 match self.stream.read(room) {
                     Some(bytes) if !self.has_replied() && self.claim.is_refusal(&bytes) => {
                         self.heard = Heard::Refusal;
@@ -148,7 +152,9 @@ impl Line {
         // If a process ends with unread bytes in a Unix socket, the kernel reports it to the other end.
         let is_reset = self.stream.error() == Some(Errno::CONNRESET) && self.framing == SocketFraming::Zhit;
         match self.heard {
-            Heard::Nothing => !self.stream.has_written() || (is_reset && self.first.is_indivisible() && self.claim.has_ended()),
+            Heard::Nothing => {
+                !self.stream.has_written() || (is_reset && self.first.is_indivisible() && self.claim.has_ended())
+            }
             Heard::Refusal => true,
             Heard::Loan | Heard::Output => false,
         }
@@ -185,7 +191,10 @@ impl Line {
 
     /// Describes that the server has closed the line. `None`: it is just ending, and the worker will soon know how.
     pub(super) fn describe_loss(&mut self, now: Moment, when: &str) -> Option<String> {
-        let is_last = self.inquiry.get_or_insert(Retry::within(now, END_KNOWN_WITHIN)).attempt(now);
+        let is_last = self
+            .inquiry
+            .get_or_insert(Retry::within(now, END_KNOWN_WITHIN))
+            .attempt(now);
         let text = self.claim.describe_loss(when);
         text.or_else(|| is_last.then(|| self.describe("is ending")))
     }
