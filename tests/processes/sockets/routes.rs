@@ -1,0 +1,143 @@
+//! A page gets the same results on each route of its requests ("The routes of a request" in docs/how-it-works.md).
+
+use rustix::process::Signal;
+use serde_json::Value;
+use zhit_core::protocol::limits::FAILURE_TEXT_BYTES_MAX;
+
+use crate::support::host::{Host, eventually, wait_until_asleep};
+use crate::support::site::{Client, Reply, Site, server, text};
+
+/// Calls `check` with a site and a way to connect to it, for each route.
+fn on_each_route(listener: &[&str], check: impl Fn(&mut Site, &dyn Fn(&Site) -> Client)) {
+    for (route, is_recorded, options) in [("lent", false, ""), ("slot", true, ""), ("listener", false, "ttl=1s")] {
+        eprintln!("route: {route}");
+        let mut host = Host::new();
+        let records = host.room().join("records");
+        let record = ["--record", records.to_str().expect("a path")];
+        let record = if is_recorded { &record[..] } else { &[] };
+        host.start_worker(&[record, &["--slots", "1", "--grace", "30s", "--server", "--", server()]].concat());
+        host.wait_for_slots(1);
+        let mut site = Site::of(host, listener);
+        let connect = |site: &Site| {
+            let mut page = site.connect();
+            if !options.is_empty() {
+                page.choose(options);
+                page.key();
+            }
+            page
+        };
+        check(&mut site, &connect);
+        site.host.wait_for_slots(1);
+        site.stop();
+    }
+}
+
+#[test]
+fn a_cancel_directly_after_a_large_request_keeps_the_hit() {
+    on_each_route(&[], |site, connect| {
+        let mut page = connect(site);
+        for request in [1, 3, 5] {
+            page.send(&[b"c".as_slice(), &vec![b'.'; 1_000_000]].concat());
+            page.cancel(request);
+            assert!(matches!(page.reply(), Reply::Failed(..)));
+            assert!(text(page.ask(b"t")).ends_with(&format!("request {}", request + 1)));
+        }
+    });
+}
+
+#[test]
+fn a_failure_has_its_code_and_text() {
+    on_each_route(&[], |site, connect| {
+        let mut page = connect(site);
+        for (code, length, expected) in [
+            (7, 3005, (7, "x".repeat(3005))),
+            (0x8000_4005_u32, 3, (0x8000_4005, "xxx".to_owned())),
+            (u32::MAX, 9000, (u32::MAX, "x".repeat(FAILURE_TEXT_BYTES_MAX))),
+            (0, 0, (1, "the request has failed".to_owned())),
+        ] {
+            let reply = page.ask(format!("F{code} {length}").as_bytes());
+            assert_eq!(reply, Reply::Failed(expected.0, expected.1));
+        }
+    });
+}
+
+#[test]
+fn a_page_that_does_not_read_its_reply_loses_its_slot_after_the_idle_time() {
+    on_each_route(&["--idle", "1s", "--wait", "1m"], |site, connect| {
+        let mut stuck = connect(site);
+        stuck.send(b"b50000000");
+        assert!(text(connect(site).ask(b"t")).ends_with("request 1"));
+    });
+}
+
+#[test]
+fn an_idle_session_is_told_that_it_is_kept() {
+    let site = Site::of(Host::serving(1, &["--builtin", "whoami"]), &["--idle", "1s"]);
+    let mut first = site.connect();
+    first.choose("ttl=1m");
+    let key = first.key();
+    let over = first.over();
+    assert!(over.text.contains("its session is kept") && !over.text.contains("Hit is over"), "{over:?}");
+    let mut next = site.connect();
+    next.choose(&format!("hit={key}\nttl=0s"));
+    assert!(text(next.ask(b"x")).ends_with("request 1"));
+    drop((first, next));
+    site.stop();
+}
+
+#[test]
+fn a_page_that_leaves_in_a_request_is_not_blamed_on_the_server() {
+    let mut site = Site::new(1, &[], &[]);
+    let mut page = site.connect();
+    page.choose("ttl=1m");
+    page.key();
+    assert!(page.write_raw(b"D\0\0\0\x05epart"));
+    assert!(page.next().is_some(), "the server has begun the request");
+    drop(page);
+    let worker = site.host.worker();
+    worker.wait_for_stderr("the Hit has ended: a client has disconnected in the middle of a request");
+    site.host.wait_for_slots(1);
+    site.stop();
+}
+
+#[test]
+fn a_page_without_a_request_has_its_deadline_at_a_stopped_worker() {
+    let mut site = Site::of(Host::serving(1, &["--builtin", "echo"]), &["--patience", "1s"]);
+    let mut page = site.connect();
+    page.choose("timeout=1s");
+    site.host.wait_for("a busy slot", |pong| pong.workers[0].busy == 1);
+    wait_until_asleep(&[site.listener.pid(), site.host.worker().pid()]);
+    site.host.worker().signal(Signal::STOP);
+    let Reply::Over(over) = page.ask(b"x") else {
+        panic!("no end")
+    };
+    assert_eq!(over.maybe, 0, "{over:?}");
+    site.host.worker().signal(Signal::CONT);
+    site.host.wait_for_slots(1);
+    site.stop();
+}
+
+#[test]
+fn the_access_log_names_a_tcp_client_and_not_its_listener() {
+    let mut host = Host::new();
+    let log = host.room().join("access");
+    host.start_worker(&["--slots", "1", "--builtin", "echo", "--access-log", log.to_str().expect("a path")]);
+    host.wait_for_slots(1);
+    let (listener, address) = super::tcp::listen(&host, &[]);
+    // The second page takes an offer, and the listener relays the third.
+    for (count, options) in [(1, "label=/orders"), (2, "label=/orders"), (3, "label=/orders\nttl=1s")] {
+        let mut page = Client::connect_to(&address);
+        page.choose(options);
+        assert_eq!(text(page.ask(b"x")), "x");
+        drop(page);
+        let line: Value = eventually("a line", || {
+            let lines = std::fs::read_to_string(&log).ok()?;
+            serde_json::from_str(lines.lines().nth(count - 1)?).ok()
+        });
+        assert_eq!((&line["label"], &line["origin"]), (&"/orders".into(), &"127.0.0.1".into()), "{line}");
+        assert!(line["pid"].is_null() && line["user"].is_null(), "{line}");
+        host.wait_for_slots(1);
+    }
+    listener.end_by(Signal::TERM).code(0);
+    host.stop();
+}
