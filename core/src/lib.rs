@@ -7,6 +7,7 @@ pub mod broadcast;
 pub mod broker;
 pub mod fleet;
 pub mod leadership;
+pub mod passed_page;
 pub mod slot;
 
 pub mod lender;

@@ -1,0 +1,279 @@
+//! What a listener does for a page whose connection it has passed to a slot.
+//!
+//! The slot serves the page. The listener counts its Hit until the end, and keeps a copy of the connection while it may have to step in:
+//! until the first request has begun, or to the end if the page has a `--timeout`.
+//!
+//! | event | *offered*: the broker may not know the Hit | *leased* | *orphaned*: the broker has reported the worker's death |
+//! |---|---|---|---|
+//! | slot ended | end | end | end |
+//! | handed back | move | move | move |
+//! | broker closed | end; *orphaned* if the worker has died and the page can move | the same | nothing |
+//! | worker ended | end if the client has left; move if the page can; else close the copy, *leased* | the same | the same, but stays *orphaned* |
+//! | worker stopped | time out | time out | time out |
+//! | tick, after an interval | *leased* and ask, if the slot has turned | ask | end |
+//!
+//! A page *can move* to another slot if its first request has not begun, its client is still there, and the listener can see when the
+//! worker and all its servers are dead. The listener asks again at each tick, because a new broker does not know who waits for the end.
+
+use std::time::Duration;
+
+use crate::protocol::message::{Closed, ClosedReason, Opened};
+use crate::protocol::{Attach, HitKey, Member, Moment, SlotId, SocketFraming, Timing};
+use crate::session::describe;
+
+/// The last started request in a worker's state file, while the server itself has the connection.
+const LENT: u64 = u64::MAX;
+
+/// Something that has happened to a page.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Event<'a> {
+    /// The slot reports that the Hit has ended in order.
+    SlotEnded,
+    /// The slot has handed the connection back, because no server has got anything of the Hit.
+    HandedBack,
+    /// The broker or the slot has sent CLOSED. See [`may_overtake`].
+    BrokerClosed(&'a Closed),
+    /// The worker has ended.
+    WorkerEnded {
+        /// Whether all its servers are known to be dead, so that none can still read the connection.
+        with_servers: bool,
+    },
+    /// The slot has not turned for longer than a request may take, so it ends no request at its deadline.
+    WorkerStopped {
+        /// Whether it has started a request.
+        has_started: bool,
+    },
+    /// An interval has passed.
+    Tick {
+        /// Whether the slot has turned since it got the connection. Before that, the broker does not know an offered Hit.
+        has_turned: bool,
+    },
+}
+
+/// What the listener must do. Each action but [`Ask`](Self::Ask) is the last one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Ask the broker to report the end of the Hit.
+    Ask,
+    /// Forget the page. Log the reason, if its client has lost the Hit.
+    End(Option<String>),
+    /// Ask for another slot.
+    Move,
+    /// Drop the client's unread bytes, and end its connection.
+    TimeOut {
+        /// Whether the slot has started a request. Then it may have written a part of a frame.
+        has_started: bool,
+    },
+}
+
+/// What the listener sees through its copy of the connection. Each look costs system calls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub struct Look {
+    /// The connection has the mark of a first request that has begun.
+    pub has_begun: bool,
+    /// The client has disconnected, and no server needs its bytes.
+    pub has_left: bool,
+}
+
+/// A slot, according to the state file of its worker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SlotRecord {
+    /// The worker.
+    pub worker: Member,
+    /// The number of the slot.
+    pub number: u32,
+    /// Whether the worker has ended.
+    pub has_ended: bool,
+    /// The last turn of the slot's loop.
+    pub turned_at: Moment,
+    /// The Hit that it serves, and the last request that it has started.
+    pub serves: Option<(HitKey, u64)>,
+}
+
+#[derive(Clone, Debug)]
+enum State {
+    Offered,
+    Leased,
+    /// The broker can notice a death before the listener does, and before the worker's servers end.
+    Orphaned {
+        since: Moment,
+        closed: Closed,
+    },
+}
+
+/// The state machine.
+#[derive(Clone, Debug)]
+pub struct PassedPage {
+    key: HitKey,
+    slot: SlotId,
+    /// The slot's worker, if the listener notices its death.
+    watched: Option<Member>,
+    /// Whether the slot has offered the Hit. Then it may not have seen the page.
+    was_offered: bool,
+    passed_at: Moment,
+    framing: SocketFraming,
+    interval: Duration,
+    /// The worker counts as stopped if the slot does not turn for this long; `None`: the page has no `--timeout`.
+    silence_max: Option<Duration>,
+    keeps_copy: bool,
+    state: State,
+}
+
+/// Whether this CLOSED can arrive before the listener has noticed that the page can move. Then first deliver
+/// [`Event::HandedBack`] and [`Event::WorkerEnded`], if they are due.
+pub fn may_overtake(closed: &Closed) -> bool {
+    // An answer to `Action::Ask` has no attach number, and may not know how many requests were started.
+    closed.started == 0 || closed.reason == ClosedReason::WorkerDied || closed.attach == Attach(0)
+}
+
+impl PassedPage {
+    /// The slot that has sent `opened` has got the connection. `watched`: its worker, if the listener notices its death.
+    pub fn new(
+        now: Moment,
+        opened: &Opened,
+        watched: Option<Member>,
+        framing: SocketFraming,
+        timeout: Option<Duration>,
+        timing: &Timing,
+    ) -> Self {
+        let was_offered = opened.offer.is_some();
+        Self {
+            key: opened.hit,
+            slot: opened.slot,
+            watched,
+            was_offered,
+            passed_at: now,
+            framing,
+            interval: timing.interval,
+            silence_max: timeout.map(|timeout| (timeout + timing.interval).max(timing.patience)),
+            keeps_copy: watched.is_some() || timeout.is_some(),
+            state: if was_offered { State::Offered } else { State::Leased },
+        }
+    }
+
+    /// The key of the Hit.
+    pub const fn key(&self) -> HitKey {
+        self.key
+    }
+
+    /// The slot that has the connection.
+    pub const fn slot(&self) -> SlotId {
+        self.slot
+    }
+
+    /// The worker, if the listener notices its death.
+    pub const fn watched(&self) -> Option<Member> {
+        self.watched
+    }
+
+    /// Whether the listener still needs its copy of the connection. A copy hides the death of the worker from the client.
+    pub const fn keeps_copy(&self) -> bool {
+        self.keeps_copy
+    }
+
+    /// Whether the page would get another slot if its worker died now.
+    pub fn can_move(&self, look: impl Fn() -> Look) -> bool {
+        self.keeps_copy && self.watched.is_some() && look() == Look::default()
+    }
+
+    /// Whether [`event_of_tick`](Self::event_of_tick) needs the records of the slots now.
+    pub fn needs_records(&self, now: Moment) -> bool {
+        let is_unconfirmed = matches!(self.state, State::Offered) && now.since(self.passed_at) >= self.interval;
+        is_unconfirmed || (self.keeps_copy && (self.watched.is_none() || self.is_overdue(now, self.passed_at)))
+    }
+
+    fn is_overdue(&self, now: Moment, since: Moment) -> bool {
+        self.silence_max.is_some_and(|most| now.since(since) >= most)
+    }
+
+    /// The event of this interval. `was_stopped`: the listener itself did not run, so it must not judge others (rule A3).
+    pub fn event_of_tick(&self, now: Moment, records: &[SlotRecord], was_stopped: bool) -> Event<'static> {
+        let is_it = |record: &&SlotRecord| {
+            SlotId::new(record.worker.worker, record.number) == self.slot
+                && self.watched.is_none_or(|worker| worker == record.worker)
+        };
+        let started = |record: &SlotRecord| match record.serves {
+            Some((key, started)) => (key == self.key).then_some(started),
+            None => self.was_offered.then_some(0),
+        };
+        // Earlier workers with this number may have left their files.
+        let rank = |record: &&SlotRecord| (record.serves.is_some_and(|(key, _)| key == self.key), !record.has_ended);
+        let Some(record) = records.iter().filter(is_it).max_by_key(rank) else {
+            return Event::Tick { has_turned: true };
+        };
+        if self.keeps_copy && record.has_ended && self.watched.is_none() {
+            return Event::WorkerEnded { with_servers: false };
+        }
+        let is_silent = !record.has_ended && self.is_overdue(now, record.turned_at.max(self.passed_at));
+        match started(record) {
+            Some(started) if is_silent && started != LENT && !was_stopped => Event::WorkerStopped {
+                has_started: started > 0,
+            },
+            _ => Event::Tick {
+                has_turned: record.has_ended || record.turned_at > self.passed_at,
+            },
+        }
+    }
+
+    /// Handles an event. Calls `look` only while it [keeps the copy](Self::keeps_copy), and never for a Hit that ends in order.
+    pub fn on_event(&mut self, now: Moment, event: Event<'_>, look: impl Fn() -> Look) -> Option<Action> {
+        match event {
+            Event::SlotEnded => Some(Action::End(None)),
+            Event::HandedBack => Some(Action::Move),
+            Event::BrokerClosed(_) if matches!(self.state, State::Orphaned { .. }) => None,
+            Event::BrokerClosed(closed) if closed.reason == ClosedReason::WorkerDied && self.can_move(&look) => {
+                let (since, closed) = (now, closed.clone());
+                self.state = State::Orphaned { since, closed };
+                None
+            }
+            Event::BrokerClosed(closed) => Some(self.end(closed, look)),
+            Event::WorkerEnded { with_servers } => self.on_worker_ended(with_servers, look),
+            Event::WorkerStopped { has_started } => Some(Action::TimeOut { has_started }),
+            Event::Tick { has_turned } => self.on_tick(now, has_turned, look),
+        }
+    }
+
+    fn on_worker_ended(&mut self, with_servers: bool, look: impl Fn() -> Look) -> Option<Action> {
+        if matches!(self.state, State::Offered) {
+            // The slot turns no more, so the broker knows all that it will ever know.
+            self.state = State::Leased;
+        }
+        match std::mem::take(&mut self.keeps_copy).then(look)? {
+            Look { has_left: true, .. } => Some(Action::End(None)),
+            Look { has_begun: false, .. } if with_servers => Some(Action::Move),
+            // Without the copy, the client notices the end. The broker has the reason for the log.
+            _ => None,
+        }
+    }
+
+    fn on_tick(&mut self, now: Moment, has_turned: bool, look: impl Fn() -> Look) -> Option<Action> {
+        if self.keeps_copy && self.silence_max.is_none() && look().has_begun {
+            self.keeps_copy = false;
+        }
+        match &self.state {
+            State::Orphaned { since, closed } => (now.since(*since) >= self.interval).then(|| self.end(closed, look)),
+            _ if now.since(self.passed_at) < self.interval => None,
+            // The broker would answer that an unknown Hit has ended.
+            State::Offered if !has_turned => None,
+            State::Offered | State::Leased => {
+                self.state = State::Leased;
+                Some(Action::Ask)
+            }
+        }
+    }
+
+    fn end(&self, closed: &Closed, look: impl Fn() -> Look) -> Action {
+        let is_loss = match closed.reason {
+            ClosedReason::Done | ClosedReason::Unknown | ClosedReason::Superseded | ClosedReason::HolderGone => false,
+            // A client that has left before its worker died misses nothing. In all other cases, the slot knows that, and the client may
+            // have left because it has got the error.
+            ClosedReason::WorkerDied if self.keeps_copy && look().has_left => false,
+            // With `raw`, a server ends its reply by closing the connection.
+            _ => self.framing != SocketFraming::Raw || closed.answered == 0,
+        };
+        Action::End(is_loss.then(|| describe::loss(closed)))
+    }
+}
+
+#[cfg(test)]
+mod tests;

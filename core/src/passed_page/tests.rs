@@ -1,0 +1,178 @@
+use super::*;
+use crate::protocol::message::Offer;
+
+const KEY: HitKey = HitKey::from_bytes([7; 16]);
+const TICK: Event<'_> = Event::Tick { has_turned: true };
+const DEATH: Event<'_> = Event::WorkerEnded { with_servers: true };
+
+fn at(second: u64) -> Moment {
+    Moment::ZERO + Duration::from_secs(second)
+}
+
+/// A page that was passed at second 0. The interval is 1 s, and the patience 5 s.
+fn page(is_offered: bool, is_watched: bool, timeout_seconds: Option<u64>) -> PassedPage {
+    let opened = Opened {
+        hit: KEY,
+        slot: SlotId::new(Member::default().worker, 1),
+        offer: is_offered.then(Offer::default),
+        ..Opened::default()
+    };
+    let timing = Timing {
+        interval: Duration::from_secs(1),
+        patience: Duration::from_secs(5),
+        ..Timing::default()
+    };
+    let (watched, timeout) = (
+        is_watched.then(Member::default),
+        timeout_seconds.map(Duration::from_secs),
+    );
+    PassedPage::new(at(0), &opened, watched, SocketFraming::Zhit, timeout, &timing)
+}
+
+fn waits() -> Look {
+    Look::default()
+}
+
+fn begun() -> Look {
+    Look {
+        has_begun: true,
+        ..waits()
+    }
+}
+
+fn left() -> Look {
+    Look {
+        has_left: true,
+        ..waits()
+    }
+}
+
+fn no_look() -> Look {
+    panic!("this event needs no system call")
+}
+
+fn closed(reason: ClosedReason) -> Closed {
+    Closed {
+        hit: KEY,
+        attach: Attach(1),
+        reason,
+        started: 1,
+        answered: 0,
+        note: String::new(),
+    }
+}
+
+fn record(serves: Option<(HitKey, u64)>) -> SlotRecord {
+    SlotRecord {
+        worker: Member::default(),
+        number: 1,
+        has_ended: false,
+        turned_at: at(0),
+        serves,
+    }
+}
+
+#[test]
+fn an_end_in_order_needs_no_look_at_the_connection() {
+    let done = closed(ClosedReason::Done);
+    assert!(!may_overtake(&done));
+    for event in [Event::SlotEnded, Event::BrokerClosed(&done)] {
+        let action = page(true, true, None).on_event(at(0), event, no_look);
+        assert_eq!(action, Some(Action::End(None)));
+    }
+}
+
+#[test]
+fn the_broker_is_asked_at_each_tick_as_soon_as_it_knows_the_hit() {
+    let mut page = page(true, true, None);
+    let unseen = page.event_of_tick(at(1), &[record(None)], false);
+    let actions = [(0, TICK), (1, unseen), (2, TICK), (3, unseen)];
+    let actions = actions.map(|(second, event)| page.on_event(at(second), event, waits));
+    assert_eq!(actions, [None, None, Some(Action::Ask), Some(Action::Ask)]);
+}
+
+#[test]
+fn the_broker_is_asked_about_the_hit_of_a_worker_that_has_died_before_its_next_turn() {
+    let mut page = page(true, true, None);
+    assert_eq!((page.on_event(at(0), DEATH, begun), page.keeps_copy()), (None, false));
+    let action = page.on_event(at(1), Event::Tick { has_turned: false }, no_look);
+    assert_eq!(action, Some(Action::Ask));
+}
+
+#[test]
+fn a_page_moves_only_if_no_process_can_have_read_its_request() {
+    let after = |event, look: fn() -> Look| page(false, true, None).on_event(at(0), event, look);
+    assert_eq!(after(Event::HandedBack, no_look), Some(Action::Move));
+    assert_eq!(after(DEATH, waits), Some(Action::Move));
+    assert_eq!(after(DEATH, begun), None);
+    assert_eq!(after(DEATH, left), Some(Action::End(None)));
+    assert_eq!(after(Event::WorkerEnded { with_servers: false }, waits), None);
+}
+
+#[test]
+fn a_page_of_a_dead_worker_waits_an_interval_for_the_end_of_its_servers() {
+    let (mut page, died) = (page(false, true, None), closed(ClosedReason::WorkerDied));
+    // The broker also answers the listener's question.
+    for event in [Event::BrokerClosed(&died), Event::BrokerClosed(&died), TICK] {
+        assert_eq!(page.on_event(at(4), event, waits), None);
+    }
+    assert_eq!(page.clone().on_event(at(4), DEATH, waits), Some(Action::Move));
+    let lost = Action::End(Some(describe::loss(&died)));
+    assert_eq!(page.on_event(at(5), TICK, waits), Some(lost));
+}
+
+#[test]
+fn a_death_is_no_loss_for_a_client_that_has_left() {
+    let died = closed(ClosedReason::WorkerDied);
+    let after = |look: fn() -> Look| page(false, true, None).on_event(at(0), Event::BrokerClosed(&died), look);
+    assert_eq!(after(left), Some(Action::End(None)));
+    assert_eq!(after(begun), Some(Action::End(Some(describe::loss(&died)))));
+}
+
+#[test]
+fn only_a_page_with_a_timeout_keeps_its_copy_after_its_first_request_has_begun() {
+    assert!(!page(false, false, None).keeps_copy());
+    for timeout in [None, Some(9)] {
+        let mut page = page(false, true, timeout);
+        page.on_event(at(1), TICK, waits);
+        assert!(page.keeps_copy());
+        page.on_event(at(2), TICK, begun);
+        assert_eq!(page.keeps_copy(), timeout.is_some());
+    }
+}
+
+#[test]
+fn a_worker_counts_as_stopped_an_interval_after_the_timeout() {
+    let stopped = |is_offered, second, serves, was_stopped| match page(is_offered, true, Some(9)).event_of_tick(
+        at(second),
+        &[record(serves)],
+        was_stopped,
+    ) {
+        Event::WorkerStopped { has_started } => Some(has_started),
+        _ => None,
+    };
+    assert_eq!(stopped(false, 9, Some((KEY, 1)), false), None);
+    assert_eq!(stopped(false, 10, Some((KEY, 1)), false), Some(true));
+    assert_eq!(stopped(true, 10, None, false), Some(false));
+    assert_eq!(stopped(false, 10, None, false), None, "the Hit has ended");
+    assert_eq!(stopped(false, 10, Some((KEY, LENT)), false), None);
+    assert_eq!(stopped(false, 10, Some((KEY, 1)), true), None, "rule A3");
+}
+
+#[test]
+fn the_state_file_shows_the_death_of_an_unwatched_worker() {
+    let page = page(true, false, Some(9));
+    let dead = SlotRecord {
+        has_ended: true,
+        ..record(None)
+    };
+    assert!(page.needs_records(at(0)));
+    let event = page.event_of_tick(at(1), &[dead], false);
+    assert_eq!(event, Event::WorkerEnded { with_servers: false });
+    let event = page.event_of_tick(at(1), &[record(None), dead], false);
+    assert_eq!(
+        event,
+        Event::Tick { has_turned: false },
+        "the dead one is an earlier worker"
+    );
+}
