@@ -343,6 +343,7 @@ impl Slot {
             ttl_ms: milliseconds(ttl),
             endpoints: self.endpoints.clone(),
             takes_late: true,
+            takes_origin: true,
             server_speaks_first: open.server_speaks_first,
             ..Opened::default()
         })

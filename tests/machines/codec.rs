@@ -135,13 +135,14 @@ fn a_missing_field_gets_its_default() {
         panic!("no OPENED")
     };
     let without_last_fields = with_fields(&Message::Opened(opened.clone()), |fields| {
-        fields.truncate(fields.len() - 4);
+        fields.truncate(fields.len() - 5);
     });
     let wanted = Opened {
         endpoints: Vec::new(),
         takes_late: false,
         server_speaks_first: false,
         offer: None,
+        takes_origin: false,
         ..opened
     };
     assert_eq!(without_last_fields, Ok(Message::Opened(wanted)));

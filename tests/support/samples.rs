@@ -228,6 +228,7 @@ fn opening() -> Vec<Sample> {
         label: "page /orders".into(),
         wanted_host: "gamma".into(),
         starts_over: true,
+        origin: "web1 at 192.0.2.5".into(),
         ..open()
     };
     let held = Open {
@@ -342,6 +343,7 @@ fn openings() -> Vec<Sample> {
             timeout_ms: 1000,
             ended: Some(HitKey::from_bytes([9; 16])),
         }),
+        takes_origin: true,
     };
     let attached = Opened {
         attach: Attach(u32::MAX),
@@ -663,6 +665,7 @@ pub(crate) fn large_samples() -> Vec<Sample> {
         takes_late: true,
         server_speaks_first: false,
         offer: None,
+        takes_origin: true,
     };
     let many = Packet {
         segments: vec![segment(Channel::Body, 2, Some(Status::Ok)); SEGMENTS_MAX],

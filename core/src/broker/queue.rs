@@ -47,6 +47,7 @@ impl PendingOpen {
         let open = Open {
             pool: open.pool.clone(),
             label: open.label.clone(),
+            origin: open.origin.clone(),
             wanted_host: String::new(),
             packet: Packet::of_ack(open.packet.ack),
             owner: open.owner.clone(),

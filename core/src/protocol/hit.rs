@@ -72,6 +72,9 @@ pub struct Opened {
     /// Nobody has asked for this Hit: the slot offers it to a listener, for its next client (rule O7).
     #[cbor(n(12), default)]
     pub offer: Option<Offer>,
+    /// A listener may pass a connection together with the origin of its client. Slots of older releases would misread that.
+    #[cbor(n(13), skip_if = "fields::is_default")]
+    pub takes_origin: bool,
 }
 
 /// The clients to whom a slot offers a Hit.

@@ -5,7 +5,7 @@ use minicbor::{Decode, Encode};
 use super::fields::{self, wire_enum};
 use super::hit::Packet;
 use super::ids::{Attach, Attempt, DirId, HitKey, Term};
-use super::limits::{HINTS_MAX, LABEL_BYTES_MAX, NAME_BYTES_MAX};
+use super::limits::{HINTS_MAX, LABEL_BYTES_MAX, NAME_BYTES_MAX, ORIGIN_BYTES_MAX};
 
 /// OPEN: asks for a slot. It can carry the start of the first request. The broker forwards it to the slot, and so does
 /// it with repetitions.
@@ -108,6 +108,13 @@ pub struct Open {
     /// The client keeps the beginning of its requests. If no server takes them, it can start over in another slot (rule O3).
     #[cbor(n(22), skip_if = "fields::is_default")]
     pub starts_over: bool,
+    /// From a listener: who its TCP client is, such as `web1 at 10.0.0.5`; empty for other clients. That client cannot choose it.
+    #[cbor(
+        n(23),
+        skip_if = "fields::is_default",
+        decode_with = "fields::text::<ORIGIN_BYTES_MAX, _>"
+    )]
+    pub origin: String,
 }
 
 /// Identifies a process, even if its number is used again.

@@ -269,6 +269,9 @@ pub const OFFER_MAX: Duration = Duration::from_secs(1);
 /// Most bytes in the label that a client gives its Hit.
 pub const LABEL_BYTES_MAX: usize = 256;
 
+/// Most bytes in the origin of a TCP client: its name and address. The origin is also the label of a client that chooses none.
+pub const ORIGIN_BYTES_MAX: usize = LABEL_BYTES_MAX;
+
 /// Requests are counted by their time: in 1, 2 and 5 steps from 100 µs to 1,000 s.
 #[rustfmt::skip]
 pub const REQUEST_MICROS: [u64; 22] = [

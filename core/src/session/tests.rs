@@ -102,6 +102,7 @@ impl Bench {
 
     pub(super) fn opened(&self) -> Opened {
         Opened {
+            takes_origin: true,
             hit: key(),
             attach: self.hit.attach,
             attempt: self.hit.attempt,
