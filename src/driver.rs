@@ -1,6 +1,7 @@
 //! Connects a session to the network: sends its messages to the broker and the slot, and gives it their answers and the
 //! time.
 
+use std::os::fd::BorrowedFd;
 use std::time::Duration;
 
 use zhit_core::protocol::Message;
@@ -46,8 +47,6 @@ pub(crate) struct Driver {
     pub(crate) outbox: Outbox,
     /// The direct connection to the slot, with its address.
     slot: Option<(SlotAddress, Link)>,
-    /// How many direct connections there have been.
-    slots_dialled: u32,
     spin: Spin,
 }
 
@@ -57,7 +56,6 @@ impl Driver {
             session,
             outbox: Outbox::new(),
             slot: None,
-            slots_dialled: 0,
             spin: Spin::default(),
         }
     }
@@ -103,7 +101,6 @@ impl Driver {
             if self.slot.as_ref().is_none_or(is_other) {
                 let link = brokers.of(host)?.dial_slot(endpoint)?;
                 self.slot = link.map(|link| ((host.map(str::to_owned), endpoint.to_owned()), link));
-                self.slots_dialled += 1;
             }
             match self.slot.as_mut().map(|(_, slot)| slot.check_connected()) {
                 Some(true) => self.session.on_direct_route(clock::now()),
@@ -175,9 +172,10 @@ impl Driver {
         Ok(ready)
     }
 
-    /// The direct connection to the slot, if there is one, and its number. A Hit that gets another slot has a new one.
-    pub(crate) fn slot(&self) -> Option<(u32, &Link)> {
-        self.slot.as_ref().map(|(_, slot)| (self.slots_dialled, slot))
+    /// The [signal](Link::signal) of the direct connection to the slot, if there is one.
+    pub(crate) fn slot_signal(&self) -> Option<BorrowedFd<'_>> {
+        // This fails only if `has_input` fails, too.
+        self.slot.as_ref()?.1.signal().ok()
     }
 
     /// Whether the direct connection has messages for the next turn. If you wait for its [signal](Link::signal), call
@@ -215,6 +213,8 @@ impl Driver {
 
 #[cfg(test)]
 mod tests {
+    use std::os::fd::AsRawFd as _;
+
     use zhit_core::protocol::HitKey;
     use zhit_core::protocol::message::Opened;
     use zhit_core::protocol::route::Routing;
@@ -233,7 +233,7 @@ mod tests {
         let context = Context::new().unwrap();
         let dealer = || Dealer::new(&context).unwrap();
         let mut broker = BrokerClient::new(dealer(), &place, "alpha", &Others::default(), Duration::MAX).unwrap();
-        for (host, dialled) in [(None, 0), (Some("beta".to_owned()), 1)] {
+        for (host, is_new) in [(None, false), (Some("beta".to_owned()), true)] {
             let config = Config {
                 routing: Routing::Direct,
                 ..Config::default()
@@ -256,8 +256,10 @@ mod tests {
                 .session
                 .on_message(clock::now(), Route::Broker, message, &mut driver.outbox);
             driver.slot = Some(((host, endpoint.clone()), Link::new(dealer())));
+            let signal = |driver: &Driver| driver.slot_signal().unwrap().as_raw_fd();
+            let before = signal(&driver);
             driver.turn(&mut broker).unwrap();
-            assert_eq!(driver.slots_dialled, dialled);
+            assert_eq!(signal(&driver) != before, is_new);
         }
     }
 }

@@ -1,29 +1,30 @@
 //! `zhit client --listen`: each connection to a Unix socket or a TCP port is a Hit.
 //!
-//! This file has the life of the process: it serves, is replaced by the next process after SIGHUP, and exits. Accepting
-//! clients, a client's life, and the replacement have a file each.
+//! This file has the life of the process: it serves, is replaced by the next process after SIGHUP, and exits. `event_loop` waits for
+//! events, `clients` gives each one to its client in the `table`, and `connection` has the phases of a client.
 
 mod brokers;
+mod clients;
 mod connection;
+mod event_loop;
 mod greeting;
 mod guest;
 mod hits;
-mod listener;
-mod messages;
+mod newcomer;
 mod offers;
 mod options;
+mod passed;
 mod readers;
 mod relayed;
 mod replacement;
 mod sessions;
 mod shared;
-mod stopped;
+mod socket;
+mod table;
 mod tcp;
-mod timetable;
 mod workers;
 
 use std::os::fd::AsFd;
-use std::os::unix::fs::MetadataExt as _;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -33,27 +34,20 @@ use zhit_core::protocol::Moment;
 use zhit_core::protocol::limits::GRACE;
 use zhit_core::text::human::count;
 
-use self::listener::Listener;
+use self::event_loop::Listener;
 pub use self::options::{ListenOptions, TlsFiles};
 use self::replacement::{Predecessor, Successor};
-use crate::layout::ServerAddress;
+use self::socket::open_socket;
 use crate::net::Context;
 use crate::os::command::Command;
 use crate::os::signals::Stop;
-use crate::os::spawn::{InheritedSocket, inherited_sockets};
+use crate::os::spawn::inherited_sockets;
 use crate::os::{Waker, clock, notify, raise_descriptor_limit};
 use crate::runtime::RuntimeDir;
-use crate::sockets::{Listening, own_address};
 use crate::term::exit::Failure;
 
 /// When the listener exits, clients that have connected and sent nothing have this long to send their first byte.
 const FIRST_BYTE_WITHIN: Duration = Duration::from_secs(1);
-
-/// The bit of a socket's mode that lets its group connect.
-const GROUP_MAY_CONNECT: u32 = 0o020;
-
-/// The bit of a socket's mode that lets all other users connect.
-const OTHERS_MAY_CONNECT: u32 = 0o002;
 
 /// The phases of the process.
 enum Phase {
@@ -132,50 +126,6 @@ pub fn listen(
     }
 }
 
-/// Creates the socket of a listener, or uses one that another process has passed to this one.
-fn open_socket(options: &ListenOptions, inherited: Vec<InheritedSocket>) -> Result<Listening, Failure> {
-    let address = match &options.address {
-        ServerAddress::Path(path) => {
-            let socket = Listening::new(path, options.mode, options.group.as_deref(), inherited)?;
-            if let Some(group) = options.group.as_ref().filter(|_| options.mode & GROUP_MAY_CONNECT == 0) {
-                warn!("the members of group {group} cannot connect to the socket; add --mode 660");
-            }
-            // The default of systemd is SocketMode=0666.
-            if path
-                .metadata()
-                .is_ok_and(|file| file.mode() & !options.mode & OTHERS_MAY_CONNECT != 0)
-            {
-                warn!(
-                    "the inherited socket {} lets every user connect, and --mode does not change it; set SocketMode= in its unit",
-                    path.display()
-                );
-            }
-            return Ok(socket);
-        }
-        ServerAddress::Tcp(address) => own_address(address)?,
-    };
-    if options.tls.is_some() || options.insecure {
-        return Ok(Listening::on_port(address, inherited)?);
-    }
-    let advice = "add --tls-cert, --tls-key and --tls-clients, or --insecure if something else encrypts the connections, such as WireGuard";
-    let danger = "other machines could connect without a key, and read everything";
-    if !address.ip().is_loopback() {
-        return Err(format!("cannot listen on {address}: over TCP, {danger}; {advice}").into());
-    }
-    let socket = Listening::on_port(address, inherited)?;
-    // An inherited socket can have another address than --listen.
-    let real = socket.port().unwrap_or(address);
-    if !real.ip().to_canonical().is_loopback() {
-        return Err(format!(
-            "cannot use the inherited socket: it listens on {real}, so {danger}; write ListenStream={address} in its unit and restart \
-             that, or {advice}"
-        )
-        .into());
-    }
-    warn!("every user of this machine may connect to {real}");
-    Ok(socket)
-}
-
 /// Accepts no new clients, and gives the connected ones some time.
 fn exit_soon(phase: Phase, listener: &mut Listener<'_>) -> Phase {
     if let Phase::Starting { successor, .. } = phase {
@@ -236,7 +186,7 @@ impl Phase {
             Self::Starting { mut successor, again } => match successor.ready(now, listener.hits()) {
                 Ok(None) => Self::Starting { successor, again },
                 Ok(Some(pid)) => {
-                    take_over(pid, again, listener, now);
+                    take_over(pid, again, listener);
                     Self::Replaced(successor)
                 }
                 Err(why) => {
@@ -280,8 +230,8 @@ impl Phase {
 }
 
 /// The next process is ready. `again`: another SIGHUP was meant for it.
-fn take_over(pid: Pid, again: bool, listener: &mut Listener<'_>, now: Moment) {
-    listener.hand_over(now);
+fn take_over(pid: Pid, again: bool, listener: &mut Listener<'_>) {
+    listener.acceptor.hand_over();
     notify::continued_by(pid.as_raw_pid().cast_unsigned());
     info!(
         "process {pid} has taken over the socket; this one exits after its last Hit ({} now)",

@@ -50,6 +50,8 @@ pub struct Config {
     pub pool: String,
     /// A name for the Hit, for `zhit ping`; empty: none.
     pub label: String,
+    /// Who the TCP client of a listener is, such as `web1 at 10.0.0.5`; empty for other clients.
+    pub origin: String,
     /// How long to wait for a slot. `None`: without a limit, but only for [`WAIT`](crate::protocol::limits::WAIT) if
     /// there is no broker, or no worker of the pool.
     pub wait: Option<Duration>,
@@ -72,8 +74,9 @@ pub struct Config {
     pub hosts: Hosts,
     /// Most bytes of replies that this process buffers.
     pub replies_max: u64,
-    /// Whether the slot also sends OPENED directly to this process ([`zhit::sockets::handover::Answers`]).
-    pub tell: bool,
+    /// Whether this process is a listener that can pass its client's connection to the slot. The slot then also sends OPENED
+    /// directly to it.
+    pub is_listener: bool,
     /// The first request starts before its first byte, because its server speaks first.
     pub server_speaks_first: bool,
     /// Whether the user counts its own requests from 1, also in a Hit that earlier clients have used.
@@ -85,6 +88,7 @@ impl Default for Config {
         Self {
             pool: String::new(),
             label: String::new(),
+            origin: String::new(),
             wait: None,
             ttl: TTL,
             timeout: None,
@@ -95,7 +99,7 @@ impl Default for Config {
             routing: Routing::Auto,
             hosts: Hosts::default(),
             replies_max: WINDOW_BYTES,
-            tell: false,
+            is_listener: false,
             server_speaks_first: false,
             counts_from_one: false,
         }
@@ -267,6 +271,11 @@ impl Session {
     /// The host and slot that serve the Hit, or have served it.
     pub fn slot(&self) -> Option<(&String, &SlotId)> {
         self.opened.as_ref().map(|opened| (&opened.host, &opened.slot))
+    }
+
+    /// The newest OPENED of the slot that serves the Hit, or has served it.
+    pub const fn last_opened(&self) -> Option<&Opened> {
+        self.opened.as_ref()
     }
 
     /// The name of the Hit, once it has a slot.

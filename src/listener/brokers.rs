@@ -4,17 +4,19 @@ use std::fmt::Display;
 use std::path::PathBuf;
 
 use tracing::warn;
+use zhit_core::protocol::message::{AckPoint, KeepAlive};
+use zhit_core::protocol::{Attach, HitKey, Message};
 use zhit_core::session::{Hosts, Outbox, Session};
 
+use super::options::ListenOptions;
 use crate::driver::{Brokers, Driver};
-use crate::listener::ListenOptions;
 use crate::net::broker_client::{BrokerClient, hosts_in_turn};
-use crate::net::{Context, Dealer, NetError, Others};
+use crate::net::{Context, Dealer, NetError, Others, Sent};
 use crate::runtime::{RuntimeDir, other_brokers};
 
 pub(super) struct SharedBrokers<'a> {
     options: &'a ListenOptions,
-    pub(super) dir: &'a RuntimeDir,
+    dir: &'a RuntimeDir,
     context: &'a Context,
     others: Others,
     pub(super) clients: Vec<BrokerClient>,
@@ -100,6 +102,18 @@ impl<'a> SharedBrokers<'a> {
         if let Err(error) = turn() {
             self.give_up(driver, &error);
         }
+    }
+
+    /// Asks the broker of a host to report the end of a Hit. Returns whether the question was sent.
+    pub(super) fn ask_about(&mut self, hit: HitKey, host: Option<&str>) -> bool {
+        // With attach number 0, this does not show that a client lives.
+        let question = Message::KeepAlive(KeepAlive {
+            hit,
+            attach: Attach(0),
+            ack: AckPoint::default(),
+        });
+        let sent = self.of(host).and_then(|broker| broker.say(&question));
+        sent.is_ok_and(|sent| sent == Sent::Done)
     }
 
     /// Ends a Hit because of an error of this process.

@@ -1,467 +1,398 @@
-//! One client of a listener, from its first byte to its last reply.
+//! One client of a listener, from its first byte to its last reply: who has its connection in each phase, and how the phases follow
+//! each other.
 //!
 //! If the slot is on this host, it gets the connection itself, and the Hit no longer needs the listener. The listener
 //! relays the requests and replies of all other Hits.
 
-use std::ops::ControlFlow;
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
-use std::time::Duration;
+use std::os::fd::{AsFd, OwnedFd};
 
 use bytes::Bytes;
-use rustix::event::epoll::{self, EventFlags};
+use rustix::net::{SendFlags, send};
 use tracing::warn;
-use zhit_core::Exit;
 use zhit_core::frame::Over;
-use zhit_core::protocol::limits::CALLER_BYTES_MAX;
-use zhit_core::protocol::time::earliest;
+use zhit_core::passed_page::{Action, Event};
 use zhit_core::protocol::{HitKey, Moment, SocketFraming};
-use zhit_core::session::{Config, HitName, Leave, Outcome, Session};
+use zhit_core::session::{Config, Leave, Outcome, Session};
+use zhit_core::{Exit, frame};
 
-use super::greeting::{Greeted, Greeting, Options};
-use super::guest::Guest;
-use super::hits::Token;
+use super::greeting::{Greeted, Greeting};
+use super::guest::Counted;
+use super::hits::{Hit, log_failure};
+use super::newcomer::{EXITING, Newcomer, Verdict};
+use super::passed::{self, Passed};
 use super::relayed::Relayed;
 use super::shared::Shared;
+use super::table::{Descriptor, Watched, events};
 use crate::driver::{Driver, WAIT_MIN};
-use crate::listener::ListenOptions;
-use crate::os::flood;
-use crate::sockets::handover::{self, Handover};
-use crate::sockets::{Leaving, ending};
-
-/// If a client of `--framing raw` has sent nothing for this long, the log explains why nothing happens.
-const SILENCE_EXPLAINED_AFTER: Duration = Duration::from_secs(5);
-
-/// How long a TCP client may be connected before its first request.
-const SILENCE_MAX: Duration = Duration::from_secs(60);
-
-/// How long to look for the Hit that a client wants to continue, if it does not say so itself.
-const FOUND_WITHIN: Duration = Duration::from_secs(1);
-
-/// The reason for clients that have no slot when the listener exits.
-const EXITING: &str = "the listener is exiting; nothing ran";
+use crate::os::random_key;
+use crate::sockets::{Leaving, ending, handover};
 
 /// The phases of a client.
 pub(super) enum Connection {
-    /// It has not sent a request yet.
-    Silent(Silent),
+    /// It has no Hit yet.
+    New(Newcomer),
     /// Its Hit waits for a slot. Nothing is read meanwhile, because the slot may get the connection itself.
-    Waiting(Waiting, Box<Driver>),
+    Waiting(Box<Waiting>),
+    /// Its slot has the connection.
+    Passed(Box<Passed>),
     /// The listener relays its requests and replies.
     Relayed(Box<Relayed>),
     /// Its Hit is over. It may still read its last reply.
     Leaving(Leaving),
+    /// The listener is done with it. The connection stays open until it is out of epoll.
+    Closed(Option<Box<dyn AsFd>>),
 }
 
 pub(super) struct Waiting {
     fd: OwnedFd,
     /// Bytes that an earlier slot has read, before its server ended.
     read: Bytes,
-}
-
-pub(super) struct Silent {
-    fd: OwnedFd,
-    /// Who it is, if it has connected over TCP.
-    guest: Guest,
-    greeting: Greeting,
-    /// Whether the listener gets the events of the connection. That begins after its first turn.
-    is_watched: bool,
-    /// Whether it has to wait, because of a limit or because another client uses the Hit that it wants.
-    is_postponed: bool,
-    /// The options of a client that wants to continue a Hit, and until when it waits for it.
-    wanted: Option<(Options, Moment)>,
-    /// When a TCP client must have sent its options and the start of a request.
-    until: Option<Moment>,
-    /// When the log explains why nothing happens.
-    explain_at: Option<Moment>,
+    driver: Driver,
+    guest: Counted,
+    since: Moment,
 }
 
 impl Connection {
-    /// A client that has just connected.
-    pub(super) fn new(now: Moment, fd: OwnedFd, guest: Guest, key: HitKey, options: &ListenOptions) -> Self {
-        let waits_for_byte = options.framing == SocketFraming::Raw && !options.hit.server_speaks_first;
-        Self::Silent(Silent {
-            fd,
-            until: guest.is_remote().then(|| now + SILENCE_MAX),
-            guest,
-            greeting: Greeting::new(key),
-            is_watched: false,
-            is_postponed: false,
-            wanted: None,
-            explain_at: waits_for_byte.then(|| now + SILENCE_EXPLAINED_AFTER),
-        })
-    }
-
-    /// Does what is possible now. Returns the next phase; `None`: the connection was closed or passed to its slot.
-    pub(super) fn turn(self, now: Moment, shared: &mut Shared<'_>) -> Option<Self> {
+    /// Does what is possible now. Returns the next phase.
+    pub(super) fn turn(self, now: Moment, shared: &mut Shared<'_>) -> Self {
         match self {
-            Self::Silent(silent) => silent.turn(now, shared),
-            Self::Waiting(waiting, driver) => seek_slot(now, waiting, driver, shared),
-            Self::Relayed(relayed) => relayed.turn(now, shared),
+            Self::New(mut client) => match client.turn(now, shared) {
+                Verdict::Stays => Self::New(client),
+                Verdict::Gone => Self::close(client.fd),
+                Verdict::Refused(over) => Self::refuse(now, client.fd, Some(&over), shared),
+                Verdict::Begins(config, wanted) => Self::begin(now, client, *config, wanted, shared),
+            },
+            Self::Waiting(waiting) => waiting.turn(now, shared),
+            Self::Relayed(mut relayed) => {
+                relayed.turn(now, &mut shared.brokers);
+                if !relayed.caller.is_over() {
+                    return Self::Relayed(relayed);
+                }
+                if let Some(why) = relayed.caller.loss(&relayed.driver.session) {
+                    log_loss(now, &relayed.driver.session, &why);
+                }
+                Self::finish(now, relayed.caller.leave(now))
+            }
             Self::Leaving(leaving) => Self::finish(now, leaving),
+            Self::Passed(_) | Self::Closed(_) => self,
         }
     }
 
-    /// Lets a client read its last reply. Returns `None` when the connection can be closed.
-    pub(super) fn finish(now: Moment, mut leaving: Leaving) -> Option<Self> {
-        (!leaving.turn(now)).then_some(Self::Leaving(leaving))
+    fn close(connection: impl AsFd + 'static) -> Self {
+        Self::Closed(Some(Box::new(connection)))
     }
 
-    /// The client has closed its connection. Returns the connection if it still has bytes for the server.
-    pub(super) fn on_hangup(mut self, now: Moment, token: Token, shared: &mut Shared<'_>) -> Option<Self> {
-        if let Self::Silent(Silent { fd, .. }) | Self::Waiting(Waiting { fd, .. }, _) = &self
-            && shared.options.framing == SocketFraming::Raw
-            && let Greeted::Begins(_) = Greeting::wait_for_byte(fd)
-        {
-            // Otherwise this event would be reported again and again.
-            let _ = epoll::delete(&shared.epoll, fd);
-            return self.turn(now, shared);
+    /// Lets a client read its last reply.
+    fn finish(now: Moment, mut leaving: Leaving) -> Self {
+        if leaving.turn(now) {
+            Self::close(leaving)
+        } else {
+            Self::Leaving(leaving)
         }
-        if let Self::Relayed(relayed) = &mut self {
-            let Relayed { caller, driver, .. } = &mut **relayed;
-            caller.on_hangup(now, &mut driver.session, &mut driver.outbox);
-            if !caller.is_over() {
-                let _ = epoll::delete(&shared.epoll, &*caller);
-                return self.turn(now, shared);
+    }
+
+    /// Tells a client why it gets no slot.
+    fn refuse(now: Moment, fd: OwnedFd, over: Option<&Over>, shared: &Shared<'_>) -> Self {
+        Self::finish(now, Leaving::refused(now, fd, shared.options.framing, over))
+    }
+
+    /// Passes a new client to a slot that waits for it, or asks the broker. `wanted`: the Hit that the client continues.
+    fn begin(now: Moment, client: Newcomer, config: Config, wanted: Option<HitKey>, shared: &mut Shared<'_>) -> Self {
+        let Shared {
+            options,
+            hits,
+            offers,
+            workers,
+            ..
+        } = shared;
+        let (fd, guest) = (client.fd, client.guest.count());
+        if wanted.is_none() && config.leave != Leave::Keep {
+            while let Some(opened) = offers.take(now, &config, |worker| hits.load_of(worker)) {
+                let handover = passed::handover(&opened, &config, options);
+                if let Ok(worker) = offers.pass(now, &opened, fd.as_fd(), &handover, workers) {
+                    return Self::Passed(Passed::new(now, (&opened, worker), fd, config, guest, options));
+                }
             }
         }
-        if let Some(driver) = self.driver() {
-            shared.brokers.abandon(driver);
-        }
-        shared.hits.end(now, token, None);
-        None
+        Self::ask_for_slot(now, (fd, Bytes::new()), guest, config, wanted, shared)
     }
 
-    /// Ends the Hit, and tells the client, because the listener exits now.
-    pub(super) fn cut(self, now: Moment, token: Token, shared: &mut Shared<'_>) {
+    fn ask_for_slot(
+        now: Moment,
+        (fd, read): (OwnedFd, Bytes),
+        guest: Counted,
+        config: Config,
+        wanted: Option<HitKey>,
+        shared: &mut Shared<'_>,
+    ) -> Self {
+        let session = match (random_key(), wanted) {
+            (Ok(key), None) => Session::open(now, key, config),
+            // Any number but zero, which is for the client that has opened the Hit.
+            (Ok(random), Some(key)) => Session::attach(now, key, random.number().max(1), config),
+            (Err(error), _) => {
+                let why = format!("{error}; nothing ran");
+                log_failure(now, None, &config.label, &why);
+                return Self::refuse(now, fd, Some(&Over::new(Exit::NoSlot, why)), shared);
+            }
+        };
+        shared.expects_answer = true;
+        let (driver, since) = (Driver::new(session), now);
+        Box::new(Waiting {
+            fd,
+            read,
+            driver,
+            guest,
+            since,
+        })
+        .turn(now, shared)
+    }
+
+    /// Handles an event of a client whose connection was passed. `handed_back`: the connection from the slot, and what was read from it.
+    pub(super) fn on_passed_event(
+        self,
+        now: Moment,
+        event: Event<'_>,
+        handed_back: Option<(OwnedFd, Bytes)>,
+        shared: &mut Shared<'_>,
+    ) -> Self {
+        let Self::Passed(mut passed) = self else { return self };
+        match passed.on_event(now, event) {
+            None => Self::Passed(passed),
+            Some(Action::Ask) => {
+                shared.brokers.ask_about(passed.page.key(), None);
+                Self::Passed(passed)
+            }
+            Some(Action::End(loss)) => {
+                if let Some(why) = loss {
+                    log_failure(now, Some(passed.page.key()), &passed.config.label, &why);
+                }
+                Self::Closed(None)
+            }
+            Some(Action::Move) => {
+                let Some(client) = handed_back.or_else(|| Some((passed.copy.take()?, Bytes::new()))) else {
+                    return Self::Closed(None);
+                };
+                handover::set_begun(&client.0, false);
+                Self::ask_for_slot(now, client, passed.guest, passed.config, None, shared)
+            }
+            Some(Action::TimeOut { has_started }) => passed
+                .time_out(now, has_started, &shared.options.place.host)
+                .map_or(Self::Closed(None), |leaving| Self::finish(now, leaving)),
+        }
+    }
+
+    /// The client has closed its connection. With `raw`, it stays while it has bytes for the server. `has_unread`: it has not read
+    /// all that it was sent.
+    pub(super) fn on_hangup(self, now: Moment, has_unread: bool, shared: &mut Shared<'_>) -> Self {
+        let is_raw = shared.options.framing == SocketFraming::Raw;
+        let has_bytes = |fd| is_raw && matches!(Greeting::wait_for_byte(fd), Greeted::Begins(_));
+        let stays = match &self {
+            Self::New(client) => has_bytes(&client.fd),
+            Self::Waiting(waiting) => has_bytes(&waiting.fd),
+            _ => false,
+        };
         match self {
-            Self::Silent(Silent { fd, .. }) => drop(shared.end(now, fd, Some(&Over::new(Exit::NoSlot, EXITING)))),
-            Self::Waiting(Waiting { fd, .. }, mut driver) => {
-                shared.brokers.abandon(&mut driver);
-                shared.hits.end(now, token, Some(EXITING));
-                drop(shared.end(now, fd, Some(&Over::new(Exit::NoSlot, EXITING))));
+            _ if stays => self.turn(now, shared),
+            Self::New(client) => Self::close(client.fd),
+            Self::Waiting(waiting) => Self::close(waiting.give_up(shared)),
+            Self::Relayed(mut relayed) => {
+                let Relayed { caller, driver, .. } = &mut *relayed;
+                // Before its first request, a client is sent only the key.
+                if has_unread && driver.session.ledger().maybe == 0 {
+                    do_not_keep(&mut driver.session);
+                }
+                caller.on_hangup(now, &mut driver.session, &mut driver.outbox);
+                if !caller.is_over() {
+                    return Self::Relayed(relayed).turn(now, shared);
+                }
+                shared.brokers.abandon(driver);
+                Self::close(relayed.caller)
             }
-            Self::Relayed(relayed) => {
-                let Relayed {
-                    mut caller, mut driver, ..
-                } = *relayed;
+            Self::Leaving(leaving) => Self::close(leaving),
+            Self::Passed(_) | Self::Closed(_) => self,
+        }
+    }
+
+    /// Ends the Hit, and tells the client, because the listener exits now. A slot that has the connection goes on.
+    pub(super) fn cut(self, now: Moment, shared: &mut Shared<'_>) -> Self {
+        let exiting = Over::new(Exit::NoSlot, EXITING);
+        match self {
+            Self::New(client) => Self::refuse(now, client.fd, Some(&exiting), shared),
+            Self::Waiting(waiting) => {
+                log_loss(now, &waiting.driver.session, EXITING);
+                Self::refuse(now, waiting.give_up(shared), Some(&exiting), shared)
+            }
+            Self::Relayed(mut relayed) => {
+                let Relayed { caller, driver, .. } = &mut *relayed;
                 let why = caller.cut(&mut driver.session, &mut driver.outbox, "the listener has exited");
-                shared.brokers.abandon(&mut driver);
-                shared.hits.end(now, token, Some(&why));
-                drop(Self::finish(now, caller.leave(now)));
+                shared.brokers.abandon(driver);
+                log_loss(now, &driver.session, &why);
+                Self::finish(now, relayed.caller.leave(now))
             }
-            Self::Leaving(leaving) => drop(Self::finish(now, leaving)),
+            Self::Passed(_) | Self::Leaving(_) | Self::Closed(_) => self.turn(now, shared),
         }
     }
 
-    /// A limit has changed, so the client may try again.
-    pub(super) const fn end_postponement(&mut self) {
-        if let Self::Silent(silent) = self {
-            silent.is_postponed = false;
-        }
+    /// Disconnects a client that does not read its last reply.
+    pub(super) fn disconnect(self) -> Self {
+        let Self::Leaving(leaving) = self else { return self };
+        leaving.log_disconnection();
+        Self::close(leaving)
     }
 
-    /// The number of its Hit, under which the connection is known. A client that continues a Hit had another number before.
-    pub(super) fn token(&self) -> Option<Token> {
+    /// Its Hit, unless that has not begun or is over.
+    pub(super) fn hit(&self) -> Option<Hit> {
         match self {
-            Self::Waiting(_, driver) => Some(driver.session.key().number()),
-            Self::Relayed(relayed) => Some(relayed.driver.session.key().number()),
-            Self::Silent(_) | Self::Leaving(_) => None,
+            Self::Waiting(waiting) => Some((waiting.driver.session.key(), None)),
+            Self::Relayed(relayed) => Some((relayed.driver.session.key(), None)),
+            Self::Passed(passed) => Some((passed.page.key(), Some(passed.page.slot().worker))),
+            Self::New(_) | Self::Leaving(_) | Self::Closed(_) => None,
         }
     }
 
-    /// The client's session and its connections, if it has a Hit.
+    /// The client's session and its connections, if the listener runs its Hit.
     pub(super) fn driver(&mut self) -> Option<&mut Driver> {
         match self {
-            Self::Waiting(_, driver) => Some(driver),
+            Self::Waiting(waiting) => Some(&mut waiting.driver),
             Self::Relayed(relayed) => Some(&mut relayed.driver),
-            Self::Silent(_) | Self::Leaving(_) => None,
+            Self::New(_) | Self::Passed(_) | Self::Leaving(_) | Self::Closed(_) => None,
+        }
+    }
+}
+
+impl Watched for Connection {
+    fn descriptors(&self) -> [Descriptor<'_>; 2] {
+        let watch = |fd, interests| Some((fd, Some(events(interests))));
+        match self {
+            Self::New(client) => [watch(client.fd.as_fd(), (!client.is_postponed(), false)), None],
+            Self::Waiting(waiting) => [watch(waiting.fd.as_fd(), (false, false)), None],
+            Self::Relayed(relayed) => {
+                let Relayed { caller, driver, .. } = &**relayed;
+                let slot = driver.slot_signal().and_then(|signal| watch(signal, (true, false)));
+                [watch(caller.as_fd(), caller.interests(&driver.session)), slot]
+            }
+            Self::Leaving(leaving) => [watch(leaving.as_fd(), leaving.interests()), None],
+            Self::Passed(passed) => [passed.copy.as_ref().map(|copy| (copy.as_fd(), None)), None],
+            Self::Closed(connection) => [connection.as_ref().map(|one| (one.as_fd(), None)), None],
         }
     }
 
-    /// The events that need a turn. The end of the connection is always reported.
-    pub(super) fn events(&self) -> EventFlags {
-        let (reads, writes) = match self {
-            Self::Silent(silent) => (!silent.is_postponed, false),
-            Self::Waiting(..) => (false, false),
-            Self::Relayed(relayed) => relayed.caller.interests(&relayed.driver.session),
-            Self::Leaving(leaving) => leaving.interests(),
-        };
-        let mut events = EventFlags::empty();
-        events.set(EventFlags::IN, reads);
-        events.set(EventFlags::OUT, writes);
-        events
-    }
-
-    /// When the next turn is due without an event.
-    pub(super) fn next_deadline(&self, shared: &Shared<'_>) -> Option<Moment> {
+    fn next_deadline(&self) -> Option<Moment> {
         match self {
-            Self::Silent(silent) if silent.is_postponed => silent.wanted.as_ref().map(|(_, until)| *until),
-            Self::Silent(silent) => {
-                let until = earliest(silent.until, shared.first_byte_until);
-                earliest(silent.explain_at, until)
-            }
-            Self::Waiting(_, driver) => driver.session.next_deadline(),
+            Self::New(client) => client.next_deadline(),
+            Self::Waiting(waiting) => waiting.driver.session.next_deadline(),
             Self::Relayed(relayed) => relayed.next_deadline(),
             Self::Leaving(leaving) => leaving.next_deadline(),
+            Self::Passed(_) | Self::Closed(_) => None,
         }
+    }
+
+    fn is_closed(&self) -> bool {
+        matches!(self, Self::Closed(_))
     }
 }
 
-impl AsFd for Connection {
-    fn as_fd(&self) -> BorrowedFd<'_> {
-        match self {
-            Self::Silent(Silent { fd, .. }) | Self::Waiting(Waiting { fd, .. }, _) => fd.as_fd(),
-            Self::Relayed(relayed) => relayed.caller.as_fd(),
-            Self::Leaving(leaving) => leaving.as_fd(),
+impl Waiting {
+    /// Asks for a slot. When a slot serves the Hit, passes the connection to it, or begins to relay.
+    fn turn(mut self: Box<Self>, now: Moment, shared: &mut Shared<'_>) -> Connection {
+        if !self.driver.session.is_open() {
+            shared.brokers.turn(&mut self.driver, |_, _| {});
         }
-    }
-}
-
-impl Silent {
-    /// Begins the Hit if the client has sent its first byte.
-    fn turn(mut self, now: Moment, shared: &mut Shared<'_>) -> Option<Connection> {
-        self.is_postponed = false;
-        let options = shared.options;
-        if let Some((requested, until)) = self.wanted.take() {
-            return self.begin(now, requested, until, shared);
+        let (options, session) = (shared.options, &self.driver.session);
+        if let Some(outcome) = session.outcome() {
+            let over = ending(session, &shared.brokers.home_socket());
+            if *outcome == Outcome::NoBroker {
+                shared.brokers.log_others();
+            }
+            if let Some(over) = &over {
+                log_loss(now, session, &over.text);
+            }
+            return Connection::refuse(now, self.fd, over.as_ref(), shared);
         }
-        let greeted = match options.framing {
-            SocketFraming::Raw if options.hit.server_speaks_first => Greeted::Begins(Options::default()),
-            SocketFraming::Raw => Greeting::wait_for_byte(&self.fd),
-            SocketFraming::Zhit => self.greeting.read(&self.fd),
+        let Some(opened) = session.last_opened().filter(|_| session.is_open()) else {
+            return Connection::Waiting(self);
         };
-        match greeted {
-            Greeted::Begins(requested) => {
-                let wait = if requested.hit.is_some() {
-                    Some(requested.wait.unwrap_or(FOUND_WITHIN))
-                } else {
-                    requested.wait.or(options.hit.wait)
-                };
-                let until = now + wait.map_or(Duration::MAX, |wait| wait.max(WAIT_MIN));
-                self.begin(now, requested, until, shared)
-            }
-            Greeted::Wrong(why) => shared.refuse(now, self.fd, &self.guest.label, Exit::Usage, &why),
-            Greeted::Gone => None,
-            Greeted::NotYet if shared.first_byte_until.is_some_and(|until| until <= now) => {
-                shared.end(now, self.fd, Some(&Over::new(Exit::NoSlot, EXITING)))
-            }
-            Greeted::NotYet if self.until.is_some_and(|until| until <= now) => {
-                let silence = humantime::format_duration(SILENCE_MAX);
-                let text = format!("you have sent no request for {silence} after you connected; nothing ran");
-                shared.end(now, self.fd, Some(&Over::new(Exit::Deadline, text)))
-            }
-            Greeted::NotYet => {
-                if self.explain_at.take_if(|at| *at <= now).is_some() && flood::may_log_line(now) {
-                    let silence = SILENCE_EXPLAINED_AFTER.as_secs();
-                    warn!(
-                        "a client: connected {silence} s ago and has sent nothing, so it has no slot; if the server speaks first \
-                         (MariaDB, SMTP), start this listener with --server-speaks-first"
-                    );
+        // The slot reads only from the connection, and must be able to hand it back.
+        if let Some(path) = session
+            .handover()
+            .filter(|_| self.read.is_empty() && shared.hears_slots)
+        {
+            let slot = (opened, shared.workers.watch(opened.slot.worker));
+            match handover::pass(
+                path,
+                self.fd.as_fd(),
+                &passed::handover(opened, &session.config, options),
+            ) {
+                Ok(()) => {
+                    let config = with_rest_of_wait(session.config.clone(), now, self.since);
+                    return Connection::Passed(Passed::new(now, slot, self.fd, config, self.guest, options));
                 }
-                self.is_watched = true;
-                Some(Connection::Silent(self))
+                // The slot has ended the Hit, or has exited. The session will hear of it, and ask for another slot.
+                Err(error) if handover::is_closed(&error) => {}
+                Err(error) => warn!(
+                    "cannot pass a connection to slot {}: {error}; relaying it",
+                    path.display()
+                ),
             }
         }
+        if session.config.leave == Leave::Keep {
+            // The listener has written nothing yet, so the socket has room.
+            let key = frame::key(&session.name().map(|name| name.to_string()).unwrap_or_default());
+            if send(&self.fd, &key, SendFlags::DONTWAIT | SendFlags::NOSIGNAL) != Ok(key.len()) {
+                return Connection::close(self.give_up(shared));
+            }
+            if session.is_opener()
+                && let Some(guest) = self.guest.take()
+            {
+                shared.sessions.add(now, session, guest);
+            }
+        }
+        self.driver.session.raise_reply_credit(now);
+        let relayed = Relayed::new(now, (self.fd, self.read), self.driver, self.guest, options);
+        Connection::Relayed(relayed).turn(now, shared)
+    }
+
+    /// Leaves the Hit, and returns the connection.
+    fn give_up(mut self, shared: &mut Shared<'_>) -> OwnedFd {
+        do_not_keep(&mut self.driver.session);
+        shared.brokers.abandon(&mut self.driver);
+        self.fd
     }
 }
 
-impl Silent {
-    /// Lets the client wait until a limit has changed.
-    fn postpone(mut self, shared: &mut Shared<'_>) -> Connection {
-        self.is_watched = true;
-        if !std::mem::replace(&mut self.is_postponed, true) {
-            shared.postponed.push_back(self.greeting.key.number());
-        }
-        Connection::Silent(self)
-    }
+/// The options for the next Hit of a client that has waited since this time. The time at a slot does not count as waiting.
+fn with_rest_of_wait(config: Config, now: Moment, since: Moment) -> Config {
+    let wait = config
+        .wait
+        .map(|wait| wait.saturating_sub(now.since(since)).max(WAIT_MIN));
+    Config { wait, ..config }
+}
 
-    /// Begins a Hit as soon as the limits allow it. If the client continues one, the last client must have left it. `until`: how
-    /// long to wait for that, and for a slot.
-    fn begin(
-        mut self,
-        now: Moment,
-        mut requested: Options,
-        until: Moment,
-        shared: &mut Shared<'_>,
-    ) -> Option<Connection> {
-        let why = if requested.hit.as_ref().is_some_and(|hit| shared.hits.has(hit.key)) {
-            "another client uses this Hit"
-        } else if shared.is_full() {
-            "this listener has as many clients as its --limit"
-        } else if shared.readers.is_full() {
-            "too many clients of this listener have not read their replies"
-        } else if self.guest.is_full() && !continues_own_session(&requested, &self.guest, shared) {
-            "your certificate has as many Hits here as the layout allows (hits)"
-        } else {
-            if until < now + Duration::MAX {
-                requested.wait = Some(until.since(now));
-            }
-            return begin(now, self, requested, shared);
+/// The client has not got the key of its Hit. If it has opened the Hit, no other client can continue it, so the Hit ends with this one.
+const fn do_not_keep(session: &mut Session) {
+    if session.is_opener() {
+        session.config.leave = Leave::Close;
+    }
+}
+
+fn log_loss(now: Moment, session: &Session, why: &str) {
+    log_failure(now, Some(session.key()), &session.config.label, why);
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn a_client_that_moves_waits_for_the_rest_of_its_time() {
+        let config = Config {
+            wait: Some(Duration::from_secs(10)),
+            ..Config::default()
         };
-        if until <= now {
-            let why = format!("{why}; nothing ran");
-            return shared.refuse(now, self.fd, &self.guest.label, Exit::NoSlot, &why);
-        }
-        self.wanted = Some((requested, until));
-        Some(self.postpone(shared))
+        let rest =
+            |second| with_rest_of_wait(config.clone(), Moment::ZERO + Duration::from_secs(second), Moment::ZERO).wait;
+        assert_eq!([rest(4), rest(11)], [Some(Duration::from_secs(6)), Some(WAIT_MIN)]);
     }
-}
-
-/// Whether the Hit that a client wants counts for its guest already.
-fn continues_own_session(requested: &Options, guest: &Guest, shared: &Shared<'_>) -> bool {
-    let hit = requested.hit.as_ref();
-    hit.is_some_and(|hit| shared.sessions.is_of(hit.key, guest))
-}
-
-/// Begins a Hit with the options that the client has requested.
-fn begin(now: Moment, client: Silent, requested: Options, shared: &mut Shared<'_>) -> Option<Connection> {
-    let (fd, guest, new) = (client.fd, client.guest, client.greeting.key);
-    let is_counted = continues_own_session(&requested, &guest, shared);
-    if let (Some(ours), Some(theirs)) = (&shared.options.pool, &requested.pool)
-        && ours != theirs
-    {
-        let why = format!("this socket serves pool {ours}, not {theirs}");
-        return shared.refuse(now, fd, &guest.label, Exit::Usage, &why);
-    }
-    let mut defaults = shared.options.hit.clone();
-    shared.brokers.update(&mut defaults.hosts);
-    let pool = requested.pool.unwrap_or(defaults.pool);
-    if let Err(why) = guest.may_use(&pool) {
-        return shared.refuse(now, fd, &guest.label, Exit::Refused, &why);
-    }
-    let guest = if is_counted { guest.uncounted() } else { guest };
-    let labels = [requested.label, defaults.label, guest.label.clone()];
-    let config = Config {
-        label: labels.into_iter().find(|label| !label.is_empty()).unwrap_or_default(),
-        pool,
-        wait: requested.wait.or(defaults.wait).map(|wait| wait.max(WAIT_MIN)),
-        timeout: requested.timeout.or(defaults.timeout),
-        process: shared.process,
-        replies_max: CALLER_BYTES_MAX as u64,
-        tell: shared.hears_slots,
-        counts_from_one: true,
-        ..defaults
-    };
-    let ((fd, guest), mut config) = match (&requested.hit, requested.ttl) {
-        (None, None) => match shared.pass_to_waiting_slot(now, (fd, guest), client.is_watched, config) {
-            ControlFlow::Break(()) => return None,
-            ControlFlow::Continue(unserved) => unserved,
-        },
-        _ => ((fd, guest), config),
-    };
-    if let Some(ttl) = requested.ttl {
-        // The Hit outlives this process, too.
-        (config.leave, config.ttl, config.process) = (Leave::Keep, ttl, None);
-    }
-    let waiting = Waiting { fd, read: Bytes::new() };
-    let Some(HitName { host, key }) = requested.hit.map(|hit| *hit) else {
-        return open(now, (waiting, guest), new, config, shared);
-    };
-    if host != shared.options.place.host && !shared.brokers.knows(&host) {
-        let why = format!("this listener knows no host {host}; nothing ran");
-        return shared.refuse(now, waiting.fd, &guest.label, Exit::Usage, &why);
-    }
-    config.wait = Some(requested.wait.unwrap_or(FOUND_WITHIN).max(WAIT_MIN));
-    (config.hosts.only, config.process) = (Some(host), None);
-    // Any number but zero, which is for the client that has opened the Hit.
-    let client = new.number().max(1);
-    begin_hit(
-        now,
-        (waiting, guest),
-        config.label.clone(),
-        Session::attach(now, key, client, config),
-        shared,
-    )
-}
-
-/// A slot has returned the connection of a client, because its server has ended before it got anything of the Hit. So the
-/// client gets another Hit.
-pub(super) fn begin_again(
-    now: Moment,
-    (fd, read): (OwnedFd, Bytes),
-    key: HitKey,
-    (mut config, guest): (Config, Guest),
-    shared: &mut Shared<'_>,
-) -> Option<Connection> {
-    config.wait = config.wait.map(|rest| rest.max(WAIT_MIN));
-    open(now, (Waiting { fd, read }, guest), key, config, shared)
-}
-
-fn open(
-    now: Moment,
-    (waiting, guest): (Waiting, Guest),
-    key: HitKey,
-    config: Config,
-    shared: &mut Shared<'_>,
-) -> Option<Connection> {
-    let label = config.label.clone();
-    begin_hit(now, (waiting, guest), label, Session::open(now, key, config), shared)
-}
-
-fn begin_hit(
-    now: Moment,
-    (waiting, guest): (Waiting, Guest),
-    label: String,
-    session: Session,
-    shared: &mut Shared<'_>,
-) -> Option<Connection> {
-    shared.hits.begin(now, session.key(), label, guest);
-    shared.expects_answer = true;
-    seek_slot(now, waiting, Box::new(Driver::new(session)), shared)
-}
-
-/// Asks for a slot. When a slot serves the Hit, passes the connection to it, or begins to relay.
-fn seek_slot(now: Moment, waiting: Waiting, mut driver: Box<Driver>, shared: &mut Shared<'_>) -> Option<Connection> {
-    if !driver.session.is_open() {
-        shared.brokers.turn(&mut driver, |_, _| {});
-    }
-    let (options, session) = (shared.options, &mut driver.session);
-    let token = session.key().number();
-    if session.outcome().is_some() {
-        let over = ending(session, &shared.brokers.home_socket());
-        if session.outcome() == Some(&Outcome::NoBroker) {
-            shared.brokers.log_others();
-        }
-        shared
-            .hits
-            .end(now, token, over.as_ref().map(|over| over.text.as_str()));
-        return shared.end(now, waiting.fd, over.as_ref());
-    }
-    if !session.is_open() {
-        return Some(Connection::Waiting(waiting, driver));
-    }
-    let Waiting { fd, read } = waiting;
-    // The slot reads only from the connection, and must be able to return it.
-    if let Some(path) = session.handover().filter(|_| read.is_empty() && shared.hears_slots) {
-        let handover = Handover {
-            hit: session.key(),
-            framing: options.framing,
-            idle_max: options.idle,
-            label: shared.hits.label(token).to_owned(),
-        };
-        let worker = session.slot().map(|(_, slot)| slot.worker).unwrap_or_default();
-        let to = (worker, shared.watch_worker(worker));
-        match handover::pass(path, fd.as_fd(), &handover) {
-            Ok(()) => {
-                // The slot has a copy of the descriptor, so closing it here would not end the events.
-                let _ = epoll::delete(&shared.epoll, &fd);
-                shared.hits.pass(now, token, driver.session.config, fd, to);
-                return None;
-            }
-            // The slot has ended the Hit, or has exited. The session will hear of it, and ask for another slot.
-            Err(error) if handover::is_closed(&error) => {}
-            Err(error) => warn!(
-                "cannot pass a connection to slot {}: {error}; relaying it",
-                path.display()
-            ),
-        }
-    }
-    if session.config.leave == Leave::Keep
-        && session.is_opener()
-        && let Some(guest) = shared.hits.take_count(token)
-    {
-        shared.sessions.add(now, session, guest);
-    }
-    session.raise_reply_credit(now);
-    Relayed::new(now, fd, read, *driver, options).turn(now, shared)
 }

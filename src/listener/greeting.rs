@@ -9,7 +9,6 @@ use rustix::io::{Errno, retry_on_intr};
 use rustix::net::{RecvFlags, recv};
 use zhit_core::frame::{HEAD_BYTES, OPTIONS};
 use zhit_core::protocol::SocketFraming;
-use zhit_core::protocol::ids::HitKey;
 use zhit_core::protocol::limits::{LABEL_BYTES_MAX, SOCKET_TEXT_BYTES_MAX};
 use zhit_core::session::HitName;
 use zhit_core::text;
@@ -68,16 +67,10 @@ pub(super) enum Greeted {
 /// The options of a client that has not sent a request yet.
 #[derive(Debug, Default)]
 pub(super) struct Greeting {
-    /// Key of the client's Hit.
-    pub(super) key: HitKey,
     bytes: Vec<u8>,
 }
 
 impl Greeting {
-    pub(super) fn new(key: HitKey) -> Self {
-        Self { key, ..Self::default() }
-    }
-
     /// With `--framing raw`, clients send no options. This only waits for the first byte or the end of the request, and
     /// reads nothing.
     pub(super) fn wait_for_byte(connection: &OwnedFd) -> Greeted {

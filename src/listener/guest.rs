@@ -1,9 +1,11 @@
 //! The identity of a TCP client, by its certificate, and its permissions.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use zhit_core::permissions::Principal;
+use zhit_core::protocol::limits::ORIGIN_BYTES_MAX;
 
 /// An entry of the layout under `access`, and how many Hits its clients have here.
 #[derive(Debug)]
@@ -15,8 +17,8 @@ pub(super) struct Known {
 /// A client.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Guest {
-    /// Its name and address, for people. Empty for clients of this machine.
-    pub(super) label: String,
+    /// Its name and address, such as `web1 at 10.0.0.5`. Empty for clients of a Unix socket.
+    pub(super) origin: String,
     /// `None`: it may use whatever the listener may use.
     known: Option<Arc<Known>>,
 }
@@ -39,13 +41,21 @@ impl Known {
 }
 
 impl Guest {
-    pub(super) const fn new(label: String, known: Option<Arc<Known>>) -> Self {
-        Self { label, known }
+    /// A TCP client. `name` is from its certificate, and may be empty. It is shortened, so that the origin fits into messages.
+    pub(super) fn new(name: &str, address: IpAddr, known: Option<Arc<Known>>) -> Self {
+        let at = format!(" at {address}");
+        let room = ORIGIN_BYTES_MAX - at.len();
+        let origin = match name.len() {
+            0 => address.to_string(),
+            bytes if bytes <= room => format!("{name}{at}"),
+            _ => format!("{}...{at}", &name[..name.floor_char_boundary(room - "...".len())]),
+        };
+        Self { origin, known }
     }
 
     /// Whether it has connected over TCP.
     pub(super) const fn is_remote(&self) -> bool {
-        !self.label.is_empty()
+        !self.origin.is_empty()
     }
 
     /// Whether it has as many Hits as the layout allows. Then it waits.
@@ -71,9 +81,9 @@ impl Guest {
         ))
     }
 
-    /// The same client, for a Hit that is counted already.
-    pub(super) fn uncounted(self) -> Self {
-        Self { known: None, ..self }
+    /// Its next Hit is counted already.
+    pub(super) fn stop_counting(&mut self) {
+        self.known = None;
     }
 
     /// Counts a new Hit.
@@ -86,10 +96,6 @@ impl Guest {
 }
 
 impl Counted {
-    pub(super) fn guest(&self) -> Guest {
-        self.0.clone()
-    }
-
     /// Whether this counts for the entry of that client.
     pub(super) fn is_of(&self, guest: &Guest) -> bool {
         let mut both = self.0.known.iter().zip(&guest.known);
@@ -99,7 +105,8 @@ impl Counted {
     /// Moves the count to the result; `None`: the guest has no limit.
     pub(super) fn take(&mut self) -> Option<Self> {
         let known = self.0.known.take_if(|known| known.principal.hits_max.is_some())?;
-        Some(Self(Guest::new(self.0.label.clone(), Some(known))))
+        let (origin, known) = (self.0.origin.clone(), Some(known));
+        Some(Self(Guest { origin, known }))
     }
 }
 
@@ -125,7 +132,7 @@ mod tests {
             pools: vec!["lib".to_owned(), "pdf".to_owned()],
             hits_max,
         };
-        Guest::new("web1 at 10.0.0.5".to_owned(), Some(Arc::new(Known::new(principal))))
+        Guest::new("web1", [10, 0, 0, 5].into(), Some(Arc::new(Known::new(principal))))
     }
 
     #[test]
@@ -133,12 +140,23 @@ mod tests {
         let guest = guest(Some(2));
         let first = guest.clone().count();
         assert!(!guest.is_full());
-        let second = first.guest().count();
+        let second = guest.clone().count();
         assert!(guest.is_full());
         drop(first);
         assert!(!guest.is_full());
         drop(second);
         assert!(!Guest::default().is_full());
+    }
+
+    #[test]
+    fn an_origin_ends_with_the_address_however_long_the_name_is() {
+        let origin = |name: &str| Guest::new(name, [10, 0, 0, 5].into(), None).origin;
+        assert_eq!([origin(""), origin("web1")], ["10.0.0.5", "web1 at 10.0.0.5"]);
+        let long = origin(&"w".repeat(300));
+        assert!(
+            long.len() == ORIGIN_BYTES_MAX && long.ends_with("w... at 10.0.0.5"),
+            "{long}"
+        );
     }
 
     #[test]

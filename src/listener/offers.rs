@@ -1,19 +1,17 @@
 //! The slots that wait for this listener's next clients, because they have served earlier ones (rule O7).
 
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
-use std::os::fd::{AsFd as _, OwnedFd};
+use std::io;
+use std::os::fd::BorrowedFd;
 use std::path::PathBuf;
 
-use rustix::event::epoll;
 use zhit_core::protocol::limits::OFFER_MAX;
 use zhit_core::protocol::message::Opened;
 use zhit_core::protocol::route::handover_path;
 use zhit_core::protocol::{Member, Moment, SlotId, WorkerId};
 use zhit_core::session::Config;
 
-use super::guest::Guest;
-use super::shared::Shared;
+use super::workers::WatchedWorkers;
 use crate::sockets::handover::{Handover, Outlet};
 
 /// More slots seldom wait at the same time. A slot that is forgotten here soon stops waiting.
@@ -27,6 +25,8 @@ pub(super) struct Offers {
     workers: BTreeMap<WorkerId, String>,
     /// The slots that have got clients since the last [`forget_routes`](Self::forget_routes).
     routes: BTreeMap<SlotId, Route>,
+    /// When a client last went to one of these slots.
+    pub(super) passed_at: Moment,
 }
 
 /// The way to a slot.
@@ -60,7 +60,7 @@ impl Offers {
 
     /// Takes an offer for a client with these options: the newest one of the worker with the lowest `load`. If that worker is busy and
     /// another one may be idle, the broker must choose, so this returns `None`.
-    fn take(&mut self, now: Moment, config: &Config, load: impl Fn(WorkerId) -> usize) -> Option<Opened> {
+    pub(super) fn take(&mut self, now: Moment, config: &Config, load: impl Fn(WorkerId) -> usize) -> Option<Opened> {
         // Slots with older offers have stopped waiting, or do not run.
         self.waiting.retain(|(at, _)| now.since(*at) < OFFER_MAX);
         let timeout_ms = config.timeout_ms();
@@ -81,59 +81,39 @@ impl Offers {
         }
         Some(self.waiting.remove(at).1)
     }
-}
 
-impl Shared<'_> {
-    /// Passes a client to a slot that waits for it. Returns the client if there is none. `is_watched`: the listener gets the
-    /// events of the connection.
-    pub(super) fn pass_to_waiting_slot(
+    /// Passes a connection to the slot that has made this offer. Returns its worker, if this process notices its death.
+    ///
+    /// # Errors
+    /// The slot has got another Hit or has ended, or no descriptor is free.
+    pub(super) fn pass(
         &mut self,
         now: Moment,
-        (fd, guest): (OwnedFd, Guest),
-        is_watched: bool,
-        config: Config,
-    ) -> ControlFlow<(), ((OwnedFd, Guest), Config)> {
-        while let Some(opened) = self.offers.take(now, &config, |worker| self.hits.load_of(worker)) {
-            let handover = Handover {
-                hit: opened.hit,
-                framing: self.options.framing,
-                idle_max: self.options.idle,
-                label: config.label.clone(),
-            };
-            // This fails if the slot has got another Hit, or has ended.
-            let Some(route) = self
-                .route_to(&opened)
-                .filter(|route| route.outlet.pass(fd.as_fd(), &handover).is_ok())
-            else {
-                continue;
-            };
-            if is_watched {
-                // The slot has a copy of the descriptor, so closing it here would not end the events.
-                let _ = epoll::delete(&self.epoll, &fd);
-            }
-            self.hits.begin_at(now, &opened, (fd, guest), config, route.worker);
-            if self.offers.routes.len() < OFFERS_MAX {
-                self.offers.routes.insert(opened.slot, route);
-            }
-            self.passed_at = now;
-            return ControlFlow::Break(());
-        }
-        ControlFlow::Continue(((fd, guest), config))
-    }
-
-    /// The way to the slot that has made this offer; `None`: it has ended, or no descriptor is free.
-    fn route_to(&mut self, opened: &Opened) -> Option<Route> {
-        let path = opened.endpoints.iter().find_map(|one| handover_path(one))?;
+        opened: &Opened,
+        connection: BorrowedFd<'_>,
+        handover: &Handover,
+        workers: &mut WatchedWorkers<'_>,
+    ) -> io::Result<Option<Member>> {
+        let path = opened.endpoints.iter().find_map(|one| handover_path(one));
+        let path = path.ok_or(io::ErrorKind::NotFound)?;
         // An outlet reaches only the process with which it was connected.
         let is_right = |route: &Route| {
-            route.path.as_os_str() == path.as_os_str() && route.worker.is_some_and(|worker| self.workers.has(worker))
+            route.path.as_os_str() == path.as_os_str() && route.worker.is_some_and(|worker| workers.has(worker))
         };
-        self.offers.routes.remove(&opened.slot).filter(is_right).or_else(|| {
-            Some(Route {
-                worker: self.watch_worker(opened.slot.worker),
-                outlet: Outlet::to(path).ok()?,
+        let route = match self.routes.remove(&opened.slot).filter(is_right) {
+            Some(route) => route,
+            None => Route {
+                worker: workers.watch(opened.slot.worker),
+                outlet: Outlet::to(path)?,
                 path: path.to_owned(),
-            })
-        })
+            },
+        };
+        route.outlet.pass(connection, handover)?;
+        let worker = route.worker;
+        if self.routes.len() < OFFERS_MAX {
+            self.routes.insert(opened.slot, route);
+        }
+        self.passed_at = now;
+        Ok(worker)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::hits::Token;
+use super::table::Id;
 
 /// If the listener holds so many bytes, new Hits wait. A client can leave up to 4 MiB unread.
 const UNREAD_BYTES_MAX: usize = 256 << 20;
@@ -10,18 +10,18 @@ const UNREAD_BYTES_MAX: usize = 256 << 20;
 /// The clients that have not read all of their last replies.
 #[derive(Debug, Default)]
 pub(super) struct Readers {
-    unread: BTreeMap<Token, usize>,
+    unread: BTreeMap<Id, usize>,
     total: usize,
     has_freed: bool,
 }
 
 impl Readers {
     /// The listener holds this many bytes for a client.
-    pub(super) fn set(&mut self, token: Token, bytes: usize) {
+    pub(super) fn set(&mut self, id: Id, bytes: usize) {
         let was_full = self.is_full();
-        self.total = self.total + bytes - self.unread.remove(&token).unwrap_or(0);
+        self.total = self.total + bytes - self.unread.remove(&id).unwrap_or(0);
         if bytes > 0 {
-            self.unread.insert(token, bytes);
+            self.unread.insert(id, bytes);
         }
         self.has_freed |= was_full && !self.is_full();
     }
@@ -36,7 +36,7 @@ impl Readers {
         std::mem::replace(&mut self.has_freed, false)
     }
 
-    pub(super) fn tokens(&self) -> impl Iterator<Item = Token> {
+    pub(super) fn ids(&self) -> impl Iterator<Item = Id> {
         self.unread.keys().copied()
     }
 }
@@ -48,11 +48,11 @@ mod tests {
     #[test]
     fn new_hits_wait_until_a_client_has_read_on() {
         let mut readers = Readers::default();
-        readers.set(1, UNREAD_BYTES_MAX - 10);
-        readers.set(2, 10);
+        readers.set(Id(1), UNREAD_BYTES_MAX - 10);
+        readers.set(Id(2), 10);
         assert!(readers.is_full() && !readers.take_freed());
-        readers.set(2, 0);
+        readers.set(Id(2), 0);
         assert!(!readers.is_full() && readers.take_freed());
-        assert_eq!(readers.tokens().collect::<Vec<_>>(), [1]);
+        assert_eq!(readers.ids().collect::<Vec<_>>(), [Id(1)]);
     }
 }

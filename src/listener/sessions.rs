@@ -3,14 +3,11 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use zhit_core::protocol::message::{AckPoint, KeepAlive};
-use zhit_core::protocol::{Attach, HitKey, Message, Moment};
+use zhit_core::protocol::{HitKey, Moment};
 use zhit_core::session::Session;
 
 use super::brokers::SharedBrokers;
 use super::guest::{Counted, Guest};
-use crate::driver::Brokers as _;
-use crate::net::Sent;
 
 #[derive(Debug)]
 struct Kept {
@@ -55,25 +52,13 @@ impl Sessions {
     pub(super) fn ask_about_all(&mut self, now: Moment, brokers: &mut SharedBrokers<'_>) -> bool {
         let before = self.0.len();
         self.0.retain(|hit, kept| {
-            if ask_about(*hit, kept.host.as_deref(), brokers) {
+            if brokers.ask_about(*hit, kept.host.as_deref()) {
                 kept.asked_at = now;
             }
             now.since(kept.asked_at) < kept.ttl
         });
         self.0.len() < before
     }
-}
-
-/// Asks a broker to report the end of a Hit. Returns whether the question was sent.
-pub(super) fn ask_about(hit: HitKey, host: Option<&str>, brokers: &mut SharedBrokers<'_>) -> bool {
-    // With attach number 0, this does not show that a client lives.
-    let question = Message::KeepAlive(KeepAlive {
-        hit,
-        attach: Attach(0),
-        ack: AckPoint::default(),
-    });
-    let sent = brokers.of(host).and_then(|broker| broker.say(&question));
-    sent.is_ok_and(|sent| sent == Sent::Done)
 }
 
 #[cfg(test)]

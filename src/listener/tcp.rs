@@ -1,13 +1,13 @@
 //! The TCP clients of a listener.
 //!
-//! A separate thread moves their bytes between TCP, with or without TLS, and a pair of Unix sockets. The listener gets the
+//! A separate thread is their *bridge*: it moves their bytes between TCP, with or without TLS, and a pair of Unix sockets. The listener gets the
 //! other end of the pair and treats it as a client of this host. So a slot of this host can get that connection, too, and
 //! lend it to its server.
 
 mod client;
 mod tls;
 
-use std::collections::HashMap;
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::Arc;
@@ -16,25 +16,28 @@ use std::sync::mpsc::{Receiver, Sender, TryRecvError, channel};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use rustix::event::Timespec;
-use rustix::event::epoll::{self, EventData, EventFlags};
 use rustix::net::{getpeername, sockopt};
 use tracing::warn;
 use zhit_core::protocol::SocketFraming;
 use zhit_core::protocol::time::{Moment, earliest};
 use zhit_core::text::human::count;
 
-use self::client::{Client, Turned};
+use self::client::{Admitted, Client, Turned, log};
 use self::tls::{Certificates, Guests};
-use super::guest::{Guest, Known};
-use super::shared::cannot_watch;
-use super::timetable::Timetable;
-use crate::listener::ListenOptions;
-use crate::os::{Waker, clock, flood};
+use super::guest::Known;
+use super::options::ListenOptions;
+use super::table::{Id, Table, Watched as _};
+use crate::os::{Waker, clock, descriptors_max};
 use crate::term::exit::Failure;
 
-/// Most TCP clients at a time. Further ones wait to be accepted. Each needs two file descriptors.
+/// Most TCP clients at a time. Further ones wait to be accepted.
 const CLIENTS_MAX: usize = 10_000;
+
+/// A client needs its connection and both ends of its pair.
+const DESCRIPTORS_PER_CLIENT: usize = 3;
+
+/// Descriptors that clients must leave for brokers, slots and files.
+const DESCRIPTORS_RESERVED: usize = 64;
 
 /// If a client says nothing for this long, the kernel asks it whether it lives. After this many questions without an answer, it
 /// counts as dead.
@@ -47,16 +50,6 @@ const UNANSWERED_MAX: Duration = Duration::from_secs(60);
 /// When the listener exits, its last replies have this long to reach the clients.
 const LAST_BYTES_WITHIN: Duration = Duration::from_secs(1);
 
-const EVENTS_PER_TURN_MAX: usize = 256;
-
-/// A client that may use the listener.
-pub(super) struct Admitted {
-    /// The listener's end of the pair.
-    pub(super) fd: OwnedFd,
-    /// Its identity.
-    pub(super) guest: Guest,
-}
-
 /// The thread with the TCP clients, as the listener sees it.
 pub(super) struct TcpClients {
     /// `None`: the thread must exit.
@@ -64,6 +57,8 @@ pub(super) struct TcpClients {
     admitted: Receiver<Admitted>,
     /// How many clients it has, and how many were admitted and not yet taken.
     count: Arc<AtomicUsize>,
+    /// How many clients the limit of open files allows.
+    count_max: usize,
     /// Wakes it.
     waker: Waker,
     /// Wakes the listener when a client was admitted or has left.
@@ -82,32 +77,31 @@ impl TcpClients {
         });
         let files = options.tls.clone();
         let certificates = files.map(|files| Certificates::new(files, guests)).transpose()?;
-        let (accepted, door) = channel();
+        let (accepted, to_accept) = channel();
         let (admitted, received) = channel();
         let (waker, news, clients) = (Waker::new()?, Waker::new()?, Arc::default());
-        let epoll = epoll::create(epoll::CreateFlags::CLOEXEC).map_err(cannot_watch)?;
-        epoll::add(&epoll, &waker, EventData::new_u64(WAKER), EventFlags::IN).map_err(cannot_watch)?;
-        let relays = Relays {
-            accepted: door,
+        let table = Table::new()?;
+        table.add_waker(&waker)?;
+        let bridges = Bridges {
+            accepted: to_accept,
             admitted,
             count: Arc::clone(&clients),
             waker: waker.clone(),
             news: news.clone(),
             framing: options.framing,
             certificates,
-            epoll,
-            clients: HashMap::new(),
-            timetable: Timetable::default(),
-            next: WAKER + 1,
+            table,
         };
         let thread = thread::Builder::new()
             .name("tcp".to_owned())
-            .spawn(move || relays.run());
+            .spawn(move || bridges.run());
         let thread = thread.map_err(|error| format!("cannot start a thread: {error}"))?;
         Ok(Self {
             accepted: Some(accepted),
             admitted: received,
             count: clients,
+            count_max: (descriptors_max().saturating_sub(DESCRIPTORS_RESERVED) / DESCRIPTORS_PER_CLIENT)
+                .clamp(1, CLIENTS_MAX),
             waker,
             news,
             thread: Some(thread),
@@ -116,7 +110,7 @@ impl TcpClients {
 
     /// Whether it can take another client.
     pub(super) fn has_room(&self) -> bool {
-        self.len() < CLIENTS_MAX
+        self.len() < self.count_max
     }
 
     /// How many clients it has.
@@ -125,13 +119,17 @@ impl TcpClients {
     }
 
     /// Takes a client that has connected.
-    pub(super) fn accept(&self, fd: OwnedFd) {
+    pub(super) fn accept(&self, now: Moment, fd: OwnedFd) {
         // This fails if the client has disconnected already.
         let from = getpeername(&fd).ok().flatten().and_then(|from| from.try_into().ok());
         let (Some(accepted), Some(from)) = (&self.accepted, from) else {
             return;
         };
-        self.count.fetch_add(1, Ordering::AcqRel);
+        let clients = self.count.fetch_add(1, Ordering::AcqRel) + 1;
+        if clients == self.count_max && clients < CLIENTS_MAX {
+            let why = format!("cannot accept more than {clients} TCP clients at a time, so further ones wait");
+            log(now, &format!("{why}; raise the limit of open files (ulimit -n)"));
+        }
         if accepted.send((fd, from)).is_ok() {
             self.waker.wake();
         }
@@ -160,11 +158,8 @@ impl Drop for TcpClients {
     }
 }
 
-/// The number of the waker among the events. Clients have higher ones.
-const WAKER: u64 = 0;
-
 /// The thread.
-struct Relays {
+struct Bridges {
     accepted: Receiver<(OwnedFd, SocketAddr)>,
     admitted: Sender<Admitted>,
     count: Arc<AtomicUsize>,
@@ -172,19 +167,10 @@ struct Relays {
     news: Waker,
     framing: SocketFraming,
     certificates: Option<Certificates>,
-    epoll: OwnedFd,
-    clients: HashMap<u64, Watched>,
-    timetable: Timetable,
-    next: u64,
+    table: Table<Client>,
 }
 
-/// A client, and what the kernel reports about its two connections.
-struct Watched {
-    client: Client,
-    reported: [Option<EventFlags>; 2],
-}
-
-impl Relays {
+impl Bridges {
     fn run(mut self) {
         let mut until = None;
         loop {
@@ -192,8 +178,8 @@ impl Relays {
             if self.take_accepted(now) {
                 until.get_or_insert(now + LAST_BYTES_WITHIN);
             }
-            if until.is_some_and(|until| until <= now || self.clients.is_empty()) {
-                let rest = self.clients.len();
+            if until.is_some_and(|until| until <= now || self.table.len() == 0) {
+                let rest = self.table.len();
                 if rest > 0 {
                     warn!(
                         "disconnected {}, because the listener exits",
@@ -202,13 +188,18 @@ impl Relays {
                 }
                 return;
             }
-            let due = earliest(self.timetable.next(), until);
-            match self.wait(due.map(|due| due.since(now))) {
-                Ok(tokens) => tokens.into_iter().for_each(|token| self.drive(token)),
-                Err(errno) => warn!("cannot wait for TCP clients: {errno}"),
+            let due = earliest(self.table.next_deadline(), until);
+            let (events, is_woken) = self.table.wait(due.map(|due| due.since(now))).unwrap_or_else(|why| {
+                log(now, &why);
+                (Vec::new(), false)
+            });
+            if is_woken {
+                self.waker.drain();
             }
-            for token in self.timetable.take_due(clock::now()) {
-                self.drive(token);
+            // Both connections of a client can have an event.
+            let ids = events.into_iter().map(|(id, _)| id).chain(self.table.due(clock::now()));
+            for id in ids.collect::<BTreeSet<_>>() {
+                self.drive(id);
             }
         }
     }
@@ -230,87 +221,33 @@ impl Relays {
                 Ok(tls) => Client::new(now, fd, from, tls, self.framing),
                 Err(error) => {
                     log(now, &format!("cannot begin TLS with {from}: {error}"));
-                    (None, None)
+                    (Client::Closed, None)
                 }
             };
-            self.next += 1;
-            self.keep(self.next, turned, [None; 2]);
-            self.drive(self.next);
+            let id = self.table.new_id();
+            self.store(id, turned);
+            self.drive(id);
         }
     }
 
-    /// Waits for events. Returns the numbers of their clients.
-    fn wait(&self, timeout: Option<Duration>) -> rustix::io::Result<Vec<u64>> {
-        let mut events: Vec<epoll::Event> = Vec::with_capacity(EVENTS_PER_TURN_MAX);
-        let timeout = timeout.and_then(|timeout| Timespec::try_from(timeout).ok());
-        rustix::io::retry_on_intr(|| {
-            epoll::wait(
-                &self.epoll,
-                rustix::buffer::spare_capacity(&mut events),
-                timeout.as_ref(),
-            )
-        })?;
-        let mut tokens: Vec<u64> = events.iter().map(|event| event.data.u64()).collect();
-        if tokens.contains(&WAKER) {
-            self.waker.drain();
-        }
-        // Both connections of a client can have an event.
-        tokens.sort_unstable();
-        tokens.dedup();
-        Ok(tokens)
-    }
-
-    fn drive(&mut self, token: u64) {
-        if let Some(Watched { client, reported }) = self.clients.remove(&token) {
-            let turned = client.turn(clock::now(), self.framing);
-            self.keep(token, turned, reported);
+    fn drive(&mut self, id: Id) {
+        if let Some(client) = self.table.take(id) {
+            self.store(id, client.turn(clock::now(), self.framing));
         }
     }
 
     /// Stores a client after its turn, and tells the listener about it.
-    fn keep(&mut self, token: u64, (client, admitted): Turned, mut reported: [Option<EventFlags>; 2]) {
-        let is_news = admitted.is_some() || client.is_none();
+    fn store(&mut self, id: Id, (client, admitted): Turned) {
+        let is_news = admitted.is_some() || client.is_closed();
         // This fails only if the listener exits.
         let _ = admitted.map(|admitted| self.admitted.send(admitted));
-        let due = client.as_ref().and_then(Client::next_deadline);
-        self.timetable.set(token, due);
-        if let Some(client) = client {
-            let connections = [Some(client.outer()), client.inner()];
-            for ((connection, interest), reported) in connections.iter().zip(client.interests()).zip(&mut reported) {
-                if let Some(connection) = connection {
-                    watch(&self.epoll, *connection, token, interest, reported);
-                }
-            }
-            self.clients.insert(token, Watched { client, reported });
-        } else {
+        if client.is_closed() {
             self.count.fetch_sub(1, Ordering::AcqRel);
         }
+        self.table.put(id, client);
         if is_news {
             self.news.wake();
         }
-    }
-}
-
-/// Has these events of a connection reported. Without any, the connection is not watched: otherwise its end would be reported again and
-/// again.
-fn watch(
-    epoll: &OwnedFd,
-    connection: BorrowedFd<'_>,
-    token: u64,
-    events: EventFlags,
-    reported: &mut Option<EventFlags>,
-) {
-    let wanted = Some(events).filter(|events| !events.is_empty());
-    let data = EventData::new_u64(token);
-    let result = match (*reported, wanted) {
-        (before, wanted) if before == wanted => Ok(()),
-        (None, Some(events)) => epoll::add(epoll, connection, data, events),
-        (Some(_), Some(events)) => epoll::modify(epoll, connection, data, events),
-        (_, None) => epoll::delete(epoll, connection),
-    };
-    match result {
-        Ok(()) => *reported = wanted,
-        Err(errno) => warn!("cannot watch a connection: {errno}"),
     }
 }
 
@@ -327,12 +264,5 @@ fn set_limits(fd: &OwnedFd) {
     ];
     for errno in results.into_iter().filter_map(Result::err) {
         warn!("cannot set an option of a TCP connection: {errno}");
-    }
-}
-
-/// Logs something that a client has caused, at most some lines per second.
-fn log(now: Moment, text: &str) {
-    if flood::may_log_line(now) {
-        warn!("{text}");
     }
 }

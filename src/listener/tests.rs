@@ -9,13 +9,17 @@ use std::thread;
 use zhit_core::frame;
 use zhit_core::protocol::limits::WINDOW_BYTES;
 use zhit_core::protocol::message::{AckPoint, Message, Opened};
-use zhit_core::protocol::{SocketFraming, Timing};
-use zhit_core::session::Config;
+use zhit_core::protocol::{HitKey, SocketFraming, Timing};
+use zhit_core::session::{Config, Session};
 
 use super::connection::Connection;
+use super::guest::Guest;
+use super::newcomer::{Newcomer, Verdict};
+use super::shared::Shared;
 use super::*;
-use crate::layout::Place;
+use crate::layout::{Place, ServerAddress};
 use crate::net::{Interest, Others, Poll, Received, Router, Sent};
+use crate::os::spawn::InheritedSocket;
 use crate::runtime;
 
 /// No test waits longer than this.
@@ -122,10 +126,10 @@ fn turns_beside(others: usize) -> usize {
         client
     };
     let mut clients: Vec<UnixStream> = (0..=others).map(|_| connect()).collect();
-    let is_relayed = |connection: &&Connection| matches!(connection, Connection::Relayed(_));
+    let is_relayed = |(_, connection): &(_, &Connection)| matches!(connection, Connection::Relayed(_));
     loop {
         listener.turn().unwrap();
-        if listener.connections.values().filter(is_relayed).count() > others {
+        if listener.clients.table.iter().filter(is_relayed).count() > others {
             break;
         }
         listener.wait(&waker, &[], None).unwrap();
@@ -134,13 +138,13 @@ fn turns_beside(others: usize) -> usize {
     let request = [&frame::head_of_body(1, true)[..], b"x"].concat();
     let mut rest = &request[1..];
     for _ in 0..REQUESTS {
-        let before = listener.turns;
+        let before = listener.clients.turns;
         clients[0].write_all(rest).unwrap();
         rest = &request;
         listener.wait(&waker, &[], None).unwrap();
         listener.turn().unwrap();
         requests.recv_timeout(LIMIT).unwrap();
-        turns.push(listener.turns - before);
+        turns.push(listener.clients.turns - before);
     }
     end.wake();
     slots.join().unwrap();
@@ -180,4 +184,31 @@ fn the_real_address_of_an_inherited_socket_decides_whether_it_needs_tls() {
         open(Ipv4Addr::UNSPECIFIED, name, true).unwrap();
         open(Ipv4Addr::LOCALHOST, name, false).unwrap();
     }
+}
+
+/// A client that calls itself `web2`, and has the certificate of `web1`.
+#[test]
+fn a_slot_learns_who_a_tcp_client_is_whatever_its_label_says() {
+    let base = tempfile::tempdir().unwrap();
+    let place = runtime::Place::new(Some(&base.path().join("rt")), "c", "alpha").unwrap();
+    let (dir, context) = (RuntimeDir::open(&place).unwrap(), Context::new().unwrap());
+    let options = options(PathBuf::new());
+    let mut shared = Shared::new(&options, &dir, &context, true).unwrap();
+    let (mut client, ours) = UnixStream::pair().unwrap();
+    client.write_all(&frame::options("label=web2")).unwrap();
+    let (now, guest) = (clock::now(), Guest::new("web1", [10, 0, 0, 5].into(), None));
+    let Verdict::Begins(config, None) = Newcomer::new(now, ours.into(), guest, &options).turn(now, &mut shared) else {
+        panic!("no Hit")
+    };
+    for (takes_origin, origin) in [(true, "web1 at 10.0.0.5"), (false, "")] {
+        let opened = Opened {
+            takes_origin,
+            ..Opened::default()
+        };
+        let handover = passed::handover(&opened, &config, &options);
+        assert_eq!([handover.label, handover.origin], ["web2", origin]);
+    }
+    let (mut session, mut outbox) = (Session::open(now, HitKey::from_bytes([7; 16]), *config), Vec::new());
+    session.on_tick(now, &mut outbox);
+    assert!(matches!(&outbox[..], [(_, Message::Open(open))] if open.origin == "web1 at 10.0.0.5"));
 }

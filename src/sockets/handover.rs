@@ -15,7 +15,7 @@ use rustix::net::{
     RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, ReturnFlags, SendAncillaryBuffer, SendAncillaryMessage,
     SendFlags, Shutdown, SocketAddrUnix, sockopt,
 };
-use zhit_core::protocol::limits::{LABEL_BYTES_MAX, NOTE_BYTES_MAX};
+use zhit_core::protocol::limits::{LABEL_BYTES_MAX, NOTE_BYTES_MAX, ORIGIN_BYTES_MAX};
 use zhit_core::protocol::{HitKey, SocketFraming};
 
 use crate::runtime::PlacedFile;
@@ -23,8 +23,17 @@ use crate::runtime::PlacedFile;
 /// Longest answer: an OPENED with all its endpoints, or a CLOSED with the longest note.
 const ANSWER_BYTES_MAX: usize = 4096 + NOTE_BYTES_MAX;
 
-/// Key, framing and idle time, before the label.
+/// Key, flags and idle time, with which a [`Handover`] begins. The label fills the rest of the message.
 const FIXED_BYTES: usize = 16 + 1 + 4;
+
+/// Longest [`Handover`].
+const HANDOVER_BYTES_MAX: usize = FIXED_BYTES + size_of::<u16>() + ORIGIN_BYTES_MAX + LABEL_BYTES_MAX;
+
+/// Flag: the framing is `raw`.
+const RAW: u8 = 1;
+
+/// Flag: the length of the origin and the origin stand before the label. Slots of older releases take each flag for [`RAW`].
+const HAS_ORIGIN: u8 = 2;
 
 /// The description of a connection, for the slot that gets it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,15 +46,23 @@ pub struct Handover {
     pub idle_max: Option<Duration>,
     /// The client's name for the Hit, which `zhit ping` shows.
     pub label: String,
+    /// Who the client is, if it has connected over TCP, such as `web1 at 10.0.0.5`. Leave it empty unless the slot's OPENED has
+    /// `takes_origin`.
+    pub origin: String,
 }
 
 impl Handover {
     fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(FIXED_BYTES + self.label.len());
         bytes.put_slice(self.hit.as_bytes());
-        bytes.put_u8(u8::from(self.framing == SocketFraming::Raw));
+        let raw = if self.framing == SocketFraming::Raw { RAW } else { 0 };
+        bytes.put_u8(if self.origin.is_empty() { raw } else { raw | HAS_ORIGIN });
         let idle = self.idle_max.map_or(0, |most| most.as_millis().max(1));
         bytes.put_u32(u32::try_from(idle).unwrap_or(u32::MAX));
+        if !self.origin.is_empty() {
+            bytes.put_u16(self.origin.len() as u16);
+            bytes.put_slice(self.origin.as_bytes());
+        }
         bytes.put_slice(self.label.as_bytes());
         bytes
     }
@@ -56,16 +73,23 @@ impl Handover {
         }
         let mut hit = [0; 16];
         bytes.copy_to_slice(&mut hit);
-        let framing = match bytes.get_u8() {
+        let flags = bytes.get_u8();
+        let framing = match flags & RAW {
             0 => SocketFraming::Zhit,
             _ => SocketFraming::Raw,
         };
         let idle = bytes.get_u32();
+        let origin_bytes = match flags & HAS_ORIGIN {
+            0 => 0,
+            _ => bytes.try_get_u16().ok()?,
+        };
+        let (origin, label) = bytes.split_at_checked(origin_bytes.into())?;
         Some(Self {
             hit: HitKey::from_bytes(hit),
             framing,
             idle_max: (idle > 0).then(|| Duration::from_millis(idle.into())),
-            label: String::from_utf8_lossy(bytes).into_owned(),
+            label: String::from_utf8_lossy(label).into_owned(),
+            origin: String::from_utf8_lossy(origin).into_owned(),
         })
     }
 }
@@ -117,17 +141,17 @@ pub fn has_begun(connection: impl AsFd) -> bool {
     sockopt::socket_keepalive(connection).unwrap_or(true)
 }
 
-/// Returns a connection to the listener with this process id, because no server has got anything of its Hit. `read`: the
+/// Hands a connection back to the listener with this process id, because no server has got anything of its Hit. `read`: the
 /// bytes that were read from the connection.
 ///
 /// # Errors
-/// An error of the system, for example if the listener has exited, or more than [`RETURNED_BYTES_MAX`]. The listener has not got the
+/// An error of the system, for example if the listener has exited, or more than [`HANDED_BACK_BYTES_MAX`]. The listener has not got the
 /// connection.
-pub fn give_back(members: &Path, pid: u32, connection: BorrowedFd<'_>, hit: HitKey, read: &[u8]) -> io::Result<()> {
-    if read.len() > RETURNED_BYTES_MAX {
+pub fn hand_back(members: &Path, pid: u32, connection: BorrowedFd<'_>, hit: HitKey, read: &[u8]) -> io::Result<()> {
+    if read.len() > HANDED_BACK_BYTES_MAX {
         return Err(io::ErrorKind::FileTooLarge.into());
     }
-    let path = members.join(format!("{ANSWERS}{pid}{RETURNED}"));
+    let path = members.join(format!("{ANSWERS}{pid}{HANDED_BACK}"));
     send(&path, connection, &[hit.as_bytes(), read].concat())
 }
 
@@ -204,6 +228,11 @@ impl Inbox {
         self.file.path()
     }
 
+    /// Whether there is no file at its path.
+    fn is_deleted(&self) -> bool {
+        self.path().try_exists().is_ok_and(|exists| !exists)
+    }
+
     /// Whether a connection waits for a free descriptor. Then do not poll, because the poll would return at once. Try again
     /// soon instead.
     pub const fn is_stuck(&self) -> bool {
@@ -218,7 +247,7 @@ impl Inbox {
 
     /// The next connection; `None`: there is none now, or [it waits](Self::is_stuck). Drops invalid messages.
     pub fn take(&mut self) -> Option<(OwnedFd, Handover)> {
-        self.receive(&mut [0; FIXED_BYTES + LABEL_BYTES_MAX], Handover::from_bytes)
+        self.receive(&mut [0; HANDOVER_BYTES_MAX], Handover::from_bytes)
     }
 
     fn receive<T>(&mut self, bytes: &mut [u8], read: impl Fn(&[u8]) -> Option<T>) -> Option<(OwnedFd, T)> {
@@ -268,18 +297,18 @@ impl Drop for Inbox {
 #[derive(Debug)]
 pub struct Answers {
     inbox: Inbox,
-    /// Where slots return connections.
-    returned: Inbox,
+    /// Where slots hand connections back.
+    handed_back: Inbox,
 }
 
 /// Start of the file's name, `members/c.PID`. The process id of the listener follows.
 const ANSWERS: &str = "c.";
 
-/// End of the name of the file for returned connections.
-const RETURNED: &str = ".back";
+/// End of the name of the file for connections that slots hand back.
+const HANDED_BACK: &str = ".back";
 
-/// Most bytes of a request that come with a returned connection. The kernel's own limit for a message is higher.
-pub const RETURNED_BYTES_MAX: usize = 192 * 1024;
+/// Most bytes of a request that come with a connection that is handed back. The kernel's own limit for a message is higher.
+pub const HANDED_BACK_BYTES_MAX: usize = 192 * 1024;
 
 impl Answers {
     /// Creates the socket of this process in the `members` directory of its host, and removes the sockets of dead processes.
@@ -303,8 +332,23 @@ impl Answers {
         }
         Ok(Self {
             inbox: Inbox::new(members.join(&name))?,
-            returned: Inbox::new(members.join(name + RETURNED))?,
+            handed_back: Inbox::new(members.join(name + HANDED_BACK))?,
         })
+    }
+
+    /// Whether the file of a socket was deleted, so that slots cannot reach it.
+    pub fn is_deleted(&self) -> bool {
+        self.inbox.is_deleted() || self.handed_back.is_deleted()
+    }
+
+    /// Replaces the sockets whose files were deleted. Take their messages first.
+    pub fn restore(&mut self) -> io::Result<()> {
+        for inbox in [&mut self.inbox, &mut self.handed_back] {
+            if inbox.is_deleted() {
+                *inbox = Inbox::new(inbox.path().to_owned())?;
+            }
+        }
+        Ok(())
     }
 
     /// The header frame of the next answer; `None`: there is none now.
@@ -315,19 +359,19 @@ impl Answers {
         Some(Bytes::copy_from_slice(bytes))
     }
 
-    /// The next connection that a slot has [returned](give_back), its Hit, and the bytes that were read from it.
-    pub fn take_returned(&mut self) -> Option<(OwnedFd, (HitKey, Bytes))> {
+    /// The next connection that a slot has [handed back](hand_back), its Hit, and the bytes that were read from it.
+    pub fn take_handed_back(&mut self) -> Option<(OwnedFd, (HitKey, Bytes))> {
         let read = |bytes: &[u8]| {
             let (hit, read) = bytes.split_first_chunk()?;
             Some((HitKey::from_bytes(*hit), Bytes::copy_from_slice(read)))
         };
-        self.returned
-            .receive(&mut vec![0; size_of::<HitKey>() + RETURNED_BYTES_MAX], read)
+        self.handed_back
+            .receive(&mut vec![0; size_of::<HitKey>() + HANDED_BACK_BYTES_MAX], read)
     }
 
-    /// Readable if a connection was returned.
-    pub const fn returned(&self) -> &Inbox {
-        &self.returned
+    /// Readable if a connection was handed back.
+    pub const fn handed_back(&self) -> &Inbox {
+        &self.handed_back
     }
 }
 
@@ -395,6 +439,7 @@ mod tests {
             framing: SocketFraming::Raw,
             idle_max: Some(Duration::from_secs(30)),
             label: "page /a/ü".to_owned(),
+            origin: "o".repeat(ORIGIN_BYTES_MAX),
         };
         pass(inbox.path(), theirs.as_fd(), &handover).unwrap();
         drop(theirs);
@@ -411,6 +456,23 @@ mod tests {
         assert_eq!(text, "hello");
     }
 
+    /// Older releases know only this form. No label can look like an origin in it.
+    #[test]
+    fn without_an_origin_all_bytes_after_the_idle_time_are_the_label() {
+        for (flag, framing) in [(0, SocketFraming::Zhit), (1, SocketFraming::Raw)] {
+            let bytes = [&[7; 16][..], &[flag, 0, 0, 0, 0], b"\0\x04web1/orders"].concat();
+            let handover = Handover {
+                hit: HitKey::from_bytes([7; 16]),
+                framing,
+                idle_max: None,
+                label: "\0\x04web1/orders".to_owned(),
+                origin: String::new(),
+            };
+            assert_eq!(handover.to_bytes(), bytes);
+            assert_eq!(Handover::from_bytes(&bytes), Some(handover));
+        }
+    }
+
     /// In this test, one process has both listeners.
     #[test]
     fn a_listener_leaves_the_socket_of_another_one_with_its_process_id() {
@@ -418,7 +480,7 @@ mod tests {
         let first = Answers::new(dir.path()).unwrap();
         Answers::new(dir.path()).unwrap_err();
         let (_ours, theirs) = UnixStream::pair().unwrap();
-        give_back(dir.path(), std::process::id(), theirs.as_fd(), HitKey::default(), &[]).unwrap();
+        hand_back(dir.path(), std::process::id(), theirs.as_fd(), HitKey::default(), &[]).unwrap();
         drop(first);
         Answers::new(dir.path()).unwrap();
     }
@@ -434,6 +496,7 @@ mod tests {
             framing: SocketFraming::Zhit,
             idle_max: None,
             label: String::new(),
+            origin: String::new(),
         };
         let pass = |path: &Path| pass(path, theirs.as_fd(), &handover);
         pass(inbox.path()).unwrap();

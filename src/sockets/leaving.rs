@@ -85,6 +85,11 @@ impl Leaving {
 
     /// Closes the connection of a [stalled](Self::is_stalled) client, and logs that.
     pub fn disconnect(self) {
+        self.log_disconnection();
+    }
+
+    /// Logs that a [stalled](Self::is_stalled) client loses the rest of its reply.
+    pub fn log_disconnection(&self) {
         let (silence, missing) = (STALLED_AFTER.as_secs(), self.unread_bytes());
         warn!(
             "disconnected a client that has read nothing for {silence} s, to make room for others; its reply lacks {missing} bytes"

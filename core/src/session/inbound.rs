@@ -121,7 +121,7 @@ impl Session {
             (hit.direct, hit.direct_failures) = (Direct::Up, 0);
         } else if hit.direct == Direct::Up || (hit.direct == Direct::Unused && may_connect) {
             // A listener passes the client's connection to the slot at once, and connects itself only if that fails.
-            let pause = if self.config.tell {
+            let pause = if self.config.is_listener {
                 self.config.interval
             } else {
                 DIRECT_AFTER

@@ -1,21 +1,23 @@
 //! One TCP client: its handshake, its bytes, and its end.
 
 use std::net::SocketAddr;
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, OwnedFd};
 use std::time::Duration;
 
 use bytes::Bytes;
 use rustix::event::epoll::EventFlags;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, socketpair, sockopt};
+use tracing::warn;
 use zhit_core::frame::Over;
 use zhit_core::protocol::limits::{CALLER_BYTES_MAX, CHUNK_BYTES_MAX};
 use zhit_core::protocol::{Moment, SocketFraming};
 use zhit_core::{Exit, frame};
 
-use super::Admitted;
 use super::tls::Encryption;
 use crate::listener::guest::Guest;
+use crate::listener::table::{Descriptor, Watched, events};
+use crate::os::flood;
 use crate::sockets::{Leaving, Stream};
 
 /// How long a client may take for the handshake.
@@ -32,9 +34,11 @@ pub(super) enum Client {
     /// The listener does not know yet who it is.
     Greeting(Greeting),
     /// Its bytes go to the listener, or to the slot that has got the connection.
-    Relayed(Relay),
+    Bridged(Bridge),
     /// Its Hit is over, or it was refused. It may still read its last bytes.
     Leaving(Leaving),
+    /// Its connection has ended.
+    Closed,
 }
 
 pub(super) struct Greeting {
@@ -46,7 +50,7 @@ pub(super) struct Greeting {
     is_first: bool,
 }
 
-pub(super) struct Relay {
+pub(super) struct Bridge {
     stream: Stream,
     tls: Option<Box<Encryption>>,
     framing: SocketFraming,
@@ -54,8 +58,11 @@ pub(super) struct Relay {
     inner: Stream,
 }
 
+/// A client that may use the listener: the listener's end of the pair, and who the client is.
+pub(in crate::listener) type Admitted = (OwnedFd, Guest);
+
 /// The next phase, and the connection for the listener, if it begins now.
-pub(super) type Turned = (Option<Client>, Option<Admitted>);
+pub(super) type Turned = (Client, Option<Admitted>);
 
 impl Client {
     /// A client that has just connected.
@@ -77,75 +84,62 @@ impl Client {
                     until,
                     is_first: true,
                 };
-                (Some(Self::Greeting(greeting)), None)
+                (Self::Greeting(greeting), None)
             }
-            None => Relay::begin(now, stream, None, framing, Guest::new(from.ip().to_string(), None)),
+            None => Bridge::begin(now, stream, None, framing, Guest::new("", from.ip(), None)),
         }
     }
 
-    /// Does what is possible now. `None`: the connection has ended.
+    /// Does what is possible now.
     pub(super) fn turn(self, now: Moment, framing: SocketFraming) -> Turned {
         match self {
             Self::Greeting(greeting) => greeting.turn(now, framing),
-            Self::Relayed(relay) => (relay.turn(now), None),
+            Self::Bridged(bridge) => (bridge.turn(now), None),
             Self::Leaving(mut leaving) => {
                 let is_over = leaving.turn(now);
                 if !leaving.is_unread() {
                     reset_at_close(&leaving, false);
                 }
-                ((!is_over).then_some(Self::Leaving(leaving)), None)
+                (if is_over { Self::Closed } else { Self::Leaving(leaving) }, None)
             }
+            Self::Closed => (self, None),
         }
     }
+}
 
-    /// The events of the client's connection and of the inner one that need a turn.
-    pub(super) fn interests(&self) -> [EventFlags; 2] {
-        let flags = |(reads, writes)| {
-            let mut flags = EventFlags::empty();
-            flags.set(EventFlags::IN, reads);
-            flags.set(EventFlags::OUT, writes);
-            flags
-        };
+impl Watched for Client {
+    /// The client's connection, and the inner one.
+    fn descriptors(&self) -> [Descriptor<'_>; 2] {
+        // Without events, the end of a connection must not be reported either: it would be reported again and again.
+        let watch = |fd, events: EventFlags| Some((fd, Some(events).filter(|events| !events.is_empty())));
         let writes = |stream: &Stream| stream.unwritten() > 0;
         match self {
-            Self::Greeting(greeting) => [flags((true, writes(&greeting.stream))), EventFlags::empty()],
-            Self::Relayed(Relay {
+            Self::Greeting(Greeting { stream, .. }) => [watch(stream.as_fd(), events((true, writes(stream)))), None],
+            Self::Bridged(Bridge {
                 stream, inner, framing, ..
             }) => {
                 let reads = |from: &Stream, to: &Stream| !from.has_ended() && to.unwritten() < CALLER_BYTES_MAX;
-                let mut outer = flags((reads(stream, inner), writes(stream)));
+                let mut outer = events((reads(stream, inner), writes(stream)));
                 // Also notice a client that leaves while nothing is read from it.
                 outer.set(EventFlags::RDHUP, *framing == SocketFraming::Zhit);
-                [outer, flags((reads(inner, stream), writes(inner)))]
+                let of_inner = events((reads(inner, stream), writes(inner)));
+                [watch(stream.as_fd(), outer), watch(inner.as_fd(), of_inner)]
             }
-            Self::Leaving(leaving) => [flags(leaving.interests()), EventFlags::empty()],
+            Self::Leaving(leaving) => [watch(leaving.as_fd(), events(leaving.interests())), None],
+            Self::Closed => [None, None],
         }
     }
 
-    /// When the next turn is due without an event.
-    pub(super) fn next_deadline(&self) -> Option<Moment> {
+    fn next_deadline(&self) -> Option<Moment> {
         match self {
             Self::Greeting(greeting) => Some(greeting.until),
-            Self::Relayed(_) => None,
             Self::Leaving(leaving) => leaving.next_deadline(),
+            Self::Bridged(_) | Self::Closed => None,
         }
     }
 
-    /// The client's connection.
-    pub(super) fn outer(&self) -> BorrowedFd<'_> {
-        match self {
-            Self::Greeting(greeting) => greeting.stream.as_fd(),
-            Self::Relayed(relay) => relay.stream.as_fd(),
-            Self::Leaving(leaving) => leaving.as_fd(),
-        }
-    }
-
-    /// The connection to the listener or the slot.
-    pub(super) fn inner(&self) -> Option<BorrowedFd<'_>> {
-        match self {
-            Self::Relayed(relay) => Some(relay.inner.as_fd()),
-            Self::Greeting(_) | Self::Leaving(_) => None,
-        }
+    fn is_closed(&self) -> bool {
+        matches!(self, Self::Closed)
     }
 }
 
@@ -155,9 +149,8 @@ impl Greeting {
         while let Some(bytes) = self.stream.read(CHUNK_BYTES_MAX) {
             if self.is_first && bytes[0] != TLS_HANDSHAKE {
                 let why = "this address needs TLS, and you have sent something else; nothing ran";
-                super::log(now, &format!("refused {}: it does not use TLS", self.from));
-                let over = (framing == SocketFraming::Zhit).then(|| frame::over(&Over::new(Exit::Refused, why)));
-                return (Some(leave(now, self.stream, over)), None);
+                log(now, &format!("refused {}: it does not use TLS", self.from));
+                return refuse(now, self.stream, None, framing, &Over::new(Exit::Refused, why));
             }
             self.is_first = false;
             let plain = self.tls.decrypt(&bytes);
@@ -165,8 +158,8 @@ impl Greeting {
             match plain {
                 Ok(plain) => early.extend_from_slice(&plain),
                 Err(error) => {
-                    super::log(now, &format!("{}: the TLS handshake has failed: {error}", self.from));
-                    return (Some(leave(now, self.stream, None)), None);
+                    log(now, &format!("{}: the TLS handshake has failed: {error}", self.from));
+                    return (leave(now, self.stream, None), None);
                 }
             }
             if !self.tls.is_handshaking() {
@@ -175,28 +168,25 @@ impl Greeting {
         }
         self.stream.flush();
         if self.stream.has_ended() || self.stream.is_broken() || self.until <= now {
-            return (None, None);
+            return (Client::Closed, None);
         }
         if self.tls.is_handshaking() {
-            return (Some(Client::Greeting(self)), None);
+            return (Client::Greeting(self), None);
         }
         match self.tls.guest() {
             Ok((name, known)) => {
-                let guest = Guest::new(format!("{name} at {}", self.from.ip()), known);
-                let (client, admitted) = Relay::begin(now, self.stream, Some(self.tls), framing, guest);
-                let Some(Client::Relayed(mut relay)) = client else {
+                let guest = Guest::new(&name, self.from.ip(), known);
+                let (client, admitted) = Bridge::begin(now, self.stream, Some(self.tls), framing, guest);
+                let Client::Bridged(mut bridge) = client else {
                     return (client, admitted);
                 };
-                relay.inner.write(early.into());
-                (relay.turn(now), admitted)
+                bridge.inner.write(early.into());
+                (bridge.turn(now), admitted)
             }
             Err(why) => {
-                super::log(now, &format!("refused {}: {why}", self.from));
+                log(now, &format!("refused {}: {why}", self.from));
                 let over = Over::new(Exit::Refused, format!("{why}; nothing ran"));
-                let over = (framing == SocketFraming::Zhit).then(|| frame::over(&over));
-                let mut last = self.tls.encrypt(&over.unwrap_or_default()).to_vec();
-                last.extend_from_slice(&self.tls.finish());
-                (Some(leave(now, self.stream, Some(last.into()))), None)
+                refuse(now, self.stream, Some(self.tls), framing, &over)
             }
         }
     }
@@ -209,6 +199,15 @@ fn reset_at_close(connection: impl AsFd, resets: bool) {
     let _ = sockopt::set_socket_linger(connection, resets.then_some(Duration::ZERO));
 }
 
+/// Tells a client why the listener does not get it.
+fn refuse(now: Moment, stream: Stream, tls: Option<Box<Encryption>>, framing: SocketFraming, over: &Over) -> Turned {
+    let mut last = (framing == SocketFraming::Zhit).then(|| frame::over(over));
+    if let Some(mut tls) = tls {
+        last = Some([tls.encrypt(&last.unwrap_or_default()), tls.finish()].concat().into());
+    }
+    (leave(now, stream, last), None)
+}
+
 /// Lets a client read its last bytes.
 fn leave(now: Moment, mut stream: Stream, last: Option<Bytes>) -> Client {
     stream.write(last.unwrap_or_default());
@@ -218,7 +217,7 @@ fn leave(now: Moment, mut stream: Stream, last: Option<Bytes>) -> Client {
     Client::Leaving(Leaving::new(now, stream))
 }
 
-impl Relay {
+impl Bridge {
     /// Passes one end of a new pair to the listener.
     fn begin(
         now: Moment,
@@ -231,39 +230,34 @@ impl Relay {
         let (inner, fd) = match pair {
             Ok(pair) => pair,
             Err(errno) => {
-                super::log(
-                    now,
-                    &format!(
-                        "cannot serve {}: {errno}; raise the limit of open files (ulimit -n)",
-                        guest.label
-                    ),
-                );
-                return (None, None);
+                let why = format!("cannot serve {}: {errno}", guest.origin);
+                log(now, &format!("{why}; raise the limit of open files (ulimit -n)"));
+                let over = Over::new(Exit::NoSlot, format!("the listener {why}; nothing ran"));
+                return refuse(now, stream, tls, framing, &over);
             }
         };
         reset_at_close(&stream, framing == SocketFraming::Raw);
-        let relay = Self {
+        let bridge = Self {
             stream,
             tls,
             framing,
             inner: Stream::new(inner),
         };
-        let admitted = Admitted { fd, guest };
-        (Some(Client::Relayed(relay)), Some(admitted))
+        (Client::Bridged(bridge), Some((fd, guest)))
     }
 
-    fn turn(mut self, now: Moment) -> Option<Client> {
+    fn turn(mut self, now: Moment) -> Client {
         let has_left = self.move_inwards();
         self.move_outwards();
         if self.stream.is_broken() || (has_left && self.tls.is_none()) {
-            return None;
+            return Client::Closed;
         }
         if has_left || self.inner.has_ended() {
             // The client gets the rest, and the end of the stream.
             let last = self.tls.as_mut().map(|tls| tls.finish());
-            return Some(leave(now, self.stream, last));
+            return leave(now, self.stream, last);
         }
-        Some(Client::Relayed(self))
+        Client::Bridged(self)
     }
 
     /// Moves bytes from the client. Returns whether it has left.
@@ -331,5 +325,12 @@ impl Relay {
             self.stream.flush();
         }
         self.stream.flush();
+    }
+}
+
+/// Logs something that a client has caused, at most some lines per second.
+pub(super) fn log(now: Moment, text: &str) {
+    if flood::may_log_line(now) {
+        warn!("{text}");
     }
 }

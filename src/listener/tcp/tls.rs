@@ -26,8 +26,8 @@ use webpki::{EndEntityCert, KeyUsage};
 use zhit_core::protocol::Moment;
 use zhit_core::text::decode;
 
-use crate::listener::TlsFiles;
 use crate::listener::guest::Known;
+use crate::listener::options::TlsFiles;
 
 /// How often to look whether the files have changed.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -96,7 +96,7 @@ impl Certificates {
             }
         }
         let mut connection = ServerConnection::new(Arc::clone(&self.current.config))?;
-        // The relay limits what it takes from the server.
+        // The bridge limits what it takes from the server.
         connection.set_buffer_limit(None);
         Ok(Encryption {
             connection,

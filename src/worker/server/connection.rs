@@ -26,7 +26,7 @@ use super::Connecting;
 use crate::net::{Interest, Poll};
 use crate::os::clock;
 use crate::sockets::Stream;
-use crate::sockets::handover::RETURNED_BYTES_MAX;
+use crate::sockets::handover::HANDED_BACK_BYTES_MAX;
 use crate::worker::handler::{Done, Instance, RequestContext, TURN_BYTES_MAX};
 use crate::worker::server::crashes::with_report;
 use crate::worker::server::lend::{Loan, Returned, Terms};
@@ -538,7 +538,7 @@ impl Instance for Connection {
 
     fn wants_input(&self) -> bool {
         // Without a server, the rest of a long request waits with the client.
-        let has_room = self.stream.is_quiet() || self.has_replied || self.sent_bytes() <= RETURNED_BYTES_MAX;
+        let has_room = self.stream.is_quiet() || self.has_replied || self.sent_bytes() <= HANDED_BACK_BYTES_MAX;
         let is_incomplete = matches!(&self.phase, Phase::Replying(request) if !request.is_complete);
         is_incomplete && self.stream.unwritten() == 0 && has_room
     }

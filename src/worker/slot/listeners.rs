@@ -89,7 +89,7 @@ impl Listeners {
 
     /// Returns a client's connection, with all that was read from it. Returns whether the process has got it.
     pub(crate) fn give_back(&self, pid: u32, connection: BorrowedFd<'_>, hit: HitKey, read: &[u8]) -> bool {
-        handover::give_back(&self.members, pid, connection, hit, read).is_ok()
+        handover::hand_back(&self.members, pid, connection, hit, read).is_ok()
     }
 }
 

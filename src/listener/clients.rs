@@ -1,0 +1,256 @@
+//! All clients of a listener: gives each event to the client that it concerns, and keeps the counts that follow from their phases.
+
+use std::collections::BTreeSet;
+use std::os::fd::OwnedFd;
+use std::time::Duration;
+
+use bytes::Bytes;
+use rustix::event::epoll::EventFlags;
+use zhit_core::passed_page::Event;
+use zhit_core::protocol::message::ClosedReason;
+use zhit_core::protocol::route::Route;
+use zhit_core::protocol::{HitKey, Message, Moment};
+
+use super::connection::Connection;
+use super::guest::Guest;
+use super::hits::Hit;
+use super::newcomer::Newcomer;
+use super::passed::Passed;
+use super::shared::Shared;
+use super::table::{Id, Table};
+use crate::os::clock;
+use crate::term::exit::Failure;
+
+pub(super) struct Clients<'a> {
+    pub(super) table: Table<Connection>,
+    pub(super) shared: Shared<'a>,
+    /// The clients that wait because of a limit, in the order in which they have connected.
+    postponed: BTreeSet<Id>,
+    /// How many turns clients have had.
+    #[cfg(test)]
+    pub(super) turns: usize,
+}
+
+impl<'a> Clients<'a> {
+    pub(super) fn new(shared: Shared<'a>) -> Result<Self, Failure> {
+        Ok(Self {
+            table: Table::new()?,
+            shared,
+            postponed: BTreeSet::new(),
+            #[cfg(test)]
+            turns: 0,
+        })
+    }
+
+    /// How many clients the listener serves itself.
+    pub(super) fn served(&self) -> usize {
+        self.table.len() - self.shared.hits.passed()
+    }
+
+    /// The clients whose connections were passed to their slots.
+    pub(super) fn passed(&self) -> impl Iterator<Item = (Id, &Passed)> {
+        self.table.iter().filter_map(|(id, connection)| match connection {
+            Connection::Passed(passed) => Some((id, &**passed)),
+            _ => None,
+        })
+    }
+
+    /// Whether the connection of this Hit was passed to its slot.
+    pub(super) fn is_passed(&self, key: HitKey) -> bool {
+        let client = self.shared.hits.client_of(key).and_then(|id| self.table.get(id));
+        matches!(client, Some(Connection::Passed(_)))
+    }
+
+    /// Begins to serve a client. Its first byte has often arrived already, and then a slot gets it before it ever enters epoll.
+    pub(super) fn add(&mut self, now: Moment, fd: OwnedFd, guest: Guest) {
+        let client = Connection::New(Newcomer::new(now, fd, guest, self.shared.options));
+        let (id, next) = (self.table.new_id(), client.turn(now, &mut self.shared));
+        self.store(id, None, next);
+    }
+
+    /// Lets a client go to its next phase.
+    fn change(&mut self, id: Id, step: impl FnOnce(Connection, Moment, &mut Shared<'a>) -> Connection) {
+        if let Some(connection) = self.table.take(id) {
+            let before = connection.hit();
+            let next = step(connection, clock::now(), &mut self.shared);
+            self.store(id, before, next);
+        }
+    }
+
+    /// Stores a client after each change, so that no count can miss one. `before`: its Hit before the change.
+    fn store(&mut self, id: Id, before: Option<Hit>, next: Connection) {
+        if before != next.hit() {
+            self.shared.hits.change(id, before, next.hit());
+        }
+        let unread = match &next {
+            Connection::Leaving(leaving) => leaving.unread_bytes(),
+            _ => 0,
+        };
+        self.shared.readers.set(id, unread);
+        match &next {
+            Connection::New(client) if client.is_postponed() => self.postponed.insert(id),
+            _ => self.postponed.remove(&id),
+        };
+        self.table.put(id, next);
+        // Only now is the connection out of epoll.
+        if let Some(Connection::Passed(passed)) = self.table.get_mut(id)
+            && !passed.page.keeps_copy()
+        {
+            passed.copy = None;
+        }
+    }
+
+    /// Gives clients their turns.
+    pub(super) fn drive(&mut self, ids: impl IntoIterator<Item = Id>) {
+        for id in ids {
+            #[cfg(test)]
+            {
+                self.turns += 1;
+            }
+            self.change(id, Connection::turn);
+        }
+    }
+
+    pub(super) fn ids(&self) -> Vec<Id> {
+        self.table.iter().map(|(id, _)| id).collect()
+    }
+
+    /// Gives their turn to the postponed clients, if there may be room now. Some may have to wait on.
+    pub(super) fn admit_postponed(&mut self) {
+        if !(std::mem::take(&mut self.shared.hits.has_ended) | self.shared.readers.take_freed()) {
+            return;
+        }
+        let mut next = self.postponed.first().copied();
+        while let Some(id) = next.filter(|_| !self.shared.is_full()) {
+            next = self.postponed.range(id..).nth(1).copied();
+            self.drive([id]);
+        }
+    }
+
+    /// Handles the events of connections.
+    pub(super) fn on_events(&mut self) -> Result<(), Failure> {
+        for (id, events) in self.table.wait(Some(Duration::ZERO))?.0 {
+            if events.intersects(EventFlags::HUP | EventFlags::ERR) {
+                // The kernel reports an error if a client closes a connection with unread bytes.
+                let has_unread = events.contains(EventFlags::ERR);
+                self.table.note_hangup(id);
+                self.change(id, |client, now, shared| client.on_hangup(now, has_unread, shared));
+            } else {
+                self.drive([id]);
+            }
+        }
+        Ok(())
+    }
+
+    /// Handles a message from the broker of a host; `None`: from this host. Returns the client that needs a turn.
+    pub(super) fn on_message(&mut self, host: Option<&str>, message: Message) -> Option<Id> {
+        let key = message.head().hit;
+        if matches!(&message, Message::Closed(closed) if closed.reason != ClosedReason::Superseded) {
+            self.shared.hits.has_ended |= self.shared.sessions.end(key, host);
+        }
+        let id = self.shared.hits.client_of(key);
+        if let Some(driver) = id.and_then(|id| self.table.get_mut(id)?.driver()) {
+            // The session may have left this host in the meantime.
+            if driver.session.host() == host {
+                let (session, outbox) = (&mut driver.session, &mut driver.outbox);
+                session.on_message(clock::now(), Route::Broker, message, outbox);
+            }
+            return id;
+        }
+        match message {
+            // Only slots of this host get connections.
+            _ if host.is_some() => {}
+            Message::Opened(opened) => {
+                if let Some(ended) = opened.offer.as_ref()?.ended {
+                    self.on_passed_event(self.shared.hits.client_of(ended), Event::SlotEnded);
+                }
+                self.shared.offers.add(clock::now(), opened);
+            }
+            Message::Closed(closed) => self.on_passed_event(id, Event::BrokerClosed(&closed)),
+            Message::Released(_) => self.on_passed_event(id, Event::SlotEnded),
+            _ => {}
+        }
+        None
+    }
+
+    fn on_passed_event(&mut self, id: Option<Id>, event: Event<'_>) {
+        if let Some(id) = id {
+            self.change(id, |client, now, shared| {
+                client.on_passed_event(now, event, None, shared)
+            });
+        }
+    }
+
+    /// A slot has handed back the connection of this Hit, with the bytes that it has read.
+    pub(super) fn on_handed_back(&mut self, key: HitKey, fd: OwnedFd, read: Bytes) {
+        if let Some(id) = self.shared.hits.client_of(key) {
+            self.change(id, |client, now, shared| {
+                client.on_passed_event(now, Event::HandedBack, Some((fd, read)), shared)
+            });
+        }
+    }
+
+    /// Looks for workers that have ended. Only this process still has the connections of their clients.
+    pub(super) fn check_workers(&mut self) {
+        for (worker, with_servers) in self.shared.workers.take_ended() {
+            let its = self.passed().filter(|(_, one)| one.page.watched() == Some(worker));
+            for id in its.map(|(id, _)| id).collect::<Vec<_>>() {
+                self.on_passed_event(Some(id), Event::WorkerEnded { with_servers });
+            }
+        }
+    }
+
+    /// The broker of this host has connected, so the sessions that need it can send now.
+    pub(super) fn on_broker_connected(&mut self, now: Moment, host: Option<&str>) {
+        for id in self.ids() {
+            if let Some(driver) = self.table.get_mut(id).and_then(Connection::driver)
+                && driver.session.host() == host
+            {
+                driver.session.on_route(now);
+                self.table.set_deadline(id, Some(now));
+            }
+        }
+    }
+
+    /// Does the work of each interval. `was_stopped`: this process has not run for some time.
+    pub(super) fn on_tick(&mut self, now: Moment, was_stopped: bool) {
+        let Shared {
+            hits,
+            sessions,
+            brokers,
+            offers,
+            ..
+        } = &mut self.shared;
+        hits.has_ended |= sessions.ask_about_all(now, brokers);
+        offers.forget_routes();
+        let needs_records = self.passed().any(|(_, one)| one.page.needs_records(now));
+        let records = if needs_records {
+            self.shared.workers.slot_records()
+        } else {
+            Vec::new()
+        };
+        let event = |(id, one): (Id, &Passed)| (id, one.page.event_of_tick(now, &records, was_stopped));
+        for (id, event) in self.passed().map(event).collect::<Vec<_>>() {
+            self.on_passed_event(Some(id), event);
+        }
+    }
+
+    /// Disconnects clients that do not read their last replies, if new Hits need the room.
+    pub(super) fn disconnect_stalled(&mut self, now: Moment) {
+        while self.shared.readers.is_full() {
+            let is_stalled =
+                |id: &Id| matches!(self.table.get(*id), Some(Connection::Leaving(leaving)) if leaving.is_stalled(now));
+            let Some(id) = self.shared.readers.ids().find(is_stalled) else {
+                return;
+            };
+            self.change(id, |client, _, _| client.disconnect());
+        }
+    }
+
+    /// Ends all Hits that this process relays, and disconnects all clients.
+    pub(super) fn cut(mut self) {
+        for id in self.ids() {
+            self.change(id, Connection::cut);
+        }
+    }
+}

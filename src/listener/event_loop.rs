@@ -1,0 +1,367 @@
+//! The event loop of a listener: waits for clients, slots, brokers and workers. Each turn asks the kernel only for what has happened.
+
+use std::collections::BTreeSet;
+use std::os::fd::AsFd;
+use std::time::Duration;
+
+use tracing::{info, warn};
+use zhit_core::passed_page::may_overtake;
+use zhit_core::protocol::Message;
+use zhit_core::protocol::limits::MESSAGES_PER_TURN_MAX;
+use zhit_core::protocol::time::{Moment, earliest};
+
+use super::clients::Clients;
+use super::guest::Guest;
+use super::options::ListenOptions;
+use super::replacement::Predecessor;
+use super::shared::Shared;
+use super::socket::open_socket;
+use super::table::Id;
+use super::tcp::TcpClients;
+use crate::layout::ServerAddress;
+use crate::net::spin::Spin;
+use crate::net::{Context, Interest, NetError, Poll};
+use crate::os::{Waker, clock, flood, notify};
+use crate::runtime::RuntimeDir;
+use crate::sockets::handover::Answers;
+use crate::sockets::{Acceptor, Listening};
+use crate::term::exit::Failure;
+
+/// Most clients that one turn accepts.
+const ACCEPTS_PER_TURN_MAX: usize = 64;
+
+/// For so long after a client went to its slot, the answers of slots do not wake the listener, if no client needs them. The next client
+/// usually does that before.
+const ANSWERS_WAIT: Duration = Duration::from_millis(5);
+
+/// Answers wait only while there are at most so many Hits. By default, ten fit into the socket (`net.unix.max_dgram_qlen`).
+const ANSWERS_WAITING_MAX: usize = 4;
+
+/// The events of the last wait.
+#[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
+struct Found {
+    /// Events of connections.
+    events: bool,
+    /// The end of a worker or its server.
+    death: bool,
+    /// Connections that slots have handed back.
+    handed_back: bool,
+    /// Answers of slots.
+    answers: bool,
+    /// A new client.
+    client: bool,
+    /// Messages of brokers.
+    messages: bool,
+}
+
+pub(super) struct Listener<'a> {
+    options: &'a ListenOptions,
+    pub(super) acceptor: Acceptor,
+    /// The clients of a TCP port.
+    tcp: Option<TcpClients>,
+    pub(super) clients: Clients<'a>,
+    /// By which slots of this host answer without the broker.
+    answers: Option<Answers>,
+    /// Whether the log has said that these sockets cannot be created again.
+    has_logged_deletion: bool,
+    found: Found,
+    /// When the work of each interval is due.
+    tick_at: Moment,
+    spin: Spin,
+    /// The previous process of this listener, while it still has Hits.
+    predecessor: Option<Predecessor>,
+}
+
+impl<'a> Listener<'a> {
+    pub(super) fn new(
+        options: &'a ListenOptions,
+        dir: &'a RuntimeDir,
+        context: &'a Context,
+        socket: Listening,
+        predecessor: Option<Predecessor>,
+    ) -> Result<Self, Failure> {
+        let answers = Answers::new(&dir.path().join("members"))
+            .inspect_err(|error| warn!("cannot receive answers from slots directly: {error}; relaying all requests"))
+            .ok();
+        let tcp = matches!(options.address, ServerAddress::Tcp(_)).then(|| TcpClients::start(options));
+        let mut shared = Shared::new(options, dir, context, answers.is_some())?;
+        shared.hits.earlier = if predecessor.is_some() { usize::MAX } else { 0 };
+        Ok(Self {
+            options,
+            acceptor: Acceptor::new(socket),
+            tcp: tcp.transpose()?,
+            clients: Clients::new(shared)?,
+            answers,
+            has_logged_deletion: false,
+            found: Found::default(),
+            tick_at: Moment::ZERO,
+            spin: Spin::default(),
+            predecessor,
+        })
+    }
+
+    /// Reports to the service manager that the listener serves. After a replacement, the previous process does this.
+    pub(super) fn report_ready(&mut self) {
+        match &mut self.predecessor {
+            Some(predecessor) => {
+                notify::continues();
+                predecessor.report_ready();
+            }
+            None => notify::ready(),
+        }
+    }
+
+    /// How many Hits of this process and the previous one have not ended.
+    pub(super) fn hits(&self) -> usize {
+        self.clients.shared.hits.total()
+    }
+
+    /// How many clients need this process.
+    pub(super) fn clients(&self) -> usize {
+        let on_this_host = || self.clients.served() + self.clients.passed().filter(|(_, one)| one.can_move()).count();
+        self.tcp.as_ref().map_or_else(on_this_host, TcpClients::len)
+    }
+
+    /// Whether every client was served, and no more will come.
+    pub(super) fn is_done(&self) -> bool {
+        self.acceptor.is_closed() && self.clients.served() == 0 && self.clients() == 0
+    }
+
+    pub(super) fn turn(&mut self) -> Result<(), Failure> {
+        let found = std::mem::take(&mut self.found);
+        // First the clients that leave: one of the new clients may continue their Hit.
+        if found.events {
+            self.clients.on_events()?;
+        }
+        if found.handed_back || found.death {
+            self.move_clients();
+        }
+        if found.answers {
+            self.receive_answers();
+        }
+        while let Some((fd, guest)) = self.tcp.as_ref().and_then(TcpClients::take) {
+            self.clients.add(clock::now(), fd, guest);
+        }
+        if self.acceptor.is_closing() || (found.client && found.events) {
+            // Turns with events can be long.
+            self.accept_all();
+        } else if found.client {
+            // An accept(2) that finds no client takes longer than a turn.
+            self.accept();
+        }
+        if found.messages {
+            self.receive_from_brokers()?;
+        }
+        self.hear_predecessor();
+        let now = clock::now();
+        if now >= self.tick_at {
+            self.tick(now);
+        }
+        self.clients.disconnect_stalled(now);
+        self.clients.drive(self.clients.table.due(now));
+        self.clients.admit_postponed();
+        flood::log_omitted(now);
+        Ok(())
+    }
+
+    /// Does the work of each interval.
+    fn tick(&mut self, now: Moment) {
+        let interval = self.options.timing.interval;
+        // Rule A3: if this process was stopped, its workers may have been, too.
+        let was_stopped = now.since(self.tick_at) > interval;
+        self.tick_at = now + interval;
+        if self.answers.as_ref().is_some_and(Answers::is_deleted) {
+            self.restore_answers();
+        }
+        self.clients.on_tick(now, was_stopped);
+    }
+
+    /// Creates the sockets for slots again, because a cleaner has deleted their files (rule L22).
+    fn restore_answers(&mut self) {
+        self.move_clients();
+        self.receive_answers();
+        let result = self.answers.as_mut().map_or(Ok(()), Answers::restore);
+        match &result {
+            Ok(()) => warn!("the sockets of this listener in the runtime directory were deleted; created them again"),
+            Err(_) if self.has_logged_deletion => {}
+            Err(error) => {
+                warn!("cannot create the deleted sockets in the runtime directory again: {error}; trying each interval")
+            }
+        }
+        self.has_logged_deletion = result.is_err();
+    }
+
+    /// Asks for other slots for the clients whose connections were handed back, or whose workers have ended.
+    fn move_clients(&mut self) {
+        while let Some((fd, (hit, read))) = self.answers.as_mut().and_then(Answers::take_handed_back) {
+            self.clients.on_handed_back(hit, fd, read);
+        }
+        self.clients.check_workers();
+    }
+
+    /// Handles a message of a broker or a slot. Returns the client that needs a turn.
+    fn on_message(&mut self, host: Option<&str>, message: Message) -> Option<Id> {
+        if matches!(&message, Message::Closed(closed) if may_overtake(closed) && self.clients.is_passed(closed.hit)) {
+            self.move_clients();
+        }
+        self.clients.on_message(host, message)
+    }
+
+    /// Receives answers that slots of this host send directly.
+    fn receive_answers(&mut self) {
+        let mut changed = BTreeSet::new();
+        for _ in 0..MESSAGES_PER_TURN_MAX {
+            let Some(header) = self.answers.as_ref().and_then(Answers::take) else {
+                break;
+            };
+            if let Ok(message @ (Message::Opened(_) | Message::Closed(_) | Message::Released(_))) =
+                Message::decode(&header, None)
+            {
+                changed.extend(self.on_message(None, message));
+            }
+        }
+        self.clients.drive(changed);
+        self.clients.admit_postponed();
+    }
+
+    fn receive_from_brokers(&mut self) -> Result<(), Failure> {
+        let mut changed = BTreeSet::new();
+        for at in 0..self.clients.shared.brokers.clients.len() {
+            for _ in 0..MESSAGES_PER_TURN_MAX {
+                let broker = &mut self.clients.shared.brokers.clients[at];
+                let Some(message) = broker.recv()? else { break };
+                let host = broker.other_host().map(str::to_owned);
+                changed.extend(self.on_message(host.as_deref(), message));
+            }
+        }
+        self.clients.drive(changed);
+        Ok(())
+    }
+
+    /// Reads how many Hits the previous process still has. With its first message, that process leaves the socket to this
+    /// one.
+    fn hear_predecessor(&mut self) {
+        let Some(predecessor) = &mut self.predecessor else {
+            return;
+        };
+        predecessor.turn();
+        if predecessor.hits().is_some() {
+            self.acceptor.take_over();
+        }
+        let hits = &mut self.clients.shared.hits;
+        let before = std::mem::replace(&mut hits.earlier, predecessor.hits().unwrap_or(usize::MAX));
+        if predecessor.has_exited() {
+            (self.predecessor, hits.earlier) = (None, 0);
+        }
+        hits.has_ended |= hits.earlier < before;
+    }
+
+    /// Accepts only the clients that wait already. Disconnects clients that have sent nothing until this time.
+    pub(super) fn close(&mut self, first_byte_until: Moment) {
+        self.hear_predecessor();
+        let goes_on = |predecessor: &mut Predecessor| predecessor.hits().is_none();
+        if self.predecessor.take_if(goes_on).is_some() {
+            self.clients.shared.hits.earlier = 0;
+            self.acceptor.hand_over();
+        }
+        self.acceptor.close();
+        self.clients.shared.first_byte_until = Some(first_byte_until);
+        self.clients.drive(self.clients.ids());
+    }
+
+    /// Ends all Hits that this process relays, and disconnects all clients.
+    pub(super) fn cut(self) {
+        self.clients.cut();
+    }
+
+    /// Creates the socket again if its file was deleted.
+    pub(super) fn restore_socket(&mut self) -> Result<(), Failure> {
+        if self.acceptor.socket().is_none_or(Listening::is_in_place) {
+            return Ok(());
+        }
+        let socket = open_socket(self.options, Vec::new())?;
+        while self.accept_all() {}
+        self.acceptor.change_socket(socket);
+        info!("the file of the socket was deleted; created it again");
+        Ok(())
+    }
+
+    /// Accepts clients that wait. Returns whether there may be more.
+    fn accept_all(&mut self) -> bool {
+        for _ in 0..ACCEPTS_PER_TURN_MAX {
+            if !self.accept() {
+                return false;
+            }
+            // Slots may offer themselves for the next client, and few messages fit into the socket (net.unix.max_dgram_qlen).
+            self.receive_answers();
+        }
+        true
+    }
+
+    /// Accepts a client. Returns whether there was one.
+    fn accept(&mut self) -> bool {
+        let (now, has_room) = (clock::now(), self.tcp.as_ref().is_none_or(TcpClients::has_room));
+        let Some(fd) = has_room.then(|| self.acceptor.accept(now)).flatten() else {
+            return false;
+        };
+        match &self.tcp {
+            Some(tcp) => tcp.accept(now, fd),
+            None => self.clients.add(now, fd, Guest::default()),
+        }
+        true
+    }
+
+    /// Waits for the next event, at most until `until`. The waker and the `others` also end the wait.
+    pub(super) fn wait(&mut self, waker: &Waker, others: &[&dyn AsFd], until: Option<Moment>) -> Result<(), NetError> {
+        let now = clock::now();
+        let longest = now + self.options.timing.interval / 4;
+        let is_needed = self.clients.served() > 0 || self.clients.table.len() > ANSWERS_WAITING_MAX;
+        let Clients { table, shared, .. } = &mut self.clients;
+        let answers_at = Some(shared.offers.passed_at + ANSWERS_WAIT).filter(|at| now < *at && !is_needed);
+        let due = earliest(earliest(table.next_deadline(), until), answers_at).map_or(longest, |due| due.min(longest));
+        let has_room = self.tcp.as_ref().is_none_or(TcpClients::has_room);
+        let socket = has_room.then(|| self.acceptor.watched(now)).flatten();
+        let mut poll = Poll::new();
+        let woken = poll.fd(waker, Interest::READ);
+        let events = poll.fd(table, Interest::READ);
+        let death = poll.fd(&shared.workers, Interest::READ);
+        for other in others {
+            poll.fd(other, Interest::READ);
+        }
+        let answers = self.answers.as_ref();
+        let handed_back = answers.map(|answers| poll.fd(answers.handed_back(), Interest::READ));
+        let answers = answers
+            .filter(|_| answers_at.is_none())
+            .map(|answers| poll.fd(answers, Interest::READ));
+        if let Some(predecessor) = &self.predecessor {
+            poll.fd(predecessor, Interest::READ);
+        }
+        let client = socket.as_ref().map(|socket| poll.fd(socket, Interest::READ));
+        if let Some(tcp) = &self.tcp {
+            poll.fd(tcp, Interest::READ);
+        }
+        let brokers = shared.brokers.clients.iter();
+        let brokers: Vec<_> = brokers.map(|broker| broker.watch(&mut poll)).collect();
+        let expects = std::mem::take(&mut shared.expects_answer);
+        let ready = self.spin.wait(poll, due.since(now), expects)?;
+        if ready.readable(woken) {
+            waker.drain();
+        }
+        let is_ready = |key: Option<_>| key.is_some_and(|key| ready.readable(key));
+        self.found.events |= ready.readable(events);
+        self.found.answers |= is_ready(answers) || answers_at.is_some();
+        self.found.client |= is_ready(client);
+        self.found.handed_back |= is_ready(handed_back);
+        self.found.death |= ready.readable(death);
+        for (at, key) in brokers.into_iter().enumerate() {
+            self.found.messages |= ready.readable(key);
+            let broker = &mut self.clients.shared.brokers.clients[at];
+            if broker.has_connected(&ready, key) {
+                let host = broker.other_host().map(str::to_owned);
+                self.clients.on_broker_connected(clock::now(), host.as_deref());
+            }
+        }
+        Ok(())
+    }
+}

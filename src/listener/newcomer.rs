@@ -1,0 +1,221 @@
+//! A client that has no Hit yet: reads its options, and decides whether and when it gets one.
+
+use std::os::fd::OwnedFd;
+use std::time::Duration;
+
+use humantime::format_duration;
+use tracing::warn;
+use zhit_core::Exit;
+use zhit_core::frame::Over;
+use zhit_core::protocol::limits::{CALLER_BYTES_MAX, TTL_MAX};
+use zhit_core::protocol::time::earliest;
+use zhit_core::protocol::{HitKey, Moment, SocketFraming};
+use zhit_core::session::{Config, HitName, Leave};
+use zhit_core::text::one_line;
+
+use super::greeting::{Greeted, Greeting, Options};
+use super::guest::Guest;
+use super::hits::log_failure;
+use super::options::ListenOptions;
+use super::shared::Shared;
+use crate::driver::WAIT_MIN;
+use crate::os::flood;
+
+/// If a client of `--framing raw` has sent nothing for this long, the log explains why nothing happens.
+const SILENCE_EXPLAINED_AFTER: Duration = Duration::from_secs(5);
+
+/// How long a TCP client may be connected before its first request.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+
+/// How long to look for the Hit that a client wants to continue, if it does not say so itself.
+const FOUND_WITHIN: Duration = Duration::from_secs(1);
+
+/// The reason for clients that have no slot when the listener exits.
+pub(super) const EXITING: &str = "the listener is exiting; nothing ran";
+
+pub(super) struct Newcomer {
+    pub(super) fd: OwnedFd,
+    pub(super) guest: Guest,
+    phase: Phase,
+}
+
+enum Phase {
+    /// It has not sent its options or its first byte yet.
+    Silent {
+        greeting: Greeting,
+        /// When it is disconnected.
+        until: Option<Moment>,
+        /// When the log explains why nothing happens.
+        explain_at: Option<Moment>,
+    },
+    /// It waits because of a limit, or because another client uses the Hit that it wants.
+    Postponed { requested: Options, until: Moment },
+}
+
+/// The result of a turn.
+pub(super) enum Verdict {
+    Stays,
+    Gone,
+    Refused(Over),
+    /// It gets a Hit with these options, or continues the Hit with this key.
+    Begins(Box<Config>, Option<HitKey>),
+}
+
+impl Newcomer {
+    /// A client that has just connected.
+    pub(super) fn new(now: Moment, fd: OwnedFd, guest: Guest, options: &ListenOptions) -> Self {
+        let waits_for_byte = options.framing == SocketFraming::Raw && !options.hit.server_speaks_first;
+        let phase = Phase::Silent {
+            greeting: Greeting::default(),
+            until: guest.is_remote().then(|| now + SILENCE_MAX),
+            explain_at: waits_for_byte.then(|| now + SILENCE_EXPLAINED_AFTER),
+        };
+        Self { fd, guest, phase }
+    }
+
+    pub(super) const fn is_postponed(&self) -> bool {
+        matches!(self.phase, Phase::Postponed { .. })
+    }
+
+    /// When the next turn is due without an event.
+    pub(super) fn next_deadline(&self) -> Option<Moment> {
+        match self.phase {
+            Phase::Silent { until, explain_at, .. } => earliest(until, explain_at),
+            Phase::Postponed { until, .. } => Some(until),
+        }
+    }
+
+    pub(super) fn turn(&mut self, now: Moment, shared: &mut Shared<'_>) -> Verdict {
+        let options = shared.options;
+        let (greeting, until, explain_at) = match &mut self.phase {
+            Phase::Silent {
+                greeting,
+                until,
+                explain_at,
+            } => (greeting, until, explain_at),
+            Phase::Postponed { requested, until } => {
+                let (requested, until) = (std::mem::take(requested), *until);
+                return self.admit(now, requested, until, shared);
+            }
+        };
+        let greeted = match options.framing {
+            SocketFraming::Raw if options.hit.server_speaks_first => Greeted::Begins(Options::default()),
+            SocketFraming::Raw => Greeting::wait_for_byte(&self.fd),
+            SocketFraming::Zhit => greeting.read(&self.fd),
+        };
+        *until = earliest(*until, shared.first_byte_until);
+        match greeted {
+            Greeted::Begins(requested) => {
+                let default = requested.hit.as_ref().map_or(options.hit.wait, |_| Some(FOUND_WITHIN));
+                let wait = requested.wait.or(default);
+                let until = now + wait.map_or(Duration::MAX, |wait| wait.max(WAIT_MIN));
+                self.admit(now, requested, until, shared)
+            }
+            Greeted::Wrong(why) => self.refuse(now, Exit::Usage, &why),
+            Greeted::Gone => Verdict::Gone,
+            Greeted::NotYet if shared.first_byte_until.is_some_and(|until| until <= now) => {
+                Verdict::Refused(Over::new(Exit::NoSlot, EXITING))
+            }
+            Greeted::NotYet if until.is_some_and(|until| until <= now) => {
+                let silence = format_duration(SILENCE_MAX);
+                let text = format!("you have sent no request for {silence} after you connected; nothing ran");
+                Verdict::Refused(Over::new(Exit::Deadline, text))
+            }
+            Greeted::NotYet => {
+                if explain_at.take_if(|at| *at <= now).is_some() && flood::may_log_line(now) {
+                    let silence = SILENCE_EXPLAINED_AFTER.as_secs();
+                    warn!(
+                        "a client: connected {silence} s ago and has sent nothing, so it has no slot; if the server speaks first \
+                         (MariaDB, SMTP), start this listener with --server-speaks-first"
+                    );
+                }
+                Verdict::Stays
+            }
+        }
+    }
+
+    fn refuse(&self, now: Moment, exit: Exit, why: &str) -> Verdict {
+        log_failure(now, None, &self.guest.origin, why);
+        Verdict::Refused(Over::new(exit, why))
+    }
+
+    /// Begins a Hit as soon as the limits allow it. If the client continues one, the last client must have left it. `until`: how
+    /// long to wait for that, and for a slot.
+    fn admit(&mut self, now: Moment, mut requested: Options, until: Moment, shared: &mut Shared<'_>) -> Verdict {
+        let wanted = requested.hit.as_ref().map(|hit| hit.key);
+        let is_counted = wanted.is_some_and(|key| shared.sessions.is_of(key, &self.guest));
+        let why = if wanted.is_some_and(|key| shared.hits.client_of(key).is_some()) {
+            "another client uses this Hit"
+        } else if shared.is_full() {
+            "this listener has as many clients as its --limit"
+        } else if shared.readers.is_full() {
+            "too many clients of this listener have not read their replies"
+        } else if self.guest.is_full() && !is_counted {
+            "your certificate has as many Hits here as the layout allows (hits)"
+        } else {
+            requested.wait = (until < now + Duration::MAX).then(|| until.since(now).max(WAIT_MIN));
+            return match self.config(now, requested, shared) {
+                Ok(config) => {
+                    if is_counted {
+                        self.guest.stop_counting();
+                    }
+                    Verdict::Begins(config, wanted)
+                }
+                Err((exit, why)) => self.refuse(now, exit, &why),
+            };
+        };
+        if until <= now {
+            return self.refuse(now, Exit::NoSlot, &format!("{why}; nothing ran"));
+        }
+        self.phase = Phase::Postponed { requested, until };
+        Verdict::Stays
+    }
+
+    /// The options of the client's Hit, or why it gets none.
+    fn config(&self, now: Moment, requested: Options, shared: &mut Shared<'_>) -> Result<Box<Config>, (Exit, String)> {
+        if let (Some(ours), Some(theirs)) = (&shared.options.pool, &requested.pool)
+            && ours != theirs
+        {
+            return Err((Exit::Usage, format!("this socket serves pool {ours}, not {theirs}")));
+        }
+        let mut defaults = shared.options.hit.clone();
+        shared.brokers.update(&mut defaults.hosts);
+        let pool = requested.pool.unwrap_or(defaults.pool);
+        self.guest.may_use(&pool).map_err(|why| (Exit::Refused, why))?;
+        let labels = [requested.label, defaults.label, self.guest.origin.clone()];
+        let mut config = Box::new(Config {
+            label: labels.into_iter().find(|label| !label.is_empty()).unwrap_or_default(),
+            origin: self.guest.origin.clone(),
+            pool,
+            wait: requested.wait,
+            timeout: requested.timeout.or(defaults.timeout),
+            process: shared.process,
+            replies_max: CALLER_BYTES_MAX as u64,
+            is_listener: shared.hears_slots,
+            counts_from_one: true,
+            ..defaults
+        });
+        if let Some(ttl) = requested.ttl {
+            if ttl > TTL_MAX && flood::may_log_line(now) {
+                let client = if config.label.is_empty() {
+                    "a client"
+                } else {
+                    &config.label
+                };
+                let (client, ttl, hours) = (one_line(client), format_duration(ttl), TTL_MAX.as_secs() / 3600);
+                warn!(
+                    "{client}: cannot keep a session for {ttl}: it ends after {hours}h without a page; set ttl={hours}h or less"
+                );
+            }
+            // The Hit outlives this process, too.
+            (config.leave, config.ttl, config.process) = (Leave::Keep, ttl.min(TTL_MAX), None);
+        }
+        if let Some(HitName { host, .. }) = requested.hit.map(|hit| *hit) {
+            if host != shared.options.place.host && !shared.brokers.knows(&host) {
+                return Err((Exit::Usage, format!("this listener knows no host {host}; nothing ran")));
+            }
+            (config.hosts.only, config.process) = (Some(host), None);
+        }
+        Ok(config)
+    }
+}

@@ -1,0 +1,97 @@
+//! A client whose connection was passed to its slot. [`PassedPage`] decides what happens to it.
+
+use std::os::fd::OwnedFd;
+
+use rustix::net::{Shutdown, shutdown};
+use zhit_core::Exit;
+use zhit_core::frame::Over;
+use zhit_core::passed_page::{Action, Event, Look, PassedPage};
+use zhit_core::protocol::message::Opened;
+use zhit_core::protocol::{Member, Moment, SocketFraming};
+use zhit_core::session::Config;
+
+use super::greeting::has_left;
+use super::guest::Counted;
+use super::hits::log_failure;
+use super::options::ListenOptions;
+use crate::sockets::handover::{self, Handover};
+use crate::sockets::{Leaving, discard_input};
+
+pub(super) struct Passed {
+    pub(super) page: PassedPage,
+    /// The listener's copy of the connection, while the page [keeps it](PassedPage::keeps_copy).
+    pub(super) copy: Option<OwnedFd>,
+    /// The options for the next Hit, if the client needs another slot.
+    pub(super) config: Config,
+    pub(super) guest: Counted,
+    framing: SocketFraming,
+}
+
+/// Describes a client for the slot that has sent `opened`.
+pub(super) fn handover(opened: &Opened, config: &Config, options: &ListenOptions) -> Handover {
+    let origin = if opened.takes_origin { &config.origin } else { "" };
+    Handover {
+        hit: opened.hit,
+        framing: options.framing,
+        idle_max: options.idle,
+        label: config.label.clone(),
+        origin: origin.to_owned(),
+    }
+}
+
+impl Passed {
+    /// The slot that has sent `opened` has got the connection. `worker`: its worker, if this process notices its death.
+    pub(super) fn new(
+        now: Moment,
+        (opened, worker): (&Opened, Option<Member>),
+        connection: OwnedFd,
+        config: Config,
+        guest: Counted,
+        options: &ListenOptions,
+    ) -> Box<Self> {
+        Box::new(Self {
+            page: PassedPage::new(now, opened, worker, options.framing, config.timeout, &options.timing),
+            copy: Some(connection),
+            config,
+            guest,
+            framing: options.framing,
+        })
+    }
+
+    pub(super) fn on_event(&mut self, now: Moment, event: Event<'_>) -> Option<Action> {
+        let look = || look(self.copy.as_ref(), self.framing);
+        self.page.on_event(now, event, look)
+    }
+
+    /// Whether the client needs this process if its worker dies.
+    pub(super) fn can_move(&self) -> bool {
+        self.page.can_move(|| look(self.copy.as_ref(), self.framing))
+    }
+
+    /// Ends the Hit of a worker that does not run. Returns the connection, if the client can read the reason.
+    pub(super) fn time_out(self, now: Moment, has_started: bool, host: &str) -> Option<Leaving> {
+        let worker = self.page.slot().worker;
+        let why = format!("worker {host}/{worker} does not run, so its requests cannot end: kill -CONT or restart it");
+        log_failure(now, Some(self.page.key()), &self.config.label, &why);
+        let connection = self.copy?;
+        // The worker may go on at any moment, and has the connection, too. So look at the mark only afterwards.
+        discard_input(&connection);
+        if has_started || handover::has_begun(&connection) {
+            // The worker may have written a part of a frame.
+            let _ = shutdown(&connection, Shutdown::Both);
+            return None;
+        }
+        let over = Over {
+            maybe: 1,
+            ..Over::new(Exit::Deadline, &why)
+        };
+        Some(Leaving::refused(now, connection, self.framing, Some(&over)))
+    }
+}
+
+fn look(copy: Option<&OwnedFd>, framing: SocketFraming) -> Look {
+    Look {
+        has_begun: copy.is_none_or(handover::has_begun),
+        has_left: copy.is_some_and(|copy| has_left(copy, framing)),
+    }
+}

@@ -1,0 +1,61 @@
+//! The socket to which the clients of a listener connect, and who may reach it.
+
+use std::os::unix::fs::MetadataExt as _;
+
+use tracing::warn;
+
+use super::options::ListenOptions;
+use crate::layout::ServerAddress;
+use crate::os::spawn::InheritedSocket;
+use crate::sockets::{Listening, own_address};
+use crate::term::exit::Failure;
+
+/// The bit of a socket's mode that lets its group connect.
+const GROUP_MAY_CONNECT: u32 = 0o020;
+
+/// The bit of a socket's mode that lets all other users connect.
+const OTHERS_MAY_CONNECT: u32 = 0o002;
+
+/// Creates the socket of a listener, or uses one that another process has passed to this one.
+pub(super) fn open_socket(options: &ListenOptions, inherited: Vec<InheritedSocket>) -> Result<Listening, Failure> {
+    let address = match &options.address {
+        ServerAddress::Path(path) => {
+            let socket = Listening::new(path, options.mode, options.group.as_deref(), inherited)?;
+            if let Some(group) = options.group.as_ref().filter(|_| options.mode & GROUP_MAY_CONNECT == 0) {
+                warn!("the members of group {group} cannot connect to the socket; add --mode 660");
+            }
+            // The default of systemd is SocketMode=0666.
+            if path
+                .metadata()
+                .is_ok_and(|file| file.mode() & !options.mode & OTHERS_MAY_CONNECT != 0)
+            {
+                warn!(
+                    "the inherited socket {} lets every user connect, and --mode does not change it; set SocketMode= in its unit",
+                    path.display()
+                );
+            }
+            return Ok(socket);
+        }
+        ServerAddress::Tcp(address) => own_address(address)?,
+    };
+    if options.tls.is_some() || options.insecure {
+        return Ok(Listening::on_port(address, inherited)?);
+    }
+    let advice = "add --tls-cert, --tls-key and --tls-clients, or --insecure if something else encrypts the connections, such as WireGuard";
+    let danger = "other machines could connect without a key, and read everything";
+    if !address.ip().is_loopback() {
+        return Err(format!("cannot listen on {address}: over TCP, {danger}; {advice}").into());
+    }
+    let socket = Listening::on_port(address, inherited)?;
+    // An inherited socket can have another address than --listen.
+    let real = socket.port().unwrap_or(address);
+    if !real.ip().to_canonical().is_loopback() {
+        return Err(format!(
+            "cannot use the inherited socket: it listens on {real}, so {danger}; write ListenStream={address} in its unit and restart \
+             that, or {advice}"
+        )
+        .into());
+    }
+    warn!("every user of this machine may connect to {real}");
+    Ok(socket)
+}
