@@ -17,6 +17,7 @@ pub(crate) fn trials() -> Vec<Test> {
     vec![
         test(&["openssl"], a_certificate_decides_what_a_client_may_use),
         test(&["openssl"], sessions_count_for_the_limit_of_a_guest),
+        test(&["openssl"], a_certificate_with_many_names_gets_a_slot),
         test(&["openssl"], a_refused_client_reads_why),
         test(&["openssl"], changed_certificates_are_read_again),
         test(&["openssl"], a_listener_warns_if_its_own_certificate_has_expired),
@@ -146,6 +147,23 @@ fn a_certificate_decides_what_a_client_may_use() {
             other => panic!("{name} gets {other:?}"),
         }
     }
+    listener.end_by(Signal::TERM).code(0);
+    host.stop();
+}
+
+/// Together, the names are longer than a label may be.
+fn a_certificate_with_many_names_gets_a_slot() {
+    let host = Host::serving(1, &["--builtin", "whoami"]);
+    make_certificates(&host, &["lib", "web"]);
+    let names: Vec<_> = (0..12).map(|n| format!("DNS:web{n}.shop.example.com")).collect();
+    let script = format!(
+        "cd $ROOM && openssl req -new -key web.key -subj /CN=web -addext subjectAltName={} |
+openssl x509 -req -CA ca.pem -CAkey ca.key -copy_extensions copy -out web.pem",
+        names.join(",")
+    );
+    host.run_program("sh", &["-c", &script]).run().code(0);
+    let (listener, address) = listener(&host, &[]);
+    assert!(text(ask(&host, &address, "web")).ends_with("request 1"));
     listener.end_by(Signal::TERM).code(0);
     host.stop();
 }

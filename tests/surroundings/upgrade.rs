@@ -7,10 +7,10 @@ use std::path::Path;
 use harness::Test;
 use rustix::process::Signal;
 
-use crate::support::cluster::Cluster;
+use crate::support::cluster::{Cluster, addresses};
 use crate::support::host::{Host, Process, eventually};
 use crate::support::release;
-use crate::support::site::{Site, compile, server, text};
+use crate::support::site::{Client, Site, compile, server, text};
 use crate::{path_of, prepared};
 
 /// This release.
@@ -46,6 +46,7 @@ pub(crate) fn trials() -> Vec<Test> {
             servers_of_the_previous_release_get_no_loans,
         ),
         upgrade(an_old_worker_serves_with_the_new_header),
+        upgrade(listeners_pass_tcp_clients_to_workers_of_the_other_release),
     ]
 }
 
@@ -255,4 +256,26 @@ fn an_old_worker_serves_with_the_new_header(old: &str) {
     assert!(text(client.ask(b"t")).ends_with("request 2"));
     drop(client);
     site.stop();
+}
+
+/// The first page gets a lease, and most others get an offer.
+fn listeners_pass_tcp_clients_to_workers_of_the_other_release(old: &str) {
+    for (worker, listener) in [(old, NEW), (NEW, old)] {
+        let mut host = Host::new();
+        host.install(worker);
+        host.start_broker(&[]);
+        host.start_worker(&["--builtin", "whoami"]);
+        host.install(listener);
+        let address = addresses(&["listener"]).remove(0);
+        let mut listener = host.client(&["--listen", &address]).start();
+        listener.wait_for_stderr("is a Hit");
+        for _ in 0..5 {
+            let mut page = Client::connect_to(&address);
+            page.choose("label=/orders");
+            assert!(text(page.ask(b"x")).ends_with("request 1"));
+            assert!(text(page.ask(b"x")).ends_with("request 2"));
+        }
+        listener.end_by(Signal::TERM).code(0);
+        host.stop();
+    }
 }

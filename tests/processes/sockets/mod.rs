@@ -10,6 +10,7 @@ mod frames;
 mod hangs;
 mod lending;
 mod listener;
+mod listener_counts;
 mod offers;
 mod places;
 mod raw;

@@ -130,3 +130,18 @@ fn a_raw_client_gets_an_error_if_its_listener_dies() {
     let end = client.read_to_end(&mut Vec::new()).map_err(|error| error.kind());
     assert_eq!(end, Err(ErrorKind::ConnectionReset));
 }
+
+#[test]
+fn clients_wait_if_the_listener_has_too_few_descriptors() {
+    let host = Host::serving(2, &["--builtin", "whoami"]);
+    let address = addresses(&["listener"]).remove(0);
+    let script = format!("ulimit -n 128; exec zhit client --listen {address}");
+    let mut listener = host.run_program("sh", &["-c", &script]).start();
+    listener.wait_for_stderr("is a Hit");
+    let clients: Vec<_> = (0..100).map(|_| Client::connect_to(&address)).collect();
+    listener.wait_for_stderr("so further ones wait; raise the limit of open files");
+    for mut client in clients {
+        assert!(text(client.ask(b"x")).ends_with("request 1"));
+    }
+    stop(host, listener);
+}

@@ -1,0 +1,144 @@
+//! A listener keeps track of its clients: it forgets each one that has left, and no slot stays busy for it.
+
+use std::fs;
+use std::net::Shutdown;
+use std::os::unix::net::UnixStream;
+
+use rustix::process::Signal;
+
+use crate::support::cluster::{short_patience, short_silence};
+use crate::support::host::{AMPLE, Host, assert_sleeping, eventually, wait_until_asleep};
+use crate::support::site::{Client, Reply, Site, text};
+
+const WHOAMI: [&str; 2] = ["--builtin", "whoami"];
+
+/// The stopped worker still has the connection, so closing it does not remove it from epoll.
+#[test]
+fn a_listener_sleeps_after_it_has_ended_the_page_of_a_stopped_worker() {
+    let quick = short_silence("300ms");
+    let listener = [&quick[..], &["--timeout", AMPLE, "--wait", AMPLE]].concat();
+    let mut site = Site::new(1, &quick, &listener);
+    eventually("a page at the stopped worker", || {
+        site.host.worker().signal(Signal::CONT);
+        site.connect().ask(b"t");
+        site.host.wait_for_slots(1);
+        site.host.worker().signal(Signal::STOP);
+        // If the offer was over, the page has got no slot.
+        matches!(site.connect().ask(b"t"), Reply::Over(over) if over.code == 124).then_some(())
+    });
+    assert_sleeping(&[site.listener.pid()]);
+    site.host.worker().signal(Signal::CONT);
+    site.stop();
+}
+
+/// Clients choose their keys, so no part of a key may serve as the number of a client.
+#[test]
+fn keys_that_end_in_zeros_are_only_unknown_hits() {
+    // A broker that has just started lets clients of unknown Hits wait.
+    let mut host = Host::new();
+    host.start_broker(&["--interval", "1h", "--patience", "1h"]);
+    host.wait_for("a broker", |_| true);
+    let site = Site::of(host, &[]);
+    let ask = |digit: &str| {
+        let mut page = site.connect();
+        page.choose(&format!("wait=1h\nhit=alpha/{}{}", digit.repeat(16), "0".repeat(16)));
+        page.send(b"x");
+        page
+    };
+    let pages = ["1", "2"].map(ask);
+    wait_until_asleep(&[site.listener.pid()]);
+    drop(pages);
+    assert_sleeping(&[site.listener.pid()]);
+    site.stop();
+}
+
+/// The listener sends nothing else to the broker, so it does not notice the new one.
+#[test]
+fn a_dead_hit_does_not_count_for_the_limit_after_the_broker_was_replaced() {
+    let (quick, mut host) = (short_patience("5s"), Host::new());
+    host.start_broker(&quick);
+    host.start_worker(&[&quick[..], &WHOAMI].concat());
+    let mut site = Site::of(host, &["--interval", "100ms", "--limit", "1"]);
+    let mut page = site.connect();
+    text(page.ask(b"x"));
+    site.host.wait_for("an older broker", |pong| pong.uptime_ms > 2000);
+    // Otherwise the worker would start the next broker.
+    site.host.worker().signal(Signal::STOP);
+    site.host.take_broker().end_by(Signal::KILL);
+    site.host.start_broker(&quick);
+    site.host.wait_for("the next broker", |_| true);
+    site.host.worker().signal(Signal::CONT);
+    site.host
+        .wait_for("the Hit", |pong| pong.workers.iter().any(|worker| worker.busy == 1));
+    site.host.take_worker().end_by(Signal::KILL);
+    drop(page);
+    site.host.start_worker(&[&quick[..], &WHOAMI].concat());
+    assert!(text(site.connect().ask(b"x")).ends_with("request 1"));
+    site.stop();
+}
+
+#[test]
+fn a_listener_creates_its_sockets_in_the_runtime_directory_again() {
+    let mut site = Site::of(Host::serving(1, &WHOAMI), &["--limit", "1"]);
+    text(site.connect().ask(b"x"));
+    let members = site.host.runtime_dir().join("members");
+    let sockets = ["", ".back"].map(|end| members.join(format!("c.{}{end}", site.listener.pid())));
+    for socket in &sockets {
+        fs::remove_file(socket).expect("a socket");
+    }
+    site.listener.wait_for_stderr("created them again");
+    eventually("both sockets", || sockets.iter().all(|one| one.exists()).then_some(()));
+    for _ in 0..3 {
+        assert!(text(site.connect().ask(b"x")).ends_with("request 1"));
+    }
+    site.stop();
+}
+
+#[test]
+fn a_session_ends_if_its_client_has_not_got_the_key() {
+    let site = Site::of(Host::serving(1, &WHOAMI), &[]);
+    let busy = || site.host.wait_for("a busy slot", |pong| pong.workers[0].busy == 1);
+    // The listener cannot write the key. This client gets the slot after the first one.
+    let mut first = site.connect();
+    text(first.ask(b"x"));
+    let connection = UnixStream::connect(site.path()).expect("the listener");
+    connection.shutdown(Shutdown::Read).expect("a connection");
+    let mut deaf = Client::on(connection);
+    deaf.choose("ttl=1h");
+    busy();
+    drop(first);
+    eventually("the end of the connection", || {
+        (!deaf.write_raw(b"?\0\0\0\0")).then_some(())
+    });
+    site.host.wait_for_slots(1);
+    // This client does not read the key.
+    let mut hasty = site.connect();
+    hasty.choose("ttl=1h");
+    busy();
+    drop(hasty);
+    site.host.wait_for_slots(1);
+    // This one reads it, and keeps its session although it has sent no request.
+    let mut opener = site.connect();
+    opener.choose("ttl=1h");
+    let key = opener.key();
+    drop(opener);
+    let mut next = site.connect();
+    next.choose(&format!("hit={key}\nwait=1h"));
+    assert!(text(next.ask(b"x")).ends_with("request 1"));
+    drop(next);
+    site.stop();
+}
+
+#[test]
+fn the_log_warns_of_a_ttl_that_is_cut_to_a_day() {
+    let mut site = Site::of(Host::serving(1, &WHOAMI), &[]);
+    let mut page = site.connect();
+    page.choose("ttl=7d\nlabel=/cart");
+    let key = page.key();
+    assert!(text(page.ask(b"x")).ends_with("request 1"));
+    site.listener
+        .wait_for_stderr("/cart: cannot keep a session for 7days: it ends after 24h");
+    drop(page);
+    site.host.client(&["--close", &key]).run().code(0);
+    site.stop();
+}
