@@ -186,7 +186,9 @@ impl<'a> Listener<'a> {
             Ok(()) => warn!("the sockets of this listener in the runtime directory were deleted; created them again"),
             Err(_) if self.has_logged_deletion => {}
             Err(error) => {
-                warn!("cannot create the deleted sockets in the runtime directory again: {error}; trying each interval")
+                warn!(
+                    "cannot create the deleted sockets in the runtime directory again: {error}; trying each interval"
+                );
             }
         }
         self.has_logged_deletion = result.is_err();
