@@ -8,6 +8,7 @@ pub mod broker;
 pub mod diagnosis;
 pub mod fleet;
 pub mod leadership;
+pub mod passed_page;
 pub mod slot;
 
 pub mod lender;

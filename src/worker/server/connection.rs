@@ -28,7 +28,7 @@ use super::crashes::with_report;
 use crate::net::{Interest, Poll};
 use crate::os::clock;
 use crate::sockets::Stream;
-use crate::sockets::handover::RETURNED_BYTES_MAX;
+use crate::sockets::handover::HANDED_BACK_BYTES_MAX;
 use crate::worker::handler::{RequestContext, RunningHandler, TURN_BYTES_MAX, TurnResult};
 
 /// The shortest pause between two checks whether a debugger still holds the server.
@@ -480,7 +480,7 @@ impl RunningHandler for Connection {
 
     fn wants_input(&self) -> bool {
         // Without a server, the rest of a long request waits with the client.
-        let has_room = self.line.stream.is_quiet() || self.line.first.sent_bytes() <= RETURNED_BYTES_MAX;
+        let has_room = self.line.stream.is_quiet() || self.line.first.sent_bytes() <= HANDED_BACK_BYTES_MAX;
         let is_incomplete = matches!(&self.phase, Phase::Replying(request) if !request.is_complete);
         is_incomplete && self.line.stream.unwritten() == 0 && has_room
     }

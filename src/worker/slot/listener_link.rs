@@ -122,7 +122,7 @@ impl ListenerLink {
     /// Hands a page's connection back, with all that was read from it. Returns whether the listener has got it.
     pub(super) fn hand_back(&self, connection: BorrowedFd<'_>, hit: HitKey, read: &[u8]) -> bool {
         let hand_back =
-            |process: &HeldProcess| handover::give_back(&self.members, process.pid(), connection, hit, read).is_ok();
+            |process: &HeldProcess| handover::hand_back(&self.members, process.pid(), connection, hit, read).is_ok();
         self.process.as_ref().is_some_and(hand_back)
     }
 }
