@@ -4,6 +4,7 @@ use std::os::fd::OwnedFd;
 
 use bytes::Bytes;
 use zhit_core::protocol::Moment;
+use zhit_core::protocol::limits::FIRST_REQUEST_SILENCE_MAX;
 use zhit_core::protocol::time::earliest;
 
 use super::brokers::SharedBrokers;
@@ -30,7 +31,10 @@ impl Relayed {
         guest: Counted,
         options: &ListenOptions,
     ) -> Box<Self> {
-        let caller = Caller::new(now, fd, options.framing, options.idle).after_loan(read, true);
+        let mut caller = Caller::new(now, fd, options.framing, options.idle).after_loan(read, true);
+        if !driver.session.config.origin.is_empty() {
+            caller.expect_request_within(FIRST_REQUEST_SILENCE_MAX);
+        }
         Box::new(Self {
             caller: caller.with_far_handler(),
             driver,

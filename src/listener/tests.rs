@@ -190,7 +190,7 @@ fn the_real_address_of_an_inherited_socket_decides_whether_it_needs_tls() {
 #[test]
 fn a_slot_learns_who_a_tcp_client_is_whatever_its_label_says() {
     let base = tempfile::tempdir().unwrap();
-    let place = runtime::Place::new(Some(&base.path().join("rt")), "c", "alpha").unwrap();
+    let place = runtime::RuntimePath::new(Some(&base.path().join("rt")), "c", "alpha").unwrap();
     let (dir, context) = (RuntimeDir::open(&place).unwrap(), Context::new().unwrap());
     let options = options(PathBuf::new());
     let mut shared = Shared::new(&options, &dir, &context, true).unwrap();

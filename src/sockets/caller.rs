@@ -399,11 +399,6 @@ impl Caller {
         earliest(at_once, others).filter(|_| !self.is_over())
     }
 
-    /// Tells the client the name of its Hit, by which a later connection can continue it.
-    pub fn tell_name(&mut self, name: &str) {
-        self.stream.write(frame::key(name));
-    }
-
     /// Tells the client that the Hit is over.
     pub fn end(&mut self, over: &Over) {
         self.reason = Some(over.text.clone());

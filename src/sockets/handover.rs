@@ -15,7 +15,7 @@ use rustix::net::{
     RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, ReturnFlags, SendAncillaryBuffer, SendAncillaryMessage,
     SendFlags, Shutdown, SocketAddrUnix, sockopt,
 };
-use zhit_core::protocol::limits::{LABEL_BYTES_MAX, NOTE_BYTES_MAX, ORIGIN_BYTES_MAX};
+use zhit_core::protocol::limits::{FIRST_REQUEST_SILENCE_MAX, LABEL_BYTES_MAX, NOTE_BYTES_MAX, ORIGIN_BYTES_MAX};
 use zhit_core::protocol::{HitKey, SocketFraming};
 
 use crate::runtime::PlacedFile;
@@ -52,9 +52,9 @@ pub struct Handover {
 }
 
 impl Handover {
-    /// How long the page may be silent until its first request is complete.
+    /// How long the page may be silent until its first request is complete. Only TCP clients have such a limit.
     pub fn first_request_within(&self) -> Option<Duration> {
-        None
+        (!self.origin.is_empty()).then_some(FIRST_REQUEST_SILENCE_MAX)
     }
 
     fn to_bytes(&self) -> Vec<u8> {

@@ -17,6 +17,7 @@ mod raw;
 mod records;
 mod replacement;
 mod reports;
+mod routes;
 mod servers;
 mod sessions;
 mod storm;

@@ -229,11 +229,16 @@ impl Hit {
         &self.lease
     }
 
-    /// The guest or host that opened it from another host, for people; empty: it was opened on this one. If several hosts have
-    /// one key, their owner is an entry in the layout.
+    /// The host, guest or TCP client that opened it, for people; empty: a process of this host. If several hosts have one key, their owner
+    /// is an entry in the layout. Brokers vouch for host and owner, so these come first.
     pub fn origin(&self) -> &str {
-        let Open { host, owner, .. } = &self.lease;
-        if host.is_empty() { owner } else { host }
+        let Open {
+            host, owner, origin, ..
+        } = &self.lease;
+        [host, owner]
+            .into_iter()
+            .find(|name| !name.is_empty())
+            .unwrap_or(origin)
     }
 
     /// How long the client may be silent before the Hit ends.

@@ -84,7 +84,7 @@ impl Bench {
     /// A listener passes the client's connection.
     fn pass_client(&mut self) {
         let hit = self.slot.on_client_came(self.now, key(1), &mut self.out);
-        hit.expect("a Hit").on_client_passed("");
+        hit.expect("a Hit").on_client_passed("", "");
     }
 
     /// The client sends the next bytes of its request.

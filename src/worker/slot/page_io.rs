@@ -73,8 +73,8 @@ impl Io for PageIo {
     type Loan = (Lent, Handover);
     type EndedLoan = (EndedLoan, Handover);
 
-    fn describe((_, handover): &Self::Arrival) -> (HitKey, &str) {
-        (handover.hit, &handover.label)
+    fn describe((_, handover): &Self::Arrival) -> (HitKey, &str, &str) {
+        (handover.hit, &handover.label, &handover.origin)
     }
 
     fn reserve_server(&mut self) -> Reserved {
@@ -99,7 +99,7 @@ impl Io for PageIo {
     }
 
     fn serve(&mut self, hit: &Hit, (connection, handover): Self::Arrival) -> Served {
-        Served::new(clock::now(), connection, handover, self.timing, hit)
+        Served::new(clock::now(), connection, &handover, self.timing, hit)
     }
 
     fn turn_loan(
@@ -137,7 +137,7 @@ impl Io for PageIo {
     }
 
     fn serve_after_loan(&mut self, hit: &Hit, (ended, handover): Self::EndedLoan) -> Served {
-        Served::after_loan(clock::now(), ended, handover, self.timing, hit)
+        Served::after_loan(clock::now(), ended, &handover, self.timing, hit)
     }
 
     fn turn_away(&mut self, (connection, handover): Self::Arrival) {
@@ -186,7 +186,7 @@ impl Io for PageIo {
 }
 
 /// The process and the user at the other end of a page's connection. The process is 0 if it runs in another container.
-pub(super) fn client_of(connection: BorrowedFd<'_>, _handover: &Handover) -> HitClient {
+pub(super) fn client_of(connection: BorrowedFd<'_>) -> HitClient {
     let peer = getsockopt(&connection, PeerCredentials);
     peer.map_or_else(
         |_| HitClient::default(),

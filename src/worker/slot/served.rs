@@ -26,7 +26,6 @@ const RELAY_AFTER: u32 = 8;
 pub(super) struct Served {
     pub(super) caller: Caller,
     pub(super) session: Session,
-    pub(super) handover: Handover,
     messages: Outbox,
     /// Until the first request begins: how many bytes the caller has copied from the connection.
     copied: Option<usize>,
@@ -40,7 +39,7 @@ pub(super) struct Served {
 
 impl Served {
     /// The page of this Hit.
-    pub(super) fn new(now: Moment, connection: OwnedFd, handover: Handover, timing: Timing, hit: &Hit) -> Self {
+    pub(super) fn new(now: Moment, connection: OwnedFd, handover: &Handover, timing: Timing, hit: &Hit) -> Self {
         let first = copy_first_bytes(&connection);
         let copied = Some(first.len());
         // No deadline here: the slot enforces them.
@@ -65,7 +64,6 @@ impl Served {
         Self {
             caller,
             session: Session::in_slot_thread(now, hit.as_opened(), config),
-            handover,
             messages: Outbox::new(),
             copied,
             busy_waits: 0,
@@ -75,7 +73,7 @@ impl Served {
     }
 
     /// The page of a Hit that has [resumed](Hit::resume) after a loan.
-    pub(super) fn after_loan(now: Moment, ended: EndedLoan, handover: Handover, timing: Timing, hit: &Hit) -> Self {
+    pub(super) fn after_loan(now: Moment, ended: EndedLoan, handover: &Handover, timing: Timing, hit: &Hit) -> Self {
         let mut served = Self::new(now, ended.client, handover, timing, hit);
         if let Some(running) = ended.resume.running {
             served.session.resume_request(now, running.is_complete);

@@ -398,12 +398,15 @@ impl SlotThread {
         Ok(true)
     }
 
-    /// The client of the Hit.
-    fn client(&self) -> HitClient {
+    /// The process of the Hit's client. That of a TCP client is unknown: the slot sees only its listener.
+    fn client(&mut self) -> HitClient {
+        if self.slot.hit().is_some_and(|hit| !hit.lease().origin.is_empty()) {
+            return HitClient::default();
+        }
         match &self.page {
-            Page::Connecting((connection, handover)) => client_of(connection.as_fd(), handover),
-            Page::Served(served) => client_of(served.caller.as_fd(), &served.handover),
-            Page::Lent((lent, handover)) => client_of(lent.loan.client().as_fd(), handover),
+            Page::Connecting((connection, _)) => client_of(connection.as_fd()),
+            Page::Served(served) => client_of(served.caller.as_fd()),
+            Page::Lent((lent, _)) => client_of(lent.loan.client().as_fd()),
             Page::None => HitClient {
                 pid: self.opener.as_ref().map_or(0, HeldProcess::pid),
                 ..HitClient::default()

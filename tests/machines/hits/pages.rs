@@ -37,8 +37,8 @@ impl Io for Connections {
     type Loan = Infallible;
     type EndedLoan = Infallible;
 
-    fn describe((_, key): &Self::Arrival) -> (HitKey, &str) {
-        (*key, "")
+    fn describe((_, key): &Self::Arrival) -> (HitKey, &str, &str) {
+        (*key, "", "")
     }
 
     fn reserve_server(&mut self) -> Reserved {

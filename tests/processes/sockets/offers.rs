@@ -45,37 +45,11 @@ fn a_slot_that_waits_for_a_page_counts_as_idle_and_serves_others() {
     site.stop();
 }
 
-/// Makes pages until one uses the line of the page before it. Returns the process id of the server.
-fn page_on_old_line(site: &Site) -> u32 {
-    let mut last = (String::new(), String::new());
-    eventually("a page on the line of the last one", || {
-        let mut client = site.connect();
-        let (thread, line) = (text(client.ask(b"t")), text(client.ask(b"L")));
-        let (last_thread, last_line) = std::mem::replace(&mut last, (thread, line));
-        assert!(
-            last.0.ends_with("request 1") && last.0 != last_thread,
-            "each Hit has a new thread: {last:?}"
-        );
-        (last.1 == last_line && !last_line.is_empty()).then(|| text(client.ask(b"i")).parse().expect("a number"))
-    })
-}
-
+/// The worker notices this by connections that the server does not accept.
 #[test]
-fn pages_that_follow_each_other_share_a_line_until_none_comes() {
-    let site = Site::new(1, &[], &[]);
-    let server = page_on_old_line(&site);
-    // The main thread, and the thread that waits at the socket.
-    eventually("two threads", || {
-        (fs::read_dir(format!("/proc/{server}/task")).expect("a server").count() == 2).then_some(())
-    });
-    site.stop();
-}
-
-/// The worker notices this by connections that the server does not accept, and an old line is not one of these.
-#[test]
-fn a_page_on_an_old_line_outlives_a_stopped_server() {
+fn a_page_at_an_offered_slot_outlives_a_stopped_server() {
     let site = Site::new(1, &short_patience("500ms"), &[]);
-    let server = page_on_old_line(&site);
+    let server: u32 = text(site.connect().ask(b"i")).parse().expect("a number");
     site.host.wait_for_slots(1);
     try_signal(server, Signal::STOP);
     eventually("a stopped server", || Stat::of(server).filter(|stat| stat.state == 'T'));

@@ -4,6 +4,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 use zhit_core::protocol::limits::FAILURE_TEXT_BYTES_MAX;
 
+use crate::support::cluster::addresses;
 use crate::support::host::{Host, eventually, wait_until_asleep};
 use crate::support::site::{Client, Reply, Site, server, text};
 
@@ -77,7 +78,10 @@ fn an_idle_session_is_told_that_it_is_kept() {
     first.choose("ttl=1m");
     let key = first.key();
     let over = first.over();
-    assert!(over.text.contains("its session is kept") && !over.text.contains("Hit is over"), "{over:?}");
+    assert!(
+        over.text.contains("its session is kept") && !over.text.contains("Hit is over"),
+        "{over:?}"
+    );
     let mut next = site.connect();
     next.choose(&format!("hit={key}\nttl=0s"));
     assert!(text(next.ask(b"x")).ends_with("request 1"));
@@ -121,9 +125,18 @@ fn a_page_without_a_request_has_its_deadline_at_a_stopped_worker() {
 fn the_access_log_names_a_tcp_client_and_not_its_listener() {
     let mut host = Host::new();
     let log = host.room().join("access");
-    host.start_worker(&["--slots", "1", "--builtin", "echo", "--access-log", log.to_str().expect("a path")]);
+    host.start_worker(&[
+        "--slots",
+        "1",
+        "--builtin",
+        "echo",
+        "--access-log",
+        log.to_str().expect("a path"),
+    ]);
     host.wait_for_slots(1);
-    let (listener, address) = super::tcp::listen(&host, &[]);
+    let address = addresses(&["listener"]).remove(0);
+    let mut listener = host.client(&["--listen", &address]).start();
+    listener.wait_for_stderr("is a Hit");
     // The second page takes an offer, and the listener relays the third.
     for (count, options) in [(1, "label=/orders"), (2, "label=/orders"), (3, "label=/orders\nttl=1s")] {
         let mut page = Client::connect_to(&address);
@@ -134,8 +147,12 @@ fn the_access_log_names_a_tcp_client_and_not_its_listener() {
             let lines = std::fs::read_to_string(&log).ok()?;
             serde_json::from_str(lines.lines().nth(count - 1)?).ok()
         });
-        assert_eq!((&line["label"], &line["origin"]), (&"/orders".into(), &"127.0.0.1".into()), "{line}");
-        assert!(line["pid"].is_null() && line["user"].is_null(), "{line}");
+        assert_eq!(
+            (&line["label"], &line["user"]),
+            (&"/orders".into(), &"127.0.0.1".into()),
+            "{line}"
+        );
+        assert!(line["pid"].is_null() && line["program"].is_null(), "{line}");
         host.wait_for_slots(1);
     }
     listener.end_by(Signal::TERM).code(0);

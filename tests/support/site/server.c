@@ -103,6 +103,13 @@ static void call(void *state, zhit_hit *hit) {
         zhit_write(hit, "void", 4);
         zhit_fail(hit, 70000, "as you asked");
         break;
+    case 'F': { /* fail with this code, and a text of this length */
+        char *after = 0, text[10000] = {0};
+        uint32_t code = (uint32_t)strtoul(rest, &after, 10);
+        memset(text, 'x', strtoul(after, 0, 10) % sizeof text);
+        zhit_fail(hit, code, text);
+        break;
+    }
     case 'p': zhit_progress(hit, 3, 10, "half"); /* fall through */
     case 'c': /* reply only after the request is cancelled */
         while (!zhit_cancelled(hit)) poll(0, 0, 1);

@@ -236,8 +236,9 @@ impl Hit {
     }
 
     /// A listener has passed the client's connection to this thread. From now on, the client uses only
-    /// [`Peer::SAME_THREAD`]. After an offer, and from listeners of earlier releases, the label comes only here.
-    pub fn on_client_passed(&mut self, label: &str) {
+    /// [`Peer::SAME_THREAD`]. After an offer, and from listeners of earlier releases, label and origin come only here.
+    pub fn on_client_passed(&mut self, label: &str, origin: &str) {
+        origin.clone_into(&mut self.lease.origin);
         label.clone_into(&mut self.lease.label);
         self.awaits_connection = false;
         self.client.route = Some(Peer::SAME_THREAD);

@@ -94,11 +94,8 @@ fn has_ended_hit(record: &Record, over: &Over) -> bool {
     let mut requests = record.page.steps.iter().zip(&record.requests).rev();
     let act = requests.next().map(|(step, _)| step.act);
     let blames_server = over.text.contains("closed the connection before it had replied");
-    // A known fault: if `C` overtakes the end of a complete request, zhit cuts the request, and the Hit is lost.
-    let is_lost_by_cancel = act == Some(Act::CancelAtOnce) && blames_server;
     let follows_deadline = requests.next().is_some_and(|(_, (_, end))| *end == End::LATE);
     (act == Some(Act::LoseHit) && blames_server)
-        || is_lost_by_cancel
         || (follows_deadline && over.text.contains("passed before the request was complete"))
 }
 
