@@ -205,7 +205,7 @@ fn a_page_that_no_process_has_read_outlives_its_host() {
     stop_process(Pid::from_raw(pid).expect("a pid"));
     let mut client = site.connect();
     client.send(b"t");
-    wait_until_lent(&site);
+    wait_until_passed(&site);
     site.host.take_broker().end_by(Signal::KILL);
     site.host.take_worker().end_by(Signal::KILL);
     site.host.start_worker(&["--grace", "1s", "--server", "--", server()]);
@@ -240,7 +240,7 @@ fn with_silent_page(worker: &[&str]) -> (Site, Client) {
     let site = Site::of(Host::serving(1, worker), &[]);
     let mut client = site.connect();
     client.choose("label=silent");
-    wait_until_lent(&site);
+    wait_until_passed(&site);
     (site, client)
 }
 
@@ -252,16 +252,14 @@ fn answer_on_next_worker(mut site: Site, mut client: Client, worker: &[&str]) {
     site.stop();
 }
 
-/// Waits until the worker has offered a client's connection to its server.
-fn wait_until_lent(site: &Site) {
+/// Waits until the slot has a client's connection, and has offered it to its server if that takes loans.
+fn wait_until_passed(site: &Site) {
     let dir = site.host.open_dir();
     let member = Workers::with_file(&dir).expect("the workers")[0];
     let file = WorkerFile::open(&dir, member).expect("a state file").expect("a worker");
-    eventually("a loan", || {
-        let last = file.state(member)?.slots[0].last.clone()?;
-        (last.started == u64::MAX).then_some(())
+    eventually("a slot with the connection", || {
+        file.slot(1).served().filter(|hit| hit.client == std::process::id())
     });
-    // The slot records the loan first.
     let recorded_at = clock::now();
     eventually("the slot's next turn", || {
         let (turned_at, _) = file.slots().next()?;

@@ -83,7 +83,7 @@ fn an_idle_session_is_told_that_it_is_kept() {
         "{over:?}"
     );
     let mut next = site.connect();
-    next.choose(&format!("hit={key}\nttl=0s"));
+    next.choose(&format!("hit={key}\nttl=1ms"));
     assert!(text(next.ask(b"x")).ends_with("request 1"));
     drop((first, next));
     site.stop();
@@ -95,7 +95,8 @@ fn a_page_that_leaves_in_a_request_is_not_blamed_on_the_server() {
     let mut page = site.connect();
     page.choose("ttl=1m");
     page.key();
-    assert!(page.write_raw(b"D\0\0\0\x05epart"));
+    // The server returns this part when its buffer is full.
+    assert!(page.write_raw(&[&b"D\0\x01\x20\0"[..], &vec![b'e'; 0x12000]].concat()));
     assert!(page.next().is_some(), "the server has begun the request");
     drop(page);
     let worker = site.host.worker();
@@ -115,7 +116,7 @@ fn a_page_without_a_request_has_its_deadline_at_a_stopped_worker() {
     let Reply::Over(over) = page.ask(b"x") else {
         panic!("no end")
     };
-    assert_eq!(over.maybe, 0, "{over:?}");
+    assert_eq!((over.code, over.answered), (124, 0), "{over:?}");
     site.host.worker().signal(Signal::CONT);
     site.host.wait_for_slots(1);
     site.stop();
@@ -141,6 +142,9 @@ fn the_access_log_names_a_tcp_client_and_not_its_listener() {
     for (count, options) in [(1, "label=/orders"), (2, "label=/orders"), (3, "label=/orders\nttl=1s")] {
         let mut page = Client::connect_to(&address);
         page.choose(options);
+        if options.contains("ttl") {
+            page.key();
+        }
         assert_eq!(text(page.ask(b"x")), "x");
         drop(page);
         let line: Value = eventually("a line", || {

@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use super::*;
 use crate::protocol::message::{ClosedReason, Open, Register};
-use crate::protocol::{Attach, Message};
+use crate::protocol::{Attach, Message, Term};
 use crate::slot::Running;
 use crate::state::Step;
 
@@ -87,6 +87,7 @@ impl Bench {
             hit: KEY,
             attach: Attach(1),
             tell: true,
+            term: Term(1),
             ..Open::default()
         };
         for message in [crate::slot::tests::registered(1), Message::Open(lease)] {
