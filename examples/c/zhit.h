@@ -189,6 +189,7 @@ struct zhit_slot_ {
     uint64_t requests[64][6];                          /* the last ones: word, began, ended, in, out, and code, 0 if it was answered */
     uint64_t text[115], reports;                       /* of the progress, and how often the thread has reported any */
     uint64_t thread;                                   /* that serves the Hit, as gdb shows it; 0: none */
+    uint64_t times[23], micros;                        /* all requests of the slot: their number by time, and the sum of their times */
 };
 
 /* Numbers in frames are big endian. */
@@ -620,6 +621,14 @@ static inline int zhit_begin_(zhit_hit *hit) {
     return 0;
 }
 
+/* Counts the time of a request. The steps of the histogram end at 1, 2 and 5 times each power of ten, from 100 microseconds to 1,000 s. */
+static inline void zhit_count_time_(zhit_slot_ *slot, uint64_t micros) {
+    int step = 0;
+    for (uint64_t most = 100; step < 22 && micros > most; step++) most = step % 3 == 1 ? most / 2 * 5 : most * 2;
+    ZHIT_ADD_(&slot->times[step], (uint64_t)1);
+    ZHIT_ADD_(&slot->micros, micros);
+}
+
 /* Sends the end of the reply. For a log of requests, the memory gets a line, unless the worker has carried the reply, and so knows it. */
 static inline void zhit_finish_(zhit_hit *hit) {
     zhit_slot_ *slot = hit->slot;
@@ -630,6 +639,7 @@ static inline void zhit_finish_(zhit_hit *hit) {
     if (!hit->slot || !hit->is_answered) return;
     uint64_t in = ZHIT_LOAD_(&slot->in), out = ZHIT_LOAD_(&slot->out), finished = ZHIT_LOAD_(&slot->finished);
     uint64_t line[6] = {hit->word, ZHIT_LOAD_(&slot->began), ZHIT_LOAD_(&slot->ended), in, out, code};
+    zhit_count_time_(slot, line[2] - line[1]);
     for (int i = 0; i < 6; i++) ZHIT_STORE_(&slot->requests[finished % 64][i], line[i]);
     ZHIT_ADD_(&slot->all_in, in); ZHIT_ADD_(&slot->all_out, out); ZHIT_ADD_(&slot->failed, (uint64_t)(code != 0));
     ZHIT_STORE_(&slot->finished, finished + 1);

@@ -8,11 +8,12 @@ use std::path::{Path, PathBuf};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use zhit::cli;
+use zhit_core::protocol::limits::REQUEST_MICROS;
 use zhit_core::protocol::message::Work;
 
-use crate::support::host::{Host, eventually};
+use crate::support::host::{Host, Start, eventually};
 use crate::support::manual::json_objects;
-use crate::support::site::{Reply, Site, server, text};
+use crate::support::site::{Reply, Site, compile, server, text};
 
 /// A host whose worker logs its requests to a file, and that file.
 fn with_log(worker: &[&str]) -> (Host, PathBuf) {
@@ -99,12 +100,18 @@ fn each_request_counts_once_whoever_answers_it() {
     let work = work_after(&site.host, 1);
     assert_eq!((work.requests, work.failed), (104, 2));
     assert_eq!((work.bytes_in, work.bytes_out), (504, 102 * 7), "only replies count");
-    let timed = work.times.iter().sum::<u64>();
-    assert!(
-        (67..=104).contains(&timed),
-        "the server keeps the times of the last 64 requests: {timed}"
-    );
+    assert_eq!(work.times.iter().sum::<u64>(), 104);
     site.stop();
+}
+
+#[test]
+fn a_server_and_its_worker_put_a_time_into_the_same_step() {
+    let program = compile("cc", "tests/processes/times.c", &[]);
+    for (step, most) in REQUEST_MICROS.into_iter().enumerate() {
+        let words = [most.to_string(), (most + 1).to_string()];
+        let steps = Start::new(&program, &[&words[0], &words[1]]).run();
+        steps.code(0).wrote(&format!("{step}\n{}\n", step + 1));
+    }
 }
 
 #[test]

@@ -125,8 +125,7 @@ pub struct Work {
     #[n(5)]
     pub micros: u64,
     /// Number of requests that took at most each time of [`REQUEST_MICROS`], and more than the one before. The last number is for
-    /// longer requests. Together these can be fewer than `requests`: if a server answers many requests over a lent connection, the
-    /// times of some are unknown.
+    /// longer requests. Workers of release 0.2.0 miss the times of many requests over lent connections.
     #[cbor(n(6), decode_with = "fields::list::<REQUEST_TIMES, _, _>")]
     pub times: Vec<u64>,
 }
@@ -143,13 +142,17 @@ impl Work {
     /// Counts the time of a request.
     pub fn add_time(&mut self, took: Duration) {
         let micros = took.as_micros() as u64;
+        let mut counts = [0; REQUEST_TIMES];
+        counts[REQUEST_MICROS.partition_point(|most| *most < micros)] = 1;
+        self.add_times(&counts, micros);
+    }
+
+    /// Counts the times of several requests: their number in each step, and their sum in microseconds.
+    pub fn add_times(&mut self, counts: &[u64; REQUEST_TIMES], micros: u64) {
         self.micros = self.micros.saturating_add(micros);
-        if self.times.len() < REQUEST_TIMES {
-            self.times.resize(REQUEST_TIMES, 0);
-        }
-        let step = REQUEST_MICROS.partition_point(|most| *most < micros);
-        if let Some(count) = self.times.get_mut(step) {
-            *count += 1;
+        self.times.resize(REQUEST_TIMES, 0);
+        for (count, more) in self.times.iter_mut().zip(counts) {
+            *count = count.saturating_add(*more);
         }
     }
 }

@@ -192,21 +192,20 @@ impl Journal {
 
     /// A server has answered these requests over a lent connection.
     pub(in crate::worker) fn on_answered(&mut self, now: Moment, answered: Answered) {
+        if answered == Answered::default() {
+            return;
+        }
         let Answered {
             requests,
             failed,
             bytes,
+            times,
             lines,
         } = answered;
-        if requests == 0 {
-            return;
-        }
         self.on_request();
         let mut work = self.journals.work();
         work.add(requests, failed, bytes);
-        for line in &lines {
-            work.add_time(line.took);
-        }
+        work.add_times(&times.0, times.1);
         drop(work);
         let missing = requests - lines.len() as u64;
         if missing > 0 {

@@ -83,7 +83,8 @@ fn an_idle_session_is_told_that_it_is_kept() {
         "{over:?}"
     );
     let mut next = site.connect();
-    next.choose(&format!("hit={key}\nttl=1ms"));
+    next.choose(&format!("hit={key}\nttl=1s"));
+    assert_eq!(next.key(), key);
     assert!(text(next.ask(b"x")).ends_with("request 1"));
     drop((first, next));
     site.stop();

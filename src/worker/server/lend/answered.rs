@@ -2,18 +2,22 @@
 //! counts once.
 //!
 //! The word of the loan says how many requests there were. The memory has the times, bytes and codes of the last [`LINES`] requests, and
-//! totals of bytes and failures. Rule C4: the server can write anything there. So a line counts only if it names this loan and a request
+//! totals of bytes, failures and times. Rule C4: the server can write anything there. So a line counts only if it names this loan and a request
 //! that is new, and nothing can grow faster than a computer works.
 
 use std::time::Duration;
 
 use zhit_core::lender::{Phase, Word};
 use zhit_core::protocol::Moment;
+use zhit_core::protocol::limits::REQUEST_TIMES;
 
-use super::memory::{LINES, SlotMemory};
+use super::memory::{LINES, SlotMemory, TIME_WORDS};
 
 /// Most bytes that a thread can move in a microsecond: 100 GB a second.
 const BYTES_PER_MICRO_MAX: u64 = 100_000;
+
+/// The longest time between reading the clock and reading the memory.
+const LOOK_MAX: Duration = Duration::from_secs(10);
 
 /// A request that the server has answered itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,6 +43,8 @@ pub struct Answered {
     pub failed: u64,
     /// Bytes of the requests, and of their replies.
     pub bytes: [u64; 2],
+    /// How many of them belong to each step of the histogram, and the sum of their times in microseconds.
+    pub times: ([u64; REQUEST_TIMES], u64),
     /// The last ones, in order. Of the others, nothing else is known.
     pub lines: Vec<AnsweredRequest>,
 }
@@ -51,6 +57,7 @@ pub(super) struct Reader {
     counted: u64,
     /// The totals in the memory, and when they were read.
     totals: [u64; 3],
+    histogram: [u64; TIME_WORDS],
     read_at: Moment,
     offered_at: Moment,
 }
@@ -62,6 +69,7 @@ impl Reader {
             loan: offer.loan,
             counted: 0,
             totals: page.totals(),
+            histogram: page.histogram(),
             read_at: now,
             offered_at: now,
         }
@@ -86,8 +94,21 @@ impl Reader {
             requests,
             failed: failed.min(requests),
             bytes: [bytes_in, bytes_out].map(|bytes| possible(bytes, micros)),
+            times: self.times(now, page),
             lines,
         }
+    }
+
+    /// What the histogram has gained since the last call; nothing if that does not fit into the loan.
+    fn times(&mut self, now: Moment, page: &SlotMemory) -> ([u64; REQUEST_TIMES], u64) {
+        let before = std::mem::replace(&mut self.histogram, page.histogram());
+        let gained = |index: usize| self.histogram[index].wrapping_sub(before[index]);
+        // The thread goes on while the slot looks.
+        let micros_max = (now.since(self.offered_at) + LOOK_MAX).as_micros() as u64;
+        if (0..TIME_WORDS).any(|index| gained(index) > micros_max) {
+            return Default::default();
+        }
+        (std::array::from_fn(gained), gained(REQUEST_TIMES))
     }
 
     /// The lines of new requests up to this one, in order.
@@ -168,10 +189,11 @@ mod tests {
     }
 
     #[test]
-    fn of_many_requests_only_the_last_ones_have_times() {
+    fn of_many_requests_only_the_last_ones_have_lines() {
         let (page, _, mut reader) = served(1000);
         let all = reader.read(NOW, &page, 1000, false);
         assert_eq!((all.requests, all.failed, all.bytes), (1000, 1, [5000, 7000]));
+        assert_eq!((all.times.0[0], all.times.1), (1000, 30_000));
         assert!(all.lines.iter().map(|line| line.seq).eq(937..=1000));
     }
 
@@ -181,9 +203,10 @@ mod tests {
         // Times before the loan and after now, more bytes than fit through any memory, and requests of no loan.
         finish(&page, word, 1, [0, u64::MAX, u64::MAX, 5, u64::MAX]);
         finish(&page, word, 1, [u64::MAX, 0, 5, 5, 0]);
-        finish(&page, word, u64::MAX >> 30, [0, 0, 5, 5, 0]);
+        finish(&page, word, u64::MAX >> 30, [0, 1 << 50, 5, 5, 0]);
         let answered = reader.read(NOW, &page, u64::MAX >> 30, true);
         assert_eq!(answered.requests, 1_000_001, "one in a microsecond");
+        assert_eq!(answered.times, Default::default());
         assert!(answered.failed <= answered.requests && answered.bytes[0] < 1 << 40);
         assert!(answered.lines.iter().all(|line| line.took <= NOW.since(OFFERED)));
         assert!(answered.lines.iter().all(|line| line.bytes[0] <= 5), "{answered:?}");

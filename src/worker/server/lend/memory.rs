@@ -9,11 +9,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use rustix::fs::{MemfdFlags, SealFlags};
 use zhit_core::lender::{Phase, Word};
 use zhit_core::protocol::Moment;
+use zhit_core::protocol::limits::REQUEST_TIMES;
 use zhit_core::protocol::message::Progress;
 
 use crate::os::Words;
 
-const PAGE_WORDS: usize = 512;
+const PAGE_WORDS: usize = TIMES + TIME_WORDS;
 
 /// The first page: a mark by which the server knows the memory, and the version of loans that the server takes.
 const MARK: u64 = 0x3464_6e65_6c74_697a;
@@ -43,6 +44,9 @@ const TEXT: usize = 395;
 /// How often the thread has reported progress.
 const REPORTS: usize = 510;
 const THREAD: usize = 511;
+/// The times of all requests of the slot: their number in each step of the histogram, and then their sum in microseconds.
+const TIMES: usize = 512;
+pub(super) const TIME_WORDS: usize = REQUEST_TIMES + 1;
 
 /// The lowest descriptor for the server: 3 is its socket.
 const FD_MIN: i32 = 4;
@@ -155,6 +159,11 @@ impl SlotMemory {
         [0, 1, 2].map(|index| self.0.load(TOTALS + index))
     }
 
+    /// The histogram of these requests, and the sum of their times.
+    pub(super) fn histogram(&self) -> [u64; TIME_WORDS] {
+        std::array::from_fn(|index| self.0.load(TIMES + index))
+    }
+
     /// One of the last requests, if its word `is_wanted`: that word, when it began and ended, its bytes in and out, and its code. Also
     /// `None` if the thread is just writing it.
     pub(super) fn line(&self, place: usize, is_wanted: impl Fn(Word) -> bool) -> Option<(Word, [u64; LINE_WORDS - 1])> {
@@ -226,6 +235,11 @@ pub(super) mod tests {
         }
         for (index, more) in [bytes_in, bytes_out, u64::from(code != 0)].into_iter().enumerate() {
             words.store(TOTALS + index, words.load(TOTALS + index).wrapping_add(more));
+        }
+        let took = line[1].wrapping_sub(line[0]);
+        let step = zhit_core::protocol::limits::REQUEST_MICROS.partition_point(|most| *most < took);
+        for (index, more) in [(step, 1), (REQUEST_TIMES, took)] {
+            words.store(TIMES + index, words.load(TIMES + index).wrapping_add(more));
         }
         words.store(FINISHED, words.load(FINISHED) + 1);
     }
