@@ -3,8 +3,8 @@
 
 use bytes::{Bytes, BytesMut};
 use libfuzzer_sys::fuzz_target;
-use zhit_core::protocol::message::Progress;
 use zhit_core::frame::{Decoder, Frame, Over, cancel, failed, head_of_body, over, progress};
+use zhit_core::protocol::message::Progress;
 use zhit_fuzz::seed;
 
 /// Decodes bytes that arrive in pieces of this size. Returns all frames, the rest of an incomplete body, and how

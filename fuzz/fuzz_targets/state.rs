@@ -4,14 +4,14 @@
 use std::time::Duration;
 
 use libfuzzer_sys::fuzz_target;
-use zhit_core::broker::{Config, EarlierState, Machine};
 use zhit::os::Words;
 use zhit::runtime::state::{BrokerFile, WorkerFile};
-use zhit_core::state::Step;
+use zhit_core::broker::{Config, EarlierState, Machine};
 use zhit_core::protocol::ids::{BroadcastId, Member};
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
 use zhit_core::protocol::message::ClosedReason;
 use zhit_core::protocol::{Attach, DirId, HitKey, Incarnation, Moment, Term, WorkerId};
+use zhit_core::state::Step;
 use zhit_fuzz::{join, seed, split};
 
 #[path = "../../tests/support/pages.rs"]

@@ -1,17 +1,17 @@
-//! One Hit with its sockets. This does the same as `src/client/driver.rs`.
+//! One Hit with its sockets. This does the same as `src/driver.rs`.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use zhit::host::clock;
 use zhit::net::{Context, Dealer, Interest, Key, Poll, Received, Sent, endpoint_path};
-use zhit::protocol::limits::{INTERVAL, LIVENESS, MESSAGES_PER_TURN_MAX, TTL};
-use zhit::protocol::route::{Route, Routing};
-use zhit::protocol::status::Status;
-use zhit::protocol::{HitKey, Message};
-use zhit::session::{Config, Leave, Outbox, Session};
+use zhit::os::clock;
+use zhit_core::protocol::limits::{INTERVAL, LIVENESS, MESSAGES_PER_TURN_MAX, TTL};
+use zhit_core::protocol::route::{Route, Routing};
+use zhit_core::protocol::status::Status;
+use zhit_core::protocol::{HitKey, Message};
+use zhit_core::session::{Config, Leave, Outbox, Session};
 
 use crate::Failed;
 use crate::budget::Budget;

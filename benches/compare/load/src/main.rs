@@ -3,7 +3,7 @@
 //!     zhit-load hits SOCKET POOL broker|direct HITS WINDOW REQUESTS BYTES
 //!
 //! Each Hit has at most WINDOW unanswered requests of BYTES bytes. The program ends after REQUESTS replies, or with 0 when its stdin ends.
-//! It uses the state machine and the sockets of `zhit client` (`zhit::session`, `zhit::net`). Only the loop around them is different: it
+//! It uses the state machine and the sockets of `zhit client` (`zhit_core::session`, `zhit::net`). Only the loop around them is different: it
 //! runs all Hits on one thread, as the load programs in C do.
 //!
 //!     zhit-load pull ENDPOINT
@@ -22,8 +22,8 @@ use bytes::Bytes;
 use xxhash_rust::xxh3::Xxh3;
 use zhit::net::spin::Spin;
 use zhit::net::{Context, Poll};
-use zhit::protocol::Choice;
-use zhit::protocol::route::Routing;
+use zhit_core::protocol::route::Routing;
+use zhit_core::text::Choice;
 
 use budget::Budget;
 use line::Line;
