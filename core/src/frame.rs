@@ -20,7 +20,7 @@ const CANCEL: u8 = b'C';
 pub const FAILED: u8 = b'F';
 const PROGRESS: u8 = b'P';
 /// The type of the first frame of a connection, if it has options: one `key=value` on each line. The listener reads this
-/// frame (`client/listen/greeting.rs`).
+/// frame (`src/listener/greeting.rs`).
 pub const OPTIONS: u8 = b'H';
 const KEY: u8 = b'K';
 /// `X`.

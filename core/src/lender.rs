@@ -72,6 +72,7 @@ impl Word {
     }
 
     /// The word in another phase.
+    #[must_use]
     pub const fn with(self, phase: Phase) -> Self {
         Self { phase, ..self }
     }

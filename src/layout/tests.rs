@@ -23,7 +23,7 @@ fn wrong() -> Vec<PathBuf> {
     yaml
 }
 
-/// `ZHIT_LAYOUTS_WRITE=1 cargo test --test unit wrong_layouts` writes the current messages.
+/// `ZHIT_LAYOUTS_WRITE=1 cargo test --lib wrong_layouts` writes the current messages.
 #[test]
 fn wrong_layouts_have_messages_that_say_what_to_do() {
     let mut count = 0;

@@ -152,7 +152,7 @@ impl Map {
         // SAFETY: `start` points to a mapping of `count` numbers. It is aligned to a page, lives as long as `self`, and
         // every bit pattern is a valid number. Other processes write to the file only through atomics of this size,
         // which `AtomicU64` allows. If the file became shorter, reading it would cause a SIGBUS. Only processes of this
-        // user can shorten it, because its directory has the mode 0700 (`host/dir.rs`), and zhit never does. A file in
+        // user can shorten it, because its directory has the mode 0700 (`runtime/dir.rs`), and zhit never does. A file in
         // memory is sealed.
         unsafe { std::slice::from_raw_parts(self.start.as_ptr(), self.count) }
     }

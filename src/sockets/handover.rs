@@ -18,6 +18,8 @@ use rustix::net::{
 use zhit_core::protocol::limits::{FIRST_REQUEST_SILENCE_MAX, LABEL_BYTES_MAX, NOTE_BYTES_MAX, ORIGIN_BYTES_MAX};
 use zhit_core::protocol::{HitKey, SocketFraming};
 
+use crate::net::{Interest, Poll};
+use crate::os::clock;
 use crate::runtime::PlacedFile;
 
 /// Longest answer: an OPENED with all its endpoints, or a CLOSED with the longest note.
@@ -28,6 +30,9 @@ const FIXED_BYTES: usize = 16 + 1 + 4;
 
 /// Longest [`Handover`].
 const HANDOVER_BYTES_MAX: usize = FIXED_BYTES + size_of::<u16>() + ORIGIN_BYTES_MAX + LABEL_BYTES_MAX;
+
+/// How long a slot waits for room in the socket of a listener. Its loop must turn several times in the silence limit (rule A1).
+const ROOM_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// Flag: the framing is `raw`.
 const RAW: u8 = 1;
@@ -157,7 +162,20 @@ pub fn hand_back(members: &Path, pid: u32, connection: BorrowedFd<'_>, hit: HitK
         return Err(io::ErrorKind::FileTooLarge.into());
     }
     let path = members.join(format!("{ANSWERS}{pid}{HANDED_BACK}"));
-    send(&path, connection, &[hit.as_bytes(), read].concat())
+    let socket = UnixDatagram::unbound()?;
+    socket.connect(path)?;
+    // If a server dies, many slots send at once, and the listener's socket takes only ten messages (`net.unix.max_dgram_qlen`).
+    let (message, until) = ([hit.as_bytes(), read].concat(), clock::now() + ROOM_WAIT_MAX);
+    loop {
+        let left = until.since(clock::now());
+        match send_to(&socket, None, connection, &message) {
+            Err(Errno::AGAIN) if !left.is_zero() => {}
+            sent => return Ok(sent?),
+        }
+        let mut poll = Poll::new();
+        poll.fd(&socket, Interest::WRITE);
+        poll.wait(Some(left)).map_err(io::Error::other)?;
+    }
 }
 
 fn send(path: &Path, connection: BorrowedFd<'_>, bytes: &[u8]) -> io::Result<()> {
@@ -488,6 +506,21 @@ mod tests {
         hand_back(dir.path(), std::process::id(), theirs.as_fd(), HitKey::default(), &[]).unwrap();
         drop(first);
         Answers::new(dir.path()).unwrap();
+    }
+
+    #[test]
+    fn a_slot_waits_for_room_in_the_socket_of_its_listener() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut answers = Answers::new(dir.path()).unwrap();
+        let (_ours, theirs) = UnixStream::pair().unwrap();
+        let send = || hand_back(dir.path(), std::process::id(), theirs.as_fd(), HitKey::default(), &[]);
+        let started_at = clock::now();
+        let count = std::iter::repeat_with(send).take_while(Result::is_ok).count();
+        assert!(
+            count > 0 && clock::now().since(started_at) >= ROOM_WAIT_MAX,
+            "the last slot has waited"
+        );
+        assert_eq!(std::iter::from_fn(|| answers.take_handed_back()).count(), count);
     }
 
     /// A slot that gives up a lease in hand must know whether its client has come.

@@ -1,7 +1,7 @@
 //! Stops or kills real processes at exact moments of the protocol. No request may run twice, each loss must be
 //! reported, and a new broker must take over.
 //!
-//! `src/host/fault.rs` defines the moments. The environment variable `ZHIT_FAULT` selects one for a process.
+//! `src/os/fault.rs` defines the moments. The environment variable `ZHIT_FAULT` selects one for a process.
 
 use std::fs;
 

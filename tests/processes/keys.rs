@@ -334,7 +334,7 @@ fn is_pong(relayed: &Relay, nonce: u64) -> bool {
     matches!(message, Some(Ok(Message::Pong(pong))) if pong.nonce == nonce)
 }
 
-/// Sends every message with the key of every role, and compares the broker's answers with the table in `layout/permissions.rs`.
+/// Sends every message with the key of every role, and compares the broker's answers with the table in `core/src/permissions.rs`.
 #[test]
 fn brokers_refuse_every_message_that_a_role_may_not_send() {
     let mut site = Site::new();

@@ -6,6 +6,11 @@ use crate::documents::bash;
 use crate::support::host::Host;
 use crate::test;
 
+/// A shell waits only 0.3 s for names, and zhit 0.1 s for answers. That is too short on a busy machine, so this `timeout` polls for names.
+const PATIENT: &str = r#"
+    mkdir bin; PATH=$PWD/bin:$PATH
+    printf '%s\n' '#!/bin/sh' 'shift 3' 'for try in $(seq 100); do "$@" | grep . && break; done' >bin/timeout; chmod +x bin/timeout"#;
+
 /// Completes words as bash does after Tab.
 const BASH: &str = r#"
     source "$COMPLETIONS/zhit.bash"
@@ -61,11 +66,9 @@ fn complete(script: &str) -> (String, String) {
         .expect("a slot");
     let slot: serde_json::Value = serde_json::from_str(slot).expect("JSON");
     let completions = concat!(env!("CARGO_MANIFEST_DIR"), "/completions");
-    // A shell waits only 0.3 s for names, which is too short on a busy machine.
-    let patient = r#"mkdir bin; printf '#!/bin/sh\nshift 3\nexec "$@"\n' >bin/timeout; chmod +x bin/timeout; PATH=$PWD/bin:$PATH"#;
     let ended = bash(
         &host,
-        &format!("{patient}\nexport COMPLETIONS='{completions}'\n{script}"),
+        &format!("{PATIENT}\nexport COMPLETIONS='{completions}'\n{script}"),
     )
     .code(0);
     assert!(!host.room().join("ran").exists());

@@ -142,9 +142,8 @@ impl Work {
     /// Counts the time of a request.
     pub fn add_time(&mut self, took: Duration) {
         let micros = took.as_micros() as u64;
-        let mut counts = [0; REQUEST_TIMES];
-        counts[REQUEST_MICROS.partition_point(|most| *most < micros)] = 1;
-        self.add_times(&counts, micros);
+        let step = REQUEST_MICROS.partition_point(|most| *most < micros);
+        self.add_times(&std::array::from_fn(|index| u64::from(index == step)), micros);
     }
 
     /// Counts the times of several requests: their number in each step, and their sum in microseconds.

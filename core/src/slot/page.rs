@@ -12,8 +12,11 @@
 //! | `None` | the listener again, or the slot's clients that still read their last replies | nothing | |
 //!
 //! The slot always hands a connection back *before* it ends the Hit, because the listener forgets a Hit that has ended. If the listener
-//! has exited, the page gets `X`, or goes on waiting for a server here. If the whole worker dies, the listener decides, by its own copy of
-//! the connection.
+//! has exited or does not read, the page gets `X`, or waits here for a server, for up to a minute. It also waits here if it has sent more
+//! than one request, or more than 192 KiB. If the whole worker dies, the listener decides, by its own copy of the connection
+//! ([`passed_page`](crate::passed_page)).
+//!
+//! Only servers with `zhit.h` get loans, and never those of `raw` or recorded Hits.
 //!
 //! This type decides, and an [`Io`] moves the connection. [`lender`](crate::lender) decides when a loan ends.
 
@@ -98,7 +101,7 @@ pub trait Io {
     /// Begins to serve the connection on the slot's thread, where the server has stopped.
     fn serve_after_loan(&mut self, hit: &Hit, ended: Self::EndedLoan) -> Self::Served;
 
-    /// Hands a connection back to its listener. If that has exited, tells the page that nothing ran.
+    /// Hands a connection back to its listener. If that fails, tells the page that nothing ran.
     fn turn_away(&mut self, arrival: Self::Arrival);
 
     /// Hands a connection back to its listener, if its first request has not begun. Returns whether the listener has it.
@@ -191,7 +194,8 @@ impl<I: Io> Page<I> {
 
     /// The grace of the exiting worker is over, so the Hit ends next. A page whose first request has not begun gets another slot.
     pub fn on_worker_exit(&mut self, now: Moment, slot: &mut Slot, io: &mut I, out: &mut Vec<Action>) {
-        self.turn_loan(now, Some(""), slot, io, out);
+        let why = "its worker was asked to end (the worker's grace is over)";
+        self.turn_loan(now, Some(why), slot, io, out);
         self.hand_back(io);
     }
 

@@ -56,6 +56,10 @@ pub(in crate::worker) struct Journal {
     /// A request without a whole reply. The end of the Hit may follow, and give the reason.
     unanswered: Option<(Moment, Request)>,
     logged: Logged,
+    /// Whether a handler runs a request.
+    is_running: bool,
+    /// Why the Hit has ended for its page during a request. The line of that request comes first.
+    page_reason: String,
 }
 
 impl Journal {
@@ -76,6 +80,8 @@ impl Journal {
             client: journals.access_log.as_ref().map(unknown),
             unanswered: None,
             logged: Logged::Nothing,
+            is_running: false,
+            page_reason: String::new(),
             journals: Arc::clone(journals),
         }
     }
@@ -118,7 +124,7 @@ impl Journal {
 
     /// A request begins.
     pub(in crate::worker) fn on_request(&mut self) {
-        self.logged = self.logged.max(Logged::Requests);
+        (self.logged, self.is_running) = (self.logged.max(Logged::Requests), true);
     }
 
     /// The handler has got this part of the request.
@@ -140,6 +146,7 @@ impl Journal {
 
     /// The handler has ended a request, or itself. `file` describes the Hit.
     pub(in crate::worker) fn on_end(&mut self, now: Moment, hit: &Hit, end: &End, file: &SlotFile) {
+        self.is_running = false;
         if let Some(tape) = &mut self.tape {
             tape.on_end(hit, end, file.served().as_ref());
         }
@@ -202,7 +209,7 @@ impl Journal {
             times,
             lines,
         } = answered;
-        self.on_request();
+        self.logged = self.logged.max(Logged::Requests);
         let mut work = self.journals.work();
         work.add(requests, failed, bytes);
         work.add_times(&times.0, times.1);
@@ -237,6 +244,11 @@ impl Journal {
         }
     }
 
+    /// The Hit.
+    pub(in crate::worker) const fn hit(&self) -> HitId {
+        self.hit
+    }
+
     /// No server has got anything of the Hit, so another slot or worker serves it.
     pub(in crate::worker) const fn on_moved(&mut self) {
         self.logged = Logged::Everything;
@@ -244,6 +256,9 @@ impl Journal {
 
     /// The Hit is over for its page, for this reason; empty: the page has ended it. The handler may still run.
     pub(in crate::worker) fn on_page_end(&mut self, why: &str) {
+        if self.is_running {
+            return why.clone_into(&mut self.page_reason);
+        }
         let event = match (self.unanswered.take(), self.logged, why) {
             (Some((at, mut request)), ..) => {
                 if request.note.is_empty() {
@@ -268,7 +283,9 @@ impl Journal {
 
     /// The Hit has ended for this reason; empty: its client has ended it.
     pub(in crate::worker) fn end(mut self, why: &str) {
-        self.on_page_end(why);
+        let page_reason = std::mem::take(&mut self.page_reason);
+        self.is_running = false;
+        self.on_page_end(if page_reason.is_empty() { why } else { &page_reason });
     }
 
     /// Adds an entry to the access log.

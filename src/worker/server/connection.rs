@@ -25,6 +25,7 @@ use self::first_request::FirstRequest;
 use self::line::Line;
 use super::claim::{Claim, Connecting};
 use super::crashes::with_report;
+use super::lend::Memory;
 use crate::net::{Interest, Poll};
 use crate::os::clock;
 use crate::sockets::Stream;
@@ -48,6 +49,8 @@ pub struct Connection {
     give_up_at: Option<Moment>,
     /// Bytes of the request that the socket has not taken yet.
     unwritten_bytes: u64,
+    /// Whether the page has left during a loan. Then the server closes the line without a reply.
+    pub(super) has_page_left: bool,
 }
 
 /// The phases of a connection.
@@ -117,6 +120,7 @@ impl Connection {
             is_overdue: false,
             give_up_at: None,
             unwritten_bytes: 0,
+            has_page_left: false,
         }
     }
 
@@ -187,7 +191,7 @@ impl Connection {
     /// Whether the server could get a loan over this connection.
     pub fn takes_loan(&self) -> bool {
         let line = &self.line;
-        line.claim.memory().is_some_and(|memory| memory.is_used())
+        line.claim.memory().is_some_and(Memory::is_used)
             && line.framing == SocketFraming::Zhit
             && self.requests_sent == 0
             && !line.has_replied()
@@ -368,8 +372,9 @@ impl Connection {
             // The Hit ends in order, so there is no reason to report.
             return Some(replied((Status::Ok, String::new()), Next::Nothing(String::new())));
         }
-        if request.cancel == Cancel::Sent && !request.is_complete && !line.claim.has_ended() {
-            // The slot itself has closed the line.
+        let is_cut = request.cancel == Cancel::Sent && !request.is_complete;
+        if (is_cut || self.has_page_left) && !line.claim.has_ended() {
+            // The server has ended the Hit as it must.
             return Some(lost("a client has disconnected in the middle of a request".to_owned()));
         }
         let how = line

@@ -106,6 +106,7 @@ impl Lent {
 /// Prepares the connection to the server for the rest of the Hit.
 fn end(mut ended: EndedLoan, mut connection: Box<Connection>) -> (EndedLoan, Box<Connection>) {
     connection.after_loan(ended.is_taken, Some(&ended.resume).filter(|_| !ended.is_finished));
+    connection.has_page_left = ended.next == AfterLoan::Done;
     let line = &mut connection.line;
     if !ended.is_taken && ended.cause == Some(Cause::LineEnded) {
         // The server may close all its connections.

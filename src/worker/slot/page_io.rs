@@ -18,7 +18,7 @@ use super::served::Served;
 use crate::os::clock;
 use crate::sockets::Leaving;
 use crate::sockets::handover::{self, Handover};
-use crate::worker::journal::{HitClient, Journal};
+use crate::worker::journal::HitClient;
 use crate::worker::server::Lent;
 use crate::worker::server::lend::{Answered, EndedLoan};
 
@@ -61,9 +61,18 @@ impl PageIo {
         }
     }
 
-    /// Another slot serves the Hit, and logs it.
-    fn note_moved(&mut self) {
-        self.runner.journal.iter_mut().for_each(Journal::on_moved);
+    /// Hands a connection back, of which nothing was read. Returns whether the listener has it. Then another slot logs the Hit.
+    fn hand_back_unread(&mut self, connection: BorrowedFd<'_>, hit: HitKey) -> bool {
+        let is_back = self.listener.hand_back(connection, hit, &[]);
+        if let Some(journal) = self
+            .runner
+            .journal
+            .as_mut()
+            .filter(|journal| is_back && journal.hit() == hit.id())
+        {
+            journal.on_moved();
+        }
+        is_back
     }
 }
 
@@ -78,11 +87,7 @@ impl Io for PageIo {
     }
 
     fn reserve_server(&mut self) -> Reserved {
-        let reserved = self.runner.reserve();
-        if reserved == Reserved::No {
-            self.note_moved();
-        }
-        reserved
+        self.runner.reserve()
     }
 
     fn lend(&mut self, hit: &Hit, (connection, handover): Self::Arrival) -> Result<Self::Loan, Self::Arrival> {
@@ -141,7 +146,7 @@ impl Io for PageIo {
     }
 
     fn turn_away(&mut self, (connection, handover): Self::Arrival) {
-        if self.listener.hand_back(connection.as_fd(), handover.hit, &[]) {
+        if self.hand_back_unread(connection.as_fd(), handover.hit) {
             return;
         }
         handover::set_begun(&connection, true);
@@ -158,28 +163,21 @@ impl Io for PageIo {
     }
 
     fn hand_back(&mut self, served: &Served) -> bool {
-        let is_back = !served.has_begun()
-            && self
-                .listener
-                .hand_back(served.caller.as_fd(), served.session.key(), &[]);
-        if is_back {
-            self.note_moved();
-        }
-        is_back
+        !served.has_begun() && self.hand_back_unread(served.caller.as_fd(), served.session.key())
     }
 
     fn give_up_search(&mut self, served: Option<&Served>) -> bool {
-        let Some(server) = self.runner.server() else {
+        let Some(connection) = self.runner.server() else {
             return false;
         };
         match served {
-            None => server.give_up_search(|_| true),
+            None => connection.give_up_search(|_| true),
             Some(served) => {
                 let hand_back = |read: &[u8]| {
                     self.listener
                         .hand_back(served.caller.as_fd(), served.session.key(), read)
                 };
-                served.is_all_taken() && server.give_up_search(hand_back)
+                served.is_all_taken() && connection.give_up_search(hand_back)
             }
         }
     }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use tracing::debug;
 use zhit_core::protocol::limits::{CHUNK_BYTES_MAX, MESSAGES_PER_TURN_MAX, WINDOW_BYTES};
 use zhit_core::protocol::message::{Close, DeclineReason, Disconnect, Open, Probe, Process, Register};
@@ -429,7 +430,7 @@ impl SlotThread {
             match message {
                 Message::Probe(probe) => self.on_probe(probe)?,
                 Message::Disconnect(Disconnect::TooMany) => {
-                    self.broker.make_room(clock::now(), &self.worker, self.slot.id())?
+                    self.broker.make_room(clock::now(), &self.worker, self.slot.id())?;
                 }
                 Message::Open(open) => self.on_open(open)?,
                 Message::Close(close) if self.waiting_open.is_some() => self.on_early_close(close)?,
@@ -644,7 +645,7 @@ impl SlotThread {
         let Some(moved) = moved else {
             return served.on_waited(!has_timed_out);
         };
-        served.on_waited(moved.at.is_some() && moved.unsent.iter().all(|unsent| unsent.is_empty()));
+        served.on_waited(moved.at.is_some() && moved.unsent.iter().all(Bytes::is_empty));
         if let (Some(at), [to_server, to_page]) = (moved.at, moved.unsent) {
             served.caller.on_relayed(at, to_page);
             if let Some(server) = self.io.runner.server() {

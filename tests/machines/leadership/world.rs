@@ -25,7 +25,7 @@ const NEVER: Moment = Moment::from_micros(u64::MAX);
 /// The time of the host's clock at the start, in seconds since 1970.
 const START_UNIX_SECONDS: u64 = 1_795_000_000;
 
-/// How many bytes of the lock file are for processes that start a broker, as in `src/host/lock.rs`.
+/// How many bytes of the lock file are for processes that start a broker, as in `src/runtime/lock.rs`.
 const STARTERS_MAX: usize = 15;
 
 /// How many numbers of the broker's state file this simulation needs.

@@ -163,3 +163,44 @@ fn the_access_log_names_a_tcp_client_and_not_its_listener() {
     listener.end_by(Signal::TERM).code(0);
     host.stop();
 }
+
+#[test]
+fn a_page_that_leaves_in_a_request_has_one_line_in_the_access_log() {
+    let mut host = Host::new();
+    let log = host.room().join("access");
+    let worker = [
+        "--slots",
+        "1",
+        "--access-log",
+        log.to_str().expect("a path"),
+        "--server",
+        "--",
+        server(),
+    ];
+    host.start_worker(&worker);
+    host.wait_for_slots(1);
+    let site = Site::of(host, &["--wait", "1m"]);
+    let mut page = site.connect();
+    assert!(page.write_raw(&[&b"D\0\x01\x20\0"[..], &vec![b'e'; 0x12000]].concat()));
+    assert!(page.next().is_some(), "the server has begun the request");
+    drop(page);
+    text(site.connect().ask(b"t"));
+    let lines = eventually("the line of the next page", || {
+        std::fs::read_to_string(&log)
+            .ok()
+            .filter(|lines| lines.contains("\"ok\""))
+    });
+    assert!(lines.lines().count() == 2 && !lines.contains("the server"), "{lines}");
+    site.stop();
+}
+
+#[test]
+fn an_idle_page_learns_that_its_worker_was_asked_to_end() {
+    let mut site = Site::new(1, &[], &[]);
+    let mut page = site.connect();
+    text(page.ask(b"t"));
+    site.host.take_worker().end_by(Signal::TERM).code(0);
+    let over = page.over();
+    assert!(over.text.contains("its worker was asked to end"), "{over:?}");
+    site.stop();
+}

@@ -5,7 +5,7 @@ use zhit_core::broadcast::testing::{answer, at, condition, config, gone, receipt
 use zhit_core::protocol::Message;
 use zhit_core::protocol::message::{Fate, Ran};
 
-use super::super::*;
+use super::super::{Coordinator, Report, ReportFormat, ReportText, Screen, Status};
 
 const MANUAL: &str = include_str!("../../../../man/source/output/broadcast.txt");
 
