@@ -15,7 +15,7 @@ use zhit_core::protocol::{HitKey, Moment, SocketFraming};
 use zhit_core::session::{Config, Leave, Outcome, Session};
 use zhit_core::{Exit, frame};
 
-use super::greeting::{Greeted, Greeting};
+use super::greeting::{Greeted, Greeting, has_left};
 use super::guest::Counted;
 use super::hits::{Hit, log_failure};
 use super::newcomer::{EXITING, Newcomer, Verdict};
@@ -181,14 +181,16 @@ impl Connection {
         }
     }
 
-    /// The client has closed its connection. With `raw`, it stays while it has bytes for the server. `has_unread`: it has not read
-    /// all that it was sent.
-    pub(super) fn on_hangup(self, now: Moment, has_unread: bool, shared: &mut Shared<'_>) -> Self {
+    /// The client has closed its connection. With `raw`, it stays while it has bytes for the server. The page of a session stays until it
+    /// has the Hit, because only then can it end or renew the session. `has_unread`: it has not read all that it was sent.
+    pub(super) fn on_hangup(mut self, now: Moment, has_unread: bool, shared: &mut Shared<'_>) -> Self {
         let is_raw = shared.options.framing == SocketFraming::Raw;
-        let has_bytes = |fd| is_raw && matches!(Greeting::wait_for_byte(fd), Greeted::Begins(_));
-        let stays = match &self {
-            Self::New(client) => has_bytes(&client.fd),
-            Self::Waiting(waiting) => has_bytes(&waiting.fd),
+        let has_bytes = |fd| matches!(Greeting::wait_for_byte(fd), Greeted::Begins(_));
+        let stays = match &mut self {
+            Self::New(client) if is_raw => has_bytes(&client.fd),
+            Self::Waiting(waiting) if is_raw => has_bytes(&waiting.fd),
+            Self::New(client) => client.continues_session(),
+            Self::Waiting(waiting) => !waiting.driver.session.is_opener(),
             _ => false,
         };
         match self {
@@ -312,6 +314,9 @@ impl Waiting {
         let Some(opened) = session.last_opened().filter(|_| session.is_open()) else {
             return Connection::Waiting(self);
         };
+        if !session.is_opener() && has_left(&self.fd, options.framing) {
+            return Connection::close(self.give_up(shared));
+        }
         // The slot reads only from the connection, and must be able to hand it back.
         if let Some(path) = session
             .handover()

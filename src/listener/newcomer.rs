@@ -134,6 +134,16 @@ impl Newcomer {
         }
     }
 
+    /// Whether its options name a Hit. Reads them if they have arrived.
+    pub(super) fn continues_session(&mut self) -> bool {
+        match &mut self.phase {
+            Phase::Silent { greeting, .. } => {
+                matches!(greeting.read(&self.fd), Greeted::Begins(Options { hit: Some(_), .. }))
+            }
+            Phase::Postponed { requested, .. } => requested.hit.is_some(),
+        }
+    }
+
     fn refuse(&self, now: Moment, exit: Exit, why: &str) -> Verdict {
         log_failure(now, None, &self.guest.origin, why);
         Verdict::Refused(Over::new(exit, why))

@@ -37,8 +37,8 @@ pub struct Caller {
     remarks: [BytesMut; 2],
     /// Why a received frame is invalid.
     wrong: Option<String>,
-    /// The last progress that was sent.
-    told: Option<Progress>,
+    /// The last progress that was sent, and its request.
+    told: Option<(u64, Progress)>,
     /// When the last request or reply moved.
     active_at: Moment,
     /// End the Hit after this long without a request.
@@ -349,12 +349,18 @@ impl Caller {
             note: "held by a debugger".to_owned(),
         });
         let progress = held.as_ref().or_else(|| session.work()?.progress.as_ref());
+        let seq = session.work().map_or(0, |work| work.seq);
+        let is_told = |progress| {
+            self.told
+                .as_ref()
+                .is_some_and(|told| (told.0, &told.1) == (seq, progress))
+        };
         if self.framing == SocketFraming::Zhit
             && self.stream.unwritten() == 0
-            && let Some(progress) = progress.filter(|progress| self.told.as_ref() != Some(progress))
+            && let Some(progress) = progress.filter(|progress| !is_told(*progress))
         {
             self.stream.write(frame::progress(progress));
-            self.told = Some(progress.clone());
+            self.told = Some((seq, progress.clone()));
         }
     }
 

@@ -204,3 +204,42 @@ fn an_idle_page_learns_that_its_worker_was_asked_to_end() {
     assert!(over.text.contains("its worker was asked to end"), "{over:?}");
     site.stop();
 }
+
+#[test]
+fn each_request_reports_its_progress_although_it_is_the_same() {
+    on_each_route(&[], |site, connect| {
+        let mut page = connect(site);
+        for request in 1..=2 {
+            page.send(b"p");
+            assert_eq!(page.progress(), (3, 10, "half".to_owned()));
+            page.cancel(request);
+            assert!(matches!(page.reply(), Reply::Failed(..)));
+        }
+    });
+}
+
+#[test]
+fn the_last_page_ends_its_session_although_it_leaves_at_once() {
+    let site = Site::new(1, &[], &[]);
+    let address = addresses(&["listener"]).remove(0);
+    let mut listener = site.host.client(&["--listen", &address]).start();
+    listener.wait_for_stderr("is a Hit");
+    for is_tcp in [false, true].repeat(5) {
+        let connect = || {
+            if is_tcp {
+                Client::connect_to(&address)
+            } else {
+                site.connect()
+            }
+        };
+        let mut first = connect();
+        first.choose("ttl=1h");
+        let key = first.key();
+        text(first.ask(b"t"));
+        drop(first);
+        connect().choose(&format!("hit={key}"));
+        site.host.wait_for_slots(1);
+    }
+    listener.end_by(Signal::TERM).code(0);
+    site.stop();
+}
