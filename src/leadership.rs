@@ -3,8 +3,8 @@
 //! | module | task |
 //! |---|---|
 //! | [`watcher`] | in each turn of a worker's control thread, checks the broker and acts |
-//! | [`starter`] | decides when to start a broker |
-//! | [`detector`] | decides whether the broker hangs, and counts the votes |
+//! | [`starter`](zhit_core::leadership::starter) | decides when to start a broker |
+//! | [`detector`](zhit_core::leadership::detector) | decides whether the broker hangs, and counts the votes |
 //! | [`this_host`] | connects these to the real host |
 //! | `spawn` | starts the broker's process |
 //! | [`takeover`] | runs in that process: takes the broker's role |

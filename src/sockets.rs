@@ -1,6 +1,6 @@
 //! Plain sockets: programs in any language use them to be the client or the server of a Hit, without `ZeroMQ`.
 //!
-//! docs/sockets.md has the frames and their rules. [`frame`] reads and writes frames, and is pure. [`Stream`] reads and
+//! docs/sockets.md has the frames and their rules. [`frame`](zhit_core::frame) reads and writes frames, and is pure. [`Stream`] reads and
 //! writes a socket without waiting. [`Listening`] is the socket to which clients connect, and [`Acceptor`] accepts them. [`Caller`] connects a client to its
 //! Hit, and [`handover`] passes the client's connection to the slot. [`relay`] forwards the bytes of busy connections. [`record`] reads and
 //! writes files with the frames of a Hit.

@@ -39,7 +39,7 @@ pub enum Action {
     Send(Message),
     /// Send this message over the slot's own socket. If the connection has ended, call [`Hit::on_direct_disconnected`].
     SendDirect(Peer, Message),
-    /// Send this message directly to a process of this host, if it listens ([`zhit::sockets::handover::Answers`]).
+    /// Send this message directly to a process of this host, if it listens (`Answers` in `sockets/handover.rs`).
     SendToProcess(Process, Message),
     /// Watch this process. If that is possible, call [`Hit::on_process_watched`], and [`Hit::on_process_ended`] when it
     /// ends.
