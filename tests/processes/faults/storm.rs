@@ -130,11 +130,7 @@ fn storm(route: &str) {
         kill_the_broker(&host, kill * all / (2 * scale.kills));
     }
     for (number, client) in clients.into_iter().enumerate() {
-        let ended = client.wait().code(0);
-        // In the full storm, the last clients wait so long that they say so.
-        let is_notice = |line: &str| line.starts_with("zhit: client: still waiting for ");
-        assert!(ended.stderr.lines().all(is_notice), "{}", ended.stderr);
-        ended.wrote(&replies(number, scale.requests));
+        client.wait().code(0).quiet().wrote(&replies(number, scale.requests));
     }
     let ran = each_ran_once(&notes(&host));
     assert_eq!(ran.len(), scale.hits);
