@@ -1,1 +1,1 @@
-../../examples/clients/zhit.py
+../../libraries/python/zhit.py

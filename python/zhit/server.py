@@ -1,1 +1,1 @@
-../../examples/server.py
+../../libraries/python/server.py
