@@ -1,0 +1,171 @@
+"""What the tests of the libraries share. A test is a script that exits with 0 if it has passed:
+
+    with Site() as site:
+        site.worker("--slots", "2", "--server", "--", sys.executable, site.write("server.py", SOURCE))
+        socket = site.listener("--wait", "30s")
+        assert site.run("php", "page.php", socket) == "42\\n"
+
+To run one by hand: ZHIT=target/debug/zhit PYTHONPATH=tests/libraries python3 tests/libraries/LANG/NAME.py
+
+`cargo test` gives each test an empty $TMPDIR and $XDG_CONFIG_HOME, and removes them afterwards. It does not change $HOME and
+$XDG_CACHE_HOME. So tools and builds that should outlive a test belong into `cache(NAME)`, and all other files into `Site.folder`.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, TypeVar, Union
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
+
+ROOT = Path(__file__).resolve().parents[2]
+LIBRARIES = ROOT / "libraries"
+PATIENCE = 60  # Seconds. Only a test that fails waits for so long.
+LOG_LINES = 40  # So many of the last lines of each log are shown if a test fails.
+
+Word = Union[str, Path]
+T = TypeVar("T")
+
+
+def zhit() -> str:
+    """Returns the path of the program that is tested."""
+    path = shutil.which(os.environ.get("ZHIT", "zhit"))
+    if not path:
+        sys.exit("cannot find the program zhit: set $ZHIT to its path")
+    return os.path.abspath(path)
+
+
+def cache(name: str) -> Path:
+    """Returns a folder that outlives the test. Other tests may use it at the same time."""
+    folder = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "zhit", name)
+    folder.mkdir(parents=True, exist_ok=True)
+    return folder
+
+
+def eventually(what: str, condition: Callable[[], T | None], seconds: float = PATIENCE) -> T:
+    """Returns the first true result of `condition`. `what` describes the event, such as "the slot is free"."""
+    end = time.monotonic() + seconds
+    while not (result := condition()):
+        if time.monotonic() > end:
+            raise AssertionError(f"waited for {seconds} s in vain until {what}")
+        time.sleep(0.02)
+    return result
+
+
+def equal(got: object, expected: object) -> None:
+    """Like `assert got == expected`, but shows both values."""
+    if got != expected:
+        raise AssertionError(f"expected {expected!r}, got {got!r}")
+
+
+def free_port() -> int:
+    """Returns a TCP port of 127.0.0.1 that is free now."""
+    with socket.create_server(("127.0.0.1", 0)) as probe:
+        return int(probe.getsockname()[1])
+
+
+class Site:
+    """A temporary folder with its own broker, workers and listeners. All programs run in this folder, and have `zhit` in their PATH.
+
+    At the end of the `with` block, the site kills its processes and removes the folder. After an exception, it prints the logs first."""
+
+    def __init__(self) -> None:
+        self.folder = Path(tempfile.mkdtemp(prefix="s"))
+        self.processes: list[subprocess.Popen[Any]] = []
+        (self.folder / "bin").mkdir()
+        (self.folder / "bin/zhit").symlink_to(zhit())
+        self.env = {name: value for name, value in os.environ.items() if not name.startswith("ZHIT_")}
+        self.env.update(
+            PATH=f"{self.folder / 'bin'}{os.pathsep}{os.environ['PATH']}",
+            PYTHONDONTWRITEBYTECODE="1",
+            XDG_CONFIG_HOME=str(self.folder),
+            ZHIT=zhit(),
+            ZHIT_ETC=str(self.folder),
+            ZHIT_LOG="info",
+            ZHIT_RUNTIME_DIR=str(self.folder / "run"),
+        )
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        if kind:
+            for path in sorted(self.folder.glob("*.log")):
+                print(f"--- {path.name}", *self.log(path.stem).splitlines()[-LOG_LINES:], sep="\n", file=sys.stderr)
+        for process in self.processes:
+            process.kill()
+            process.wait()
+        eventually("all processes of the site have ended", lambda: not self._kill_descendants())
+        shutil.rmtree(self.folder, ignore_errors=True)
+
+    def write(self, name: str, text: str) -> Path:
+        """Writes a file into the folder, and returns its path."""
+        path = self.folder / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(text, encoding="utf-8")
+        return path
+
+    def log(self, name: str) -> str:
+        """Returns the log of `start`. Workers log to "worker", and listeners to "listener"."""
+        return (self.folder / f"{name}.log").read_text(encoding="utf-8", errors="replace")
+
+    def start(self, *command: Word, log: str = "other", env: Mapping[str, str] | None = None, **more: Any) -> subprocess.Popen[Any]:
+        """Starts a program in the background. Its output goes to the log, unless `more` has other arguments for `Popen`."""
+        with (self.folder / f"{log}.log").open("ab") as file:
+            arguments = {"cwd": self.folder, "stdin": subprocess.DEVNULL, "stdout": file, "stderr": file, **more}
+            process = subprocess.Popen(command, env={**self.env, **(env or {})}, **arguments)
+        self.processes.append(process)
+        return process
+
+    def run(self, *command: Word, code: int | None = 0, env: Mapping[str, str] | None = None, seconds: float = PATIENCE, **more: Any) -> str:
+        """Runs a program, checks its exit code unless `code` is None, and returns its stdout. Its stderr goes to the log "run"."""
+        with tempfile.TemporaryFile() as output:  # With a pipe, this would also wait for the children of the program.
+            got = self.start(*command, log="run", env=env, stdout=output, **more).wait(seconds)
+            output.seek(0)
+            text = output.read().decode(errors="replace")
+        if code is not None and got != code:
+            raise AssertionError(f"{command[0]} has exited with {got}, not with {code}, and has printed:\n{text}")
+        return text
+
+    def worker(self, *arguments: Word, env: Mapping[str, str] | None = None) -> subprocess.Popen[Any]:
+        """Starts `zhit worker`, and waits until a worker of the site is ready."""
+        process = self.start("zhit", "worker", *arguments, log="worker", env=env)
+        pool = arguments[arguments.index("--pool") :][:2] if "--pool" in arguments else ()
+        self.run("zhit", "ping", *pool, "--wait-ready", f"{PATIENCE}s", seconds=2 * PATIENCE)
+        return process
+
+    def listener(self, *arguments: Word, address: str = "page.sock") -> str:
+        """Starts `zhit client --listen`, and returns the address for clients. Its process is the last one of `processes`."""
+        address = address if ":" in address else str(self.folder / address)
+        (self.folder / "listener.log").touch()
+        before = self.log("listener").count("is a Hit")
+        self.start("zhit", "client", *arguments, "--listen", address, log="listener")
+        eventually("the listener accepts clients", lambda: self.log("listener").count("is a Hit") > before)
+        return address
+
+    def _kill_descendants(self) -> bool:
+        """Kills the processes that have inherited the variables of this site, such as its broker. Returns whether there were any."""
+        mark, has_found = f"ZHIT_RUNTIME_DIR={self.env['ZHIT_RUNTIME_DIR']}".encode(), False
+        for path in Path("/proc").glob("[0-9]*"):
+            with contextlib.suppress(OSError):
+                if mark in (path / "environ").read_bytes().split(b"\0"):
+                    os.kill(int(path.name), signal.SIGKILL)
+                    has_found = True
+        return has_found
+
+
+def conformance(role: str, driver: str) -> None:
+    """Runs the conformance tests with a driver of libraries/conformance/drivers, and exits with their result."""
+    folder = LIBRARIES / "conformance"
+    os.execv(sys.executable, [sys.executable, str(folder / "run"), role, "--", str(folder / "drivers" / driver / "start")])
