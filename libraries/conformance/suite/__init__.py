@@ -1,0 +1,1 @@
+"""Plays conversations with the driver of a client or server."""
