@@ -41,7 +41,7 @@ spec:
             - {name: key, mountPath: /etc/zhit-key, readOnly: true}
       containers:
         - name: web
-          image: web                 # your application, with a client of examples/clients; kustomization.yaml says where it is
+          image: web                 # your application, with a client from libraries/; kustomization.yaml says where it is
           ports:
             - {name: http, containerPort: 8080}
           volumeMounts:
