@@ -20,6 +20,7 @@ TCP = {
     "tls": ("tls://localhost", "server"),
     "tls-by-number": ("tls://127.0.0.1", "server"),
     "tls-chain": ("tls://localhost", "server-chain"),
+    "tls-second-ca": ("tls://localhost", "server-other-ca"),
     "tls-other-ca": ("tls://localhost", "server-other-ca"),
     "tls-other-name": ("tls://localhost", "server-other-name"),
     "tls-other-number": ("tls://127.0.0.1", "server-other-name"),
@@ -31,6 +32,8 @@ class Address:
 
     def __init__(self, kind: str, folder: Path, number: int) -> None:
         self.is_listening = kind not in ("unix-missing", "tcp-refusing")
+        # A client must send no request there, but it may finish the handshake before it checks the certificate.
+        self.is_wrong = kind.startswith("tls-other-")
         self.tls = None
         self._resources = contextlib.ExitStack()
         if kind in ("unix", "unix-missing"):

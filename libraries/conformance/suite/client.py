@@ -84,6 +84,7 @@ class ClientPlayer(Player):
         self.unwritten, self.printed = bytearray(), bytearray()
         self.addresses: list[Address] = []
         self.waiting: list[Client] = []  # No step has used these connections yet.
+        self.wrong: list[Client] = []  # These must not get a request.
         self.used: list[Address] = []
         self.current: Client | None = None
 
@@ -99,7 +100,7 @@ class ClientPlayer(Player):
         self.addresses = [Address(kind, self.folder, number) for number, kind in enumerate(variant.addresses)]
 
     def finish(self) -> None:
-        self._refuse_other_requests()
+        self._refuse_requests(expects_none=True)
         self._close_sockets()
         self._write("close")
         self._expect(["ok"])
@@ -195,19 +196,19 @@ class ClientPlayer(Player):
         self._wait(lambda: not self.unwritten, "a driver that reads no command", self.patience)
 
     def _result(self, seconds: float) -> list[str]:
-        self._wait(lambda: b"\n" in self.printed, "no line from the driver", seconds, self._refuse_other_requests)
+        self._wait(lambda: b"\n" in self.printed, "no line from the driver", seconds, expects_no_request=True)
         line, _, self.printed = self.printed.partition(b"\n")
         words = line.decode(errors="replace").strip().split(" ")
         self.transcript.note("<", _readable(words))
         return words
 
-    def _wait(self, is_done: Callable[[], bool], otherwise: str, seconds: float, check: Callable[[], None] = lambda: None) -> None:
+    def _wait(self, is_done: Callable[[], bool], otherwise: str, seconds: float, expects_no_request: bool = False) -> None:
         """Talks to the driver and accepts connections until a condition holds."""
         end = time.monotonic() + seconds
         while not is_done():
             if time.monotonic() > end:
                 raise Silence(f"{otherwise} for {seconds:g} s")
-            check()
+            self._refuse_requests(expects_no_request)
             listening = {address.fileno(): address for address in self.addresses if address.is_listening}
             readable, writable, _ = select.select([self.results, *listening], [self.commands] if self.unwritten else [], [], LOOK_SECONDS)
             for descriptor in listening.keys() & readable:
@@ -231,20 +232,20 @@ class ClientPlayer(Player):
             return
         self.transcript.note("accepted", f"a connection at {address.text}")
         client.address = address
-        self.waiting.append(client)
+        (self.wrong if address.is_wrong else self.waiting).append(client)
 
-    def _refuse_other_requests(self) -> None:
-        for client in self.waiting:
+    def _refuse_requests(self, expects_none: bool) -> None:
+        for client in self.wrong + (self.waiting if expects_none else []):
             if {"D", "E"} & set(client.waiting_kinds()):
                 raise Mismatch(f"a request at {client.address.text}, which must not get one")
 
     def _close_sockets(self) -> None:
         self.disconnect()
-        for client in self.waiting:
+        for client in self.waiting + self.wrong:
             client.close()
         for address in self.addresses:
             address.close()
-        self.waiting, self.addresses, self.used = [], [], []
+        self.waiting, self.wrong, self.addresses, self.used = [], [], [], []
 
 
 def _hex(data: bytes) -> str:
