@@ -128,7 +128,9 @@ class Site:
         self.processes.append(process)
         return process
 
-    def run(self, *command: Word, code: int | None = 0, env: Mapping[str, str] | None = None, seconds: float = PATIENCE, **more: Any) -> str:
+    def run(
+        self, *command: Word, code: int | None = 0, env: Mapping[str, str] | None = None, seconds: float = PATIENCE, **more: Any
+    ) -> str:
         """Runs a program, checks its exit code unless `code` is None, and returns its stdout. Its stderr goes to the log "run"."""
         with tempfile.TemporaryFile() as output:  # With a pipe, this would also wait for the children of the program.
             got = self.start(*command, log="run", env=env, stdout=output, **more).wait(seconds)
@@ -165,7 +167,8 @@ class Site:
         return has_found
 
 
-def conformance(role: str, driver: str) -> None:
+def conformance(role: str, driver: str, *abilities: str) -> None:
     """Runs the conformance tests with a driver of libraries/conformance/drivers, and exits with their result."""
     folder = LIBRARIES / "conformance"
-    os.execv(sys.executable, [sys.executable, str(folder / "run"), role, "--", str(folder / "drivers" / driver / "start")])
+    required = [f"--require={ability}" for ability in abilities]
+    os.execv(sys.executable, [sys.executable, str(folder / "run"), role, *required, "--", str(folder / "drivers" / driver / "start")])

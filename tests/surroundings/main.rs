@@ -19,6 +19,7 @@ mod documents;
 mod examples;
 mod joining;
 mod kernels;
+mod libraries;
 mod namespaces;
 mod needs;
 mod packaging;
@@ -50,6 +51,7 @@ fn main() -> ExitCode {
         examples::trials(),
         joining::trials(),
         kernels::trials(),
+        libraries::trials(),
         namespaces::trials(),
         packaging::trials(),
         postgres::trials(),

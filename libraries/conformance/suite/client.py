@@ -204,10 +204,11 @@ class ClientPlayer(Player):
 
     def _wait(self, is_done: Callable[[], bool], otherwise: str, seconds: float, expects_no_request: bool = False) -> None:
         """Talks to the driver and accepts connections until a condition holds."""
-        end = time.monotonic() + seconds
+        end, is_late = time.monotonic() + seconds, False
         while not is_done():
-            if time.monotonic() > end:
+            if is_late:
                 raise Silence(f"{otherwise} for {seconds:g} s")
+            is_late = time.monotonic() > end  # This process may have been the slow one, so it looks once more.
             self._refuse_requests(expects_no_request)
             listening = {address.fileno(): address for address in self.addresses if address.is_listening}
             readable, writable, _ = select.select([self.results, *listening], [self.commands] if self.unwritten else [], [], LOOK_SECONDS)
@@ -270,7 +271,9 @@ def _readable(words: list[str]) -> str:
     """Returns a command or result with text instead of hexadecimal digits."""
     if words[0] == "open":
         parts = [word.rpartition("=") for word in words[1:]]
-        return " ".join(["open", *(name + sign + (value if name in DURATIONS else show(_unhex(value) or b"")) for name, sign, value in parts)])
+        return " ".join(
+            ["open", *(name + sign + (value if name in DURATIONS else show(_unhex(value) or b"")) for name, sign, value in parts)]
+        )
     data = _unhex(words[-1]) if words[0] in ENDS_WITH_HEX and len(words) > 1 else None
     if data is None:
         return " ".join(words)[:SHOWN_LETTERS]
@@ -280,7 +283,8 @@ def _readable(words: list[str]) -> str:
 def _compare_options(words: Sequence[str], options: dict[str, bytes]) -> None:
     expected = dict(word.split("=", 1) for word in words)
     is_same = expected.keys() == options.keys() and all(
-        _milliseconds(options[name]) == int(value) if name in DURATIONS else matches(value, options[name]) for name, value in expected.items()
+        _milliseconds(options[name]) == int(value) if name in DURATIONS else matches(value, options[name])
+        for name, value in expected.items()
     )
     if not is_same:
         raise Mismatch(" ".join(["options", *(f"{name}={show(value)}" for name, value in options.items())]))

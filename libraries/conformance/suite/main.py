@@ -43,8 +43,11 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(usage=USAGE, description=DESCRIPTION, epilog=EPILOG, formatter_class=argparse.RawTextHelpFormatter)
     add = parser.add_argument
     add("role", choices=["client", "server"], help="what your library is")
-    add("--only", metavar="TEXT", action="append", help="play only conversations with TEXT in their group, title\nor rules; may be repeated")
+    add(
+        "--only", metavar="TEXT", action="append", help="play only conversations with TEXT in their group, title\nor rules; may be repeated"
+    )
     add("--skip", metavar="TEXT", action="append", default=[], help="do not play these conversations; may be repeated")
+    add("--require", metavar="ABILITY", action="append", default=[], help="stop if the driver lacks this ability; may be repeated")
     add("--list", action="store_true", help="list the conversations and their rules, and play none")
     add("--patience", metavar="SECONDS", type=float, default=PATIENCE, help=f"how long to wait for each step (default: {PATIENCE})")
     own = list(itertools.takewhile("--".__ne__, arguments))
@@ -70,8 +73,8 @@ def select(options: argparse.Namespace) -> list[Conversation]:
 class Run:
     """Plays conversations. After a failure, it starts the driver again, so that one fault cannot cause others."""
 
-    def __init__(self, start: Callable[[], Player]) -> None:
-        self.start = start
+    def __init__(self, start: Callable[[], Player], required: set[str]) -> None:
+        self.start, self.required = start, required
         self.player: Player | None = None
         self.reports: list[str] = []
         self.silences = 0
@@ -95,6 +98,8 @@ class Run:
                 self.player.greet()
             except Mismatch as mismatch:
                 raise SetupError("\n".join([f"cannot use the driver: got {mismatch}", *self.player.driver.new_output()])) from None
+            if missing := self.required - self.player.abilities:
+                raise SetupError(f"cannot use the driver: it does not list {', '.join(sorted(missing))} among its abilities")
         return self.player
 
     def _play(self, conversation: Conversation) -> str:
@@ -145,7 +150,7 @@ def play_all(options: argparse.Namespace, conversations: list[Conversation]) -> 
     parent = None if len(tempfile.gettempdir().encode()) <= FOLDER_BYTES_MAX else "/tmp"
     with tempfile.TemporaryDirectory(prefix="zhit", dir=parent) as folder:
         kind = ClientPlayer if options.role == "client" else ServerPlayer
-        run = Run(lambda: kind(options.command, Path(folder), options.patience))
+        run = Run(lambda: kind(options.command, Path(folder), options.patience), set(options.require))
         try:
             for name, group in itertools.groupby(conversations, lambda conversation: conversation.group):
                 run.play_group(name, list(group))

@@ -1,0 +1,7 @@
+"""The client for Java passes the conformance tests."""
+
+# needs: javac openssl
+
+from support import conformance
+
+conformance("client", "java", "tls")

@@ -1,0 +1,58 @@
+//! The libraries in libraries/. Each script `tests/libraries/FOLDER/NAME.py` is the test `libraries::FOLDER::NAME`.
+//!
+//! A line `# needs: NEED...` in a script names what it needs besides Python: see [`crate::needs::check`].
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use harness::Test;
+
+use crate::{needs, prepared};
+
+const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/libraries");
+
+pub(crate) fn trials() -> Vec<Test> {
+    entries(Path::new(SCRIPTS))
+        .into_iter()
+        .filter(|path| path.is_dir())
+        .flat_map(|folder| entries(&folder))
+        .filter(|path| path.extension().is_some_and(|extension| extension == "py"))
+        .map(trial)
+        .collect()
+}
+
+/// The paths in a directory, sorted.
+fn entries(directory: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(directory).expect("cannot list the tests of the libraries");
+    let mut paths: Vec<PathBuf> = entries.map(|entry| entry.expect("an entry").path()).collect();
+    paths.sort();
+    paths
+}
+
+fn trial(script: PathBuf) -> Test {
+    let path = script.strip_prefix(SCRIPTS).expect("a script").with_extension("");
+    let name = format!("libraries::{}", path.to_string_lossy().replace('/', "::"));
+    let prepare = move || check_needs(&script).map(|()| script);
+    prepared(name, prepare, |script: PathBuf| run(&script))
+}
+
+fn check_needs(script: &Path) -> Result<(), String> {
+    let text = fs::read_to_string(script).expect("cannot read the script");
+    let line = text.lines().find_map(|line| line.strip_prefix("# needs:"));
+    needs::check("python3")?;
+    line.unwrap_or_default().split_whitespace().try_for_each(needs::check)
+}
+
+fn run(script: &Path) {
+    let status = Command::new("python3")
+        .arg(script)
+        .env("ZHIT", env!("CARGO_BIN_EXE_zhit"))
+        .env("PYTHONPATH", SCRIPTS)
+        .env("PYTHONDONTWRITEBYTECODE", "1")
+        .env("PYTHONUNBUFFERED", "1")
+        .env_remove("PYTHONOPTIMIZE")
+        .status()
+        .expect("python3 starts");
+    assert!(status.success(), "{} has failed: {status}", script.display());
+}
