@@ -10,7 +10,7 @@ from pathlib import Path
 from support import LIBRARIES, equal
 
 SHARED = r"""
-import os, socket, ssl, struct, sys, time
+import socket, ssl, sys
 
 def frame(kind, payload=b""):
     return kind + len(payload).to_bytes(4, "big") + payload
@@ -58,6 +58,8 @@ for command, *words in map(str.split, sys.stdin):
             result = "error -"
     if command == "ask":
         result = ask(bytes.fromhex(words[0]))
+    if command == "large":
+        result = ask(bytes(int(words[0])))
     print(result, flush=True)
 """
 
@@ -114,6 +116,10 @@ for role, conversation, right, wrong, report in FAULTS:
     equal(RIGHT[role].count(right), 1)
     code, output = run(role, RIGHT[role].replace(right, wrong), "--only", conversation)
     equal((wrong, code, report in output), (wrong, 1, True))
+
+# The small client writes all of a request before it reads.
+code, output = run("client", RIGHT["client"], "--only", "large-bodies: The client reads", "--skip", "pieces", "--patience", "0.5")
+equal((code, "1 failed" in output), (1, True))
 
 # A driver that hangs costs three timeouts.
 code, output = run("client", "import time; input(); print('abilities', flush=True); time.sleep(600)", "--patience", "0.1")
