@@ -1,158 +1,279 @@
 /* Generated from the files in libraries/c/source/ by libraries/c/join. Edit those files, not this one. */
 
-/* zhit.h: a server or client of zhit in C99 or C++, for Linux. Copy this file into your program, and compile with
-   -pthread. A Hit is one unit of work, such as a web page. All requests of a Hit run on the same thread
-   (docs/sockets.md). Server: fill in a zhit_server, and call zhit_serve. Example: tcl.c; start it with `zhit worker
-   --slots 16 --server -- ./tcl`. Client: call zhit_connect_with, zhit_ask and zhit_close. Example: ask.c; `zhit client
-   --wait 5s --listen tcl.sock` creates the socket. */
+/*
+ * zhit.h: a client and a server of zhit, in C99 or C++. Copy this file into your program.
+ * On Linux, compile with -pthread. On Windows, link with -lws2_32.
+ *
+ * A Hit is one unit of work, such as a web page. All requests of a Hit run on the same thread (docs/sockets.md).
+ *
+ * Client: call zhit_open, zhit_ask and zhit_close. `zhit client --wait 5s --listen page.sock` creates the socket.
+ * Server: fill in a zhit_server, and call zhit_serve. Start it with `zhit worker --slots 16 --server -- ./server`.
+ */
 #ifndef ZHIT_H
 #define ZHIT_H
 
 #include <errno.h>
-#include <fcntl.h>
-#include <poll.h>
-#include <pthread.h>
-#include <semaphore.h>
-#include <spawn.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/mman.h>
-#include <sys/prctl.h>
-#include <sys/socket.h>
-#include <sys/stat.h>
-#include <sys/un.h>
-#include <sys/wait.h>
+#include <sys/types.h>
 #include <time.h>
-#include <unistd.h>
 
 #define ZHIT_VERSION 1
-#ifndef ZHIT_BODY_MAX /* the longest request of zhit_read_all and the longest reply of zhit_ask, in bytes */
+
+/** The longest request of zhit_read_all and the longest reply of zhit_ask, in bytes. You may define another limit. */
+#ifndef ZHIT_BODY_MAX
 #define ZHIT_BODY_MAX ((size_t)256 << 20)
 #endif
 
 /* ======== server_interface.h ======== */
 
-typedef struct zhit_hit zhit_hit; /* a Hit, as your `call` gets it */
+/** A Hit, as your `call` gets it. */
+typedef struct zhit_hit zhit_hit;
 
-/* Your functions. zhit.h starts a thread for each Hit, and calls all three functions on that thread. `open` and `close`
- * may be 0. */
+/**
+ * Your functions. zhit.h starts a thread for each Hit, and calls `open`, `call` and `close` on that thread.
+ * Only `call` is required.
+ */
 typedef struct zhit_server {
-    size_t size;                  /* always sizeof (zhit_server), because later versions add fields at the end */
-    void *context;                /* any pointer; `open` gets it. Without `open`, it is the state of every Hit */
-    void *(*open)(void *context); /* at the start of a Hit: creates and returns the state of the Hit */
-    void (*call)(void *state, zhit_hit *hit); /* for each request: reads it and writes the reply */
-    void (*close)(void *state);               /* at the end of a Hit, also if the client has crashed: frees the state */
-    void (*broadcast)(
-        void *context,
-        zhit_hit *hit); /* with `zhit worker --broadcast-to-server`: answers `zhit broadcast`, on a thread
-                           that belongs to no Hit. It runs beside `call`, so lock what both use. May be 0 */
+    /** Always sizeof(zhit_server), because later versions add fields at the end. */
+    size_t size;
+    /** Any pointer; `open` gets it. Without `open`, it is the state of every Hit. */
+    void *context;
+    /** At the start of a Hit: creates and returns the state of the Hit. */
+    void *(*open)(void *context);
+    /** For each request: reads it and writes the reply. If a forked child returns from `call`, the child exits. */
+    void (*call)(void *state, zhit_hit *hit);
+    /** At the end of a Hit, also if the client has crashed: frees the state. */
+    void (*close)(void *state);
+    /**
+     * With `zhit worker --broadcast-to-server`: answers `zhit broadcast`, on a thread that belongs to no Hit.
+     * It runs at the same time as `call`, so lock the data that both use.
+     */
+    void (*broadcast)(void *context, zhit_hit *hit);
 } zhit_server;
 
-/* Serves forever. With `path` 0, it uses the socket that `zhit worker --server` passes to the program. To test a server
-   without zhit, give the path of a new socket. Returns only if it cannot serve: it prints the reason, and returns the
-   exit code for main. */
-static inline int zhit_serve(const zhit_server *server, const char *path);
+/**
+ * Serves forever. Returns only if it cannot serve: then it prints the reason, and returns the exit code for main.
+ *
+ * If `address` is NULL, it uses the socket that `zhit worker --server` passes to the program. Otherwise it listens at
+ * the path of a new socket, or at "tcp://HOST:PORT", for `zhit worker --connect`. Windows has only the last form.
+ * TCP has no encryption, and everybody who can reach the port can send requests.
+ */
+static inline int zhit_serve(const zhit_server *server, const char *address);
 
-/* Use this function and the next six only in `call` and `broadcast`.
-   Reads the next piece of the request into `bytes`. Returns the length of the piece, or 0 at the end of the request.
-   Returns -1 if the client has disconnected before the end: then return from `call`, and do not run the incomplete
-   request. */
+/* Use the following functions only in `call` and `broadcast`. */
+
+/**
+ * Reads the next piece of the request into `bytes`. Returns the length of the piece, or 0 at the end of the request.
+ * Returns -1 if the client has disconnected before the end: then return, and do not run the incomplete request.
+ */
 static inline ssize_t zhit_read(zhit_hit *hit, void *bytes, size_t size);
 
-/* Reads the rest of the request, and adds a 0 byte. Do not free the result; it is valid until `call` returns. `length`
-   may be 0. Returns 0 if the client has disconnected, or if the request is longer than ZHIT_BODY_MAX: then return from
-   `call`. */
+/**
+ * Reads the rest of the request, and adds a 0 byte. Do not free the result; it is valid until `call` returns.
+ * `length` may be NULL.
+ *
+ * Returns NULL if the client has disconnected, or if the request is longer than ZHIT_BODY_MAX: then return.
+ */
 static inline char *zhit_read_all(zhit_hit *hit, size_t *length);
 
-/* Writes a piece of the reply. The reply is complete when `call` returns. Returns -1 if the client no longer waits for
- * it, otherwise 0. */
+/**
+ * Writes a piece of the reply. The reply is complete when `call` returns.
+ * Returns -1 if the client no longer waits for it, otherwise 0.
+ */
 static inline int zhit_write(zhit_hit *hit, const void *bytes, size_t length);
 
-/* Reports an error instead of a reply; pieces that you have written before do not count. The Hit goes on with the next
-   request. The code 0 counts as 1, and the page gets the first 4,000 bytes of the text. */
+/**
+ * Reports an error instead of a reply; pieces that you have written before do not count. The Hit goes on with the next
+ * request. The code 0 counts as 1, and the page gets the first 4,000 bytes of the text.
+ */
 static inline void zhit_fail(zhit_hit *hit, uint32_t code, const char *text);
 
-/* Reports that `done` of `total` steps are finished (`total` 0: unknown). Also sends the pieces that you have written
- * so far. */
+/**
+ * Reports that `done` of `total` steps are finished. Pass 0 if the total is unknown.
+ * Also sends the pieces that you have written so far.
+ */
 static inline void zhit_progress(zhit_hit *hit, uint64_t done, uint64_t total, const char *text);
 
-/* Returns 1 if the client has cancelled the request or has disconnected, or if the deadline has passed. Then return
-   from `call` soon. In a long call, ask this from time to time, after you have read the whole request. */
+/**
+ * Returns 1 if the client has cancelled the request or has disconnected, or if the deadline has passed. Then return
+ * from `call` soon. In a long call, ask this from time to time, after you have read the whole request.
+ */
 static inline int zhit_cancelled(zhit_hit *hit);
 
-/* Asks all servers of this pool, on all hosts: runs `zhit broadcast`, and returns what it prints. Replies are lines
-   such as "alpha/w1: 5", other lines name the servers that fail or hang, and the last line counts the answers:
-   "expected 2 = 2 ok in 0.01s". Free the text. `exit_code` is 0 if all have answered, and always 1 if your program
-   ignores SIGCHLD; the pointer may be 0. If zhit cannot run, this function calls zhit_fail and returns 0: then return.
-   The same happens in `broadcast`. */
+/**
+ * Asks all servers of this pool, on all hosts: runs `zhit broadcast`, and returns its output. Free the text.
+ *
+ * Replies are lines such as "alpha/w1: 5". Other lines name the servers that fail or hang, and the last line counts the
+ * answers: "expected 2 = 2 ok in 0.01s". `exit_code` may be NULL. It gets 0 if all servers have answered, and always 1
+ * if your program ignores SIGCHLD.
+ *
+ * If zhit cannot run, this function calls zhit_fail and returns NULL: then return. It always does so in `broadcast`,
+ * and on Windows.
+ */
 static inline char *zhit_broadcast(zhit_hit *hit, const char *request, int *exit_code);
 
 /* ======== client_interface.h ======== */
 
-typedef struct zhit_hit zhit_client; /* a connection, which is one Hit */
+/** A connection, which is one Hit. */
+typedef struct zhit_hit zhit_client;
 
-/* The options of a Hit. Each text may be 0. Times have a unit, as in "2s" or "250ms". */
+/** The options of a Hit. Each text may be NULL, and has at most 256 bytes. Times have a unit: "2s", "250ms". */
 typedef struct zhit_options {
-    size_t size;       /* always sizeof (zhit_options), because later versions add fields at the end */
-    const char *label; /* a name for `zhit ping` and the logs. It may be a visitor's text: zhit.h cleans it, and cuts it
-                          to 256 bytes */
-    const char *pool;  /* the pool, unless the listener has one */
-    const char *ttl;   /* keep the Hit for this long after the connection */
-    const char *hit;   /* continue the Hit with this key */
-    const char *wait;  /* how long to wait for a slot */
-    const char *timeout; /* the deadline of each request */
+    /** Always sizeof(zhit_options), because later versions add fields at the end. */
+    size_t size;
+    /** A name for `zhit ping` and the logs. It may be a visitor's text: zhit.h cleans and shortens it. */
+    const char *label;
+    /** The pool, unless the listener has one. */
+    const char *pool;
+    /** Keep the Hit for this long after the connection. See zhit_key. */
+    const char *ttl;
+    /** Continue the Hit with this key. */
+    const char *hit;
+    /** How long to wait for a slot. */
+    const char *wait;
+    /** The deadline of each request. */
+    const char *timeout;
 } zhit_options;
 
+/** Why zhit_open has failed. */
+typedef struct zhit_error {
+    char text[512];
+} zhit_error;
+
 typedef enum zhit_outcome {
-    ZHIT_ANSWERED, /* `text` is the reply */
-    ZHIT_FAILED,   /* this request has failed, with `code`; the Hit goes on */
-    ZHIT_BUSY,     /* no slot was free in time; nothing ran, so you may send the request again on a new connection */
-    ZHIT_LOST      /* the Hit has ended; requests up to `may_have_run` may have run, and later ones did not */
+    /** `text` is the reply. */
+    ZHIT_ANSWERED,
+    /** This request has failed. The Hit goes on. */
+    ZHIT_FAILED,
+    /** No slot was free in time. Nothing ran, so you may send the request again on a new connection. */
+    ZHIT_BUSY,
+    /** The Hit has ended. Requests up to `may_have_run` may have run, and later ones did not. */
+    ZHIT_LOST
 } zhit_outcome;
 
+/** The result of a request. */
 typedef struct zhit_answer {
     zhit_outcome outcome;
+    /** The code of the error (docs/sockets.md), or 0. */
     uint32_t code;
-    const char *text; /* the reply or the error, with a 0 byte at its end; valid until this thread's next call with this
-                         client */
+    /** The reply or the reason, with a 0 byte at its end. Valid until this thread's next call with this client. */
+    const char *text;
+    /** The length of `text`, without the 0 byte. */
     size_t length;
-    uint64_t answered,
-        may_have_run; /* numbers of the last request with a reply, and of the last one that may have run; from 1 */
+    /** The number of the last request with a reply. The first request has the number 1. */
+    uint64_t answered;
+    /** The number of the last request that may have run. */
+    uint64_t may_have_run;
 } zhit_answer;
 
-/* Connects to the socket of `zhit client --listen`. `options` may be 0. Returns 0 and sets errno if it cannot connect.
-   EINVAL means that an option other than the label has a line break, or more than 256 bytes. */
-static inline zhit_client *zhit_connect_with(const char *path, const zhit_options *options);
+/**
+ * Your functions for zhit_ask_in_pieces. They run on the calling thread, and must not fork, throw or call longjmp.
+ * If one returns -1, the Hit ends with ZHIT_LOST.
+ */
+typedef struct zhit_pieces {
+    /** Always sizeof(zhit_pieces), because later versions add fields at the end. */
+    size_t size;
+    /** Any pointer; both functions get it. */
+    void *context;
+    /**
+     * Copies the next piece of the request to `bytes`, and returns its length: at most `size`, and 0 at the end.
+     * If it is NULL, the request is `request` with its `length`.
+     */
+    ssize_t (*source)(void *context, void *bytes, size_t size);
+    /** Gets the next piece of the reply, and returns 0. If it is NULL, the answer has the whole reply. */
+    int (*sink)(void *context, const void *bytes, size_t length);
+    const void *request;
+    size_t length;
+} zhit_pieces;
 
-/* The same, with one option on each line of a text, such as "wait=2s\ntimeout=10s". Never put a visitor's text there:
- * it could add lines. */
-static inline zhit_client *zhit_connect(const char *path, const char *options);
+/**
+ * Opens a Hit. `options` and `error` may be NULL.
+ *
+ * `addresses` names listeners (`zhit client --listen`), with commas between them. Each is the path of a socket, or
+ * "tcp://HOST:PORT". The client tries them in random order, until one is reachable and not busy.
+ *
+ * On failure, it returns NULL, describes the reason in `error`, and sets errno: to EINVAL for an invalid address or
+ * option.
+ */
+static inline zhit_client *zhit_open(const char *addresses, const zhit_options *options, zhit_error *error);
 
-/* Sends a request of less than 2 GiB, and waits for the reply. After ZHIT_BUSY or ZHIT_LOST, it only returns the same
-   answer again. Threads and forked processes must take turns. While one of them waits for its reply, the others get
-   ZHIT_FAILED with code 126. */
+/** Like zhit_open, but only sets errno. */
+static inline zhit_client *zhit_connect_with(const char *addresses, const zhit_options *options);
+
+/**
+ * Like zhit_connect_with, with one option on each line of a text, such as "wait=2s\ntimeout=10s".
+ * Never put a visitor's text there: it could add lines.
+ */
+static inline zhit_client *zhit_connect(const char *addresses, const char *options);
+
+/**
+ * Sends a request, and waits for the reply. After ZHIT_BUSY or ZHIT_LOST, it only returns the same answer again.
+ *
+ * Threads and forked processes must take turns. While one of them waits for its reply, the others get ZHIT_FAILED with
+ * code 126.
+ */
 static inline zhit_answer zhit_ask(zhit_client *client, const void *request, size_t length);
 
-/* Ends the Hit, and frees the client. */
+/**
+ * Like zhit_ask, for a request or reply that need not fit into memory. The pieces of the reply are only valid if the
+ * outcome is ZHIT_ANSWERED. After the first call of `source`, a busy listener is not replaced by the next address.
+ */
+static inline zhit_answer zhit_ask_in_pieces(zhit_client *client, const zhit_pieces *pieces);
+
+/**
+ * Returns the key with which another page can continue this Hit. It is valid until zhit_close.
+ * Returns NULL without the option `ttl`, and before the first reply.
+ */
+static inline const char *zhit_key(zhit_client *client);
+
+/**
+ * Ends the Hit, and frees the client, which may be NULL. No other thread may use it at that time.
+ * In a forked child, it closes only the child's copy.
+ */
 static inline void zhit_close(zhit_client *client);
 
-/* The implementation follows. Do not use names that end in an underscore. */
+#ifdef __GNUC__
+static inline void zhit_close_variable_(zhit_client **client) {
+    zhit_close(*client);
+}
+
+/** Closes a client at the end of its block, with GCC and Clang: `ZHIT_AUTO_CLOSE zhit_client *client = ...;` */
+#define ZHIT_AUTO_CLOSE __attribute__((cleanup(zhit_close_variable_)))
+#endif
+
+#ifdef __cplusplus
+/** The deleter for `std::unique_ptr<zhit_client, zhit_closer>`. */
+struct zhit_closer {
+    void operator()(zhit_client *client) const {
+        zhit_close(client);
+    }
+};
+#endif
+
+/* The implementation follows. Do not use names that end in an underscore, or the fields of a zhit_hit. */
 
 /* ======== frames.h ======== */
 
-#define ZHIT_PIECE_ 65536      /* small writes are collected up to this size */
-#define ZHIT_OPTION_MAX_ 256   /* the longest value of an option, in bytes */
-#define ZHIT_FAILURE_MAX_ 4000 /* the longest text of zhit_fail, in bytes. The worker passes on no more */
+/* The frames of docs/sockets.md, which client and server share. */
 
-/* Numbers in frames are big endian. */
+#define ZHIT_HEAD_ 5            /* a frame begins with one byte for its type, and four for its length */
+#define ZHIT_PIECE_ 65536       /* small writes are collected up to this size */
+#define ZHIT_CONTROL_MAX_ 65536 /* the longest frame other than D and E, in bytes */
+#define ZHIT_OPTION_MAX_ 256    /* the longest value of an option, in bytes */
+#define ZHIT_FAILURE_MAX_ 4000  /* the longest text of zhit_fail, in bytes. The worker passes on no more */
+
+/** Writes a number in big endian. */
 static inline void zhit_put_number_(char *to, uint64_t number, int bytes) {
-    for (; bytes-- > 0; number >>= 8) {
-        to[bytes] = (char)(number & 255);
+    for (int i = bytes - 1; i >= 0; i--) {
+        to[i] = (char)(number & 255);
+        number >>= 8;
     }
 }
 
+/** Reads a number in big endian. */
 static inline uint64_t zhit_get_number_(const char *from, int bytes) {
     uint64_t number = 0;
     for (int i = 0; i < bytes; i++) {
@@ -161,63 +282,736 @@ static inline uint64_t zhit_get_number_(const char *from, int bytes) {
     return number;
 }
 
-/* ======== hit.h ======== */
+static inline void zhit_put_head_(char *to, char type, size_t length) {
+    to[0] = type;
+    zhit_put_number_(to + 1, length, 4);
+}
 
-/* What all users of a client share, also after a fork. */
-typedef struct zhit_turn_ {
-    int is_taken;      /* a request waits for its reply */
-    uint64_t answered; /* the number of the last request with a reply */
-} zhit_turn_;
+/** Whether frames of this type have the bytes of a request or reply. */
+static inline int zhit_is_body_(char type) {
+    return type == 'D' || type == 'E';
+}
 
-/* The last reply that one thread has got from a client. */
-typedef struct zhit_reply_ {
-    pthread_t thread;
-    char *body;
-    struct zhit_reply_ *next;
-} zhit_reply_;
+/** The longest payload that a frame of this type may have. */
+static inline size_t zhit_frame_max_(char type) {
+    return zhit_is_body_(type) ? INT32_MAX : ZHIT_CONTROL_MAX_;
+}
+
+static inline size_t zhit_min_(size_t a, size_t b) {
+    return a < b ? a : b;
+}
+
+/** Makes a buffer of `*size` bytes hold at least `wanted`. Returns 0 without memory. */
+static inline int zhit_reserve_(char **buffer, size_t *size, size_t wanted) {
+    if (wanted <= *size) {
+        return 1;
+    }
+    /* Doubling keeps the time linear. */
+    size_t larger_size = *size <= SIZE_MAX / 2 && 2 * *size > wanted ? 2 * *size : wanted;
+    char *larger = (char *)realloc(*buffer, larger_size);
+    if (!larger) {
+        return 0;
+    }
+    *buffer = larger;
+    *size = larger_size;
+    return 1;
+}
+
+/** Copies a struct of the user, which begins with its size. Fields that an older version lacks become 0. */
+static inline void zhit_copy_fields_(void *to, size_t size, const void *from) {
+    size_t given = 0;
+    memset(to, 0, size);
+    if (from) {
+        memcpy(&given, from, sizeof given);
+        memcpy(to, from, given > 0 ? zhit_min_(given, size) : size);
+    }
+}
+
+/* ======== platform.h ======== */
+
+/* Constants of both platforms. Each platform then defines the same types and functions. */
+
+#define ZHIT_WOULD_WAIT_ (-2) /* the result of a call that must not wait, if it can transfer no byte now */
+#define ZHIT_READABLE_ 1
+#define ZHIT_WRITABLE_ 2
+
+/* TCP notices a dead host after a minute: with probes if the connection is silent, and otherwise by missing ACKs. */
+#define ZHIT_DEAD_SECONDS_ 60
+#define ZHIT_SILENT_SECONDS_ 15
+#define ZHIT_PROBES_ 10
+#define ZHIT_PROBE_SECONDS_ 4
+
+#ifdef _WIN32
+
+/* ======== platform_windows.h ======== */
+
+/* platform_linux.h describes these functions. Sockets never block here, because Winsock has no MSG_DONTWAIT. */
+
+#include <winsock2.h>
+
+#include <mstcpip.h>
+#include <process.h>
+#include <ws2tcpip.h>
+
+typedef SOCKET zhit_fd_;
+typedef DWORD zhit_thread_id_;
+typedef struct addrinfo zhit_addrinfo_;
+#define ZHIT_NO_FD_ INVALID_SOCKET
+#define ZHIT_TIMED_OUT_ WSAETIMEDOUT
+#define ZHIT_GETADDRINFO_ getaddrinfo
+#define ZHIT_FREEADDRINFO_ freeaddrinfo
+#define ZHIT_TCP_MAXRT_ 5 /* older headers lack TCP_MAXRT */
+
+/* Winsock counts these calls. zhit.h never calls WSACleanup, so Winsock stays loaded until the process exits. */
+static inline void zhit_start_sockets_(void) {
+    static long is_started;
+    WSADATA data;
+    if (!InterlockedCompareExchange(&is_started, 0, 0) && !WSAStartup(MAKEWORD(2, 2), &data)) {
+        InterlockedExchange(&is_started, 1);
+    }
+}
+
+static inline int zhit_last_error_(void) {
+    return WSAGetLastError();
+}
+
+static inline int zhit_explain_(int code, char *text, size_t size) {
+    static const struct {
+        int code;
+        int number;
+        const char *text;
+    } known[] = {
+        {WSAECONNREFUSED, ECONNREFUSED, "Connection refused"},
+        {WSAETIMEDOUT, ETIMEDOUT, "Connection timed out"},
+        {WSAEHOSTUNREACH, EHOSTUNREACH, "No route to host"},
+        {WSAENETUNREACH, ENETUNREACH, "Network is unreachable"},
+        {WSAEADDRINUSE, EADDRINUSE, "Address already in use"},
+        {WSAEADDRNOTAVAIL, EADDRNOTAVAIL, "This machine has no such address"},
+        {WSAEACCES, EACCES, "Permission denied"},
+    };
+    for (size_t i = 0; i < sizeof known / sizeof *known; i++) {
+        if (known[i].code == code) {
+            snprintf(text, size, "%s", known[i].text);
+            return known[i].number;
+        }
+    }
+    snprintf(text, size, "Winsock error %d", code);
+    return EIO;
+}
+
+static inline int64_t zhit_milliseconds_(void) {
+    return (int64_t)GetTickCount64();
+}
+
+static inline long zhit_process_(void) {
+    return (long)GetCurrentProcessId();
+}
+
+static inline zhit_thread_id_ zhit_this_thread_(void) {
+    return GetCurrentThreadId();
+}
+
+static inline int zhit_is_this_thread_(zhit_thread_id_ thread) {
+    return thread == GetCurrentThreadId();
+}
+
+static inline int zhit_try_lock_(long *flag) {
+    return !InterlockedExchange(flag, 1);
+}
+
+static inline void zhit_unlock_(long *flag) {
+    InterlockedExchange(flag, 0);
+}
+
+static inline void *zhit_new_shared_(size_t size) {
+    return calloc(1, size);
+}
+
+static inline void zhit_free_shared_(void *memory, size_t size) {
+    (void)size;
+    free(memory);
+}
+
+static inline zhit_fd_ zhit_new_socket_(int family) {
+    return WSASocketW(family, SOCK_STREAM, 0, NULL, 0, WSA_FLAG_OVERLAPPED | WSA_FLAG_NO_HANDLE_INHERIT);
+}
+
+static inline void zhit_close_socket_(zhit_fd_ fd) {
+    int error = WSAGetLastError();
+    closesocket(fd);
+    WSASetLastError(error);
+}
+
+static inline void zhit_shut_down_(zhit_fd_ fd) {
+    shutdown(fd, SD_BOTH);
+}
+
+static inline void zhit_shut_down_writing_(zhit_fd_ fd) {
+    shutdown(fd, SD_SEND);
+}
+
+static inline void zhit_set_option_(zhit_fd_ fd, int level, int name, int value) {
+    setsockopt(fd, level, name, (const char *)&value, sizeof value);
+}
+
+static inline void zhit_never_block_(zhit_fd_ fd) {
+    u_long yes = 1;
+    ioctlsocket(fd, (long)FIONBIO, &yes);
+}
+
+/* Windows always sends ten probes. */
+static inline void zhit_tune_tcp_(zhit_fd_ fd) {
+    struct tcp_keepalive probes = {1, ZHIT_SILENT_SECONDS_ * 1000, ZHIT_PROBE_SECONDS_ * 1000};
+    DWORD length = 0;
+    WSAIoctl(fd, SIO_KEEPALIVE_VALS, &probes, sizeof probes, NULL, 0, &length, NULL, NULL);
+    zhit_set_option_(fd, IPPROTO_TCP, TCP_NODELAY, 1);
+    zhit_set_option_(fd, IPPROTO_TCP, ZHIT_TCP_MAXRT_, ZHIT_DEAD_SECONDS_);
+}
+
+/* Without SO_EXCLUSIVEADDRUSE, another program could listen at the same port, and get the requests. */
+static inline int zhit_listen_(zhit_fd_ fd, const zhit_addrinfo_ *address) {
+    zhit_set_option_(fd, SOL_SOCKET, SO_EXCLUSIVEADDRUSE, 1);
+    return !bind(fd, address->ai_addr, (int)address->ai_addrlen) && !listen(fd, SOMAXCONN);
+}
+
+static inline int zhit_begin_connect_(zhit_fd_ fd, const zhit_addrinfo_ *address) {
+    zhit_never_block_(fd);
+    return !connect(fd, address->ai_addr, (int)address->ai_addrlen) || WSAGetLastError() == WSAEWOULDBLOCK;
+}
+
+static inline int zhit_end_connect_(zhit_fd_ fd) {
+    int error = 0;
+    int length = sizeof error;
+    return getsockopt(fd, SOL_SOCKET, SO_ERROR, (char *)&error, &length) ? WSAGetLastError() : error;
+}
+
+/* Not WSAPoll, which does not report a refused connection on older versions of Windows. */
+static inline int zhit_wait_(zhit_fd_ fd, int events, int milliseconds) {
+    fd_set readable = {1, {fd}};
+    fd_set writable = {1, {fd}};
+    fd_set failed = {1, {fd}};
+    struct timeval limit = {milliseconds / 1000, milliseconds % 1000 * 1000};
+    return select(0, events & ZHIT_READABLE_ ? &readable : NULL, events & ZHIT_WRITABLE_ ? &writable : NULL, &failed,
+                  milliseconds < 0 ? NULL : &limit) > 0;
+}
+
+static inline int zhit_has_hung_up_(zhit_fd_ fd) {
+    (void)fd;
+    return 1;
+}
+
+static inline ssize_t zhit_send_some_(zhit_fd_ fd, const char *from, size_t length, int may_wait) {
+    for (;;) {
+        int count = send(fd, from, (int)zhit_min_(length, INT32_MAX), 0);
+        if (count >= 0 || WSAGetLastError() != WSAEWOULDBLOCK) {
+            return count;
+        }
+        if (!may_wait) {
+            return ZHIT_WOULD_WAIT_;
+        }
+        zhit_wait_(fd, ZHIT_WRITABLE_, -1);
+    }
+}
+
+static inline ssize_t zhit_receive_some_(zhit_fd_ fd, char *to, size_t size, int may_wait) {
+    for (;;) {
+        int count = recv(fd, to, (int)zhit_min_(size, INT32_MAX), 0);
+        if (count >= 0 || WSAGetLastError() != WSAEWOULDBLOCK) {
+            return count;
+        }
+        if (!may_wait) {
+            return ZHIT_WOULD_WAIT_;
+        }
+        zhit_wait_(fd, ZHIT_READABLE_, -1);
+    }
+}
+
+static inline zhit_fd_ zhit_open_path_(const char *path, int listens, char *cause, size_t size) {
+    (void)path;
+    (void)listens;
+    snprintf(cause, size, "zhit.h has no Unix sockets on Windows; write tcp://HOST:PORT");
+    errno = EINVAL;
+    return ZHIT_NO_FD_;
+}
+
+static inline int zhit_is_file_(const char *path) {
+    (void)path;
+    return 0;
+}
+
+#else
+
+/* ======== platform_linux.h ======== */
+
+#include <fcntl.h>
+#include <netdb.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <poll.h>
+#include <pthread.h>
+#include <semaphore.h>
+#include <spawn.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/un.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+typedef int zhit_fd_;
+typedef pthread_t zhit_thread_id_;
+#define ZHIT_NO_FD_ (-1)
+#define ZHIT_TIMED_OUT_ ETIMEDOUT
+
+#ifdef AI_PASSIVE
+typedef struct addrinfo zhit_addrinfo_;
+#define ZHIT_GETADDRINFO_ getaddrinfo
+#define ZHIT_FREEADDRINFO_ freeaddrinfo
+#else
+/* With -std=c99 or -std=c11, the C library hides these declarations. A feature macro would change the user's code. */
+typedef struct zhit_addrinfo_ {
+    int ai_flags;
+    int ai_family;
+    int ai_socktype;
+    int ai_protocol;
+    socklen_t ai_addrlen;
+    struct sockaddr *ai_addr;
+    char *ai_canonname;
+    struct zhit_addrinfo_ *ai_next;
+} zhit_addrinfo_;
+extern int zhit_getaddrinfo_(const char *, const char *, const zhit_addrinfo_ *,
+                             zhit_addrinfo_ **) __asm__("getaddrinfo");
+extern void zhit_freeaddrinfo_(zhit_addrinfo_ *) __asm__("freeaddrinfo");
+#define ZHIT_GETADDRINFO_ zhit_getaddrinfo_
+#define ZHIT_FREEADDRINFO_ zhit_freeaddrinfo_
+#endif
+
+/** Prepares the process for sockets. */
+static inline void zhit_start_sockets_(void) {
+}
+
+/** The system's code for the last error of a socket. */
+static inline int zhit_last_error_(void) {
+    return errno;
+}
+
+/** Writes the text of such a code, and returns the value for errno. */
+static inline int zhit_explain_(int code, char *text, size_t size) {
+    snprintf(text, size, "%s", strerror(code));
+    return code;
+}
+
+/** A clock in milliseconds. */
+static inline int64_t zhit_milliseconds_(void) {
+#ifdef CLOCK_MONOTONIC
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
+#else
+    return (int64_t)time(NULL) * 1000;
+#endif
+}
+
+static inline long zhit_process_(void) {
+    return (long)getpid();
+}
+
+static inline zhit_thread_id_ zhit_this_thread_(void) {
+    return pthread_self();
+}
+
+static inline int zhit_is_this_thread_(zhit_thread_id_ thread) {
+    return pthread_equal(thread, pthread_self());
+}
+
+/** Sets a flag. Returns 0 if it was set already. */
+static inline int zhit_try_lock_(long *flag) {
+    return !__atomic_exchange_n(flag, 1, __ATOMIC_ACQUIRE);
+}
+
+static inline void zhit_unlock_(long *flag) {
+    __atomic_store_n(flag, 0, __ATOMIC_RELEASE);
+}
+
+/** Returns zeros in memory that forked processes share, or NULL. */
+static inline void *zhit_new_shared_(size_t size) {
+#ifdef MAP_ANONYMOUS
+    void *memory = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+#else /* with -std=c99 or -std=c11 */
+    int zeros = open("/dev/zero", O_RDWR);
+    if (zeros < 0) {
+        return NULL;
+    }
+    void *memory = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_SHARED, zeros, 0);
+    close(zeros);
+#endif
+    return memory == MAP_FAILED ? NULL : memory;
+}
+
+static inline void zhit_free_shared_(void *memory, size_t size) {
+    munmap(memory, size);
+}
+
+/** Returns a socket that other programs do not inherit. */
+static inline zhit_fd_ zhit_new_socket_(int family) {
+    return socket(family, SOCK_STREAM | SOCK_CLOEXEC, 0);
+}
+
+/** Closes a socket, and keeps the last error. */
+static inline void zhit_close_socket_(zhit_fd_ fd) {
+    int error = errno;
+    close(fd);
+    errno = error;
+}
+
+/** Ends a connection, also if a child process has inherited it. */
+static inline void zhit_shut_down_(zhit_fd_ fd) {
+    shutdown(fd, SHUT_RDWR);
+}
+
+static inline void zhit_shut_down_writing_(zhit_fd_ fd) {
+    shutdown(fd, SHUT_WR);
+}
+
+static inline void zhit_set_option_(zhit_fd_ fd, int level, int name, int value) {
+    setsockopt(fd, level, name, &value, sizeof value);
+}
+
+/** Makes a TCP connection send at once, and notice a dead host. */
+static inline void zhit_tune_tcp_(zhit_fd_ fd) {
+    zhit_set_option_(fd, IPPROTO_TCP, TCP_NODELAY, 1);
+    zhit_set_option_(fd, SOL_SOCKET, SO_KEEPALIVE, 1);
+    zhit_set_option_(fd, IPPROTO_TCP, TCP_KEEPIDLE, ZHIT_SILENT_SECONDS_);
+    zhit_set_option_(fd, IPPROTO_TCP, TCP_KEEPINTVL, ZHIT_PROBE_SECONDS_);
+    zhit_set_option_(fd, IPPROTO_TCP, TCP_KEEPCNT, ZHIT_PROBES_);
+    zhit_set_option_(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, ZHIT_DEAD_SECONDS_ * 1000);
+}
+
+/** Listens at an address. Returns 0 on failure. */
+static inline int zhit_listen_(zhit_fd_ fd, const zhit_addrinfo_ *address) {
+    zhit_set_option_(fd, SOL_SOCKET, SO_REUSEADDR, 1);
+    return !bind(fd, address->ai_addr, address->ai_addrlen) && !listen(fd, SOMAXCONN);
+}
+
+/** Begins to connect. Returns 0 on failure. */
+static inline int zhit_begin_connect_(zhit_fd_ fd, const zhit_addrinfo_ *address) {
+    fcntl(fd, F_SETFL, O_NONBLOCK);
+    return !connect(fd, address->ai_addr, address->ai_addrlen) || errno == EINPROGRESS;
+}
+
+/** Ends an attempt to connect, after the socket has become writable. Returns the code of its error, or 0. */
+static inline int zhit_end_connect_(zhit_fd_ fd) {
+    int error = 0;
+    socklen_t length = sizeof error;
+    fcntl(fd, F_SETFL, 0);
+    return getsockopt(fd, SOL_SOCKET, SO_ERROR, &error, &length) ? errno : error;
+}
+
+/** Waits for an event or error of a socket; with -1 milliseconds, without a limit. Returns 0 if none has come. */
+static inline int zhit_wait_(zhit_fd_ fd, int events, int milliseconds) {
+    struct pollfd ready = {fd, 0, 0};
+    ready.events = (short)((events & ZHIT_READABLE_ ? POLLIN : 0) | (events & ZHIT_WRITABLE_ ? POLLOUT : 0));
+    return poll(&ready, 1, milliseconds) > 0;
+}
+
+/** Whether the other end has closed a Unix socket, and not only shut down its writing side. */
+static inline int zhit_has_hung_up_(zhit_fd_ fd) {
+    return zhit_wait_(fd, 0, 0);
+}
+
+/** Sends some bytes, and returns their number, -1 or ZHIT_WOULD_WAIT_. Never raises SIGPIPE. */
+static inline ssize_t zhit_send_some_(zhit_fd_ fd, const char *from, size_t length, int may_wait) {
+    ssize_t count;
+    do {
+        count = send(fd, from, length, MSG_NOSIGNAL | (may_wait ? 0 : MSG_DONTWAIT));
+    } while (count < 0 && errno == EINTR);
+    return count < 0 && errno == EAGAIN ? ZHIT_WOULD_WAIT_ : count;
+}
+
+/** Receives some bytes, and returns their number, 0 at the end, -1 or ZHIT_WOULD_WAIT_. */
+static inline ssize_t zhit_receive_some_(zhit_fd_ fd, char *to, size_t size, int may_wait) {
+    ssize_t count;
+    do {
+        count = recv(fd, to, size, may_wait ? 0 : MSG_DONTWAIT);
+    } while (count < 0 && errno == EINTR);
+    return count < 0 && errno == EAGAIN ? ZHIT_WOULD_WAIT_ : count;
+}
+
+#define ZHIT_PATH_MAX_ 107 /* the longest path of a Unix socket, in bytes */
+
+/** Returns a socket that listens at `path`, or is connected to it. Returns -1 and sets errno on failure. */
+static inline int zhit_socket_(const char *path, int listens) {
+    struct sockaddr_un address = {AF_UNIX, {0}};
+    const struct sockaddr *where = (const struct sockaddr *)(const void *)&address;
+    size_t length = strlen(path);
+    if (length > ZHIT_PATH_MAX_) {
+        errno = ENAMETOOLONG;
+        return -1;
+    }
+    memcpy(address.sun_path, path, length + 1);
+    int fd = zhit_new_socket_(AF_UNIX);
+    if (fd < 0) {
+        return -1;
+    }
+    int has_failed;
+    do {
+        has_failed = listens ? bind(fd, where, sizeof address) || listen(fd, 1024) : connect(fd, where, sizeof address);
+    } while (has_failed && errno == EINTR);
+    if (has_failed) {
+        zhit_close_socket_(fd);
+        return -1;
+    }
+    return fd;
+}
+
+/** Like zhit_socket_, and also writes the cause of a failure. */
+static inline zhit_fd_ zhit_open_path_(const char *path, int listens, char *cause, size_t size) {
+    int fd = zhit_socket_(path, listens);
+    int error = errno;
+    if (fd < 0 && strlen(path) > ZHIT_PATH_MAX_) {
+        snprintf(cause, size, "the path has more than %d bytes; use a shorter one", ZHIT_PATH_MAX_);
+    } else if (fd < 0) {
+        zhit_explain_(error, cause, size);
+    }
+    errno = error;
+    return fd;
+}
+
+static inline int zhit_is_file_(const char *path) {
+    return !access(path, F_OK);
+}
+
+#endif
+
+/* ======== sockets.h ======== */
+
+/* Addresses, and sockets that connect to them or listen at them. */
+
+#define ZHIT_HOST_MAX_ 255      /* the longest name of a host, in bytes */
+#define ZHIT_CAUSE_SIZE_ 128    /* room for the cause of an error */
+#define ZHIT_CONNECT_SECONDS_ 3 /* after that, the client tries the next address */
+
+typedef struct zhit_endpoint_ {
+    char host[ZHIT_HOST_MAX_ + 1];
+    const char *port;
+} zhit_endpoint_;
+
+/** Whether an address is not a path. */
+static inline int zhit_has_scheme_(const char *address) {
+    return strstr(address, "://") != NULL;
+}
+
+/** Splits "tcp://HOST:PORT". Returns what is wrong with the address, or NULL. */
+static inline const char *zhit_parse_tcp_(const char *address, zhit_endpoint_ *endpoint) {
+    static const char scheme[] = "tcp://";
+    static const char invalid[] = "invalid address; write tcp://HOST:PORT, with a port from 1 to 65535";
+    if (strncmp(address, "tls://", sizeof scheme - 1) == 0) {
+        return "zhit.h has no TLS; connect to a listener on this machine, or through a tunnel";
+    }
+    if (strncmp(address, scheme, sizeof scheme - 1) != 0) {
+        return invalid;
+    }
+    const char *host = address + sizeof scheme - 1;
+    const char *colon = strrchr(host, ':');
+    if (!colon || colon[1 + strspn(colon + 1, "0123456789")]) {
+        return invalid;
+    }
+    size_t length = (size_t)(colon - host);
+    if (length >= 2 && host[0] == '[' && host[length - 1] == ']') {
+        host++;
+        length -= 2;
+    }
+    long port = strtol(colon + 1, NULL, 10);
+    if (length == 0 || port < 1 || port > UINT16_MAX) {
+        return invalid;
+    }
+    if (length > ZHIT_HOST_MAX_) {
+        return "the name of the host has more than 255 bytes";
+    }
+    memcpy(endpoint->host, host, length);
+    endpoint->host[length] = 0;
+    endpoint->port = colon + 1;
+    return NULL;
+}
+
+/** Connects a socket within the time limit, also if signals interrupt the wait. Returns the code of the error, or 0. */
+static inline int zhit_connect_socket_(zhit_fd_ fd, const zhit_addrinfo_ *address) {
+    if (!zhit_begin_connect_(fd, address)) {
+        return zhit_last_error_();
+    }
+    int64_t left = (int64_t)ZHIT_CONNECT_SECONDS_ * 1000;
+    for (int64_t end = zhit_milliseconds_() + left; left > 0; left = end - zhit_milliseconds_()) {
+        if (zhit_wait_(fd, ZHIT_WRITABLE_, (int)left)) {
+            zhit_tune_tcp_(fd);
+            return zhit_end_connect_(fd);
+        }
+    }
+    return ZHIT_TIMED_OUT_;
+}
+
+/** Uses the first of a host's addresses that works. On failure, it sets `code`. */
+static inline zhit_fd_ zhit_open_first_(const zhit_addrinfo_ *address, int listens, int *code) {
+    for (; address; address = address->ai_next) {
+        zhit_fd_ fd = zhit_new_socket_(address->ai_family);
+        if (fd == ZHIT_NO_FD_) {
+            *code = zhit_last_error_();
+            continue;
+        }
+        if (listens) {
+            *code = zhit_listen_(fd, address) ? 0 : zhit_last_error_();
+        } else {
+            *code = zhit_connect_socket_(fd, address);
+        }
+        if (*code == 0) {
+            return fd;
+        }
+        zhit_close_socket_(fd);
+    }
+    return ZHIT_NO_FD_;
+}
+
+/** Returns a socket that listens at an address, or is connected to it. On failure, it writes `cause` and sets errno. */
+static inline zhit_fd_ zhit_open_socket_(const char *address, int listens, char cause[ZHIT_CAUSE_SIZE_]) {
+    if (!zhit_has_scheme_(address)) {
+        return zhit_open_path_(address, listens, cause, ZHIT_CAUSE_SIZE_);
+    }
+    zhit_endpoint_ endpoint;
+    const char *mistake = zhit_parse_tcp_(address, &endpoint);
+    if (mistake) {
+        snprintf(cause, ZHIT_CAUSE_SIZE_, "%s", mistake);
+        errno = EINVAL;
+        return ZHIT_NO_FD_;
+    }
+    zhit_addrinfo_ hints;
+    zhit_addrinfo_ *found = NULL;
+    memset(&hints, 0, sizeof hints);
+    hints.ai_socktype = SOCK_STREAM;
+    zhit_start_sockets_();
+    if (ZHIT_GETADDRINFO_(endpoint.host, endpoint.port, &hints, &found) != 0) {
+        snprintf(cause, ZHIT_CAUSE_SIZE_, "cannot find the address of this host");
+        errno = EHOSTUNREACH;
+        return ZHIT_NO_FD_;
+    }
+    int code = 0;
+    zhit_fd_ fd = zhit_open_first_(found, listens, &code);
+    ZHIT_FREEADDRINFO_(found);
+    if (code == ZHIT_TIMED_OUT_) {
+        snprintf(cause, ZHIT_CAUSE_SIZE_, "no answer within %d s", ZHIT_CONNECT_SECONDS_);
+        errno = ETIMEDOUT;
+    } else if (fd == ZHIT_NO_FD_) {
+        errno = zhit_explain_(code, cause, ZHIT_CAUSE_SIZE_);
+    }
+    return fd;
+}
+
+/** Sends all bytes. Returns 0 on failure. */
+static inline int zhit_send_all_(zhit_fd_ fd, const char *from, size_t length) {
+    while (length > 0) {
+        ssize_t count = zhit_send_some_(fd, from, length, 1);
+        if (count < 0) {
+            return 0;
+        }
+        from += count;
+        length -= (size_t)count;
+    }
+    return 1;
+}
+
+/* ======== server_state.h ======== */
 
 typedef struct zhit_slot_ zhit_slot_;
 
+/** The state of one thread of a server. */
 struct zhit_hit {
     zhit_server server;
-    zhit_slot_ *slots, *slot; /* the shared memory of all slots; that of the slot that has lent `fd`. Both may be 0 */
-    zhit_slot_ *own;          /* the memory of the Hit's slot, or 0 */
+    zhit_fd_ fd;
+    int is_tcp;
+    int is_broadcast;     /* this connection belongs to no Hit */
+    int is_output_closed; /* the other end reads no more */
+    int is_input_closed;  /* the other end sends no more */
+
+#ifndef _WIN32
+    int listener;    /* the socket at which the thread waits for its Hit */
+    sem_t *accepted; /* tells zhit_serve to start the thread for the next Hit */
+#endif
+
+    /* The loan. */
+    zhit_slot_ *slots; /* the shared memory of all slots, or NULL */
     size_t slot_count;
-    uint64_t word;     /* the slot's word as this thread has left it */
-    size_t copied;     /* how many bytes of `in` are still in the client's connection, too */
-    int line, offered; /* the connection to the worker while `fd` is the client's own; the connection that the worker
-                          offers, or -1 */
-    int listener;      /* the socket at which the thread waits for its Hit */
-    sem_t *accepted;   /* tells zhit_serve to start the thread for the next Hit */
-    int fd, is_cancelled, has_failed,
-        is_answered; /* has_failed: `out` has the error of the request; is_answered: its reply was sent */
-    int is_output_closed, is_input_closed; /* the other end reads no more; it sends no more */
-    size_t options_left;                   /* bytes of the first frame that must be read alone */
-    int is_broadcast;                      /* this connection belongs to no Hit */
-    char last_type; /* type of the frame that ends the current request or reply; 0 until it arrives */
-    uint64_t request,
-        frame_left;     /* number of the request, and how many bytes of the current frame are still to be read */
-    const char *unsent; /* sent while zhit.h waits for input. Otherwise two ends that both send large bodies would block
-                           each other */
-    size_t unsent_length, in_start, in_end, out_length, out_size, length, size; /* out_size: most bytes of a frame */
-    char *body; /* a whole request or reply: `length` bytes, in memory for `size` bytes */
-    zhit_answer answer;
-    zhit_turn_ *turn; /* only clients have these two */
-    zhit_reply_ *replies;
-    char in[ZHIT_PIECE_ - 16], out[5 + ZHIT_PIECE_]; /* `out` begins with 5 bytes for the head of a frame */
+    zhit_slot_ *slot; /* the memory of the slot that has lent `fd`, or NULL */
+    zhit_slot_ *own;  /* the memory of the Hit's slot, or NULL */
+    uint64_t word;    /* the slot's word as this thread has left it */
+    size_t copied;    /* how many bytes of `in` are still in the client's connection, too */
+    int line;         /* the connection to the worker while `fd` is the client's own */
+    int offered;      /* the connection that the worker offers, or -1 */
+
+    /* The current request. */
+    uint64_t request;    /* its number */
+    uint64_t frame_left; /* how many bytes of the current frame are still to be read */
+    char last_type;      /* the type of the frame that ends the request; 0 until it arrives */
+    int is_cancelled;
+    int has_failed;  /* `out` has the error of the request */
+    int is_answered; /* its reply was sent */
+    char *body;      /* the whole request: `length` bytes, in memory for `size` bytes */
+    size_t length;
+    size_t size;
+
+    /* Input. */
+    size_t options_left; /* bytes of the first frame that must be read alone */
+    size_t in_start;
+    size_t in_end;
+    char in[ZHIT_PIECE_ - 16];
+
+    /* Output. */
+    const char *unsent; /* the frame that is being sent */
+    size_t unsent_length;
+    size_t out_length;                  /* the collected bytes */
+    size_t out_size;                    /* the most bytes of a frame */
+    char out[ZHIT_HEAD_ + ZHIT_PIECE_]; /* begins with room for the head of a frame */
 };
 
-/* Whether the request or reply has been read to its end. */
+/** Whether the request has been read to its end. */
 static inline int zhit_is_read_(const zhit_hit *hit) {
     return hit->last_type && hit->frame_left == 0;
 }
 
+#ifdef _WIN32
+
+/* ======== loan_windows.h ======== */
+
+/* A worker lends connections only to servers that it has started, so a server on Windows has no loans. */
+
+static inline int zhit_begin_(zhit_hit *hit) {
+    hit->request++;
+    return 1;
+}
+
+#define zhit_may_get_offer_(hit) 0
+#define zhit_receive_offer_(hit, size, may_wait) (-1)
+#define zhit_take_(hit) (void)0
+#define zhit_take_slot_(hit, name) (void)0
+#define zhit_count_input_(hit) (void)0
+#define zhit_refuses_frame_(hit, head) 0
+#define zhit_complete_(hit) (void)0
+#define zhit_send_lent_(hit, is_last) (void)0
+#define zhit_share_progress_(hit, done, total, text) (void)0
+#define zhit_watch_loan_(hit) 0
+#define zhit_share_end_(hit) (void)0
+#define zhit_share_request_(hit, code) (void)(code)
+#define zhit_end_loan_(hit) 0
+#define zhit_release_slot_(hit, is_finished) (void)(is_finished)
+
+#else
+
 /* ======== loan.h ======== */
 
-/* Lending: on its own host, the worker gives the client's connection to the thread, so requests and replies do not pass
-   the worker. If anything unusual happens, one of the two ends this. Then requests and replies pass the worker, over
-   the line: the thread's connection to it ("Lending" in docs/how-it-works.md). Both agree by `word`, which changes only
-   by compare-and-swap. It has a number of the Hit, 37 bits with the number of the request, and the phase. */
+/**
+ * Lending: on its own host, the worker gives the client's connection to the thread, so requests and replies do not
+ * pass the worker. If anything unusual happens, one of the two ends this. Then requests and replies pass the worker,
+ * over the line: the thread's connection to it ("Lending" in docs/how-it-works.md). Both agree by `word`, which
+ * changes only by compare-and-swap. It has a number of the Hit, 37 bits with the number of the request, and the phase.
+ */
 enum {
     ZHIT_OVER_,    /* nobody serves the connection */
     ZHIT_OFFERED_, /* the thread may take it */
@@ -228,23 +1022,44 @@ enum {
     ZHIT_BACK_,    /* the worker has taken the connection back */
     ZHIT_GIVEN_    /* the thread has given it back. A frame on the line has the bytes that the thread did not use */
 };
-#define ZHIT_MEMORY_ 0x34646e656c74697aull /* the first number of the shared memory */
-#define ZHIT_LOANS_ 2 /* the second number: the version of loans. The worker lends only to its own version */
-#define ZHIT_LENT_PIECE_                                                                                               \
-    32763 /* the kernel takes such a frame as a whole or not at all, so a killed server leaves no part of one */
-#define ZHIT_ROOM_WITHIN_ 100 /* give the connection back if the client reads nothing for so many milliseconds */
 
+/** The first number of the shared memory. */
+#define ZHIT_MEMORY_ 0x34646e656c74697aull
+/** The second number: the version of loans. The worker lends only to its own version. */
+#define ZHIT_LOANS_ 2
+/** The kernel takes such a frame as a whole or not at all, so a killed server leaves no part of one. */
+#define ZHIT_LENT_PIECE_ 32763
+/** Give the connection back if the client reads nothing for so many milliseconds. */
+#define ZHIT_ROOM_WITHIN_ 100
+
+/** The shared memory of one slot. Times are in microseconds since the boot. */
 struct zhit_slot_ {
-    uint64_t word, began, ended, in, out, done,
-        total; /* times of requests, in microseconds since the boot; their bytes; the progress */
-    uint64_t finished, all_in, all_out, failed; /* all requests of the slot: their number, bytes and failures */
-    uint64_t requests[64][6];    /* the last ones: word, began, ended, in, out, and code, 0 if it was answered */
-    uint64_t text[115], reports; /* of the progress, and how often the thread has reported any */
-    uint64_t thread;             /* that serves the Hit, as gdb shows it; 0: none */
+    uint64_t word;
+
+    /* The current request: its times, its bytes, and its progress. */
+    uint64_t began;
+    uint64_t ended;
+    uint64_t in;
+    uint64_t out;
+    uint64_t done;
+    uint64_t total;
+
+    /* All requests of the slot: their number, bytes and failures. */
+    uint64_t finished;
+    uint64_t all_in;
+    uint64_t all_out;
+    uint64_t failed;
+
+    uint64_t requests[64][6]; /* the last ones: word, began, ended, in, out, and code, 0 if it was answered */
+    uint64_t text[115];       /* of the progress */
+    uint64_t reports;         /* how often the thread has reported progress */
+    uint64_t thread;          /* the thread that serves the Hit, as gdb shows it; 0: none */
 };
 
-/* Microseconds since the boot. 0: unknown, because the compiler got -std=c99 or -std=c11. Then the worker lends
- * nothing. */
+/**
+ * Microseconds since the boot. 0: unknown, because the compiler got -std=c99 or -std=c11. Then the worker lends
+ * nothing.
+ */
 static inline uint64_t zhit_now_(void) {
 #ifdef CLOCK_BOOTTIME
     struct timespec now;
@@ -255,20 +1070,24 @@ static inline uint64_t zhit_now_(void) {
     return 0;
 }
 
-/* Uses the line again, or nothing any more if the Hit is over. */
+/** Uses the line again, or nothing any more if the Hit is over. */
 static inline void zhit_leave_(zhit_hit *hit, int is_over) {
     close(hit->fd);
     hit->fd = hit->line;
-    hit->slot = 0;
+    hit->slot = NULL;
     if (is_over) {
-        hit->is_input_closed = hit->is_output_closed = 1;
-        hit->in_start = hit->in_end = 0;
+        hit->is_input_closed = 1;
+        hit->is_output_closed = 1;
+        hit->in_start = 0;
+        hit->in_end = 0;
         hit->last_type = 0;
     }
 }
 
-/* The worker reads the shared memory at any time, so all numbers there change as a whole and without a lock. Where this
-   is impossible, the worker lends nothing. */
+/**
+ * The worker reads the shared memory at any time, so all numbers there change as a whole and without a lock. Where
+ * this is impossible, the worker lends nothing.
+ */
 #if __GCC_ATOMIC_LLONG_LOCK_FREE == 2
 #define ZHIT_SWAP_(at, found, wanted)                                                                                  \
     __atomic_compare_exchange_n(at, found, wanted, 0, __ATOMIC_SEQ_CST, __ATOMIC_SEQ_CST)
@@ -281,13 +1100,17 @@ static inline void zhit_leave_(zhit_hit *hit, int is_over) {
 #endif
 #define ZHIT_ADD_(at, number) ZHIT_STORE_(at, ZHIT_LOAD_(at) + (number))
 
-/* Begins the next phase, and with `next` 1 the next request. Returns 0 if the worker was faster: it has taken the
-   connection back, or the Hit is over. When the thread takes the offer, it marks the connection. If worker and server
-   die, the listener sees whether there is a mark. Without one, nothing was read, and another server gets the Hit. So
-   the thread takes no offer of a dead worker. */
+/**
+ * Begins the next phase, and with `next` 1 the next request. Returns 0 if the worker was faster: it has taken the
+ * connection back, or the Hit is over. When the thread takes the offer, it marks the connection. If worker and server
+ * die, the listener sees whether there is a mark. Without one, nothing was read, and another server gets the Hit. So
+ * the thread takes no offer of a dead worker.
+ */
 static inline int zhit_step_(zhit_hit *hit, uint64_t next, uint64_t phase) {
-    uint64_t found = hit->word, wanted = ((found >> 3) + next) << 3 | phase;
-    int mark = 1, is_offer = (found & 7) == ZHIT_OFFERED_;
+    uint64_t found = hit->word;
+    uint64_t wanted = ((found >> 3) + next) << 3 | phase;
+    int mark = 1;
+    int is_offer = (found & 7) == ZHIT_OFFERED_;
     struct pollfd worker = {hit->line, 0, 0};
     if (is_offer && poll(&worker, 1, 0) > 0) {
         zhit_leave_(hit, 1);
@@ -305,30 +1128,26 @@ static inline int zhit_step_(zhit_hit *hit, uint64_t next, uint64_t phase) {
     return is_first;
 }
 
-/* Sends all bytes over the line. This fails only if the worker has died. */
+/** Sends all bytes over the line. This fails only if the worker has died. */
 static inline void zhit_send_line_(zhit_hit *hit, const char *from, size_t length) {
-    for (ssize_t count; length > 0; from += count, length -= (size_t)count) {
-        count = send(hit->line, from, length, MSG_NOSIGNAL);
-        if (count < 0 && errno != EINTR) {
-            return;
-        }
-        if (count < 0) {
-            count = 0;
-        }
-    }
+    zhit_send_all_(hit->line, from, length);
 }
 
-/* Gives the connection back, with all bytes that the current request does not need. If the request is not complete, the
-   worker sends the rest over the line. `head`: the head of a frame for the worker, or 0. */
+/**
+ * Gives the connection back, with all bytes that the current request does not need. If the request is not complete,
+ * the worker sends the rest over the line. `head`: the head of a frame for the worker, or NULL.
+ */
 static inline void zhit_give_back_(zhit_hit *hit, const char *head) {
     uint64_t phase = hit->word & 7;
-    if (phase == ZHIT_OFFERED_) {
+    if (phase == ZHIT_OFFERED_) { /* `in` has only copied bytes */
         hit->in_start = hit->in_end;
         hit->frame_left = 0;
         hit->last_type = 0;
-        head = 0;
-    } /* only copied bytes */
-    size_t unread = hit->in_end - hit->in_start, kept = 0, size = 6;
+        head = NULL;
+    }
+    size_t unread = hit->in_end - hit->in_start;
+    size_t kept = 0;
+    size_t size = 6;
     char frame[11] = "L";
     if (phase != ZHIT_IDLE_ && hit->last_type && unread >= hit->frame_left) {
         phase = ZHIT_RUN_;
@@ -356,12 +1175,14 @@ static inline void zhit_give_back_(zhit_hit *hit, const char *head) {
     zhit_leave_(hit, 0);
 }
 
-/* Sends the unsent frame to the client itself. The bytes stay unsent if they must take the line. */
+/** Sends the unsent frame to the client itself. The bytes stay unsent if they must take the line. */
 static inline void zhit_send_lent_(zhit_hit *hit, int is_last) {
-    uint64_t before = hit->word & 7, after = is_last ? (uint64_t)ZHIT_IDLE_ : before;
+    uint64_t before = hit->word & 7;
+    uint64_t after = is_last ? (uint64_t)ZHIT_IDLE_ : before;
     for (struct pollfd room = {hit->fd, POLLOUT, 0}; hit->slot && zhit_step_(hit, 0, ZHIT_WRITE_);) {
         ssize_t count = send(hit->fd, hit->unsent, hit->unsent_length, MSG_DONTWAIT | MSG_NOSIGNAL);
-        int error = count < 0 ? errno : 0, is_full = error && error != EPIPE && error != ECONNRESET;
+        int error = count < 0 ? errno : 0;
+        int is_full = error && error != EPIPE && error != ECONNRESET;
         int is_reply = hit->unsent[0] == 'D' || hit->unsent[0] == 'E'; /* only the bytes of the reply count */
         if (!is_full && is_reply) {
             ZHIT_ADD_(&hit->slot->out, hit->unsent_length - 5);
@@ -375,18 +1196,18 @@ static inline void zhit_send_lent_(zhit_hit *hit, int is_last) {
         }
         int is_short = error != EAGAIN && error != EINTR; /* of memory: poll would not wait */
         if (is_short || poll(&room, 1, ZHIT_ROOM_WITHIN_) == 0) {
-            zhit_give_back_(hit, 0);
+            zhit_give_back_(hit, NULL);
         }
     }
 }
 
-/* Only the worker sends an offer, and only before the first request. */
+/** Only the worker sends an offer, and only before the first request. */
 static inline int zhit_may_get_offer_(const zhit_hit *hit) {
     return hit->slots && !hit->slot && hit->request == 0;
 }
 
-/* Receives up to `size` bytes from the worker, and keeps the connection that it may offer. */
-static inline ssize_t zhit_receive_offer_(zhit_hit *hit, size_t size, int flags) {
+/** Receives up to `size` bytes from the worker, and keeps the connection that it may offer. */
+static inline ssize_t zhit_receive_offer_(zhit_hit *hit, size_t size, int may_wait) {
     struct iovec bytes = {hit->in, size};
     union {
         struct cmsghdr head;
@@ -398,19 +1219,28 @@ static inline ssize_t zhit_receive_offer_(zhit_hit *hit, size_t size, int flags)
     message.msg_iovlen = 1;
     message.msg_control = &control;
     message.msg_controllen = sizeof control;
-    ssize_t count = recvmsg(hit->fd, &message, flags | MSG_CMSG_CLOEXEC);
-    struct cmsghdr *found = count > 0 ? CMSG_FIRSTHDR(&message) : 0;
+    ssize_t count;
+    do {
+        count = recvmsg(hit->fd, &message, MSG_CMSG_CLOEXEC | (may_wait ? 0 : MSG_DONTWAIT));
+    } while (count < 0 && errno == EINTR);
+    if (count < 0 && errno == EAGAIN) {
+        return ZHIT_WOULD_WAIT_;
+    }
+    struct cmsghdr *found = count > 0 ? CMSG_FIRSTHDR(&message) : NULL;
     if (found && found->cmsg_type == SCM_RIGHTS) {
         memcpy(&hit->offered, CMSG_DATA(found), sizeof(int));
     }
     return count;
 }
 
-/* Takes the offered connection. `body` has the number of the slot, and its word. If this process has no descriptor for
-   the connection, it gives it back. */
+/**
+ * Takes the offered connection. `body` has the number of the slot, and its word. If this process has no descriptor for
+ * the connection, it gives it back.
+ */
 static inline void zhit_take_(zhit_hit *hit) {
     uint64_t number = zhit_get_number_(hit->body, 4);
-    int size = 0, fd = hit->offered;
+    int size = 0;
+    int fd = hit->offered;
     socklen_t length = sizeof size;
     if (number >= hit->slot_count) {
         return;
@@ -421,7 +1251,7 @@ static inline void zhit_take_(zhit_hit *hit) {
     hit->slot = hit->slots + number;
     hit->word = zhit_get_number_(hit->body + 4, 8);
     if (fd < 0) {
-        zhit_give_back_(hit, 0);
+        zhit_give_back_(hit, NULL);
         return;
     }
     getsockopt(fd, SOL_SOCKET, SO_SNDBUF, &size, &length);
@@ -438,340 +1268,42 @@ static inline void zhit_take_(zhit_hit *hit) {
     zhit_step_(hit, 0, ZHIT_IDLE_);
 }
 
-/* A request that was read to its end is complete as soon as the slot's word says so. It must not run before. */
-static inline void zhit_complete_(zhit_hit *hit) {
-    if (!hit->slot || !zhit_is_read_(hit) || (hit->word & 7) != ZHIT_READ_) {
-        return;
-    }
-    if (hit->in_start < hit->in_end) {
-        zhit_give_back_(hit, 0); /* the client has sent more than this request */
-    } else {
-        zhit_step_(hit, 0, ZHIT_RUN_);
-    }
-}
-
-/* Maps the memory through which the worker lends connections, and tells the worker that this program knows it. Returns
- * 0 if there is none. */
-static inline zhit_slot_ *zhit_lend_(size_t *count) {
-    const char *fd = getenv("ZHIT_LEND"), *pid = getenv("LISTEN_PID");
-    struct stat file;
-    if (!fd || !pid || atol(pid) != (long)getpid() || fstat(atoi(fd), &file) || !S_ISREG(file.st_mode)) {
-        return 0;
-    }
-    void *memory = mmap(0, (size_t)file.st_size, PROT_READ | PROT_WRITE, MAP_SHARED, atoi(fd), 0);
-    zhit_slot_ *first = (zhit_slot_ *)memory;
-    if (memory == MAP_FAILED || first->word != ZHIT_MEMORY_) {
-        return 0; /* another file has this number */
-    }
-    close(atoi(fd));
-    *count = (size_t)file.st_size / sizeof *first;
-    if (!zhit_now_()) {
-        return 0;
-    }
-    ZHIT_STORE_(&first->began, ZHIT_LOANS_);
-    return first;
-}
-
-/* ======== server.h ======== */
-
-/* Sends the unsent bytes: all of them, or with MSG_DONTWAIT as many as the socket takes at once. */
-static inline void zhit_send_(zhit_hit *hit, int flags) {
-    if (hit->is_output_closed) {
-        hit->unsent_length = 0;
-    }
-    while (hit->unsent_length > 0) {
-        ssize_t count = send(hit->fd, hit->unsent, hit->unsent_length, flags | MSG_NOSIGNAL);
-        if (count < 0 && errno == EINTR) {
-            continue;
-        }
-        if (count < 0 && errno == EAGAIN) {
-            return;
-        }
-        if (count < 0) {
-            hit->is_output_closed = 1;
-        }
-        hit->unsent += count;
-        hit->unsent_length -= count < 0 ? hit->unsent_length : (size_t)count;
+/** Takes the name of the Hit's slot, such as "w1/3". The thread gets this name, for debuggers and `top`. */
+static inline void zhit_take_slot_(zhit_hit *hit, const char *name) {
+    const char *slash = strchr(name, '/');
+    size_t number = slash ? strtoul(slash + 1, NULL, 10) : 0;
+    prctl(PR_SET_NAME, name, 0, 0, 0);
+    if (number > 0 && number < hit->slot_count) {
+        hit->own = hit->slots + number;
+        ZHIT_STORE_(&hit->own->thread, (uint64_t)pthread_self());
     }
 }
 
-/* Sends a frame with the collected bytes and `more`, which may stay unsent for a while. If this is too long for a
-   frame, the length says so, and the other end refuses the frame. */
-static inline void zhit_send_frame_(zhit_hit *hit, char type, const char *more, size_t length) {
-    hit->out[0] = type;
-    zhit_put_number_(hit->out + 1, hit->out_length + length < UINT32_MAX ? hit->out_length + length : UINT32_MAX, 4);
-    hit->unsent = hit->out;
-    hit->unsent_length = 5 + hit->out_length;
+/** Counts the bytes that have just arrived in `in`. */
+static inline void zhit_count_input_(zhit_hit *hit) {
     if (hit->slot) {
-        zhit_send_lent_(hit, type == 'E' || type == 'F');
+        ZHIT_ADD_(&hit->slot->in, hit->in_end);
     }
-    zhit_send_(hit, 0);
-    hit->unsent = more;
-    hit->unsent_length = length;
-    hit->out_length = 0;
 }
 
-/* Adds a text to the first `size` bytes of `out`. A text that does not fit is cut off. */
-static inline void zhit_add_text_(zhit_hit *hit, size_t size, const char *text) {
-    size_t length = strlen(text) < hit->out_size - size ? strlen(text) : hit->out_size - size;
-    memcpy(hit->out + 5 + size, text, length);
-    hit->out_length = size + length;
-}
-
-/* Receives up to `size` bytes, and sends unsent ones meanwhile. Returns 0 at the end of the input; with MSG_DONTWAIT
-   also if no byte has arrived yet. */
-static inline size_t zhit_receive_(zhit_hit *hit, char *to, size_t size, int flags) {
-    while (hit->in_start == hit->in_end && !hit->is_input_closed) {
-        struct pollfd ready = {hit->fd, POLLIN | POLLOUT, 0};
-        zhit_send_(hit, MSG_DONTWAIT);
-        if (hit->unsent_length > 0 && (poll(&ready, 1, -1) < 0 || !(ready.revents & ~POLLOUT))) {
-            continue;
-        }
-        size_t most = hit->options_left ? hit->options_left : sizeof hit->in;
-        ssize_t count =
-            zhit_may_get_offer_(hit) ? zhit_receive_offer_(hit, most, flags) : recv(hit->fd, hit->in, most, flags);
-        if (count < 0 && errno == EAGAIN) {
-            return 0;
-        }
-        hit->is_input_closed = count == 0 || (count < 0 && errno != EINTR);
-        hit->in_start = 0;
-        hit->in_end = count > 0 ? (size_t)count : 0;
-        if (hit->options_left) {
-            hit->options_left -= hit->in_end;
-        }
-        if (hit->slot) {
-            ZHIT_ADD_(&hit->slot->in, hit->in_end);
-        }
-    }
-    size_t count = hit->in_end - hit->in_start < size ? hit->in_end - hit->in_start : size;
-    memcpy(to, hit->in + hit->in_start, count);
-    hit->in_start += count;
-    return count;
-}
-
-/* Receives `size` bytes. Returns 0 if the input ends before. */
-static inline int zhit_receive_all_(zhit_hit *hit, char *to, size_t size) {
-    size_t done = 0;
-    for (size_t count = 1; done < size && count > 0; done += count) {
-        count = zhit_receive_(hit, to + done, size - done, 0);
-    }
-    return done == size;
-}
-
-/* Receives `count` bytes behind the first `length` ones of `body`, and adds a 0 byte. Returns 0 on failure. Does not
- * change `length`. */
-static inline int zhit_receive_body_(zhit_hit *hit, size_t count) {
-    size_t wanted = hit->length + count + 1;
-    if (count >= ZHIT_BODY_MAX - hit->length) {
+/**
+ * Checks the head of a frame. If only the worker can handle the frame, it gives the connection back, and returns 1.
+ */
+static inline int zhit_refuses_frame_(zhit_hit *hit, const char *head) {
+    if (!hit->slot) {
         return 0;
     }
-    if (wanted > hit->size) {
-        char *larger = (char *)realloc(hit->body, 2 * wanted);
-        if (!larger) {
-            return 0;
-        }
-        hit->body = larger;
-        hit->size = 2 * wanted;
-    }
-    hit->body[wanted - 1] = 0;
-    return zhit_receive_all_(hit, hit->body + hit->length, count);
-}
-
-/* Answers a broadcast if the server has no function for it. */
-static inline void zhit_no_broadcast_(void *context, zhit_hit *hit) {
-    (void)context;
-    zhit_fail(hit, 126, "this server has no function for broadcasts");
-}
-
-/* Takes the options of a connection, one on each line of `body`. The thread gets the name of its slot, for debuggers
- * and `top`. */
-static inline void zhit_take_options_(zhit_hit *hit) {
-    for (char *line = hit->body, *next; line; line = next) {
-        next = strchr(line, '\n');
-        if (next) {
-            *next++ = 0;
-        }
-        if (!strncmp(line, "slot=", 5)) {
-            const char *slash = strchr(line, '/');
-            size_t number = slash ? strtoul(slash + 1, 0, 10) : 0;
-            prctl(PR_SET_NAME, line + 5, 0, 0, 0);
-            if (number > 0 && number < hit->slot_count) {
-                hit->own = hit->slots + number;
-                ZHIT_STORE_(&hit->own->thread, (uint64_t)pthread_self());
-            }
-        }
-        if (strncmp(line, "broadcast=", 10)) {
-            continue;
-        }
-        hit->is_broadcast = 1;
-        hit->server.open = 0;
-        hit->server.close = 0;
-        hit->server.call = hit->server.broadcast ? hit->server.broadcast : zhit_no_broadcast_;
-    }
-}
-
-/* Reads the head of the next frame. Frames other than requests and replies are read as a whole. */
-static inline void zhit_next_frame_(zhit_hit *hit) {
-    char head[5];
-    if (!zhit_receive_all_(hit, head, 5)) {
-        hit->is_input_closed = 1;
-        return;
-    }
-    if (hit->slot && (hit->word & 7) == ZHIT_READ_) {
+    if ((hit->word & 7) == ZHIT_READ_) {
         ZHIT_ADD_(&hit->slot->in, (uint64_t)-5); /* only the bytes of the request count */
     }
-    size_t length = (size_t)zhit_get_number_(head + 1, 4);
-    int ends_reply = !hit->server.call && (head[0] == 'F' || head[0] == 'X');
-    if (ends_reply) {
-        hit->length = 0; /* an error makes the earlier part of the reply invalid */
+    if (hit->is_answered || (zhit_is_body_(head[0]) && zhit_get_number_(head + 1, 4) <= INT32_MAX)) {
+        return 0;
     }
-    if (hit->slot && !hit->is_answered && ((head[0] != 'D' && head[0] != 'E') || length > INT32_MAX)) {
-        zhit_give_back_(hit, head);
-        return;
-    }
-    if (ends_reply || head[0] == 'E') {
-        hit->last_type = head[0];
-    }
-    if (ends_reply || head[0] == 'E' || head[0] == 'D') {
-        hit->frame_left = length;
-    } else if (!zhit_receive_body_(hit, length)) {
-        hit->is_input_closed = 1;
-    } else if (head[0] == 'H' && hit->server.call && hit->request == 0) {
-        zhit_take_options_(hit);
-    } else if (head[0] == 'L' && length == 12 && zhit_may_get_offer_(hit)) {
-        zhit_take_(hit);
-    }
+    zhit_give_back_(hit, head);
+    return 1;
 }
 
-/* Returns how many bytes of the current frame are left, or else of the next one. 0: the request or reply has ended, or
- * the input has. */
-static inline size_t zhit_frame_left_(zhit_hit *hit) {
-    while (hit->frame_left == 0 && !hit->last_type && !hit->is_input_closed) {
-        zhit_next_frame_(hit);
-    }
-    return hit->is_input_closed ? 0 : (size_t)hit->frame_left;
-}
-
-static inline ssize_t zhit_read(zhit_hit *hit, void *bytes, size_t size) {
-    size_t left = zhit_frame_left_(hit), count = 0;
-    if (left > 0 && size > 0) {
-        count = zhit_receive_(hit, (char *)bytes, size < left ? size : left, 0);
-    }
-    hit->frame_left -= count;
-    zhit_complete_(hit);
-    return hit->is_input_closed && !zhit_is_read_(hit) ? -1 : (ssize_t)count;
-}
-
-static inline char *zhit_read_all(zhit_hit *hit, size_t *length) {
-    int is_complete = 1;
-    hit->length = 0;
-    for (size_t left; is_complete && (left = zhit_frame_left_(hit)) > 0;) {
-        is_complete = zhit_receive_body_(hit, left);
-        if (is_complete) {
-            hit->length += left;
-            hit->frame_left = 0;
-        } /* otherwise zhit_thread_ reads and discards the rest */
-    }
-    if (length) {
-        *length = hit->length;
-    }
-    zhit_complete_(hit);
-    if (is_complete && (!hit->is_input_closed || zhit_is_read_(hit)) && zhit_receive_body_(hit, 0)) {
-        return hit->body;
-    }
-    if (hit->server.call) {
-        zhit_fail(hit, 1, "the request is too long for this server");
-    }
-    return 0;
-}
-
-static inline int zhit_write(zhit_hit *hit, const void *bytes, size_t length) {
-    for (const char *from = (const char *)bytes;
-         length > 0 && !hit->is_output_closed && !hit->has_failed && !hit->is_cancelled;) {
-        size_t room = hit->out_size - hit->out_length, count = length < room ? length : room;
-        memcpy(hit->out + 5 + hit->out_length, from, count);
-        hit->out_length += count;
-        from += count;
-        length -= count;
-        if (hit->out_length == hit->out_size && !zhit_cancelled(hit)) {
-            zhit_send_frame_(hit, 'D', 0, 0);
-        }
-    }
-    return hit->is_output_closed || hit->has_failed || hit->is_cancelled ? -1 : 0;
-}
-
-static inline void zhit_fail(zhit_hit *hit, uint32_t code, const char *text) {
-    if (hit->has_failed) {
-        return;
-    }
-    hit->has_failed = 1;
-    zhit_put_number_(hit->out + 5, code ? code : 1, 4);
-    zhit_add_text_(hit, 4, *text ? text : "the request has failed");
-    size_t length = ZHIT_FAILURE_MAX_;
-    if (hit->out_length <= 4 + length) {
-        return;
-    }
-    while (length > ZHIT_FAILURE_MAX_ - 3 && (text[length] & 0xc0) == 0x80) {
-        length--; /* not within a character */
-    }
-    hit->out_length = 4 + length;
-}
-
-static inline void zhit_progress(zhit_hit *hit, uint64_t done, uint64_t total, const char *text) {
-    if (hit->has_failed) {
-        return;
-    }
-    if (hit->out_length > 0) {
-        zhit_send_frame_(hit, 'D', 0, 0);
-    }
-    zhit_put_number_(hit->out + 5, done, 8);
-    zhit_put_number_(hit->out + 13, total, 8);
-    zhit_add_text_(hit, 16, text);
-    if (hit->slot) {
-        uint64_t words[sizeof hit->slot->text / 8] = {0};
-        strncat((char *)words, text, sizeof words - 1);
-        for (size_t i = 0; i < sizeof words / 8; i++) {
-            ZHIT_STORE_(&hit->slot->text[i], words[i]);
-        }
-        ZHIT_STORE_(&hit->slot->done, done);
-        ZHIT_STORE_(&hit->slot->total, total);
-        ZHIT_ADD_(&hit->slot->reports, 1);
-    }
-    zhit_send_frame_(hit, 'P', 0, 0);
-}
-
-static inline int zhit_cancelled(zhit_hit *hit) {
-    char type, rest[4];
-    struct pollfd end = {hit->fd, POLLIN, 0};
-    /* Only the worker reads what a client sends during a call. */
-    if (hit->slot && poll(&end, 1, 0) > 0 && zhit_is_read_(hit) &&
-        recv(hit->fd, &type, 1, MSG_PEEK | MSG_DONTWAIT) > 0) {
-        zhit_give_back_(hit, 0);
-    }
-    if (hit->slot && zhit_step_(hit, 0, hit->word & 7)) {
-        return hit->is_output_closed |= (end.revents & (POLLHUP | POLLERR)) != 0;
-    }
-    while (zhit_is_read_(hit) && !hit->is_cancelled && zhit_receive_(hit, &type, 1, MSG_DONTWAIT)) {
-        if (type == 'D' || type == 'E') {
-            hit->in_start--;
-            return 0;
-        } /* this is the next request */
-        uint64_t number = 0, left = zhit_receive_all_(hit, rest, 4) ? zhit_get_number_(rest, 4) : 0;
-        for (; left > 0 && zhit_receive_all_(hit, rest, 1); left--) {
-            number = number << 8 | (unsigned char)rest[0];
-        }
-        hit->is_cancelled = type == 'C' && left == 0 && number == hit->request;
-    }
-    /* A client that only sends no more requests still waits for this reply. */
-    end.fd = hit->fd;
-    end.events = 0;
-    if (hit->is_input_closed && (!zhit_is_read_(hit) || poll(&end, 1, 0) > 0)) {
-        hit->is_output_closed = 1;
-    }
-    return hit->is_cancelled || hit->is_output_closed;
-}
-
-/* Begins a request. Returns 0 if the Hit is over, or if the worker will send the request again. */
+/** Begins a request. Returns 0 if the Hit is over, or if the worker will send the request again. */
 static inline int zhit_begin_(zhit_hit *hit) {
     zhit_slot_ *slot = hit->slot;
     size_t unread = hit->in_end - hit->in_start;
@@ -785,7 +1317,8 @@ static inline int zhit_begin_(zhit_hit *hit) {
     ZHIT_STORE_(&slot->done, 0);
     ZHIT_STORE_(&slot->total, 0);
     if (hit->last_type && unread > hit->frame_left) {
-        zhit_give_back_(hit, 0); /* the client has sent more than this request */
+        /* The client has sent more than this request. */
+        zhit_give_back_(hit, NULL);
     } else {
         size_t copied = hit->copied;
         int begins =
@@ -802,31 +1335,79 @@ static inline int zhit_begin_(zhit_hit *hit) {
         if (begins) {
             return 1;
         }
-        hit->in_start = hit->in_end = 0;
+        /* If the worker has it, it sends the request again. */
+        hit->in_start = 0;
+        hit->in_end = 0;
         hit->frame_left = 0;
-        hit->last_type = 0; /* if the worker has it, it sends the request again */
+        hit->last_type = 0;
     }
     hit->request--;
     return 0;
 }
 
-/* Sends the end of the reply. For a log of requests, the memory gets a line, unless the worker has carried the reply,
- * and so knows it. */
-static inline void zhit_finish_(zhit_hit *hit) {
+/** A request that was read to its end is complete as soon as the slot's word says so. It must not run before. */
+static inline void zhit_complete_(zhit_hit *hit) {
+    if (!hit->slot || !zhit_is_read_(hit) || (hit->word & 7) != ZHIT_READ_) {
+        return;
+    }
+    if (hit->in_start < hit->in_end) {
+        /* The client has sent more than this request. */
+        zhit_give_back_(hit, NULL);
+    } else {
+        zhit_step_(hit, 0, ZHIT_RUN_);
+    }
+}
+
+/** Shows the worker the progress of the request. */
+static inline void zhit_share_progress_(zhit_hit *hit, uint64_t done, uint64_t total, const char *text) {
+    if (!hit->slot) {
+        return;
+    }
+    uint64_t words[sizeof hit->slot->text / 8] = {0};
+    strncat((char *)words, text, sizeof words - 1);
+    for (size_t i = 0; i < sizeof words / 8; i++) {
+        ZHIT_STORE_(&hit->slot->text[i], words[i]);
+    }
+    ZHIT_STORE_(&hit->slot->done, done);
+    ZHIT_STORE_(&hit->slot->total, total);
+    ZHIT_ADD_(&hit->slot->reports, 1);
+}
+
+/** Looks at the client's connection during a call. Returns whether the thread still has the loan. */
+static inline int zhit_watch_loan_(zhit_hit *hit) {
+    char type;
+    struct pollfd end = {hit->fd, POLLIN, 0};
+    /* Only the worker reads what a client sends during a call. */
+    if (hit->slot && poll(&end, 1, 0) > 0 && zhit_is_read_(hit) &&
+        recv(hit->fd, &type, 1, MSG_PEEK | MSG_DONTWAIT) > 0) {
+        zhit_give_back_(hit, NULL);
+    }
+    if (!hit->slot || !zhit_step_(hit, 0, hit->word & 7)) {
+        return 0;
+    }
+    hit->is_output_closed |= (end.revents & (POLLHUP | POLLERR)) != 0;
+    return 1;
+}
+
+/** Shows the worker when the call has ended. */
+static inline void zhit_share_end_(zhit_hit *hit) {
+    if (hit->slot) {
+        ZHIT_STORE_(&hit->slot->ended, zhit_now_());
+    }
+}
+
+/**
+ * After the reply, the memory gets a line for the log of requests, unless the worker has carried the reply, and so
+ * knows it.
+ */
+static inline void zhit_share_request_(zhit_hit *hit, uint64_t code) {
     zhit_slot_ *slot = hit->slot;
-    uint64_t code = hit->has_failed ? zhit_get_number_(hit->out + 5, 4) : 0;
-    if (slot) {
-        ZHIT_STORE_(&slot->ended, zhit_now_());
-    }
-    hit->is_answered =
-        !hit->is_input_closed || zhit_is_read_(hit); /* otherwise the client has left in the middle of the request */
-    if (hit->is_answered) {
-        zhit_send_frame_(hit, hit->has_failed ? 'F' : 'E', 0, 0);
-    }
     if (!hit->slot || !hit->is_answered) {
         return;
     }
-    uint64_t in = ZHIT_LOAD_(&slot->in), out = ZHIT_LOAD_(&slot->out), finished = ZHIT_LOAD_(&slot->finished);
+    uint64_t in = ZHIT_LOAD_(&slot->in);
+    uint64_t out = ZHIT_LOAD_(&slot->out);
+    uint64_t finished = ZHIT_LOAD_(&slot->finished);
     uint64_t line[6] = {hit->word, ZHIT_LOAD_(&slot->began), ZHIT_LOAD_(&slot->ended), in, out, code};
     for (int i = 0; i < 6; i++) {
         ZHIT_STORE_(&slot->requests[finished % 64][i], line[i]);
@@ -837,59 +1418,22 @@ static inline void zhit_finish_(zhit_hit *hit) {
     ZHIT_STORE_(&slot->finished, finished + 1);
 }
 
-/* The first request stays in the socket until `open` has returned. If the server dies before, the worker then knows
-   that nothing ran. But options with an offer must be read in one call, because only then the kernel stops behind the
-   offer. */
-static inline void zhit_find_options_(zhit_hit *hit) {
-    ssize_t count;
-    while ((count = recvfrom(hit->fd, hit->in, 256, MSG_PEEK, 0, 0)) < 0 && errno == EINTR) {
-    }
-    size_t size = count >= 5 && hit->in[0] == 'H' ? 5 + (size_t)zhit_get_number_(hit->in + 1, 4) : 0;
-    if (size > 0 && size < (size_t)count && hit->in[size] != 'L') {
-        hit->options_left = size;
-    }
-}
-
-static inline void *zhit_thread_(void *argument) {
-    zhit_hit *hit = (zhit_hit *)argument;
-    while ((hit->fd = accept(hit->listener, 0, 0)) < 0) {
-        if (errno != EINTR) {
-            perror("cannot accept a connection");
-            poll(0, 0, 100);
-        } /* too many open files? */
-    }
-    sem_post(hit->accepted);
-    fcntl(hit->fd, F_SETFD, FD_CLOEXEC);
-    zhit_find_options_(hit);
-    zhit_next_frame_(hit);               /* the options. A client without zhit may begin with its first request */
-    int is_probe = hit->is_input_closed; /* zhit only checks whether the server accepts connections */
-    void *state = hit->server.open && !is_probe ? hit->server.open(hit->server.context) : hit->server.context;
-    for (char rest[4096]; zhit_frame_left_(hit) > 0 || !hit->is_input_closed;) {
-        if (!zhit_begin_(hit)) {
-            continue;
-        }
-        hit->server.call(state, hit);
-        if (hit->is_cancelled) {
-            zhit_fail(hit, 125, "cancelled"); /* the reply may be incomplete */
-        }
-        zhit_finish_(hit);
-        while (zhit_read(hit, rest, sizeof rest) > 0) {
-        }
-        hit->last_type = 0;
-        hit->length = hit->out_length = 0;
-        hit->is_cancelled = hit->has_failed = hit->is_answered = 0;
-    }
+/** Ends the loan at the end of the Hit. Returns whether the thread had it until then. */
+static inline int zhit_end_loan_(zhit_hit *hit) {
     if (hit->slot && (hit->word & 7) == ZHIT_READ_) {
-        zhit_give_back_(hit, 0); /* the client has sent only a part of a request */
+        /* The client has sent only a part of a request. */
+        zhit_give_back_(hit, NULL);
     }
     int is_finished = hit->slot && zhit_step_(hit, 0, ZHIT_OVER_);
     if (is_finished) {
         shutdown(hit->fd, SHUT_RDWR);
         zhit_leave_(hit, 1);
     }
-    if (hit->server.close && !is_probe) {
-        hit->server.close(state);
-    }
+    return is_finished;
+}
+
+/** After the user's `close`: tells the worker that the thread no longer serves the slot. */
+static inline void zhit_release_slot_(zhit_hit *hit, int is_finished) {
     uint64_t self = (uint64_t)pthread_self(); /* after a hang, the slot may have another thread already */
     if (hit->own) {
         (void)ZHIT_SWAP_(&hit->own->thread, &self, 0);
@@ -897,109 +1441,565 @@ static inline void *zhit_thread_(void *argument) {
     if (hit->offered >= 0) {
         close(hit->offered);
     }
-    free(hit->body);
     const char finished[6] = {'L', 0, 0, 0, 1, ZHIT_OVER_}; /* tells the worker that the loan has ended in order */
     if (is_finished) {
         zhit_send_line_(hit, finished, sizeof finished);
     }
-    shutdown(hit->fd, SHUT_RDWR); /* also ends the connection if a child process has inherited it */
-    close(hit->fd);
+}
+
+/**
+ * Maps the memory through which the worker lends connections, and tells the worker that this program knows it. Returns
+ * NULL if there is none.
+ */
+static inline zhit_slot_ *zhit_lend_(size_t *count) {
+    const char *fd = getenv("ZHIT_LEND");
+    const char *pid = getenv("LISTEN_PID");
+    struct stat file;
+    if (!fd || !pid || atol(pid) != (long)getpid() || fstat(atoi(fd), &file) || !S_ISREG(file.st_mode)) {
+        return NULL;
+    }
+    void *memory = mmap(NULL, (size_t)file.st_size, PROT_READ | PROT_WRITE, MAP_SHARED, atoi(fd), 0);
+    zhit_slot_ *first = (zhit_slot_ *)memory;
+    if (memory == MAP_FAILED || first->word != ZHIT_MEMORY_) {
+        /* Another file has this number. */
+        return NULL;
+    }
+    close(atoi(fd));
+    *count = (size_t)file.st_size / sizeof *first;
+    if (!zhit_now_()) {
+        return NULL;
+    }
+    ZHIT_STORE_(&first->began, ZHIT_LOANS_);
+    return first;
+}
+
+#endif
+
+/* ======== server.h ======== */
+
+/* The server: one thread reads the requests of its Hit, calls the user's functions, and writes the replies. */
+
+/** Sends a frame with the collected bytes. */
+static inline void zhit_send_frame_(zhit_hit *hit, char type) {
+    zhit_put_head_(hit->out, type, hit->out_length);
+    hit->unsent = hit->out;
+    hit->unsent_length = ZHIT_HEAD_ + hit->out_length;
+    if (hit->slot) {
+        zhit_send_lent_(hit, type == 'E' || type == 'F');
+    }
+    if (!hit->is_output_closed && !zhit_send_all_(hit->fd, hit->unsent, hit->unsent_length)) {
+        hit->is_output_closed = 1;
+    }
+    hit->out_length = 0;
+}
+
+/** Adds at most `most` bytes of a text behind the first `size` bytes of `out`. Never cuts a character of UTF-8. */
+static inline void zhit_add_text_(zhit_hit *hit, size_t size, const char *text, size_t most) {
+    size_t length = zhit_min_(strlen(text), zhit_min_(most, hit->out_size - size));
+    for (int i = 0; i < 3 && length > 0 && (text[length] & 0xc0) == 0x80; i++) {
+        length--;
+    }
+    memcpy(hit->out + ZHIT_HEAD_ + size, text, length);
+    hit->out_length = size + length;
+}
+
+/** Receives up to `size` bytes. Returns 0 at the end of the input; unless `may_wait`, also if no byte has arrived. */
+static inline size_t zhit_receive_(zhit_hit *hit, char *to, size_t size, int may_wait) {
+    if (hit->in_start == hit->in_end && !hit->is_input_closed) {
+        size_t most = hit->options_left ? hit->options_left : sizeof hit->in;
+        ssize_t received = zhit_may_get_offer_(hit) ? zhit_receive_offer_(hit, most, may_wait)
+                                                    : zhit_receive_some_(hit->fd, hit->in, most, may_wait);
+        if (received == ZHIT_WOULD_WAIT_) {
+            return 0;
+        }
+        hit->is_input_closed = received <= 0;
+        hit->in_start = 0;
+        hit->in_end = received > 0 ? (size_t)received : 0;
+        if (hit->options_left) {
+            hit->options_left -= hit->in_end;
+        }
+        zhit_count_input_(hit);
+    }
+    size_t count = zhit_min_(hit->in_end - hit->in_start, size);
+    memcpy(to, hit->in + hit->in_start, count);
+    hit->in_start += count;
+    return count;
+}
+
+/** Receives `size` bytes. Returns 0 if the input ends before. */
+static inline int zhit_receive_all_(zhit_hit *hit, char *to, size_t size) {
+    for (size_t done = 0; done < size;) {
+        size_t count = zhit_receive_(hit, to + done, size - done, 1);
+        if (count == 0) {
+            return 0;
+        }
+        done += count;
+    }
+    return 1;
+}
+
+/** Receives `count` bytes behind the first `length` ones of `body`, and adds a 0 byte. Returns 0 on failure. */
+static inline int zhit_receive_body_(zhit_hit *hit, size_t count) {
+    if (!zhit_reserve_(&hit->body, &hit->size, hit->length + count + 1)) {
+        return 0;
+    }
+    hit->body[hit->length + count] = 0;
+    return zhit_receive_all_(hit, hit->body + hit->length, count);
+}
+
+/** Answers a broadcast if the server has no function for it. */
+static inline void zhit_no_broadcast_(void *context, zhit_hit *hit) {
+    (void)context;
+    zhit_fail(hit, 126, "this server has no function for broadcasts");
+}
+
+/** Takes the options of a connection, one on each line of `body`. */
+static inline void zhit_take_options_(zhit_hit *hit) {
+    for (char *line = hit->body, *next; line; line = next) {
+        next = strchr(line, '\n');
+        if (next) {
+            *next++ = 0;
+        }
+        if (strncmp(line, "slot=", 5) == 0) {
+            zhit_take_slot_(hit, line + 5);
+        } else if (strncmp(line, "broadcast=", 10) == 0) {
+            hit->is_broadcast = 1;
+            hit->server.open = NULL;
+            hit->server.close = NULL;
+            hit->server.call = hit->server.broadcast ? hit->server.broadcast : zhit_no_broadcast_;
+        }
+    }
+}
+
+/** Reads the head of the next frame. Frames that are no part of a request are read as a whole. */
+static inline void zhit_next_frame_(zhit_hit *hit) {
+    char head[ZHIT_HEAD_];
+    if (!zhit_receive_all_(hit, head, sizeof head)) {
+        hit->is_input_closed = 1;
+        return;
+    }
+    if (zhit_refuses_frame_(hit, head)) {
+        return;
+    }
+    char type = head[0];
+    size_t length = (size_t)zhit_get_number_(head + 1, 4);
+    if (length > zhit_frame_max_(type) || (!zhit_is_body_(type) && !zhit_receive_body_(hit, length))) {
+        hit->is_input_closed = 1;
+        hit->in_start = hit->in_end;
+    } else if (zhit_is_body_(type)) {
+        hit->frame_left = length;
+        hit->last_type = type == 'E' ? 'E' : 0;
+    } else if (type == 'H' && hit->request == 0) {
+        zhit_take_options_(hit);
+    } else if (type == 'L' && length == 12 && zhit_may_get_offer_(hit)) {
+        zhit_take_(hit);
+    }
+}
+
+/** Returns how many bytes of the current or the next frame are left. 0: the request or the input has ended. */
+static inline size_t zhit_frame_left_(zhit_hit *hit) {
+    while (hit->frame_left == 0 && !hit->last_type && !hit->is_input_closed) {
+        zhit_next_frame_(hit);
+    }
+    return hit->is_input_closed ? 0 : (size_t)hit->frame_left;
+}
+
+/** Whether the client has disconnected in the middle of the request. */
+static inline int zhit_is_cut_(const zhit_hit *hit) {
+    return hit->is_input_closed && !zhit_is_read_(hit);
+}
+
+static inline ssize_t zhit_read(zhit_hit *hit, void *bytes, size_t size) {
+    size_t count = zhit_min_(zhit_frame_left_(hit), size);
+    if (count > 0) {
+        count = zhit_receive_(hit, (char *)bytes, count, 1);
+    }
+    hit->frame_left -= count;
+    zhit_complete_(hit);
+    return zhit_is_cut_(hit) ? -1 : (ssize_t)count;
+}
+
+/** Collects the rest of the request in `body`. Returns why it cannot, or NULL. */
+static inline const char *zhit_collect_(zhit_hit *hit) {
+    static const char no_memory[] = "cannot read the request: the server is out of memory";
+    hit->length = 0;
+    for (size_t left = zhit_frame_left_(hit); left > 0; left = zhit_frame_left_(hit)) {
+        if (left > (size_t)(ZHIT_BODY_MAX)-hit->length) {
+            fprintf(stderr,
+                    "cannot read a request: it has more than %llu bytes; raise ZHIT_BODY_MAX, or use zhit_read\n",
+                    (unsigned long long)(ZHIT_BODY_MAX));
+            return "the request is too long for this server";
+        }
+        if (!zhit_receive_body_(hit, left)) {
+            return no_memory;
+        }
+        hit->length += left;
+        hit->frame_left = 0;
+    }
+    return zhit_receive_body_(hit, 0) ? NULL : no_memory;
+}
+
+static inline char *zhit_read_all(zhit_hit *hit, size_t *length) {
+    const char *failure = zhit_collect_(hit);
+    if (length) {
+        *length = hit->length;
+    }
+    zhit_complete_(hit);
+    if (zhit_is_cut_(hit)) {
+        failure = "the request is incomplete";
+    }
+    if (failure) {
+        zhit_fail(hit, 1, failure); /* zhit_serve_request_ discards the rest */
+        return NULL;
+    }
+    return hit->body;
+}
+
+/** Whether further bytes of the reply would reach the client. */
+static inline int zhit_may_write_(const zhit_hit *hit) {
+    return !hit->is_output_closed && !hit->has_failed && !hit->is_cancelled;
+}
+
+static inline int zhit_write(zhit_hit *hit, const void *bytes, size_t length) {
+    const char *from = (const char *)bytes;
+    while (length > 0 && zhit_may_write_(hit)) {
+        size_t count = zhit_min_(length, hit->out_size - hit->out_length);
+        memcpy(hit->out + ZHIT_HEAD_ + hit->out_length, from, count);
+        hit->out_length += count;
+        from += count;
+        length -= count;
+        if (hit->out_length == hit->out_size && !zhit_cancelled(hit)) {
+            zhit_send_frame_(hit, 'D');
+        }
+    }
+    return zhit_may_write_(hit) ? 0 : -1;
+}
+
+static inline void zhit_fail(zhit_hit *hit, uint32_t code, const char *text) {
+    if (hit->has_failed) {
+        return;
+    }
+    hit->has_failed = 1;
+    zhit_put_number_(hit->out + ZHIT_HEAD_, code ? code : 1, 4);
+    zhit_add_text_(hit, 4, text && *text ? text : "the request has failed", ZHIT_FAILURE_MAX_);
+}
+
+static inline void zhit_progress(zhit_hit *hit, uint64_t done, uint64_t total, const char *text) {
+    if (hit->has_failed) {
+        return;
+    }
+    if (!text) {
+        text = "";
+    }
+    if (hit->out_length > 0) {
+        zhit_send_frame_(hit, 'D');
+    }
+    zhit_put_number_(hit->out + ZHIT_HEAD_, done, 8);
+    zhit_put_number_(hit->out + ZHIT_HEAD_ + 8, total, 8);
+    zhit_add_text_(hit, 16, text, ZHIT_CONTROL_MAX_);
+    zhit_share_progress_(hit, done, total, text);
+    zhit_send_frame_(hit, 'P');
+}
+
+/** Reads the rest of a frame that arrives during a call. Returns whether it cancels the current request. */
+static inline int zhit_read_cancel_(zhit_hit *hit, char type) {
+    char bytes[4];
+    uint64_t number = 0;
+    uint64_t left = zhit_receive_all_(hit, bytes, 4) ? zhit_get_number_(bytes, 4) : 0;
+    for (; left > 0 && zhit_receive_all_(hit, bytes, 1); left--) {
+        number = number << 8 | (unsigned char)bytes[0];
+    }
+    return type == 'C' && left == 0 && number == hit->request;
+}
+
+static inline int zhit_cancelled(zhit_hit *hit) {
+    if (zhit_watch_loan_(hit)) {
+        return hit->is_output_closed;
+    }
+    char type;
+    while (zhit_is_read_(hit) && !hit->is_cancelled && zhit_receive_(hit, &type, 1, 0)) {
+        if (zhit_is_body_(type)) { /* this is the next request */
+            hit->in_start--;
+            return 0;
+        }
+        hit->is_cancelled = zhit_read_cancel_(hit, type);
+    }
+    /* A client that only sends no more requests still waits for this reply. TCP does not show this difference. */
+    if (hit->is_input_closed && (!zhit_is_read_(hit) || hit->is_tcp || zhit_has_hung_up_(hit->fd))) {
+        hit->is_output_closed = 1;
+    }
+    return hit->is_cancelled || hit->is_output_closed;
+}
+
+/** Sends the end of the reply. */
+static inline void zhit_finish_(zhit_hit *hit) {
+    uint64_t code = hit->has_failed ? zhit_get_number_(hit->out + ZHIT_HEAD_, 4) : 0;
+    zhit_share_end_(hit);
+    hit->is_answered = !zhit_is_cut_(hit);
+    if (hit->is_answered) {
+        zhit_send_frame_(hit, hit->has_failed ? 'F' : 'E');
+    }
+    zhit_share_request_(hit, code);
+}
+
+/** Runs a request that has begun, and prepares for the next one. */
+static inline void zhit_serve_request_(zhit_hit *hit, void *state, long process) {
+    char rest[4096];
+    hit->server.call(state, hit);
+    if (zhit_process_() != process) {
+        _Exit(0); /* a forked child must not send a second reply, or read the next request */
+    }
+    if (hit->is_cancelled) {
+        zhit_fail(hit, 125, "cancelled"); /* the reply may be incomplete */
+    }
+    zhit_finish_(hit);
+    while (zhit_read(hit, rest, sizeof rest) > 0) {
+    }
+    hit->last_type = 0;
+    hit->length = 0;
+    hit->out_length = 0;
+    hit->is_cancelled = 0;
+    hit->has_failed = 0;
+    hit->is_answered = 0;
+}
+
+/** Serves a connection to its end. Then closes it, and frees `hit`. */
+static inline void zhit_serve_hit_(zhit_hit *hit) {
+    long process = zhit_process_();
+    zhit_next_frame_(hit);               /* the options. A client without zhit may begin with its first request */
+    int is_probe = hit->is_input_closed; /* zhit only checks whether the server accepts connections */
+    void *state = hit->server.open && !is_probe ? hit->server.open(hit->server.context) : hit->server.context;
+    while (zhit_frame_left_(hit) > 0 || !hit->is_input_closed) {
+        if (zhit_begin_(hit)) {
+            zhit_serve_request_(hit, state, process);
+        }
+    }
+    int is_finished = zhit_end_loan_(hit);
+    if (hit->server.close && !is_probe) {
+        hit->server.close(state);
+    }
+    free(hit->body);
+    zhit_release_slot_(hit, is_finished);
+    zhit_shut_down_(hit->fd);
+    zhit_close_socket_(hit->fd);
     free(hit);
+}
+
+/** Returns the state for a thread, or NULL without memory. */
+static inline zhit_hit *zhit_new_hit_(const zhit_server *server) {
+    zhit_hit *hit = (zhit_hit *)calloc(1, sizeof *hit);
+    if (hit) {
+        zhit_copy_fields_(&hit->server, sizeof hit->server, server);
+        hit->offered = -1;
+        hit->out_size = ZHIT_PIECE_;
+    }
+    return hit;
+}
+
+/** Whether the user has filled in what a server needs. If not, it prints the reason. */
+static inline int zhit_is_valid_server_(const zhit_server *server) {
+    zhit_server known;
+    zhit_copy_fields_(&known, sizeof known, server);
+    if (!known.call) {
+        fputs("cannot serve: the zhit_server has no function `call`; set it, and set `size` to sizeof(zhit_server)\n",
+              stderr);
+    }
+    return known.call != NULL;
+}
+
+/** Returns a socket that listens at an address. On failure, it prints the reason. */
+static inline zhit_fd_ zhit_listen_at_(const char *address) {
+    char cause[ZHIT_CAUSE_SIZE_];
+    zhit_fd_ listener = zhit_open_socket_(address, 1, cause);
+    if (listener == ZHIT_NO_FD_) {
+        fprintf(stderr, "cannot listen on %s: %s\n", address, cause);
+    }
+    return listener;
+}
+
+#define ZHIT_RETRY_AFTER_ 100 /* milliseconds. Without memory, threads or files, clients wait until Hits have ended */
+
+#ifdef _WIN32
+
+/* ======== server_windows.h ======== */
+
+/* How a server on Windows gets its connections. */
+
+static inline unsigned __stdcall zhit_thread_(void *hit) {
+    zhit_serve_hit_((zhit_hit *)hit);
     return 0;
 }
 
-/* Returns a socket that listens at `path`, or is connected to it. Returns -1 and sets errno on failure. */
-static inline int zhit_socket_(const char *path, int listens) {
-    struct sockaddr_un address = {AF_UNIX, {0}};
-    const struct sockaddr *where = (const struct sockaddr *)(const void *)&address;
-    size_t length = strlen(path);
-    errno = ENAMETOOLONG; /* for a path that is too long; otherwise socket(2) sets errno */
-    int fd = length < sizeof address.sun_path ? socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0) : -1;
-    if (fd < 0) {
-        return -1;
-    }
-    memcpy(address.sun_path, path, length);
-    if (listens ? !bind(fd, where, sizeof address) && !listen(fd, 1024) : !connect(fd, where, sizeof address)) {
-        return fd;
-    }
-    close(fd);
-    return -1;
+static inline void zhit_retry_later_(const char *what, int code) {
+    fprintf(stderr, "%s: error %d\n", what, code);
+    Sleep(ZHIT_RETRY_AFTER_);
 }
 
-/* Whether the socket from zhit is for this process, or for the debugger that has started it. */
-static inline int zhit_has_socket_(void) {
-    const char *pid = getenv("LISTEN_PID");
+/** Waits for the next connection, and starts its thread. */
+static inline void zhit_accept_(const zhit_server *server, zhit_fd_ listener) {
+    zhit_hit *hit;
+    while (!(hit = zhit_new_hit_(server))) {
+        zhit_retry_later_("cannot wait for a Hit", ENOMEM);
+    }
+    while ((hit->fd = accept(listener, NULL, NULL)) == ZHIT_NO_FD_) {
+        zhit_retry_later_("cannot accept a connection", zhit_last_error_());
+    }
+    hit->is_tcp = 1;
+    SetHandleInformation((HANDLE)hit->fd, HANDLE_FLAG_INHERIT, 0);
+    zhit_never_block_(hit->fd);
+    zhit_tune_tcp_(hit->fd);
+    uintptr_t thread;
+    while (!(thread = _beginthreadex(NULL, 0, zhit_thread_, hit, 0, NULL))) {
+        zhit_retry_later_("cannot start a thread", errno);
+    }
+    CloseHandle((HANDLE)thread);
+}
+
+static inline int zhit_serve(const zhit_server *server, const char *address) {
+    if (!zhit_is_valid_server_(server)) {
+        return 1;
+    }
+    if (!address) {
+        fputs("cannot serve: a server on Windows needs an address; pass tcp://HOST:PORT to zhit_serve, and start "
+              "zhit worker --connect HOST:PORT\n",
+              stderr);
+        return 1;
+    }
+    zhit_fd_ listener = zhit_listen_at_(address);
+    if (listener == ZHIT_NO_FD_) {
+        return 1;
+    }
+    for (;;) {
+        zhit_accept_(server, listener);
+    }
+}
+
+static inline char *zhit_broadcast(zhit_hit *hit, const char *request, int *exit_code) {
+    (void)request;
+    (void)exit_code;
+    zhit_fail(hit, 127, "cannot run zhit broadcast: zhit does not run on Windows");
+    return NULL;
+}
+
+#else
+
+/* ======== server_linux.h ======== */
+
+/* How a server on Linux gets its connections, and how it starts a broadcast. */
+
+static inline void zhit_retry_later_(const char *what) {
+    perror(what);
+    poll(NULL, 0, ZHIT_RETRY_AFTER_);
+}
+
+/**
+ * The first request stays in the socket until `open` has returned. If the server dies before, the worker then knows
+ * that nothing ran. But options with an offer must be read in one call, because only then the kernel stops behind the
+ * offer.
+ */
+static inline void zhit_find_options_(zhit_hit *hit) {
+    ssize_t count;
+    do {
+        count = recvfrom(hit->fd, hit->in, 256, MSG_PEEK, NULL, NULL);
+    } while (count < 0 && errno == EINTR);
+    size_t size = count >= ZHIT_HEAD_ && hit->in[0] == 'H' ? ZHIT_HEAD_ + (size_t)zhit_get_number_(hit->in + 1, 4) : 0;
+    if (size > 0 && size < (size_t)count && hit->in[size] != 'L') {
+        hit->options_left = size;
+    }
+}
+
+/** Waits for the next connection, and serves it. */
+static inline void *zhit_thread_(void *argument) {
+    zhit_hit *hit = (zhit_hit *)argument;
+    while ((hit->fd = accept(hit->listener, NULL, NULL)) < 0) {
+        if (errno != EINTR) {
+            zhit_retry_later_("cannot accept a connection");
+        }
+    }
+    sem_post(hit->accepted);
+    fcntl(hit->fd, F_SETFD, FD_CLOEXEC);
+    if (hit->is_tcp) {
+        zhit_tune_tcp_(hit->fd);
+    }
+    zhit_find_options_(hit);
+    zhit_serve_hit_(hit);
+    return NULL;
+}
+
+/** Returns the process ID of the debugger that has started this process, or 0. */
+static inline long zhit_tracer_(void) {
     long tracer = 0;
     FILE *status = fopen("/proc/self/status", "r");
-    for (char line[128]; status && !tracer && fgets(line, sizeof line, status);) {
-        if (!strncmp(line, "TracerPid:", 10)) {
+    if (!status) {
+        return 0;
+    }
+    char line[128];
+    while (!tracer && fgets(line, sizeof line, status)) {
+        if (strncmp(line, "TracerPid:", 10) == 0) {
             tracer = atol(line + 10);
         }
     }
-    if (status) {
-        fclose(status);
-    }
-    return pid && (atol(pid) == (long)getpid() || (tracer > 0 && atol(pid) == tracer));
+    fclose(status);
+    return tracer;
 }
 
-static inline int zhit_serve(const zhit_server *server, const char *path) {
-    int listener = path ? zhit_socket_(path, 1) : zhit_has_socket_() ? 3 : -1;
-    if (listener < 0) {
-        if (path) {
-            fprintf(stderr, "cannot listen on %s: %s\n", path, strerror(errno));
-        } else {
-            fprintf(
-                stderr,
-                "cannot serve: there is no socket from zhit; start this program with: zhit worker --server -- PROGRAM; "
-                "a script must start it with exec\n");
-        }
+/** Returns the socket from `zhit worker --server`. On failure, it prints the reason and returns -1. */
+static inline int zhit_inherited_socket_(void) {
+    const char *text = getenv("LISTEN_PID");
+    long pid = text ? atol(text) : 0;
+    if (pid <= 0 || (pid != zhit_process_() && pid != zhit_tracer_())) {
+        fputs("cannot serve: there is no socket from zhit; start this program with: zhit worker --server -- PROGRAM; "
+              "a script must start it with exec\n",
+              stderr);
+        return -1;
+    }
+    /* stdin is the same socket, and child processes would inherit it. */
+    if (!freopen("/dev/null", "r", stdin)) {
+        perror("/dev/null");
+    }
+    fcntl(3, F_SETFD, FD_CLOEXEC);
+    return 3;
+}
+
+static inline int zhit_serve(const zhit_server *server, const char *address) {
+    if (!zhit_is_valid_server_(server)) {
         return 1;
     }
-    if (!path && !freopen("/dev/null", "r", stdin)) {
-        perror("/dev/null"); /* stdin is the same socket, and child processes would inherit it */
+    int listener = address ? zhit_listen_at_(address) : zhit_inherited_socket_();
+    if (listener < 0) {
+        return 1;
     }
     size_t slot_count = 0;
-    zhit_slot_ *slots = path ? 0 : zhit_lend_(&slot_count);
+    zhit_slot_ *slots = address ? NULL : zhit_lend_(&slot_count);
     sem_t accepted;
     sem_init(&accepted, 0, 0);
     /* One thread always waits for the next Hit, so that no page waits for the start of a thread. */
-    for (fcntl(listener, F_SETFD, FD_CLOEXEC);;) {
-        pthread_t thread;
+    for (;;) {
         zhit_hit *hit;
-        /* Without memory or threads, clients wait until some have ended. */
-        while (!(hit = (zhit_hit *)calloc(1, sizeof *hit))) {
-            perror("cannot wait for a Hit");
-            poll(0, 0, 100);
+        while (!(hit = zhit_new_hit_(server))) {
+            zhit_retry_later_("cannot wait for a Hit");
         }
         hit->listener = listener;
         hit->accepted = &accepted;
-        hit->offered = -1;
-        hit->out_size = ZHIT_PIECE_;
+        hit->is_tcp = address && zhit_has_scheme_(address);
         hit->slots = slots;
         hit->slot_count = slot_count;
-        memcpy(&hit->server, server, server->size > 0 && server->size < sizeof *server ? server->size : sizeof *server);
-        while ((errno = pthread_create(&thread, 0, zhit_thread_, hit)) != 0) {
-            perror("cannot start a thread");
-            poll(0, 0, 100);
+        pthread_t thread;
+        while ((errno = pthread_create(&thread, NULL, zhit_thread_, hit)) != 0) {
+            zhit_retry_later_("cannot start a thread");
         }
         pthread_detach(thread);
-        while (sem_wait(&accepted)) {
-        } /* a signal can interrupt it */
+        while (sem_wait(&accepted)) { /* a signal can interrupt it */
+        }
     }
 }
 
-/* ======== broadcast.h ======== */
-
-/* Reads everything from a socket, and adds a 0 byte. Returns 0 if there is not enough memory. */
+/** Reads everything from a socket, and adds a 0 byte. Returns NULL without memory. */
 static inline char *zhit_read_output_(int fd) {
-    char *text = 0;
-    for (size_t length = 0, size = 0;;) {
-        char *larger = length + 1 < size ? text : (char *)realloc(text, size = 2 * size + 4096);
-        if (!larger) {
-            free(text);
-            return 0;
-        }
-        text = larger;
+    char *text = NULL;
+    size_t length = 0;
+    size_t size = 0;
+    while (zhit_reserve_(&text, &size, length + 4096)) {
         ssize_t count = read(fd, text + length, size - length - 1);
         if (count > 0) {
             length += (size_t)count;
@@ -1008,91 +2008,134 @@ static inline char *zhit_read_output_(int fd) {
             return text;
         }
     }
+    free(text);
+    return NULL;
+}
+
+/** Starts `zhit broadcast`, with `output` as its stdout and stderr. Returns a value for errno, or 0. */
+static inline int zhit_spawn_broadcast_(const char *request, int output, pid_t *child) {
+    extern char **environ;
+    const char *pool = getenv("ZHIT_POOL"); /* set by the worker */
+    const char *words[] = {"zhit", "broadcast", "--pool", pool ? pool : "default", "--", request, NULL};
+    char *arguments[sizeof words / sizeof *words];
+    memcpy((void *)arguments, (const void *)words, sizeof words);
+    posix_spawn_file_actions_t actions;
+    posix_spawn_file_actions_init(&actions);
+    posix_spawn_file_actions_adddup2(&actions, output, 1);
+    posix_spawn_file_actions_adddup2(&actions, output, 2);
+    int error = posix_spawnp(child, "zhit", &actions, NULL, arguments, environ);
+    posix_spawn_file_actions_destroy(&actions);
+    return error;
+}
+
+/** Waits for a child, and returns its exit code. Returns 1 if the program ignores SIGCHLD. */
+static inline int zhit_exit_code_(pid_t child) {
+    int status = 0;
+    while (waitpid(child, &status, 0) < 0) {
+        if (errno != EINTR) {
+            return 1;
+        }
+    }
+    return WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
+}
+
+/** Runs `zhit broadcast`, and gets its output and exit code. Returns a value for errno, or 0. */
+static inline int zhit_run_broadcast_(const char *request, char **text, int *exit_code) {
+    int ends[2]; /* not a pipe, because other children must not inherit it */
+    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends)) {
+        return errno;
+    }
+    pid_t child = 0;
+    int error = zhit_spawn_broadcast_(request, ends[1], &child);
+    close(ends[1]);
+    *text = error ? NULL : zhit_read_output_(ends[0]);
+    close(ends[0]);
+    if (error) {
+        return error;
+    }
+    int code = zhit_exit_code_(child);
+    if (exit_code) {
+        *exit_code = code;
+    }
+    return *text ? 0 : ENOMEM;
 }
 
 static inline char *zhit_broadcast(zhit_hit *hit, const char *request, int *exit_code) {
-    extern char **environ;
-    const char *pool = getenv("ZHIT_POOL"); /* set by the worker */
-    const char *words[] = {"zhit", "broadcast", "--pool", pool ? pool : "default", "--", request, 0};
-    char *arguments[sizeof words / sizeof *words], *text = 0;
-    int ends[2], status = 1 << 8; /* exit code 1, if the program ignores SIGCHLD and waitpid(2) fails */
-    pid_t child;
-    posix_spawn_file_actions_t output;
     if (hit->is_broadcast) {
         zhit_fail(hit, 2, "a function that answers broadcasts cannot start one: they could start each other for ever");
-        return 0;
+        return NULL;
     }
-    memcpy(arguments, words, sizeof words);
-    int error = socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends)
-                    ? errno
-                    : 0; /* not a pipe: other children must not inherit it */
-    if (!error) {
-        posix_spawn_file_actions_init(&output);
-        posix_spawn_file_actions_adddup2(&output, ends[1], 1);
-        posix_spawn_file_actions_adddup2(&output, ends[1], 2);
-        error = posix_spawnp(&child, "zhit", &output, 0, arguments, environ);
-        posix_spawn_file_actions_destroy(&output);
-        close(ends[1]);
-        if (!error) {
-            text = zhit_read_output_(ends[0]);
-            while (waitpid(child, &status, 0) < 0 && errno == EINTR) {
-            }
-            if (exit_code) {
-                *exit_code = WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
-            }
-        }
-        close(ends[0]);
-    }
-    if (!text) {
+    char *text = NULL;
+    int error = zhit_run_broadcast_(request, &text, exit_code);
+    if (error) {
         char why[200];
         snprintf(why, sizeof why, "cannot run zhit broadcast: %s; zhit must be on the PATH of this server",
-                 strerror(error ? error : ENOMEM));
+                 strerror(error));
         zhit_fail(hit, 127, why);
     }
     return text;
 }
 
-/* ======== client.h ======== */
-
-/* Returns zeros in memory that forked processes share, or 0. */
-static inline zhit_turn_ *zhit_new_turn_(void) {
-#ifdef MAP_ANONYMOUS
-    void *memory = mmap(0, sizeof(zhit_turn_), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-#else /* with -std=c99 or -std=c11 */
-    int zeros = open("/dev/zero", O_RDWR);
-    void *memory = zeros < 0 ? MAP_FAILED : mmap(0, sizeof(zhit_turn_), PROT_READ | PROT_WRITE, MAP_SHARED, zeros, 0);
-    if (zeros >= 0) {
-        close(zeros);
-    }
 #endif
-    return memory == MAP_FAILED ? 0 : (zhit_turn_ *)memory;
+
+/* ======== client_connect.h ======== */
+
+/* The client: its state, its options, and how it connects. */
+
+#define ZHIT_CLIENT_INPUT_ 16384 /* larger pieces of a reply bypass the buffer */
+
+/** What all users of a client share, also after a fork. Only the user that has the turn may change it. */
+typedef struct zhit_shared_ {
+    long is_taken;         /* a request waits for its reply */
+    int is_over;           /* the Hit takes no more requests */
+    size_t connections;    /* how many addresses have been tried */
+    uint64_t answered;     /* the number of the last request with a reply */
+    uint64_t may_have_run; /* the number of the last request that may have run, if the Hit is over */
+    char key[ZHIT_OPTION_MAX_ + 1];
+    size_t in_start;
+    size_t in_end;
+    char in[ZHIT_CLIENT_INPUT_];
+} zhit_shared_;
+
+/** The last reply that one thread has got from a client. */
+typedef struct zhit_reply_ {
+    zhit_thread_id_ thread;
+    char *body;
+    struct zhit_reply_ *next;
+} zhit_reply_;
+
+/** What a zhit_client points to. For compatibility, the public type is the same as that of the server's Hit. */
+typedef struct zhit_connection_ {
+    zhit_fd_ fd;
+    long owner; /* the process that has connected `fd` */
+    zhit_shared_ *shared;
+    char *addresses;    /* the untried ones, each with a 0 byte at its end */
+    size_t untried;     /* their number */
+    size_t connections; /* as in `shared`, unless another process has connected to the next address */
+    char *options;      /* the H frame, or NULL */
+    size_t options_length;
+    zhit_reply_ *replies;
+    zhit_answer end; /* ZHIT_BUSY or ZHIT_LOST, as soon as this process knows it */
+    char *end_body;  /* the memory of its text, or NULL */
+    char reason[ZHIT_CAUSE_SIZE_];
+    char out[ZHIT_HEAD_ + ZHIT_PIECE_];
+} zhit_connection_;
+
+static inline zhit_connection_ *zhit_connection_of_(zhit_client *client) {
+    return (zhit_connection_ *)(void *)client;
 }
 
-static inline zhit_client *zhit_connect(const char *path, const char *options) {
-    int fd = zhit_socket_(path, 0);
-    zhit_client *client = fd < 0 ? 0 : (zhit_client *)calloc(1, sizeof *client);
-    if (!client) {
-        if (fd >= 0) {
-            close(fd);
-        }
-        return 0;
+/** Describes why zhit_open fails, and sets errno. Returns 0. */
+static inline int zhit_refuse_(zhit_error *error, int number, const char *action, const char *object,
+                               const char *cause) {
+    if (error) {
+        snprintf(error->text, sizeof error->text, "cannot %.40s %.300s: %.160s", action, object, cause);
     }
-    client->fd = fd;
-    client->out_size = ZHIT_PIECE_;
-    if (options) {
-        zhit_add_text_(client, 0, options);
-        zhit_send_frame_(client, 'H', 0, 0);
-    }
-    client->turn = zhit_new_turn_();
-    if (!client->turn) {
-        close(fd);
-        free(client);
-        return 0;
-    }
-    return client;
+    errno = number;
+    return 0;
 }
 
-/* Copies a label, with a space for each control character. Cuts a long one between two characters of UTF-8. */
+/** Copies a label, with a space for each control character. Cuts a long one between two characters of UTF-8. */
 static inline void zhit_clean_label_(char to[ZHIT_OPTION_MAX_ + 1], const char *label) {
     const unsigned char *from = (const unsigned char *)label;
     size_t length = 0;
@@ -1102,128 +2145,639 @@ static inline void zhit_clean_label_(char to[ZHIT_OPTION_MAX_ + 1], const char *
             size++;
         }
         int is_control = *from < 0x20 || *from == 0x7f || (size == 2 && *from == 0xc2 && from[1] < 0xa0);
-        size_t needed = is_control ? 1 : size;
+        int is_separator = size == 3 && *from == 0xe2 && from[1] == 0x80 && (from[2] == 0xa8 || from[2] == 0xa9);
+        int is_space = is_control || is_separator;
+        size_t needed = is_space ? 1 : size;
         if (length + needed > ZHIT_OPTION_MAX_) {
             break;
         }
-        memcpy(to + length, is_control ? " " : (const char *)from, needed);
+        memcpy(to + length, is_space ? " " : (const char *)from, needed);
         length += needed;
         from += size;
     }
     to[length] = 0;
 }
 
-static inline zhit_client *zhit_connect_with(const char *path, const zhit_options *options) {
-    zhit_options known;
-    memset(&known, 0, sizeof known);
-    if (options) {
-        memcpy(&known, options, options->size > 0 && options->size < sizeof known ? options->size : sizeof known);
+/** Returns what is wrong with the value of an option, or NULL. The listener checks the rest. */
+static inline const char *zhit_check_option_(const char *value, int is_time) {
+    if (strlen(value) > ZHIT_OPTION_MAX_) {
+        return "it has more than 256 bytes";
     }
-    char label[ZHIT_OPTION_MAX_ + 1], text[6 * (sizeof "timeout=\n" + ZHIT_OPTION_MAX_)];
-    zhit_clean_label_(label, known.label ? known.label : "");
-    const char *lines[6][2] = {{"label", label},   {"pool", known.pool}, {"ttl", known.ttl},
-                               {"hit", known.hit}, {"wait", known.wait}, {"timeout", known.timeout}};
+    if (strpbrk(value, "\r\n")) {
+        return "it contains a line break";
+    }
+    if (is_time && (*value == '-' || !value[strspn(value, "0123456789.")])) {
+        return "it must be a positive time with a unit; write 5s, 250ms or 2m";
+    }
+    return NULL;
+}
+
+#define ZHIT_OPTIONS_SIZE_ (6 * (sizeof "timeout=\n" + ZHIT_OPTION_MAX_))
+
+/** Writes one option on each line. Returns 0 if one is invalid. */
+static inline int zhit_format_options_(char text[ZHIT_OPTIONS_SIZE_], const zhit_options *given, zhit_error *error) {
+    zhit_options options;
+    char label[ZHIT_OPTION_MAX_ + 1];
+    zhit_copy_fields_(&options, sizeof options, given);
+    zhit_clean_label_(label, options.label ? options.label : "");
+    const struct {
+        const char *name;
+        const char *value;
+        int is_time;
+    } lines[] = {
+        {"label", label, 0},     {"pool", options.pool, 0}, {"ttl", options.ttl, 1},
+        {"hit", options.hit, 0}, {"wait", options.wait, 1}, {"timeout", options.timeout, 1},
+    };
     size_t length = 0;
-    for (int i = 0; i < 6; i++) {
-        const char *value = lines[i][1];
-        if (!value || !*value) {
+    text[0] = 0;
+    for (size_t i = 0; i < sizeof lines / sizeof *lines; i++) {
+        if (!lines[i].value || !*lines[i].value) {
             continue;
         }
-        if (strlen(value) > ZHIT_OPTION_MAX_ || strpbrk(value, "\r\n")) {
-            errno = EINVAL;
-            return 0;
+        const char *mistake = zhit_check_option_(lines[i].value, lines[i].is_time);
+        if (mistake) {
+            return zhit_refuse_(error, EINVAL, "use the option", lines[i].name, mistake);
         }
-        length += (size_t)snprintf(text + length, sizeof text - length, "%s=%s\n", lines[i][0], value);
+        length +=
+            (size_t)snprintf(text + length, ZHIT_OPTIONS_SIZE_ - length, "%s=%s\n", lines[i].name, lines[i].value);
     }
-    return zhit_connect(path, length > 0 ? text : 0);
+    return 1;
 }
 
-/* Returns the place for the replies of this thread, or 0 without memory. Other threads may still read theirs. */
-static inline zhit_reply_ *zhit_own_reply_(zhit_client *client) {
-    zhit_reply_ *reply = client->replies;
-    while (reply && !pthread_equal(reply->thread, pthread_self())) {
-        reply = reply->next;
+/** Keeps the H frame, which each connection begins with. Returns 0 on failure. */
+static inline int zhit_keep_options_(zhit_connection_ *client, const char *options, zhit_error *error) {
+    size_t length = strlen(options);
+    if (length > ZHIT_CONTROL_MAX_) {
+        return zhit_refuse_(error, EINVAL, "use", "the options", "they have more than 65536 bytes");
     }
-    if (reply || !(reply = (zhit_reply_ *)calloc(1, sizeof *reply))) {
-        return reply;
+    client->options = (char *)malloc(ZHIT_HEAD_ + length + 1);
+    if (!client->options) {
+        return zhit_refuse_(error, ENOMEM, "open", "a Hit", "out of memory");
     }
-    reply->thread = pthread_self();
-    reply->next = client->replies;
-    return client->replies = reply;
+    zhit_put_head_(client->options, 'H', length);
+    memcpy(client->options + ZHIT_HEAD_, options, length + 1);
+    client->options_length = ZHIT_HEAD_ + length;
+    return 1;
 }
 
-/* Sends a request, and reads its reply. The caller has the turn. */
-static inline zhit_answer zhit_exchange_(zhit_client *client, zhit_reply_ *reply, const void *request, size_t length) {
-    zhit_answer *answer = &client->answer;
-    if (answer->outcome == ZHIT_BUSY || answer->outcome == ZHIT_LOST) {
-        return *answer;
+/** Splits and checks the addresses. The path of an existing socket may contain commas. Returns 0 on failure. */
+static inline int zhit_keep_addresses_(zhit_connection_ *client, const char *addresses, zhit_error *error) {
+    size_t size = strlen(addresses) + 1;
+    client->addresses = (char *)malloc(size);
+    if (!client->addresses) {
+        return zhit_refuse_(error, ENOMEM, "open", "a Hit", "out of memory");
     }
-    answer->answered = client->turn->answered;
-    struct pollfd connection = {client->fd, 0, 0};
-    int has_ended = poll(&connection, 1, 0) > 0; /* then this request does not run */
-    int is_short = length < ZHIT_PIECE_ && zhit_write(client, request, length) == 0;
-    zhit_send_frame_(client, 'E', (const char *)request, is_short ? 0 : length);
-    client->last_type = 0;
-    client->body = 0;
-    client->size = 0;
-    const char *body = zhit_read_all(client, &answer->length);
-    if (!body) {
-        shutdown(client->fd, SHUT_RDWR); /* otherwise both ends could wait for each other forever */
+    memcpy(client->addresses, addresses, size);
+    int is_list = strchr(addresses, ',') && !zhit_is_file_(addresses);
+    for (char *address = client->addresses, *next; address; address = next) {
+        next = is_list ? strchr(address, ',') : NULL;
+        if (next) {
+            *next++ = 0;
+        }
+        if (!*address) {
+            return zhit_refuse_(error, EINVAL, "use", "an empty address", "write a path, or tcp://HOST:PORT");
+        }
+        zhit_endpoint_ endpoint;
+        const char *mistake = zhit_has_scheme_(address) ? zhit_parse_tcp_(address, &endpoint) : NULL;
+        if (mistake) {
+            return zhit_refuse_(error, EINVAL, "connect to", address, mistake);
+        }
+        client->untried++;
     }
-    zhit_send_(client, 0); /* the reply can arrive before the whole request is sent */
-    free(reply->body);     /* only now, because the last reply may contain this request */
-    reply->body = client->body;
-    size_t numbers = client->last_type == 'X' ? 20 : client->last_type == 'F' ? 4 : 0;
-    answer->may_have_run = client->turn->answered + !has_ended;
-    if (!body || answer->length < numbers) {
-        answer->outcome = ZHIT_LOST;
-        answer->code = 6;
-        answer->text = "the connection ended, or the reply is too long";
-        answer->length = strlen(answer->text);
-        return *answer;
-    }
-    answer->text = body + numbers;
-    answer->length -= numbers;
-    answer->code = numbers ? (uint32_t)zhit_get_number_(body, 4) : 0;
-    answer->outcome = numbers == 0 ? ZHIT_ANSWERED : ZHIT_FAILED;
-    answer->answered = numbers == 20 ? zhit_get_number_(body + 4, 8) : answer->may_have_run;
-    if (numbers < 20) {
-        client->turn->answered = answer->answered;
-        return *answer;
-    }
-    answer->outcome = answer->code == 4 || answer->code == 5 ? ZHIT_BUSY : ZHIT_LOST;
-    answer->may_have_run = zhit_get_number_(body + 12, 8);
-    return *answer;
+    return 1;
 }
 
-static inline zhit_answer zhit_ask(zhit_client *client, const void *request, size_t length) {
-    static const char refusal[] =
-        "cannot send the request: another thread or process waits for a reply of this Hit; give each its own Hit";
-    zhit_answer answer = {ZHIT_FAILED, 126, refusal, sizeof refusal - 1, 0, 0};
-    if (__atomic_exchange_n(&client->turn->is_taken, 1, __ATOMIC_ACQUIRE)) {
-        return answer;
+/** Returns a number below `limit`, to spread the clients. It does not use rand(), whose state belongs to the user. */
+static inline size_t zhit_random_below_(size_t limit) {
+    if (limit == 1) {
+        return 0;
     }
-    zhit_reply_ *reply = zhit_own_reply_(client);
-    if (reply) {
-        answer = zhit_exchange_(client, reply, request, length);
-    } else {
-        answer.text = "cannot send the request: out of memory";
-        answer.length = strlen(answer.text);
+    uint64_t seed = (uint64_t)zhit_milliseconds_() ^ (uint64_t)clock() << 16 ^ (uint64_t)zhit_process_() << 32;
+    seed *= UINT64_C(0x9e3779b97f4a7c15);
+    seed = (seed ^ seed >> 32) * UINT64_C(0x9e3779b97f4a7c15);
+    return (size_t)(seed >> 32) % limit;
+}
+
+/** Returns one of the untried addresses, at random. A tried address is overwritten with zeros. */
+static inline char *zhit_pick_address_(const zhit_connection_ *client) {
+    char *address = client->addresses;
+    for (size_t skipped = zhit_random_below_(client->untried);; skipped--) {
+        while (!*address) {
+            address++;
+        }
+        if (skipped == 0) {
+            return address;
+        }
+        address += strlen(address);
     }
-    __atomic_store_n(&client->turn->is_taken, 0, __ATOMIC_RELEASE);
-    return answer;
+}
+
+/** Connects to one of the untried addresses, and sends the options. If none answers, it returns 0. */
+static inline int zhit_connect_next_(zhit_connection_ *client, zhit_error *error) {
+    zhit_fd_ fd = ZHIT_NO_FD_;
+    while (fd == ZHIT_NO_FD_ && client->untried > 0) {
+        char cause[ZHIT_CAUSE_SIZE_];
+        char *address = zhit_pick_address_(client);
+        fd = zhit_open_socket_(address, 0, cause);
+        if (fd == ZHIT_NO_FD_) {
+            zhit_refuse_(error, errno, "connect to", address, cause);
+        }
+        memset(address, 0, strlen(address));
+        client->untried--;
+    }
+    if (fd == ZHIT_NO_FD_) {
+        return 0;
+    }
+    if (client->fd != ZHIT_NO_FD_) {
+        zhit_shut_down_(client->fd);
+        zhit_close_socket_(client->fd);
+    }
+    client->fd = fd;
+    client->owner = zhit_process_();
+    client->connections = ++client->shared->connections;
+    client->shared->in_start = 0;
+    client->shared->in_end = 0;
+    if (!zhit_send_all_(fd, client->options, client->options_length)) {
+        zhit_shut_down_writing_(fd); /* the first request reads the reason */
+    }
+    return 1;
+}
+
+/** Opens a Hit with options as text, or NULL. */
+static inline zhit_client *zhit_open_with_text_(const char *addresses, const char *options, zhit_error *error) {
+    zhit_connection_ *client = (zhit_connection_ *)calloc(1, sizeof *client);
+    zhit_shared_ *shared = client ? (zhit_shared_ *)zhit_new_shared_(sizeof *shared) : NULL;
+    if (!shared) {
+        free(client);
+        zhit_refuse_(error, ENOMEM, "open", "a Hit", "out of memory");
+        return NULL;
+    }
+    client->fd = ZHIT_NO_FD_;
+    client->shared = shared;
+    zhit_client *handle = (zhit_client *)(void *)client;
+    if ((!options || zhit_keep_options_(client, options, error)) &&
+        zhit_keep_addresses_(client, addresses ? addresses : "", error) && zhit_connect_next_(client, error)) {
+        return handle;
+    }
+    int number = errno;
+    zhit_close(handle);
+    errno = number;
+    return NULL;
+}
+
+static inline zhit_client *zhit_open(const char *addresses, const zhit_options *options, zhit_error *error) {
+    char text[ZHIT_OPTIONS_SIZE_];
+    if (!zhit_format_options_(text, options, error)) {
+        return NULL;
+    }
+    return zhit_open_with_text_(addresses, *text ? text : NULL, error);
+}
+
+static inline zhit_client *zhit_connect_with(const char *addresses, const zhit_options *options) {
+    return zhit_open(addresses, options, NULL);
+}
+
+static inline zhit_client *zhit_connect(const char *addresses, const char *options) {
+    return zhit_open_with_text_(addresses, options, NULL);
+}
+
+static inline const char *zhit_key(zhit_client *client) {
+    const char *key = zhit_connection_of_(client)->shared->key;
+    return *key ? key : NULL;
 }
 
 static inline void zhit_close(zhit_client *client) {
-    munmap(client->turn, sizeof *client->turn);
-    shutdown(client->fd, SHUT_RDWR);
-    close(client->fd); /* shutdown: a child process may have inherited the socket */
-    for (zhit_reply_ *reply = client->replies, *next; reply; reply = next) {
-        next = reply->next;
+    zhit_connection_ *connection = zhit_connection_of_(client);
+    if (!connection) {
+        return;
+    }
+    if (connection->fd != ZHIT_NO_FD_) {
+        if (connection->owner == zhit_process_()) {
+            zhit_shut_down_(connection->fd);
+        }
+        zhit_close_socket_(connection->fd);
+    }
+    while (connection->replies) {
+        zhit_reply_ *reply = connection->replies;
+        connection->replies = reply->next;
         free(reply->body);
         free(reply);
     }
-    free(client);
+    zhit_free_shared_(connection->shared, sizeof *connection->shared);
+    free(connection->end_body);
+    free(connection->options);
+    free(connection->addresses);
+    free(connection);
 }
 
-#endif
+/* ======== client.h ======== */
+
+/* The client: one request and its reply. It reads while it writes, so that two large bodies never block each other. */
+
+#define ZHIT_REQUEST_FRAME_ ((size_t)1 << 20) /* after an early reply, at most so many bytes must still be sent */
+
+typedef struct zhit_call_ {
+    zhit_connection_ *client;
+    zhit_pieces pieces; /* `request` and `length` are the part that is in no frame yet */
+    const char *unsent; /* the rest of the current frame in `out` */
+    size_t unsent_length;
+    const char *payload; /* the rest of the current frame in the caller's memory */
+    size_t payload_length;
+    int is_last;         /* the current frame is the last one */
+    int has_sent;        /* the request may have run */
+    int has_used_pieces; /* the user's functions were called, so the request cannot be repeated */
+    const char *failure; /* why the client ends the Hit itself, or NULL */
+    char *body;          /* the reply or the error: `length` bytes, in memory for `size` bytes */
+    size_t length;
+    size_t size;
+} zhit_call_;
+
+/** Gives the Hit up. Returns 0. */
+static inline int zhit_abandon_(zhit_call_ *call, const char *reason) {
+    call->failure = reason;
+    return 0;
+}
+
+/** Prepares the next frame from the user's `source`. Returns 0 on failure. */
+static inline int zhit_frame_from_source_(zhit_call_ *call) {
+    char *out = call->client->out;
+    call->has_used_pieces = 1;
+    ssize_t count = call->pieces.source(call->pieces.context, out + ZHIT_HEAD_, ZHIT_PIECE_);
+    if (count < 0 || count > ZHIT_PIECE_) {
+        return zhit_abandon_(call, "the request is incomplete: its source has failed");
+    }
+    call->is_last = count == 0;
+    zhit_put_head_(out, call->is_last ? 'E' : 'D', (size_t)count);
+    call->unsent = out;
+    call->unsent_length = ZHIT_HEAD_ + (size_t)count;
+    return 1;
+}
+
+/** Prepares the next frame from the caller's memory. Only a short one is copied, to save a system call. */
+static inline void zhit_frame_from_memory_(zhit_call_ *call) {
+    char *out = call->client->out;
+    const char *from = (const char *)call->pieces.request;
+    size_t count = zhit_min_(call->pieces.length, ZHIT_REQUEST_FRAME_);
+    call->is_last = count == call->pieces.length;
+    zhit_put_head_(out, call->is_last ? 'E' : 'D', count);
+    call->unsent = out;
+    call->unsent_length = ZHIT_HEAD_;
+    if (count == 0) {
+        return;
+    }
+    if (count <= ZHIT_PIECE_) {
+        memcpy(out + ZHIT_HEAD_, from, count);
+        call->unsent_length += count;
+    } else {
+        call->payload = from;
+        call->payload_length = count;
+    }
+    call->pieces.request = from + count;
+    call->pieces.length -= count;
+}
+
+static inline int zhit_is_sent_(const zhit_call_ *call) {
+    return call->is_last && call->unsent_length == 0 && call->payload_length == 0;
+}
+
+static inline void zhit_stop_sending_(zhit_call_ *call) {
+    call->is_last = 1;
+    call->unsent_length = 0;
+    call->payload_length = 0;
+}
+
+/** Sends more of the request, without waiting. Returns 0 if the socket is full, or if the source has failed. */
+static inline int zhit_send_more_(zhit_call_ *call) {
+    if (call->unsent_length == 0) {
+        if (call->payload_length > 0) {
+            call->unsent = call->payload;
+            call->unsent_length = call->payload_length;
+            call->payload_length = 0;
+        } else if (!call->pieces.source) {
+            zhit_frame_from_memory_(call);
+        } else if (!zhit_frame_from_source_(call)) {
+            return 0;
+        }
+    }
+    ssize_t count = zhit_send_some_(call->client->fd, call->unsent, call->unsent_length, 0);
+    if (count == ZHIT_WOULD_WAIT_) {
+        return 0;
+    }
+    if (count < 0) { /* the connection still holds the reason */
+        zhit_stop_sending_(call);
+        zhit_shut_down_writing_(call->client->fd);
+        return 1;
+    }
+    call->has_sent = 1;
+    call->unsent += count;
+    call->unsent_length -= (size_t)count;
+    return 1;
+}
+
+/** After an early reply, the server needs only the rest of the current frame, and the end of the request. */
+static inline void zhit_end_request_(zhit_call_ *call) {
+    zhit_fd_ fd = call->client->fd;
+    char end[ZHIT_HEAD_] = {'E'};
+    if (!zhit_send_all_(fd, call->unsent, call->unsent_length) ||
+        !zhit_send_all_(fd, call->payload, call->payload_length) ||
+        !zhit_send_all_(fd, end, call->is_last ? 0 : sizeof end)) {
+        zhit_shut_down_writing_(fd); /* the next request must not become the rest of this one */
+    }
+}
+
+/**
+ * Receives some bytes, and sends the request meanwhile. Returns 0 at the end of the input.
+ * It reads first: if the connection has already ended, the request is not sent, and so it has certainly not run.
+ */
+static inline size_t zhit_await_bytes_(zhit_call_ *call, char *to, size_t size) {
+    zhit_fd_ fd = call->client->fd;
+    for (;;) {
+        ssize_t count = zhit_receive_some_(fd, to, size, zhit_is_sent_(call));
+        if (count != ZHIT_WOULD_WAIT_) {
+            return count > 0 ? (size_t)count : 0;
+        }
+        if (zhit_is_sent_(call)) {
+            zhit_wait_(fd, ZHIT_READABLE_, -1);
+        } else if (!zhit_send_more_(call)) {
+            if (call->failure) {
+                return 0;
+            }
+            zhit_wait_(fd, ZHIT_READABLE_ | ZHIT_WRITABLE_, -1);
+        }
+    }
+}
+
+/** Reads at least one byte and at most `size`. Returns their number, or 0 at the end of the input. */
+static inline size_t zhit_read_some_(zhit_call_ *call, char *to, size_t size) {
+    zhit_shared_ *shared = call->client->shared;
+    if (shared->in_start == shared->in_end) {
+        if (size >= sizeof shared->in) {
+            return zhit_await_bytes_(call, to, size);
+        }
+        shared->in_end = zhit_await_bytes_(call, shared->in, sizeof shared->in);
+        shared->in_start = 0;
+    }
+    size_t count = zhit_min_(shared->in_end - shared->in_start, size);
+    memcpy(to, shared->in + shared->in_start, count);
+    shared->in_start += count;
+    return count;
+}
+
+/** Reads `size` bytes. Returns 0 if the input ends before. */
+static inline int zhit_read_exactly_(zhit_call_ *call, char *to, size_t size) {
+    for (size_t done = 0; done < size;) {
+        size_t count = zhit_read_some_(call, to + done, size - done);
+        if (count == 0) {
+            return 0;
+        }
+        done += count;
+    }
+    return 1;
+}
+
+/** Makes room for `count` bytes and a 0 byte behind the reply. Returns 0 on failure. */
+static inline int zhit_make_room_(zhit_call_ *call, size_t count) {
+    return zhit_reserve_(&call->body, &call->size, call->length + count + 1) ||
+           zhit_abandon_(call, "cannot read the reply: out of memory");
+}
+
+/** Reads a payload behind the reply, and adds a 0 byte. Does not change `length`. Returns 0 on failure. */
+static inline int zhit_read_payload_(zhit_call_ *call, size_t count) {
+    if (!zhit_make_room_(call, count)) {
+        return 0;
+    }
+    call->body[call->length + count] = 0;
+    return zhit_read_exactly_(call, call->body + call->length, count);
+}
+
+/** Passes the payload of a D or E frame to the user's `sink`. Returns 0 on failure. */
+static inline int zhit_pass_to_sink_(zhit_call_ *call, size_t left) {
+    if (!zhit_make_room_(call, ZHIT_PIECE_)) {
+        return 0;
+    }
+    while (left > 0) {
+        size_t count = zhit_read_some_(call, call->body, zhit_min_(left, ZHIT_PIECE_));
+        if (count == 0) {
+            return 0;
+        }
+        call->has_used_pieces = 1;
+        if (call->pieces.sink(call->pieces.context, call->body, count) < 0) {
+            return zhit_abandon_(call, "the reply is incomplete: its sink has failed");
+        }
+        left -= count;
+    }
+    call->body[0] = 0;
+    return 1;
+}
+
+/** Adds the payload of a D or E frame to the reply. Returns 0 on failure. */
+static inline int zhit_add_to_reply_(zhit_call_ *call, size_t count) {
+    if (count > (size_t)(ZHIT_BODY_MAX)-call->length) {
+        snprintf(call->client->reason, sizeof call->client->reason,
+                 "the reply has more than %llu bytes; raise ZHIT_BODY_MAX, or use zhit_ask_in_pieces",
+                 (unsigned long long)(ZHIT_BODY_MAX));
+        return zhit_abandon_(call, call->client->reason);
+    }
+    if (!zhit_read_payload_(call, count)) {
+        return 0;
+    }
+    call->length += count;
+    return 1;
+}
+
+/** How many bytes of numbers stand before the text of a frame. */
+static inline size_t zhit_numbers_size_(char type) {
+    switch (type) {
+    case 'F':
+        return 4;
+    case 'X':
+        return 20;
+    default:
+        return 0;
+    }
+}
+
+/** Reads the payload of any other frame. That of F or X replaces the reply. Returns 0 on failure. */
+static inline int zhit_read_control_(zhit_call_ *call, char type, size_t length) {
+    int is_error = type == 'F' || type == 'X';
+    if (is_error) {
+        call->length = 0;
+    }
+    if (!zhit_read_payload_(call, length)) {
+        return 0;
+    }
+    if (is_error) {
+        call->length = length;
+    } else if (type == 'K') {
+        if (length > ZHIT_OPTION_MAX_) {
+            return zhit_abandon_(call, "invalid frame: the key has more than 256 bytes");
+        }
+        memcpy(call->client->shared->key, call->body + call->length, length + 1);
+    }
+    return 1;
+}
+
+/** Whether a frame may have this head now. */
+static inline int zhit_check_head_(zhit_call_ *call, char type, size_t length) {
+    if (length > zhit_frame_max_(type)) {
+        snprintf(call->client->reason, sizeof call->client->reason,
+                 "invalid frame: it has more than %llu bytes; is this a listener of zhit, without TLS?",
+                 (unsigned long long)zhit_frame_max_(type));
+        return zhit_abandon_(call, call->client->reason);
+    }
+    if (length < zhit_numbers_size_(type)) {
+        return zhit_abandon_(call, "invalid frame: it is too short");
+    }
+    if (!call->has_sent && (zhit_is_body_(type) || type == 'F')) {
+        return zhit_abandon_(call, "invalid frame: a reply has arrived before its request");
+    }
+    return 1;
+}
+
+/** Sends the request, and reads frames up to the end of its reply. Returns the type of the last one, or 0. */
+static inline char zhit_read_reply_(zhit_call_ *call) {
+    char head[ZHIT_HEAD_];
+    while (zhit_read_exactly_(call, head, sizeof head)) {
+        char type = head[0];
+        size_t length = (size_t)zhit_get_number_(head + 1, 4);
+        if (!zhit_check_head_(call, type, length)) {
+            return 0;
+        }
+        int is_complete;
+        if (!zhit_is_body_(type)) {
+            is_complete = zhit_read_control_(call, type, length);
+        } else if (call->pieces.sink) {
+            is_complete = zhit_pass_to_sink_(call, length);
+        } else {
+            is_complete = zhit_add_to_reply_(call, length);
+        }
+        if (!is_complete) {
+            return 0;
+        }
+        if (type == 'E' || type == 'F' || type == 'X') {
+            return type;
+        }
+    }
+    return 0;
+}
+
+/** The answer if the Hit ends without an X frame. */
+static inline zhit_answer zhit_lost_(const char *reason, uint64_t answered, uint64_t may_have_run) {
+    zhit_answer answer = {ZHIT_LOST, 6, reason, strlen(reason), answered, may_have_run};
+    return answer;
+}
+
+/** Sends the request on the current connection, and returns its answer. The text may point into `body`. */
+static inline zhit_answer zhit_exchange_(zhit_call_ *call) {
+    zhit_shared_ *shared = call->client->shared;
+    char type = zhit_read_reply_(call);
+    if (!type) {
+        const char *ended = call->has_sent ? "the connection ended: this request may have run"
+                                           : "the connection ended: this request did not run";
+        return zhit_lost_(call->failure ? call->failure : ended, shared->answered,
+                          shared->answered + (call->has_sent ? 1 : 0));
+    }
+    size_t numbers = zhit_numbers_size_(type);
+    zhit_answer answer = {ZHIT_ANSWERED, 0, call->body + numbers, call->length - numbers, 0, 0};
+    if (numbers > 0) {
+        answer.outcome = ZHIT_FAILED;
+        answer.code = (uint32_t)zhit_get_number_(call->body, 4);
+    }
+    if (type == 'X') {
+        answer.outcome = answer.code == 4 || answer.code == 5 ? ZHIT_BUSY : ZHIT_LOST;
+        answer.answered = zhit_get_number_(call->body + 4, 8);
+        answer.may_have_run = zhit_get_number_(call->body + 12, 8);
+    } else {
+        zhit_end_request_(call);
+        answer.answered = ++shared->answered;
+        answer.may_have_run = answer.answered;
+    }
+    return answer;
+}
+
+/** Returns the place for the replies of this thread, or NULL without memory. Other threads may still read theirs. */
+static inline zhit_reply_ *zhit_own_reply_(zhit_connection_ *client) {
+    zhit_reply_ *reply = client->replies;
+    while (reply && !zhit_is_this_thread_(reply->thread)) {
+        reply = reply->next;
+    }
+    if (reply) {
+        return reply;
+    }
+    reply = (zhit_reply_ *)calloc(1, sizeof *reply);
+    if (reply) {
+        reply->thread = zhit_this_thread_();
+        reply->next = client->replies;
+        client->replies = reply;
+    }
+    return reply;
+}
+
+/** The answer if the client refuses a request itself. */
+static inline zhit_answer zhit_not_sent_(const char *reason) {
+    zhit_answer answer = {ZHIT_FAILED, 126, reason, strlen(reason), 0, 0};
+    return answer;
+}
+
+/** Ends the Hit for all threads and processes. The client keeps `body`, because it returns the answer again. */
+static inline void zhit_end_hit_(zhit_connection_ *client, const zhit_answer *answer, char *body) {
+    client->end = *answer;
+    client->end_body = body;
+    client->shared->is_over = 1;
+    client->shared->may_have_run = answer->may_have_run;
+    zhit_shut_down_(client->fd);
+}
+
+/** Sends a request, if necessary to one listener after the other. The caller has the turn. */
+static inline zhit_answer zhit_ask_in_turn_(zhit_connection_ *client, const zhit_pieces *pieces) {
+    const zhit_shared_ *shared = client->shared;
+    if (client->end.text) {
+        return client->end;
+    }
+    if (shared->is_over || shared->connections != client->connections) {
+        return zhit_lost_("cannot use this Hit: another process has ended or moved it; open a Hit in each process",
+                          shared->answered, shared->is_over ? shared->may_have_run : shared->answered);
+    }
+    zhit_reply_ *reply = zhit_own_reply_(client);
+    if (!reply) {
+        return zhit_not_sent_("cannot send the request: out of memory");
+    }
+    for (;;) {
+        zhit_call_ call;
+        memset(&call, 0, sizeof call);
+        call.client = client;
+        call.pieces = *pieces;
+        zhit_answer answer = zhit_exchange_(&call);
+        if (answer.outcome == ZHIT_ANSWERED || answer.outcome == ZHIT_FAILED) {
+            free(reply->body); /* only now, because the last reply may contain this request */
+            reply->body = call.body;
+            return answer;
+        }
+        int may_repeat = answer.outcome == ZHIT_BUSY && shared->answered == 0 && !call.has_used_pieces;
+        if (!may_repeat || !zhit_connect_next_(client, NULL)) {
+            zhit_end_hit_(client, &answer, call.body);
+            return answer;
+        }
+        free(call.body);
+    }
+}
+
+static inline zhit_answer zhit_ask_in_pieces(zhit_client *client, const zhit_pieces *pieces) {
+    zhit_connection_ *connection = zhit_connection_of_(client);
+    zhit_pieces known;
+    zhit_copy_fields_(&known, sizeof known, pieces);
+    if (!zhit_try_lock_(&connection->shared->is_taken)) {
+        return zhit_not_sent_("cannot send the request: another thread or process waits for a reply of this Hit; "
+                              "give each its own Hit");
+    }
+    zhit_answer answer = zhit_ask_in_turn_(connection, &known);
+    zhit_unlock_(&connection->shared->is_taken);
+    return answer;
+}
+
+static inline zhit_answer zhit_ask(zhit_client *client, const void *request, size_t length) {
+    zhit_pieces whole = {sizeof whole, NULL, NULL, NULL, request, length};
+    return zhit_ask_in_pieces(client, &whole);
+}
+
+#endif /* ZHIT_H */

@@ -1,171 +1,407 @@
-/* Returns zeros in memory that forked processes share, or 0. */
-static inline zhit_turn_ *zhit_new_turn_(void) {
-#ifdef MAP_ANONYMOUS
-    void *memory = mmap(0, sizeof(zhit_turn_), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-#else /* with -std=c99 or -std=c11 */
-    int zeros = open("/dev/zero", O_RDWR);
-    void *memory = zeros < 0 ? MAP_FAILED : mmap(0, sizeof(zhit_turn_), PROT_READ | PROT_WRITE, MAP_SHARED, zeros, 0);
-    if (zeros >= 0) {
-        close(zeros);
-    }
-#endif
-    return memory == MAP_FAILED ? 0 : (zhit_turn_ *)memory;
+/* The client: one request and its reply. It reads while it writes, so that two large bodies never block each other. */
+
+#define ZHIT_REQUEST_FRAME_ ((size_t)1 << 20) /* after an early reply, at most so many bytes must still be sent */
+
+typedef struct zhit_call_ {
+    zhit_connection_ *client;
+    zhit_pieces pieces; /* `request` and `length` are the part that is in no frame yet */
+    const char *unsent; /* the rest of the current frame in `out` */
+    size_t unsent_length;
+    const char *payload; /* the rest of the current frame in the caller's memory */
+    size_t payload_length;
+    int is_last;         /* the current frame is the last one */
+    int has_sent;        /* the request may have run */
+    int has_used_pieces; /* the user's functions were called, so the request cannot be repeated */
+    const char *failure; /* why the client ends the Hit itself, or NULL */
+    char *body;          /* the reply or the error: `length` bytes, in memory for `size` bytes */
+    size_t length;
+    size_t size;
+} zhit_call_;
+
+/** Gives the Hit up. Returns 0. */
+static inline int zhit_abandon_(zhit_call_ *call, const char *reason) {
+    call->failure = reason;
+    return 0;
 }
 
-static inline zhit_client *zhit_connect(const char *path, const char *options) {
-    int fd = zhit_socket_(path, 0);
-    zhit_client *client = fd < 0 ? 0 : (zhit_client *)calloc(1, sizeof *client);
-    if (!client) {
-        if (fd >= 0) {
-            close(fd);
-        }
-        return 0;
+/** Prepares the next frame from the user's `source`. Returns 0 on failure. */
+static inline int zhit_frame_from_source_(zhit_call_ *call) {
+    char *out = call->client->out;
+    call->has_used_pieces = 1;
+    ssize_t count = call->pieces.source(call->pieces.context, out + ZHIT_HEAD_, ZHIT_PIECE_);
+    if (count < 0 || count > ZHIT_PIECE_) {
+        return zhit_abandon_(call, "the request is incomplete: its source has failed");
     }
-    client->fd = fd;
-    client->out_size = ZHIT_PIECE_;
-    if (options) {
-        zhit_add_text_(client, 0, options);
-        zhit_send_frame_(client, 'H', 0, 0);
-    }
-    client->turn = zhit_new_turn_();
-    if (!client->turn) {
-        close(fd);
-        free(client);
-        return 0;
-    }
-    return client;
+    call->is_last = count == 0;
+    zhit_put_head_(out, call->is_last ? 'E' : 'D', (size_t)count);
+    call->unsent = out;
+    call->unsent_length = ZHIT_HEAD_ + (size_t)count;
+    return 1;
 }
 
-/* Copies a label, with a space for each control character. Cuts a long one between two characters of UTF-8. */
-static inline void zhit_clean_label_(char to[ZHIT_OPTION_MAX_ + 1], const char *label) {
-    const unsigned char *from = (const unsigned char *)label;
-    size_t length = 0;
-    while (*from) {
-        size_t size = 1;
-        while (size < 4 && *from >= 0xc0 && (from[size] & 0xc0) == 0x80) {
-            size++;
-        }
-        int is_control = *from < 0x20 || *from == 0x7f || (size == 2 && *from == 0xc2 && from[1] < 0xa0);
-        size_t needed = is_control ? 1 : size;
-        if (length + needed > ZHIT_OPTION_MAX_) {
-            break;
-        }
-        memcpy(to + length, is_control ? " " : (const char *)from, needed);
-        length += needed;
-        from += size;
+/** Prepares the next frame from the caller's memory. Only a short one is copied, to save a system call. */
+static inline void zhit_frame_from_memory_(zhit_call_ *call) {
+    char *out = call->client->out;
+    const char *from = (const char *)call->pieces.request;
+    size_t count = zhit_min_(call->pieces.length, ZHIT_REQUEST_FRAME_);
+    call->is_last = count == call->pieces.length;
+    zhit_put_head_(out, call->is_last ? 'E' : 'D', count);
+    call->unsent = out;
+    call->unsent_length = ZHIT_HEAD_;
+    if (count == 0) {
+        return;
     }
-    to[length] = 0;
+    if (count <= ZHIT_PIECE_) {
+        memcpy(out + ZHIT_HEAD_, from, count);
+        call->unsent_length += count;
+    } else {
+        call->payload = from;
+        call->payload_length = count;
+    }
+    call->pieces.request = from + count;
+    call->pieces.length -= count;
 }
 
-static inline zhit_client *zhit_connect_with(const char *path, const zhit_options *options) {
-    zhit_options known;
-    memset(&known, 0, sizeof known);
-    if (options) {
-        memcpy(&known, options, options->size > 0 && options->size < sizeof known ? options->size : sizeof known);
-    }
-    char label[ZHIT_OPTION_MAX_ + 1], text[6 * (sizeof "timeout=\n" + ZHIT_OPTION_MAX_)];
-    zhit_clean_label_(label, known.label ? known.label : "");
-    const char *lines[6][2] = {{"label", label},   {"pool", known.pool}, {"ttl", known.ttl},
-                               {"hit", known.hit}, {"wait", known.wait}, {"timeout", known.timeout}};
-    size_t length = 0;
-    for (int i = 0; i < 6; i++) {
-        const char *value = lines[i][1];
-        if (!value || !*value) {
-            continue;
-        }
-        if (strlen(value) > ZHIT_OPTION_MAX_ || strpbrk(value, "\r\n")) {
-            errno = EINVAL;
+static inline int zhit_is_sent_(const zhit_call_ *call) {
+    return call->is_last && call->unsent_length == 0 && call->payload_length == 0;
+}
+
+static inline void zhit_stop_sending_(zhit_call_ *call) {
+    call->is_last = 1;
+    call->unsent_length = 0;
+    call->payload_length = 0;
+}
+
+/** Sends more of the request, without waiting. Returns 0 if the socket is full, or if the source has failed. */
+static inline int zhit_send_more_(zhit_call_ *call) {
+    if (call->unsent_length == 0) {
+        if (call->payload_length > 0) {
+            call->unsent = call->payload;
+            call->unsent_length = call->payload_length;
+            call->payload_length = 0;
+        } else if (!call->pieces.source) {
+            zhit_frame_from_memory_(call);
+        } else if (!zhit_frame_from_source_(call)) {
             return 0;
         }
-        length += (size_t)snprintf(text + length, sizeof text - length, "%s=%s\n", lines[i][0], value);
     }
-    return zhit_connect(path, length > 0 ? text : 0);
+    ssize_t count = zhit_send_some_(call->client->fd, call->unsent, call->unsent_length, 0);
+    if (count == ZHIT_WOULD_WAIT_) {
+        return 0;
+    }
+    if (count < 0) { /* the connection still holds the reason */
+        zhit_stop_sending_(call);
+        zhit_shut_down_writing_(call->client->fd);
+        return 1;
+    }
+    call->has_sent = 1;
+    call->unsent += count;
+    call->unsent_length -= (size_t)count;
+    return 1;
 }
 
-/* Returns the place for the replies of this thread, or 0 without memory. Other threads may still read theirs. */
-static inline zhit_reply_ *zhit_own_reply_(zhit_client *client) {
-    zhit_reply_ *reply = client->replies;
-    while (reply && !pthread_equal(reply->thread, pthread_self())) {
-        reply = reply->next;
+/** After an early reply, the server needs only the rest of the current frame, and the end of the request. */
+static inline void zhit_end_request_(zhit_call_ *call) {
+    zhit_fd_ fd = call->client->fd;
+    char end[ZHIT_HEAD_] = {'E'};
+    if (!zhit_send_all_(fd, call->unsent, call->unsent_length) ||
+        !zhit_send_all_(fd, call->payload, call->payload_length) ||
+        !zhit_send_all_(fd, end, call->is_last ? 0 : sizeof end)) {
+        zhit_shut_down_writing_(fd); /* the next request must not become the rest of this one */
     }
-    if (reply || !(reply = (zhit_reply_ *)calloc(1, sizeof *reply))) {
-        return reply;
-    }
-    reply->thread = pthread_self();
-    reply->next = client->replies;
-    return client->replies = reply;
 }
 
-/* Sends a request, and reads its reply. The caller has the turn. */
-static inline zhit_answer zhit_exchange_(zhit_client *client, zhit_reply_ *reply, const void *request, size_t length) {
-    zhit_answer *answer = &client->answer;
-    if (answer->outcome == ZHIT_BUSY || answer->outcome == ZHIT_LOST) {
-        return *answer;
+/**
+ * Receives some bytes, and sends the request meanwhile. Returns 0 at the end of the input.
+ * It reads first: if the connection has already ended, the request is not sent, and so it has certainly not run.
+ */
+static inline size_t zhit_await_bytes_(zhit_call_ *call, char *to, size_t size) {
+    zhit_fd_ fd = call->client->fd;
+    for (;;) {
+        ssize_t count = zhit_receive_some_(fd, to, size, zhit_is_sent_(call));
+        if (count != ZHIT_WOULD_WAIT_) {
+            return count > 0 ? (size_t)count : 0;
+        }
+        if (zhit_is_sent_(call)) {
+            zhit_wait_(fd, ZHIT_READABLE_, -1);
+        } else if (!zhit_send_more_(call)) {
+            if (call->failure) {
+                return 0;
+            }
+            zhit_wait_(fd, ZHIT_READABLE_ | ZHIT_WRITABLE_, -1);
+        }
     }
-    answer->answered = client->turn->answered;
-    struct pollfd connection = {client->fd, 0, 0};
-    int has_ended = poll(&connection, 1, 0) > 0; /* then this request does not run */
-    int is_short = length < ZHIT_PIECE_ && zhit_write(client, request, length) == 0;
-    zhit_send_frame_(client, 'E', (const char *)request, is_short ? 0 : length);
-    client->last_type = 0;
-    client->body = 0;
-    client->size = 0;
-    const char *body = zhit_read_all(client, &answer->length);
-    if (!body) {
-        shutdown(client->fd, SHUT_RDWR); /* otherwise both ends could wait for each other forever */
-    }
-    zhit_send_(client, 0); /* the reply can arrive before the whole request is sent */
-    free(reply->body);     /* only now, because the last reply may contain this request */
-    reply->body = client->body;
-    size_t numbers = client->last_type == 'X' ? 20 : client->last_type == 'F' ? 4 : 0;
-    answer->may_have_run = client->turn->answered + !has_ended;
-    if (!body || answer->length < numbers) {
-        answer->outcome = ZHIT_LOST;
-        answer->code = 6;
-        answer->text = "the connection ended, or the reply is too long";
-        answer->length = strlen(answer->text);
-        return *answer;
-    }
-    answer->text = body + numbers;
-    answer->length -= numbers;
-    answer->code = numbers ? (uint32_t)zhit_get_number_(body, 4) : 0;
-    answer->outcome = numbers == 0 ? ZHIT_ANSWERED : ZHIT_FAILED;
-    answer->answered = numbers == 20 ? zhit_get_number_(body + 4, 8) : answer->may_have_run;
-    if (numbers < 20) {
-        client->turn->answered = answer->answered;
-        return *answer;
-    }
-    answer->outcome = answer->code == 4 || answer->code == 5 ? ZHIT_BUSY : ZHIT_LOST;
-    answer->may_have_run = zhit_get_number_(body + 12, 8);
-    return *answer;
 }
 
-static inline zhit_answer zhit_ask(zhit_client *client, const void *request, size_t length) {
-    static const char refusal[] =
-        "cannot send the request: another thread or process waits for a reply of this Hit; give each its own Hit";
-    zhit_answer answer = {ZHIT_FAILED, 126, refusal, sizeof refusal - 1, 0, 0};
-    if (__atomic_exchange_n(&client->turn->is_taken, 1, __ATOMIC_ACQUIRE)) {
-        return answer;
+/** Reads at least one byte and at most `size`. Returns their number, or 0 at the end of the input. */
+static inline size_t zhit_read_some_(zhit_call_ *call, char *to, size_t size) {
+    zhit_shared_ *shared = call->client->shared;
+    if (shared->in_start == shared->in_end) {
+        if (size >= sizeof shared->in) {
+            return zhit_await_bytes_(call, to, size);
+        }
+        shared->in_end = zhit_await_bytes_(call, shared->in, sizeof shared->in);
+        shared->in_start = 0;
     }
-    zhit_reply_ *reply = zhit_own_reply_(client);
-    if (reply) {
-        answer = zhit_exchange_(client, reply, request, length);
-    } else {
-        answer.text = "cannot send the request: out of memory";
-        answer.length = strlen(answer.text);
+    size_t count = zhit_min_(shared->in_end - shared->in_start, size);
+    memcpy(to, shared->in + shared->in_start, count);
+    shared->in_start += count;
+    return count;
+}
+
+/** Reads `size` bytes. Returns 0 if the input ends before. */
+static inline int zhit_read_exactly_(zhit_call_ *call, char *to, size_t size) {
+    for (size_t done = 0; done < size;) {
+        size_t count = zhit_read_some_(call, to + done, size - done);
+        if (count == 0) {
+            return 0;
+        }
+        done += count;
     }
-    __atomic_store_n(&client->turn->is_taken, 0, __ATOMIC_RELEASE);
+    return 1;
+}
+
+/** Makes room for `count` bytes and a 0 byte behind the reply. Returns 0 on failure. */
+static inline int zhit_make_room_(zhit_call_ *call, size_t count) {
+    return zhit_reserve_(&call->body, &call->size, call->length + count + 1) ||
+           zhit_abandon_(call, "cannot read the reply: out of memory");
+}
+
+/** Reads a payload behind the reply, and adds a 0 byte. Does not change `length`. Returns 0 on failure. */
+static inline int zhit_read_payload_(zhit_call_ *call, size_t count) {
+    if (!zhit_make_room_(call, count)) {
+        return 0;
+    }
+    call->body[call->length + count] = 0;
+    return zhit_read_exactly_(call, call->body + call->length, count);
+}
+
+/** Passes the payload of a D or E frame to the user's `sink`. Returns 0 on failure. */
+static inline int zhit_pass_to_sink_(zhit_call_ *call, size_t left) {
+    if (!zhit_make_room_(call, ZHIT_PIECE_)) {
+        return 0;
+    }
+    while (left > 0) {
+        size_t count = zhit_read_some_(call, call->body, zhit_min_(left, ZHIT_PIECE_));
+        if (count == 0) {
+            return 0;
+        }
+        call->has_used_pieces = 1;
+        if (call->pieces.sink(call->pieces.context, call->body, count) < 0) {
+            return zhit_abandon_(call, "the reply is incomplete: its sink has failed");
+        }
+        left -= count;
+    }
+    call->body[0] = 0;
+    return 1;
+}
+
+/** Adds the payload of a D or E frame to the reply. Returns 0 on failure. */
+static inline int zhit_add_to_reply_(zhit_call_ *call, size_t count) {
+    if (count > (size_t)(ZHIT_BODY_MAX)-call->length) {
+        snprintf(call->client->reason, sizeof call->client->reason,
+                 "the reply has more than %llu bytes; raise ZHIT_BODY_MAX, or use zhit_ask_in_pieces",
+                 (unsigned long long)(ZHIT_BODY_MAX));
+        return zhit_abandon_(call, call->client->reason);
+    }
+    if (!zhit_read_payload_(call, count)) {
+        return 0;
+    }
+    call->length += count;
+    return 1;
+}
+
+/** How many bytes of numbers stand before the text of a frame. */
+static inline size_t zhit_numbers_size_(char type) {
+    switch (type) {
+    case 'F':
+        return 4;
+    case 'X':
+        return 20;
+    default:
+        return 0;
+    }
+}
+
+/** Reads the payload of any other frame. That of F or X replaces the reply. Returns 0 on failure. */
+static inline int zhit_read_control_(zhit_call_ *call, char type, size_t length) {
+    int is_error = type == 'F' || type == 'X';
+    if (is_error) {
+        call->length = 0;
+    }
+    if (!zhit_read_payload_(call, length)) {
+        return 0;
+    }
+    if (is_error) {
+        call->length = length;
+    } else if (type == 'K') {
+        if (length > ZHIT_OPTION_MAX_) {
+            return zhit_abandon_(call, "invalid frame: the key has more than 256 bytes");
+        }
+        memcpy(call->client->shared->key, call->body + call->length, length + 1);
+    }
+    return 1;
+}
+
+/** Whether a frame may have this head now. */
+static inline int zhit_check_head_(zhit_call_ *call, char type, size_t length) {
+    if (length > zhit_frame_max_(type)) {
+        snprintf(call->client->reason, sizeof call->client->reason,
+                 "invalid frame: it has more than %llu bytes; is this a listener of zhit, without TLS?",
+                 (unsigned long long)zhit_frame_max_(type));
+        return zhit_abandon_(call, call->client->reason);
+    }
+    if (length < zhit_numbers_size_(type)) {
+        return zhit_abandon_(call, "invalid frame: it is too short");
+    }
+    if (!call->has_sent && (zhit_is_body_(type) || type == 'F')) {
+        return zhit_abandon_(call, "invalid frame: a reply has arrived before its request");
+    }
+    return 1;
+}
+
+/** Sends the request, and reads frames up to the end of its reply. Returns the type of the last one, or 0. */
+static inline char zhit_read_reply_(zhit_call_ *call) {
+    char head[ZHIT_HEAD_];
+    while (zhit_read_exactly_(call, head, sizeof head)) {
+        char type = head[0];
+        size_t length = (size_t)zhit_get_number_(head + 1, 4);
+        if (!zhit_check_head_(call, type, length)) {
+            return 0;
+        }
+        int is_complete;
+        if (!zhit_is_body_(type)) {
+            is_complete = zhit_read_control_(call, type, length);
+        } else if (call->pieces.sink) {
+            is_complete = zhit_pass_to_sink_(call, length);
+        } else {
+            is_complete = zhit_add_to_reply_(call, length);
+        }
+        if (!is_complete) {
+            return 0;
+        }
+        if (type == 'E' || type == 'F' || type == 'X') {
+            return type;
+        }
+    }
+    return 0;
+}
+
+/** The answer if the Hit ends without an X frame. */
+static inline zhit_answer zhit_lost_(const char *reason, uint64_t answered, uint64_t may_have_run) {
+    zhit_answer answer = {ZHIT_LOST, 6, reason, strlen(reason), answered, may_have_run};
     return answer;
 }
 
-static inline void zhit_close(zhit_client *client) {
-    munmap(client->turn, sizeof *client->turn);
-    shutdown(client->fd, SHUT_RDWR);
-    close(client->fd); /* shutdown: a child process may have inherited the socket */
-    for (zhit_reply_ *reply = client->replies, *next; reply; reply = next) {
-        next = reply->next;
-        free(reply->body);
-        free(reply);
+/** Sends the request on the current connection, and returns its answer. The text may point into `body`. */
+static inline zhit_answer zhit_exchange_(zhit_call_ *call) {
+    zhit_shared_ *shared = call->client->shared;
+    char type = zhit_read_reply_(call);
+    if (!type) {
+        const char *ended = call->has_sent ? "the connection ended: this request may have run"
+                                           : "the connection ended: this request did not run";
+        return zhit_lost_(call->failure ? call->failure : ended, shared->answered,
+                          shared->answered + (call->has_sent ? 1 : 0));
     }
-    free(client);
+    size_t numbers = zhit_numbers_size_(type);
+    zhit_answer answer = {ZHIT_ANSWERED, 0, call->body + numbers, call->length - numbers, 0, 0};
+    if (numbers > 0) {
+        answer.outcome = ZHIT_FAILED;
+        answer.code = (uint32_t)zhit_get_number_(call->body, 4);
+    }
+    if (type == 'X') {
+        answer.outcome = answer.code == 4 || answer.code == 5 ? ZHIT_BUSY : ZHIT_LOST;
+        answer.answered = zhit_get_number_(call->body + 4, 8);
+        answer.may_have_run = zhit_get_number_(call->body + 12, 8);
+    } else {
+        zhit_end_request_(call);
+        answer.answered = ++shared->answered;
+        answer.may_have_run = answer.answered;
+    }
+    return answer;
+}
+
+/** Returns the place for the replies of this thread, or NULL without memory. Other threads may still read theirs. */
+static inline zhit_reply_ *zhit_own_reply_(zhit_connection_ *client) {
+    zhit_reply_ *reply = client->replies;
+    while (reply && !zhit_is_this_thread_(reply->thread)) {
+        reply = reply->next;
+    }
+    if (reply) {
+        return reply;
+    }
+    reply = (zhit_reply_ *)calloc(1, sizeof *reply);
+    if (reply) {
+        reply->thread = zhit_this_thread_();
+        reply->next = client->replies;
+        client->replies = reply;
+    }
+    return reply;
+}
+
+/** The answer if the client refuses a request itself. */
+static inline zhit_answer zhit_not_sent_(const char *reason) {
+    zhit_answer answer = {ZHIT_FAILED, 126, reason, strlen(reason), 0, 0};
+    return answer;
+}
+
+/** Ends the Hit for all threads and processes. The client keeps `body`, because it returns the answer again. */
+static inline void zhit_end_hit_(zhit_connection_ *client, const zhit_answer *answer, char *body) {
+    client->end = *answer;
+    client->end_body = body;
+    client->shared->is_over = 1;
+    client->shared->may_have_run = answer->may_have_run;
+    zhit_shut_down_(client->fd);
+}
+
+/** Sends a request, if necessary to one listener after the other. The caller has the turn. */
+static inline zhit_answer zhit_ask_in_turn_(zhit_connection_ *client, const zhit_pieces *pieces) {
+    const zhit_shared_ *shared = client->shared;
+    if (client->end.text) {
+        return client->end;
+    }
+    if (shared->is_over || shared->connections != client->connections) {
+        return zhit_lost_("cannot use this Hit: another process has ended or moved it; open a Hit in each process",
+                          shared->answered, shared->is_over ? shared->may_have_run : shared->answered);
+    }
+    zhit_reply_ *reply = zhit_own_reply_(client);
+    if (!reply) {
+        return zhit_not_sent_("cannot send the request: out of memory");
+    }
+    for (;;) {
+        zhit_call_ call;
+        memset(&call, 0, sizeof call);
+        call.client = client;
+        call.pieces = *pieces;
+        zhit_answer answer = zhit_exchange_(&call);
+        if (answer.outcome == ZHIT_ANSWERED || answer.outcome == ZHIT_FAILED) {
+            free(reply->body); /* only now, because the last reply may contain this request */
+            reply->body = call.body;
+            return answer;
+        }
+        int may_repeat = answer.outcome == ZHIT_BUSY && shared->answered == 0 && !call.has_used_pieces;
+        if (!may_repeat || !zhit_connect_next_(client, NULL)) {
+            zhit_end_hit_(client, &answer, call.body);
+            return answer;
+        }
+        free(call.body);
+    }
+}
+
+static inline zhit_answer zhit_ask_in_pieces(zhit_client *client, const zhit_pieces *pieces) {
+    zhit_connection_ *connection = zhit_connection_of_(client);
+    zhit_pieces known;
+    zhit_copy_fields_(&known, sizeof known, pieces);
+    if (!zhit_try_lock_(&connection->shared->is_taken)) {
+        return zhit_not_sent_("cannot send the request: another thread or process waits for a reply of this Hit; "
+                              "give each its own Hit");
+    }
+    zhit_answer answer = zhit_ask_in_turn_(connection, &known);
+    zhit_unlock_(&connection->shared->is_taken);
+    return answer;
+}
+
+static inline zhit_answer zhit_ask(zhit_client *client, const void *request, size_t length) {
+    zhit_pieces whole = {sizeof whole, NULL, NULL, NULL, request, length};
+    return zhit_ask_in_pieces(client, &whole);
 }

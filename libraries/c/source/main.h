@@ -1,32 +1,27 @@
-/* zhit.h: a server or client of zhit in C99 or C++, for Linux. Copy this file into your program, and compile with
-   -pthread. A Hit is one unit of work, such as a web page. All requests of a Hit run on the same thread
-   (docs/sockets.md). Server: fill in a zhit_server, and call zhit_serve. Example: tcl.c; start it with `zhit worker
-   --slots 16 --server -- ./tcl`. Client: call zhit_connect_with, zhit_ask and zhit_close. Example: ask.c; `zhit client
-   --wait 5s --listen tcl.sock` creates the socket. */
+/*
+ * zhit.h: a client and a server of zhit, in C99 or C++. Copy this file into your program.
+ * On Linux, compile with -pthread. On Windows, link with -lws2_32.
+ *
+ * A Hit is one unit of work, such as a web page. All requests of a Hit run on the same thread (docs/sockets.md).
+ *
+ * Client: call zhit_open, zhit_ask and zhit_close. `zhit client --wait 5s --listen page.sock` creates the socket.
+ * Server: fill in a zhit_server, and call zhit_serve. Start it with `zhit worker --slots 16 --server -- ./server`.
+ */
 #ifndef ZHIT_H
 #define ZHIT_H
 
 #include <errno.h>
-#include <fcntl.h>
-#include <poll.h>
-#include <pthread.h>
-#include <semaphore.h>
-#include <spawn.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/mman.h>
-#include <sys/prctl.h>
-#include <sys/socket.h>
-#include <sys/stat.h>
-#include <sys/un.h>
-#include <sys/wait.h>
+#include <sys/types.h>
 #include <time.h>
-#include <unistd.h>
 
 #define ZHIT_VERSION 1
-#ifndef ZHIT_BODY_MAX /* the longest request of zhit_read_all and the longest reply of zhit_ask, in bytes */
+
+/** The longest request of zhit_read_all and the longest reply of zhit_ask, in bytes. You may define another limit. */
+#ifndef ZHIT_BODY_MAX
 #define ZHIT_BODY_MAX ((size_t)256 << 20)
 #endif
 
@@ -34,18 +29,38 @@
 
 #include "client_interface.h"
 
-/* The implementation follows. Do not use names that end in an underscore. */
+/* The implementation follows. Do not use names that end in an underscore, or the fields of a zhit_hit. */
 
 #include "frames.h"
 
-#include "hit.h"
+#include "platform.h"
 
+#ifdef _WIN32
+#include "platform_windows.h"
+#else
+#include "platform_linux.h"
+#endif
+
+#include "sockets.h"
+
+#include "server_state.h"
+
+#ifdef _WIN32
+#include "loan_windows.h"
+#else
 #include "loan.h"
+#endif
 
 #include "server.h"
 
-#include "broadcast.h"
+#ifdef _WIN32
+#include "server_windows.h"
+#else
+#include "server_linux.h"
+#endif
+
+#include "client_connect.h"
 
 #include "client.h"
 
-#endif
+#endif /* ZHIT_H */

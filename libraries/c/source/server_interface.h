@@ -1,54 +1,85 @@
-typedef struct zhit_hit zhit_hit; /* a Hit, as your `call` gets it */
+/** A Hit, as your `call` gets it. */
+typedef struct zhit_hit zhit_hit;
 
-/* Your functions. zhit.h starts a thread for each Hit, and calls all three functions on that thread. `open` and `close`
- * may be 0. */
+/**
+ * Your functions. zhit.h starts a thread for each Hit, and calls `open`, `call` and `close` on that thread.
+ * Only `call` is required.
+ */
 typedef struct zhit_server {
-    size_t size;                  /* always sizeof (zhit_server), because later versions add fields at the end */
-    void *context;                /* any pointer; `open` gets it. Without `open`, it is the state of every Hit */
-    void *(*open)(void *context); /* at the start of a Hit: creates and returns the state of the Hit */
-    void (*call)(void *state, zhit_hit *hit); /* for each request: reads it and writes the reply */
-    void (*close)(void *state);               /* at the end of a Hit, also if the client has crashed: frees the state */
-    void (*broadcast)(
-        void *context,
-        zhit_hit *hit); /* with `zhit worker --broadcast-to-server`: answers `zhit broadcast`, on a thread
-                           that belongs to no Hit. It runs beside `call`, so lock what both use. May be 0 */
+    /** Always sizeof(zhit_server), because later versions add fields at the end. */
+    size_t size;
+    /** Any pointer; `open` gets it. Without `open`, it is the state of every Hit. */
+    void *context;
+    /** At the start of a Hit: creates and returns the state of the Hit. */
+    void *(*open)(void *context);
+    /** For each request: reads it and writes the reply. If a forked child returns from `call`, the child exits. */
+    void (*call)(void *state, zhit_hit *hit);
+    /** At the end of a Hit, also if the client has crashed: frees the state. */
+    void (*close)(void *state);
+    /**
+     * With `zhit worker --broadcast-to-server`: answers `zhit broadcast`, on a thread that belongs to no Hit.
+     * It runs at the same time as `call`, so lock the data that both use.
+     */
+    void (*broadcast)(void *context, zhit_hit *hit);
 } zhit_server;
 
-/* Serves forever. With `path` 0, it uses the socket that `zhit worker --server` passes to the program. To test a server
-   without zhit, give the path of a new socket. Returns only if it cannot serve: it prints the reason, and returns the
-   exit code for main. */
-static inline int zhit_serve(const zhit_server *server, const char *path);
+/**
+ * Serves forever. Returns only if it cannot serve: then it prints the reason, and returns the exit code for main.
+ *
+ * If `address` is NULL, it uses the socket that `zhit worker --server` passes to the program. Otherwise it listens at
+ * the path of a new socket, or at "tcp://HOST:PORT", for `zhit worker --connect`. Windows has only the last form.
+ * TCP has no encryption, and everybody who can reach the port can send requests.
+ */
+static inline int zhit_serve(const zhit_server *server, const char *address);
 
-/* Use this function and the next six only in `call` and `broadcast`.
-   Reads the next piece of the request into `bytes`. Returns the length of the piece, or 0 at the end of the request.
-   Returns -1 if the client has disconnected before the end: then return from `call`, and do not run the incomplete
-   request. */
+/* Use the following functions only in `call` and `broadcast`. */
+
+/**
+ * Reads the next piece of the request into `bytes`. Returns the length of the piece, or 0 at the end of the request.
+ * Returns -1 if the client has disconnected before the end: then return, and do not run the incomplete request.
+ */
 static inline ssize_t zhit_read(zhit_hit *hit, void *bytes, size_t size);
 
-/* Reads the rest of the request, and adds a 0 byte. Do not free the result; it is valid until `call` returns. `length`
-   may be 0. Returns 0 if the client has disconnected, or if the request is longer than ZHIT_BODY_MAX: then return from
-   `call`. */
+/**
+ * Reads the rest of the request, and adds a 0 byte. Do not free the result; it is valid until `call` returns.
+ * `length` may be NULL.
+ *
+ * Returns NULL if the client has disconnected, or if the request is longer than ZHIT_BODY_MAX: then return.
+ */
 static inline char *zhit_read_all(zhit_hit *hit, size_t *length);
 
-/* Writes a piece of the reply. The reply is complete when `call` returns. Returns -1 if the client no longer waits for
- * it, otherwise 0. */
+/**
+ * Writes a piece of the reply. The reply is complete when `call` returns.
+ * Returns -1 if the client no longer waits for it, otherwise 0.
+ */
 static inline int zhit_write(zhit_hit *hit, const void *bytes, size_t length);
 
-/* Reports an error instead of a reply; pieces that you have written before do not count. The Hit goes on with the next
-   request. The code 0 counts as 1, and the page gets the first 4,000 bytes of the text. */
+/**
+ * Reports an error instead of a reply; pieces that you have written before do not count. The Hit goes on with the next
+ * request. The code 0 counts as 1, and the page gets the first 4,000 bytes of the text.
+ */
 static inline void zhit_fail(zhit_hit *hit, uint32_t code, const char *text);
 
-/* Reports that `done` of `total` steps are finished (`total` 0: unknown). Also sends the pieces that you have written
- * so far. */
+/**
+ * Reports that `done` of `total` steps are finished. Pass 0 if the total is unknown.
+ * Also sends the pieces that you have written so far.
+ */
 static inline void zhit_progress(zhit_hit *hit, uint64_t done, uint64_t total, const char *text);
 
-/* Returns 1 if the client has cancelled the request or has disconnected, or if the deadline has passed. Then return
-   from `call` soon. In a long call, ask this from time to time, after you have read the whole request. */
+/**
+ * Returns 1 if the client has cancelled the request or has disconnected, or if the deadline has passed. Then return
+ * from `call` soon. In a long call, ask this from time to time, after you have read the whole request.
+ */
 static inline int zhit_cancelled(zhit_hit *hit);
 
-/* Asks all servers of this pool, on all hosts: runs `zhit broadcast`, and returns what it prints. Replies are lines
-   such as "alpha/w1: 5", other lines name the servers that fail or hang, and the last line counts the answers:
-   "expected 2 = 2 ok in 0.01s". Free the text. `exit_code` is 0 if all have answered, and always 1 if your program
-   ignores SIGCHLD; the pointer may be 0. If zhit cannot run, this function calls zhit_fail and returns 0: then return.
-   The same happens in `broadcast`. */
+/**
+ * Asks all servers of this pool, on all hosts: runs `zhit broadcast`, and returns its output. Free the text.
+ *
+ * Replies are lines such as "alpha/w1: 5". Other lines name the servers that fail or hang, and the last line counts the
+ * answers: "expected 2 = 2 ok in 0.01s". `exit_code` may be NULL. It gets 0 if all servers have answered, and always 1
+ * if your program ignores SIGCHLD.
+ *
+ * If zhit cannot run, this function calls zhit_fail and returns NULL: then return. It always does so in `broadcast`,
+ * and on Windows.
+ */
 static inline char *zhit_broadcast(zhit_hit *hit, const char *request, int *exit_code);

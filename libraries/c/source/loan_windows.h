@@ -1,0 +1,21 @@
+/* A worker lends connections only to servers that it has started, so a server on Windows has no loans. */
+
+static inline int zhit_begin_(zhit_hit *hit) {
+    hit->request++;
+    return 1;
+}
+
+#define zhit_may_get_offer_(hit) 0
+#define zhit_receive_offer_(hit, size, may_wait) (-1)
+#define zhit_take_(hit) (void)0
+#define zhit_take_slot_(hit, name) (void)0
+#define zhit_count_input_(hit) (void)0
+#define zhit_refuses_frame_(hit, head) 0
+#define zhit_complete_(hit) (void)0
+#define zhit_send_lent_(hit, is_last) (void)0
+#define zhit_share_progress_(hit, done, total, text) (void)0
+#define zhit_watch_loan_(hit) 0
+#define zhit_share_end_(hit) (void)0
+#define zhit_share_request_(hit, code) (void)(code)
+#define zhit_end_loan_(hit) 0
+#define zhit_release_slot_(hit, is_finished) (void)(is_finished)

@@ -1,0 +1,55 @@
+typedef struct zhit_slot_ zhit_slot_;
+
+/** The state of one thread of a server. */
+struct zhit_hit {
+    zhit_server server;
+    zhit_fd_ fd;
+    int is_tcp;
+    int is_broadcast;     /* this connection belongs to no Hit */
+    int is_output_closed; /* the other end reads no more */
+    int is_input_closed;  /* the other end sends no more */
+
+#ifndef _WIN32
+    int listener;    /* the socket at which the thread waits for its Hit */
+    sem_t *accepted; /* tells zhit_serve to start the thread for the next Hit */
+#endif
+
+    /* The loan. */
+    zhit_slot_ *slots; /* the shared memory of all slots, or NULL */
+    size_t slot_count;
+    zhit_slot_ *slot; /* the memory of the slot that has lent `fd`, or NULL */
+    zhit_slot_ *own;  /* the memory of the Hit's slot, or NULL */
+    uint64_t word;    /* the slot's word as this thread has left it */
+    size_t copied;    /* how many bytes of `in` are still in the client's connection, too */
+    int line;         /* the connection to the worker while `fd` is the client's own */
+    int offered;      /* the connection that the worker offers, or -1 */
+
+    /* The current request. */
+    uint64_t request;    /* its number */
+    uint64_t frame_left; /* how many bytes of the current frame are still to be read */
+    char last_type;      /* the type of the frame that ends the request; 0 until it arrives */
+    int is_cancelled;
+    int has_failed;  /* `out` has the error of the request */
+    int is_answered; /* its reply was sent */
+    char *body;      /* the whole request: `length` bytes, in memory for `size` bytes */
+    size_t length;
+    size_t size;
+
+    /* Input. */
+    size_t options_left; /* bytes of the first frame that must be read alone */
+    size_t in_start;
+    size_t in_end;
+    char in[ZHIT_PIECE_ - 16];
+
+    /* Output. */
+    const char *unsent; /* the frame that is being sent */
+    size_t unsent_length;
+    size_t out_length;                  /* the collected bytes */
+    size_t out_size;                    /* the most bytes of a frame */
+    char out[ZHIT_HEAD_ + ZHIT_PIECE_]; /* begins with room for the head of a frame */
+};
+
+/** Whether the request has been read to its end. */
+static inline int zhit_is_read_(const zhit_hit *hit) {
+    return hit->last_type && hit->frame_left == 0;
+}
