@@ -22,7 +22,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar, Union
 
@@ -167,8 +167,9 @@ class Site:
         return has_found
 
 
-def conformance(role: str, driver: str, *abilities: str) -> None:
+def conformance(role: str, driver: str, *abilities: str, arguments: Sequence[str] = ()) -> None:
     """Runs the conformance tests with a driver of libraries/conformance/drivers, and exits with their result."""
     folder = LIBRARIES / "conformance"
     required = [f"--require={ability}" for ability in abilities]
-    os.execv(sys.executable, [sys.executable, str(folder / "run"), role, *required, "--", str(folder / "drivers" / driver / "start")])
+    start = [str(folder / "drivers" / driver / "start"), *arguments]
+    os.execv(sys.executable, [sys.executable, str(folder / "run"), role, *required, "--", *start])
