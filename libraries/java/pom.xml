@@ -1,0 +1,18 @@
+<?xml version="1.0" encoding="UTF-8"?>
+<!-- The script `package` fills in the version, and puts this file into the jar. `mvn install:install-file` reads it there. -->
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>zhit</groupId>
+  <artifactId>zhit</artifactId>
+  <version>${revision}</version>
+  <name>zhit</name>
+  <description>The client of zhit, which reserves one thread of your server for each web page.</description>
+  <licenses>
+    <license>
+      <name>MIT</name>
+    </license>
+    <license>
+      <name>Apache-2.0</name>
+    </license>
+  </licenses>
+</project>
