@@ -69,7 +69,7 @@ public sealed class Zhit : IDisposable
 
     private readonly string _addressList;
     private readonly byte[] _options;
-    private readonly bool _continuesSession;
+    private readonly bool _endsSession;
     private readonly Credentials _credentials;
     private readonly TimeSpan? _deadline;
     private readonly SemaphoreSlim _turn = new SemaphoreSlim(1);
@@ -127,7 +127,7 @@ public sealed class Zhit : IDisposable
             + Option("wait", wait) + Option("timeout", timeout);
         _addressList = NotNull(addresses, "addresses");
         _options = Encoding.UTF8.GetBytes(text.TrimStart('\n'));
-        _continuesSession = ("\n" + text).Contains("\nhit=");
+        _endsSession = ("\n" + text).Contains("\nhit=") && !("\n" + text).Contains("\nttl=");
         _credentials = credentials ?? new Credentials(certificate, null, ca == null ? null : new X509Certificate2Collection(ca));
         _deadline = deadline;
         if (_options.Length > MaxControlBytes)
@@ -149,6 +149,15 @@ public sealed class Zhit : IDisposable
     public byte[] Ask(byte[] request)
     {
         return Ask(request, null, CancellationToken.None);
+    }
+
+    /// <summary>Like <see cref="Ask(byte[], IProgress{Progress}, CancellationToken)"/>, without progress.</summary>
+    /// <param name="request">The bytes of the request.</param>
+    /// <param name="cancellationToken">Asks the server to stop.</param>
+    /// <returns>The whole reply.</returns>
+    public byte[] Ask(byte[] request, CancellationToken cancellationToken)
+    {
+        return Ask(request, null, cancellationToken);
     }
 
     /// <summary>Sends a request that can be cancelled, and returns its reply. See <see cref="Ask(byte[])"/> for its errors.</summary>
@@ -393,6 +402,7 @@ public sealed class Zhit : IDisposable
         return _asked == 1 ? AskFirstAsync(call) : new Exchange(this, call).RunAsync();
     }
 
+    // After Busy, nothing ran. So another listener gets the request.
     private async Task<Failed> AskFirstAsync(Call call)
     {
         while (true)
@@ -417,7 +427,7 @@ public sealed class Zhit : IDisposable
             if (!call.Rewind())
             {
                 throw _over;
-            } // Nothing ran, so another listener gets the request.
+            }
         }
     }
 
@@ -460,7 +470,7 @@ public sealed class Zhit : IDisposable
         var isIdle = _turn.Wait(0);
         try
         {
-            if (isIdle && _asked == 0 && _continuesSession && _abortReason == null)
+            if (isIdle && _asked == 0 && _endsSession && _abortReason == null)
             {
                 // The listener knows the session only from the options, which usually precede the first request.
                 await ConnectNextAsync(isAsync, CancellationToken.None).ConfigureAwait(false);
@@ -1135,6 +1145,7 @@ public sealed class Zhit : IDisposable
     private sealed class Connection : IDisposable
     {
         private const int FirstBufferBytes = 1024;
+        private const int FindMilliseconds = 250; // The end of a TCP stream would stop a listener that still looks for a session.
 
         private static readonly Task<bool> Yes = Task.FromResult(true);
 
@@ -1204,10 +1215,20 @@ public sealed class Zhit : IDisposable
             }
         }
 
-        // Writes bytes that must arrive although Dispose follows. Closing a socket with unread bytes would reset the connection.
+        // Writes the last bytes, and waits until the listener has handled them. Then it closes the connection.
         public async Task SendLastAsync(byte[] bytes, bool isAsync)
         {
             await TryWriteAsync(bytes, isAsync).ConfigureAwait(false);
+            var pause = _socket.AddressFamily == AddressFamily.Unix ? 0 : FindMilliseconds;
+            if (isAsync)
+            {
+                await Task.Delay(pause).ConfigureAwait(false);
+            }
+            else
+            {
+                Thread.Sleep(pause);
+            }
+
             ShutDown(SocketShutdown.Send);
             using (new Timer(unused => Dispose(), null, ConnectMilliseconds, Timeout.Infinite))
             {

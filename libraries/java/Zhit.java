@@ -107,7 +107,7 @@ public final class Zhit implements Closeable {
 
     private final Deque<Address> addresses;
     private final byte[] options;
-    private final boolean continuesSession;
+    private final boolean endsSession;
     private final SSLSocketFactory tls;
     private final Duration deadline;
     private final ReentrantLock turn = new ReentrantLock();
@@ -119,7 +119,7 @@ public final class Zhit implements Closeable {
     private Zhit(String addresses, String options, SSLSocketFactory tls, Duration deadline) throws IOException {
         this.addresses = Address.parseAll(addresses);
         this.options = options.getBytes(StandardCharsets.UTF_8);
-        this.continuesSession = options.startsWith("hit=") || options.contains("\nhit=");
+        this.endsSession = ("\n" + options).contains("\nhit=") && !("\n" + options).contains("\nttl=");
         this.tls = tls;
         this.deadline = deadline;
         if (this.options.length > MAX_CONTROL_BYTES) {
@@ -253,7 +253,7 @@ public final class Zhit implements Closeable {
     public void close() throws IOException {
         boolean isIdle = !turn.isHeldByCurrentThread() && turn.tryLock();
         try {
-            if (isIdle && asked == 0 && continuesSession && abortReason == null) {
+            if (isIdle && asked == 0 && endsSession && abortReason == null) {
                 // The listener knows the session only from the options, which usually precede the first request.
                 connection.sendLast(frame('H', options, 0, options.length));
             }
@@ -603,7 +603,7 @@ public final class Zhit implements Closeable {
         }
     }
 
-    /** A reply that is returned as an array. */
+    /** A reply that is returned as an array, and so has a limit. */
     private static final class WholeReply extends ByteArrayOutputStream {
     }
 
@@ -740,9 +740,20 @@ public final class Zhit implements Closeable {
 
         abstract void write(byte[] bytes) throws IOException;
 
-        /** Writes bytes that must arrive although {@link #close} follows. */
+        abstract void endOutput() throws IOException;
+
+        /** Writes the last bytes, and waits until the listener has handled them. Then it closes the connection. */
         void sendLast(byte[] bytes) throws IOException {
             write(bytes);
+            Future<?> timer = Threads.TIMER.schedule(this::close, CONNECT_MILLIS, TimeUnit.MILLISECONDS);
+            try {
+                endOutput();
+                input.transferTo(OutputStream.nullOutputStream());
+            } catch (IOException ignored) {
+                // The listener has reset the connection, or is slow. It has the bytes in both cases.
+            } finally {
+                timer.cancel(false);
+            }
         }
 
         void close() {
@@ -780,10 +791,17 @@ public final class Zhit implements Closeable {
                 channel.write(buffer);
             }
         }
+
+        @Override
+        void endOutput() throws IOException {
+            channel.shutdownOutput();
+        }
     }
 
     /** TCP, with or without TLS. It closes the TCP socket, because closing TLS would wait for a thread that writes. */
     private static final class RemoteConnection extends Connection {
+        private static final int FIND_MILLIS = 250; // The end of a TCP stream would stop a listener that still looks for a session.
+
         private final Socket outer;
         private final OutputStream output;
 
@@ -802,15 +820,13 @@ public final class Zhit implements Closeable {
         }
 
         @Override
-        void sendLast(byte[] bytes) throws IOException {
-            write(bytes);
-            try { // Closing a socket with unread bytes would reset the connection, and could discard the last bytes.
-                outer.shutdownOutput();
-                outer.setSoTimeout(CONNECT_MILLIS);
-                outer.getInputStream().readNBytes(MAX_CONTROL_BYTES);
-            } catch (IOException ignored) {
-                // The listener has closed the connection, or is slow. It has the bytes in both cases.
+        void endOutput() throws IOException {
+            try {
+                Thread.sleep(FIND_MILLIS);
+            } catch (InterruptedException error) {
+                Thread.currentThread().interrupt();
             }
+            outer.shutdownOutput();
         }
     }
 

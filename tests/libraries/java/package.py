@@ -1,0 +1,29 @@
+"""An empty project with a package of its own imports the jar, and serves a page."""
+# needs: java javac jar
+
+from support import LIBRARIES, Site, equal
+
+PAGE = """
+package shop;
+
+import zhit.Zhit;
+
+public class Page {
+    public static void main(String[] words) throws Exception {
+        try (var hit = Zhit.builder(words[0]).label("/").waitFor("30s").connect()) {
+            System.out.println(new String(hit.ask("a page".getBytes())));
+        }
+        try (var hit = Zhit.builder(words[0]).pool("none").waitFor("1ms").connect()) {
+            hit.ask(new byte[0]);
+        } catch (Zhit.Busy error) {
+            System.out.println(error.code);
+        }
+    }
+}
+"""
+
+with Site() as site:
+    jar = site.run(LIBRARIES / "java/package", "out").strip()
+    site.worker("--builtin", "echo")
+    site.run("javac", "-cp", jar, "-d", "classes", site.write("shop/Page.java", PAGE))
+    equal(site.run("java", "-cp", f"{jar}:classes", "shop.Page", site.listener()), "a page\n5\n")
