@@ -356,7 +356,7 @@ static inline void zhit_share_progress_(zhit_hit *hit, uint64_t done, uint64_t t
         return;
     }
     uint64_t words[sizeof hit->slot->text / 8] = {0};
-    strncat((char *)words, text, sizeof words - 1);
+    memcpy(words, text, zhit_min_(strlen(text), sizeof words - 1));
     for (size_t i = 0; i < sizeof words / 8; i++) {
         ZHIT_STORE_(&hit->slot->text[i], words[i]);
     }

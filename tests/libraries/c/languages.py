@@ -1,0 +1,16 @@
+"""zhit.h closes a Hit at the end of a block in C++, and finds a host in strict C99, where the C library hides getaddrinfo."""
+# needs: cc c++
+
+from pathlib import Path
+
+from support import LIBRARIES, ROOT, Site, equal, free_port
+
+with Site() as site:
+    flags = ["-pthread", "-Wall", "-Wextra", "-Werror", f"-I{LIBRARIES}/c"]
+    site.run("c++", "-std=c++11", *flags, Path(__file__).resolve().with_name("page.cpp"), "-o", "page")
+    site.run("cc", "-std=c99", *flags, ROOT / "examples/c/ask.c", "-o", "ask")
+    site.worker("--slots", "1", "--server", "--", LIBRARIES / "conformance/drivers/c-server/start")
+    port = free_port()
+    address = "tcp://" + site.listener("--wait", "50s", address=f"127.0.0.1:{port}")
+    equal(site.run("./page", address), "1\n1\n")
+    equal(site.run("./ask", f"tcp://localhost:{port}", "n", "n"), "1\n2\n")

@@ -1,0 +1,124 @@
+"""Client and server of zhit.h compile for Windows without a warning, and work under wine with a real worker and listener."""
+# needs: x86_64-w64-mingw32-gcc wine wineserver
+
+import fcntl
+import socket
+import subprocess
+import sys
+import zlib
+
+from support import LIBRARIES, PATIENCE, Site, cache, equal, eventually, free_port
+
+DRIVERS = LIBRARIES / "conformance/drivers"
+WARNINGS = ["-Wall", "-Wextra", "-Wpedantic", "-Wconversion", "-Wshadow", "-Wcast-qual", "-Wwrite-strings", "-Werror"]
+LARGE = 5_000_000
+
+# Plays all conversations over TCP, because the client has no Unix sockets on Windows.
+CONFORMANCE = """
+import sys
+from suite import addresses, client, main
+kinds = {"unix": "tcp", "unix-missing": "tcp-refusing"}
+client.Address = lambda kind, *rest: addresses.Address(kinds.get(kind, kind), *rest)
+sys.exit(main.main())
+"""
+
+
+def prepare_wine(site: Site) -> None:
+    """Creates wine's folder once. Without mscoree and mshtml, wine does not offer to download them."""
+    prefix = cache("wine") / "prefix"
+    site.env.update(WINEPREFIX=str(prefix), WINEDEBUG="-all", WINEDLLOVERRIDES="mscoree,mshtml,winemenubuilder.exe=", DISPLAY="")
+    if not (prefix / "ready").exists():
+        site.run("wine", "wineboot", "--init", seconds=300)
+        site.run("wineserver", "--wait")
+        (prefix / "ready").touch()
+
+
+def listens(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+def sum_of(body: bytes) -> str:
+    return f"{len(body)} {zlib.adler32(body)}"
+
+
+def hex_of(text: str) -> str:
+    return text.encode().hex()
+
+
+class Page:
+    """The driver of the client, under wine."""
+
+    def __init__(self, site: Site, program: str) -> None:
+        self.process = site.start("wine", program, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+
+    def do(self, command: str) -> str:
+        print(command, file=self.process.stdin, flush=True)
+        return self.process.stdout.readline().strip()
+
+    def open(self, addresses: str, options: str = "") -> str:
+        self.do("close")
+        return self.do(f"open {hex_of(addresses)} {options}".strip())
+
+    def ask(self, request: str) -> str:
+        """Returns the driver's line, with its last word as text."""
+        *words, text = self.do(f"ask {hex_of(request)}").split()
+        return " ".join([*words, bytes.fromhex(text).decode()])
+
+
+def check_server(page: Page, address: str) -> None:
+    equal(page.open(address), "ok")
+    equal([page.ask("n"), page.ask("f65 no"), page.ask("p"), page.ask("n")], ["reply 1", "failed 65 no", "reply ab", "reply 2"])
+    # The server's Hit ends if its page does, also during a call.
+    equal(page.open(address, "timeout=200"), "ok")
+    assert page.ask("w").startswith("failed 124")
+    page.do("close")
+    with socket.create_connection(("127.0.0.1", int(address.rpartition(":")[2])), PATIENCE) as visitor:
+        visitor.sendall(b"E\0\0\0\1w")
+        equal(visitor.recv(1), b"P")
+    equal(page.open(address), "ok")
+    equal(page.ask("c"), "reply 0 1")
+    body = "x" * LARGE
+    assert page.ask(f"m{body}") == f"reply {body}"
+
+
+def check_client(page: Page, address: str) -> None:
+    closed = f"tcp://127.0.0.1:{free_port()}"
+    equal(page.open(closed), "error " + hex_of(f"cannot connect to {closed}: Connection refused"))
+    assert hex_of("write tcp://HOST:PORT") in page.open("page.sock")
+    equal(page.open(f"{closed},{address.replace('127.0.0.1', 'localhost')}", "ttl=600000"), "ok")
+    equal(page.ask("n"), "reply 1")
+    key = page.do("key").split()[1]
+    equal(page.open(address, f"hit={key}"), "ok")
+    equal(page.ask("n"), "reply 2")
+
+
+with (cache("wine") / "lock").open("w") as lock, Site() as site:
+    fcntl.flock(lock, fcntl.LOCK_EX)  # The end of a site also ends the wineserver of this folder.
+    prepare_wine(site)
+    site.run("x86_64-w64-mingw32-gcc", "-std=c99", *WARNINGS, "-fsyntax-only", f"-I{LIBRARIES}/c", DRIVERS / "c-server/driver.c")
+    client, server = (site.run(DRIVERS / "c/build", DRIVERS / name / "driver.c", "windows").strip() for name in ("c", "c-server"))
+    page = Page(site, client)
+    suite = {"PYTHONPATH": str(DRIVERS.parent)}
+    print(site.run(sys.executable, "-c", CONFORMANCE, "client", "--", "wine", client, env=suite, seconds=5 * PATIENCE))
+
+    site.run("wine", server, code=1)
+    assert "a server on Windows needs an address" in site.log("run")
+
+    port = free_port()
+    process = site.start("wine", server, f"tcp://127.0.0.1:{port}", log="server")
+    eventually("the server listens", lambda: listens(port))
+    site.worker("--slots", "1", "--connect", f"127.0.0.1:{port}")
+    address = "tcp://" + site.listener("--wait", "50s", address=f"127.0.0.1:{free_port()}")
+    check_server(page, address)
+    check_client(page, address)
+
+    process.kill()
+    eventually("the server has exited", lambda: not listens(port))
+    assert page.ask("n").startswith("lost 6 1 ")
+
+    # Requests and replies in pieces, against a server that mirrors them.
+    site.worker("--pool", "mirror", "--", "cat")
+    equal(page.open(address, f"pool={hex_of('mirror')}"), "ok")
+    pattern = (bytes(range(251)) * (LARGE // 251 + 1))[:LARGE]
+    equal(page.do(f"stream {LARGE} 40000"), f"sum {sum_of(pattern)}")
