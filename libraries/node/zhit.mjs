@@ -1,112 +1,845 @@
 // A client of zhit. `zhit client --wait 5s --listen tcl.sock` creates the socket. Then:
-//     const hit = new Hit("tcl.sock", { label: path }); try { await hit.ask("set x 20"); } finally { hit.socket.destroy(); }
-// To reach listeners on other machines, name all of them. If one is unreachable or busy, the client tries the next one:
-//     new Hit("tls://alpha:7000,tls://beta:7000", { certificate: "web1.pem", ca: "ca.pem" }); // web1.pem has the certificate and its key
-// On the command line: node zhit.mjs ADDRESSES REQUEST..., for tls:// with the paths of both files in $ZHIT_CERTIFICATE and $ZHIT_CA.
-import fs from "node:fs"; import net from "node:net"; import tls from "node:tls";
+//
+//     await using hit = new Hit("tcl.sock", { label: path, wait: 2000 });
+//     const reply = await hit.ask("set x 20");
+//
+// Copy this file into your application, with zhit.d.mts for TypeScript, or install the npm package.
+//
+// On the command line: node zhit.mjs ADDRESSES REQUEST...
+// For tls://, put the paths of both files into $ZHIT_CERTIFICATE and $ZHIT_CA.
+//
+// SPDX-License-Identifier: MIT OR Apache-2.0
+
+import { Buffer } from "node:buffer";
+import fs from "node:fs";
+import net from "node:net";
+import process from "node:process";
+import tls from "node:tls";
+import { fileURLToPath } from "node:url";
+
 const CONNECT_MS = 3000; // After that, the client tries the next address.
-/** This request has failed. The Hit goes on. */
-export class Failed extends Error { constructor(code, reason) { super(reason); this.code = code; } }
-/** No slot was free in time. Nothing ran, so you may send the request again on a new Hit. */
-export class Busy extends Error {}
-/** The Hit has ended. Requests up to number `answered` have a reply. Requests up to `may_have_run` ran, or may have run. You may
-    send later ones again on a new Hit. The first request has the number 1. */
-export class Lost extends Error {
-  constructor(reason, answered = 0, may_have_run = 0) { super(reason); Object.assign(this, { answered, may_have_run }); }
+const LAST_MS = 3000; // How long close() waits until the listener has ended a session.
+const KEEPALIVE_MS = 15000; // After this silence, the kernel checks whether the other host is alive.
+const DEADLINE_MS = 2 ** 31 - 1; // Node has no longer timers.
+const LABEL_BYTES = 256; // The listener keeps no more of a label.
+const PATH_BYTES = process.platform === "linux" ? 107 : 103; // Node would cut a longer path of a socket.
+const UNREAD_BYTES = 1 << 20; // If so much waits for the caller, the client stops reading.
+const BURST_BYTES = 1 << 20; // After sending so much, the client lets the event loop run.
+
+const HEAD_BYTES = 5;
+const DATA_BYTES = 2 ** 31 - 1; // The longest payload of the frames D and E.
+const CONTROL_BYTES = 65536; // The longest payload of all other frames.
+/** @type {Record<string, number>} The size of the numbers at the start of a payload. */
+const MIN_BYTES = { F: 4, P: 16, X: 20 };
+
+const NO_BROKER = 4;
+const NO_SLOT = 5;
+const CONNECTION_FAILED = 6;
+
+const LISTENER_OPTIONS = /** @type {const} */ (["label", "pool", "ttl", "hit", "wait", "timeout"]);
+const OPTIONS = [...LISTENER_OPTIONS, "deadline", "certificate", "ca"];
+const DURATIONS = ["ttl", "wait", "timeout"];
+const EMPTY = Buffer.alloc(0);
+
+/**
+ * A duration is a number of milliseconds, or text with a unit, such as "2s".
+ *
+ * @typedef {object} HitOptions
+ * @property {string} [label] Names the Hit in logs. It may be any text, such as the path of the page.
+ * @property {string} [pool] The pool, if the listener has no `--pool`.
+ * @property {number | string} [ttl] Keeps the Hit for so long after this page.
+ * @property {string} [hit] Continues the Hit with this key.
+ * @property {number | string} [wait] How long to wait for a slot. Then the request throws `Busy`.
+ * @property {number | string} [timeout] How long a request may run. Then it throws `Failed`.
+ * @property {number} [deadline] How long a call may take, even if the listener's host is dead. Then it throws `Lost`.
+ * @property {string} [certificate] For tls://: a PEM file with this client's certificate chain and key.
+ * @property {string} [ca] For tls://: a PEM file with the CAs that sign the certificates of listeners.
+ */
+
+/**
+ * @typedef {object} AskOptions
+ * @property {AbortSignal} [signal] Cancels the request. The call throws `signal.reason` at once, and the Hit goes on.
+ *   But if the request still has pieces to send, the Hit ends.
+ * @property {(progress: Progress) => void} [onProgress] Gets the server's reports of progress.
+ */
+
+/**
+ * @typedef {object} Progress
+ * @property {number} done
+ * @property {number} total 0 if the server does not know it.
+ * @property {string} text
+ */
+
+/** @typedef {string | ArrayBufferView | ArrayBufferLike | readonly number[]} Bytes Text is sent as UTF-8. */
+/** @typedef {Iterable<Bytes> | AsyncIterable<Bytes>} Pieces Such as a generator or a readable stream, but no array. */
+
+/** The base of the three errors of a Hit. */
+export class HitError extends Error {
+  /**
+   * @param {number} code
+   * @param {string} reason
+   */
+  constructor(code, reason) {
+    super(reason);
+    this.code = code;
+    /** The same as `message`. */
+    this.reason = this.message;
+  }
 }
 
-// Yields the type and the payload of each frame. If the connection ends, the frames end, and ask() throws Lost.
-async function* frames(socket, buffer = Buffer.alloc(0), end = 0) {
-  try { for await (const bytes of socket)
-    for (buffer = Buffer.concat([buffer, bytes]); buffer.length >= 5 && buffer.length >= (end = 5 + buffer.readUInt32BE(1)); buffer = buffer.subarray(end))
-      yield [String.fromCharCode(buffer[0]), buffer.subarray(5, end)]; } catch { }
+/** This request has failed. The Hit goes on. With the code 124, the request took too long. */
+export class Failed extends HitError {
+  name = "Failed";
 }
-function bytesOf(body) { // Buffer.from() alone would turn each item of an array into one byte.
-  if (ArrayBuffer.isView(body)) return Buffer.from(body.buffer, body.byteOffset, body.byteLength);
-  if (Array.isArray(body) && body.some(item => !Number.isInteger(item) || item < -128 || item > 255))
-    throw new TypeError("cannot send an array whose items are not bytes: use a string, a Buffer or a typed array");
-  return Buffer.from(body);
+
+/** No slot was free in time. Nothing ran, so you may send the request again on a new Hit. */
+export class Busy extends HitError {
+  name = "Busy";
+
+  /**
+   * @param {string} reason
+   * @param {number} [code]
+   */
+  constructor(reason, code = NO_SLOT) {
+    super(code, reason);
+  }
 }
-function frame(type, body) {
-  const bytes = Buffer.concat([Buffer.from(type + "...."), bytesOf(body)]);
-  bytes.writeUInt32BE(bytes.length - 5, 1);
+
+/** The Hit has ended. You may send the requests after `mayHaveRun` again on a new Hit. */
+export class Lost extends HitError {
+  name = "Lost";
+
+  /**
+   * @param {string} reason
+   * @param {number} [answered]
+   * @param {number} [mayHaveRun]
+   * @param {number} [code]
+   */
+  constructor(reason, answered = 0, mayHaveRun = 0, code = CONNECTION_FAILED) {
+    super(code, reason);
+    /** Requests up to this number have a reply. The first request has the number 1. */
+    this.answered = answered;
+    /** Requests up to this number ran, or may have run. */
+    this.mayHaveRun = mayHaveRun;
+    /** The same as `mayHaveRun`. */
+    this.may_have_run = mayHaveRun;
+  }
+}
+
+/**
+ * A connection to one thread of a worker. All requests run on this thread until you close the Hit.
+ * Several calls at once run in turn, in the order of the calls.
+ */
+export class Hit {
+  /**
+   * With `ttl`, this key lets another page continue the Hit: `{ hit: key }`.
+   * @type {string | undefined}
+   */
+  key;
+
+  /** The number of the last request. */
+  asked = 0;
+
+  /**
+   * Why this Hit takes no more requests.
+   * @type {Error | null}
+   */
+  over = null;
+
+  /**
+   * The answer of the last listener that was busy.
+   * @type {Busy | undefined}
+   */
+  busy;
+
+  /** @type {Connection} */
+  #connection;
+  /** @type {number | undefined} */
+  #deadline;
+  /** @type {Promise<void> | undefined} */
+  #closed;
+  /** @type {Promise<unknown>} Resolves when all earlier calls have ended. */
+  #turn = Promise.resolve();
+  #answered = 0;
+
+  /**
+   * Begins to connect. If no address answers, the first request throws the error of the socket.
+   *
+   * @param {string} addresses The path of a socket, tcp://HOST:PORT or tls://HOST:PORT, or several with commas between
+   *   them. If one is unreachable or busy, the client tries another one.
+   * @param {HitOptions | string | null} [options] Text has one key=value on each line. Never put a visitor's text there.
+   * @param {HitOptions} [more] The named options, if `options` is text.
+   */
+  constructor(addresses, options = "", more = {}) {
+    const isNamed = isObject(options) && !ArrayBuffer.isView(options) && !(options instanceof String);
+    const named = isNamed ? { ...more, ...checkNames(options) } : more;
+    /** The options that the listener gets, as text. */
+    this.options = encodeOptions(isNamed || !options ? "" : String(bytesOf(/** @type {string} */ (options))), named);
+    /** The addresses that this Hit has not tried yet. */
+    this.addresses = addresses.split(",");
+    this.addresses.forEach(parseAddress);
+    const own = named.certificate ? fs.readFileSync(named.certificate) : undefined;
+    /** @type {Pick<tls.ConnectionOptions, "cert" | "key" | "ca">} */
+    this.files = { cert: own, key: own, ca: named.ca ? fs.readFileSync(named.ca) : undefined };
+    this.#deadline = checkDeadline(named.deadline);
+    this.#connection = this.#open();
+  }
+
+  /**
+   * Opens a Hit, passes it to `work`, and closes it, even if `work` throws.
+   *
+   * @template T
+   * @param {string} addresses
+   * @param {HitOptions} options
+   * @param {(hit: Hit) => T | Promise<T>} work
+   * @returns {Promise<T>} The result of `work`.
+   */
+  static async with(addresses, options, work) {
+    const hit = new Hit(addresses, options);
+    try {
+      return await work(hit);
+    } finally {
+      await hit.close();
+    }
+  }
+
+  /** The current connection. */
+  get socket() {
+    return this.#connection.socket;
+  }
+
+  /** Resolves when the current connection is open, or to an error if it cannot be opened. */
+  get ready() {
+    return this.#connection.ready;
+  }
+
+  /**
+   * Sends a request, and returns the reply.
+   *
+   * @param {Bytes | Pieces} request
+   * @param {AskOptions} [options]
+   * @returns {Promise<Buffer>}
+   * @throws {Failed | Busy | Lost}
+   */
+  async ask(request, options) {
+    const reply = this.#collect(bodyOf(request), options ?? {});
+    return options?.signal ? abortable(reply, options.signal) : reply;
+  }
+
+  /**
+   * Sends a request, and yields the reply in pieces. So neither must fit into the memory.
+   *
+   * The request starts when you ask for the first piece, and other calls wait until you have read the last one. If you
+   * stop before, the Hit ends. After an error, the pieces so far are invalid.
+   *
+   * @param {Bytes | Pieces} request
+   * @param {AskOptions} [options]
+   * @returns {AsyncGenerator<Buffer, void, void>}
+   * @throws {Failed | Busy | Lost}
+   */
+  async *stream(request, options = {}) {
+    const { signal } = options;
+    const pieces = this.#call(bodyOf(request), options);
+    try {
+      for (;;) {
+        const next = await (signal ? abortable(pieces.next(), signal) : pieces.next());
+        if (next.done) return;
+        yield next.value;
+      }
+    } finally {
+      if (signal?.aborted)
+        pieces.next().catch(ignore); // Discards the rest of the reply in the background.
+      else await pieces.return();
+    }
+  }
+
+  /**
+   * Ends the Hit, unless it has a `ttl`. Calls that have not ended throw `Lost`.
+   *
+   * @returns {Promise<void>} Never rejects.
+   */
+  close() {
+    return (this.#closed ??= this.#close());
+  }
+
+  /** Closes the Hit at the end of a block with `await using`. */
+  [Symbol.asyncDispose]() {
+    return this.close();
+  }
+
+  /** Replaces the connection by one to any of the remaining addresses. The Hit does this itself if necessary. */
+  connect() {
+    this.socket.destroy();
+    this.#connection = this.#open();
+    this.over = null;
+  }
+
+  #open() {
+    const [address] = this.addresses.splice(Math.floor(Math.random() * this.addresses.length), 1);
+    return new Connection(address, this.files);
+  }
+
+  async #close() {
+    const isLastPage = /^hit=/m.test(this.options) && !/^ttl=/m.test(this.options);
+    const mustEndSession = isLastPage && this.asked === 0 && !this.over;
+    this.over ??= this.#lost("the Hit is closed");
+    if (mustEndSession) await this.#endSession();
+    this.socket.destroy();
+  }
+
+  /** The listener has not seen the key yet, because the options go out with the first request. */
+  async #endSession() {
+    while (await this.ready) {
+      if (this.addresses.length === 0) return;
+      this.#connection = this.#open();
+    }
+    await this.#connection.sendLast(frame("H", Buffer.from(this.options)));
+  }
+
+  /**
+   * @param {Buffer | Pieces} body
+   * @param {AskOptions} options
+   */
+  async #collect(body, options) {
+    const pieces = [];
+    for await (const piece of this.#call(body, options)) pieces.push(piece);
+    return Buffer.concat(pieces);
+  }
+
+  /**
+   * Runs one request from its turn to the end of its reply. After an abort, it yields nothing more.
+   *
+   * @param {Buffer | Pieces} body
+   * @param {AskOptions} options
+   * @returns {AsyncGenerator<Buffer, void, void>}
+   */
+  async *#call(body, { signal, onProgress }) {
+    const earlier = this.#turn;
+    let endTurn = ignore;
+    this.#turn = new Promise((resolve) => (endTurn = () => resolve(undefined)));
+    await earlier;
+
+    const cancel = () => this.#cancel();
+    const timer = this.#deadline && setTimeout(() => this.#expire(), this.#deadline);
+    signal?.addEventListener("abort", cancel);
+    try {
+      for (;;) {
+        if (!this.#connection.isOpen) await this.#reachListener();
+        this.#send(body, signal);
+        for (let part; this.#answered < this.asked;) {
+          while (!(part = this.#nextPart())) await this.#connection.more();
+          if (part.type === "D" || part.type === "E") {
+            if (part.type === "E") this.#finish();
+            if (part.payload.length > 0 && !signal?.aborted) yield part.payload;
+            if (part.type === "E") return;
+          } else if (part.type === "P") {
+            if (!signal?.aborted) onProgress?.(decodeProgress(part.payload));
+          } else {
+            this.#handle(part, body);
+          }
+        }
+      }
+    } finally {
+      clearTimeout(timer);
+      signal?.removeEventListener("abort", cancel);
+      if (this.#answered < this.asked) {
+        this.#end(this.#lost("the last request was interrupted, or its reply was not read to the end"));
+      }
+      endTurn();
+    }
+  }
+
+  /** Tries the addresses until a connection is open. */
+  async #reachListener() {
+    for (let error; (error = await this.ready) && !this.over; this.connect()) {
+      if (this.addresses.length === 0) throw this.#end(this.busy ?? error);
+    }
+  }
+
+  /**
+   * @param {Buffer | Pieces} body
+   * @param {AbortSignal | undefined} signal
+   */
+  #send(body, signal) {
+    signal?.throwIfAborted();
+    if (this.over) throw this.over;
+    this.asked++;
+    this.#connection.send(this.asked === 1 && this.options ? frame("H", Buffer.from(this.options)) : EMPTY, body);
+  }
+
+  /** Returns the next part of the reply, or null if it has not arrived yet. */
+  #nextPart() {
+    if (this.over) throw this.over;
+    const part = this.#connection.next();
+    const reason = part ? undefined : this.#connection.endReason;
+    if (reason) throw this.#end(this.#disconnected(reason));
+    return part;
+  }
+
+  /**
+   * Handles a frame that has no bytes of the reply. Ignores unknown types.
+   *
+   * @param {{ type: string, payload: Buffer }} part
+   * @param {Buffer | Pieces} body
+   */
+  #handle({ type, payload }, body) {
+    if (type === "K") {
+      this.key = payload.toString();
+    } else if (type === "F") {
+      this.#finish();
+      throw new Failed(payload.readUInt32BE(0), payload.toString("utf8", MIN_BYTES.F));
+    } else if (type === "X") {
+      const error = decodeEnd(payload);
+      // If nothing ran, another listener can get the request. But pieces can be read only once.
+      const canRepeat = this.asked === 1 && Buffer.isBuffer(body) && this.addresses.length > 0;
+      if (!(error instanceof Busy && canRepeat)) throw this.#end(error);
+      this.busy = error;
+      this.asked = 0;
+      this.connect();
+    }
+  }
+
+  #finish() {
+    this.#connection.finish();
+    this.#answered = this.asked;
+  }
+
+  #cancel() {
+    if (this.#answered === this.asked) return;
+    if (this.#connection.isSending) {
+      // The frame E would make the server run an incomplete request.
+      this.#end(this.#lost("the last request was cancelled before all its pieces were sent"));
+      return;
+    }
+    const number = Buffer.alloc(8);
+    number.writeBigUInt64BE(BigInt(this.asked));
+    this.socket.write(frame("C", number));
+  }
+
+  #expire() {
+    this.#end(this.#disconnected(`the option deadline of ${this.#deadline} ms passed`));
+  }
+
+  /**
+   * Closes the connection. Returns the error that all further requests throw.
+   *
+   * @param {Error} error
+   */
+  #end(error) {
+    this.socket.destroy();
+    return (this.over ??= error);
+  }
+
+  /** @param {string} reason */
+  #lost(reason) {
+    return new Lost(reason, this.#answered, this.asked);
+  }
+
+  /** @param {string} reason */
+  #disconnected(reason) {
+    return this.#answered < this.asked && this.#connection.hasSent
+      ? this.#lost(`${reason}: this request may have run`)
+      : new Lost(`${reason}: this request did not run`, this.#answered, this.#answered);
+  }
+}
+
+/** A socket that sends the request while it reads the reply, because a server may answer before it has read everything. */
+class Connection {
+  isOpen = false;
+  /** Whether the connection still worked when this request began. */
+  hasSent = false;
+
+  /** @type {Pieces | undefined} The request that still has pieces to send. */
+  #source;
+  /** @type {{ error: unknown } | undefined} What the source has thrown. */
+  #sourceFailure;
+  #parser = new Parser();
+  #hasEnded = false;
+  #hasWriteFailed = false;
+  #wake = ignore;
+
+  /**
+   * @param {string} address
+   * @param {tls.ConnectionOptions} files
+   */
+  constructor(address, files) {
+    const { isTls, ...target } = parseAddress(address);
+    /** @type {net.Socket} */
+    this.socket = isTls
+      ? tls.connect({ ...files, ...target })
+      : net.connect(/** @type {net.NetConnectOpts} */ (target));
+    this.socket.setNoDelay(true).setKeepAlive(true, KEEPALIVE_MS);
+    this.socket.on("data", (bytes) => this.#receive(bytes));
+    for (const event of ["end", "error", "close"]) this.socket.on(event, () => this.#receiveEnd());
+    this.#readAfterFailedWrites();
+    this.ready = this.#opened(address, isTls ? "secureConnect" : "connect");
+  }
+
+  get isSending() {
+    return this.#source !== undefined;
+  }
+
+  /** Why no more frames can follow, if that is so. */
+  get endReason() {
+    return this.#parser.fault ?? (this.#hasEnded ? "the connection ended" : undefined);
+  }
+
+  /**
+   * Begins to send a request.
+   *
+   * @param {Buffer} before
+   * @param {Buffer | Pieces} body A buffer has the frames of the request.
+   */
+  send(before, body) {
+    this.hasSent = this.socket.writable && !this.#hasEnded;
+    if (!this.hasSent) return;
+    if (before.length > 0) this.socket.write(before);
+    if (Buffer.isBuffer(body)) {
+      this.socket.write(body);
+      return;
+    }
+    this.#source = body;
+    this.#pump(body).catch((error) => {
+      if (this.#source !== body) return;
+      this.#sourceFailure = { error };
+      this.socket.destroy();
+    });
+  }
+
+  /** Ends the request. After the reply, the server does not need the other pieces. */
+  finish() {
+    if (this.#source) this.socket.write(frame("E", EMPTY));
+    this.#source = undefined;
+  }
+
+  /**
+   * Sends a last frame, and waits until the listener has handled it.
+   *
+   * @param {Buffer} bytes
+   */
+  async sendLast(bytes) {
+    const timer = setTimeout(() => this.socket.destroy(), LAST_MS);
+    this.socket.end(bytes);
+    while (!this.#hasEnded) await this.more();
+    clearTimeout(timer);
+  }
+
+  /** Returns the next frame or part of a frame, or null if it has not arrived yet. */
+  next() {
+    if (this.#sourceFailure) throw this.#sourceFailure.error;
+    return this.#parser.next();
+  }
+
+  /** Resolves when more bytes have arrived, or the connection has ended. */
+  more() {
+    if (this.socket.isPaused()) this.socket.resume();
+    return new Promise((resolve) => (this.#wake = () => resolve(undefined)));
+  }
+
+  /** @param {Pieces} source */
+  async #pump(source) {
+    let burst = 0;
+    for await (const piece of source) {
+      if (this.#source !== source) return;
+      const bytes = bytesOf(piece);
+      if (bytes.length > 0) await new Promise((resolve) => this.socket.write(dataFrames("D", bytes), resolve));
+      burst += HEAD_BYTES + bytes.length;
+      if (burst >= BURST_BYTES) {
+        burst = 0;
+        await new Promise(setImmediate);
+      }
+      if (this.#source !== source || this.#hasWriteFailed || !this.socket.writable) return;
+    }
+    if (this.#source === source) this.finish();
+  }
+
+  /** @param {Buffer} bytes */
+  #receive(bytes) {
+    this.#parser.push(bytes);
+    if (this.#parser.unread >= UNREAD_BYTES) this.socket.pause();
+    this.#wake();
+  }
+
+  #receiveEnd() {
+    this.#hasEnded = true;
+    this.#wake();
+  }
+
+  /** If a write fails, Node would destroy the socket at once. But the socket still holds the frame X with the reason. */
+  #readAfterFailedWrites() {
+    const { socket } = this;
+    const write = socket._write;
+    socket._writev = undefined;
+    socket._write = (bytes, encoding, done) => {
+      if (this.#hasWriteFailed) return done();
+      write.call(socket, bytes, encoding, (error) => {
+        if (error) this.#hasWriteFailed = true;
+        done();
+      });
+    };
+  }
+
+  /**
+   * @param {string} address
+   * @param {string} event
+   * @returns {Promise<Error | undefined>}
+   */
+  async #opened(address, event) {
+    const giveUp = () =>
+      this.isOpen || this.socket.destroy(new Error(`${address} does not answer in ${CONNECT_MS} ms`));
+    // If the application has blocked the event loop, the answer may wait behind this timer.
+    const timer = setTimeout(() => setImmediate(giveUp), CONNECT_MS);
+    const error = await new Promise((resolve) => {
+      this.socket.once("error", resolve).once("close", () => resolve(undefined));
+      this.socket.once(event, () => {
+        this.isOpen = true;
+        resolve(undefined);
+      });
+    });
+    clearTimeout(timer);
+    return error;
+  }
+}
+
+/** Splits bytes into frames. It passes long frames D and E on in parts, and only the last part of E has the type E. */
+class Parser {
+  unread = 0;
+  /** @type {string | undefined} Describes the invalid frame, if one has arrived. */
+  fault;
+
+  /** @type {Buffer[]} */
+  #chunks = [];
+  /** @type {string | undefined} The type of the current frame. */
+  #type;
+  #missing = 0;
+
+  /** @param {Buffer} bytes */
+  push(bytes) {
+    this.#chunks.push(bytes);
+    this.unread += bytes.length;
+  }
+
+  /** @returns {{ type: string, payload: Buffer } | null} */
+  next() {
+    if (this.#type === undefined && this.unread >= HEAD_BYTES) this.#readHead();
+    const type = this.#type;
+    if (type === undefined || this.fault) return null;
+    if (this.unread < (isData(type) ? Math.min(this.#missing, 1) : this.#missing)) return null;
+    const payload = this.#take(isData(type) ? Math.min(this.#missing, this.#chunks[0]?.length ?? 0) : this.#missing);
+    this.#missing -= payload.length;
+    if (this.#missing > 0) return { type: "D", payload };
+    this.#type = undefined;
+    return { type, payload };
+  }
+
+  #readHead() {
+    const head = this.#take(HEAD_BYTES);
+    this.#type = String.fromCharCode(head[0]);
+    this.#missing = head.readUInt32BE(1);
+    const min = MIN_BYTES[this.#type] ?? 0;
+    const max = isData(this.#type) ? DATA_BYTES : CONTROL_BYTES;
+    if (this.#missing < min || this.#missing > max) {
+      this.fault = `the listener sent an invalid frame of ${this.#missing} bytes (the limits: ${min} to ${max})`;
+    }
+  }
+
+  /** @param {number} length At most `unread`. */
+  #take(length) {
+    if (length === 0) return EMPTY;
+    if (this.#chunks[0].length < length) this.#chunks = [Buffer.concat(this.#chunks)];
+    const first = this.#chunks[0];
+    this.unread -= length;
+    if (first.length === length) this.#chunks.shift();
+    else this.#chunks[0] = first.subarray(length);
+    return first.subarray(0, length);
+  }
+}
+
+function ignore() {}
+
+/**
+ * @param {unknown} value
+ * @returns {value is object}
+ */
+function isObject(value) {
+  return typeof value === "object" && value !== null;
+}
+
+/** @param {string} type */
+function isData(type) {
+  return type === "D" || type === "E";
+}
+
+/**
+ * Settles like `promise`, but rejects at once if the signal aborts.
+ *
+ * @template T
+ * @param {Promise<T>} promise
+ * @param {AbortSignal} signal
+ * @returns {Promise<T>}
+ */
+function abortable(promise, signal) {
+  return new Promise((resolve, reject) => {
+    const abort = () => reject(signal.reason);
+    if (signal.aborted) abort();
+    signal.addEventListener("abort", abort);
+    promise.then(resolve, reject).finally(() => signal.removeEventListener("abort", abort));
+  });
+}
+
+/**
+ * @param {string} type
+ * @param {Buffer} payload
+ */
+function frame(type, payload) {
+  const bytes = Buffer.allocUnsafe(HEAD_BYTES + payload.length);
+  bytes[0] = type.charCodeAt(0);
+  bytes.writeUInt32BE(payload.length, 1);
+  bytes.set(payload, HEAD_BYTES);
   return bytes;
 }
-const OPTIONS = ["label", "pool", "ttl", "hit", "wait", "timeout"];
-function option(name, value) { // Returns the line of an option.
-  if (name === "label") { // The listener keeps 256 bytes. write() omits a character that does not fit.
-    const room = Buffer.alloc(256);
-    value = room.toString("utf8", 0, room.write(String(value))).replace(/[\p{Cc}\u2028\u2029]/gu, " ");
-  } else if (["ttl", "wait", "timeout"].includes(name) && typeof value === "number") value = `${Math.round(value)}ms`;
-  const line = `${name}=${value}`;
-  if (/[\r\n]/.test(line)) throw new TypeError(`cannot use the option ${name}: it contains a line break`);
-  return line;
+
+/**
+ * Like `frame`, but puts frames D in front if one frame is too short.
+ *
+ * @param {"D" | "E"} type
+ * @param {Buffer} payload
+ * @returns {Buffer}
+ */
+function dataFrames(type, payload) {
+  if (payload.length <= DATA_BYTES) return frame(type, payload);
+  return Buffer.concat([frame("D", payload.subarray(0, DATA_BYTES)), dataFrames(type, payload.subarray(DATA_BYTES))]);
 }
-export class Hit {
-  key; // With `ttl`, this key lets another page continue the Hit: { hit: key }.
-  #turn = Promise.resolve(); // Resolves when all earlier calls have ended.
-  /** `options` has any of: label, pool, ttl, hit, wait, timeout, certificate, ca. The label names the Hit in logs, and may be any text.
-      Durations are milliseconds, or text with a unit, such as "2s".
-      `options` can also be text with one key=value on each line; `more` then has the object. Never put a visitor's text there. */
-  constructor(addresses, options = "", more = {}) {
-    const isText = !options || typeof options === "string" || ArrayBuffer.isView(options) || options instanceof String;
-    const named = isText ? more : { ...more, ...options }, { certificate, ca } = named;
-    for (const name of isText ? [] : Object.keys(options)) if (![...OPTIONS, "certificate", "ca"].includes(name))
-      throw new TypeError(`cannot use the option ${name}: the options are ${OPTIONS.join(", ")}, certificate and ca`);
-    const lines = OPTIONS.filter(name => named[name] != null).map(name => option(name, named[name]));
-    this.options = (isText && options ? [bytesOf(options), ...lines] : lines).join("\n");
-    this.addresses = addresses.split(",");
-    for (const address of this.addresses) if (address.includes("://") && !/^(tcp|tls):\/\/.+:\d+$/.test(address))
-      throw new Error(`cannot connect to ${address}: write tcp://HOST:PORT or tls://HOST:PORT`);
-    const own = certificate && fs.readFileSync(certificate);
-    this.files = { cert: own, key: own, ca: ca && fs.readFileSync(ca) };
-    this.asked = 0; this.connect();
+
+/**
+ * Returns the pieces of a request unchanged, or its frames. These are a copy, so the caller may use its buffer again.
+ *
+ * @param {Bytes | Pieces} request
+ * @returns {Buffer | Pieces}
+ */
+function bodyOf(request) {
+  const isIterable = isObject(request) && (Symbol.asyncIterator in request || Symbol.iterator in request);
+  if (isIterable && !Array.isArray(request) && !ArrayBuffer.isView(request) && !(request instanceof String)) {
+    return /** @type {Pieces} */ (request);
   }
-  connect() { // To any of the remaining addresses. `ready` gives the error if that fails.
-    const [address] = this.addresses.splice(Math.random() * this.addresses.length, 1);
-    const [, scheme, host, port] = /^(\w+):\/\/\[?(.+?)\]?:(\d+)$/.exec(address) ?? [];
-    this.socket?.destroy(); this.over = null;
-    const socket = this.socket = scheme === "tls" ? tls.connect({ ...this.files, host, port }) : net.connect(scheme ? { host, port } : address);
-    socket.setNoDelay(true).setKeepAlive(true, 15000); // Notice that a host is dead.
-    socket.setTimeout(CONNECT_MS, () => socket.destroy(new Error(`${address} does not answer`)));
-    this.ready = new Promise(done => socket.on("error", done).on("close", () => done())
-      .on(scheme === "tls" ? "secureConnect" : "connect", () => { socket.setTimeout(0); done(); }));
-    this.frames = frames(socket);
-  }
-  /** Sends a string or the bytes of a buffer, and returns the reply. Several calls at once run in turn, in the order of the calls. */
-  async ask(request) {
-    const bytes = frame("E", request), reply = this.#turn.then(() => this.#send(bytes));
-    this.#turn = reply.then(() => {}, () => {});
-    return reply;
-  }
-  async #send(request) {
-    if (this.over) throw this.over;
-    for (this.asked++;; this.connect()) {
-      const error = await this.ready;
-      if (!error) try { return await this.#exchange(request); } catch (why) {
-        if (!(why instanceof Busy) || this.asked > 1) throw why;
-        this.busy = why; // Nothing ran, so another listener gets the request.
-      }
-      if (!this.addresses.length) throw this.over = this.busy ?? error;
-    }
-  }
-  async #exchange(request) {
-    const sent = this.socket.writable, reply = []; // The connection may have ended since the last reply.
-    if (this.options && this.asked === 1) this.socket.write(frame("H", this.options));
-    this.socket.write(request);
-    for (let next; (next = await this.frames.next()).value;) {
-      const [type, payload] = next.value;
-      if (type === "D" || type === "E") reply.push(payload);
-      if (type === "E") return Buffer.concat(reply);
-      if (type === "K") this.key = String(payload);
-      if (type === "F") throw new Failed(payload.readUInt32BE(), payload.subarray(4));
-      const number = at => Number(payload.readBigUInt64BE(at));
-      if (type === "X") throw this.over = new ([4, 5].includes(payload[3]) ? Busy : Lost)(payload.subarray(20), number(4), number(12));
-    }
-    throw this.over = new Lost(`the connection ended: this request ${sent ? "may have run" : "did not run"}`, this.asked - 1, this.asked - !sent);
-  }
+  return dataFrames("E", bytesOf(/** @type {Bytes} */ (request)));
 }
-const [, program, addresses, ...words] = process.argv, { ZHIT_CERTIFICATE: certificate, ZHIT_CA: ca } = process.env;
-const hit = program?.endsWith("/zhit.mjs") && new Hit(addresses, { certificate, ca });
-for (const word of hit ? words : []) console.log(String(await hit.ask(word)));
-if (hit) hit.socket.destroy();
+
+/**
+ * @param {Bytes} value
+ * @returns {Buffer}
+ */
+function bytesOf(value) {
+  // Buffer.from() alone would turn each item of an array into one byte.
+  if (ArrayBuffer.isView(value)) return Buffer.from(value.buffer, value.byteOffset, value.byteLength);
+  if (Array.isArray(value) && value.some((item) => !Number.isInteger(item) || item < -128 || item > 255)) {
+    throw new TypeError("cannot send an array whose items are not bytes: use a string, a Buffer or a typed array");
+  }
+  return Buffer.from(/** @type {string} */ (value));
+}
+
+/**
+ * @param {Buffer} payload
+ * @returns {Progress}
+ */
+function decodeProgress(payload) {
+  const done = Number(payload.readBigUInt64BE(0));
+  const total = Number(payload.readBigUInt64BE(8));
+  return { done, total, text: payload.toString("utf8", MIN_BYTES.P) };
+}
+
+/** @param {Buffer} payload The payload of a frame X. */
+function decodeEnd(payload) {
+  const code = payload.readUInt32BE(0);
+  const reason = payload.toString("utf8", MIN_BYTES.X);
+  if (code === NO_BROKER || code === NO_SLOT) return new Busy(reason, code);
+  return new Lost(reason, Number(payload.readBigUInt64BE(4)), Number(payload.readBigUInt64BE(12)), code);
+}
+
+/** @param {string} address */
+function parseAddress(address) {
+  if (address !== "" && !address.includes("://")) {
+    if (process.platform !== "win32" && Buffer.byteLength(address) > PATH_BYTES) {
+      throw new RangeError(`cannot connect to ${address}: the path is too long: the limit is ${PATH_BYTES} bytes`);
+    }
+    return { isTls: false, path: address };
+  }
+  const [, scheme, host, digits] = /^(tcp|tls):\/\/\[?(.+?)\]?:(\d+)$/.exec(address) ?? [];
+  const port = Number(digits);
+  if (!(port >= 1 && port <= 65535)) {
+    throw new TypeError(`cannot connect to ${address || "an empty address"}: write tcp://HOST:PORT or tls://HOST:PORT`);
+  }
+  return { isTls: scheme === "tls", host, port, autoSelectFamily: true };
+}
+
+/** @param {HitOptions} options */
+function checkNames(options) {
+  const unknown = Object.keys(options).find((name) => !OPTIONS.includes(name));
+  if (unknown) throw new TypeError(`cannot use the option ${unknown}: the options are ${OPTIONS.join(", ")}`);
+  return options;
+}
+
+/** @param {number | undefined} deadline */
+function checkDeadline(deadline) {
+  if (deadline != null && !(typeof deadline === "number" && deadline >= 1 && deadline <= DEADLINE_MS)) {
+    throw new RangeError(`cannot use ${deadline} for the option deadline: write 1 to ${DEADLINE_MS} milliseconds`);
+  }
+  return deadline;
+}
+
+/**
+ * Returns the text of the frame H.
+ *
+ * @param {string} text
+ * @param {HitOptions} named
+ */
+function encodeOptions(text, named) {
+  const lines = text ? [text] : [];
+  for (const name of LISTENER_OPTIONS) {
+    const value = named[name];
+    if (value != null) lines.push(`${name}=${encodeValue(name, value)}`);
+  }
+  const options = lines.join("\n");
+  const size = Buffer.byteLength(options);
+  if (size > CONTROL_BYTES) {
+    throw new RangeError(`cannot send ${size} bytes of options: the limit is ${CONTROL_BYTES} bytes`);
+  }
+  return options;
+}
+
+/**
+ * @param {string} name
+ * @param {string | number} value
+ */
+function encodeValue(name, value) {
+  if (name === "label") {
+    const room = Buffer.alloc(LABEL_BYTES);
+    const length = room.write(String(value)); // This omits a character that does not fit.
+    return room.toString("utf8", 0, length).replace(/[\p{Cc}\u2028\u2029]/gu, " ");
+  }
+  if (DURATIONS.includes(name) && typeof value === "number") {
+    if (Number.isFinite(value) && value >= 0) return `${Math.round(value)}ms`;
+    throw new RangeError(`cannot use ${value} for the option ${name}: write 0 or more milliseconds`);
+  }
+  if (/[\r\n]/.test(String(value))) throw new TypeError(`cannot use the option ${name}: it contains a line break`);
+  return value;
+}
+
+/** Returns whether Node has started this file itself. A bundle that contains it has another name. */
+function isProgram() {
+  const program = process.argv[1];
+  return (
+    /(^|[\\/])zhit\.mjs$/.test(program) &&
+    fs.existsSync(program) &&
+    fs.realpathSync(program) === fs.realpathSync(fileURLToPath(import.meta.url))
+  );
+}
+
+if (isProgram()) {
+  const [addresses = "", ...requests] = process.argv.slice(2);
+  const { ZHIT_CERTIFICATE: certificate, ZHIT_CA: ca } = process.env;
+  // Node prints a rejection, and exits with 1.
+  Hit.with(addresses, { certificate, ca }, async (hit) => {
+    for (const request of requests) console.log(String(await hit.ask(request)));
+  });
+}

@@ -1,113 +1,1005 @@
-<?php // A client of zhit. `zhit client --wait 5s --listen tcl.sock` creates the socket. Then:
-//     $hit = new Hit('tcl.sock', label: $path, wait: 2); $hit->ask('set x 20');
-// To reach listeners on other machines, name all of them. If one is unreachable or busy, the client tries the next one:
-//     $hit = new Hit('tls://alpha:7000,tls://beta:7000', certificate: 'web1.pem', ca: 'ca.pem'); // web1.pem has the certificate and its key
-// On the command line: php zhit.php ADDRESSES REQUEST..., for tls:// with the paths of both files in $ZHIT_CERTIFICATE and $ZHIT_CA.
-// Send requests of more than 1 MB only to servers that read each request to its end before they answer.
-class Failed extends Exception {} // This request has failed. The exception has the code and the reason. The Hit goes on.
-class Busy extends Exception {}   // No slot was free in time. Nothing ran, so you may send the request again on a new Hit.
-class Lost extends Exception {    // The Hit has ended. Requests up to number $answered have a reply. Requests up to $may_have_run ran, or may
-    // have run. You may send later ones again on a new Hit. The first request has the number 1.
-    function __construct(string $reason, public int $answered = 0, public int $may_have_run = 0) { parent::__construct($reason); }
+<?php
+
+/**
+ * A client of zhit. `zhit client --wait 5s --listen tcl.sock` creates the socket. Then:
+ *
+ *     $hit = new Zhit\Hit('tcl.sock', label: $path, wait: 2);
+ *     echo $hit->ask('set x 20');
+ *
+ * Copy this file into your application, or install the Composer package. It needs PHP 8.
+ *
+ * On the command line: php zhit.php ADDRESSES REQUEST...
+ * For tls://, put the paths of both files into $ZHIT_CERTIFICATE and $ZHIT_CA.
+ *
+ * @license MIT OR Apache-2.0
+ */
+
+declare(strict_types=1);
+
+namespace Zhit;
+
+use Exception;
+use Generator;
+use InvalidArgumentException;
+use RuntimeException;
+use Throwable;
+
+/** The base of the three errors of a Hit. */
+abstract class HitException extends Exception
+{
+    /** @var int The same as getCode(). */
+    public $code;
+
+    /** The same as getMessage(). */
+    public string $reason;
+
+    public function __construct(string $message = '', int $code = 0, ?Throwable $previous = null)
+    {
+        parent::__construct($message, $code, $previous);
+        $this->code = $code;
+        $this->reason = $message;
+    }
 }
 
-class Hit {
-    public ?string $key = null; // With $ttl, this key lets another page continue the Hit: new Hit($addresses, hit: $key).
-    private $addresses, $context, $stream, $owner, $over, $asked = 0, $is_asking = false, $mailbox;
-    // $label names the Hit in logs, and may be any text. Durations are seconds, or text with a unit, such as '250ms'.
-    // $options has the same options as text, one key=value on each line. Never put a visitor's text there: it could add options.
-    function __construct(string $addresses, private string $options = '', ?string $certificate = null, ?string $ca = null,
-        ?string $label = null, ?string $pool = null, int|float|string|null $ttl = null, ?string $hit = null,
-        int|float|string|null $wait = null, int|float|string|null $timeout = null) {
-        if ($label !== null) $label = self::clean($label);
-        foreach (compact('label', 'pool', 'ttl', 'hit', 'wait', 'timeout') as $name => $value) if ($value !== null) {
-            if (!is_string($value)) $value = sprintf('%.0Fms', $value * 1000);
-            if (strpbrk($value, "\r\n") !== false) throw new InvalidArgumentException("cannot use the option $name: it contains a line break");
-            $this->options .= "\n$name=$value";
+/** This request has failed. The Hit goes on. With the code 124, the request took too long. */
+class Failed extends HitException
+{
+}
+
+/** No slot was free in time. Nothing ran, so you may send the request again on a new Hit. */
+class Busy extends HitException
+{
+    public const NO_BROKER = 4;
+    public const NO_SLOT = 5;
+}
+
+/** The Hit has ended. You may send the requests after $mayHaveRun again on a new Hit. */
+class Lost extends HitException
+{
+    public const CONNECTION_FAILED = 6;
+
+    /** Requests up to this number ran, or may have run. */
+    public int $mayHaveRun;
+
+    /**
+     * @param int $answered Requests up to this number have a reply. The first request has the number 1.
+     * @param int $may_have_run The same as $mayHaveRun.
+     */
+    public function __construct(
+        string $reason,
+        public int $answered = 0,
+        public int $may_have_run = 0,
+        int $code = self::CONNECTION_FAILED,
+    ) {
+        parent::__construct($reason, $code);
+        $this->mayHaveRun = $may_have_run;
+    }
+}
+
+/**
+ * A connection to one thread of a worker. All requests run on this thread, in order.
+ *
+ * The Hit ends with close(), with its last reference, or with the page, even after a fatal error.
+ * After a fork, the first process that sends a request keeps the Hit, and the other processes get Lost.
+ */
+class Hit
+{
+    /** With $ttl, this key lets another page continue the Hit: `new Hit($addresses, hit: $key)`. */
+    public ?string $key = null;
+
+    /** @var list<Address> The addresses that this Hit has not tried yet. */
+    private array $addresses;
+    private Connection $connection;
+    private ForkLock $forkLock;
+    private string $options;
+    private ?float $deadline;
+
+    /** The number of the last request. */
+    private int $asked = 0;
+    private bool $isAsking = false;
+
+    /** Why this Hit takes no more requests. */
+    private ?HitException $over = null;
+
+    /**
+     * Connects to a listener. A duration is a number of seconds, or text with a unit, such as '250ms'.
+     *
+     * @param string $addresses The path of a socket, tcp://HOST:PORT or tls://HOST:PORT, or several with commas
+     *     between them. If one is unreachable or busy, the client tries another one.
+     * @param string $options Options as text, one key=value on each line. Never put a visitor's text there.
+     * @param ?string $certificate For tls://: a PEM file with this client's certificate chain and key.
+     * @param ?string $ca For tls://: a PEM file with the CAs that sign the certificates of listeners.
+     * @param ?string $label Names the Hit in logs. It may be any text, such as the path of the page.
+     * @param ?string $pool The pool, if the listener has no --pool.
+     * @param int|float|string|null $ttl Keeps the Hit for so long after this page.
+     * @param ?string $hit Continues the Hit with this key.
+     * @param int|float|string|null $wait How long to wait for a slot. Then the request throws Busy.
+     * @param int|float|string|null $timeout How long a request may run. Then it throws Failed.
+     * @param ?float $deadline How many seconds a call may take, even if the listener's host is dead.
+     *     Then it throws Lost.
+     * @throws InvalidArgumentException If an address or option is invalid.
+     * @throws RuntimeException If no address answers.
+     */
+    public function __construct(
+        string $addresses,
+        string $options = '',
+        ?string $certificate = null,
+        ?string $ca = null,
+        ?string $label = null,
+        ?string $pool = null,
+        int|float|string|null $ttl = null,
+        ?string $hit = null,
+        int|float|string|null $wait = null,
+        int|float|string|null $timeout = null,
+        ?float $deadline = null,
+    ) {
+        if ($deadline !== null && !($deadline > 0)) {
+            throw new InvalidArgumentException("cannot use the option deadline: write more than 0 seconds");
         }
-        $this->owner = getmypid();
-        $this->addresses = explode(',', $addresses);
-        foreach ($this->addresses as $address) if (str_contains($address, '://') && !preg_match('~^(tcp|tls)://.+:\d+$~', $address))
-            throw new Exception("cannot connect to $address: write tcp://HOST:PORT or tls://HOST:PORT");
-        $this->context = stream_context_create(['socket' => ['tcp_nodelay' => true], 'ssl' => array_filter(['local_cert' => $certificate, 'cafile' => $ca])]);
+        $this->deadline = $deadline;
+        $this->options = Options::encode($options, compact('label', 'pool', 'ttl', 'hit', 'wait', 'timeout'));
+        $this->addresses = [];
+        foreach (explode(',', $addresses) as $address) {
+            $this->addresses[] = new Address($address, $certificate, $ca);
+        }
         shuffle($this->addresses);
         $this->connect();
-        // Forked processes share this pair of sockets. It holds one message: the number of requests so far. Web servers cannot fork.
-        if (function_exists('pcntl_fork') && $this->mailbox = stream_socket_pair(STREAM_PF_UNIX, STREAM_SOCK_DGRAM, 0)) {
+        $this->forkLock = new ForkLock();
+    }
+
+    public function __destruct()
+    {
+        if (isset($this->forkLock)) {
+            $this->close();
+        }
+    }
+
+    /**
+     * Opens a Hit, passes it to $work, and closes it, even if $work throws.
+     *
+     * @template T
+     * @param callable(Hit): T $work
+     * @param mixed ...$options The named arguments of the constructor.
+     * @return T The result of $work.
+     */
+    public static function with(string $addresses, callable $work, mixed ...$options): mixed
+    {
+        $hit = new self($addresses, ...$options);
+        try {
+            return $work($hit);
+        } finally {
+            $hit->close();
+        }
+    }
+
+    /**
+     * Sends a request, and returns the reply.
+     *
+     * @throws Failed|Busy|Lost
+     */
+    public function ask(string $request): string
+    {
+        return implode(iterator_to_array($this->call($request), false));
+    }
+
+    /**
+     * Sends a request, and yields the reply in pieces. So neither must fit into the memory.
+     *
+     * The request starts when you ask for the first piece. If you stop before the last one, the Hit ends.
+     * After an exception, the pieces so far are invalid.
+     *
+     * @param string|iterable<string>|resource $request The request, its pieces, or an open file.
+     * @return Generator<int, string>
+     * @throws Failed|Busy|Lost
+     */
+    public function stream(mixed $request): Generator
+    {
+        if (!is_string($request) && !is_iterable($request) && !is_resource($request)) {
+            $type = get_debug_type($request);
+            throw new InvalidArgumentException("cannot send $type: use a string, an iterable of strings or a file");
+        }
+        return $this->inOneProcess($this->call(is_string($request) ? $request : $this->piecesOf($request)));
+    }
+
+    /** Ends the Hit, unless it has a $ttl. In a forked child, closes only the child's copy of the connection. */
+    public function close(): void
+    {
+        if ($this->over) {
+            return;
+        }
+        if ($this->asked === 0 && $this->connection->isOwn() && Options::endSession($this->options)) {
+            $this->endSession();
+        }
+        $this->end($this->lost('the Hit is closed'));
+    }
+
+    /** The listener has not seen the key yet, because the options go out with the first request. */
+    private function endSession(): void
+    {
+        if ($this->forkLock->claim(0)) {
+            $this->connection->sendLast(Frame::encode('H', $this->options));
+        }
+    }
+
+    /** Connects to one of the remaining addresses. If none of them answers, throws $error or the first error. */
+    private function connect(?Exception $error = null): void
+    {
+        while ($address = array_pop($this->addresses)) {
+            try {
+                $this->connection = new Connection($address->connect());
+                return;
+            } catch (Unreachable $why) {
+                $error ??= $why;
+            }
+        }
+        throw $error;
+    }
+
+    /**
+     * @param string|iterable<string> $request
+     * @return Generator<int, string>
+     */
+    private function call(string|iterable $request): Generator
+    {
+        $this->begin();
+        $endsAt = $this->deadline === null ? INF : Connection::now() + $this->deadline;
+        try {
+            while (true) {
+                try {
+                    $options = $this->asked === 1 && $this->options !== '' ? Frame::encode('H', $this->options) : '';
+                    $this->connection->send($options, $request, $endsAt);
+                    return yield from $this->reply();
+                } catch (Refused $refused) {
+                    $this->tryNextListener(new Busy($refused->getMessage(), $refused->getCode()), $request);
+                }
+            }
+        } catch (Disconnected $why) {
+            throw $this->end($this->disconnected($why));
+        } finally {
+            if ($this->isAsking && !$this->over) {
+                $this->end($this->lost('the last request was interrupted, or its reply was not read to the end'));
+            }
+        }
+    }
+
+    private function begin(): void
+    {
+        if ($this->over) {
+            throw $this->over;
+        }
+        if ($this->isAsking) {
+            throw $this->lost('the last request was interrupted, or still waits for its reply');
+        }
+        $this->isAsking = true;
+        if (!$this->forkLock->claim($this->asked)) {
+            // The connection stays open, because the other process needs it.
+            throw $this->over = new Lost(ForkLock::REASON, $this->asked, $this->asked);
+        }
+        $this->asked++;
+    }
+
+    /**
+     * Nothing ran, so another listener can get the request. But pieces can be read only once.
+     *
+     * @param string|iterable<string> $request
+     */
+    private function tryNextListener(Busy $busy, string|iterable $request): void
+    {
+        $this->end($busy);
+        if ($this->asked > 1 || !is_string($request)) {
+            throw $busy;
+        }
+        $this->connect($busy);
+        $this->over = null;
+    }
+
+    /** @return Generator<int, string> */
+    private function reply(): Generator
+    {
+        do {
+            ['type' => $type, 'length' => $length] = Frame::decodeHead($this->connection->read(Frame::HEAD_BYTES));
+            if ($type !== 'D' && $type !== 'E') {
+                $this->handle($type, $this->connection->read($length));
+                continue;
+            }
+            for (; $length > 0; $length -= strlen($piece)) {
+                yield $piece = $this->connection->readUpTo($length);
+            }
+        } while ($type !== 'E');
+        $this->finish();
+    }
+
+    /** Handles a frame that has no bytes of the reply. Ignores unknown types. */
+    private function handle(string $type, string $payload): void
+    {
+        if ($type === 'K') {
+            $this->key = $payload;
+        } elseif ($type === 'F') {
+            $this->finish();
+            throw new Failed(substr($payload, 4), unpack('N', $payload)[1]);
+        } elseif ($type === 'X') {
+            ['code' => $code, 'answered' => $answered, 'ran' => $ran] = unpack('Ncode/Janswered/Jran', $payload);
+            $reason = substr($payload, Frame::MIN_BYTES['X']);
+            if ($code === Busy::NO_BROKER || $code === Busy::NO_SLOT) {
+                throw new Refused($reason, $code);
+            }
+            throw $this->end(new Lost($reason, $answered, $ran, $code));
+        }
+    }
+
+    private function finish(): void
+    {
+        $this->connection->finish();
+        $this->isAsking = false;
+    }
+
+    /** Closes the connection. Returns the error that all further requests throw. */
+    private function end(HitException $error): HitException
+    {
+        $this->over ??= $error;
+        $this->connection->close();
+        return $this->over;
+    }
+
+    private function lost(string $reason): Lost
+    {
+        return new Lost($reason, $this->asked - (int) $this->isAsking, $this->asked);
+    }
+
+    private function disconnected(Disconnected $why): Lost
+    {
+        $reason = $why instanceof TooLate ? "the option deadline of $this->deadline s passed" : $why->getMessage();
+        if ($this->connection->hasSent) {
+            return $this->lost("$reason: this request may have run");
+        }
+        return new Lost("$reason: this request did not run", $this->asked - 1, $this->asked - 1);
+    }
+
+    /**
+     * @param iterable<string>|resource $request
+     * @return Generator<int, string>
+     */
+    private function piecesOf(mixed $request): Generator
+    {
+        foreach ($this->inOneProcess(is_resource($request) ? self::readFile($request) : $request) as $piece) {
+            if (!is_string($piece)) {
+                throw new InvalidArgumentException('cannot send ' . get_debug_type($piece) . ': use strings as pieces');
+            }
+            yield $piece;
+        }
+    }
+
+    /**
+     * @param resource $file
+     * @return Generator<int, string>
+     */
+    private static function readFile($file): Generator
+    {
+        while (!feof($file)) {
+            $piece = fread($file, Frame::PIECE_BYTES);
+            if ($piece === false) {
+                throw new RuntimeException('cannot read the file of the request');
+            }
+            yield $piece;
+        }
+    }
+
+    /**
+     * Passes pieces on. The caller's code runs between them, and if it forks, the child must not go on.
+     *
+     * @param iterable<mixed> $pieces
+     * @return Generator<int, mixed>
+     */
+    private function inOneProcess(iterable $pieces): Generator
+    {
+        $process = getmypid();
+        $check = function () use ($process): void {
+            if (getmypid() !== $process) {
+                throw $this->over = $this->lost(ForkLock::REASON);
+            }
+        };
+        foreach ($pieces as $piece) {
+            $check();
+            yield $piece;
+            $check();
+        }
+        $check();
+    }
+}
+
+/**
+ * The text of the frame H.
+ *
+ * @internal
+ */
+final class Options
+{
+    /** The listener keeps no more of a label. */
+    private const LABEL_BYTES = 256;
+
+    /** @param array<string, int|float|string|null> $named */
+    public static function encode(string $text, array $named): string
+    {
+        $lines = $text === '' ? [] : [$text];
+        foreach ($named as $name => $value) {
+            if ($value !== null) {
+                $lines[] = "$name=" . self::value($name, $value);
+            }
+        }
+        $text = implode("\n", $lines);
+        if (strlen($text) > Frame::CONTROL_BYTES) {
+            throw new InvalidArgumentException(
+                sprintf('cannot send %d bytes of options: the limit is %d bytes', strlen($text), Frame::CONTROL_BYTES)
+            );
+        }
+        return $text;
+    }
+
+    /** Returns whether these are the options of the last page of a session. */
+    public static function endSession(string $text): bool
+    {
+        return str_contains("\n$text", "\nhit=") && !str_contains("\n$text", "\nttl=");
+    }
+
+    private static function value(string $name, int|float|string $value): string
+    {
+        if (!is_string($value)) {
+            if (!is_finite($value) || $value < 0) {
+                throw new InvalidArgumentException("cannot use $value for the option $name: write 0 or more seconds");
+            }
+            return sprintf('%.0Fms', $value * 1000);
+        }
+        if ($name === 'label') {
+            return self::clean($value);
+        }
+        if (strpbrk($value, "\r\n") !== false) {
+            throw new InvalidArgumentException("cannot use the option $name: it contains a line break");
+        }
+        return $value;
+    }
+
+    /** Returns valid UTF-8 without control characters. Not every PHP has mbstring, but each has JSON. */
+    private static function clean(string $label): string
+    {
+        $label = json_decode(json_encode(substr($label, 0, self::LABEL_BYTES), JSON_INVALID_UTF8_IGNORE));
+        return preg_replace('/[\p{Cc}\x{2028}\x{2029}]/u', ' ', $label);
+    }
+}
+
+/**
+ * The frames of docs/sockets.md.
+ *
+ * @internal
+ */
+final class Frame
+{
+    public const HEAD_BYTES = 5;
+
+    /** So many bytes are sent or read at a time. */
+    public const PIECE_BYTES = 65536;
+
+    /** The longest payload of D and E. */
+    public const DATA_BYTES = 0x7FFFFFFF;
+
+    /** The longest payload of all other types. */
+    public const CONTROL_BYTES = 65536;
+
+    /** The size of the numbers at the start of a payload. */
+    public const MIN_BYTES = ['F' => 4, 'P' => 16, 'X' => 20];
+
+    public static function encode(string $type, string $payload): string
+    {
+        return $type . pack('N', strlen($payload)) . $payload;
+    }
+
+    /**
+     * Yields the frames of a long request.
+     *
+     * @param iterable<string> $pieces
+     * @return Generator<int, string>
+     */
+    public static function split(iterable $pieces): Generator
+    {
+        foreach ($pieces as $piece) {
+            for ($start = 0; $start < strlen($piece); $start += self::PIECE_BYTES) {
+                yield self::encode('D', substr($piece, $start, self::PIECE_BYTES));
+            }
+        }
+        yield self::encode('E', '');
+    }
+
+    /** @return array{type: string, length: int} */
+    public static function decodeHead(string $bytes): array
+    {
+        ['type' => $type, 'length' => $length] = $head = unpack('atype/Nlength', $bytes);
+        $min = self::MIN_BYTES[$type] ?? 0;
+        $max = $type === 'D' || $type === 'E' ? self::DATA_BYTES : self::CONTROL_BYTES;
+        if ($length < $min || $length > $max) {
+            throw new Disconnected("the listener sent an invalid frame of $length bytes (the limits: $min to $max)");
+        }
+        return $head;
+    }
+}
+
+/**
+ * The address of one listener.
+ *
+ * @internal
+ */
+final class Address
+{
+    /** After that, the client tries the next address. */
+    private const CONNECT_SECONDS = 3;
+
+    /** PHP would cut a longer path, and connect to another socket. */
+    private const PATH_BYTES = PHP_OS_FAMILY === 'Linux' ? 107 : 103;
+
+    /** With these options, the kernel notices a dead host within a minute. */
+    private const KEEPALIVE = ['TCP_KEEPIDLE' => 15, 'TCP_KEEPINTVL' => 15, 'TCP_KEEPCNT' => 3];
+    private const UNACKNOWLEDGED_MS = 60000;
+    private const LINUX_TCP_USER_TIMEOUT = 18;
+
+    private string $scheme = 'unix';
+    private string $target;
+
+    /** @var array<string, string> */
+    private array $tls = [];
+
+    public function __construct(private string $text, ?string $certificate, ?string $ca)
+    {
+        if ($text !== '' && !str_contains($text, '://')) {
+            $this->target = "unix://$text";
+            return;
+        }
+        if (!preg_match('~^(tcp|tls)://(.+):(\d+)$~D', $text, $parts) || $parts[3] < 1 || $parts[3] > 65535) {
+            throw new InvalidArgumentException(
+                'cannot connect to ' . ($text ?: 'an empty address') . ': write tcp://HOST:PORT or tls://HOST:PORT'
+            );
+        }
+        [, $this->scheme, $host, $port] = $parts;
+        $this->target = "tcp://$host:$port";
+        if ($this->scheme === 'tls') {
+            $this->tls = array_filter([
+                'peer_name' => trim($host, '[]'),
+                'local_cert' => self::readable('certificate', $certificate),
+                'cafile' => self::readable('ca', $ca),
+            ]);
+        }
+    }
+
+    /**
+     * @return resource
+     * @throws Unreachable
+     */
+    public function connect()
+    {
+        if ($this->scheme === 'unix' && strlen($this->text) > self::PATH_BYTES) {
+            throw new Unreachable("$this->text: the path is too long: the limit is " . self::PATH_BYTES . ' bytes');
+        }
+        $warning = $why = null;
+        set_error_handler(static function (int $level, string $message) use (&$warning): bool {
+            $warning ??= $message;
+            return true;
+        });
+        try {
+            return $this->open($why) ?: throw new Unreachable("$this->text: " . ($why ?: $warning ?? 'no answer'));
+        } finally {
+            restore_error_handler();
+        }
+    }
+
+    /** @return resource|false */
+    private function open(?string &$why)
+    {
+        $context = stream_context_create(['socket' => ['tcp_nodelay' => true], 'ssl' => $this->tls]);
+        $stream = stream_socket_client($this->target, $code, $why, self::CONNECT_SECONDS, context: $context);
+        if (!$stream || $this->scheme === 'unix') {
+            return $stream;
+        }
+        self::watchHost($stream);
+        if ($this->scheme === 'tls' && !stream_socket_enable_crypto($stream, true, STREAM_CRYPTO_METHOD_TLS_CLIENT)) {
+            return false;
+        }
+        return $stream;
+    }
+
+    /** @param resource $stream */
+    private static function watchHost($stream): void
+    {
+        $socket = function_exists('socket_import_stream') ? socket_import_stream($stream) : false;
+        if (!$socket) {
+            return;
+        }
+        socket_set_option($socket, SOL_SOCKET, SO_KEEPALIVE, 1);
+        foreach (self::KEEPALIVE as $name => $value) {
+            if (defined($name)) {
+                socket_set_option($socket, SOL_TCP, constant($name), $value);
+            }
+        }
+        if (PHP_OS_FAMILY === 'Linux') {
+            socket_set_option($socket, SOL_TCP, self::LINUX_TCP_USER_TIMEOUT, self::UNACKNOWLEDGED_MS);
+        }
+    }
+
+    private static function readable(string $name, ?string $path): ?string
+    {
+        // With open_basedir, OpenSSL can read files that PHP cannot see.
+        if ($path && !ini_get('open_basedir') && !is_readable($path)) {
+            throw new InvalidArgumentException("cannot use the option $name: cannot read the file $path");
+        }
+        return $path;
+    }
+}
+
+/**
+ * A socket that sends the request while it reads the reply, because a server may answer before it has read everything.
+ *
+ * @internal
+ */
+final class Connection
+{
+    /** How long close() waits until the listener has ended a session. */
+    private const LAST_SECONDS = 3;
+
+    /** The longest wait. Signal handlers run between two waits. */
+    private const SELECT_SECONDS = 1;
+
+    /** The shortest and longest pause if stream_select() cannot watch the socket. */
+    private const PAUSE_MICROSECONDS = [50, 10000];
+
+    /** Whether any byte of this request has gone out. */
+    public bool $hasSent = false;
+
+    /** @var resource|null */
+    private $guard;
+    private int|false $owner;
+    private float $endsAt = INF;
+    private string $input = '';
+    private int $offset = 0;
+    private string $unsent = '';
+
+    /** @var ?Generator<int, string> The frames of a long request. Its current frame is $unsent. */
+    private ?Generator $frames = null;
+    private bool $canSelect = true;
+
+    /** Catches PHP's warnings about the socket, so that the application's error handler does not see them. */
+    private static ?\Closure $ignoreWarning = null;
+
+    /** @param resource|null $stream */
+    public function __construct(private $stream)
+    {
+        stream_set_blocking($stream, false);
+        stream_set_read_buffer($stream, 0);
+        $this->owner = getmypid();
+        $this->guard = Guard::watch($stream);
+        self::$ignoreWarning ??= static fn (): bool => true;
+    }
+
+    /** Returns the seconds of a clock that never jumps. */
+    public static function now(): float
+    {
+        return hrtime(true) / 1e9;
+    }
+
+    /** Returns whether this process has opened the connection. */
+    public function isOwn(): bool
+    {
+        return $this->owner === getmypid();
+    }
+
+    public function close(): void
+    {
+        $this->guard = null;
+        $this->stream = $this->frames = null;
+        $this->input = $this->unsent = '';
+        $this->offset = 0;
+    }
+
+    /**
+     * Begins a request. The methods that read send it.
+     *
+     * @param string|iterable<string> $request
+     */
+    public function send(string $before, string|iterable $request, float $endsAt): void
+    {
+        $this->endsAt = $endsAt;
+        $this->hasSent = false;
+        if (is_string($request) && strlen($request) <= Frame::PIECE_BYTES) {
+            $this->unsent = $before . Frame::encode('E', $request);
+        } else {
+            $this->frames = Frame::split(is_string($request) ? [$request] : $request);
+            $this->unsent = $before . $this->frames->current();
+        }
+        $this->write();
+    }
+
+    /** After the reply, the server does not need the rest of the request, but it needs its end. */
+    public function finish(): void
+    {
+        if ($this->unsent === '') {
+            return;
+        }
+        if ($this->frames && $this->frames->current()[0] !== 'E') {
+            $this->unsent .= Frame::encode('E', '');
+        }
+        $this->frames = null;
+        while ($this->unsent !== '') {
+            $bytes = $this->write() ? '' : $this->tryRead();
+            if ($bytes === null) {
+                return;
+            }
+            $this->input .= $bytes;
+            if ($this->unsent !== '') {
+                $this->wait(self::now());
+            }
+        }
+    }
+
+    /** Sends a last frame, and waits until the listener has handled it. */
+    public function sendLast(string $frame): void
+    {
+        $this->unsent = $frame;
+        $this->endsAt = self::now() + self::LAST_SECONDS;
+        try {
+            $this->finish();
+            stream_socket_shutdown($this->stream, STREAM_SHUT_WR);
+            $this->receive();
+        } catch (Disconnected) {
+            return;
+        }
+    }
+
+    /** Reads exactly $length bytes. */
+    public function read(int $length): string
+    {
+        $bytes = '';
+        while (strlen($bytes) < $length) {
+            $bytes .= $this->readUpTo($length - strlen($bytes));
+        }
+        return $bytes;
+    }
+
+    /** Reads at least one byte, and at most $length. */
+    public function readUpTo(int $length): string
+    {
+        if ($this->offset === strlen($this->input)) {
+            $this->input = $this->receive();
+            $this->offset = 0;
+        }
+        $bytes = substr($this->input, $this->offset, $length);
+        $this->offset += strlen($bytes);
+        return $bytes;
+    }
+
+    private function receive(): string
+    {
+        $since = $this->canSelect ? 0.0 : self::now();
+        do {
+            if ($this->unsent === '' || !$this->write()) {
+                $this->wait($since);
+            }
+            $bytes = $this->tryRead() ?? throw new Disconnected('the connection ended');
+        } while ($bytes === '');
+        return $bytes;
+    }
+
+    /** Returns the bytes that have arrived, or null at the end of the stream. */
+    private function tryRead(): ?string
+    {
+        if ($this->endsAt !== INF && self::now() >= $this->endsAt) {
+            throw new TooLate();
+        }
+        set_error_handler(self::$ignoreWarning);
+        try {
+            $bytes = $this->stream ? fread($this->stream, Frame::PIECE_BYTES) : false;
+            return $bytes === false || ($bytes === '' && feof($this->stream)) ? null : $bytes;
+        } finally {
+            restore_error_handler();
+        }
+    }
+
+    /** Sends as much of the current frame as fits. Returns whether anything has gone out. */
+    private function write(): bool
+    {
+        set_error_handler(self::$ignoreWarning);
+        try {
+            $count = $this->stream ? fwrite($this->stream, $this->unsent) : 0;
+            if ($count === false) {
+                // The stream still holds the reason. The next request must not complete this one.
+                stream_socket_shutdown($this->stream, STREAM_SHUT_WR);
+                $this->unsent = '';
+                $this->frames = null;
+                return false;
+            }
+        } finally {
+            restore_error_handler();
+        }
+        $this->hasSent = $this->hasSent || $count > 0;
+        $this->unsent = substr($this->unsent, $count);
+        if ($this->unsent === '' && $frames = $this->frames) {
+            $frames->next();
+            $this->unsent = $frames->current() ?? '';
+            $this->frames = $frames->valid() ? $frames : null;
+        }
+        return $count > 0;
+    }
+
+    /** Waits until the socket may be ready. The caller has waited $since this time. */
+    private function wait(float $since): void
+    {
+        if (!$this->stream) {
+            return;
+        }
+        if (!$this->canSelect) {
+            [$shortest, $longest] = self::PAUSE_MICROSECONDS;
+            usleep((int) min($longest, $shortest + (self::now() - $since) * 1e6 / 10));
+            return;
+        }
+        $left = $this->endsAt === INF ? INF : max(0, $this->endsAt - self::now());
+        $read = [$this->stream];
+        $write = $this->unsent === '' ? null : $read;
+        $except = null;
+        // select() cannot watch descriptors from 1024 on.
+        set_error_handler(function (int $level, string $message): bool {
+            $this->canSelect = $this->canSelect && !str_contains($message, 'FD_SETSIZE');
+            return true;
+        });
+        try {
+            stream_select($read, $write, $except, 0, (int) (min($left, self::SELECT_SECONDS) * 1e6));
+        } finally {
+            restore_error_handler();
+        }
+    }
+}
+
+/**
+ * Shuts a socket down when its owner no longer needs it.
+ *
+ * It is not enough to close the socket, because each program that the page has started holds a copy. A destructor
+ * does not run after a fatal error, and a shutdown function runs before others that may need the Hit. But PHP always
+ * closes its streams, and the newest one first. So this class is a stream wrapper.
+ *
+ * @internal
+ */
+final class Guard
+{
+    private const SCHEME = 'zhit-guard';
+
+    /** @var resource PHP sets it. */
+    public $context;
+
+    /** @var resource */
+    private $socket;
+    private int|false $owner;
+    private static bool $isRegistered = false;
+
+    /**
+     * @param resource $socket
+     * @return resource A stream whose end shuts the socket down.
+     */
+    public static function watch($socket)
+    {
+        self::$isRegistered = self::$isRegistered || stream_wrapper_register(self::SCHEME, self::class);
+        $guard = fopen(self::SCHEME . '://', 'r');
+        stream_get_meta_data($guard)['wrapper_data']->socket = $socket;
+        return $guard;
+    }
+
+    // phpcs:disable PSR1.Methods.CamelCapsMethodName -- PHP chooses these names.
+
+    public function stream_open(): bool
+    {
+        $this->owner = getmypid();
+        return true;
+    }
+
+    public function stream_eof(): bool
+    {
+        return true;
+    }
+
+    public function stream_close(): void
+    {
+        // A forked child must not end the Hit of its parent.
+        if ($this->owner === getmypid() && is_resource($this->socket)) {
+            stream_socket_shutdown($this->socket, STREAM_SHUT_RDWR);
+        }
+    }
+
+    // phpcs:enable PSR1.Methods.CamelCapsMethodName
+}
+
+/**
+ * Decides which process may use a Hit after a fork.
+ *
+ * @internal
+ */
+final class ForkLock
+{
+    public const REASON = 'cannot use this Hit: another process has it since a fork; open a Hit in each process';
+    private const NUMBER_BYTES = 20;
+
+    /** @var array{resource, resource}|false All processes share this pair. It holds the number of requests so far. */
+    private array|false $mailbox = false;
+    private int|false $owner;
+
+    public function __construct()
+    {
+        $this->owner = getmypid();
+        // Web servers cannot fork.
+        if (function_exists('pcntl_fork')) {
+            $this->mailbox = stream_socket_pair(STREAM_PF_UNIX, STREAM_SOCK_DGRAM, 0);
+        }
+        if ($this->mailbox) {
             stream_set_blocking($this->mailbox[0], false);
             fwrite($this->mailbox[1], '0');
         }
     }
-    // Returns at most 256 bytes of valid UTF-8 without control characters. Not every PHP has mbstring, but each has JSON.
-    private static function clean(string $label): string {
-        $label = json_decode(json_encode(substr($label, 0, 256), JSON_INVALID_UTF8_IGNORE));
-        return preg_replace('/[\p{Cc}\x{2028}\x{2029}]/u', ' ', $label);
-    }
-    // A forked child has a copy of the socket. Only the process that has connected ends the Hit.
-    function __destruct() { if ($this->stream && $this->owner == getmypid()) stream_socket_shutdown($this->stream, STREAM_SHUT_RDWR); }
-    private function connect(?Exception $error = null) { // If none of the remaining addresses answers, throws the first error.
-        while (($address = array_pop($this->addresses)) !== null) {
-            if ($this->stream = @$this->open($address, $why)) return;
-            $error ??= new Exception("$address: " . ($why ?: error_get_last()['message'] ?? 'no answer'));
+
+    /** Returns whether this process may send the next request. It knows of $asked requests. */
+    public function claim(int $asked): bool
+    {
+        if (!$this->mailbox) {
+            return $this->owner === getmypid();
         }
-        throw $error;
-    }
-    private function open(string $address, &$why) {
-        [$scheme, $place] = str_contains($address, '://') ? explode('://', $address) : ['unix', $address];
-        $stream = stream_socket_client(($scheme == 'unix' ? 'unix://' : 'tcp://') . $place, $code, $why, 3, STREAM_CLIENT_CONNECT, $this->context);
-        if ($stream && $scheme != 'unix' && function_exists('socket_import_stream')) { // Notice within a minute that a host is dead.
-            $socket = socket_import_stream($stream);
-            socket_set_option($socket, SOL_SOCKET, SO_KEEPALIVE, 1);
-            foreach (['TCP_KEEPIDLE' => 15, 'TCP_KEEPINTVL' => 15, 'TCP_KEEPCNT' => 3] as $name => $value)
-                if (defined($name)) socket_set_option($socket, SOL_TCP, constant($name), $value);
-            if (PHP_OS_FAMILY == 'Linux') socket_set_option($socket, SOL_TCP, 18, 60000); // TCP_USER_TIMEOUT
+        [$reader, $writer] = $this->mailbox;
+        if (stream_socket_recvfrom($reader, self::NUMBER_BYTES, STREAM_PEEK) !== (string) $asked) {
+            return false;
         }
-        if ($stream && $scheme == 'tls' && !stream_socket_enable_crypto($stream, true, STREAM_CRYPTO_METHOD_TLS_CLIENT)) return false;
-        if ($stream) stream_set_timeout($stream, 86400); // A day. For a shorter limit, use `zhit client --timeout`: it reports what ran.
-        return $stream;
-    }
-    // After a fork, the first process that sends a request keeps the Hit. Returns whether this process may send the next one.
-    private function claim(): bool {
-        if (!$this->mailbox) return $this->owner == getmypid();
-        if (@stream_socket_recvfrom($this->mailbox[0], 20, STREAM_PEEK) !== "$this->asked") return false;
-        $count = @stream_socket_recvfrom($this->mailbox[0], 20); // Only one process gets the message.
-        $is_first = $count === "$this->asked";
-        if ($count !== false) fwrite($this->mailbox[1], $is_first ? (string) ($this->asked + 1) : $count);
-        return $is_first;
-    }
-    function ask(string $request): string {
-        if ($this->over) throw $this->over;
-        // A signal handler can throw an exception during a call, or start another call.
-        if ($this->is_asking) throw new Lost('the last request was interrupted, or still waits for its reply', $this->asked - 1, $this->asked);
-        $this->is_asking = true;
-        if (!$this->claim())
-            throw $this->over = new Lost('cannot use this Hit: another process has it since a fork; open a Hit in each process', $this->asked, $this->asked);
-        $this->asked++;
-        $frame = 'E' . pack('N', min(strlen($request), 0xFFFFFFFF)) . $request;
-        if ($this->options && $this->asked == 1) $frame = 'H' . pack('N', strlen($this->options)) . $this->options . $frame;
-        while (true) try { return $this->exchange($frame); } catch (Busy $busy) {
-            if ($this->asked > 1) throw $busy;
-            $this->connect($busy); // Nothing ran, so another listener gets the request.
-            $this->over = null;
+        // Only one process gets the message.
+        $count = stream_socket_recvfrom($reader, self::NUMBER_BYTES);
+        $isFirst = $count === (string) $asked;
+        if ($count !== false) {
+            fwrite($writer, $isFirst ? (string) ($asked + 1) : $count);
         }
-    }
-    private function exchange(string $frame): string {
-        $sent = @fwrite($this->stream, $frame); // If this fails, the stream holds the reason.
-        if ($sent !== strlen($frame)) @stream_socket_shutdown($this->stream, STREAM_SHUT_WR); // The next request must not complete this one.
-        $reply = '';
-        while (strlen($head = @stream_get_contents($this->stream, 5)) == 5) {
-            ['type' => $type, 'length' => $length] = unpack('atype/Nlength', $head);
-            $payload = $length ? @stream_get_contents($this->stream, $length) : '';
-            if (strlen($payload) < $length) break; // Never use an incomplete frame.
-            if ($type == 'D' || $type == 'E') $reply .= $payload;
-            if ($type == 'E' || $type == 'F') $this->is_asking = false;
-            if ($type == 'E') return $reply;
-            if ($type == 'K') $this->key = $payload;
-            if ($type == 'F') throw new Failed(substr($payload, 4), unpack('N', $payload)[1]);
-            if ($type == 'X') throw $this->over = in_array(ord($payload[3]), [4, 5]) ? new Busy(substr($payload, 20))
-                : new Lost(substr($payload, 20), ...array_values(unpack('J2', $payload, 4)));
-        }
-        throw $this->over = new Lost('the connection ended: this request ' . ($sent ? 'may have run' : 'did not run'), $this->asked - 1, $this->asked - !$sent);
+        return $isFirst;
     }
 }
-if (realpath($argv[0] ?? '') == __FILE__) for ($hit = new Hit($argv[1], '', getenv('ZHIT_CERTIFICATE') ?: null, getenv('ZHIT_CA') ?: null), $i = 2; $i < $argc; $i++) echo $hit->ask($argv[$i]), "\n";
+
+/** No address answers. */
+final class Unreachable extends RuntimeException
+{
+}
+
+/**
+ * This listener is busy. The class differs from Busy, because the code that makes a request may throw Busy, too.
+ *
+ * @internal
+ */
+final class Refused extends Exception
+{
+}
+
+/**
+ * The connection is unusable. Hit turns this into Lost.
+ *
+ * @internal
+ */
+class Disconnected extends Exception
+{
+}
+
+/**
+ * The option deadline has passed.
+ *
+ * @internal
+ */
+final class TooLate extends Disconnected
+{
+}
+
+// The classes also have names without the namespace, unless the application uses these names.
+(static function (): void {
+    foreach (['Hit', 'Failed', 'Busy', 'Lost'] as $name) {
+        if (!class_exists($name)) {
+            class_alias(__NAMESPACE__ . "\\$name", $name);
+        }
+    }
+})();
+
+if (PHP_SAPI === 'cli' && realpath($_SERVER['argv'][0] ?? '') === __FILE__) {
+    $hit = new Hit($_SERVER['argv'][1] ?? '', '', getenv('ZHIT_CERTIFICATE') ?: null, getenv('ZHIT_CA') ?: null);
+    foreach (array_slice($_SERVER['argv'], 2) as $request) {
+        echo $hit->ask($request), "\n";
+    }
+}

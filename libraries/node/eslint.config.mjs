@@ -1,0 +1,5 @@
+// `check` copies this file next to the tools.
+import js from "@eslint/js";
+import globals from "globals";
+
+export default [js.configs.recommended, { languageOptions: { globals: globals.nodeBuiltin } }];

@@ -1,0 +1,221 @@
+/**
+ * A duration is a number of milliseconds, or text with a unit, such as "2s".
+ *
+ * @typedef {object} HitOptions
+ * @property {string} [label] Names the Hit in logs. It may be any text, such as the path of the page.
+ * @property {string} [pool] The pool, if the listener has no `--pool`.
+ * @property {number | string} [ttl] Keeps the Hit for so long after this page.
+ * @property {string} [hit] Continues the Hit with this key.
+ * @property {number | string} [wait] How long to wait for a slot. Then the request throws `Busy`.
+ * @property {number | string} [timeout] How long a request may run. Then it throws `Failed`.
+ * @property {number} [deadline] How long a call may take, even if the listener's host is dead. Then it throws `Lost`.
+ * @property {string} [certificate] For tls://: a PEM file with this client's certificate chain and key.
+ * @property {string} [ca] For tls://: a PEM file with the CAs that sign the certificates of listeners.
+ */
+/**
+ * @typedef {object} AskOptions
+ * @property {AbortSignal} [signal] Cancels the request. The call throws `signal.reason` at once, and the Hit goes on.
+ *   But if the request still has pieces to send, the Hit ends.
+ * @property {(progress: Progress) => void} [onProgress] Gets the server's reports of progress.
+ */
+/**
+ * @typedef {object} Progress
+ * @property {number} done
+ * @property {number} total 0 if the server does not know it.
+ * @property {string} text
+ */
+/** @typedef {string | ArrayBufferView | ArrayBufferLike | readonly number[]} Bytes Text is sent as UTF-8. */
+/** @typedef {Iterable<Bytes> | AsyncIterable<Bytes>} Pieces Such as a generator or a readable stream, but no array. */
+/** The base of the three errors of a Hit. */
+export class HitError extends Error {
+    /**
+     * @param {number} code
+     * @param {string} reason
+     */
+    constructor(code: number, reason: string);
+    code: number;
+    /** The same as `message`. */
+    reason: string;
+}
+/** This request has failed. The Hit goes on. With the code 124, the request took too long. */
+export class Failed extends HitError {
+}
+/** No slot was free in time. Nothing ran, so you may send the request again on a new Hit. */
+export class Busy extends HitError {
+    /**
+     * @param {string} reason
+     * @param {number} [code]
+     */
+    constructor(reason: string, code?: number);
+}
+/** The Hit has ended. You may send the requests after `mayHaveRun` again on a new Hit. */
+export class Lost extends HitError {
+    /**
+     * @param {string} reason
+     * @param {number} [answered]
+     * @param {number} [mayHaveRun]
+     * @param {number} [code]
+     */
+    constructor(reason: string, answered?: number, mayHaveRun?: number, code?: number);
+    /** Requests up to this number have a reply. The first request has the number 1. */
+    answered: number;
+    /** Requests up to this number ran, or may have run. */
+    mayHaveRun: number;
+    /** The same as `mayHaveRun`. */
+    may_have_run: number;
+}
+/**
+ * A connection to one thread of a worker. All requests run on this thread until you close the Hit.
+ * Several calls at once run in turn, in the order of the calls.
+ */
+export class Hit {
+    /**
+     * Opens a Hit, passes it to `work`, and closes it, even if `work` throws.
+     *
+     * @template T
+     * @param {string} addresses
+     * @param {HitOptions} options
+     * @param {(hit: Hit) => T | Promise<T>} work
+     * @returns {Promise<T>} The result of `work`.
+     */
+    static with<T>(addresses: string, options: HitOptions, work: (hit: Hit) => T | Promise<T>): Promise<T>;
+    /**
+     * Begins to connect. If no address answers, the first request throws the error of the socket.
+     *
+     * @param {string} addresses The path of a socket, tcp://HOST:PORT or tls://HOST:PORT, or several with commas between
+     *   them. If one is unreachable or busy, the client tries another one.
+     * @param {HitOptions | string | null} [options] Text has one key=value on each line. Never put a visitor's text there.
+     * @param {HitOptions} [more] The named options, if `options` is text.
+     */
+    constructor(addresses: string, options?: HitOptions | string | null, more?: HitOptions);
+    /**
+     * With `ttl`, this key lets another page continue the Hit: `{ hit: key }`.
+     * @type {string | undefined}
+     */
+    key: string | undefined;
+    /** The number of the last request. */
+    asked: number;
+    /**
+     * Why this Hit takes no more requests.
+     * @type {Error | null}
+     */
+    over: Error | null;
+    /**
+     * The answer of the last listener that was busy.
+     * @type {Busy | undefined}
+     */
+    busy: Busy | undefined;
+    /** The options that the listener gets, as text. */
+    options: string;
+    /** The addresses that this Hit has not tried yet. */
+    addresses: string[];
+    /** @type {Pick<tls.ConnectionOptions, "cert" | "key" | "ca">} */
+    files: Pick<tls.ConnectionOptions, "cert" | "key" | "ca">;
+    /** The current connection. */
+    get socket(): net.Socket;
+    /** Resolves when the current connection is open, or to an error if it cannot be opened. */
+    get ready(): Promise<Error | undefined>;
+    /**
+     * Sends a request, and returns the reply.
+     *
+     * @param {Bytes | Pieces} request
+     * @param {AskOptions} [options]
+     * @returns {Promise<Buffer>}
+     * @throws {Failed | Busy | Lost}
+     */
+    ask(request: Bytes | Pieces, options?: AskOptions): Promise<Buffer>;
+    /**
+     * Sends a request, and yields the reply in pieces. So neither must fit into the memory.
+     *
+     * The request starts when you ask for the first piece, and other calls wait until you have read the last one. If you
+     * stop before, the Hit ends. After an error, the pieces so far are invalid.
+     *
+     * @param {Bytes | Pieces} request
+     * @param {AskOptions} [options]
+     * @returns {AsyncGenerator<Buffer, void, void>}
+     * @throws {Failed | Busy | Lost}
+     */
+    stream(request: Bytes | Pieces, options?: AskOptions): AsyncGenerator<Buffer, void, void>;
+    /**
+     * Ends the Hit, unless it has a `ttl`. Calls that have not ended throw `Lost`.
+     *
+     * @returns {Promise<void>} Never rejects.
+     */
+    close(): Promise<void>;
+    /** Replaces the connection by one to any of the remaining addresses. The Hit does this itself if necessary. */
+    connect(): void;
+    /** Closes the Hit at the end of a block with `await using`. */
+    [Symbol.asyncDispose](): Promise<void>;
+    #private;
+}
+/**
+ * A duration is a number of milliseconds, or text with a unit, such as "2s".
+ */
+export type HitOptions = {
+    /**
+     * Names the Hit in logs. It may be any text, such as the path of the page.
+     */
+    label?: string | undefined;
+    /**
+     * The pool, if the listener has no `--pool`.
+     */
+    pool?: string | undefined;
+    /**
+     * Keeps the Hit for so long after this page.
+     */
+    ttl?: string | number | undefined;
+    /**
+     * Continues the Hit with this key.
+     */
+    hit?: string | undefined;
+    /**
+     * How long to wait for a slot. Then the request throws `Busy`.
+     */
+    wait?: string | number | undefined;
+    /**
+     * How long a request may run. Then it throws `Failed`.
+     */
+    timeout?: string | number | undefined;
+    /**
+     * How long a call may take, even if the listener's host is dead. Then it throws `Lost`.
+     */
+    deadline?: number | undefined;
+    /**
+     * For tls://: a PEM file with this client's certificate chain and key.
+     */
+    certificate?: string | undefined;
+    /**
+     * For tls://: a PEM file with the CAs that sign the certificates of listeners.
+     */
+    ca?: string | undefined;
+};
+export type AskOptions = {
+    /**
+     * Cancels the request. The call throws `signal.reason` at once, and the Hit goes on.
+     * But if the request still has pieces to send, the Hit ends.
+     */
+    signal?: AbortSignal | undefined;
+    /**
+     * Gets the server's reports of progress.
+     */
+    onProgress?: ((progress: Progress) => void) | undefined;
+};
+export type Progress = {
+    done: number;
+    /**
+     * 0 if the server does not know it.
+     */
+    total: number;
+    text: string;
+};
+/**
+ * Text is sent as UTF-8.
+ */
+export type Bytes = string | ArrayBufferView | ArrayBufferLike | readonly number[];
+/**
+ * Such as a generator or a readable stream, but no array.
+ */
+export type Pieces = Iterable<Bytes> | AsyncIterable<Bytes>;
+import tls from "node:tls";
+import net from "node:net";
+import { Buffer } from "node:buffer";
