@@ -43,6 +43,7 @@ CANCELLED = 125  # The code of a cancelled request.
 INVALID, FORBIDDEN = 2, 7  # Codes that end a Hit: the client has sent an invalid frame, or may not use this server.
 
 HEAD = struct.Struct(">cI")  # The type of a frame, and the length of its payload.
+END = HEAD.pack(b"E", 0)  # The last frame of a reply.
 NO_SIGPIPE = getattr(socket, "MSG_NOSIGNAL", 0)  # Python ignores SIGPIPE, but a library may change that.
 
 State = TypeVar("State")  # Whatever your library keeps for one Hit.
@@ -71,6 +72,7 @@ class _Thread(threading.local):
 
 thread = _Thread()
 _sockets: set[socket.socket] = set()  # All sockets of this server. A forked child closes them.
+_process = os.getpid()  # Changes in a forked child.
 _freeing = threading.Lock()  # Held while a thread frees a state that has a reference cycle.
 
 
@@ -131,7 +133,7 @@ def progress(done: int, total: int = 0, text: str = "") -> None:
     if not (0 <= done < 1 << 64 and 0 <= total < 1 << 64):
         raise ValueError(f"cannot report the progress {done} of {total}: both numbers must be from 0 to 2**64 - 1")
     connection = _connection_of("progress")
-    if connection.is_answering and connection.owner == os.getpid():
+    if connection.is_answering and connection.owner == _process:
         connection.write(frame(b"P", struct.pack(">QQ", int(done), int(total)) + _encode(text)))
         connection.flush()
 
@@ -243,11 +245,11 @@ class _Connection:
     """A socket with buffers, which notices C frames before they are read. If the client has disconnected, writing does nothing."""
 
     def __init__(self, client: socket.socket) -> None:
-        self.socket, self.owner = client, os.getpid()
+        self.socket, self.owner = client, _process
         self.request = 0  # The number of the running request.
         self.is_answering = False
         self._input, self._output = bytearray(), bytearray()
-        self._scanned = 0  # Where in the input the next frame begins that `_scan` has not seen.
+        self._scanned = 0  # Where in the input the next frame begins that `_receive` has not looked at.
         self._cancelled = -1  # The number in the last C frame.
         self._has_ended = self._has_left = False  # A client that only sends no more requests still waits for its reply.
         self._flush_at = 0.0
@@ -255,7 +257,8 @@ class _Connection:
     def read(self, size: int) -> bytes:
         """Returns fewer bytes only if the stream has ended."""
         while (len(self._input) < size or self._scanned < size) and not self._has_ended:
-            self.flush()  # The client may wait for the reply before it sends more.
+            if self._output:  # The client may wait for the reply before it sends more.
+                self.flush()
             self._receive()
         result = bytes(self._input[:size])
         del self._input[:size]
@@ -269,7 +272,8 @@ class _Connection:
 
     def flush(self) -> None:
         if self._output:
-            _exit_if_child()
+            if self.owner != _process:
+                _exit_if_child()
             try:
                 self.socket.sendall(self._output, NO_SIGPIPE)
             except OSError:
@@ -285,7 +289,7 @@ class _Connection:
         return self.is_cancelled()
 
     def is_cancelled(self) -> bool:
-        if self.owner == os.getpid():
+        if self.owner == _process:
             poll = select.poll()
             poll.register(self.socket, select.POLLIN)
             while ready := poll.poll(0):
@@ -305,16 +309,12 @@ class _Connection:
         self.socket.close()
 
     def _receive(self) -> None:
-        _exit_if_child()
         try:
             received = self.socket.recv(PIECE)
         except OSError:
             received, self._has_left = b"", True
         self._has_ended = not received
         self._input += received
-        self._scan()
-
-    def _scan(self) -> None:
         while len(self._input) >= (start := self._scanned + HEAD.size):
             kind, size = HEAD.unpack_from(self._input, self._scanned)
             if kind == b"C" and size == 8:
@@ -326,7 +326,7 @@ class _Connection:
 
 def _exit_if_child(error: BaseException | None = None) -> None:
     """Ends a child that a function of the library has forked, when it returns or raises. It must not use the parent's connection."""
-    if not thread.connection or thread.connection.owner == os.getpid():
+    if not thread.connection or thread.connection.owner == _process:
         return
     code = 1
     try:
@@ -343,14 +343,16 @@ def _exit_if_child(error: BaseException | None = None) -> None:
         os._exit(code & 0xFF)
 
 
-def _close_sockets() -> None:
-    """If a child kept its copies, the clients of a server that has crashed would wait for the child."""
+def _after_fork() -> None:
+    """If a child kept its copies of the sockets, the clients of a server that has crashed would wait for the child."""
+    global _process
+    _process = os.getpid()
     while _sockets:
         _sockets.pop().close()
 
 
 if hasattr(os, "register_at_fork"):  # Windows has no fork.
-    os.register_at_fork(after_in_child=_close_sockets)
+    os.register_at_fork(after_in_child=_after_fork)
 
 
 def _log(error: BaseException) -> None:
@@ -549,7 +551,7 @@ def read_frames(file: _Connection | io.BufferedRWPair) -> Iterator[tuple[bytes, 
     """Yields the type and the payload of each frame. A long D or E frame comes in pieces."""
     while len(head := file.read(HEAD.size)) == HEAD.size:
         kind, size = HEAD.unpack(head)
-        if problem := _problem_of(kind, size):
+        if (size > PAYLOAD_BYTES or kind == b"C") and (problem := _problem_of(kind, size)):
             raise _InvalidFrame(problem)
         while size > PIECE and kind in b"DE":
             piece = file.read(PIECE)
@@ -589,9 +591,14 @@ def reply_frames(answer: Callable[[Iterator[bytes]], Reply], request: Iterator[b
     try:
         reply: Any = answer(request)
         _exit_if_child()
-        whole = bytes_of(reply.encode() if isinstance(reply, str) else reply)
-        yield from _frames_of_pieces(reply) if whole is None else _data_frames(whole)
-        yield frame(b"E", b"")
+        if isinstance(reply, str):
+            reply = reply.encode()
+        if isinstance(reply, bytes) and 0 < len(reply) <= PIECE:
+            yield frame(b"D", reply)
+        else:
+            whole = bytes_of(reply)
+            yield from _frames_of_pieces(reply) if whole is None else _data_frames(whole)
+        yield END
     except Disconnected:
         raise
     except (Exception, SystemExit) as error:  # noqa: BLE001 - it ends only this request

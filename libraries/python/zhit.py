@@ -44,6 +44,7 @@ if TYPE_CHECKING:
 
 CONNECT_SECONDS = 3  # After that, the client tries the next address. The TLS handshake has the same time again.
 CLOSE_SECONDS = 3  # How long `close` waits for the listener, if it must end a session without a request.
+FIND_SECONDS = 0.25  # Over TCP, the listener gets this part of that time to find the session.
 LABEL_BYTES = 256  # The listener keeps no more of a label.
 PAYLOAD_BYTES = 1 << 16  # The longest payload of a frame that is not part of a body, such as the options.
 BODY_FRAME_BYTES = (1 << 31) - 1  # The longest payload of a D or E frame.
@@ -65,6 +66,7 @@ _HEAD = struct.Struct(">cI")
 _NUMBERS = {b"F": struct.Struct(">I"), b"P": struct.Struct(">QQ"), b"X": struct.Struct(">IQQ")}  # They precede the text of a frame.
 _READ, _WRITE = getattr(select, "POLLIN", 1), getattr(select, "POLLOUT", 4)
 _NO_SIGPIPE = getattr(socket, "MSG_NOSIGNAL", 0)
+_NO_WAIT = getattr(socket, "MSG_DONTWAIT", 0) if sys.platform == "linux" else 0
 _WAKE_SECONDS = 1  # A thread that waits notices after this time at the latest that another thread has closed the Hit.
 _BACKLOG_SECONDS = 0.01  # The pause before another attempt, if too many clients wait at a Unix socket.
 
@@ -116,9 +118,10 @@ _FOR_INPUT, _FOR_ROOM, _FOR_EITHER = _Wait(_READ), _Wait(_WRITE), _Wait(_READ | 
 
 
 class _Connection:
-    """The protocol of `Hit` and `AsyncHit`. The socket never blocks: the generators yield a `_Wait`, and the subclass waits in its way."""
+    """The protocol of `Hit` and `AsyncHit`. Its generators yield a `_Wait` instead of blocking, and the subclass waits in its own way."""
 
     owner: int | None = None  # The process that has connected.
+    _may_block = False  # Whether `recv` may wait for the reply to a short request. This saves a system call.
 
     def __init__(
         self,
@@ -185,7 +188,8 @@ class _Connection:
         self._use(socket.socket(family))
         self._is_tcp, self._is_tls = "://" in address, address.startswith("tls://")
         try:
-            yield from _limited(self._reach(place), "cannot connect")
+            if not self._start_connecting(place):
+                yield from _limited(self._reach(place), "cannot connect")
             if self._is_tcp:
                 _keep_alive(self.socket)
             if self._is_tls:
@@ -203,15 +207,19 @@ class _Connection:
         connection.setblocking(False)  # This also overrides socket.setdefaulttimeout().
         self.socket, self._poller = connection, _Poller(connection)
 
+    def _start_connecting(self, place: Any) -> bool:
+        """Returns whether the socket is connected already."""
+        try:
+            self.socket.connect(place)
+        except BlockingIOError:
+            return False
+        return True
+
     def _reach(self, place: Any) -> Iterator[_Wait]:
-        while True:
-            try:
-                self.socket.connect(place)
-                return
-            except BlockingIOError:
-                if self._is_tcp:
-                    break
+        while not self._is_tcp:  # A Unix socket does not go on connecting by itself.
             yield _Wait(0, _BACKLOG_SECONDS)
+            if self._start_connecting(place):
+                return
         while not self._poller.wait(_WRITE, 0):
             yield _FOR_ROOM
         if code := self.socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
@@ -238,8 +246,13 @@ class _Connection:
         while self._unsent and (left := end - time.monotonic()) > 0:
             yield _Wait(_WRITE, left)
             self._write()
+        if self._is_tcp:  # The end of a TCP stream would stop the listener before it has found the session.
+            yield from self._await_end(time.monotonic() + FIND_SECONDS)
         self._shut_down(socket.SHUT_WR)
-        while self._can_read and (left := end - time.monotonic()) > 0:  # The listener closes when it has ended the session.
+        yield from self._await_end(end)  # The listener closes the connection when it has ended the session.
+
+    def _await_end(self, end: float) -> Iterator[_Wait]:
+        while self._can_read and (left := end - time.monotonic()) > 0:
             yield _Wait(_READ, left)
             self._read()
             self._input.clear()
@@ -276,7 +289,8 @@ class _Connection:
             raise self._interruption()
         self._is_last = False
         self._is_asking = True  # Before the claim, so that a child that another thread forks now cannot use the Hit, too.
-        self._claim(self.asked)
+        if self._token or self._user != os.getpid():
+            self._claim(self.asked)
         self.asked += 1
 
     def _interruption(self) -> Lost:
@@ -305,8 +319,9 @@ class _Connection:
         buffer = self._input
         while True:
             while len(buffer) < _HEAD.size:
-                yield self._next_wait()
-                self._transfer()
+                if wait := self._receive():
+                    yield wait
+                    self._transfer()
             kind, size = _HEAD.unpack_from(buffer)
             del buffer[: _HEAD.size]
             is_body = kind in b"DE"
@@ -316,14 +331,16 @@ class _Connection:
             while size:
                 length = min(size, PIECE) if is_body else size
                 while len(buffer) < length:
-                    yield self._next_wait()
-                    self._transfer()
+                    if wait := self._receive():
+                        yield wait
+                        self._transfer()
                 payload = bytes(buffer[:length])
                 del buffer[:length]
                 size -= length
                 if is_body:
                     yield payload
-                    self._claim(self.asked - 1)  # The caller may have forked.
+                    if self._token:  # The caller has forked.
+                        self._claim(self.asked - 1)
             failure = None if is_body else self._handle(kind, payload, progress)
             if failure or kind == b"E":
                 break
@@ -363,6 +380,7 @@ class _Connection:
         if self._is_tcp and self._is_open and self._poller.wait(_READ, 0):  # TCP would accept the request even if the stream has ended.
             self._read()
         self._fetch(_frame(b"H", self.options) if self.options and self.asked == 1 else b"")
+        self._blocks = self._may_block and self._is_last and len(self._unsent) <= SHORT
         self._write()
 
     def _send_end(self) -> Iterator[_Wait]:
@@ -377,16 +395,18 @@ class _Connection:
     def _fetch(self, before: bytes = b"") -> None:
         """Adds the next frame of the request to the unsent bytes."""
         frame = next(self._frames)
-        with self._lock:
-            self._unsent += before + frame
-            self._is_last = frame[:1] == b"E"
+        self._unsent += before + frame
+        self._is_last = frame[:1] == b"E"  # In this order, because `cancel` may run between both lines.
 
-    def _next_wait(self) -> _Wait:
-        """Returns what to wait for, if the reply lacks bytes. The server may answer before it has read the whole request."""
+    def _receive(self) -> _Wait | None:
+        """Receives more of the reply, or returns what to wait for first. The server may answer before it has read the whole request."""
         if not self._can_read:  # Never use an incomplete frame.
             reason = "the connection ended: this request " + ("may have run" if self._has_sent else "did not run")
             self.over = Lost(reason, self.asked - 1, self.asked - (not self._has_sent))
             raise self.over
+        if self._blocks and not self._unsent:
+            self._read(0)
+            return None
         if not self._is_last and not self._unsent and self._can_write:
             self._fetch()
         return _FOR_EITHER if self._unsent else _FOR_INPUT
@@ -394,6 +414,8 @@ class _Connection:
     def _transfer(self) -> None:
         if self._unsent:
             self._write()
+            if not self._is_open or not self._poller.wait(_READ, 0):
+                return
         self._read()
 
     def _write(self) -> None:
@@ -401,7 +423,10 @@ class _Connection:
         with self._lock:
             if self._unsent and self._can_write:
                 try:
-                    sent = self.socket.send(self._unsent, _NO_SIGPIPE) if _NO_SIGPIPE and not self._is_tls else self._send_guarded()
+                    if self._is_tls or not _NO_SIGPIPE:
+                        sent = _without_sigpipe(self.socket.send, self._unsent)
+                    else:
+                        sent = self.socket.send(self._unsent, _NO_SIGPIPE | _NO_WAIT)
                     self._has_sent, self._unsent = True, self._unsent[sent:]
                 except WOULD_WAIT:
                     return
@@ -415,23 +440,23 @@ class _Connection:
                 self._cancel_sent, self._unsent = self.asked, _frame(b"C", self.asked.to_bytes(8, "big"))
                 self._write()
 
-    def _send_guarded(self) -> int:
-        sent: int = _without_sigpipe(self.socket.send, self._unsent)
-        return sent
-
-    def _read(self) -> None:
+    def _read(self, flags: int = _NO_WAIT) -> None:
         """Receives the bytes that have arrived."""
-        with self._lock:
-            try:
-                received = _without_sigpipe(self.socket.recv, PIECE) if self._is_tls else self.socket.recv(PIECE)
-            except WOULD_WAIT:
-                return
-            except OSError as error:
-                _raise_if_foreign(error)
-                received = b""
-            self._input += received
-            if not received:
-                self._can_read = self._can_write = False
+        try:
+            if self._is_tls:
+                with self._lock:  # OpenSSL cannot read and write on two threads at once.
+                    received = _without_sigpipe(self.socket.recv, PIECE)
+            else:
+                received = self.socket.recv(PIECE, flags)
+        except WOULD_WAIT:
+            self._blocks = False  # The caller may have made the socket non-blocking.
+            return
+        except OSError as error:
+            _raise_if_foreign(error)
+            received = b""
+        self._input += received
+        if not received:
+            self._can_read = self._can_write = False
 
 
 class Hit(_Connection):
@@ -475,7 +500,15 @@ class Hit(_Connection):
     def ask(self, request: Request, *, progress: Progress | None = None) -> bytes:
         """Sends a request, and returns the reply. Calls `progress(done, total, text)` for each report of the server."""
         with self._turn:
-            return b"".join(self.stream(request, progress=progress))
+            pieces = self.stream(request, progress=progress)
+            first = next(pieces, b"")
+            second = next(pieces, None)
+            if second is None:
+                return first
+            reply = io.BytesIO()  # Unlike a list of pieces, it needs the memory only once.
+            reply.writelines((first, second))
+            reply.writelines(pieces)
+            return reply.getvalue()
 
     def stream(self, request: Request, *, progress: Progress | None = None) -> Generator[bytes, None, None]:
         """Like `ask`, but yields the reply in pieces. If an error is raised, the pieces are not a complete reply.
@@ -506,6 +539,9 @@ class Hit(_Connection):
             try:
                 for wait in self._dial(address, _look_up(address)):
                     self._wait(wait)
+                # TLS and the sockets of gevent do not support MSG_DONTWAIT.
+                self._may_block = bool(_NO_WAIT) and type(self.socket).__module__ == "socket"
+                self.socket.setblocking(self._may_block)
                 return
             except OSError as why:
                 _raise_if_foreign(why)
@@ -516,7 +552,7 @@ class Hit(_Connection):
         events, seconds = wait
         if not events:
             time.sleep(seconds or 0)
-        elif not self.socket.gettimeout():  # If the caller has set a timeout on the socket, `send` and `recv` wait.
+        elif events != _READ or not self.socket.gettimeout():  # If the caller has set a timeout on the socket, `recv` waits.
             self._poller.wait(events, _WAKE_SECONDS if seconds is None else seconds)
 
 
@@ -564,19 +600,20 @@ class AsyncHit(_Connection):
         """Sends a request, and returns the reply. Calls `progress(done, total, text)`, a plain function, for each report of the server."""
         async with self._get_turn():
             await self._connect_once()
-            return b"".join([piece async for piece in self._run(request, progress)])
+            reply = io.BytesIO()
+            async with _closing(self._run(request, progress)) as pieces:
+                async for piece in pieces:
+                    reply.write(piece)
+            return reply.getvalue()
 
     async def stream(self, request: AsyncRequest, *, progress: Progress | None = None) -> AsyncGenerator[bytes, None]:
         """Like `ask`, but yields the reply in pieces. If an error is raised, the pieces are not a complete reply.
 
         If you stop before the last piece, the Hit ends. To keep it, call `cancel` and read on."""
         await self.connect()
-        pieces = self._run(request, progress)
-        try:
+        async with _closing(self._run(request, progress)) as pieces:
             async for piece in pieces:
                 yield piece
-        finally:
-            await pieces.aclose()
 
     async def _run(self, request: AsyncRequest, progress: Progress | None) -> AsyncGenerator[bytes, None]:
         frames = self._frames_of(request) if isinstance(request, AsyncIterable) else _frames(request)
@@ -705,6 +742,15 @@ class AsyncHit(_Connection):
             self._woken.set_result(None)
 
 
+@contextlib.asynccontextmanager
+async def _closing(pieces: AsyncGenerator[bytes, None]) -> AsyncGenerator[AsyncIterable[bytes], None]:
+    """Python 3.9 has no `contextlib.aclosing`."""
+    try:
+        yield pieces
+    finally:
+        await pieces.aclose()
+
+
 class _Poller:
     """Waits for one socket. `select` cannot watch high file descriptors, but Windows has no `poll`."""
 
@@ -788,7 +834,8 @@ def _addresses(text: str | bytes | os.PathLike[str]) -> list[str]:
     for address in addresses:
         if "://" in address:
             _host_and_port(address)
-    random.shuffle(addresses)
+    if len(addresses) > 1:
+        random.shuffle(addresses)
     return addresses
 
 
@@ -857,7 +904,7 @@ def _tls_context(certificate: str | os.PathLike[str] | None, ca: str | os.PathLi
 
 def _options(text: str, named: dict[str, Any]) -> bytes:
     """Returns the payload of the H frame."""
-    lines = [text, *(_option(name, value) for name, value in named.items() if value is not None)]
+    lines = [text] + [_option(name, value) for name, value in named.items() if value is not None]
     options = "\n".join(filter(None, lines)).encode()
     if len(options) > PAYLOAD_BYTES:
         raise ValueError(f"cannot send options of {len(options)} bytes: the limit is {PAYLOAD_BYTES} (PAYLOAD_BYTES)")
@@ -926,7 +973,7 @@ def _whole(request: object) -> bytes | memoryview | None:
 
 def _frames(request: Any) -> Iterator[bytes]:
     """Returns the frames of a request: E if it is short, and otherwise D for each piece, and an empty E."""
-    whole = _whole(request)
+    whole = request if isinstance(request, bytes) else _whole(request)
     if whole is not None:
         return iter([_frame(b"E", whole)]) if len(whole) <= PIECE else _frames_of_pieces([whole])
     if hasattr(request, "read"):  # The lines of a file can have any length.

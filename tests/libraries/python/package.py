@@ -1,0 +1,61 @@
+"""The wheel without the program is reproducible, installs into an empty environment, and serves a page, also on a system like Windows."""
+
+# needs: python3 venv
+
+import sys
+from pathlib import Path
+
+from support import LIBRARIES, Site, equal, free_port
+
+SERVER = "import zhit; zhit.serve(dict, lambda state, request: request.upper())"
+PAGE = """
+import asyncio, os, select, signal, socket, sys
+
+class Loop(asyncio.SelectorEventLoop):
+    def add_reader(self, *_):
+        raise NotImplementedError
+    add_writer = add_reader
+
+loop = Loop()
+if sys.argv[2] == "windows":
+    missing = {
+        os: "fork register_at_fork",
+        select: "poll epoll POLLIN POLLOUT",
+        signal: "SIGPIPE pthread_sigmask",
+        socket: "AF_UNIX MSG_NOSIGNAL MSG_DONTWAIT TCP_KEEPIDLE TCP_KEEPINTVL TCP_KEEPCNT TCP_USER_TIMEOUT",
+    }
+    for module, names in missing.items():
+        for name in names.split():
+            delattr(module, name)
+
+import zhit
+assert zhit.__file__.startswith(sys.prefix)
+
+async def page():
+    async with zhit.AsyncHit(sys.argv[1]) as hit:
+        return await hit.ask(b"a" * 3_000_000)
+
+assert (loop.run_until_complete if sys.argv[2] == "windows" else asyncio.run)(page()) == b"A" * 3_000_000
+with zhit.Hit(sys.argv[1], label="/") as hit:
+    print(hit.ask("page").decode())
+try:
+    zhit.Hit("missing.sock")
+except OSError as error:
+    print(error.strerror)
+"""
+
+with Site() as site:
+    build = (sys.executable, LIBRARIES / "python/package")
+    wheel, again = (Path(site.run(*build, folder, env={"SOURCE_DATE_EPOCH": "1700000000"}).strip()) for folder in ("out", "again"))
+    assert wheel.name.endswith("-py3-none-any.whl") and wheel.read_bytes() == again.read_bytes()
+
+    site.env.pop("PYTHONPATH", None)
+    site.run(sys.executable, "-m", "venv", "env", seconds=300)
+    python = site.folder / "env/bin/python"
+    site.run(python, "-m", "pip", "install", "--no-index", "--no-cache-dir", "--disable-pip-version-check", wheel)
+
+    site.worker("--server", "--", python, "-c", SERVER)
+    address = "tcp://" + site.listener("--wait", "60s", address=f"127.0.0.1:{free_port()}")
+    page = site.write("page.py", PAGE)
+    equal(site.run(python, page, address, "linux"), "PAGE\nNo such file or directory\n")
+    assert site.run(python, page, address, "windows").startswith("PAGE\nthis system has no Unix sockets")

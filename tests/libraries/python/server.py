@@ -1,0 +1,158 @@
+"""The server behaves well beside a library that forks, changes signals or default timeouts, and needs its thread."""
+
+# needs: python3
+
+import sys
+
+from support import LIBRARIES, ROOT, Site, equal, eventually
+
+sys.path.insert(0, str(ROOT / "python"))
+import zhit
+
+SERVER = """
+import gc, logging, os, signal, socket, sys, threading, time
+sys.path.insert(0, sys.argv[1])
+import server
+
+signal.signal(signal.SIGPIPE, signal.SIG_DFL)
+socket.setdefaulttimeout(0.001)
+events = []
+
+class Bound:
+    def __init__(self):
+        self.thread = threading.get_native_id()
+    def __del__(self):
+        events.append("freed" if self.thread == threading.get_native_id() else "freed elsewhere")
+
+class Cycle:
+    def __init__(self):
+        self.bound, self.me = Bound(), self
+
+class Unprintable(Exception):
+    def __str__(self):
+        raise TypeError
+
+def download():
+    try:
+        while True:
+            yield bytes(1000)
+    finally:
+        events.append("closed")
+
+def wait():
+    server.progress(time.monotonic_ns(), 0, "waiting")
+    while not server.cancelled():
+        time.sleep(0.01)
+    events.append("stopped")
+    raise server.Failed(125, "stopped")
+
+def fork(child):
+    pid = os.fork()
+    return str(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])) if pid else child()
+
+def crash_beside_a_child():
+    if not os.fork():
+        time.sleep(600)
+    os._exit(1)
+
+def fail(error):
+    raise error
+
+def take_events():
+    return " ".join(events.pop(0) for _ in range(len(events)))
+
+server.serve(dict, lambda state, request: eval(request, globals(), {"state": state}))
+"""
+
+
+def error_of(hit, request, **more):
+    try:
+        hit.ask(request, **more)
+    except zhit.Error as error:
+        return error
+    raise AssertionError(f"{request} has a reply")
+
+
+def ask(request):
+    """The worker has one slot, so the last Hit has ended when this one begins."""
+    with zhit.Hit(address) as hit:
+        return hit.ask(request).decode()
+
+
+def children_end_without_answering():
+    with zhit.Hit(address) as hit:
+        for child, code in (("sys.exit()", b"0"), ("sys.exit(3)", b"3"), ("sys.exit('why')", b"1"), ("1 / 0", b"1"), ("'child'", b"0")):
+            equal(hit.ask(f"fork(lambda: {child})"), code)
+        equal(hit.ask("(fork(lambda: sys.exit(3)).encode() for _ in range(2))"), b"33")
+
+
+def a_cancelled_download_closes_its_generator():
+    with zhit.Hit(address) as hit:
+        next(hit.stream("download()"))
+    equal(ask("take_events()"), "closed")
+
+
+def a_call_learns_of_cancels_deadlines_and_pages_that_disconnect():
+    with zhit.Hit(address) as hit:
+        equal(error_of(hit, "wait()", progress=lambda *_: hit.cancel()).code, 125)
+        equal(hit.ask("take_events() + str(server.cancelled())"), b"stoppedFalse")
+        assert isinstance(error_of(hit, "wait()", progress=lambda *_: hit.close()), zhit.Lost)
+    equal(ask("take_events()"), "stopped")
+    with zhit.Hit(address, timeout=0.3) as hit:
+        equal(error_of(hit, "wait()").code, 124)
+    assert ask("take_events()") in ("stopped", "")  # On a slow machine, the deadline passes before the call.
+
+
+def a_state_is_freed_on_its_thread():
+    for value in ("Bound()", "Cycle()", "[Cycle()]", "(Bound(), state)", "(Bound(), lambda state=state: 0)"):
+        ask(f"state.update(value={value}) or ''")
+        equal(ask("take_events()"), "freed")
+
+
+def a_state_without_a_cycle_needs_no_collection():
+    count = "str(gc.get_stats()[2]['collections'])"
+    before = ask(count)
+    ask("state.update(log=logging.getLogger('shared'), rows=[[1]] * 3) or ''")
+    equal(ask(count), before)
+
+
+def unexpected_exceptions_reach_the_log():
+    with zhit.Hit(address) as hit:
+        equal(error_of(hit, "fail(server.Failed(70, 'expected'))").reason, "expected")
+        for request, code, line in (
+            ("int('x')", 65, "ValueError: invalid literal"),
+            ("sys.exit(9)", 9, "SystemExit: 9"),
+            ("fail(ConnectionResetError('database'))", 70, "ConnectionResetError: database"),
+            ("fail(Unprintable())", 70, "Unprintable: <"),
+            ("17", 70, "the function returned int"),
+        ):
+            equal(error_of(hit, request).code, code)
+            eventually(f"the log has {line}", lambda line=line: line in site.log("worker"))
+    assert "Failed: expected" not in site.log("worker")
+
+
+def long_texts_and_buffers_pass():
+    with zhit.Hit(address) as hit:
+        equal(error_of(hit, "fail(server.Failed(9, '\U0001f600' * 100_000))").code, 9)
+        equal(hit.ask("server.progress(0, 0, '\U0001f600' * 100_000) or memoryview(b'abcd')[::2]"), b"ac")
+        equal(len(hit.ask("bytes(20_000_000)")), 20_000_000)
+
+
+def a_child_does_not_hide_a_crash():
+    with zhit.Hit(address) as hit:
+        assert isinstance(error_of(hit, "crash_beside_a_child()"), zhit.Lost)
+
+
+with Site() as site:
+    site.worker("--slots", "1", "--server", "--", sys.executable, site.write("library.py", SERVER), LIBRARIES / "python")
+    address = site.listener("--wait", "60s")
+    children_end_without_answering()
+    a_cancelled_download_closes_its_generator()
+    a_call_learns_of_cancels_deadlines_and_pages_that_disconnect()
+    a_state_is_freed_on_its_thread()
+    a_state_without_a_cycle_needs_no_collection()
+    unexpected_exceptions_reach_the_log()
+    long_texts_and_buffers_pass()
+    equal(site.log("worker").count(" started (pid"), 1)
+    assert "timed out" not in site.log("worker")
+    a_child_does_not_hide_a_crash()
