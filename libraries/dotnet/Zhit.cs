@@ -1364,9 +1364,21 @@ public sealed class Zhit : IDisposable
 
                 return new Connection(socket, stream);
             }
-            catch
+            catch (Exception error)
             {
                 socket.Dispose();
+                var cause = error.InnerException as SocketException;
+                if (cause != null && (cause.SocketErrorCode == SocketError.TimedOut || cause.SocketErrorCode == SocketError.WouldBlock))
+                {
+                    throw new TimeoutException("no answer within " + ConnectMilliseconds + " ms", error);
+                }
+
+                if (error is AuthenticationException)
+                {
+                    throw new AuthenticationException(
+                        "TLS has failed; check that the listener's certificate is valid, names " + _host + ", and has a CA that you trust", error);
+                }
+
                 throw;
             }
         }
