@@ -73,7 +73,7 @@ class _Thread(threading.local):
 thread = _Thread()
 _sockets: set[socket.socket] = set()  # All sockets of this server. A forked child closes them.
 _process = os.getpid()  # Changes in a forked child.
-_freeing = threading.Lock()  # Held while a thread frees a state that has a reference cycle.
+_freeing = threading.Lock()  # Only one thread at a time collects garbage. Otherwise it could free the state of another one.
 
 
 @overload
@@ -369,7 +369,8 @@ def _free(states: list[Any]) -> None:
         states.clear()
         return
     if sys.getrefcount(states[0]) > 2:  # The list, and the argument.
-        gc.collect(0)  # Garbage of the last request, such as a traceback, may still refer to the state.
+        with _freeing:
+            gc.collect(0)  # Garbage of the last request, such as a traceback, may still refer to the state.
     if not _leaves_garbage(states):
         states.clear()
         return
