@@ -293,7 +293,7 @@ export class Hit {
       if (this.addresses.length === 0) return;
       this.#connection = this.#open();
     }
-    await this.#connection.sendLast(frame("H", Buffer.from(this.options)));
+    await this.#connection.sendLastOptions(this.options);
   }
 
   /**
@@ -453,6 +453,7 @@ class Connection {
   #source;
   /** @type {{ error: unknown } | undefined} What the source has thrown. */
   #sourceFailure;
+  #isTcp;
   #parser = new Parser();
   #hasEnded = false;
   #hasWriteFailed = false;
@@ -464,6 +465,7 @@ class Connection {
    */
   constructor(address, files) {
     const { isTls, ...target } = parseAddress(address);
+    this.#isTcp = "port" in target;
     /** @type {net.Socket} */
     this.socket = isTls
       ? tls.connect({ ...files, ...target })
@@ -513,14 +515,19 @@ class Connection {
   }
 
   /**
-   * Sends a last frame, and waits until the listener has handled it.
+   * Sends options without a request, and waits until the listener has applied them.
    *
-   * @param {Buffer} bytes
+   * Over TCP, the listener drops a client that has shut down its writing side. So there the client adds an empty
+   * frame C. It is invalid, so the listener ends the Hit, and confirms that with X.
+   *
+   * @param {string} options
    */
-  async sendLast(bytes) {
+  async sendLastOptions(options) {
     const timer = setTimeout(() => this.socket.destroy(), LAST_MS);
-    this.socket.end(bytes);
-    while (!this.#hasEnded) await this.more();
+    this.socket.write(frame("H", Buffer.from(options)));
+    if (this.#isTcp) this.socket.write(frame("C", EMPTY));
+    else this.socket.end();
+    while (!this.endReason && !this.#parser.next()) await this.more();
     clearTimeout(timer);
   }
 

@@ -179,7 +179,18 @@ class Hit
      */
     public function ask(string $request): string
     {
-        return implode(iterator_to_array($this->call($request), false));
+        if ($this->deadline !== null || strlen($request) > Frame::PIECE_BYTES) {
+            return implode(iterator_to_array($this->call($request), false));
+        }
+        $this->begin();
+        try {
+            $reply = $this->connection->askShort($this->asked === 1 ? $this->optionsFrame() : '', $request);
+        } catch (Throwable $error) {
+            $this->interrupt();
+            throw $error;
+        }
+        $this->isAsking = $reply === null;
+        return $reply ?? implode(iterator_to_array($this->call($request, hasBegun: true), false));
     }
 
     /**
@@ -204,20 +215,17 @@ class Hit
     /** Ends the Hit, unless it has a $ttl. In a forked child, closes only the child's copy of the connection. */
     public function close(): void
     {
-        if ($this->over) {
-            return;
-        }
-        if ($this->asked === 0 && $this->connection->isOwn() && Options::endSession($this->options)) {
+        if ($this->asked === 0 && !$this->over && Options::areOfLastPage($this->options)) {
             $this->endSession();
         }
-        $this->end($this->lost('the Hit is closed'));
+        $this->end($this->over ?? $this->lost('the Hit is closed'));
     }
 
     /** The listener has not seen the key yet, because the options go out with the first request. */
     private function endSession(): void
     {
-        if ($this->forkLock->claim(0)) {
-            $this->connection->sendLast(Frame::encode('H', $this->options));
+        if ($this->connection->isOwn() && $this->forkLock->claim(0)) {
+            $this->connection->sendLastOptions($this->options);
         }
     }
 
@@ -226,7 +234,7 @@ class Hit
     {
         while ($address = array_pop($this->addresses)) {
             try {
-                $this->connection = new Connection($address->connect());
+                $this->connection = new Connection($address->connect(), $address->isTcp());
                 return;
             } catch (Unreachable $why) {
                 $error ??= $why;
@@ -237,28 +245,45 @@ class Hit
 
     /**
      * @param string|iterable<string> $request
+     * @param bool $hasBegun Whether the connection has the request already.
      * @return Generator<int, string>
      */
-    private function call(string|iterable $request): Generator
+    private function call(string|iterable $request, bool $hasBegun = false): Generator
     {
-        $this->begin();
+        if (!$hasBegun) {
+            $this->begin();
+        }
         $endsAt = $this->deadline === null ? INF : Connection::now() + $this->deadline;
         try {
             while (true) {
                 try {
-                    $options = $this->asked === 1 && $this->options !== '' ? Frame::encode('H', $this->options) : '';
-                    $this->connection->send($options, $request, $endsAt);
-                    return yield from $this->reply();
+                    if (!$hasBegun) {
+                        $this->connection->send($this->asked === 1 ? $this->optionsFrame() : '', $request, $endsAt);
+                    }
+                    yield from $this->reply();
+                    return;
                 } catch (Refused $refused) {
                     $this->tryNextListener(new Busy($refused->getMessage(), $refused->getCode()), $request);
+                    $hasBegun = false;
                 }
             }
         } catch (Disconnected $why) {
             throw $this->end($this->disconnected($why));
         } finally {
-            if ($this->isAsking && !$this->over) {
-                $this->end($this->lost('the last request was interrupted, or its reply was not read to the end'));
-            }
+            $this->interrupt();
+        }
+    }
+
+    private function optionsFrame(): string
+    {
+        return $this->options === '' ? '' : Frame::encode('H', $this->options);
+    }
+
+    /** Ends the Hit if a request is incomplete. Otherwise the next request would get the rest of its reply. */
+    private function interrupt(): void
+    {
+        if ($this->isAsking && !$this->over) {
+            $this->end($this->lost('the last request was interrupted, or its reply was not read to the end'));
         }
     }
 
@@ -436,7 +461,7 @@ final class Options
     }
 
     /** Returns whether these are the options of the last page of a session. */
-    public static function endSession(string $text): bool
+    public static function areOfLastPage(string $text): bool
     {
         return str_contains("\n$text", "\nhit=") && !str_contains("\n$text", "\nttl=");
     }
@@ -567,6 +592,11 @@ final class Address
         }
     }
 
+    public function isTcp(): bool
+    {
+        return $this->scheme !== 'unix';
+    }
+
     /**
      * @return resource
      * @throws Unreachable
@@ -592,7 +622,12 @@ final class Address
     private function open(?string &$why)
     {
         $context = stream_context_create(['socket' => ['tcp_nodelay' => true], 'ssl' => $this->tls]);
-        $stream = stream_socket_client($this->target, $code, $why, self::CONNECT_SECONDS, context: $context);
+        $stream = stream_socket_client(
+            $this->target,
+            error_message: $why,
+            timeout: self::CONNECT_SECONDS,
+            context: $context,
+        );
         if (!$stream || $this->scheme === 'unix') {
             return $stream;
         }
@@ -650,8 +685,6 @@ final class Connection
     /** Whether any byte of this request has gone out. */
     public bool $hasSent = false;
 
-    /** @var resource|null */
-    private $guard;
     private int|false $owner;
     private float $endsAt = INF;
     private string $input = '';
@@ -666,12 +699,12 @@ final class Connection
     private static ?\Closure $ignoreWarning = null;
 
     /** @param resource|null $stream */
-    public function __construct(private $stream)
+    public function __construct(private $stream, private bool $isTcp)
     {
         stream_set_blocking($stream, false);
         stream_set_read_buffer($stream, 0);
         $this->owner = getmypid();
-        $this->guard = Guard::watch($stream);
+        Guard::watch($stream);
         self::$ignoreWarning ??= static fn (): bool => true;
     }
 
@@ -689,7 +722,9 @@ final class Connection
 
     public function close(): void
     {
-        $this->guard = null;
+        if ($this->stream) {
+            Guard::release($this->stream);
+        }
         $this->stream = $this->frames = null;
         $this->input = $this->unsent = '';
         $this->offset = 0;
@@ -711,6 +746,38 @@ final class Connection
             $this->unsent = $before . $this->frames->current();
         }
         $this->write();
+    }
+
+    /**
+     * Like send(), but also returns the reply if it comes in one piece. Most replies do, and this halves their cost.
+     * After null, read the reply as usual.
+     */
+    public function askShort(string $before, string $request): ?string
+    {
+        $this->unsent = $before . pack('aN', 'E', strlen($request)) . $request;
+        $this->hasSent = false;
+        if (!$this->canSelect || $this->offset !== strlen($this->input)) {
+            $this->write();
+            return null;
+        }
+        $read = [$this->stream];
+        $none = null;
+        set_error_handler(self::$ignoreWarning);
+        try {
+            $count = (int) fwrite($this->stream, $this->unsent);
+            $this->hasSent = $count > 0;
+            $this->unsent = substr($this->unsent, $count);
+            $isReady = $this->unsent === '' && stream_select($read, $none, $none, self::SELECT_SECONDS);
+            $bytes = $isReady && $this->stream ? (string) fread($this->stream, Frame::PIECE_BYTES) : '';
+        } finally {
+            restore_error_handler();
+        }
+        if (str_starts_with($bytes, pack('aN', 'E', strlen($bytes) - Frame::HEAD_BYTES))) {
+            return substr($bytes, Frame::HEAD_BYTES);
+        }
+        $this->input = $bytes;
+        $this->offset = 0;
+        return null;
     }
 
     /** After the reply, the server does not need the rest of the request, but it needs its end. */
@@ -735,14 +802,21 @@ final class Connection
         }
     }
 
-    /** Sends a last frame, and waits until the listener has handled it. */
-    public function sendLast(string $frame): void
+    /**
+     * Sends options without a request, and waits until the listener has applied them.
+     *
+     * Over TCP, the listener drops a client that has shut down its writing side. So there the client adds an empty
+     * frame C. It is invalid, so the listener ends the Hit, and confirms that with X.
+     */
+    public function sendLastOptions(string $options): void
     {
-        $this->unsent = $frame;
+        $this->unsent = Frame::encode('H', $options) . ($this->isTcp ? Frame::encode('C', '') : '');
         $this->endsAt = self::now() + self::LAST_SECONDS;
         try {
             $this->finish();
-            stream_socket_shutdown($this->stream, STREAM_SHUT_WR);
+            if (!$this->isTcp) {
+                stream_socket_shutdown($this->stream, STREAM_SHUT_WR);
+            }
             $this->receive();
         } catch (Disconnected) {
             return;
@@ -874,15 +948,26 @@ final class Guard
     private static bool $isRegistered = false;
 
     /**
-     * @param resource $socket
-     * @return resource A stream whose end shuts the socket down.
+     * The stream that guards each socket. It must outlive the Hit, because PHP does not call stream_close() while it
+     * unwinds the stack.
+     *
+     * @var array<int, resource>
      */
-    public static function watch($socket)
+    private static array $guards = [];
+
+    /** @param resource $socket */
+    public static function watch($socket): void
     {
         self::$isRegistered = self::$isRegistered || stream_wrapper_register(self::SCHEME, self::class);
         $guard = fopen(self::SCHEME . '://', 'r');
         stream_get_meta_data($guard)['wrapper_data']->socket = $socket;
-        return $guard;
+        self::$guards[(int) $socket] = $guard;
+    }
+
+    /** @param resource $socket */
+    public static function release($socket): void
+    {
+        unset(self::$guards[(int) $socket]);
     }
 
     // phpcs:disable PSR1.Methods.CamelCapsMethodName -- PHP chooses these names.
