@@ -1,0 +1,66 @@
+/*
+ * zhit.h: a client and a server of zhit, in C99 or C++. Copy this file into your program.
+ * On Linux, compile with -pthread. On Windows, link with -lws2_32.
+ *
+ * A Hit is one unit of work, such as a web page. All requests of a Hit run on the same thread (docs/sockets.md).
+ *
+ * Client: call zhit_open, zhit_ask and zhit_close. `zhit client --wait 5s --listen page.sock` creates the socket.
+ * Server: fill in a zhit_server, and call zhit_serve. Start it with `zhit worker --slots 16 --server -- ./server`.
+ */
+#ifndef ZHIT_H
+#define ZHIT_H
+
+#include <errno.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/types.h>
+#include <time.h>
+
+#define ZHIT_VERSION 1
+
+/** The longest request of zhit_read_all and the longest reply of zhit_ask, in bytes. You may define another limit. */
+#ifndef ZHIT_BODY_MAX
+#define ZHIT_BODY_MAX ((size_t)256 << 20)
+#endif
+
+#include "server_interface.h"
+
+#include "client_interface.h"
+
+/* The implementation follows. Do not use names that end in an underscore, or the fields of a zhit_hit. */
+
+#include "frames.h"
+
+#include "platform.h"
+
+#ifdef _WIN32
+#include "platform_windows.h"
+#else
+#include "platform_linux.h"
+#endif
+
+#include "sockets.h"
+
+#include "server_state.h"
+
+#ifdef _WIN32
+#include "loan_windows.h"
+#else
+#include "loan.h"
+#endif
+
+#include "server.h"
+
+#ifdef _WIN32
+#include "server_windows.h"
+#else
+#include "server_linux.h"
+#endif
+
+#include "client_connect.h"
+
+#include "client.h"
+
+#endif /* ZHIT_H */

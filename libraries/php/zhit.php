@@ -1,0 +1,1090 @@
+<?php
+
+/**
+ * A client of zhit. `zhit client --wait 5s --listen tcl.sock` creates the socket. Then:
+ *
+ *     $hit = new Zhit\Hit('tcl.sock', label: $path, wait: 2);
+ *     echo $hit->ask('set x 20');
+ *
+ * Copy this file into your application, or install the Composer package. It needs PHP 8.
+ *
+ * On the command line: php zhit.php ADDRESSES REQUEST...
+ * For tls://, put the paths of both files into $ZHIT_CERTIFICATE and $ZHIT_CA.
+ *
+ * @license MIT OR Apache-2.0
+ */
+
+declare(strict_types=1);
+
+namespace Zhit;
+
+use Exception;
+use Generator;
+use InvalidArgumentException;
+use RuntimeException;
+use Throwable;
+
+/** The base of the three errors of a Hit. */
+abstract class HitException extends Exception
+{
+    /** @var int The same as getCode(). */
+    public $code;
+
+    /** The same as getMessage(). */
+    public string $reason;
+
+    public function __construct(string $message = '', int $code = 0, ?Throwable $previous = null)
+    {
+        parent::__construct($message, $code, $previous);
+        $this->code = $code;
+        $this->reason = $message;
+    }
+}
+
+/** This request has failed. The Hit goes on. With the code 124, the request took too long. */
+class Failed extends HitException
+{
+}
+
+/** No slot was free in time. Nothing ran, so you may send the request again on a new Hit. */
+class Busy extends HitException
+{
+    public const NO_BROKER = 4;
+    public const NO_SLOT = 5;
+}
+
+/** The Hit has ended. You may send the requests after $mayHaveRun again on a new Hit. */
+class Lost extends HitException
+{
+    public const CONNECTION_FAILED = 6;
+
+    /** Requests up to this number ran, or may have run. */
+    public int $mayHaveRun;
+
+    /**
+     * @param int $answered Requests up to this number have a reply. The first request has the number 1.
+     * @param int $may_have_run The same as $mayHaveRun.
+     */
+    public function __construct(
+        string $reason,
+        public int $answered = 0,
+        public int $may_have_run = 0,
+        int $code = self::CONNECTION_FAILED,
+    ) {
+        parent::__construct($reason, $code);
+        $this->mayHaveRun = $may_have_run;
+    }
+}
+
+/**
+ * A connection to one thread of a worker. All requests run on this thread, in order.
+ *
+ * The Hit ends with close(), with its last reference, or with the page, even after a fatal error.
+ * After a fork, the first process that sends a request keeps the Hit, and the other processes get Lost.
+ */
+class Hit
+{
+    /** With $ttl, this key lets another page continue the Hit: `new Hit($addresses, hit: $key)`. */
+    public ?string $key = null;
+
+    /** @var list<Address> The addresses that this Hit has not tried yet. */
+    private array $addresses;
+    private Connection $connection;
+    private ForkLock $forkLock;
+    private string $options;
+    private ?float $deadline;
+
+    /** The number of the last request. */
+    private int $asked = 0;
+    private bool $isAsking = false;
+
+    /** Why this Hit takes no more requests. */
+    private ?HitException $over = null;
+
+    /**
+     * Connects to a listener. A duration is a number of seconds, or text with a unit, such as '250ms'.
+     *
+     * @param string $addresses The path of a socket, tcp://HOST:PORT or tls://HOST:PORT, or several with commas
+     *     between them. If one is unreachable or busy, the client tries another one.
+     * @param string $options Options as text, one key=value on each line. Never put a visitor's text there.
+     * @param ?string $certificate For tls://: a PEM file with this client's certificate chain and key.
+     * @param ?string $ca For tls://: a PEM file with the CAs that sign the certificates of listeners.
+     * @param ?string $label Names the Hit in logs. It may be any text, such as the path of the page.
+     * @param ?string $pool The pool, if the listener has no --pool.
+     * @param int|float|string|null $ttl Keeps the Hit for so long after this page.
+     * @param ?string $hit Continues the Hit with this key.
+     * @param int|float|string|null $wait How long to wait for a slot. Then the request throws Busy.
+     * @param int|float|string|null $timeout How long a request may run. Then it throws Failed.
+     * @param ?float $deadline How many seconds a call may take, even if the listener's host is dead.
+     *     Then it throws Lost.
+     * @throws InvalidArgumentException If an address or option is invalid.
+     * @throws RuntimeException If no address answers.
+     */
+    public function __construct(
+        string $addresses,
+        string $options = '',
+        ?string $certificate = null,
+        ?string $ca = null,
+        ?string $label = null,
+        ?string $pool = null,
+        int|float|string|null $ttl = null,
+        ?string $hit = null,
+        int|float|string|null $wait = null,
+        int|float|string|null $timeout = null,
+        ?float $deadline = null,
+    ) {
+        if ($deadline !== null && !($deadline > 0)) {
+            throw new InvalidArgumentException("cannot use the option deadline: write more than 0 seconds");
+        }
+        $this->deadline = $deadline;
+        $this->options = Options::encode($options, compact('label', 'pool', 'ttl', 'hit', 'wait', 'timeout'));
+        $this->addresses = [];
+        foreach (explode(',', $addresses) as $address) {
+            $this->addresses[] = new Address($address, $certificate, $ca);
+        }
+        shuffle($this->addresses);
+        $this->connect();
+        $this->forkLock = new ForkLock();
+    }
+
+    public function __destruct()
+    {
+        if (isset($this->forkLock)) {
+            $this->close();
+        }
+    }
+
+    /**
+     * Opens a Hit, passes it to $work, and closes it, even if $work throws.
+     *
+     * @template T
+     * @param callable(Hit): T $work
+     * @param mixed ...$options The named arguments of the constructor.
+     * @return T The result of $work.
+     */
+    public static function with(string $addresses, callable $work, mixed ...$options): mixed
+    {
+        $hit = new self($addresses, ...$options);
+        try {
+            return $work($hit);
+        } finally {
+            $hit->close();
+        }
+    }
+
+    /**
+     * Sends a request, and returns the reply.
+     *
+     * @throws Failed|Busy|Lost
+     */
+    public function ask(string $request): string
+    {
+        if ($this->deadline !== null || strlen($request) > Frame::PIECE_BYTES) {
+            return implode(iterator_to_array($this->call($request), false));
+        }
+        $this->begin();
+        try {
+            $reply = $this->connection->askShort($this->asked === 1 ? $this->optionsFrame() : '', $request);
+        } catch (Throwable $error) {
+            $this->interrupt();
+            throw $error;
+        }
+        $this->isAsking = $reply === null;
+        return $reply ?? implode(iterator_to_array($this->call($request, hasBegun: true), false));
+    }
+
+    /**
+     * Sends a request, and yields the reply in pieces. So neither must fit into the memory.
+     *
+     * The request starts when you ask for the first piece. If you stop before the last one, the Hit ends.
+     * After an exception, the pieces so far are invalid.
+     *
+     * @param string|iterable<string>|resource $request The request, its pieces, or an open file.
+     * @return Generator<int, string>
+     * @throws Failed|Busy|Lost
+     */
+    public function stream(mixed $request): Generator
+    {
+        if (!is_string($request) && !is_iterable($request) && !is_resource($request)) {
+            $type = get_debug_type($request);
+            throw new InvalidArgumentException("cannot send $type: use a string, an iterable of strings or a file");
+        }
+        return $this->inOneProcess($this->call(is_string($request) ? $request : $this->piecesOf($request)));
+    }
+
+    /** Ends the Hit, unless it has a $ttl. In a forked child, closes only the child's copy of the connection. */
+    public function close(): void
+    {
+        if ($this->asked === 0 && !$this->over && Options::areOfLastPage($this->options)) {
+            $this->endSession();
+        }
+        $this->end($this->over ?? $this->lost('the Hit is closed'));
+    }
+
+    /** The listener has not seen the key yet, because the options go out with the first request. */
+    private function endSession(): void
+    {
+        if ($this->connection->isOwn() && $this->forkLock->claim(0)) {
+            $this->connection->sendLastOptions($this->options);
+        }
+    }
+
+    /** Connects to one of the remaining addresses. If none of them answers, throws $error or the first error. */
+    private function connect(?Exception $error = null): void
+    {
+        while ($address = array_pop($this->addresses)) {
+            try {
+                $this->connection = new Connection($address->connect(), $address->isTcp());
+                return;
+            } catch (Unreachable $why) {
+                $error ??= $why;
+            }
+        }
+        throw $error;
+    }
+
+    /**
+     * @param string|iterable<string> $request
+     * @param bool $hasBegun Whether the connection has the request already.
+     * @return Generator<int, string>
+     */
+    private function call(string|iterable $request, bool $hasBegun = false): Generator
+    {
+        if (!$hasBegun) {
+            $this->begin();
+        }
+        $endsAt = $this->deadline === null ? INF : Connection::now() + $this->deadline;
+        try {
+            while (true) {
+                try {
+                    if (!$hasBegun) {
+                        $this->connection->send($this->asked === 1 ? $this->optionsFrame() : '', $request, $endsAt);
+                    }
+                    yield from $this->reply();
+                    return;
+                } catch (Refused $refused) {
+                    $this->tryNextListener(new Busy($refused->getMessage(), $refused->getCode()), $request);
+                    $hasBegun = false;
+                }
+            }
+        } catch (Disconnected $why) {
+            throw $this->end($this->disconnected($why));
+        } finally {
+            $this->interrupt();
+        }
+    }
+
+    private function optionsFrame(): string
+    {
+        return $this->options === '' ? '' : Frame::encode('H', $this->options);
+    }
+
+    /** Ends the Hit if a request is incomplete. Otherwise the next request would get the rest of its reply. */
+    private function interrupt(): void
+    {
+        if ($this->isAsking && !$this->over) {
+            $this->end($this->lost('the last request was interrupted, or its reply was not read to the end'));
+        }
+    }
+
+    private function begin(): void
+    {
+        if ($this->over) {
+            throw $this->over;
+        }
+        if ($this->isAsking) {
+            throw $this->lost('the last request was interrupted, or still waits for its reply');
+        }
+        $this->isAsking = true;
+        if (!$this->forkLock->claim($this->asked)) {
+            // The connection stays open, because the other process needs it.
+            throw $this->over = new Lost(ForkLock::REASON, $this->asked, $this->asked);
+        }
+        $this->asked++;
+    }
+
+    /**
+     * Nothing ran, so another listener can get the request. But pieces can be read only once.
+     *
+     * @param string|iterable<string> $request
+     */
+    private function tryNextListener(Busy $busy, string|iterable $request): void
+    {
+        $this->end($busy);
+        if ($this->asked > 1 || !is_string($request)) {
+            throw $busy;
+        }
+        $this->connect($busy);
+        $this->over = null;
+    }
+
+    /** @return Generator<int, string> */
+    private function reply(): Generator
+    {
+        do {
+            ['type' => $type, 'length' => $length] = Frame::decodeHead($this->connection->read(Frame::HEAD_BYTES));
+            if ($type !== 'D' && $type !== 'E') {
+                $this->handle($type, $this->connection->read($length));
+                continue;
+            }
+            for (; $length > 0; $length -= strlen($piece)) {
+                yield $piece = $this->connection->readUpTo($length);
+            }
+        } while ($type !== 'E');
+        $this->finish();
+    }
+
+    /** Handles a frame that has no bytes of the reply. Ignores unknown types. */
+    private function handle(string $type, string $payload): void
+    {
+        if ($type === 'K') {
+            $this->key = $payload;
+        } elseif ($type === 'F') {
+            $this->finish();
+            throw new Failed(substr($payload, 4), unpack('N', $payload)[1]);
+        } elseif ($type === 'X') {
+            ['code' => $code, 'answered' => $answered, 'ran' => $ran] = unpack('Ncode/Janswered/Jran', $payload);
+            $reason = substr($payload, Frame::MIN_BYTES['X']);
+            if ($code === Busy::NO_BROKER || $code === Busy::NO_SLOT) {
+                throw new Refused($reason, $code);
+            }
+            throw $this->end(new Lost($reason, $answered, $ran, $code));
+        }
+    }
+
+    private function finish(): void
+    {
+        $this->connection->finish();
+        $this->isAsking = false;
+    }
+
+    /** Closes the connection. Returns the error that all further requests throw. */
+    private function end(HitException $error): HitException
+    {
+        $this->over ??= $error;
+        $this->connection->close();
+        return $this->over;
+    }
+
+    private function lost(string $reason): Lost
+    {
+        return new Lost($reason, $this->asked - (int) $this->isAsking, $this->asked);
+    }
+
+    private function disconnected(Disconnected $why): Lost
+    {
+        $reason = $why instanceof TooLate ? "the option deadline of $this->deadline s passed" : $why->getMessage();
+        if ($this->connection->hasSent) {
+            return $this->lost("$reason: this request may have run");
+        }
+        return new Lost("$reason: this request did not run", $this->asked - 1, $this->asked - 1);
+    }
+
+    /**
+     * @param iterable<string>|resource $request
+     * @return Generator<int, string>
+     */
+    private function piecesOf(mixed $request): Generator
+    {
+        foreach ($this->inOneProcess(is_resource($request) ? self::readFile($request) : $request) as $piece) {
+            if (!is_string($piece)) {
+                throw new InvalidArgumentException('cannot send ' . get_debug_type($piece) . ': use strings as pieces');
+            }
+            yield $piece;
+        }
+    }
+
+    /**
+     * @param resource $file
+     * @return Generator<int, string>
+     */
+    private static function readFile($file): Generator
+    {
+        while (!feof($file)) {
+            $piece = fread($file, Frame::PIECE_BYTES);
+            if ($piece === false) {
+                throw new RuntimeException('cannot read the file of the request');
+            }
+            yield $piece;
+        }
+    }
+
+    /**
+     * Passes pieces on. The caller's code runs between them, and if it forks, the child must not go on.
+     *
+     * @param iterable<mixed> $pieces
+     * @return Generator<int, mixed>
+     */
+    private function inOneProcess(iterable $pieces): Generator
+    {
+        $process = getmypid();
+        $check = function () use ($process): void {
+            if (getmypid() !== $process) {
+                throw $this->over = $this->lost(ForkLock::REASON);
+            }
+        };
+        foreach ($pieces as $piece) {
+            $check();
+            yield $piece;
+            $check();
+        }
+        $check();
+    }
+}
+
+/**
+ * The text of the frame H.
+ *
+ * @internal
+ */
+final class Options
+{
+    /** The listener keeps no more of a label. */
+    private const LABEL_BYTES = 256;
+
+    /** @param array<string, int|float|string|null> $named */
+    public static function encode(string $text, array $named): string
+    {
+        $lines = $text === '' ? [] : [$text];
+        foreach ($named as $name => $value) {
+            if ($value !== null) {
+                $lines[] = "$name=" . self::value($name, $value);
+            }
+        }
+        $text = implode("\n", $lines);
+        if (strlen($text) > Frame::CONTROL_BYTES) {
+            throw new InvalidArgumentException(
+                sprintf('cannot send %d bytes of options: the limit is %d bytes', strlen($text), Frame::CONTROL_BYTES)
+            );
+        }
+        return $text;
+    }
+
+    /** Returns whether these are the options of the last page of a session. */
+    public static function areOfLastPage(string $text): bool
+    {
+        return str_contains("\n$text", "\nhit=") && !str_contains("\n$text", "\nttl=");
+    }
+
+    private static function value(string $name, int|float|string $value): string
+    {
+        if (!is_string($value)) {
+            if (!is_finite($value) || $value < 0) {
+                throw new InvalidArgumentException("cannot use $value for the option $name: write 0 or more seconds");
+            }
+            return sprintf('%.0Fms', $value * 1000);
+        }
+        if ($name === 'label') {
+            return self::clean($value);
+        }
+        if (strpbrk($value, "\r\n") !== false) {
+            throw new InvalidArgumentException("cannot use the option $name: it contains a line break");
+        }
+        return $value;
+    }
+
+    /** Returns valid UTF-8 without control characters. Not every PHP has mbstring, but each has JSON. */
+    private static function clean(string $label): string
+    {
+        $label = json_decode(json_encode(substr($label, 0, self::LABEL_BYTES), JSON_INVALID_UTF8_IGNORE));
+        return preg_replace('/[\p{Cc}\x{2028}\x{2029}]/u', ' ', $label);
+    }
+}
+
+/**
+ * The frames of docs/sockets.md.
+ *
+ * @internal
+ */
+final class Frame
+{
+    public const HEAD_BYTES = 5;
+
+    /** So many bytes are sent or read at a time. */
+    public const PIECE_BYTES = 65536;
+
+    /** The longest payload of D and E. */
+    public const DATA_BYTES = 0x7FFFFFFF;
+
+    /** The longest payload of all other types. */
+    public const CONTROL_BYTES = 65536;
+
+    /** The size of the numbers at the start of a payload. */
+    public const MIN_BYTES = ['F' => 4, 'P' => 16, 'X' => 20];
+
+    public static function encode(string $type, string $payload): string
+    {
+        return $type . pack('N', strlen($payload)) . $payload;
+    }
+
+    /**
+     * Yields the frames of a long request.
+     *
+     * @param iterable<string> $pieces
+     * @return Generator<int, string>
+     */
+    public static function split(iterable $pieces): Generator
+    {
+        foreach ($pieces as $piece) {
+            for ($start = 0; $start < strlen($piece); $start += self::PIECE_BYTES) {
+                yield self::encode('D', substr($piece, $start, self::PIECE_BYTES));
+            }
+        }
+        yield self::encode('E', '');
+    }
+
+    /** @return array{type: string, length: int} */
+    public static function decodeHead(string $bytes): array
+    {
+        ['type' => $type, 'length' => $length] = $head = unpack('atype/Nlength', $bytes);
+        $min = self::MIN_BYTES[$type] ?? 0;
+        $max = $type === 'D' || $type === 'E' ? self::DATA_BYTES : self::CONTROL_BYTES;
+        if ($length < $min || $length > $max) {
+            throw new Disconnected("the listener sent an invalid frame of $length bytes (the limits: $min to $max)");
+        }
+        return $head;
+    }
+}
+
+/**
+ * The address of one listener.
+ *
+ * @internal
+ */
+final class Address
+{
+    /** After that, the client tries the next address. */
+    private const CONNECT_SECONDS = 3;
+
+    /** PHP would cut a longer path, and connect to another socket. */
+    private const PATH_BYTES = PHP_OS_FAMILY === 'Linux' ? 107 : 103;
+
+    /** With these options, the kernel notices a dead host within a minute. */
+    private const KEEPALIVE = ['TCP_KEEPIDLE' => 15, 'TCP_KEEPINTVL' => 15, 'TCP_KEEPCNT' => 3];
+    private const UNACKNOWLEDGED_MS = 60000;
+    private const LINUX_TCP_USER_TIMEOUT = 18;
+
+    private string $scheme = 'unix';
+    private string $target;
+
+    /** @var array<string, string> */
+    private array $tls = [];
+
+    public function __construct(private string $text, ?string $certificate, ?string $ca)
+    {
+        if ($text !== '' && !str_contains($text, '://')) {
+            $this->target = "unix://$text";
+            return;
+        }
+        if (!preg_match('~^(tcp|tls)://(.+):(\d+)$~D', $text, $parts) || $parts[3] < 1 || $parts[3] > 65535) {
+            throw new InvalidArgumentException(
+                'cannot connect to ' . ($text ?: 'an empty address') . ': write tcp://HOST:PORT or tls://HOST:PORT'
+            );
+        }
+        [, $this->scheme, $host, $port] = $parts;
+        $this->target = "tcp://$host:$port";
+        if ($this->scheme === 'tls') {
+            $this->tls = array_filter([
+                'peer_name' => trim($host, '[]'),
+                'local_cert' => self::readable('certificate', $certificate),
+                'cafile' => self::readable('ca', $ca),
+            ]);
+        }
+    }
+
+    public function isTcp(): bool
+    {
+        return $this->scheme !== 'unix';
+    }
+
+    /**
+     * @return resource
+     * @throws Unreachable
+     */
+    public function connect()
+    {
+        if ($this->scheme === 'unix' && strlen($this->text) > self::PATH_BYTES) {
+            throw new Unreachable("$this->text: the path is too long: the limit is " . self::PATH_BYTES . ' bytes');
+        }
+        $warning = $why = null;
+        set_error_handler(static function (int $level, string $message) use (&$warning): bool {
+            $warning ??= $message;
+            return true;
+        });
+        try {
+            return $this->open($why) ?: throw new Unreachable("$this->text: " . ($why ?: $warning ?? 'no answer'));
+        } finally {
+            restore_error_handler();
+        }
+    }
+
+    /** @return resource|false */
+    private function open(?string &$why)
+    {
+        $context = stream_context_create(['socket' => ['tcp_nodelay' => true], 'ssl' => $this->tls]);
+        $stream = stream_socket_client(
+            $this->target,
+            error_message: $why,
+            timeout: self::CONNECT_SECONDS,
+            context: $context,
+        );
+        if (!$stream || $this->scheme === 'unix') {
+            return $stream;
+        }
+        self::watchHost($stream);
+        if ($this->scheme === 'tls' && !stream_socket_enable_crypto($stream, true, STREAM_CRYPTO_METHOD_TLS_CLIENT)) {
+            return false;
+        }
+        return $stream;
+    }
+
+    /** @param resource $stream */
+    private static function watchHost($stream): void
+    {
+        $socket = function_exists('socket_import_stream') ? socket_import_stream($stream) : false;
+        if (!$socket) {
+            return;
+        }
+        socket_set_option($socket, SOL_SOCKET, SO_KEEPALIVE, 1);
+        foreach (self::KEEPALIVE as $name => $value) {
+            if (defined($name)) {
+                socket_set_option($socket, SOL_TCP, constant($name), $value);
+            }
+        }
+        if (PHP_OS_FAMILY === 'Linux') {
+            socket_set_option($socket, SOL_TCP, self::LINUX_TCP_USER_TIMEOUT, self::UNACKNOWLEDGED_MS);
+        }
+    }
+
+    private static function readable(string $name, ?string $path): ?string
+    {
+        // With open_basedir, OpenSSL can read files that PHP cannot see.
+        if ($path && !ini_get('open_basedir') && !is_readable($path)) {
+            throw new InvalidArgumentException("cannot use the option $name: cannot read the file $path");
+        }
+        return $path;
+    }
+}
+
+/**
+ * A socket that sends the request while it reads the reply, because a server may answer before it has read everything.
+ *
+ * @internal
+ */
+final class Connection
+{
+    /** How long close() waits until the listener has ended a session. */
+    private const LAST_SECONDS = 3;
+
+    /** The longest wait. Signal handlers run between two waits. */
+    private const SELECT_SECONDS = 1;
+
+    /** The shortest and longest pause if stream_select() cannot watch the socket. */
+    private const PAUSE_MICROSECONDS = [50, 10000];
+
+    /** Whether any byte of this request has gone out. */
+    public bool $hasSent = false;
+
+    private int|false $owner;
+    private float $endsAt = INF;
+    private string $input = '';
+    private int $offset = 0;
+    private string $unsent = '';
+
+    /** @var ?Generator<int, string> The frames of a long request. Its current frame is $unsent. */
+    private ?Generator $frames = null;
+    private bool $canSelect = true;
+
+    /** Catches PHP's warnings about the socket, so that the application's error handler does not see them. */
+    private static ?\Closure $ignoreWarning = null;
+
+    /** @param resource|null $stream */
+    public function __construct(private $stream, private bool $isTcp)
+    {
+        stream_set_blocking($stream, false);
+        stream_set_read_buffer($stream, 0);
+        $this->owner = getmypid();
+        Guard::watch($stream);
+        self::$ignoreWarning ??= static fn (): bool => true;
+    }
+
+    /** Returns the seconds of a clock that never jumps. */
+    public static function now(): float
+    {
+        return hrtime(true) / 1e9;
+    }
+
+    /** Returns whether this process has opened the connection. */
+    public function isOwn(): bool
+    {
+        return $this->owner === getmypid();
+    }
+
+    public function close(): void
+    {
+        if ($this->stream) {
+            Guard::release($this->stream);
+        }
+        $this->stream = $this->frames = null;
+        $this->input = $this->unsent = '';
+        $this->offset = 0;
+    }
+
+    /**
+     * Begins a request. The methods that read send it.
+     *
+     * @param string|iterable<string> $request
+     */
+    public function send(string $before, string|iterable $request, float $endsAt): void
+    {
+        $this->endsAt = $endsAt;
+        $this->hasSent = false;
+        if (is_string($request) && strlen($request) <= Frame::PIECE_BYTES) {
+            $this->unsent = $before . Frame::encode('E', $request);
+        } else {
+            $this->frames = Frame::split(is_string($request) ? [$request] : $request);
+            $this->unsent = $before . $this->frames->current();
+        }
+        $this->write();
+    }
+
+    /**
+     * Like send(), but also returns the reply if it comes in one piece. Most replies do, and this halves their cost.
+     * After null, read the reply as usual.
+     */
+    public function askShort(string $before, string $request): ?string
+    {
+        $this->unsent = $before . pack('aN', 'E', strlen($request)) . $request;
+        $this->hasSent = false;
+        if (!$this->canSelect || $this->offset !== strlen($this->input)) {
+            $this->write();
+            return null;
+        }
+        $read = [$this->stream];
+        $none = null;
+        set_error_handler(self::$ignoreWarning);
+        try {
+            $count = (int) fwrite($this->stream, $this->unsent);
+            $this->hasSent = $count > 0;
+            $this->unsent = substr($this->unsent, $count);
+            $isReady = $this->unsent === '' && stream_select($read, $none, $none, self::SELECT_SECONDS);
+            $bytes = $isReady && $this->stream ? (string) fread($this->stream, Frame::PIECE_BYTES) : '';
+        } finally {
+            restore_error_handler();
+        }
+        if (str_starts_with($bytes, pack('aN', 'E', strlen($bytes) - Frame::HEAD_BYTES))) {
+            return substr($bytes, Frame::HEAD_BYTES);
+        }
+        $this->input = $bytes;
+        $this->offset = 0;
+        return null;
+    }
+
+    /** After the reply, the server does not need the rest of the request, but it needs its end. */
+    public function finish(): void
+    {
+        if ($this->unsent === '') {
+            return;
+        }
+        if ($this->frames && $this->frames->current()[0] !== 'E') {
+            $this->unsent .= Frame::encode('E', '');
+        }
+        $this->frames = null;
+        while ($this->unsent !== '') {
+            $bytes = $this->write() ? '' : $this->tryRead();
+            if ($bytes === null) {
+                return;
+            }
+            $this->input .= $bytes;
+            if ($this->unsent !== '') {
+                $this->wait(self::now());
+            }
+        }
+    }
+
+    /**
+     * Sends options without a request, and waits until the listener has applied them.
+     *
+     * Over TCP, the listener drops a client that has shut down its writing side. So there the client adds an empty
+     * frame C. It is invalid, so the listener ends the Hit, and confirms that with X.
+     */
+    public function sendLastOptions(string $options): void
+    {
+        $this->unsent = Frame::encode('H', $options) . ($this->isTcp ? Frame::encode('C', '') : '');
+        $this->endsAt = self::now() + self::LAST_SECONDS;
+        try {
+            $this->finish();
+            if (!$this->isTcp) {
+                stream_socket_shutdown($this->stream, STREAM_SHUT_WR);
+            }
+            $this->receive();
+        } catch (Disconnected) {
+            return;
+        }
+    }
+
+    /** Reads exactly $length bytes. */
+    public function read(int $length): string
+    {
+        $bytes = '';
+        while (strlen($bytes) < $length) {
+            $bytes .= $this->readUpTo($length - strlen($bytes));
+        }
+        return $bytes;
+    }
+
+    /** Reads at least one byte, and at most $length. */
+    public function readUpTo(int $length): string
+    {
+        if ($this->offset === strlen($this->input)) {
+            $this->input = $this->receive();
+            $this->offset = 0;
+        }
+        $bytes = substr($this->input, $this->offset, $length);
+        $this->offset += strlen($bytes);
+        return $bytes;
+    }
+
+    private function receive(): string
+    {
+        $since = $this->canSelect ? 0.0 : self::now();
+        do {
+            if ($this->unsent === '' || !$this->write()) {
+                $this->wait($since);
+            }
+            $bytes = $this->tryRead() ?? throw new Disconnected('the connection ended');
+        } while ($bytes === '');
+        return $bytes;
+    }
+
+    /** Returns the bytes that have arrived, or null at the end of the stream. */
+    private function tryRead(): ?string
+    {
+        if ($this->endsAt !== INF && self::now() >= $this->endsAt) {
+            throw new TooLate();
+        }
+        set_error_handler(self::$ignoreWarning);
+        try {
+            $bytes = $this->stream ? fread($this->stream, Frame::PIECE_BYTES) : false;
+            return $bytes === false || ($bytes === '' && feof($this->stream)) ? null : $bytes;
+        } finally {
+            restore_error_handler();
+        }
+    }
+
+    /** Sends as much of the current frame as fits. Returns whether anything has gone out. */
+    private function write(): bool
+    {
+        set_error_handler(self::$ignoreWarning);
+        try {
+            $count = $this->stream ? fwrite($this->stream, $this->unsent) : 0;
+            if ($count === false) {
+                // The stream still holds the reason. The next request must not complete this one.
+                stream_socket_shutdown($this->stream, STREAM_SHUT_WR);
+                $this->unsent = '';
+                $this->frames = null;
+                return false;
+            }
+        } finally {
+            restore_error_handler();
+        }
+        $this->hasSent = $this->hasSent || $count > 0;
+        $this->unsent = substr($this->unsent, $count);
+        if ($this->unsent === '' && $frames = $this->frames) {
+            $frames->next();
+            $this->unsent = $frames->current() ?? '';
+            $this->frames = $frames->valid() ? $frames : null;
+        }
+        return $count > 0;
+    }
+
+    /** Waits until the socket may be ready. The caller has waited $since this time. */
+    private function wait(float $since): void
+    {
+        if (!$this->stream) {
+            return;
+        }
+        if (!$this->canSelect) {
+            [$shortest, $longest] = self::PAUSE_MICROSECONDS;
+            usleep((int) min($longest, $shortest + (self::now() - $since) * 1e6 / 10));
+            return;
+        }
+        $left = $this->endsAt === INF ? INF : max(0, $this->endsAt - self::now());
+        $read = [$this->stream];
+        $write = $this->unsent === '' ? null : $read;
+        $except = null;
+        // select() cannot watch descriptors from 1024 on.
+        set_error_handler(function (int $level, string $message): bool {
+            $this->canSelect = $this->canSelect && !str_contains($message, 'FD_SETSIZE');
+            return true;
+        });
+        try {
+            stream_select($read, $write, $except, 0, (int) (min($left, self::SELECT_SECONDS) * 1e6));
+        } finally {
+            restore_error_handler();
+        }
+    }
+}
+
+/**
+ * Shuts a socket down when its owner no longer needs it.
+ *
+ * It is not enough to close the socket, because each program that the page has started holds a copy. A destructor
+ * does not run after a fatal error, and a shutdown function runs before others that may need the Hit. But PHP always
+ * closes its streams, and the newest one first. So this class is a stream wrapper.
+ *
+ * @internal
+ */
+final class Guard
+{
+    private const SCHEME = 'zhit-guard';
+
+    /** @var resource PHP sets it. */
+    public $context;
+
+    /** @var resource */
+    private $socket;
+    private int|false $owner;
+    private static bool $isRegistered = false;
+
+    /**
+     * The stream that guards each socket. It must outlive the Hit, because PHP does not call stream_close() while it
+     * unwinds the stack.
+     *
+     * @var array<int, resource>
+     */
+    private static array $guards = [];
+
+    /** @param resource $socket */
+    public static function watch($socket): void
+    {
+        self::$isRegistered = self::$isRegistered || stream_wrapper_register(self::SCHEME, self::class);
+        $guard = fopen(self::SCHEME . '://', 'r');
+        stream_get_meta_data($guard)['wrapper_data']->socket = $socket;
+        self::$guards[(int) $socket] = $guard;
+    }
+
+    /** @param resource $socket */
+    public static function release($socket): void
+    {
+        unset(self::$guards[(int) $socket]);
+    }
+
+    // phpcs:disable PSR1.Methods.CamelCapsMethodName -- PHP chooses these names.
+
+    public function stream_open(): bool
+    {
+        $this->owner = getmypid();
+        return true;
+    }
+
+    public function stream_eof(): bool
+    {
+        return true;
+    }
+
+    public function stream_close(): void
+    {
+        // A forked child must not end the Hit of its parent.
+        if ($this->owner === getmypid() && is_resource($this->socket)) {
+            stream_socket_shutdown($this->socket, STREAM_SHUT_RDWR);
+        }
+    }
+
+    // phpcs:enable PSR1.Methods.CamelCapsMethodName
+}
+
+/**
+ * Decides which process may use a Hit after a fork.
+ *
+ * @internal
+ */
+final class ForkLock
+{
+    public const REASON = 'cannot use this Hit: another process has it since a fork; open a Hit in each process';
+    private const NUMBER_BYTES = 20;
+
+    /** @var array{resource, resource}|false All processes share this pair. It holds the number of requests so far. */
+    private array|false $mailbox = false;
+    private int|false $owner;
+
+    public function __construct()
+    {
+        $this->owner = getmypid();
+        // Web servers cannot fork.
+        if (function_exists('pcntl_fork')) {
+            $this->mailbox = stream_socket_pair(STREAM_PF_UNIX, STREAM_SOCK_DGRAM, 0);
+        }
+        if ($this->mailbox) {
+            stream_set_blocking($this->mailbox[0], false);
+            fwrite($this->mailbox[1], '0');
+        }
+    }
+
+    /** Returns whether this process may send the next request. It knows of $asked requests. */
+    public function claim(int $asked): bool
+    {
+        if (!$this->mailbox) {
+            return $this->owner === getmypid();
+        }
+        [$reader, $writer] = $this->mailbox;
+        if (stream_socket_recvfrom($reader, self::NUMBER_BYTES, STREAM_PEEK) !== (string) $asked) {
+            return false;
+        }
+        // Only one process gets the message.
+        $count = stream_socket_recvfrom($reader, self::NUMBER_BYTES);
+        $isFirst = $count === (string) $asked;
+        if ($count !== false) {
+            fwrite($writer, $isFirst ? (string) ($asked + 1) : $count);
+        }
+        return $isFirst;
+    }
+}
+
+/** No address answers. */
+final class Unreachable extends RuntimeException
+{
+}
+
+/**
+ * This listener is busy. The class differs from Busy, because the code that makes a request may throw Busy, too.
+ *
+ * @internal
+ */
+final class Refused extends Exception
+{
+}
+
+/**
+ * The connection is unusable. Hit turns this into Lost.
+ *
+ * @internal
+ */
+class Disconnected extends Exception
+{
+}
+
+/**
+ * The option deadline has passed.
+ *
+ * @internal
+ */
+final class TooLate extends Disconnected
+{
+}
+
+// The classes also have names without the namespace, unless the application uses these names.
+(static function (): void {
+    foreach (['Hit', 'Failed', 'Busy', 'Lost'] as $name) {
+        if (!class_exists($name)) {
+            class_alias(__NAMESPACE__ . "\\$name", $name);
+        }
+    }
+})();
+
+if (PHP_SAPI === 'cli' && realpath($_SERVER['argv'][0] ?? '') === __FILE__) {
+    $hit = new Hit($_SERVER['argv'][1] ?? '', '', getenv('ZHIT_CERTIFICATE') ?: null, getenv('ZHIT_CA') ?: null);
+    foreach (array_slice($_SERVER['argv'], 2) as $request) {
+        echo $hit->ask($request), "\n";
+    }
+}
