@@ -231,8 +231,7 @@ static inline const char *zhit_key(zhit_client *client);
 
 /**
  * Ends the Hit, and frees the client, which may be NULL. No other thread may use it at that time.
- * In a forked child, it closes only the child's copy. If the last page of a session has asked nothing, it waits for
- * the listener to end the session, for up to about 3 s.
+ * In a forked child, it closes only the child's copy.
  */
 static inline void zhit_close(zhit_client *client);
 
@@ -428,8 +427,7 @@ static inline void *zhit_new_shared_(size_t size) {
     return calloc(1, size);
 }
 
-static inline void zhit_free_shared_(void *memory, size_t size) {
-    (void)size;
+static inline void zhit_free_shared_(void *memory) {
     free(memory);
 }
 
@@ -635,8 +633,8 @@ static inline void zhit_unlock_(long *flag) {
     __atomic_store_n(flag, 0, __ATOMIC_RELEASE);
 }
 
-/** Returns zeros in memory that forked processes share, or NULL. */
-static inline void *zhit_new_shared_(size_t size) {
+/** Maps zeros that forked processes share. Returns NULL on failure. */
+static inline void *zhit_map_shared_(size_t size) {
 #ifdef MAP_ANONYMOUS
     void *memory = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
 #else /* with -std=c99 or -std=c11 */
@@ -650,8 +648,84 @@ static inline void *zhit_new_shared_(size_t size) {
     return memory == MAP_FAILED ? NULL : memory;
 }
 
-static inline void zhit_free_shared_(void *memory, size_t size) {
-    munmap(memory, size);
+/** The start of shared memory. It never changes, so all processes may read it. */
+typedef struct zhit_mapping_ {
+    const void *keeper;  /* the zhit_keeper_ that has counted the forks, or NULL */
+    unsigned long forks; /* how many had ended before the memory was mapped */
+    long process;        /* the process that has mapped it */
+    size_t size;         /* without this struct */
+} zhit_mapping_;
+
+/** Keeps one mapping for the next Hit, because mapping is slow. Each file that includes zhit.h has its own keeper. */
+typedef struct zhit_keeper_ {
+    zhit_mapping_ *spare;
+    long has_begun;            /* a thread has begun to register the handlers for forks */
+    long is_counting;          /* it has succeeded */
+    unsigned long forks_begun; /* with two counts, a fork that another thread is making cannot be missed */
+    unsigned long forks_ended;
+} zhit_keeper_;
+
+static inline zhit_keeper_ *zhit_own_keeper_(void) {
+    static zhit_keeper_ keeper;
+    return &keeper;
+}
+
+static inline void zhit_before_fork_(void) {
+    __atomic_fetch_add(&zhit_own_keeper_()->forks_begun, 1, __ATOMIC_SEQ_CST);
+}
+
+static inline void zhit_after_fork_(void) {
+    __atomic_fetch_add(&zhit_own_keeper_()->forks_ended, 1, __ATOMIC_SEQ_CST);
+}
+
+/** Begins to count forks, at the first call. Returns whether they are counted. */
+static inline int zhit_count_forks_(zhit_keeper_ *keeper) {
+    if (zhit_try_lock_(&keeper->has_begun) && !pthread_atfork(zhit_before_fork_, zhit_after_fork_, zhit_after_fork_)) {
+        __atomic_store_n(&keeper->is_counting, 1, __ATOMIC_SEQ_CST);
+    }
+    return __atomic_load_n(&keeper->is_counting, __ATOMIC_SEQ_CST) != 0;
+}
+
+/** Whether no fork can have shared this mapping. */
+static inline int zhit_is_private_(const zhit_mapping_ *mapping) {
+    zhit_keeper_ *keeper = zhit_own_keeper_();
+    return mapping->keeper == keeper && mapping->forks == __atomic_load_n(&keeper->forks_begun, __ATOMIC_SEQ_CST) &&
+           mapping->process == zhit_process_();
+}
+
+static inline void zhit_unmap_(zhit_mapping_ *mapping) {
+    if (mapping) {
+        munmap(mapping, sizeof *mapping + mapping->size);
+    }
+}
+
+/** Returns zeros in memory that only the processes of later forks share, or NULL. */
+static inline void *zhit_new_shared_(size_t size) {
+    zhit_keeper_ *keeper = zhit_own_keeper_();
+    zhit_mapping_ *mapping = __atomic_exchange_n(&keeper->spare, (zhit_mapping_ *)NULL, __ATOMIC_ACQ_REL);
+    if (mapping && mapping->size == size && zhit_is_private_(mapping)) {
+        return memset(mapping + 1, 0, size);
+    }
+    zhit_unmap_(mapping);
+    int is_counting = zhit_count_forks_(keeper);
+    unsigned long forks = __atomic_load_n(&keeper->forks_ended, __ATOMIC_SEQ_CST);
+    mapping = (zhit_mapping_ *)zhit_map_shared_(sizeof *mapping + size);
+    if (!mapping) {
+        return NULL;
+    }
+    mapping->keeper = is_counting ? keeper : NULL;
+    mapping->forks = forks;
+    mapping->process = zhit_process_();
+    mapping->size = size;
+    return mapping + 1;
+}
+
+static inline void zhit_free_shared_(void *memory) {
+    zhit_mapping_ *mapping = (zhit_mapping_ *)memory - 1;
+    if (zhit_is_private_(mapping)) {
+        mapping = __atomic_exchange_n(&zhit_own_keeper_()->spare, mapping, __ATOMIC_ACQ_REL);
+    }
+    zhit_unmap_(mapping);
 }
 
 /** Returns a socket that other programs do not inherit. */
@@ -1401,7 +1475,10 @@ static inline void zhit_share_end_(zhit_hit *hit) {
     }
 }
 
-/** Counts the time of a request. The steps end at 1, 2 and 5 times each power of ten, from 100 microseconds to 1,000 seconds. */
+/**
+ * Counts the time of a request.
+ * The steps end at 1, 2 and 5 times each power of ten, from 100 microseconds to 1,000 seconds.
+ */
 static inline void zhit_count_time_(zhit_slot_ *slot, uint64_t micros) {
     int step = 0;
     for (uint64_t most = 100; step < 22 && micros > most; step++) {
@@ -2123,7 +2200,6 @@ typedef struct zhit_reply_ {
 /** What a zhit_client points to. For compatibility, the public type is the same as that of the server's Hit. */
 typedef struct zhit_connection_ {
     zhit_fd_ fd;
-    int is_tcp;
     long owner; /* the process that has connected `fd` */
     zhit_shared_ *shared;
     char *addresses;    /* the untried ones, each with a 0 byte at its end */
@@ -2292,11 +2368,9 @@ static inline char *zhit_pick_address_(const zhit_connection_ *client) {
 /** Connects to one of the untried addresses, and sends the options. If none answers, it returns 0. */
 static inline int zhit_connect_next_(zhit_connection_ *client, zhit_error *error) {
     zhit_fd_ fd = ZHIT_NO_FD_;
-    int is_tcp = 0;
     while (fd == ZHIT_NO_FD_ && client->untried > 0) {
         char cause[ZHIT_CAUSE_SIZE_];
         char *address = zhit_pick_address_(client);
-        is_tcp = zhit_has_scheme_(address);
         fd = zhit_open_socket_(address, 0, cause);
         if (fd == ZHIT_NO_FD_) {
             zhit_refuse_(error, errno, "connect to", address, cause);
@@ -2312,7 +2386,6 @@ static inline int zhit_connect_next_(zhit_connection_ *client, zhit_error *error
         zhit_close_socket_(client->fd);
     }
     client->fd = fd;
-    client->is_tcp = is_tcp;
     client->owner = zhit_process_();
     client->connections = ++client->shared->connections;
     client->shared->in_start = 0;
@@ -2366,52 +2439,6 @@ static inline const char *zhit_key(zhit_client *client) {
     return *key ? key : NULL;
 }
 
-#define ZHIT_FIND_WITHIN_ 250   /* milliseconds that a TCP listener gets to find a session */
-#define ZHIT_CLOSE_WITHIN_ 3000 /* milliseconds that a listener gets to end it */
-
-/** Whether a line of the options begins with this text, and goes on with a value. */
-static inline int zhit_has_option_(const zhit_connection_ *client, const char *start) {
-    size_t length = strlen(start);
-    const char *line = client->options ? client->options + ZHIT_HEAD_ : "";
-    while (*line) {
-        size_t line_length = strcspn(line, "\n");
-        if (line_length > length && strncmp(line, start, length) == 0) {
-            return 1;
-        }
-        line += line_length + (line[line_length] ? 1 : 0);
-    }
-    return 0;
-}
-
-/** Discards the input until it ends, for at most this time. */
-static inline void zhit_await_end_(zhit_connection_ *client, int64_t milliseconds) {
-    int64_t end = zhit_milliseconds_() + milliseconds;
-    for (int64_t left = milliseconds; left > 0; left = end - zhit_milliseconds_()) {
-        zhit_wait_(client->fd, ZHIT_READABLE_, (int)left);
-        ssize_t count = zhit_receive_some_(client->fd, client->out, sizeof client->out, 0);
-        if (count <= 0 && count != ZHIT_WOULD_WAIT_) {
-            return;
-        }
-    }
-}
-
-/** If the last page of a session has asked nothing, it must stay connected until the listener has found the session. */
-static inline void zhit_end_session_(zhit_connection_ *client) {
-    zhit_shared_ *shared = client->shared;
-    if (!zhit_has_option_(client, "hit=") || zhit_has_option_(client, "ttl=") || !zhit_try_lock_(&shared->is_taken)) {
-        return;
-    }
-    if (shared->answered == 0 && !shared->is_over) {
-        shared->is_over = 1;
-        if (client->is_tcp) { /* the end of a TCP stream would stop the search */
-            zhit_await_end_(client, ZHIT_FIND_WITHIN_);
-        }
-        zhit_shut_down_writing_(client->fd);
-        zhit_await_end_(client, ZHIT_CLOSE_WITHIN_);
-    }
-    zhit_unlock_(&shared->is_taken);
-}
-
 static inline void zhit_close(zhit_client *client) {
     zhit_connection_ *connection = zhit_connection_of_(client);
     if (!connection) {
@@ -2419,7 +2446,6 @@ static inline void zhit_close(zhit_client *client) {
     }
     if (connection->fd != ZHIT_NO_FD_) {
         if (connection->owner == zhit_process_()) {
-            zhit_end_session_(connection);
             zhit_shut_down_(connection->fd);
         }
         zhit_close_socket_(connection->fd);
@@ -2430,7 +2456,7 @@ static inline void zhit_close(zhit_client *client) {
         free(reply->body);
         free(reply);
     }
-    zhit_free_shared_(connection->shared, sizeof *connection->shared);
+    zhit_free_shared_(connection->shared);
     free(connection->end_body);
     free(connection->options);
     free(connection->addresses);

@@ -1145,7 +1145,6 @@ public sealed class Zhit : IDisposable
     private sealed class Connection : IDisposable
     {
         private const int FirstBufferBytes = 1024;
-        private const int FindMilliseconds = 250; // The end of a TCP stream would stop a listener that still looks for a session.
 
         private static readonly Task<bool> Yes = Task.FromResult(true);
 
@@ -1215,20 +1214,16 @@ public sealed class Zhit : IDisposable
             }
         }
 
-        // Writes the last bytes, and waits until the listener has handled them. Then it closes the connection.
+        // Writes the last bytes, so that closing the connection cannot lose them.
         public async Task SendLastAsync(byte[] bytes, bool isAsync)
         {
             await TryWriteAsync(bytes, isAsync).ConfigureAwait(false);
-            var pause = _socket.AddressFamily == AddressFamily.Unix ? 0 : FindMilliseconds;
-            if (isAsync)
+            if (!(_stream is SslStream))
             {
-                await Task.Delay(pause).ConfigureAwait(false);
-            }
-            else
-            {
-                Thread.Sleep(pause);
+                return;
             }
 
+            // Closing with unread session tickets would reset the connection. So wait until the listener closes it.
             ShutDown(SocketShutdown.Send);
             using (new Timer(unused => Dispose(), null, ConnectMilliseconds, Timeout.Infinite))
             {

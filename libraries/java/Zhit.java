@@ -740,20 +740,9 @@ public final class Zhit implements Closeable {
 
         abstract void write(byte[] bytes) throws IOException;
 
-        abstract void endOutput() throws IOException;
-
-        /** Writes the last bytes, and waits until the listener has handled them. Then it closes the connection. */
+        /** Writes the last bytes, so that closing the connection cannot lose them. */
         void sendLast(byte[] bytes) throws IOException {
             write(bytes);
-            Future<?> timer = Threads.TIMER.schedule(this::close, CONNECT_MILLIS, TimeUnit.MILLISECONDS);
-            try {
-                endOutput();
-                input.transferTo(OutputStream.nullOutputStream());
-            } catch (IOException ignored) {
-                // The listener has reset the connection, or is slow. It has the bytes in both cases.
-            } finally {
-                timer.cancel(false);
-            }
         }
 
         void close() {
@@ -791,17 +780,10 @@ public final class Zhit implements Closeable {
                 channel.write(buffer);
             }
         }
-
-        @Override
-        void endOutput() throws IOException {
-            channel.shutdownOutput();
-        }
     }
 
     /** TCP, with or without TLS. It closes the TCP socket, because closing TLS would wait for a thread that writes. */
     private static final class RemoteConnection extends Connection {
-        private static final int FIND_MILLIS = 250; // The end of a TCP stream would stop a listener that still looks for a session.
-
         private final Socket outer;
         private final OutputStream output;
 
@@ -819,14 +801,22 @@ public final class Zhit implements Closeable {
             output.write(bytes);
         }
 
+        /** With TLS, it waits for the listener: closing with unread session tickets would reset the connection. */
         @Override
-        void endOutput() throws IOException {
-            try {
-                Thread.sleep(FIND_MILLIS);
-            } catch (InterruptedException error) {
-                Thread.currentThread().interrupt();
+        void sendLast(byte[] bytes) throws IOException {
+            write(bytes);
+            if (!(outer instanceof SSLSocket)) {
+                return;
             }
-            outer.shutdownOutput();
+            Future<?> timer = Threads.TIMER.schedule(this::close, CONNECT_MILLIS, TimeUnit.MILLISECONDS);
+            try {
+                outer.shutdownOutput();
+                outer.getInputStream().transferTo(OutputStream.nullOutputStream());
+            } catch (IOException ignored) {
+                // The listener has reset the connection, or is slow. It has the bytes in both cases.
+            } finally {
+                timer.cancel(false);
+            }
         }
     }
 

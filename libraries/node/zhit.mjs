@@ -18,7 +18,7 @@ import tls from "node:tls";
 import { fileURLToPath } from "node:url";
 
 const CONNECT_MS = 3000; // After that, the client tries the next address.
-const LAST_MS = 3000; // How long close() waits until the listener has ended a session.
+const LAST_MS = 3000; // How long close() may take if it must end a session without a request.
 const KEEPALIVE_MS = 15000; // After this silence, the kernel checks whether the other host is alive.
 const DEADLINE_MS = 2 ** 31 - 1; // Node has no longer timers.
 const LABEL_BYTES = 256; // The listener keeps no more of a label.
@@ -453,7 +453,6 @@ class Connection {
   #source;
   /** @type {{ error: unknown } | undefined} What the source has thrown. */
   #sourceFailure;
-  #isTcp;
   #parser = new Parser();
   #hasEnded = false;
   #hasWriteFailed = false;
@@ -465,7 +464,6 @@ class Connection {
    */
   constructor(address, files) {
     const { isTls, ...target } = parseAddress(address);
-    this.#isTcp = "port" in target;
     /** @type {net.Socket} */
     this.socket = isTls
       ? tls.connect({ ...files, ...target })
@@ -515,19 +513,20 @@ class Connection {
   }
 
   /**
-   * Sends options without a request, and waits until the listener has applied them.
+   * Sends options without a request, and waits until they have left Node's buffers.
    *
-   * Over TCP, the listener drops a client that has shut down its writing side. So there the client adds an empty
-   * frame C. It is invalid, so the listener ends the Hit, and confirms that with X.
+   * With TLS, it also waits for the listener: closing with unread session tickets would reset the connection, and the
+   * listener could lose the options.
    *
    * @param {string} options
    */
   async sendLastOptions(options) {
     const timer = setTimeout(() => this.socket.destroy(), LAST_MS);
-    this.socket.write(frame("H", Buffer.from(options)));
-    if (this.#isTcp) this.socket.write(frame("C", EMPTY));
-    else this.socket.end();
-    while (!this.endReason && !this.#parser.next()) await this.more();
+    await new Promise((resolve) => this.socket.write(frame("H", Buffer.from(options)), resolve));
+    if (this.socket instanceof tls.TLSSocket) {
+      this.socket.end();
+      while (!this.endReason && !this.#parser.next()) await this.more();
+    }
     clearTimeout(timer);
   }
 

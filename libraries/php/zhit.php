@@ -234,7 +234,7 @@ class Hit
     {
         while ($address = array_pop($this->addresses)) {
             try {
-                $this->connection = new Connection($address->connect(), $address->isTcp());
+                $this->connection = new Connection($address->connect());
                 return;
             } catch (Unreachable $why) {
                 $error ??= $why;
@@ -592,11 +592,6 @@ final class Address
         }
     }
 
-    public function isTcp(): bool
-    {
-        return $this->scheme !== 'unix';
-    }
-
     /**
      * @return resource
      * @throws Unreachable
@@ -699,7 +694,7 @@ final class Connection
     private static ?\Closure $ignoreWarning = null;
 
     /** @param resource|null $stream */
-    public function __construct(private $stream, private bool $isTcp)
+    public function __construct(private $stream)
     {
         stream_set_blocking($stream, false);
         stream_set_read_buffer($stream, 0);
@@ -803,21 +798,21 @@ final class Connection
     }
 
     /**
-     * Sends options without a request, and waits until the listener has applied them.
+     * Sends options without a request.
      *
-     * Over TCP, the listener drops a client that has shut down its writing side. So there the client adds an empty
-     * frame C. It is invalid, so the listener ends the Hit, and confirms that with X.
+     * With TLS, it waits for the listener: closing with unread session tickets would reset the connection, and the
+     * listener could lose the options.
      */
     public function sendLastOptions(string $options): void
     {
-        $this->unsent = Frame::encode('H', $options) . ($this->isTcp ? Frame::encode('C', '') : '');
+        $this->unsent = Frame::encode('H', $options);
         $this->endsAt = self::now() + self::LAST_SECONDS;
         try {
             $this->finish();
-            if (!$this->isTcp) {
+            if (isset(stream_get_meta_data($this->stream)['crypto'])) {
                 stream_socket_shutdown($this->stream, STREAM_SHUT_WR);
+                $this->receive();
             }
-            $this->receive();
         } catch (Disconnected) {
             return;
         }

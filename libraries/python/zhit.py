@@ -44,7 +44,6 @@ if TYPE_CHECKING:
 
 CONNECT_SECONDS = 3  # After that, the client tries the next address. The TLS handshake has the same time again.
 CLOSE_SECONDS = 3  # How long `close` waits for the listener, if it must end a session without a request.
-FIND_SECONDS = 0.25  # Over TCP, the listener gets this part of that time to find the session.
 LABEL_BYTES = 256  # The listener keeps no more of a label.
 PAYLOAD_BYTES = 1 << 16  # The longest payload of a frame that is not part of a body, such as the options.
 BODY_FRAME_BYTES = (1 << 31) - 1  # The longest payload of a D or E frame.
@@ -246,12 +245,10 @@ class _Connection:
         while self._unsent and (left := end - time.monotonic()) > 0:
             yield _Wait(_WRITE, left)
             self._write()
-        if self._is_tcp:  # The end of a TCP stream would stop the listener before it has found the session.
-            yield from self._await_end(time.monotonic() + FIND_SECONDS)
+        if not self._is_tls:
+            return
+        # Closing with unread session tickets would reset the connection, and the listener could lose the options.
         self._shut_down(socket.SHUT_WR)
-        yield from self._await_end(end)  # The listener closes the connection when it has ended the session.
-
-    def _await_end(self, end: float) -> Iterator[_Wait]:
         while self._can_read and (left := end - time.monotonic()) > 0:
             yield _Wait(_READ, left)
             self._read()

@@ -156,6 +156,20 @@ class Site:
         eventually("the listener accepts clients", lambda: self.log("listener").count("is a Hit") > before)
         return address
 
+    def tls_listener(self, *arguments: Word) -> str:
+        """Like `listener`, with TLS. Writes the files of a client, own.pem and ca.pem, into the folder. Needs openssl."""
+        key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
+        usage = "keyUsage=critical,keyCertSign"
+        self.run("openssl", "req", "-x509", *key, "-subj", "/CN=CA", "-addext", usage, "-keyout", "ca.key", "-out", "ca.pem")
+        self.write("extensions", "subjectAltName=DNS:localhost\nauthorityKeyIdentifier=keyid\n")
+        self.run("openssl", "req", *key, "-subj", "/CN=localhost", "-keyout", "own.key", "-out", "own.csr")
+        signer = ["-CA", "ca.pem", "-CAkey", "ca.key", "-set_serial", "1"]
+        signed = self.run("openssl", "x509", "-req", "-in", "own.csr", *signer, "-extfile", "extensions")
+        self.write("own.pem", signed + (self.folder / "own.key").read_text()).chmod(0o600)
+        port = free_port()
+        self.listener(*arguments, "--tls-cert", "own.pem", "--tls-key", "own.key", "--tls-clients", "ca.pem", address=f"127.0.0.1:{port}")
+        return f"tls://localhost:{port}"
+
     def _kill_descendants(self) -> bool:
         """Kills the processes that have inherited the variables of this site, such as its broker. Returns whether there were any."""
         mark, has_found = f"ZHIT_RUNTIME_DIR={self.env['ZHIT_RUNTIME_DIR']}".encode(), False

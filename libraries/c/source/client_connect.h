@@ -25,7 +25,6 @@ typedef struct zhit_reply_ {
 /** What a zhit_client points to. For compatibility, the public type is the same as that of the server's Hit. */
 typedef struct zhit_connection_ {
     zhit_fd_ fd;
-    int is_tcp;
     long owner; /* the process that has connected `fd` */
     zhit_shared_ *shared;
     char *addresses;    /* the untried ones, each with a 0 byte at its end */
@@ -194,11 +193,9 @@ static inline char *zhit_pick_address_(const zhit_connection_ *client) {
 /** Connects to one of the untried addresses, and sends the options. If none answers, it returns 0. */
 static inline int zhit_connect_next_(zhit_connection_ *client, zhit_error *error) {
     zhit_fd_ fd = ZHIT_NO_FD_;
-    int is_tcp = 0;
     while (fd == ZHIT_NO_FD_ && client->untried > 0) {
         char cause[ZHIT_CAUSE_SIZE_];
         char *address = zhit_pick_address_(client);
-        is_tcp = zhit_has_scheme_(address);
         fd = zhit_open_socket_(address, 0, cause);
         if (fd == ZHIT_NO_FD_) {
             zhit_refuse_(error, errno, "connect to", address, cause);
@@ -214,7 +211,6 @@ static inline int zhit_connect_next_(zhit_connection_ *client, zhit_error *error
         zhit_close_socket_(client->fd);
     }
     client->fd = fd;
-    client->is_tcp = is_tcp;
     client->owner = zhit_process_();
     client->connections = ++client->shared->connections;
     client->shared->in_start = 0;
@@ -268,52 +264,6 @@ static inline const char *zhit_key(zhit_client *client) {
     return *key ? key : NULL;
 }
 
-#define ZHIT_FIND_WITHIN_ 250   /* milliseconds that a TCP listener gets to find a session */
-#define ZHIT_CLOSE_WITHIN_ 3000 /* milliseconds that a listener gets to end it */
-
-/** Whether a line of the options begins with this text, and goes on with a value. */
-static inline int zhit_has_option_(const zhit_connection_ *client, const char *start) {
-    size_t length = strlen(start);
-    const char *line = client->options ? client->options + ZHIT_HEAD_ : "";
-    while (*line) {
-        size_t line_length = strcspn(line, "\n");
-        if (line_length > length && strncmp(line, start, length) == 0) {
-            return 1;
-        }
-        line += line_length + (line[line_length] ? 1 : 0);
-    }
-    return 0;
-}
-
-/** Discards the input until it ends, for at most this time. */
-static inline void zhit_await_end_(zhit_connection_ *client, int64_t milliseconds) {
-    int64_t end = zhit_milliseconds_() + milliseconds;
-    for (int64_t left = milliseconds; left > 0; left = end - zhit_milliseconds_()) {
-        zhit_wait_(client->fd, ZHIT_READABLE_, (int)left);
-        ssize_t count = zhit_receive_some_(client->fd, client->out, sizeof client->out, 0);
-        if (count <= 0 && count != ZHIT_WOULD_WAIT_) {
-            return;
-        }
-    }
-}
-
-/** If the last page of a session has asked nothing, it must stay connected until the listener has found the session. */
-static inline void zhit_end_session_(zhit_connection_ *client) {
-    zhit_shared_ *shared = client->shared;
-    if (!zhit_has_option_(client, "hit=") || zhit_has_option_(client, "ttl=") || !zhit_try_lock_(&shared->is_taken)) {
-        return;
-    }
-    if (shared->answered == 0 && !shared->is_over) {
-        shared->is_over = 1;
-        if (client->is_tcp) { /* the end of a TCP stream would stop the search */
-            zhit_await_end_(client, ZHIT_FIND_WITHIN_);
-        }
-        zhit_shut_down_writing_(client->fd);
-        zhit_await_end_(client, ZHIT_CLOSE_WITHIN_);
-    }
-    zhit_unlock_(&shared->is_taken);
-}
-
 static inline void zhit_close(zhit_client *client) {
     zhit_connection_ *connection = zhit_connection_of_(client);
     if (!connection) {
@@ -321,7 +271,6 @@ static inline void zhit_close(zhit_client *client) {
     }
     if (connection->fd != ZHIT_NO_FD_) {
         if (connection->owner == zhit_process_()) {
-            zhit_end_session_(connection);
             zhit_shut_down_(connection->fd);
         }
         zhit_close_socket_(connection->fd);
@@ -332,7 +281,7 @@ static inline void zhit_close(zhit_client *client) {
         free(reply->body);
         free(reply);
     }
-    zhit_free_shared_(connection->shared, sizeof *connection->shared);
+    zhit_free_shared_(connection->shared);
     free(connection->end_body);
     free(connection->options);
     free(connection->addresses);

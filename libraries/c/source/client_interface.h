@@ -112,8 +112,7 @@ static inline const char *zhit_key(zhit_client *client);
 
 /**
  * Ends the Hit, and frees the client, which may be NULL. No other thread may use it at that time.
- * In a forked child, it closes only the child's copy. If the last page of a session has asked nothing, it waits for
- * the listener to end the session, for up to about 3 s.
+ * In a forked child, it closes only the child's copy.
  */
 static inline void zhit_close(zhit_client *client);
 

@@ -392,7 +392,10 @@ static inline void zhit_share_end_(zhit_hit *hit) {
     }
 }
 
-/** Counts the time of a request. The steps end at 1, 2 and 5 times each power of ten, from 100 microseconds to 1,000 seconds. */
+/**
+ * Counts the time of a request.
+ * The steps end at 1, 2 and 5 times each power of ten, from 100 microseconds to 1,000 seconds.
+ */
 static inline void zhit_count_time_(zhit_slot_ *slot, uint64_t micros) {
     int step = 0;
     for (uint64_t most = 100; step < 22 && micros > most; step++) {

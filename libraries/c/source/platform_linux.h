@@ -89,8 +89,8 @@ static inline void zhit_unlock_(long *flag) {
     __atomic_store_n(flag, 0, __ATOMIC_RELEASE);
 }
 
-/** Returns zeros in memory that forked processes share, or NULL. */
-static inline void *zhit_new_shared_(size_t size) {
+/** Maps zeros that forked processes share. Returns NULL on failure. */
+static inline void *zhit_map_shared_(size_t size) {
 #ifdef MAP_ANONYMOUS
     void *memory = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
 #else /* with -std=c99 or -std=c11 */
@@ -104,8 +104,84 @@ static inline void *zhit_new_shared_(size_t size) {
     return memory == MAP_FAILED ? NULL : memory;
 }
 
-static inline void zhit_free_shared_(void *memory, size_t size) {
-    munmap(memory, size);
+/** The start of shared memory. It never changes, so all processes may read it. */
+typedef struct zhit_mapping_ {
+    const void *keeper;  /* the zhit_keeper_ that has counted the forks, or NULL */
+    unsigned long forks; /* how many had ended before the memory was mapped */
+    long process;        /* the process that has mapped it */
+    size_t size;         /* without this struct */
+} zhit_mapping_;
+
+/** Keeps one mapping for the next Hit, because mapping is slow. Each file that includes zhit.h has its own keeper. */
+typedef struct zhit_keeper_ {
+    zhit_mapping_ *spare;
+    long has_begun;            /* a thread has begun to register the handlers for forks */
+    long is_counting;          /* it has succeeded */
+    unsigned long forks_begun; /* with two counts, a fork that another thread is making cannot be missed */
+    unsigned long forks_ended;
+} zhit_keeper_;
+
+static inline zhit_keeper_ *zhit_own_keeper_(void) {
+    static zhit_keeper_ keeper;
+    return &keeper;
+}
+
+static inline void zhit_before_fork_(void) {
+    __atomic_fetch_add(&zhit_own_keeper_()->forks_begun, 1, __ATOMIC_SEQ_CST);
+}
+
+static inline void zhit_after_fork_(void) {
+    __atomic_fetch_add(&zhit_own_keeper_()->forks_ended, 1, __ATOMIC_SEQ_CST);
+}
+
+/** Begins to count forks, at the first call. Returns whether they are counted. */
+static inline int zhit_count_forks_(zhit_keeper_ *keeper) {
+    if (zhit_try_lock_(&keeper->has_begun) && !pthread_atfork(zhit_before_fork_, zhit_after_fork_, zhit_after_fork_)) {
+        __atomic_store_n(&keeper->is_counting, 1, __ATOMIC_SEQ_CST);
+    }
+    return __atomic_load_n(&keeper->is_counting, __ATOMIC_SEQ_CST) != 0;
+}
+
+/** Whether no fork can have shared this mapping. */
+static inline int zhit_is_private_(const zhit_mapping_ *mapping) {
+    zhit_keeper_ *keeper = zhit_own_keeper_();
+    return mapping->keeper == keeper && mapping->forks == __atomic_load_n(&keeper->forks_begun, __ATOMIC_SEQ_CST) &&
+           mapping->process == zhit_process_();
+}
+
+static inline void zhit_unmap_(zhit_mapping_ *mapping) {
+    if (mapping) {
+        munmap(mapping, sizeof *mapping + mapping->size);
+    }
+}
+
+/** Returns zeros in memory that only the processes of later forks share, or NULL. */
+static inline void *zhit_new_shared_(size_t size) {
+    zhit_keeper_ *keeper = zhit_own_keeper_();
+    zhit_mapping_ *mapping = __atomic_exchange_n(&keeper->spare, (zhit_mapping_ *)NULL, __ATOMIC_ACQ_REL);
+    if (mapping && mapping->size == size && zhit_is_private_(mapping)) {
+        return memset(mapping + 1, 0, size);
+    }
+    zhit_unmap_(mapping);
+    int is_counting = zhit_count_forks_(keeper);
+    unsigned long forks = __atomic_load_n(&keeper->forks_ended, __ATOMIC_SEQ_CST);
+    mapping = (zhit_mapping_ *)zhit_map_shared_(sizeof *mapping + size);
+    if (!mapping) {
+        return NULL;
+    }
+    mapping->keeper = is_counting ? keeper : NULL;
+    mapping->forks = forks;
+    mapping->process = zhit_process_();
+    mapping->size = size;
+    return mapping + 1;
+}
+
+static inline void zhit_free_shared_(void *memory) {
+    zhit_mapping_ *mapping = (zhit_mapping_ *)memory - 1;
+    if (zhit_is_private_(mapping)) {
+        mapping = __atomic_exchange_n(&zhit_own_keeper_()->spare, mapping, __ATOMIC_ACQ_REL);
+    }
+    zhit_unmap_(mapping);
 }
 
 /** Returns a socket that other programs do not inherit. */

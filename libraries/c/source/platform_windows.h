@@ -80,8 +80,7 @@ static inline void *zhit_new_shared_(size_t size) {
     return calloc(1, size);
 }
 
-static inline void zhit_free_shared_(void *memory, size_t size) {
-    (void)size;
+static inline void zhit_free_shared_(void *memory) {
     free(memory);
 }
 

@@ -34,6 +34,14 @@ with Site() as site:
         page("end-session", address, key)
         equal(page("count", address), ["answered 1 1"])
 
+    # Both Hits are open at the same time, so they need a second slot.
+    site.worker("--pool", "two", "--slots", "2", "--server", "--", LIBRARIES / "conformance/drivers/c-server/start")
+    two = site.listener("--pool", "two", address="two.sock")
+    equal(page("open-after-fork", two), ["answered 1 1"])
+    child, parent = page("reopen-after-fork", two)
+    assert child.startswith("lost"), child
+    equal(parent, "answered 1 1")
+
     equal(page("count", f"missing.sock,{tcp}"), ["answered 1 1"])
     equal(page("tcp-options", tcp), ["1", "15", "60000"])
     equal(page("count", "missing.sock"), ["cannot connect to missing.sock: No such file or directory"])

@@ -64,6 +64,41 @@ static void close_in_child(void) {
     ask(client, "n");
 }
 
+/** Both processes inherit the spare memory of the first Hit. */
+static void open_after_fork(void) {
+    count();
+    pid_t child = fork();
+    ZHIT_AUTO_CLOSE zhit_client *client = open_hit();
+    if (child == 0) {
+        assert(zhit_ask(client, "n", 1).answered == 1);
+        return;
+    }
+    int status = -1;
+    wait(&status);
+    assert(status == 0 && zhit_ask(client, "n", 1).answered == 1);
+}
+
+/** The child still has the first Hit when the parent opens the second one. */
+static void reopen_after_fork(void) {
+    int turn[2];
+    char byte;
+    zhit_client *client = open_hit();
+    assert(pipe(turn) == 0);
+    if (fork() == 0) {
+        close(turn[1]);
+        assert(read(turn[0], &byte, 1) == 0);
+        ask(client, "n");
+        zhit_close(client);
+        return;
+    }
+    zhit_close(client);
+    client = open_hit();
+    close(turn[1]);
+    wait(NULL);
+    ask(client, "n");
+    zhit_close(client);
+}
+
 static int refuse_piece(void *context, const void *bytes, size_t length) {
     (void)context;
     (void)bytes;
@@ -146,6 +181,8 @@ int main(int word_count, char **words) {
         {"use-session", use_session},
         {"end-session", end_session},
         {"close-in-child", close_in_child},
+        {"open-after-fork", open_after_fork},
+        {"reopen-after-fork", reopen_after_fork},
         {"stop-in-child", stop_in_child},
         {"fail-in-source", fail_in_source},
         {"reach-limit", reach_limit},

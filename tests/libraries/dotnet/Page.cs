@@ -22,10 +22,7 @@ internal static class Page
             StreamedRequestReachesTheNextListener(words[0] + "," + words[0] + "," + address);
             TasksGetTheirOwnReplies(address);
             EarlyCancellationSendsNothing(address);
-            if (!address.Contains("://")) // Over TCP, this depends on the speed of the listener.
-            {
-                LastPageOfSessionAsksNothing(address);
-            }
+            LastPageOfSessionAsksNothing(address);
         }
 
         SilentHostEndsAtTheDeadlineOrAtDispose();

@@ -1,4 +1,4 @@
-"""The client sends the intermediate CA of its .pfx file, and trusts the second CA of a bundle."""
+"""The client sends the intermediate CA of its .pfx file, and trusts the second CA of a bundle. A last page ends its session over TLS."""
 # needs: dotnet openssl
 
 from support import LIBRARIES, Site, equal, free_port
@@ -17,15 +17,23 @@ openssl pkcs12 -export -in web.pem -inkey web.key -certfile middle.pem -out web.
 """
 
 PAGE = """
-using var hit = new Zhit(args[0], credentials: Zhit.Credentials.FromFiles("web.pfx", args[1]));
-try { System.Console.WriteLine(hit.Ask(new byte[3]).Length); }
+var files = Zhit.Credentials.FromFiles("web.pfx", args[1]);
+try
+{
+    using var first = new Zhit(args[0], ttl: "10m", credentials: files);
+    first.Ask(new byte[1]);
+    first.Dispose();
+    new Zhit(args[0], hit: first.Key, credentials: files).Dispose();
+    using var hit = new Zhit(args[0], credentials: files); // It needs the only slot.
+    System.Console.WriteLine(hit.Ask(new byte[3]).Length);
+}
 catch (System.IO.IOException) { System.Console.WriteLine("refused"); }
 """
 
 with Site() as site:
     site.run("sh", "-c", CERTIFICATES)
     port = free_port()
-    site.worker("--builtin", "echo")
+    site.worker("--slots", "1", "--builtin", "echo")
     tls = ["--tls-cert", "host.pem", "--tls-key", "host.key", "--tls-clients", "root.pem"]
     site.listener("--wait", "30s", *tls, address=f"127.0.0.1:{port}")
     page = site.run(LIBRARIES / "dotnet/compile", "--cached", LIBRARIES / "dotnet/Zhit.cs", site.write("Page.cs", PAGE)).strip()

@@ -10,31 +10,34 @@ import java.time.Duration;
 import java.util.Arrays;
 import java.util.concurrent.Callable;
 import java.util.concurrent.FutureTask;
+import java.util.function.Supplier;
 
-/** The page of pages.py: java -ea Page BUSY_ADDRESS ADDRESS... The listeners share one slot, which echoes. */
+/** The page of pages.py: java -ea Page BUSY_ADDRESS TLS_ADDRESS ADDRESS... The listeners share one slot, which echoes. */
 final class Page {
     private static final byte[] LARGE = "0123456789".repeat(60_000).getBytes();
 
     public static void main(String[] words) throws Exception {
-        for (String address : Arrays.copyOfRange(words, 1, words.length)) {
+        for (String address : Arrays.copyOfRange(words, 2, words.length)) {
             cancelledDownloadFreesTheSlot(address);
             brokenUploadEndsTheHit(address);
             streamedRequestReachesTheNextListener(words[0] + "," + words[0] + "," + address);
             interruptEndsTheHit(address);
+            lastPageOfSessionAsksNothing(() -> Zhit.builder(address));
+            assertSlotIsFree(address);
         }
-        lastPageOfSessionAsksNothing(words[1]); // Over TCP, this depends on the speed of the listener.
+        lastPageOfSessionAsksNothing(() -> Zhit.builder(words[1]).certificate("own.pem").ca("ca.pem"));
+        assertSlotIsFree(words[2]);
         silentHostEndsAtTheDeadlineOrAtClose();
         System.out.println("done");
     }
 
-    private static void lastPageOfSessionAsksNothing(String address) throws IOException {
+    private static void lastPageOfSessionAsksNothing(Supplier<Zhit.Builder> builder) throws IOException {
         String key;
-        try (var hit = Zhit.builder(address).ttl("10m").connect()) {
+        try (var hit = builder.get().ttl("10m").connect()) {
             hit.ask(new byte[1]);
             key = hit.key;
         }
-        Zhit.builder(address).hit(key).connect().close();
-        assertSlotIsFree(address);
+        builder.get().hit(key).connect().close();
     }
 
     private static void cancelledDownloadFreesTheSlot(String address) throws IOException {

@@ -1,5 +1,5 @@
 """Sessions, streams that throw, busy listeners, interrupts and deadlines in Java, over a Unix socket and over TCP."""
-# needs: java javac
+# needs: java javac openssl
 
 from pathlib import Path
 
@@ -11,4 +11,4 @@ with Site() as site:
     local = site.listener("--wait", "30s")
     remote = "tcp://" + site.listener("--wait", "30s", address=f"127.0.0.1:{free_port()}")
     site.run("javac", "-d", ".", LIBRARIES / "java/Zhit.java", Path(__file__).resolve().with_name("Page.java"))
-    equal(site.run("java", "-ea", "-cp", ".", "Page", busy, local, remote), "done\n")
+    equal(site.run("java", "-ea", "-cp", ".", "Page", busy, site.tls_listener("--wait", "30s"), local, remote), "done\n")

@@ -1,4 +1,5 @@
-// The cases of pages.py: pages.mjs ADDRESS. The process must exit by itself, so no case may leave a socket or timer.
+// The cases of pages.py: pages.mjs ADDRESS [START_OF_NAME].
+// The process must exit by itself, so no case may leave a socket or timer.
 
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
@@ -7,7 +8,8 @@ import { PassThrough, Readable, Writable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { Hit, HitError, Lost } from "../../../libraries/node/zhit.mjs";
 
-const address = process.argv[2];
+const [address, startOfName = ""] = process.argv.slice(2);
+const files = address.startsWith("tls://") ? { certificate: "own.pem", ca: "ca.pem" } : {};
 const count = async (hit) => String(await hit.ask("count"));
 const ABORTED = { name: "AbortError" };
 
@@ -86,10 +88,10 @@ const cases = {
   },
 
   async "a last page that asks nothing ends the session"() {
-    const key = await Hit.with(address, { ttl: "10m" }, async (hit) => (await count(hit)) && hit.key);
-    await new Hit(address, { ttl: "10m", hit: key }).close();
-    assert.equal(await Hit.with(address, { ttl: "10m", hit: key }, count), "2");
-    await new Hit(address, { hit: key }).close();
+    const key = await Hit.with(address, { ...files, ttl: "10m" }, async (hit) => (await count(hit)) && hit.key);
+    await new Hit(address, { ...files, ttl: "10m", hit: key }).close();
+    assert.equal(await Hit.with(address, { ...files, ttl: "10m", hit: key }, count), "2");
+    await new Hit(address, { ...files, hit: key }).close();
   },
 
   async "the deadline ends the Hit"() {
@@ -110,7 +112,8 @@ const cases = {
 };
 
 for (const [name, run] of Object.entries(cases)) {
+  if (!name.startsWith(startOfName)) continue;
   console.error(name, address);
-  await Hit.with(address, {}, run);
-  assert.equal(await Hit.with(address, {}, count), "1", "the only slot is free");
+  await Hit.with(address, files, run);
+  assert.equal(await Hit.with(address, files, count), "1", "the only slot is free");
 }

@@ -1,5 +1,5 @@
 """The Node client behaves well in the process of a page: each case of pages.mjs passes, and frees its slot."""
-# needs: node
+# needs: node openssl
 
 import sys
 from pathlib import Path
@@ -50,3 +50,4 @@ with Site() as site:
     tcp = "tcp://" + site.listener("--wait", "30s", address=f"127.0.0.1:{free_port()}")
     for address in (unix, tcp):
         site.run("node", Path(__file__).with_suffix(".mjs"), address)
+    site.run("node", Path(__file__).with_suffix(".mjs"), site.tls_listener("--wait", "30s"), "a last page")

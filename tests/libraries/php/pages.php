@@ -92,12 +92,14 @@ $cases = [
         thrown(Lost::class, 'interrupted', fn () => $hit->ask('next'));
     },
     'last-page-asks-nothing' => function (string $address): void {
-        $first = new Hit($address, ttl: 600);
+        $files = str_starts_with($address, 'tls://') ? ['certificate' => 'own.pem', 'ca' => 'ca.pem'] : [];
+        $open = fn (...$options) => new Hit($address, ...$options, ...$files);
+        $first = $open(ttl: 600);
         $first->ask('count');
         $first->close();
-        (new Hit($address, ttl: 600, hit: $first->key))->close();
-        same(Hit::with($address, fn (Hit $hit) => $hit->ask('count'), ttl: 600, hit: $first->key), '2');
-        new Hit($address, hit: $first->key);
+        $open(ttl: 600, hit: $first->key)->close();
+        same($open(ttl: 600, hit: $first->key)->ask('count'), '2');
+        $open(hit: $first->key);
     },
     'deadline' => function (string $address): void {
         $lost = thrown(Lost::class, 'deadline of 0.2 s', fn () => (new Hit($address, deadline: 0.2))->ask('wait'));

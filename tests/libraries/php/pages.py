@@ -1,5 +1,5 @@
 """The PHP client behaves well in the process of a page: each case of pages.php passes, and frees its slot."""
-# needs: php
+# needs: php openssl
 
 import sys
 from pathlib import Path
@@ -54,3 +54,5 @@ with Site() as site:
             print(case, address, flush=True)
             equal(site.run(*PHP, case, address, code=255 if case.startswith("fatal") else 0), "passed")
             equal(site.run("zhit", "client", "--wait", "30s", "count").strip(), "1")
+    equal(site.run(*PHP, "last-page-asks-nothing", site.tls_listener("--wait", "30s")), "passed")
+    equal(site.run("zhit", "client", "--wait", "30s", "count").strip(), "1")

@@ -172,27 +172,14 @@ def wrong_arguments_are_named(address):
         equal(vars(pickle.loads(pickle.dumps(error))), vars(error))
 
 
-def make_certificates():
-    key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
-    usage = "keyUsage=critical,keyCertSign"
-    site.run("openssl", "req", "-x509", *key, "-subj", "/CN=CA", "-addext", usage, "-keyout", "ca.key", "-out", "ca.pem")
-    site.write("extensions", "subjectAltName=DNS:localhost\nauthorityKeyIdentifier=keyid\n")
-    site.run("openssl", "req", *key, "-subj", "/CN=localhost", "-keyout", "own.key", "-out", "own.csr")
-    signed = site.run(
-        "openssl", "x509", "-req", "-in", "own.csr", "-CA", "ca.pem", "-CAkey", "ca.key", "-set_serial", "1", "-extfile", "extensions"
-    )
-    site.write("own.pem", signed + (site.folder / "own.key").read_text()).chmod(0o600)
-
-
 with Site() as site:
     site.worker(
         "--slots", "1", "--server", "--", sys.executable, site.write("library.py", SERVER), env={"PYTHONPATH": str(ROOT / "python")}
     )
-    make_certificates()
-    path, port = site.listener("--wait", "60s"), free_port()
-    site.listener("--wait", "60s", "--tls-cert", "own.pem", "--tls-key", "own.key", "--tls-clients", "ca.pem", address=f"127.0.0.1:{port}")
+    path = site.listener("--wait", "60s")
+    tcp = "tcp://" + site.listener("--wait", "60s", address=f"127.0.0.1:{free_port()}")
+    tls = {"addresses": site.tls_listener("--wait", "60s"), "certificate": site.folder / "own.pem", "ca": site.folder / "ca.pem"}
     tls_listener = site.processes[-1]
-    tls = {"addresses": f"tls://localhost:{port}", "certificate": site.folder / "own.pem", "ca": site.folder / "ca.pem"}
     # Other parts of a program may change both settings.
     signal.signal(signal.SIGPIPE, signal.SIG_DFL)
     socket.setdefaulttimeout(0.001)
@@ -201,6 +188,7 @@ with Site() as site:
         a_last_page_ends_its_session_without_a_request(place)
         asyncio.run(a_cancelled_task_leaves_no_reply(place))
         asyncio.run(a_request_can_wait_for_its_reply(place))
+    a_last_page_ends_its_session_without_a_request({"addresses": tcp})
     signal_handlers_cancel_and_interrupt(path)
     wrong_arguments_are_named(path)
     a_listener_that_dies_causes_no_sigpipe(tls, tls_listener)
