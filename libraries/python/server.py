@@ -140,8 +140,10 @@ def progress(done: int, total: int = 0, text: str = "") -> None:
 
 def cancelled() -> bool:
     """Returns whether the page has cancelled the running request or has disconnected, or the deadline has passed. Then return from `call`
-    soon, with any reply or error. Use this on the thread of `call`. With `stream=True`, read the request first."""
-    return _connection_of("cancelled").is_cancelled()
+    soon: any reply becomes an error with code 125. Use this on the thread of `call`. With `stream=True`, read the request first."""
+    connection = _connection_of("cancelled")
+    connection.may_be_cut = connection.may_be_cut or connection.is_cancelled()
+    return connection.may_be_cut
 
 
 def _connection_of(function: str) -> _Connection:
@@ -248,6 +250,7 @@ class _Connection:
         self.socket, self.owner = client, _process
         self.request = 0  # The number of the running request.
         self.is_answering = False
+        self.may_be_cut = False  # Whether `cancelled` has returned true during this request. Then the reply may be incomplete.
         self._input, self._output = bytearray(), bytearray()
         self._scanned = 0  # Where in the input the next frame begins that `_receive` has not looked at.
         self._cancelled = -1  # The number in the last C frame.
@@ -301,6 +304,7 @@ class _Connection:
 
     def begin_request(self) -> None:
         self.request, self.is_answering, self._flush_at = self.request + 1, True, 0.0
+        self.may_be_cut = False
 
     def close(self) -> None:
         with contextlib.suppress(OSError):  # A child process may have a copy of the connection.
@@ -592,6 +596,7 @@ def reply_frames(answer: Callable[[Iterator[bytes]], Reply], request: Iterator[b
     try:
         reply: Any = answer(request)
         _exit_if_child()
+        _fail_if_cut()
         if isinstance(reply, str):
             reply = reply.encode()
         if isinstance(reply, bytes) and 0 < len(reply) <= PIECE:
@@ -599,12 +604,18 @@ def reply_frames(answer: Callable[[Iterator[bytes]], Reply], request: Iterator[b
         else:
             whole = bytes_of(reply)
             yield from _frames_of_pieces(reply) if whole is None else _data_frames(whole)
+            _fail_if_cut()
         yield END
     except Disconnected:
         raise
     except (Exception, SystemExit) as error:  # noqa: BLE001 - it ends only this request
         _exit_if_child(error)
         yield _failure_frame(error)
+
+
+def _fail_if_cut() -> None:
+    if thread.connection and thread.connection.may_be_cut:
+        raise Failed(CANCELLED, "cancelled")
 
 
 def _frames_of_pieces(reply: Any) -> Iterator[bytes]:

@@ -46,6 +46,16 @@ def wait():
     events.append("stopped")
     raise server.Failed(125, "stopped")
 
+def cut(reply):
+    server.progress(time.monotonic_ns(), 0, "waiting")
+    while not server.cancelled():
+        time.sleep(0.01)
+    return reply
+
+def cut_rows():
+    yield b"row"
+    cut(None)
+
 def fork(child):
     pid = os.fork()
     return str(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])) if pid else child()
@@ -103,6 +113,13 @@ def a_call_learns_of_cancels_deadlines_and_pages_that_disconnect():
     assert ask("take_events()") in ("stopped", "")  # On a slow machine, the deadline passes before the call.
 
 
+def a_reply_that_is_cut_short_fails():
+    with zhit.Hit(address) as hit:
+        for request in ("cut('a part')", "cut(None)", "cut_rows()"):
+            equal(error_of(hit, request, progress=lambda *_: hit.cancel()).code, 125)
+        equal(hit.ask("'next'"), b"next")
+
+
 def a_state_is_freed_on_its_thread():
     for value in ("Bound()", "Cycle()", "[Cycle()]", "(Bound(), state)", "(Bound(), lambda state=state: 0)"):
         ask(f"state.update(value={value}) or ''")
@@ -149,6 +166,7 @@ with Site() as site:
     children_end_without_answering()
     a_cancelled_download_closes_its_generator()
     a_call_learns_of_cancels_deadlines_and_pages_that_disconnect()
+    a_reply_that_is_cut_short_fails()
     a_state_is_freed_on_its_thread()
     a_state_without_a_cycle_needs_no_collection()
     unexpected_exceptions_reach_the_log()
