@@ -428,7 +428,7 @@ class _Connection:
                 except WOULD_WAIT:
                     return
                 except OSError as error:
-                    _raise_if_foreign(error)
+                    self._raise_unless_lost(error)
                     self._can_write = False
                     self._can_read &= isinstance(error, (ConnectionError, ssl.SSLError))  # The connection may still hold the reason.
             if not self._can_write:
@@ -449,11 +449,16 @@ class _Connection:
             self._blocks = False  # The caller may have made the socket non-blocking.
             return
         except OSError as error:
-            _raise_if_foreign(error)
+            self._raise_unless_lost(error)
             received = b""
         self._input += received
         if not received:
             self._can_read = self._can_write = False
+
+    def _raise_unless_lost(self, error: OSError) -> None:
+        """If the caller has set a timeout on the socket, its error ends the Hit, although it has no errno."""
+        if not (isinstance(error, socket.timeout) and self.socket.gettimeout() and str(error).endswith("timed out")):
+            _raise_if_foreign(error)
 
 
 class Hit(_Connection):

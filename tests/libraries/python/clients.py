@@ -25,6 +25,8 @@ def call(state, pieces):
             zhit.progress(time.monotonic_ns(), 0, "waiting")
             time.sleep(0.01)
         raise zhit.Failed(125, "cancelled")
+    while first == b"silent" and not zhit.cancelled():
+        time.sleep(0.01)
     yield first
     yield from pieces
 
@@ -57,6 +59,15 @@ def another_thread_cancels_or_closes(place):
         equal(hit.ask("next"), b"next")
         with raises(zhit.Lost, code=6, answered=2, may_have_run=3):
             hit.ask("wait", progress=when_running(hit.close))
+
+
+def a_timeout_of_the_socket_ends_the_hit(place):
+    with zhit.Hit(**place) as hit:
+        hit.ask("first")
+        hit.socket.settimeout(0.1)
+        for request in ("silent", "next"):
+            with raises(zhit.Lost, answered=1, may_have_run=2):
+                hit.ask(request)
 
 
 def a_last_page_ends_its_session_without_a_request(place):
@@ -185,6 +196,7 @@ with Site() as site:
     socket.setdefaulttimeout(0.001)
     for place in ({"addresses": path}, tls):
         another_thread_cancels_or_closes(place)
+        a_timeout_of_the_socket_ends_the_hit(place)
         a_last_page_ends_its_session_without_a_request(place)
         asyncio.run(a_cancelled_task_leaves_no_reply(place))
         asyncio.run(a_request_can_wait_for_its_reply(place))
