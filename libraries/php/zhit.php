@@ -150,7 +150,7 @@ class Hit
     public function __destruct()
     {
         if (isset($this->forkLock)) {
-            $this->close();
+            $this->release();
         }
     }
 
@@ -162,7 +162,7 @@ class Hit
      * @param mixed ...$options The named arguments of the constructor.
      * @return T The result of $work.
      */
-    public static function with(string $addresses, callable $work, mixed ...$options): mixed
+    public static function with(string $addresses, callable $work, mixed ...$options)
     {
         $hit = new self($addresses, ...$options);
         try {
@@ -203,7 +203,7 @@ class Hit
      * @return Generator<int, string>
      * @throws Failed|Busy|Lost
      */
-    public function stream(mixed $request): Generator
+    public function stream(mixed $request)
     {
         if (!is_string($request) && !is_iterable($request) && !is_resource($request)) {
             $type = get_debug_type($request);
@@ -212,8 +212,21 @@ class Hit
         return $this->inOneProcess($this->call(is_string($request) ? $request : $this->piecesOf($request)));
     }
 
-    /** Ends the Hit, unless it has a $ttl. In a forked child, closes only the child's copy of the connection. */
-    public function close(): void
+    /**
+     * Ends the Hit, unless it has a $ttl. In a forked child, closes only the child's copy of the connection.
+     *
+     * @return void
+     */
+    public function close()
+    {
+        $this->release();
+    }
+
+    /**
+     * A subclass may have its own close(), which the destructor must not call. For such subclasses, close(), stream()
+     * and with() also declare no return type.
+     */
+    private function release(): void
     {
         if ($this->asked === 0 && !$this->over && Options::areOfLastPage($this->options)) {
             $this->endSession();

@@ -75,6 +75,22 @@ $cases = [
         });
         thrown(Lost::class, 'closed', fn () => $kept->ask('next'));
     },
+    'subclass-with-own-methods' => function (string $address): void {
+        $page = new class ($address) extends Hit {
+            public function close()
+            {
+                echo $this->ask('the destructor has called close()');
+            }
+
+            public function stream($request)
+            {
+                return $this->ask($request);
+            }
+        };
+        same($page->stream('count'), '1');
+        unset($page);
+        same((new Hit($address))->ask('count'), '1');
+    },
     'server-answers-while-it-reads' => function (string $address): void {
         $hit = new Hit($address, pool: 'echo');
         foreach ([65536, 65537, 900000, 3000000] as $length) {
