@@ -27,7 +27,7 @@ enum { PLAN_LENGTH = 6, INPUT_MAX = 4096, COPY_MAX = 16384, LONG_REPLY = 70000, 
 _Static_assert(INPUT_MAX / HEAD < REQUESTS_MAX, "each request of an input needs an entry");
 
 /* The shared memory of loans, as in src/worker/server/lend/memory.rs. The first number of a slot's page is its word. */
-enum { PAGE = 4096, PAGES = 2, SLOT = 1 };
+enum { PAGE = sizeof(zhit_slot_), PAGES = 2, SLOT = 1 };
 enum phase { OVER, OFFERED, IDLE, READ, RUN, WRITE, BACK, GIVEN };
 static const uint64_t MARK = 0x34646e656c74697a, OFFER = (uint64_t)1 << 40 | OFFERED;
 
@@ -368,7 +368,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *input, size_t length) {
 
     struct bytes output = play();
     if (!meaning.has_offer) check_output(&output); /* a false offer may end the Hit in any way, but must not corrupt memory */
-    CHECK(open_states == 0 || meaning.has_late_options, "the server has not freed the state of the Hit");
+    CHECK(open_states == 0, "the server has not freed the state of the Hit");
     free(output.at);
     return 0;
 }

@@ -1664,8 +1664,11 @@ static inline void zhit_take_options_(zhit_hit *hit) {
     }
 }
 
-/** Reads the head of the next frame. Frames that are no part of a request are read as a whole. */
-static inline void zhit_next_frame_(zhit_hit *hit) {
+/**
+ * Reads the head of the next frame. Frames that are no part of a request are read as a whole. Only the first frame of
+ * the server's own connection can have options: later ones could replace `close` after `open` has run.
+ */
+static inline void zhit_next_frame_(zhit_hit *hit, int is_first) {
     char head[ZHIT_HEAD_];
     if (!zhit_receive_all_(hit, head, sizeof head)) {
         hit->is_input_closed = 1;
@@ -1682,7 +1685,7 @@ static inline void zhit_next_frame_(zhit_hit *hit) {
     } else if (zhit_is_body_(type)) {
         hit->frame_left = length;
         hit->last_type = type == 'E' ? 'E' : 0;
-    } else if (type == 'H' && hit->request == 0) {
+    } else if (type == 'H' && is_first) {
         zhit_take_options_(hit);
     } else if (type == 'L' && length == 12 && zhit_may_get_offer_(hit)) {
         zhit_take_(hit);
@@ -1692,7 +1695,7 @@ static inline void zhit_next_frame_(zhit_hit *hit) {
 /** Returns how many bytes of the current or the next frame are left. 0: the request or the input has ended. */
 static inline size_t zhit_frame_left_(zhit_hit *hit) {
     while (hit->frame_left == 0 && !hit->last_type && !hit->is_input_closed) {
-        zhit_next_frame_(hit);
+        zhit_next_frame_(hit, 0);
     }
     return hit->is_input_closed ? 0 : (size_t)hit->frame_left;
 }
@@ -1859,7 +1862,7 @@ static inline void zhit_serve_request_(zhit_hit *hit, void *state, long process)
 /** Serves a connection to its end. Then closes it, and frees `hit`. */
 static inline void zhit_serve_hit_(zhit_hit *hit) {
     long process = zhit_process_();
-    zhit_next_frame_(hit);               /* the options. A client without zhit may begin with its first request */
+    zhit_next_frame_(hit, 1);            /* the options. A client without zhit may begin with its first request */
     int is_probe = hit->is_input_closed; /* zhit only checks whether the server accepts connections */
     void *state = hit->server.open && !is_probe ? hit->server.open(hit->server.context) : hit->server.context;
     while (zhit_frame_left_(hit) > 0 || !hit->is_input_closed) {

@@ -50,3 +50,11 @@ with Site() as site:
                 equal(visitor.read(1), b"D")
         equal(ask(hit, b"still there"), (b"E", b"still there"))
     equal(site.log("worker").count(" started (pid"), 1)
+
+    # Only the first frame has options. A worker sends no others, so this server runs without one.
+    with socket.create_server(path := str(site.folder / "own.sock"), family=socket.AF_UNIX) as listener:
+        site.start("sh", "-c", "LISTEN_FDS=1 LISTEN_PID=$$ exec ./library 3<&0", stdin=listener)
+    for before, kind in ((b"", b"F"), (b"H\0\0\0\0", b"E"), (b"?\0\0\0\0", b"E")):
+        with connect(path) as hit:
+            hit.write(before + b"H\0\0\0\x0bbroadcast=1")
+            equal(ask(hit, b"no broadcast function")[0], kind)
