@@ -125,6 +125,13 @@ export class Hit {
      */
     ask(request: Bytes | Pieces, options?: AskOptions): Promise<Buffer>;
     /**
+     * The same as `ask`.
+     *
+     * @param {Bytes} request
+     * @returns {Promise<Buffer>}
+     */
+    exchange(request: Bytes): Promise<Buffer>;
+    /**
      * Sends a request, and yields the reply in pieces. So neither must fit into the memory.
      *
      * The request starts when you ask for the first piece, and other calls wait until you have read the last one. If you

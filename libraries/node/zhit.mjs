@@ -160,6 +160,8 @@ export class Hit {
   #closed;
   /** @type {Promise<unknown>} Resolves when all earlier calls have ended. */
   #turn = Promise.resolve();
+  /** Lets the next call begin. */
+  #endTurn = ignore;
   #answered = 0;
 
   /**
@@ -222,8 +224,19 @@ export class Hit {
    * @throws {Failed | Busy | Lost}
    */
   async ask(request, options) {
+    holdErrors(request);
     const reply = this.#collect(bodyOf(request), options ?? {});
     return options?.signal ? abortable(reply, options.signal) : reply;
+  }
+
+  /**
+   * The same as `ask`.
+   *
+   * @param {Bytes} request
+   * @returns {Promise<Buffer>}
+   */
+  exchange(request) {
+    return this.ask(request);
   }
 
   /**
@@ -237,7 +250,17 @@ export class Hit {
    * @returns {AsyncGenerator<Buffer, void, void>}
    * @throws {Failed | Busy | Lost}
    */
-  async *stream(request, options = {}) {
+  stream(request, options = {}) {
+    holdErrors(request);
+    return this.#stream(request, options);
+  }
+
+  /**
+   * @param {Bytes | Pieces} request
+   * @param {AskOptions} options
+   * @returns {AsyncGenerator<Buffer, void, void>}
+   */
+  async *#stream(request, options) {
     const { signal } = options;
     const pieces = this.#call(bodyOf(request), options);
     try {
@@ -284,7 +307,7 @@ export class Hit {
     const mustEndSession = isLastPage && this.asked === 0 && !this.over;
     this.over ??= this.#lost("the Hit is closed");
     if (mustEndSession) await this.#endSession();
-    this.socket.destroy();
+    this.#end(this.over);
   }
 
   /** The listener has not seen the key yet, because the options go out with the first request. */
@@ -318,6 +341,7 @@ export class Hit {
     let endTurn = ignore;
     this.#turn = new Promise((resolve) => (endTurn = () => resolve(undefined)));
     await earlier;
+    this.#endTurn = endTurn;
 
     const cancel = () => this.#cancel();
     const timer = this.#deadline && setTimeout(() => this.#expire(), this.#deadline);
@@ -427,6 +451,7 @@ export class Hit {
    */
   #end(error) {
     this.socket.destroy();
+    this.#endTurn(); // A stream that nobody reads would keep its turn forever.
     return (this.over ??= error);
   }
 
@@ -718,14 +743,27 @@ function dataFrames(type, payload) {
 }
 
 /**
+ * Keeps the error of a readable stream until the Hit reads it. Without a listener, the error would end the process.
+ *
+ * @param {Bytes | Pieces} request
+ */
+function holdErrors(request) {
+  const stream = /** @type {Partial<import("node:stream").Readable>} */ (request);
+  if (typeof stream?.on === "function") stream.on("error", (error) => stream.destroy?.(error));
+}
+
+/**
  * Returns the pieces of a request unchanged, or its frames. These are a copy, so the caller may use its buffer again.
  *
  * @param {Bytes | Pieces} request
  * @returns {Buffer | Pieces}
  */
 function bodyOf(request) {
-  const isIterable = isObject(request) && (Symbol.asyncIterator in request || Symbol.iterator in request);
-  if (isIterable && !Array.isArray(request) && !ArrayBuffer.isView(request) && !(request instanceof String)) {
+  // Arrays, buffers and other lists with a length are iterable, too. But their items are bytes.
+  if (
+    isObject(request) &&
+    (Symbol.asyncIterator in request || (Symbol.iterator in request && !("length" in request)))
+  ) {
     return /** @type {Pieces} */ (request);
   }
   return dataFrames("E", bytesOf(/** @type {Bytes} */ (request)));
@@ -738,8 +776,8 @@ function bodyOf(request) {
 function bytesOf(value) {
   // Buffer.from() alone would turn each item of an array into one byte.
   if (ArrayBuffer.isView(value)) return Buffer.from(value.buffer, value.byteOffset, value.byteLength);
-  if (Array.isArray(value) && value.some((item) => !Number.isInteger(item) || item < -128 || item > 255)) {
-    throw new TypeError("cannot send an array whose items are not bytes: use a string, a Buffer or a typed array");
+  if (Array.isArray(value) && value.some((item) => Number.isNaN(Number(item)))) {
+    throw new TypeError("cannot send an array whose items are not numbers: use a string, a Buffer or a typed array");
   }
   return Buffer.from(/** @type {string} */ (value));
 }

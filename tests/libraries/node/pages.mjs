@@ -4,6 +4,7 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { getEventListeners } from "node:events";
+import { createReadStream } from "node:fs";
 import { PassThrough, Readable, Writable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { Hit, HitError, Lost } from "../../../libraries/node/zhit.mjs";
@@ -65,6 +66,34 @@ const cases = {
     setImmediate(() => upload.destroy(new Error("the visitor has disconnected")));
     await assert.rejects(hit.ask(upload), /the visitor/);
     await assert.rejects(hit.ask("next"), Lost);
+  },
+
+  async "an upload that fails before it is read rejects the call"(hit) {
+    const missing = createReadStream("missing.csv");
+    const pieces = hit.stream(missing);
+    await new Promise((resolve) => missing.on("close", resolve));
+    await assert.rejects(pieces.next(), { code: "ENOENT" });
+    const page = Hit.with(address, {}, (other) => other.ask(new PassThrough().destroy(new Error("too early"))));
+    await assert.rejects(page, /too early/);
+  },
+
+  async "close and the deadline end a call that waits behind an abandoned stream"(hit) {
+    await hit.stream("endless").next();
+    await Promise.all([assert.rejects(hit.ask("next"), { name: "Lost", message: /closed/ }), hit.close()]);
+    const page = Hit.with(address, { deadline: 500 }, async (other) => {
+      await other.stream("endless").next();
+      await other.ask("next");
+    });
+    await assert.rejects(page, { name: "Lost", message: /deadline/ });
+  },
+
+  async "lists of numbers are bytes"(hit) {
+    const list = { 0: 65, 1: 66, length: 2, [Symbol.iterator]: Array.prototype.values };
+    for (const request of [[65, 66], ["65", "66"], [65.5, 256 + 66], list, Buffer.from("AB").toJSON()]) {
+      assert.equal(String(await hit.ask(request)), "AB");
+    }
+    assert.equal(String(await hit.exchange("AB")), "AB");
+    await assert.rejects(hit.ask(["text"]), TypeError);
   },
 
   async "a cancelled download frees the slot"(hit) {
