@@ -40,6 +40,7 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.concurrent.CancellationException;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Future;
@@ -113,6 +114,7 @@ public final class Zhit implements Closeable {
     private final ReentrantLock turn = new ReentrantLock();
     private volatile Connection connection;
     private volatile String abortReason;
+    private volatile Future<?> awaitedSender;
     private long asked;
     private IOException over;
 
@@ -307,6 +309,10 @@ public final class Zhit implements Closeable {
             abortReason = reason;
         }
         connection.close();
+        Future<?> sender = awaitedSender;
+        if (sender != null) {
+            sender.cancel(false); // It may be stuck in the caller's stream.
+        }
     }
 
     private void askInTurn(Request request, OutputStream reply) throws IOException {
@@ -396,8 +402,14 @@ public final class Zhit implements Closeable {
         void awaitSender() throws IOException {
             try {
                 if (sender != null) {
+                    awaitedSender = sender;
+                    if (abortReason != null) {
+                        sender.cancel(false);
+                    }
                     sender.get();
                 }
+            } catch (CancellationException error) {
+                throw lose(abortReason);
             } catch (InterruptedException error) {
                 Thread.currentThread().interrupt();
                 throw lose("the thread was interrupted");

@@ -3,6 +3,8 @@ import java.io.ByteArrayOutputStream;
 import java.io.IOException;
 import java.io.InputStream;
 import java.io.OutputStream;
+import java.io.PipedInputStream;
+import java.io.PipedOutputStream;
 import java.io.SequenceInputStream;
 import java.net.InetAddress;
 import java.net.ServerSocket;
@@ -21,6 +23,7 @@ final class Page {
             cancelledDownloadFreesTheSlot(address);
             brokenUploadEndsTheHit(address);
             streamedRequestReachesTheNextListener(words[0] + "," + words[0] + "," + address);
+            stalledUploadEndsAtTheDeadline(address);
             interruptEndsTheHit(address);
             lastPageOfSessionAsksNothing(() -> Zhit.builder(address));
             assertSlotIsFree(address);
@@ -58,6 +61,17 @@ final class Page {
         try (var hit = Zhit.connect(address)) {
             IOException error = fails(IOException.class, () -> ask(hit, upload, OutputStream.nullOutputStream()));
             assert error.getMessage().equals("Stream closed") : error;
+            assertSlotIsFree(address);
+        }
+    }
+
+    private static void stalledUploadEndsAtTheDeadline(String address) throws IOException {
+        try (var visitor = new PipedOutputStream();
+                var hit = Zhit.builder(address).timeout("50ms").deadline(Duration.ofMillis(500)).connect()) {
+            var upload = new PipedInputStream(visitor);
+            visitor.write(1);
+            Zhit.Lost lost = fails(Zhit.Lost.class, () -> ask(hit, upload, OutputStream.nullOutputStream()));
+            assert lost.reason.contains("deadline") : lost;
             assertSlotIsFree(address);
         }
     }
