@@ -73,6 +73,7 @@ public sealed class Zhit : IDisposable
     private readonly Credentials _credentials;
     private readonly TimeSpan? _deadline;
     private readonly SemaphoreSlim _turn = new SemaphoreSlim(1);
+    private readonly TaskCompletionSource<bool> _aborted = new TaskCompletionSource<bool>(TaskCreationOptions.RunContinuationsAsynchronously);
     private Queue<Address> _addresses;
     private volatile Connection _connection;
     private volatile string _abortReason;
@@ -136,8 +137,8 @@ public sealed class Zhit : IDisposable
         }
     }
 
-    /// <summary>Gets or sets the key that lets another page continue this Hit. It is null until the first reply, and without a ttl.</summary>
-    public string Key { get; set; }
+    /// <summary>The key that lets another page continue this Hit. It is null until the first reply, and without a ttl.</summary>
+    public string Key;
 
     /// <summary>Sends a request, and returns its reply.</summary>
     /// <param name="request">The bytes of the request.</param>
@@ -148,16 +149,17 @@ public sealed class Zhit : IDisposable
     /// <exception cref="IOException">An address is invalid, or none answers.</exception>
     public byte[] Ask(byte[] request)
     {
-        return Ask(request, null, CancellationToken.None);
+        // Ask must have no overloads, or `var ask = hit.Ask` would not compile.
+        return AskWith(request, null, CancellationToken.None);
     }
 
-    /// <summary>Like <see cref="Ask(byte[], IProgress{Progress}, CancellationToken)"/>, without progress.</summary>
+    /// <summary>Like <see cref="AskWith(byte[], IProgress{Progress}, CancellationToken)"/>, without progress.</summary>
     /// <param name="request">The bytes of the request.</param>
     /// <param name="cancellationToken">Asks the server to stop.</param>
     /// <returns>The whole reply.</returns>
-    public byte[] Ask(byte[] request, CancellationToken cancellationToken)
+    public byte[] AskWith(byte[] request, CancellationToken cancellationToken)
     {
-        return Ask(request, null, cancellationToken);
+        return AskWith(request, null, cancellationToken);
     }
 
     /// <summary>Sends a request that can be cancelled, and returns its reply. See <see cref="Ask(byte[])"/> for its errors.</summary>
@@ -168,7 +170,7 @@ public sealed class Zhit : IDisposable
     /// <exception cref="OperationCanceledException">
     /// The request was cancelled. The Hit goes on, unless this took longer than <see cref="CancelMilliseconds"/>.
     /// </exception>
-    public byte[] Ask(byte[] request, IProgress<Progress> progress, CancellationToken cancellationToken = default(CancellationToken))
+    public byte[] AskWith(byte[] request, IProgress<Progress> progress, CancellationToken cancellationToken = default(CancellationToken))
     {
         return RunAsync(new Call(NotNull(request, "request"), progress, false, cancellationToken)).GetAwaiter().GetResult();
     }
@@ -177,8 +179,8 @@ public sealed class Zhit : IDisposable
     /// <param name="request">Is read to its end on another thread, and stays open.</param>
     /// <param name="reply">Gets the reply, and stays open. After an exception, its bytes are invalid.</param>
     /// <param name="progress">Gets the server's reports of progress, or is null.</param>
-    /// <param name="cancellationToken">As for <see cref="Ask(byte[], IProgress{Progress}, CancellationToken)"/>.</param>
-    public void Ask(
+    /// <param name="cancellationToken">As for <see cref="AskWith(byte[], IProgress{Progress}, CancellationToken)"/>.</param>
+    public void AskStream(
         Stream request, Stream reply, IProgress<Progress> progress = null, CancellationToken cancellationToken = default(CancellationToken))
     {
         RunAsync(new Call(NotNull(request, "request"), NotNull(reply, "reply"), progress, false, cancellationToken)).GetAwaiter().GetResult();
@@ -186,14 +188,14 @@ public sealed class Zhit : IDisposable
 
     /// <summary>Like <see cref="Ask(byte[])"/>, but blocks no thread.</summary>
     /// <param name="request">The bytes of the request.</param>
-    /// <param name="cancellationToken">As for <see cref="Ask(byte[], IProgress{Progress}, CancellationToken)"/>.</param>
+    /// <param name="cancellationToken">As for <see cref="AskWith(byte[], IProgress{Progress}, CancellationToken)"/>.</param>
     /// <returns>The whole reply.</returns>
     public Task<byte[]> AskAsync(byte[] request, CancellationToken cancellationToken = default(CancellationToken))
     {
         return AskAsync(request, null, cancellationToken);
     }
 
-    /// <summary>Like <see cref="Ask(byte[], IProgress{Progress}, CancellationToken)"/>, but blocks no thread.</summary>
+    /// <summary>Like <see cref="AskWith(byte[], IProgress{Progress}, CancellationToken)"/>, but blocks no thread.</summary>
     /// <param name="request">The bytes of the request.</param>
     /// <param name="progress">Gets the server's reports of progress, or is null.</param>
     /// <param name="cancellationToken">Asks the server to stop.</param>
@@ -203,7 +205,7 @@ public sealed class Zhit : IDisposable
         return RunAsync(new Call(NotNull(request, "request"), progress, true, cancellationToken));
     }
 
-    /// <summary>Like <see cref="Ask(Stream, Stream, IProgress{Progress}, CancellationToken)"/>, but blocks no thread.</summary>
+    /// <summary>Like <see cref="AskStream(Stream, Stream, IProgress{Progress}, CancellationToken)"/>, but blocks no thread.</summary>
     /// <param name="request">Is read to its end, and stays open.</param>
     /// <param name="reply">Gets the reply, and stays open. After an exception, its bytes are invalid.</param>
     /// <param name="progress">Gets the server's reports of progress, or is null.</param>
@@ -506,6 +508,8 @@ public sealed class Zhit : IDisposable
         {
             connection.Dispose();
         }
+
+        _aborted.TrySetResult(true);
     }
 
     /// <summary>A <see cref="TimeSpan"/>, or text with a unit, such as "2s".</summary>
@@ -714,8 +718,8 @@ public sealed class Zhit : IDisposable
             Code = code;
         }
 
-        /// <summary>Gets or sets the code of the server or of zhit. Codes from 2³¹ appear as negative numbers.</summary>
-        public int Code { get; set; }
+        /// <summary>The code of the server or of zhit. Codes from 2³¹ appear as negative numbers.</summary>
+        public int Code;
 
         /// <summary>Gets what has happened, for people.</summary>
         public string Reason
@@ -777,11 +781,11 @@ public sealed class Zhit : IDisposable
             MayHaveRun = mayHaveRun;
         }
 
-        /// <summary>Gets or sets the number of the last request that has a reply.</summary>
-        public long Answered { get; set; }
+        /// <summary>The number of the last request that has a reply.</summary>
+        public long Answered;
 
-        /// <summary>Gets or sets the number of the last request that ran, or may have run.</summary>
-        public long MayHaveRun { get; set; }
+        /// <summary>The number of the last request that ran, or may have run.</summary>
+        public long MayHaveRun;
     }
 
     // The arguments of one call. Cuts its request into frames, and collects its reply.
@@ -969,17 +973,21 @@ public sealed class Zhit : IDisposable
             }
         }
 
-        public Task AwaitSenderAsync()
+        // The sender may be stuck in the caller's stream. So the end of the Hit also ends this wait.
+        public async Task AwaitSenderAsync()
         {
             var sender = _sender;
-            if (_call.IsAsync && !sender.IsCompleted)
+            if (!sender.IsCompleted && _call.IsAsync)
             {
-                return sender.ContinueWith(done => ThrowRequestError(), TaskScheduler.Default);
+                await Task.WhenAny(sender, _hit._aborted.Task).ConfigureAwait(false);
+            }
+            else if (!sender.IsCompleted)
+            {
+                Task.WaitAny(sender, _hit._aborted.Task);
             }
 
-            sender.GetAwaiter().GetResult();
+            Check(sender.IsCompleted);
             ThrowRequestError();
-            return Task.CompletedTask;
         }
 
         // The server may answer before it has read the whole request. So a long request is written while the reply is read.

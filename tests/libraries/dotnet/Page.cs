@@ -26,6 +26,9 @@ internal static class Page
         }
 
         SilentHostEndsAtTheDeadlineOrAtDispose();
+        StalledUploadEndsAtTheDeadline(words[1], (hit, upload) => hit.AskStream(upload, Stream.Null));
+        StalledUploadEndsAtTheDeadline(words[1], (hit, upload) => Wait(hit.AskAsync(upload, Stream.Null)));
+        FieldsAndAskKeepTheirForm();
         Console.WriteLine("done");
     }
 
@@ -59,7 +62,7 @@ internal static class Page
         using (var hit = new Zhit(address))
         {
             hit.Ask(Small);
-            Fails<ObjectDisposedException>(() => hit.Ask(broken, Stream.Null));
+            Fails<ObjectDisposedException>(() => hit.AskStream(broken, Stream.Null));
             AssertSlotIsFree(address);
         }
     }
@@ -119,6 +122,23 @@ internal static class Page
         }
     }
 
+    private static void StalledUploadEndsAtTheDeadline(string address, Action<Zhit, Stream> ask)
+    {
+        using (var upload = new StalledStream())
+        using (var hit = new Zhit(address, timeout: "50ms", deadline: TimeSpan.FromMilliseconds(500)))
+        {
+            Check(Fails<Zhit.Lost>(() => ask(hit, upload)).Reason.Contains("deadline"));
+            AssertSlotIsFree(address);
+        }
+    }
+
+    private static void FieldsAndAskKeepTheirForm()
+    {
+        Check(typeof(Zhit).GetMethods().Count(method => method.Name == "Ask") == 1);
+        Check(typeof(Zhit).GetField("Key") != null && typeof(Zhit.Failed).GetField("Code") != null);
+        Check(typeof(Zhit.Lost).GetField("Answered") != null && typeof(Zhit.Lost).GetField("MayHaveRun") != null);
+    }
+
     private static void AssertSlotIsFree(string address)
     {
         using (var hit = new Zhit(address))
@@ -153,5 +173,28 @@ internal static class Page
         }
 
         throw new InvalidOperationException("expected " + typeof(T));
+    }
+
+    // Gives one byte, and then blocks until it is closed.
+    private sealed class StalledStream : MemoryStream
+    {
+        private readonly TaskCompletionSource<int> _end = new TaskCompletionSource<int>();
+        private int _reads;
+
+        public override int Read(byte[] buffer, int offset, int count)
+        {
+            return ReadAsync(buffer, offset, count, CancellationToken.None).Result;
+        }
+
+        public override Task<int> ReadAsync(byte[] buffer, int offset, int count, CancellationToken cancellationToken)
+        {
+            return _reads++ == 0 ? Task.FromResult(1) : _end.Task;
+        }
+
+        protected override void Dispose(bool disposing)
+        {
+            _end.TrySetResult(0);
+            base.Dispose(disposing);
+        }
     }
 }

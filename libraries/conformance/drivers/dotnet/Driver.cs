@@ -90,7 +90,7 @@ internal static class Driver
     }
 
     private static async Task<byte[]> AskAsync(byte[] request, Reporter progress, CancellationToken token) =>
-        s_isAsync ? await s_hit.AskAsync(request, progress, token) : s_hit.Ask(request, progress, token);
+        s_isAsync ? await s_hit.AskAsync(request, progress, token) : s_hit.AskWith(request, progress, token);
 
     private static async Task<string> StreamAsync(byte[] bytes, int size)
     {
@@ -102,7 +102,7 @@ internal static class Driver
         }
         else
         {
-            s_hit.Ask(request, reply);
+            s_hit.AskStream(request, reply);
         }
 
         return Sum(reply.ToArray());
