@@ -368,6 +368,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *input, size_t length) {
 
     struct bytes output = play();
     if (!meaning.has_offer) check_output(&output); /* a false offer may end the Hit in any way, but must not corrupt memory */
+    /* A late frame H can turn the Hit into a broadcast, which has no state. A worker never sends one. */
     CHECK(open_states == 0 || meaning.has_late_options, "the server has not freed the state of the Hit");
     free(output.at);
     return 0;
