@@ -142,12 +142,8 @@ enum Sight {
 
 /// The root directories of the processes of zhit, as far as this user may see them.
 fn roots() -> impl Iterator<Item = PathBuf> {
-    let is_zhit = |process: &Path| {
-        let words = std::fs::read(process.join("cmdline")).unwrap_or_default();
-        let program = words.split(|byte| *byte == 0).next().unwrap_or_default();
-        let name = program.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
-        name.starts_with(b"zhit")
-    };
+    // Reading `cmdline` would wait for each process of the machine that waits for its disk.
+    let is_zhit = |process: &Path| std::fs::read(process.join("comm")).is_ok_and(|name| name.starts_with(b"zhit"));
     let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten();
     let processes = processes.map(|process| process.path());
     processes
