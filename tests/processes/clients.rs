@@ -6,22 +6,28 @@ use std::time::Duration;
 use rustix::process::Signal;
 
 use crate::support::cluster::Cluster;
-use crate::support::host::{Ended, Host, Process};
+use crate::support::host::{Ended, Host, Process, eventually};
 
 const SECOND: Duration = Duration::from_secs(1);
 
 const WAITS_FOR_GO: &str = "echo started > $ROOM/started; until [ -e $ROOM/go ]; do sleep 0.01; done; cat";
 
-/// Fails unless a queued client exits after its `--wait 2s`. Another client with `--wait 3s` is the upper limit, because a busy machine
-/// delays that one, too.
+/// Fails unless a queued client exits after its `--wait 2s`. Three other clients with `--wait 1s`, one after the other, are the upper
+/// limit. If the machine stalls, that delays them, too. A single one with `--wait 3s` would end together with the client.
 #[track_caller]
-fn exits_after_two_seconds(client: Process) -> Ended {
+fn exits_after_two_seconds(mut client: Process) -> Ended {
     let empty_host = Host::new();
-    let mut later = empty_host.client(&["--wait", "3s", "x"]).start();
+    for _ in 0..3 {
+        let mut second = empty_host.client(&["--wait", "1s", "x"]).start();
+        eventually("the end of a client", || {
+            (!client.is_running() || !second.is_running()).then_some(())
+        });
+    }
+    let is_late = client.is_running();
     let ended = client.wait();
     let took = ended.took;
     assert!(took >= 2 * SECOND, "the client gave up after {took:?}");
-    assert!(later.is_running(), "the client gave up only after {took:?}");
+    assert!(!is_late, "the client gave up only after {took:?}");
     ended
 }
 
