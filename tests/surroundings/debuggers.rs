@@ -31,7 +31,7 @@ fn stop_at_a_breakpoint(listener: &[&str]) {
         "shell until [ -e {}/go ]; do sleep 0.05; done",
         site.host.room().display()
     );
-    let commands = ["break getpid", "shell echo attached >&2", "continue", &wait, "detach"];
+    let commands = ["break own_pid", "shell echo attached >&2", "continue", &wait, "detach"];
     let commands = commands.iter().flat_map(|command| ["-ex", *command]);
     let arguments: Vec<&str> = ["-nx", "-batch", "-p", &pid].into_iter().chain(commands).collect();
     let mut gdb = site.host.run_program("gdb", &arguments).start();
@@ -40,7 +40,7 @@ fn stop_at_a_breakpoint(listener: &[&str]) {
         let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
         (!status.contains("State:\tt")).then_some(())
     });
-    // The server calls getpid(2) for this request.
+    // The server calls `own_pid` for this request.
     let mut page = site.connect();
     page.send(b"i");
     assert_eq!(page.progress(), (0, 0, "held by a debugger".to_owned()));

@@ -16,6 +16,9 @@ ssize_t recv(int fd, void *bytes, size_t size, int flags) {
 }
 #endif
 
+/* A debugger stops here. */
+__attribute__((noinline)) long own_pid(void) { return getpid(); }
+
 static void *begin(void *context) {
     char gate[256];
     snprintf(gate, sizeof gate, "%s/closed", getenv("ROOM"));
@@ -126,7 +129,7 @@ static void call(void *state, zhit_hit *hit) {
         if (hit->slot && !fstat(hit->line, &line)) say(hit, "%ld", (long)line.st_ino, 0);
         break;
     }
-    case 'i': say(hit, "%ld", getpid(), 0); break;
+    case 'i': say(hit, "%ld", own_pid(), 0); break;
     case 'h':
         fprintf(stderr, "hangs\n");
         while (1) pause();

@@ -8,7 +8,7 @@ use zhit::os::clock;
 use zhit_core::frame;
 use zhit_core::frame::{Frame, HEAD_BYTES, Over};
 
-use super::plan::{Act, Language, Page, Step};
+use super::plan::{Act, Page, Step};
 use super::request::{CANCELLED, FAILED, Request};
 use super::wire::Wire;
 use crate::support::host::eventually;
@@ -163,11 +163,11 @@ impl Player<'_> {
         let is_due = |deadline| clock::now().since(began) >= deadline;
         let is_possible = match (step.act, &end) {
             (_, &End::LATE) => self.record.page.deadline.is_some_and(is_due),
-            (Act::CancelRunning, End::Answered) => self.record.page.language == Language::Python,
             (Act::Fail, End::Failed(code)) => *code == FAILED,
             (Act::CancelAtOnce, End::Failed(code)) => *code == CANCELLED_BY_ZHIT,
             (Act::CancelRunning, End::Failed(code)) => *code == CANCELLED,
-            (Act::Fail | Act::MissDeadline | Act::LoseHit, End::Answered) | (_, End::Failed(_)) => false,
+            (Act::Fail | Act::MissDeadline | Act::LoseHit | Act::CancelRunning, End::Answered)
+            | (_, End::Failed(_)) => false,
             _ => true,
         };
         if !is_possible {
@@ -191,7 +191,6 @@ impl Player<'_> {
                     }
                     if act == Act::CancelRunning && read == 0 && until > 0 {
                         self.wire.write(&frame::cancel(number));
-                        self.release(number);
                     }
                     read = until;
                     if last {

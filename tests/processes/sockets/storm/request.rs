@@ -8,7 +8,7 @@
 //! | `r` | only replies |
 //! | `f` | ends the reply with the code [`FAILED`] |
 //! | `h` | holds back the end of the reply until the file NAME exists |
-//! | `c` | in C: waits for a cancel, and ends the reply with the code [`CANCELLED`]; in Python: as with `h` |
+//! | `c` | waits for a cancel, and ends the reply with the code [`CANCELLED`] |
 //! | `z` | closes the connection without a reply |
 
 use std::sync::LazyLock;

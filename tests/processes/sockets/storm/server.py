@@ -11,7 +11,7 @@ from collections.abc import Iterator
 import zhit
 from zhit.server import Disconnected
 
-PERIOD, CHECKSUM_DIGITS, FAILED = 251, 8, 65
+PERIOD, CHECKSUM_DIGITS, FAILED, CANCELLED = 251, 8, 65, 75
 PATTERN = bytes(range(PERIOD)) * 4096
 ROOM, CHEAT = sys.argv[1:]
 
@@ -52,9 +52,10 @@ def call(state: str, pieces: Iterator[bytes]) -> Iterator[bytes]:
     yield PATTERN[start : start + int(line[4])]
     if mode == b"f":
         raise zhit.Failed(FAILED, name)
-    # `zhit.serve` does not report cancels, so the file also ends a cancelled request.
-    while mode in (b"h", b"c") and not os.path.exists(name):
+    while (mode == b"h" and not os.path.exists(name)) or (mode == b"c" and not zhit.cancelled()):
         time.sleep(0.002)
+    if mode == b"c":
+        raise zhit.Failed(CANCELLED, name)
 
 
 os.chdir(ROOM)
