@@ -567,7 +567,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__worker)
-            opts="-h -V --cluster --host --key --layout --pool --slots --grace --builtin --framing --warm --on-broadcast --server --connect --max-hits --stop-first --broadcast-to-server --crashes --access-log --record --record-failed --no-deadlines --interval --liveness --patience --help --version"
+            opts="-h -V --cluster --host --key --layout --pool --slots --grace --builtin --framing --warm --on-broadcast --server --connect --processes --kill-after --max-memory --max-hits --stop-first --broadcast-to-server --crashes --access-log --record --record-failed --no-deadlines --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -618,6 +618,18 @@ _zhit() {
                     return 0
                     ;;
                 --connect)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --processes)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --kill-after)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --max-memory)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;

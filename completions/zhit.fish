@@ -71,7 +71,10 @@ raw\t'for sockets: unchanged bytes'"
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l warm -d 'With --framing: keep N processes ready for each slot, so that no Hit waits for a start' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l on-broadcast -d 'Shell command that answers zhit broadcast [default: answer with statistics]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l connect -d 'Use a server that already runs: the path of its Unix socket, or HOST:PORT' -r
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l max-hits -d 'With --server: replace the server after N Hits, for example because it leaks memory' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l processes -d 'With --server: keep N processes of CMD, which share the slots [default slots: N]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l kill-after -d 'With one slot in each of --processes: kill a process this long after its deadline [default: 500ms]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l max-memory -d 'With --server: replace a process that has more resident memory, such as 500MiB' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l max-hits -d 'With --server: replace a process after N Hits, for example because it leaks memory' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l crashes -d 'With --server: directory for reports about a server that crashes or hangs [default: crashes in the runtime directory]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l access-log -d 'Write a line of JSON for each request to this file; - means stdout' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l record -d 'Record the requests and replies of each Hit in this directory, for zhit client --replay' -r -F

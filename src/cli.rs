@@ -35,8 +35,8 @@ use crate::broadcast::{BroadcastOptions, ReportFormat};
 use crate::broker::BrokerOptions;
 use crate::client::{ClientOptions, HitToClose};
 use crate::layout::{
-    AnyFraming, AtLeastOne, Builtin, Count, Kind as _, Liveness, Name, Period, SLOTS_MAX, ServerAddress, Span,
-    SpanOrZero,
+    AnyFraming, AtLeastOne, Builtin, Count, Kind as _, Liveness, MemoryBytes, Name, Period, SLOTS_MAX, ServerAddress,
+    Span, SpanOrZero,
 };
 use crate::listener::ListenOptions;
 use crate::net::Address;
@@ -290,9 +290,23 @@ struct WorkerArgs {
     /// Use a server that already runs: the path of its Unix socket, or HOST:PORT
     #[arg(long, value_name = "ADDRESS", value_parser = ServerAddress::read, conflicts_with_all = ["cmd", "builtin"], help_heading = SERVERS)]
     connect: Option<ServerAddress>,
-    /// With --server: replace the server after N Hits, for example because it leaks memory
+    /// With --server: keep N processes of CMD, which share the slots [default slots: N]
     ///
-    /// Running Hits finish on the old server.
+    /// Each process gets its number in $ZHIT_PROCESS, and its number of slots in $ZHIT_SLOTS. A process with one slot belongs to its
+    /// Hit: a crash or a hang costs only this Hit.
+    #[arg(long, value_name = "N", value_parser = Count::<1, SLOTS_MAX>::read, conflicts_with_all = ["builtin", "connect"], help_heading = SERVERS)]
+    processes: Option<u32>,
+    /// With one slot in each of --processes: kill a process this long after its deadline [default: 500ms]
+    #[arg(long, value_name = "TIME", value_parser = SpanOrZero::read, conflicts_with_all = ["builtin", "connect"], help_heading = SERVERS)]
+    kill_after: Option<Duration>,
+    /// With --server: replace a process that has more resident memory, such as 500MiB
+    ///
+    /// The processes that it has started count, too. zhit measures ten times a second, and running Hits finish on the old process.
+    #[arg(long, value_name = "SIZE", value_parser = MemoryBytes::read, conflicts_with_all = ["builtin", "connect"], help_heading = SERVERS)]
+    max_memory: Option<u64>,
+    /// With --server: replace a process after N Hits, for example because it leaks memory
+    ///
+    /// Running Hits finish on the old process. It gets more Hits until the new one works, except with one slot in each of --processes.
     #[arg(long, value_name = "N", value_parser = AtLeastOne::read, conflicts_with_all = ["builtin", "connect"], help_heading = SERVERS)]
     max_hits: Option<u32>,
     /// With --server: end the old server before a new one starts, because two cannot run at the same time

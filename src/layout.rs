@@ -40,12 +40,14 @@ pub use changes::changes;
 pub use check::{Misplaced, sample_keys};
 pub use files::{STDIN, Search, absolute, copy_of_stream, find, name_of, read_file};
 pub use handler::{
-    AnyFraming, BROADCAST_VARIABLE, Builtin, Framing, Handler, SLOTS_MAX, Server, ServerAddress, ServerSource,
+    AnyFraming, BROADCAST_VARIABLE, Builtin, Framing, Handler, SLOTS_MAX, Server, ServerAddress, ServerSource, Upkeep,
 };
 pub use kind::Kind;
 pub use place::{DURATION_MAX, DURATION_MIN, INTERVAL_MIN, Place, identify};
 pub use read::{Layouts, choose, names, parse, parse_all, parse_checked, parse_stored};
-pub use scalars::{AtLeastOne, Count, Liveness, Name, OneOf, Period, Span, SpanOrZero, parse_bytes, parse_duration};
+pub use scalars::{
+    AtLeastOne, Count, Liveness, MemoryBytes, Name, OneOf, Period, Span, SpanOrZero, parse_bytes, parse_duration,
+};
 
 use kind::{optional, value};
 use zhit_core::key::PublicKey;

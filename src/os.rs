@@ -15,6 +15,7 @@ pub mod flood;
 pub mod kernel;
 #[expect(unsafe_code, reason = "mapping a file and reading it as numbers needs unsafe code")]
 pub(crate) mod mapped;
+mod memory;
 mod names;
 pub mod notify;
 mod paths;
@@ -28,6 +29,7 @@ pub use archive::{Archive, ArchiveLimits};
 pub use debugger::{Debugged, thread_named};
 pub use descriptors::{descriptors_max, raise_descriptor_limit};
 pub use mapped::Words;
+pub use memory::{is_dumping_core, resident_bytes};
 pub use names::{program_name, user_name, user_of};
 pub use paths::{config_places, typed_path};
 pub use process::{

@@ -10,6 +10,7 @@ use humantime::format_duration;
 use crate::fleet::{Action, Fleet, ServerId};
 use crate::protocol::message::ServerState;
 use crate::protocol::{Moment, Status, Timing};
+use crate::text::human::size;
 
 /// A new server may need a minute until it takes connections: this many times the patience. Then clients without a
 /// `--wait` no longer wait for it.
@@ -72,7 +73,7 @@ pub enum Symptom {
     HitNotEnded {
         /// The grace of that Hit.
         grace: Duration,
-        /// Whether it has also sent nothing to other Hits for the grace.
+        /// Whether other Hits have also waited for it in vain, for the grace.
         is_silent: bool,
     },
     /// The process has not closed the connection of a Hit that is over.
@@ -81,8 +82,13 @@ pub enum Symptom {
     Late {
         /// The grace of its Hit.
         grace: Duration,
-        /// Whether the server has sent nothing to any Hit for the grace.
+        /// Whether other Hits have also waited for it in vain, for the grace.
         is_silent: bool,
+    },
+    /// The process has more memory than `--max-memory` allows.
+    Grown {
+        /// Its resident memory.
+        bytes: u64,
     },
 }
 
@@ -99,6 +105,10 @@ pub enum Event {
     StuckHit,
     /// See [`Fleet::on_held`].
     Held,
+    /// See [`Fleet::on_overdue`].
+    Overdue,
+    /// See [`Fleet::on_worn_out`].
+    WornOut,
 }
 
 impl Event {
@@ -110,6 +120,8 @@ impl Event {
             Self::Silent => fleet.on_silent(now, id, out),
             Self::StuckHit => fleet.on_stuck_hit(now, id, out),
             Self::Held => fleet.on_held(now, id, out),
+            Self::Overdue => fleet.on_overdue(now, id, out),
+            Self::WornOut => fleet.on_worn_out(now, id, out),
         }
     }
 }
@@ -119,6 +131,8 @@ impl Event {
 pub enum Level {
     /// To the log, and with this state to the broker, for clients and `zhit ping`.
     Trouble(ServerState),
+    /// To the log, as an event that is in order.
+    Info,
     /// To the log.
     Warning,
     /// To the log, within its limit of lines per second, because each Hit can cause it.
@@ -203,7 +217,7 @@ pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Verdict {
             must_close,
             is_held,
         } if waited >= patience && fleet.is_starting(facts.id) => {
-            let may_need_longer = waited < patience * START_PATIENCES && !fleet.has_hung();
+            let may_need_longer = waited < patience * START_PATIENCES && !fleet.has_hung(facts.id);
             let is_patient = may_need_longer || is_held || facts.has_no_deadlines;
             let level = if is_patient {
                 Level::Trouble(ServerState::Starting)
@@ -237,6 +251,26 @@ pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Verdict {
             let text = format!("a debugger holds {name}; new Hits get another one as soon as that works");
             Verdict::if_news(Event::Held, Level::Warning, text)
         }
+        symptom @ (Symptom::HitNotEnded { .. } | Symptom::HitNotClosed | Symptom::Late { .. }) => {
+            of_unended_hit(fleet, facts, &symptom)
+        }
+        Symptom::Grown { bytes } => {
+            let text = format!("{name} has grown to {}; starting another one", size(bytes));
+            Verdict::if_news(Event::WornOut, Level::Info, text)
+        }
+        Symptom::ProbeWaits { .. } | Symptom::HitsWait { .. } | Symptom::Held { .. } => Verdict::default(),
+    }
+}
+
+/// Decides what to do about a server that is late with a Hit.
+fn of_unended_hit(fleet: &Fleet, facts: &Facts, symptom: &Symptom) -> Verdict {
+    let (name, is_process) = (name(facts.address.as_ref(), facts.pid), facts.address.is_none());
+    let belongs_to_hit = fleet.policy().belongs_to_hit && is_process;
+    match *symptom {
+        Symptom::HitNotEnded { .. } | Symptom::HitNotClosed if belongs_to_hit => {
+            let text = format!("{name} has not ended its Hit in time; killing it");
+            Verdict::if_news(Event::Overdue, Level::Warning, text)
+        }
         Symptom::HitNotEnded { grace, is_silent } => {
             let what = format!("has not ended a Hit for {}", format_duration(grace));
             let verdict = if is_silent {
@@ -246,7 +280,7 @@ pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Verdict {
                     ..Verdict::if_news(Event::Hung, FAILED, text)
                 }
             } else {
-                let text = format!("{name} {what}, but answers; look into its log");
+                let text = format!("{name} {what}, but may answer others; look into its log");
                 Verdict::always(is_process.then_some(Event::StuckHit), Level::Warning, text)
             };
             verdict.with_stacks(facts)
@@ -256,14 +290,12 @@ pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Verdict {
             Verdict::if_news(Event::StuckHit, Level::Warning, text)
         }
         // One slow page proves nothing if the server serves others.
-        Symptom::Late { grace, is_silent: true } => {
+        Symptom::Late { grace, is_silent: true } if !belongs_to_hit => {
             let span = format_duration(grace);
             let text = format!("{name} counts as hung: it has answered no request for {span}; look into its log");
             Verdict::if_news(Event::Silent, FAILED, text).with_stacks(facts)
         }
-        Symptom::ProbeWaits { .. } | Symptom::HitsWait { .. } | Symptom::Held { .. } | Symptom::Late { .. } => {
-            Verdict::default()
-        }
+        _ => Verdict::default(),
     }
 }
 
@@ -280,7 +312,7 @@ fn slow_start(facts: &Facts, must_close: bool, is_held: bool) -> String {
         0 => format!("the server has {what} for {span}; look into its log, or start it again"),
         pid => format!(
             "the server has {what} for {span} (pid {pid}); unless it is still starting, it must accept connections on file \
-             descriptor 3, and close each one that ends, and a script must start it with exec"
+             descriptor 3, and close each one that ends; without zhit.h or zhit.serve, a script must start it with exec"
         ),
     }
 }

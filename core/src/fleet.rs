@@ -1,46 +1,19 @@
 //! Decides when the servers of a worker start and end, and which of them gets new Hits. Pure.
 //!
-//! A server is a process that the worker starts, or an address that it connects to. This table says what an event does
-//! to a server. *Actions* are for the caller.
-//!
-//! | state | `Due` | `Works` | `Begun` | `Replied` | `Silent` | `Failed` | `Replaced` | `Idle` |
-//! |---|---|---|---|---|---|---|---|---|
-//! | `Waiting` for its start | *start* → `Starting` | | | | | | removed | |
-//! | `Starting`, not known to work | | `Resting`, `Trying` or `Serving` | | | | *refuse* → `Waiting` | *stop* → `Stopping` | |
-//! | `Resting`, gets no Hit for a while | `Trying` | | | `Serving` | | *refuse* → `Waiting` | `Finishing` | |
-//! | `Trying`, gets the next Hit | | | `Resting` | `Serving` | | *refuse* → `Waiting` | `Finishing` | |
-//! | `Serving` all new Hits | | | | | `Resting` | *refuse* → `Waiting` | `Finishing` | |
-//! | `Finishing` its last Hits | *stop* → `Stopping` | | | | | removed | | *stop* → `Stopping` |
-//! | `Stopping`, was asked to exit | *kill* | | | | | removed | | |
-//!
-//! Five rules connect the servers:
-//!
-//! 1. SIGHUP, `--max-hits` and a hang add a server. It replaces servers that do not serve yet.
-//! 2. When it serves, it replaces all older ones. Until then, the old server gets the new Hits, unless it hangs.
-//! 3. After a hang, and if a new version is to replace a server that works, one reply must prove that the new server works.
-//!    Until then it gets one Hit in each grace: only a reply shows that a server does not hang, and some replies take hours.
-//! 4. With `--stop-first`, a new server replaces all older ones at once, and starts when they have ended.
-//! 5. A process has a place for each slot. If a Hit is over and the process has not ended it, the Hit keeps its place.
+//! A server is a process that the worker starts, or an address that it connects to. The fleet has one *position* for each of
+//! `--processes`. Each position replaces its own server (`position.rs`). This file chooses among the positions, and renews them one after
+//! the other.
 
-use std::collections::BTreeMap;
+mod position;
+
 use std::time::Duration;
 
+use self::position::Position;
 use crate::protocol::Moment;
+use crate::protocol::message::ProcessState;
 
-/// A server that exits after it has served for this long, or has replied to this many Hits, is started again at once. So a
-/// server that crashes on every second page is not. A new version must last for this time before it gets its first Hit.
-const STEADY_AFTER: Duration = Duration::from_secs(1);
-const STEADY_REPLIES: u32 = 10;
-
-/// The pause before the next start after a failure. It doubles with each failure, up to the longest.
-const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(5);
-
-/// How often to check whether a debugger has detached from a server that must end.
-const DEBUGGED_PAUSE: Duration = Duration::from_secs(1);
-
-/// Numbers the servers of one worker. A newer server has a higher number. If a server fails, its next process has the
-/// same number.
+/// Identifies a server of a worker. In each position, a newer server has a higher id. If a server fails, its next process has the
+/// same id.
 pub type ServerId = u64;
 
 /// An action for the caller.
@@ -52,7 +25,9 @@ pub enum Action {
     Refuse(ServerId),
     /// Ask the server to exit.
     Stop(ServerId),
-    /// Kill the server, because it has not exited within the grace.
+    /// End the server at once, but so that it leaves its stacks.
+    Abort(ServerId),
+    /// Kill the server, because it has not exited in time.
     Kill(ServerId),
     /// The server has ended: forget it.
     Remove(ServerId),
@@ -67,449 +42,298 @@ pub struct Policy {
     pub max_hits: Option<u32>,
     /// The old server ends before the new one starts (`--stop-first`).
     pub stops_first: bool,
+    /// Each process has one slot, and zhit may end it because of its Hit (`--processes`).
+    pub belongs_to_hit: bool,
     /// Time between SIGTERM and SIGKILL. With `stops_first`, running Hits have the same time before SIGTERM.
     pub grace: Duration,
 }
 
+/// A server, for people.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
-    Waiting { start_at: Moment },
-    Starting,
-    Resting { until: Moment },
-    Trying,
-    Serving { since: Moment },
-    Finishing { stop_at: Option<Moment> },
-    Stopping { kill_at: Option<Moment> },
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Event {
-    /// The time in its state has come.
-    Due,
-    /// The server takes connections.
-    Works,
-    /// A Hit has begun.
-    Begun,
-    /// The server has replied to a Hit.
-    Replied,
-    /// A deadline has passed, and the server has replied to no Hit for the grace.
-    Silent,
-    /// The process has ended, or the address does not answer.
-    Failed,
-    /// The server gets no new Hits any more.
-    Replaced,
-    /// The last Hit of the server has ended.
-    Idle,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Server {
-    state: State,
-    /// Number of Hits since the last start.
-    begun: u32,
-    /// Number of open Hits.
-    open: u32,
-    /// Number of Hits that are over, and that the process has not ended.
-    unended: u32,
-    /// Number of broadcasts that it must still answer.
-    broadcasts: u32,
-    /// Number of Hits to which it has replied since its last start.
-    replied: u32,
-}
-
-impl Server {
-    /// Whether its next exit counts as the first one.
-    fn is_steady(&self, now: Moment) -> bool {
-        let has_lasted = matches!(self.state, State::Serving { since } if now.since(since) >= STEADY_AFTER);
-        has_lasted || self.replied >= STEADY_REPLIES
-    }
-
-    /// Whether it gets the next Hit, unless a newer one does.
-    const fn takes_hits(&self) -> bool {
-        matches!(self.state, State::Serving { .. } | State::Trying)
-    }
-}
-
-/// Why a reply must show that the next server works.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Doubt {
-    /// Its program or address may have changed. This matters only if an older server works.
-    NewVersion,
-    /// The last server has hung.
-    Hang,
+pub struct Summary {
+    /// Its id.
+    pub id: ServerId,
+    /// Its state.
+    pub state: ProcessState,
+    /// Number of Hits that it has now.
+    pub open: u32,
+    /// Number of Hits since its start.
+    pub begun: u32,
 }
 
 /// The servers of a worker. There are none before the first [`renew`](Self::renew).
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Fleet {
-    servers: BTreeMap<ServerId, Server>,
-    newest: ServerId,
+    positions: Vec<Position>,
     policy: Policy,
-    /// Whether new Hits need a server.
-    is_wanted: bool,
-    /// Number of failures since a server has worked.
-    failures: u32,
-    /// Holds until this server or a newer one has replied.
-    doubt: Option<(Doubt, ServerId)>,
+    /// For each position, its first server of the latest version; `None`: it is not renewed yet. Empty if no server is wanted.
+    renewed: Vec<Option<ServerId>>,
+    /// Whether a request has succeeded on the latest version.
+    is_proven: bool,
 }
 
 impl Fleet {
-    /// Changes the state of a server as the table says.
-    #[expect(clippy::match_same_arms, reason = "the arms are in the order of the table")]
-    fn on(&mut self, now: Moment, id: ServerId, event: Event, out: &mut Vec<Action>) {
-        use Event::{Begun, Due, Failed, Idle, Replaced, Replied, Silent, Works};
-        use State::{Finishing, Resting, Serving, Starting, Stopping, Trying, Waiting};
-        let Some(mut server) = self.servers.get(&id).copied() else {
-            return;
-        };
-        let Policy { grace, stops_first, .. } = self.policy;
-        let stopping = Stopping {
-            kill_at: Some(now + grace),
-        };
-        let stop_at = stops_first.then(|| now + grace);
-        let (next, action) = match (server.state, event) {
-            (Waiting { .. }, Due) => (Some(Starting), Some(Action::Start(id))),
-            (Waiting { .. }, Replaced) => (None, None),
-            (Starting, Works) => (Some(self.after_start(now, id)), None),
-            (Resting { .. }, Due) if self.doubt.is_some() => (Some(Trying), None),
-            (Resting { .. }, Due) | (Resting { .. } | Trying, Replied) => (Some(Serving { since: now }), None),
-            (Trying, Begun) | (Serving { .. }, Silent) => (Some(Resting { until: now + grace }), None),
-            (Starting | Resting { .. } | Trying, Failed) => (Some(self.waiting(now, false)), Some(Action::Refuse(id))),
-            (Starting, Replaced) => (Some(stopping), Some(Action::Stop(id))),
-            (Serving { .. }, Failed) => {
-                let next = self.waiting(now, server.is_steady(now));
-                (Some(next), Some(Action::Refuse(id)))
-            }
-            (Resting { .. } | Trying | Serving { .. }, Replaced) => (Some(Finishing { stop_at }), None),
-            (Finishing { .. }, Due | Idle) => (Some(stopping), Some(Action::Stop(id))),
-            (Stopping { .. }, Due) => (Some(Stopping { kill_at: None }), Some(Action::Kill(id))),
-            (Finishing { .. } | Stopping { .. }, Failed) => (None, None),
-            _ => return,
-        };
-        out.extend(action);
-        let Some(next) = next else {
-            self.servers.remove(&id);
-            return out.push(Action::Remove(id));
-        };
-        if next == Starting {
-            (server.begun, server.replied, server.unended) = (0, 0, 0);
-        }
-        server.state = next;
-        self.servers.insert(id, server);
-        match next {
-            Serving { .. } => {
-                self.doubt.take_if(|(_, first)| id >= *first);
-                self.replace_older(now, id, out);
-            }
-            Waiting { .. } if !self.is_wanted => self.on(now, id, Replaced, out),
-            Finishing { .. } => self.stop_if_idle(now, id, out),
-            _ => {}
+    /// A fleet with this many positions; at least one.
+    pub fn new(positions: u32) -> Self {
+        let count = u64::from(positions.max(1));
+        Self {
+            positions: (0..count).map(|index| Position::new(index, count)).collect(),
+            policy: Policy::default(),
+            renewed: Vec::new(),
+            is_proven: false,
         }
     }
 
-    /// The state of a server that has started and takes connections.
-    fn after_start(&self, now: Moment, id: ServerId) -> State {
-        let until = now + STEADY_AFTER;
-        match self.doubt.filter(|(_, first)| id >= *first) {
-            Some(_) if self.current().is_some() => State::Resting { until },
-            Some((Doubt::Hang, _)) => State::Trying,
-            _ => State::Serving { since: now },
-        }
+    fn index_of(&self, id: ServerId) -> usize {
+        (id % self.positions.len() as u64) as usize
     }
 
-    /// Waits for the next start after a failure. `was_steady`: the server had worked for some time.
-    fn waiting(&mut self, now: Moment, was_steady: bool) -> State {
-        self.failures = if was_steady { 0 } else { self.failures + 1 };
-        let start_at = now + self.pause();
-        State::Waiting { start_at }
+    /// The number of this server's position, from 1.
+    pub fn number_of(&self, id: ServerId) -> u32 {
+        self.index_of(id) as u32 + 1
     }
 
-    /// The pause before the next start.
-    fn pause(&self) -> Duration {
-        match self.failures {
-            0 => Duration::ZERO,
-            failures => (PAUSE_MIN * 2_u32.pow((failures - 1).min(16))).min(PAUSE_MAX),
-        }
+    fn position(&self, id: ServerId) -> &Position {
+        &self.positions[self.index_of(id)]
     }
 
-    fn replace_older(&mut self, now: Moment, than: ServerId, out: &mut Vec<Action>) {
-        for id in self.ids(|id, _| id < than) {
-            self.on(now, id, Event::Replaced, out);
-        }
+    fn position_mut(&mut self, id: ServerId) -> &mut Position {
+        let index = self.index_of(id);
+        &mut self.positions[index]
     }
 
-    fn ids(&self, is_wanted: impl Fn(ServerId, State) -> bool) -> Vec<ServerId> {
-        let all = self.servers.iter().filter(|(id, server)| is_wanted(**id, server.state));
-        all.map(|(id, _)| *id).collect()
+    /// How servers are replaced.
+    pub const fn policy(&self) -> Policy {
+        self.policy
     }
 
-    /// Adds a server after the current pause.
-    fn add(&mut self, now: Moment, out: &mut Vec<Action>) {
-        let all = self.policy.stops_first;
-        for id in self.ids(|_, state| all || !matches!(state, State::Serving { .. })) {
-            self.on(now, id, Event::Replaced, out);
-        }
-        self.newest += 1;
-        let server = Server {
-            state: State::Waiting {
-                start_at: now + self.pause(),
-            },
-            begun: 0,
-            open: 0,
-            unended: 0,
-            broadcasts: 0,
-            replied: 0,
-        };
-        self.servers.insert(self.newest, server);
-    }
-
-    /// Adds a server for new Hits, because its program or address may be new.
+    /// Replaces the servers, because their program or address may be new.
     pub fn renew(&mut self, now: Moment, policy: Policy, out: &mut Vec<Action>) {
-        (self.policy, self.is_wanted, self.failures) = (policy, true, 0);
-        self.doubt = Some((Doubt::NewVersion, self.newest + 1));
-        self.add(now, out);
+        (self.policy, self.is_proven) = (policy, false);
+        self.renewed = vec![None; self.positions.len()];
+        self.go_on_renewing(now, out);
+    }
+
+    /// Renews the next position if the earlier ones serve. A position without a working server has nothing to lose, and does not wait.
+    fn go_on_renewing(&mut self, now: Moment, out: &mut Vec<Action>) {
+        if !self.renewed.contains(&None) {
+            return;
+        }
+        let mut all = self.positions.iter().zip(&self.renewed);
+        let mut may_go_on = all.all(|(position, first)| first.is_none_or(|first| position.has_served_since(first)));
+        for (position, first) in self.positions.iter_mut().zip(&mut self.renewed) {
+            if first.is_none() && (std::mem::take(&mut may_go_on) || position.is_down()) {
+                *first = Some(position.renew(now, self.policy, self.is_proven, out));
+            }
+        }
     }
 
     /// No new Hit needs a server. The running Hits finish. Hits that wait for a starting server still get it.
     pub fn drain(&mut self, now: Moment, out: &mut Vec<Action>) {
-        self.is_wanted = false;
-        for id in self.ids(|_, state| !matches!(state, State::Serving { .. })) {
-            let has_hits = self.servers.get(&id).is_some_and(|server| server.open > 0);
-            if !(has_hits && self.is_starting(id)) {
-                self.on(now, id, Event::Replaced, out);
-            }
-        }
+        self.renewed.clear();
+        self.positions.iter_mut().for_each(|position| position.drain(now, out));
     }
 
     /// Each server ends after its last Hit.
     pub fn leave(&mut self, now: Moment, out: &mut Vec<Action>) {
-        self.is_wanted = false;
-        self.replace_older(now, ServerId::MAX, out);
+        self.renewed.clear();
+        self.positions.iter_mut().for_each(|position| position.leave(now, out));
     }
 
     /// A server takes connections. Returns whether that is new.
     pub fn on_works(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
-        let is_new = self.is_starting(id);
-        self.on(now, id, Event::Works, out);
+        let is_new = self.position_mut(id).on_works(now, id, out);
+        self.go_on_renewing(now, out);
         is_new
     }
 
     /// The process of a server has ended, or its address does not answer. Returns whether the next start must wait,
     /// because the server has failed too soon.
     pub fn on_failed(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
-        self.on(now, id, Event::Failed, out);
-        let state = self.servers.get(&id).map(|server| server.state);
-        matches!(state, Some(State::Waiting { start_at }) if start_at > now)
+        self.position_mut(id).on_failed(now, id, out)
     }
 
-    /// A server has sent the first reply of a Hit.
+    /// A process has closed the connection of a Hit in which it had begun a request.
+    pub fn on_lost_request(&mut self, now: Moment, id: ServerId) {
+        self.position_mut(id).on_lost_request(now, id);
+    }
+
+    /// A server has begun the first reply of a Hit.
     pub fn on_reply(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) {
-        // With `--max-hits 1`, the server was replaced when this Hit began.
-        self.doubt.take_if(|(_, first)| id >= *first);
-        if let Some(server) = self.servers.get_mut(&id) {
-            server.replied = server.replied.saturating_add(1);
-            self.on(now, id, Event::Replied, out);
-        }
+        self.position_mut(id).on_reply(now, id, out);
+    }
+
+    /// A request has succeeded, for the first time in its Hit.
+    pub fn on_success(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) {
+        let first = self.renewed.get(self.index_of(id)).copied().flatten();
+        self.is_proven |= first.is_some_and(|first| id >= first);
+        self.position_mut(id).on_success(now, id, out);
+        self.go_on_renewing(now, out);
     }
 
     /// A deadline has passed, and the server has replied to no Hit for the grace. Returns whether that is new.
     pub fn on_silent(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
-        let is_new = self.is_wanted && self.is_in_use(id) && self.doubt.is_none();
-        if is_new {
-            self.doubt = Some((Doubt::Hang, id));
-            self.on(now, id, Event::Silent, out);
-        }
-        is_new
+        self.position_mut(id).on_silent(now, id, out)
     }
 
     /// A server runs, but cannot be used: another one must take its place. Returns whether that is new.
     pub fn on_hung(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
-        let Some(server) = self.servers.get(&id).filter(|_| self.is_in_use(id)) else {
-            return false;
-        };
-        self.failures = if server.replied > 0 { 0 } else { self.failures + 1 };
-        if self.is_wanted && id == self.newest {
-            self.doubt = Some((Doubt::Hang, id + 1));
-            self.add(now, out);
-        }
-        self.on(now, id, Event::Replaced, out);
-        true
+        self.position_mut(id).on_hung(now, id, out)
     }
 
-    /// A server has left a Hit open, and serves others. Another one takes its place when it works. Returns whether that is
-    /// new.
+    /// A server has left a Hit open. Another one takes its place when it works. Returns whether that is new.
     pub fn on_stuck_hit(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
-        let is_new = self.is_wanted && id == self.newest;
-        if is_new {
-            self.failures = 0;
-            self.add(now, out);
-        }
-        is_new
+        self.position_mut(id).on_stuck_hit(now, id, out)
     }
 
-    /// A debugger holds a server. Another one takes its place when it works, unless only one may run. Returns whether that
-    /// is new.
+    /// A process that belongs to its Hit has not ended it in time. Returns whether that is new.
+    pub fn on_overdue(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
+        self.position_mut(id).on_overdue(now, id, out)
+    }
+
+    /// A process has grown too large. Returns whether that is new.
+    pub fn on_worn_out(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
+        self.position_mut(id).on_worn_out(now, id, out)
+    }
+
+    /// A debugger holds a server. Returns whether that is new.
     pub fn on_held(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
-        !self.policy.stops_first && self.on_stuck_hit(now, id, out)
+        self.position_mut(id).on_held(now, id, out)
     }
 
     /// A debugger is attached to a server that was to be stopped or killed. The server ends after the debugger.
     pub fn on_debugged(&mut self, now: Moment, id: ServerId) {
-        if let Some(server) = self.servers.get_mut(&id) {
-            let stop_at = Some(now + DEBUGGED_PAUSE);
-            server.state = State::Finishing { stop_at };
-        }
+        self.position_mut(id).on_debugged(now, id);
     }
 
-    /// A Hit begins. Returns the server that serves it; `None`: no server works, or it has no place.
-    pub fn claim(&mut self, now: Moment, out: &mut Vec<Action>) -> Option<ServerId> {
-        let id = self.vacant()?;
-        let server = self.servers.get_mut(&id)?;
-        (server.begun, server.open) = (server.begun + 1, server.open + 1);
-        let is_used_up = self.policy.max_hits.is_some_and(|max| server.begun >= max);
-        if is_used_up && self.is_wanted && id == self.newest {
-            self.failures = 0;
-            self.add(now, out);
-        }
-        self.on(now, id, Event::Begun, out);
+    /// The least busy server that has a place for a Hit. `left`: the server that this Hit leaves, if it has had one.
+    pub fn vacant(&self, left: Option<ServerId>) -> Option<ServerId> {
+        let all = self.positions.iter().filter_map(|position| position.vacant(left));
+        all.min_by(|(a, _), (b, _)| a.cmp(b)).map(|(_, id)| id)
+    }
+
+    /// A Hit begins on the [vacant](Self::vacant) server, which this returns.
+    pub fn claim(&mut self, now: Moment, left: Option<ServerId>, out: &mut Vec<Action>) -> Option<ServerId> {
+        let id = self.vacant(left)?;
+        self.position_mut(id).claim(now, id, out);
         Some(id)
+    }
+
+    /// The connection of a Hit is closed.
+    pub fn release(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) {
+        self.position_mut(id).release(now, id, out);
+    }
+
+    /// A Hit is over, but may still run in the process. Call this before [`release`](Self::release).
+    pub fn keep_place(&mut self, id: ServerId) {
+        self.position_mut(id).keep_place(id);
+    }
+
+    /// The process has ended a Hit that has [kept](Self::keep_place) its place.
+    pub fn free_place(&mut self, id: ServerId) {
+        self.position_mut(id).free_place(id);
     }
 
     /// A broadcast begins. Returns the servers that must answer it: all that have started. If their last Hit ends, they
     /// stay until the [end](Self::end_broadcast) of the broadcast.
     pub fn begin_broadcast(&mut self) -> Vec<ServerId> {
-        let mut ids = self.ids(|_, _| true);
-        ids.retain(|id| self.has_started(*id));
-        for id in &ids {
-            self.servers.entry(*id).and_modify(|server| server.broadcasts += 1);
-        }
-        ids
-    }
-
-    /// Whether a server has started and was not asked to exit.
-    pub fn has_started(&self, id: ServerId) -> bool {
-        let state = self.servers.get(&id).map(|server| server.state);
-        !matches!(state, None | Some(State::Waiting { .. } | State::Stopping { .. }))
+        self.positions.iter_mut().flat_map(Position::begin_broadcast).collect()
     }
 
     /// A server has answered a broadcast, or need not do so any more.
     pub fn end_broadcast(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) {
-        if let Some(server) = self.servers.get_mut(&id) {
-            server.broadcasts -= 1;
-            self.stop_if_idle(now, id, out);
-        }
+        self.position_mut(id).end_broadcast(now, id, out);
     }
 
-    fn stop_if_idle(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) {
-        let server = self.servers.get(&id);
-        if server.is_some_and(|server| server.open == 0 && server.broadcasts == 0) {
-            self.on(now, id, Event::Idle, out);
-        }
-    }
-
-    /// The connection of a Hit is closed.
-    pub fn release(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) {
-        let Some(server) = self.servers.get_mut(&id) else {
-            return;
-        };
-        server.open -= 1;
-        self.stop_if_idle(now, id, out);
-    }
-
-    /// A Hit is over, but may still run in the process. Call this before [`release`](Self::release).
-    pub fn keep_place(&mut self, id: ServerId) {
-        self.servers.entry(id).and_modify(|server| server.unended += 1);
-    }
-
-    /// The process has ended a Hit that has [kept](Self::keep_place) its place.
-    pub fn free_place(&mut self, id: ServerId) {
-        let free = |server: &mut Server| server.unended = server.unended.saturating_sub(1);
-        self.servers.entry(id).and_modify(free);
-    }
-
-    /// Whether Hits that have lost their server may get another one.
-    pub fn may_serve(&self) -> bool {
-        self.is_wanted || self.servers.keys().any(|id| self.is_in_use(*id))
-    }
-
-    /// Whether the newest server gets all new Hits.
-    pub fn is_settled(&self) -> bool {
-        let newest = self.servers.get(&self.newest);
-        newest.is_some_and(|server| matches!(server.state, State::Serving { .. }))
-    }
-
-    /// The newest server, if it takes connections and has had no Hit yet, which must show that it replies.
-    pub fn untried(&self) -> Option<ServerId> {
-        let newest = self.servers.get(&self.newest);
-        let is_untried = newest.is_some_and(|server| server.state == State::Trying && server.begun == 0);
-        is_untried.then_some(self.newest)
-    }
-
-    /// Whether the last server has hung, and no newer one has replied.
-    pub const fn has_hung(&self) -> bool {
-        matches!(self.doubt, Some((Doubt::Hang, _)))
+    /// Whether a server has started and was not asked to exit.
+    pub fn has_started(&self, id: ServerId) -> bool {
+        self.position(id).has_started(id)
     }
 
     /// Whether a server has started, and is not known to work.
     pub fn is_starting(&self, id: ServerId) -> bool {
-        self.servers
-            .get(&id)
-            .is_some_and(|server| server.state == State::Starting)
+        self.position(id).is_starting(id)
     }
 
     /// Whether a server has started and was not replaced.
     pub fn is_in_use(&self, id: ServerId) -> bool {
-        use State::{Resting, Serving, Starting, Trying};
-        let state = self.servers.get(&id).map(|server| server.state);
-        matches!(state, Some(Starting | Resting { .. } | Trying | Serving { .. }))
+        self.position(id).is_in_use(id)
     }
 
-    /// The server that gets the next Hit.
-    pub fn current(&self) -> Option<ServerId> {
-        let mut newest_first = self.servers.iter().rev();
-        newest_first.find(|(_, server)| server.takes_hits()).map(|(id, _)| *id)
-    }
-
-    /// The same, if it has a place for the Hit now.
-    pub fn vacant(&self) -> Option<ServerId> {
-        let has_place = |server: &Server| server.unended == 0 || server.open + server.unended < self.policy.slots;
-        self.current().filter(|id| self.servers.get(id).is_some_and(has_place))
-    }
-
-    /// Whether another server than this one takes Hits.
+    /// Whether another server takes Hits in the position of this one.
     pub fn serves_without(&self, id: ServerId) -> bool {
-        self.servers
+        self.position(id).serves_without(id)
+    }
+
+    /// The server that gets the next Hit in the position of this one.
+    pub fn current_beside(&self, id: ServerId) -> Option<ServerId> {
+        self.position(id).current()
+    }
+
+    /// Whether the newest server in the position of this one gets all its new Hits.
+    pub fn is_settled(&self, id: ServerId) -> bool {
+        self.position(id).is_settled()
+    }
+
+    /// The newest server in the position of this one, if it takes connections and has had no Hit yet, which must show that it replies.
+    pub fn untried(&self, id: ServerId) -> Option<ServerId> {
+        self.position(id).untried()
+    }
+
+    /// Whether the last server in the position of this one has hung, and no newer one has replied.
+    pub fn has_hung(&self, id: ServerId) -> bool {
+        self.position(id).has_hung()
+    }
+
+    /// Whether this process only takes the place of one that has belonged to its Hit, and has worked.
+    pub fn is_trusted(&self, id: ServerId) -> bool {
+        self.policy.belongs_to_hit && self.position(id).is_trusted()
+    }
+
+    /// A server that takes Hits.
+    pub fn current(&self) -> Option<ServerId> {
+        self.positions.iter().find_map(Position::current)
+    }
+
+    /// How many Hits the servers can have at a time.
+    pub fn places(&self) -> u32 {
+        self.positions.iter().map(Position::places).sum()
+    }
+
+    /// Number of positions in which no server has worked yet.
+    pub fn unstarted(&self) -> u32 {
+        self.positions
             .iter()
-            .any(|(other, server)| *other != id && server.takes_hits())
+            .filter(|position| !position.has_served_since(0))
+            .count() as u32
+    }
+
+    /// Whether Hits that have lost their server may get another one.
+    pub fn may_serve(&self) -> bool {
+        self.positions.iter().any(Position::may_serve)
+    }
+
+    /// Describes all servers, in the order of their positions.
+    pub fn summaries(&self) -> impl Iterator<Item = Summary> {
+        self.positions.iter().flat_map(Position::summaries)
     }
 
     /// Does what is due. An early or repeated call changes nothing.
     pub fn on_tick(&mut self, now: Moment, out: &mut Vec<Action>) {
-        for id in self.servers.keys().copied().collect::<Vec<_>>() {
-            if self.deadline(id).is_some_and(|at| at <= now) {
-                self.on(now, id, Event::Due, out);
-            }
-        }
+        self.go_on_renewing(now, out);
+        self.positions
+            .iter_mut()
+            .for_each(|position| position.on_tick(now, out));
     }
 
     /// When to call [`on_tick`](Self::on_tick) at the latest.
     pub fn next_deadline(&self) -> Option<Moment> {
-        self.servers.keys().filter_map(|id| self.deadline(*id)).min()
-    }
-
-    fn deadline(&self, id: ServerId) -> Option<Moment> {
-        match self.servers.get(&id)?.state {
-            State::Waiting { .. } if self.policy.stops_first && self.servers.len() > 1 => None,
-            State::Waiting { start_at: at } | State::Resting { until: at } => Some(at),
-            State::Finishing { stop_at } => stop_at,
-            State::Stopping { kill_at } => kill_at,
-            State::Starting | State::Trying | State::Serving { .. } => None,
-        }
+        self.positions.iter().filter_map(Position::next_deadline).min()
     }
 
     /// Whether no server is left.
     pub fn is_empty(&self) -> bool {
-        self.servers.is_empty()
+        self.positions.iter().all(Position::is_empty)
     }
 }
 

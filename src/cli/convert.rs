@@ -26,7 +26,7 @@ use crate::broadcast::{BroadcastOptions, ReportFormat};
 use crate::broker::{BrokerOptions, Origin, Takeover};
 use crate::client::{ClientOptions, HitToClose, HitUse, Input};
 use crate::layout;
-use crate::layout::{AnyFraming, BROADCAST_VARIABLE, Handler, Layout, Place, ServerAddress, names};
+use crate::layout::{AnyFraming, BROADCAST_VARIABLE, Handler, Layout, Place, ServerAddress, Upkeep, names};
 use crate::listener::{ListenOptions, TlsFiles};
 use crate::net::broker_client::hosts_in_turn;
 use crate::net::keys::file as keys;
@@ -294,6 +294,26 @@ fn warn_if_unreachable(place: &Place, layout: &Layout) {
     ));
 }
 
+/// The flags about the processes of a server, and the name of one of them; `None`: there are none.
+fn upkeep(args: &WorkerArgs) -> Option<(&'static str, Upkeep)> {
+    let flags = [
+        ("--processes", args.processes.is_some()),
+        ("--max-hits", args.max_hits.is_some()),
+        ("--max-memory", args.max_memory.is_some()),
+        ("--stop-first", args.stop_first),
+        ("--kill-after", args.kill_after.is_some()),
+    ];
+    let upkeep = Upkeep {
+        processes: args.processes,
+        max_hits: args.max_hits,
+        max_memory: args.max_memory,
+        stops_first: args.stop_first,
+        kill_after: args.kill_after,
+    };
+    let (flag, _) = flags.into_iter().find(|(_, is_given)| *is_given)?;
+    Some((flag, upkeep))
+}
+
 fn worker(place: Place, args: WorkerArgs, timing: Timing, layout: &Layout) -> Result<WorkerOptions, String> {
     let pool = layout.pools.get(&args.pool);
     if args.cmd.first().is_some_and(|program| program.is_empty()) {
@@ -302,33 +322,16 @@ fn worker(place: Place, args: WorkerArgs, timing: Timing, layout: &Layout) -> Re
     if args.framing.is_some() && args.cmd.is_empty() && args.connect.is_none() {
         return Err("--framing needs a CMD after --, or --connect".to_owned());
     }
-    if !args.server && (args.max_hits.is_some() || args.stop_first) {
-        let (flag, key) = if args.stop_first {
-            ("--stop-first", "stop_first")
-        } else {
-            ("--max-hits", "max_hits")
-        };
-        return Err(match pool {
-            Some(_) => format!(
-                "{flag} works only with --server -- CMD; for the server of pool {}, write {key} into the layout",
-                args.pool
-            ),
-            None => format!("{flag} works only with --server -- CMD"),
-        });
-    }
+    let upkeep = upkeep(&args);
     warn_if_unreachable(&place, layout);
     let from_flags = match (args.builtin, args.connect) {
         (Some(builtin), _) => Some(Handler::Builtin(builtin)),
         (_, Some(address)) => Some(Handler::connected(address)),
         _ if args.cmd.is_empty() => None,
-        _ if args.server => Some(Handler::started(
-            Handler::Command(args.cmd),
-            args.max_hits,
-            args.stop_first,
-        )),
+        _ if args.server => Some(Handler::started(Handler::Command(args.cmd), Upkeep::default())),
         _ => Some(Handler::Command(args.cmd)),
     };
-    let handler = match (from_flags, pool) {
+    let mut handler = match (from_flags, pool) {
         (Some(handler), _) => handler.framed(args.framing, args.warm, None)?,
         (None, Some(pool)) => pool.handler.clone(),
         (None, None) if layout.pools.is_empty() => Handler::default(),
@@ -341,6 +344,11 @@ fn worker(place: Place, args: WorkerArgs, timing: Timing, layout: &Layout) -> Re
             ));
         }
     };
+    if let Some((flag, upkeep)) = upkeep
+        && !handler.override_upkeep(upkeep)
+    {
+        return Err(format!("{flag} works only with --server -- CMD"));
+    }
     if args.no_deadlines && !matches!(handler, Handler::Server(_)) {
         return Err("--no-deadlines needs --server or --connect".to_owned());
     }
@@ -354,7 +362,9 @@ fn worker(place: Place, args: WorkerArgs, timing: Timing, layout: &Layout) -> Re
             return Err(text.to_owned());
         }
     };
-    let slots = args.slots.or(pool.and_then(|pool| pool.slots)).unwrap_or(1);
+    let slots = handler
+        .upkeep()
+        .slots(args.slots.or(pool.and_then(|pool| pool.slots)))?;
     let used_slots = slots.min(slots_max(&handler, descriptors_max()));
     let here = layout.hosts.get(&place.host);
     let mut guests = layout.principals();

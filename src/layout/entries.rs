@@ -276,9 +276,11 @@ impl Kind for Pool {
         let limits = pool.limits.unwrap_or_default();
         let handler = optional(pool.handler).ok_or_else(|| A::Error::missing_field("handler"))?;
         let handler = handler.framed(optional(pool.framing), optional(pool.warm), optional(limits.frame_max));
+        let (handler, slots) = (handler.map_err(A::Error::custom)?, optional(pool.slots));
+        handler.upkeep().slots(slots).map_err(A::Error::custom)?;
         Ok(Self {
-            handler: handler.map_err(A::Error::custom)?,
-            slots: optional(pool.slots),
+            handler,
+            slots,
             grace: optional(pool.grace),
             tags: names(pool.tags),
             timeout: optional(limits.timeout),

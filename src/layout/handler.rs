@@ -3,16 +3,18 @@
 use std::ffi::OsString;
 use std::fmt;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use serde::Deserialize;
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{Error as _, MapAccess, SeqAccess};
 use zhit_core::protocol::{SocketFraming, limits};
 use zhit_core::text::Choice;
+use zhit_core::text::human::count;
 
 use super::commands::{Program, check_shell_command, check_shell_text};
 use super::kind::{Kind, Parsed, is_stored, optional};
-use super::scalars::{AtLeastOne, OneOf};
+use super::scalars::{AtLeastOne, Count, MemoryBytes, OneOf, SpanOrZero};
 use crate::net::Address;
 
 /// Most slots of a worker. Each is a thread with its own sockets.
@@ -146,6 +148,14 @@ impl Server {
         }
     }
 
+    /// How the worker keeps it; the defaults if it runs elsewhere.
+    pub fn upkeep(&self) -> Upkeep {
+        match self.source {
+            ServerSource::Started { upkeep, .. } => upkeep,
+            ServerSource::Connected(_) => Upkeep::default(),
+        }
+    }
+
     /// Whether it can answer broadcasts. Several workers may use a server that runs elsewhere, and each would ask it.
     pub fn takes_broadcasts(&self) -> bool {
         matches!(self.source, ServerSource::Started { .. }) && self.framing == SocketFraming::Zhit
@@ -159,13 +169,63 @@ pub enum ServerSource {
     Started {
         /// [`Command`](Handler::Command) or [`Shell`](Handler::Shell).
         program: Box<Handler>,
-        /// After this number of Hits, the worker replaces the process.
-        max_hits: Option<u32>,
-        /// The old process ends before the new one starts, because both cannot run at the same time.
-        stops_first: bool,
+        /// How many processes there are, and when they are replaced.
+        upkeep: Upkeep,
     },
     /// It already runs at this address.
     Connected(ServerAddress),
+}
+
+/// How many processes of a server a worker keeps, and when it replaces them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Upkeep {
+    /// `None`: one process, which never belongs to a Hit.
+    pub processes: Option<u32>,
+    /// After this number of Hits, the worker replaces a process.
+    pub max_hits: Option<u32>,
+    /// The same for a process that has more resident bytes.
+    pub max_memory: Option<u64>,
+    /// The old process ends before the new one starts, because both cannot run at the same time.
+    pub stops_first: bool,
+    /// How long a process that belongs to its Hit may go on after a deadline.
+    pub kill_after: Option<Duration>,
+}
+
+impl Upkeep {
+    /// These values, and those of `defaults` where these have none.
+    #[must_use]
+    pub fn or(self, defaults: Self) -> Self {
+        Self {
+            processes: self.processes.or(defaults.processes),
+            max_hits: self.max_hits.or(defaults.max_hits),
+            max_memory: self.max_memory.or(defaults.max_memory),
+            stops_first: self.stops_first || defaults.stops_first,
+            kill_after: self.kill_after.or(defaults.kill_after),
+        }
+    }
+
+    /// The slots of a worker, if the user has asked for `slots`.
+    ///
+    /// # Errors
+    /// If the processes cannot share them equally, or `kill_after` would have no effect.
+    pub fn slots(&self, slots: Option<u32>) -> Result<u32, String> {
+        let processes = self.processes.unwrap_or(1);
+        let slots = slots.unwrap_or(processes);
+        if !slots.is_multiple_of(processes) {
+            let next = slots.next_multiple_of(processes).min(SLOTS_MAX / processes * processes);
+            return Err(format!(
+                "cannot divide {} among {processes} processes: slots is the total; write {next}, or remove slots",
+                count(slots.into(), "slot")
+            ));
+        }
+        if self.kill_after.is_some() && self.processes != Some(slots) {
+            return Err(format!(
+                "cannot kill a process after a deadline, because it may serve other Hits; set processes to {slots}, or remove \
+                 --kill-after (kill_after in the layout)"
+            ));
+        }
+        Ok(slots)
+    }
 }
 
 /// The address of a server that already runs.
@@ -214,14 +274,31 @@ pub enum Handler {
 }
 
 impl Handler {
-    /// A server that the worker starts with this program, and replaces after `max_hits` Hits. `stops_first`: the old process
-    /// ends before the new one starts.
-    pub fn started(program: Self, max_hits: Option<u32>, stops_first: bool) -> Self {
-        Self::server(ServerSource::Started {
-            program: Box::new(program),
-            max_hits,
-            stops_first,
-        })
+    /// A server that the worker starts with this program.
+    pub fn started(program: Self, upkeep: Upkeep) -> Self {
+        let program = Box::new(program);
+        Self::server(ServerSource::Started { program, upkeep })
+    }
+
+    /// How the worker keeps its server; the defaults if it starts none.
+    pub fn upkeep(&self) -> Upkeep {
+        match self {
+            Self::Server(server) => server.upkeep(),
+            _ => Upkeep::default(),
+        }
+    }
+
+    /// Changes how the worker keeps its server. Returns false if it starts none.
+    pub fn override_upkeep(&mut self, new: Upkeep) -> bool {
+        let Self::Server(Server {
+            source: ServerSource::Started { upkeep, .. },
+            ..
+        }) = self
+        else {
+            return false;
+        };
+        *upkeep = new.or(*upkeep);
+        true
     }
 
     /// A server that already runs.
@@ -290,6 +367,12 @@ struct Named {
     max_hits: Option<u32>,
     #[serde(default, deserialize_with = "optional::<bool, _>")]
     stop_first: Option<bool>,
+    #[serde(default, deserialize_with = "optional::<Count<1, SLOTS_MAX>, _>")]
+    processes: Option<u32>,
+    #[serde(default, deserialize_with = "optional::<MemoryBytes, _>")]
+    max_memory: Option<u64>,
+    #[serde(default, deserialize_with = "optional::<SpanOrZero, _>")]
+    kill_after: Option<Duration>,
 }
 
 impl Kind for Handler {
@@ -326,15 +409,20 @@ impl Kind for Handler {
 
     fn of_keys<'de, A: MapAccess<'de>>(keys: A) -> Result<Self, A::Error> {
         let named = Named::deserialize(MapAccessDeserializer::new(keys))?;
-        let of_server = (named.max_hits, named.stop_first);
-        match (named.builtin, named.server, named.connect, of_server) {
-            (Some(builtin), None, None, (None, None)) => Ok(Self::Builtin(builtin)),
-            (None, Some(program @ (Self::Command(_) | Self::Shell(_))), None, (max_hits, stop_first)) => {
-                Ok(Self::started(program, max_hits, stop_first.unwrap_or(false)))
-            }
-            (None, None, Some(address), (None, None)) => Ok(Self::connected(address)),
+        let upkeep = Upkeep {
+            processes: named.processes,
+            max_hits: named.max_hits,
+            max_memory: named.max_memory,
+            stops_first: named.stop_first.unwrap_or(false),
+            kill_after: named.kill_after,
+        };
+        let has_upkeep = upkeep != Upkeep::default() || named.stop_first.is_some();
+        match (named.builtin, named.server, named.connect, has_upkeep) {
+            (Some(builtin), None, None, false) => Ok(Self::Builtin(builtin)),
+            (None, Some(program @ (Self::Command(_) | Self::Shell(_))), None, _) => Ok(Self::started(program, upkeep)),
+            (None, None, Some(address), false) => Ok(Self::connected(address)),
             _ => Err(A::Error::custom(
-                "a handler needs exactly one of these keys: builtin, server, connect; \"max_hits\" and \"stop_first\" work only with server",
+                "a handler needs exactly one of these keys: builtin, server, connect; all other keys work only with server",
             )),
         }
     }

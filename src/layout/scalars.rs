@@ -190,6 +190,24 @@ impl Kind for FrameBytes {
     }
 }
 
+/// The memory of a server.
+pub struct MemoryBytes;
+
+impl Kind for MemoryBytes {
+    type Value = u64;
+    const EXPECTED: &'static str = "an amount of memory, such as 500MiB or 2GiB";
+    fn parse(text: &str) -> Result<u64, String> {
+        let bytes = parse_bytes(text).map_err(|expected| format!("invalid size {}: {expected}", quoted(text)))?;
+        if bytes < 1_000_000 {
+            return Err(format!(
+                "invalid size {}: each process needs more than 1MB; write a unit, such as 500MiB",
+                quoted(text)
+            ));
+        }
+        Ok(bytes)
+    }
+}
+
 /// One of the named values of `C`.
 pub struct OneOf<C>(std::marker::PhantomData<C>);
 

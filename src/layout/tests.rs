@@ -60,13 +60,7 @@ fn the_examples_are_read() {
     let Handler::Server(pages) = &desk.pools["pages"].handler else {
         panic!("a server");
     };
-    assert!(matches!(
-        &pages.source,
-        ServerSource::Started {
-            max_hits: Some(10_000),
-            ..
-        }
-    ));
+    assert_eq!(pages.upkeep().max_hits, Some(10_000));
     let Handler::Server(sql) = &desk.pools["sql"].handler else {
         panic!("a server");
     };
@@ -314,13 +308,10 @@ fn words_and_names_stay_as_they_are_written() {
 fn a_server_can_be_stopped_before_the_next_one_starts() {
     let stops_first = |key: &str| {
         let text = format!("cluster: desk\npools:\n  a:\n    handler: {{server: [./server]{key}}}\n");
-        match &parse("layout.yaml", &text, None).unwrap().pools["a"].handler {
-            Handler::Server(Server {
-                source: ServerSource::Started { stops_first, .. },
-                ..
-            }) => *stops_first,
-            other => panic!("{other:?}"),
-        }
+        parse("layout.yaml", &text, None).unwrap().pools["a"]
+            .handler
+            .upkeep()
+            .stops_first
     };
     assert!(stops_first(", stop_first: true") && !stops_first(""));
 }

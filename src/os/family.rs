@@ -207,6 +207,13 @@ pub fn has_orphans_in(group: u32) -> bool {
         .any(|pid| pid != group && group_of(pid) == Some(group))
 }
 
+/// Whether processes of such a group still run, and will not outlive the handler.
+pub fn has_members(group: u32) -> bool {
+    let is_member = |pid| Stat::of(pid).is_some_and(|stat| stat.group == group && !stat.has_ended());
+    let mut all = orphans().into_iter();
+    all.any(|pid| pid != group && is_member(pid) && !outlives_handler(pid))
+}
+
 /// Whether this process of a handler outlives it.
 pub fn outlives_handler(pid: u32) -> bool {
     Marks::of_started(pid).is_some_and(|marks| marks.keep)

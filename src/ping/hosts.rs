@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 use serde_json::{Value, json};
-use zhit_core::protocol::message::{Pong, PongWorker, ServerState};
+use zhit_core::protocol::message::{Pong, PongWorker, ServerProcess, ServerState};
 use zhit_core::text::human::{count, millis, span};
 use zhit_core::text::one_line;
 
@@ -61,6 +61,18 @@ fn worker_object(worker: &PongWorker) -> Value {
             ServerState::Failed => "failed",
         },
         "trouble": Some(&worker.trouble).filter(|trouble| !trouble.is_empty()),
+        "processes": worker.processes.list.iter().map(process_object).collect::<Vec<_>>(),
+    })
+}
+
+fn process_object(process: &ServerProcess) -> Value {
+    json!({
+        "number": process.number,
+        "pid": (process.pid != 0).then_some(process.pid),
+        "state": process.state.name(),
+        "busy": process.busy,
+        "hits": process.hits,
+        "memory_bytes": process.memory_bytes,
     })
 }
 

@@ -9,8 +9,8 @@ use std::time::Duration;
 use serde_json::json;
 use zhit_core::protocol::Term;
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
-use zhit_core::protocol::message::{Pong, PongWorker, ServerState};
-use zhit_core::text::human::{count, millis, span};
+use zhit_core::protocol::message::{Pong, PongWorker, ProcessState, ServerState};
+use zhit_core::text::human::{count, millis, size, span};
 use zhit_core::text::one_line;
 
 use super::hosts::{SlotCounts, idle_slots, object, problem};
@@ -140,6 +140,9 @@ impl Report {
         if !pong.workers.is_empty() {
             text += &table(pong).render(self.screen);
         }
+        if pong.workers.iter().any(|worker| worker.processes.list.len() > 1) {
+            text += &process_table(pong).render(self.screen);
+        }
         // The broker of a very large host lists only some of its workers.
         let unlisted = u64::from(pong.workers_total).saturating_sub(pong.workers.len() as u64);
         if unlisted > 0 {
@@ -203,6 +206,30 @@ fn table(pong: &Pong) -> Table {
         ];
         cells.extend(state(worker));
         table.row(cells);
+    }
+    table
+}
+
+/// The server processes of all workers, each in a row.
+fn process_table(pong: &Pong) -> Table {
+    let mut table = Table::new(&["SERVER", ">PID", ">BUSY", ">HITS", ">MEMORY", "STATE"]);
+    for worker in &pong.workers {
+        for process in &worker.processes.list {
+            let if_running = |text: String| Cell::from(if process.pid == 0 { "-".to_owned() } else { text });
+            let paint = if process.state == ProcessState::Serving {
+                Paint::Plain
+            } else {
+                Paint::Warn
+            };
+            table.row(vec![
+                format!("{} #{}", worker.worker, process.number).into(),
+                if_running(process.pid.to_string()),
+                process.busy.to_string().into(),
+                if_running(process.hits.to_string()),
+                if_running(size(process.memory_bytes)),
+                Cell::painted(process.state.name(), paint),
+            ]);
+        }
     }
     table
 }

@@ -208,7 +208,9 @@ impl Series<'_> {
         let (ends_at, mut is_answered) = (clock::now() + patience, false);
         while clock::now() < ends_at {
             let wait = ends_at.since(clock::now()).min(READY_CHECK_TIMEOUT);
-            if let Some(Answer::Pong(pong, _)) = self.prober.ping(wait, false)? {
+            if let Some(Answer::Pong(mut pong, _)) = self.prober.ping(wait, false)? {
+                // A worker is ready when all its processes are.
+                pong.workers.retain(|worker| worker.processes.unstarted == 0);
                 if has_slot(&pong, self.options.pool.as_deref()) {
                     return Ok(());
                 }

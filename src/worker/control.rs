@@ -10,12 +10,12 @@ use tracing::{info, warn};
 use zhit_core::broadcast::answers;
 use zhit_core::broadcast::answers::Broadcasts;
 use zhit_core::protocol::limits::{LIVENESS_MIN, MESSAGES_PER_TURN_MAX};
-use zhit_core::protocol::message::{Disconnect, Ping, Register, Registered, ServerState};
+use zhit_core::protocol::message::{Disconnect, Ping, Register, Registered};
 use zhit_core::protocol::{Message, Moment, Term, Timing};
 use zhit_core::text::human::count;
 
 use super::broadcast_runner::BroadcastRunner;
-use super::server::Supervisor;
+use super::server::{Readiness, Supervisor};
 use super::shared::{Order, Worker};
 use crate::leadership::this_host::BrokerWatcher;
 use crate::net::link::Link;
@@ -95,8 +95,8 @@ pub(super) struct Control {
     runner: BroadcastRunner,
     actions: Vec<answers::Action>,
     servers: Supervisor,
-    /// The state of the server in the last REGISTER, and its problem.
-    server_state: (ServerState, String),
+    /// The state of the servers at the last turn.
+    readiness: Readiness,
 }
 
 impl Control {
@@ -124,7 +124,7 @@ impl Control {
             watch,
             is_disconnected: false,
             actions: Vec::new(),
-            server_state: Default::default(),
+            readiness: Readiness::default(),
         })
     }
 
@@ -249,23 +249,28 @@ impl Control {
 
     /// Tells the broker at once if the server's state has changed, so that new Hits go to slots that can serve them.
     fn check_server_state(&mut self) {
-        let state = self.worker.servers.state();
-        if state != self.server_state {
-            self.server_state = state;
+        let new = self.worker.servers.readiness();
+        let old = &self.readiness;
+        let is_news = (new.state, &new.trouble, new.unstarted) != (old.state, &old.trouble, old.unstarted);
+        if is_news {
             self.heartbeats.register_at = Moment::ZERO;
+        }
+        if is_news || new.places > old.places {
             // Slots that have declined a Hit register again.
             self.slots.iter().for_each(|(waker, _)| waker.wake());
         }
+        self.readiness = new;
     }
 
     fn heartbeat(&self) -> Register {
-        let (server, mut trouble) = self.server_state.clone();
+        let mut trouble = self.readiness.trouble.clone();
         if trouble.is_empty() {
             trouble = self.worker.options.trouble();
         }
         Register {
-            server,
+            server: self.readiness.state,
             trouble,
+            processes: self.servers.describe(),
             work: Some(Box::new(self.worker.total_work())),
             logs: self.worker.journals.access_log.is_some(),
             draining: self.worker.has_order(Order::Drain),

@@ -22,6 +22,8 @@ pub fn slots_max(handler: &Handler, files: usize) -> u32 {
     let files_of_slot = match handler {
         // Only the connection to the broker. Without room for more, clients reach the slot through the broker.
         Handler::Builtin(_) => 3,
+        // Also the socket, the pipe and the probe of a process, and of its successor.
+        Handler::Server(server) if server.upkeep().processes.is_some() => 20,
         // Also sockets for clients and the server.
         Handler::Server(_) => 12,
         // Also pipes. While the process starts, both ends are open.
@@ -83,6 +85,11 @@ pub enum OnBroadcast {
 }
 
 impl WorkerOptions {
+    /// Number of server processes that serve at the same time.
+    pub fn processes(&self) -> u32 {
+        self.handler.upkeep().processes.unwrap_or(1).min(self.slots)
+    }
+
     /// Why the worker has fewer slots than it was given, for people; empty: it has all of them.
     pub fn trouble(&self) -> String {
         if self.unused_slots == 0 {

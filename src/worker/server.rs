@@ -36,6 +36,6 @@ pub(super) use self::broadcast::ServerBroadcast;
 pub use self::claim::{Claim, Connecting};
 pub use self::connection::Connection;
 pub use self::lent::Lent;
-pub use self::servers::Servers;
+pub use self::servers::{Readiness, Servers};
 pub use self::socket::REFUSAL_BYTES;
 pub(super) use self::supervisor::Supervisor;

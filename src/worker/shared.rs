@@ -6,7 +6,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use tracing::{info, warn};
-use zhit_core::protocol::message::{Register, Work};
+use zhit_core::protocol::message::{Register, ServerState, Work};
 use zhit_core::protocol::{Member, SlotId};
 
 use super::WorkerOptions;
@@ -14,6 +14,7 @@ use super::handler::RequestContext;
 use super::journal::Journals;
 use super::scratch::Scratch;
 use super::server::Servers;
+use crate::layout::Handler;
 use crate::net::Context;
 use crate::os::start_ticks;
 use crate::runtime::Presence;
@@ -62,6 +63,10 @@ impl Worker {
             pool: self.options.pool.clone(),
             slots: self.options.slots,
             votes: self.options.elects,
+            server: match self.options.handler {
+                Handler::Server(_) => ServerState::Starting,
+                _ => ServerState::Working,
+            },
             ..Register::default()
         }
     }
@@ -136,6 +141,7 @@ fn changes_after_restart(now: &WorkerOptions, wanted: &WorkerOptions) -> String 
         let span = |span| humantime::format_duration(span).to_string();
         [
             ("slots", options.slots.to_string()),
+            ("processes", options.processes().to_string()),
             ("cluster", options.place.cluster.clone()),
             ("interval", span(options.timing.interval)),
             ("liveness", options.timing.liveness.to_string()),

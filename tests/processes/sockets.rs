@@ -13,6 +13,7 @@ mod listener;
 mod listener_counts;
 mod offers;
 mod places;
+mod processes;
 mod raw;
 mod records;
 mod replacement;

@@ -121,6 +121,7 @@ fn registry() -> Vec<Sample> {
         trouble: String::new(),
         work: None,
         logs: false,
+        processes: Processes::default(),
     };
     let leaving = Register {
         leaves: true,
@@ -148,6 +149,7 @@ fn registry() -> Vec<Sample> {
         trouble: "the server exited soon after its start (exit 1)".into(),
         work: Some(Box::new(work())),
         logs: true,
+        processes: processes(),
         ..Register::default()
     };
     let registered = Registered {
@@ -572,6 +574,22 @@ fn worker(number: u32, pool: &str) -> PongWorker {
         server: ServerState::Starting,
         trouble: "the server (pid 7) has taken no connection for 5s".into(),
         work: (number > 0).then(work),
+        processes: if number == 1 { processes() } else { Processes::default() },
+    }
+}
+
+fn processes() -> Processes {
+    let process = ServerProcess {
+        number: 2,
+        pid: 7,
+        state: ProcessState::Finishing,
+        busy: 1,
+        hits: u32::MAX,
+        memory_bytes: u64::MAX,
+    };
+    Processes {
+        list: vec![process],
+        unstarted: 1,
     }
 }
 

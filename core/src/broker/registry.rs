@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use crate::protocol::message::{PongWorker, Register, ServerState, Work};
+use crate::protocol::message::{PongWorker, Processes, Register, ServerState, Work};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::time::milliseconds;
 use crate::protocol::{HitKey, Incarnation, Member, Moment, Peer, SlotId};
@@ -52,6 +52,7 @@ pub(super) struct Worker {
     server: (ServerState, String),
     /// What its slots have done, as its last heartbeat said.
     work: Option<Work>,
+    processes: Processes,
     pid: u32,
     /// When the loop of each thread turned last, and whether its handler hangs. The control thread is first. Empty if
     /// the worker's state file cannot be read.
@@ -289,6 +290,7 @@ impl Registry {
             pool: register.pool.clone(),
             pid: register.pid,
             watched_since: now,
+            server: (register.server, String::new()),
             ..Worker::default()
         });
         let before = self.change(id, |worker| {
@@ -297,6 +299,7 @@ impl Registry {
             if number == 0 {
                 worker.server = (register.server, register.trouble.clone());
                 worker.work = register.work.as_deref().cloned();
+                worker.processes.clone_from(&register.processes);
             }
             worker.is_draining |= register.draining;
             worker.votes |= register.votes;
@@ -475,6 +478,7 @@ impl Registry {
             server: worker.server.0,
             trouble: worker.server.1.clone(),
             work: worker.work.clone(),
+            processes: worker.processes.clone(),
         };
         self.workers.iter().take(max).map(describe).collect()
     }

@@ -24,7 +24,7 @@ impl Bench {
             timing: Timing::default(),
             has_no_deadlines: false,
         };
-        let (fleet, now) = (Fleet::default(), Moment::ZERO);
+        let (fleet, now) = (Fleet::new(1), Moment::ZERO);
         let mut bench = Self { fleet, facts, now };
         bench.renew(false);
         bench
@@ -52,6 +52,7 @@ impl Bench {
             slots: 2,
             max_hits: None,
             stops_first,
+            belongs_to_hit: false,
             grace: GRACE,
         };
         self.fleet.renew(self.now, policy, &mut Vec::new());
@@ -201,7 +202,7 @@ fn a_server_that_accepts_no_connection_is_replaced_and_its_waiting_hits_move() {
     bench.ignores(hits_wait(GRACE, Some(PATIENCE.saturating_sub(MOMENT))));
     Bench::serving().without_deadlines().ignores(waiting());
     assert!(bench.verdict(hits_wait(GRACE, Some(PATIENCE))).reads_stacks);
-    bench.fleet.claim(bench.now, &mut Vec::new());
+    bench.fleet.claim(bench.now, None, &mut Vec::new());
     let text = "the server (pid 7) counts as hung: it has taken no connection for 5s";
     bench.says(waiting(), Some(Event::Hung), FAILED, text);
     bench.ignores(waiting());
@@ -244,7 +245,7 @@ fn a_server_that_does_not_end_a_hit_but_serves_others_serves_until_its_successor
         not_ended(false),
         stuck,
         Level::Warning,
-        "has not ended a Hit for 10s, but answers",
+        "has not ended a Hit for 10s, but may answer others",
     );
     assert_eq!(bench.fleet.current(), Some(1));
     assert_eq!(
@@ -262,7 +263,7 @@ fn a_server_that_does_not_end_a_hit_but_serves_others_serves_until_its_successor
     );
     let mut bench = Bench::serving().at_address();
     assert!(!bench.verdict(not_ended(false)).reads_stacks);
-    bench.says(not_ended(false), None, Level::Warning, "but answers");
+    bench.says(not_ended(false), None, Level::Warning, "but may answer others");
 }
 
 #[test]

@@ -1,3 +1,6 @@
+mod positions;
+
+use super::position::STEADY_REPLIES;
 use super::*;
 
 const GRACE: Duration = Duration::from_secs(10);
@@ -6,6 +9,7 @@ const POLICY: Policy = Policy {
     slots: 4,
     max_hits: None,
     stops_first: false,
+    belongs_to_hit: false,
     grace: GRACE,
 };
 
@@ -23,7 +27,7 @@ impl Bench {
     /// The first server has started, and works since 0 ms.
     fn working(policy: Policy) -> Self {
         let mut bench = Self {
-            fleet: Fleet::default(),
+            fleet: Fleet::new(1),
             out: Vec::new(),
         };
         assert_eq!(bench.does(|fleet, out| fleet.renew(at(0), policy, out)), []);
@@ -50,9 +54,12 @@ impl Bench {
         self.does(|fleet, out| fleet.on_failed(at(now), id, out))
     }
 
-    /// The server sends the first reply of a Hit.
+    /// The server sends the first reply of a Hit, which succeeds.
     fn replies(&mut self, now: u64, id: ServerId) -> Vec<Action> {
-        self.does(|fleet, out| fleet.on_reply(at(now), id, out))
+        self.does(|fleet, out| {
+            fleet.on_reply(at(now), id, out);
+            fleet.on_success(at(now), id, out);
+        })
     }
 
     fn hangs(&mut self, now: u64, id: ServerId) -> Vec<Action> {
@@ -65,7 +72,7 @@ impl Bench {
 
     /// A Hit begins. No test expects an action.
     fn claim(&mut self, now: u64) -> Option<ServerId> {
-        let id = self.fleet.claim(at(now), &mut self.out);
+        let id = self.fleet.claim(at(now), None, &mut self.out);
         assert_eq!(self.out, []);
         id
     }
@@ -222,7 +229,7 @@ fn a_hung_server_gets_no_new_hits_but_finishes_the_others() {
 /// Some computations take hours. So other Hits must not wait for the reply to the first one.
 #[test]
 fn a_silent_server_gets_one_hit_in_each_grace_until_it_replies() {
-    let mut bench = Bench::working(POLICY);
+    let mut bench = Bench::working(Policy { slots: 6, ..POLICY });
     bench.claim(1);
     assert_eq!(
         bench.does(|fleet, out| assert!(fleet.on_silent(at(30_000), 1, out))),
@@ -247,14 +254,11 @@ fn a_server_that_never_replies_gets_one_hit_after_growing_pauses() {
         now += 40_000;
         bench.hangs(now, id);
         assert!(!bench.fleet.on_hung(at(now), id, &mut bench.out), "it is known");
-        let start_at = bench.fleet.servers[&(id + 1)].state;
-        let State::Waiting { start_at } = start_at else {
-            panic!("{start_at:?}");
-        };
+        let start_at = bench.fleet.next_deadline().expect("the start of the next server");
         let pause = start_at.since(at(now)).as_millis();
         now += pause as u64;
         assert!(bench.tick(now).contains(&Action::Start(id + 1)));
-        assert!(bench.fleet.has_hung());
+        assert!(bench.fleet.has_hung(id));
         bench.works(now, id + 1);
         pause
     });
@@ -380,7 +384,7 @@ fn a_broadcast_reaches_old_servers_and_does_not_count_as_a_hit() {
     assert_eq!(bench.fleet.begin_broadcast(), [1]);
     assert_eq!(ends(&mut bench, 2, 1), []);
     assert_eq!(
-        bench.fleet.servers.len(),
+        bench.fleet.summaries().count(),
         1,
         "the first server has room for a second Hit"
     );

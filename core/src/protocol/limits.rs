@@ -154,6 +154,12 @@ pub const ENDPOINT_BYTES_MAX: usize = 256;
 /// Most hosts in one PLACEMENT.
 pub const HINTS_MAX: usize = 256;
 
+/// Most server processes that a worker lists.
+pub const LISTED_PROCESSES_MAX: usize = 256;
+
+/// After a deadline, a process that belongs to its Hit has this long to end the call (`--kill-after`).
+pub const KILL_AFTER: Duration = Duration::from_millis(500);
+
 /// Most workers listed in one PONG. PONG has their total number, too.
 pub const PONG_WORKERS_MAX: usize = 4096;
 

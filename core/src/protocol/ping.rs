@@ -11,7 +11,7 @@ use super::limits::{
     BUSY_LISTED_MAX, LABEL_BYTES_MAX, NAME_BYTES_MAX, PONG_WORKERS_MAX, POOLS_LISTED_MAX, REQUEST_MICROS,
     REQUEST_TIMES, WAITING_LISTED_MAX,
 };
-use super::registration::ServerState;
+use super::registration::{Processes, ServerState};
 
 /// PING: asks whether a broker works.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -101,6 +101,9 @@ pub struct PongWorker {
     /// What the worker's slots have done since it started; `None`: an older release does not count.
     #[n(13)]
     pub work: Option<Work>,
+    /// The processes of its server; none if the worker has an older release.
+    #[cbor(n(14), skip_if = "fields::is_default")]
+    pub processes: Processes,
 }
 
 /// Totals of a worker since its start.

@@ -5,7 +5,7 @@ use minicbor::{Decode, Encode};
 use super::fields::{self, wire_enum};
 use super::hit::ClosedReason;
 use super::ids::{Attach, DirId, HitKey, Incarnation, Member, SlotId, Term};
-use super::limits::{NAME_BYTES_MAX, WAITING_LISTED_MAX};
+use super::limits::{LISTED_PROCESSES_MAX, NAME_BYTES_MAX, WAITING_LISTED_MAX};
 use super::ping::{Waiting, Work};
 
 /// REGISTER: registers a slot, or the control thread of a worker. Each repeats it after a change of the broker. The
@@ -47,7 +47,7 @@ pub struct Register {
     /// Whether this slot, or the worker with all its slots, leaves for good. The broker confirms this with DISCONNECT.
     #[n(10)]
     pub leaves: bool,
-    /// From a control thread: whether the worker's server works. Other registrations do not change it.
+    /// Whether the worker's server works. A slot's value holds only until the control thread registers.
     #[cbor(n(11), skip_if = "fields::is_default")]
     pub server: ServerState,
     /// From a control thread: a problem with the server, for people; empty: none.
@@ -59,6 +59,77 @@ pub struct Register {
     /// From a control thread: whether the worker logs clients that have got no slot.
     #[cbor(n(14), skip_if = "fields::is_default")]
     pub logs: bool,
+    /// From a control thread: the processes of its server.
+    #[cbor(n(15), skip_if = "fields::is_default")]
+    pub processes: Processes,
+}
+
+/// The server processes of a worker.
+#[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
+pub struct Processes {
+    /// The processes, in the order of their numbers.
+    #[cbor(n(0), decode_with = "fields::list::<LISTED_PROCESSES_MAX, _, _>")]
+    pub list: Vec<ServerProcess>,
+    /// How many of `--processes` have not worked since the worker started.
+    #[n(1)]
+    pub unstarted: u32,
+}
+
+/// One of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Encode, Decode)]
+pub struct ServerProcess {
+    /// Its `$ZHIT_PROCESS`. While a process is replaced, two have the same number.
+    #[n(0)]
+    pub number: u32,
+    /// Process id; 0: it does not run.
+    #[n(1)]
+    pub pid: u32,
+    /// Whether it gets Hits.
+    #[n(2)]
+    pub state: ProcessState,
+    /// Number of Hits that it has now.
+    #[n(3)]
+    pub busy: u32,
+    /// Number of Hits since its start.
+    #[n(4)]
+    pub hits: u32,
+    /// Its resident memory, together with the processes that it has started.
+    #[n(5)]
+    pub memory_bytes: u64,
+}
+
+wire_enum! {
+    /// Whether a server process gets Hits.
+    #[derive(Default)]
+    pub enum ProcessState {
+        /// It does.
+        #[default]
+        Serving = 0,
+        /// It waits for its start, after a failure or for the end of the old process.
+        Waiting = 1,
+        /// It has started, and takes no connections yet.
+        Starting = 2,
+        /// It gets single Hits, until a reply proves that it works.
+        OnTrial = 3,
+        /// It was replaced, and finishes its Hits.
+        Finishing = 4,
+        /// It must exit.
+        Stopping = 5,
+    } or Serving
+}
+
+impl ProcessState {
+    /// Its name for people, and in JSON.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Serving => "serving",
+            Self::Waiting => "waiting",
+            Self::Starting => "starting",
+            Self::OnTrial => "on trial",
+            Self::Finishing => "finishing",
+            Self::Stopping => "stopping",
+        }
+    }
 }
 
 wire_enum! {

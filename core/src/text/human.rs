@@ -25,6 +25,14 @@ pub fn millis(span: Duration) -> String {
     }
 }
 
+/// An amount of memory: `12 MiB`, `1.5 GiB`.
+pub fn size(bytes: u64) -> String {
+    match bytes.div_ceil(1 << 20) {
+        mebibytes @ ..1024 => format!("{mebibytes} MiB"),
+        mebibytes => format!("{}.{} GiB", mebibytes / 1024, mebibytes % 1024 * 10 / 1024),
+    }
+}
+
 /// `1 worker`, `2 workers`, `2 processes`.
 pub fn count(number: u64, noun: &str) -> String {
     let ending = match number {

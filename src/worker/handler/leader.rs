@@ -119,6 +119,14 @@ impl Leader {
         self.signal_group(Signal::CONT);
     }
 
+    /// Sends SIGABRT to the process alone, so that it leaves a core file.
+    pub fn abort(&self) {
+        if !self.is_reaped {
+            let _ = rustix::process::kill_process(self.pid, Signal::ABORT);
+            let _ = rustix::process::kill_process(self.pid, Signal::CONT);
+        }
+    }
+
     /// How the process exited, if it has. It stays a zombie.
     pub fn exit(&mut self) -> Option<Exit> {
         let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;

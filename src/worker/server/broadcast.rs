@@ -133,7 +133,7 @@ impl ServerBroadcast {
         self.asked.retain(|asked| !matches!(asked.phase, Phase::Replaced));
         let (mut worst, mut notes) = (Status::Ok, Vec::new());
         if self.asked.is_empty() {
-            let (_, trouble) = self.question.servers.state();
+            let trouble = self.question.servers.readiness().trouble;
             let trouble = Some(trouble).filter(|trouble| !trouble.is_empty());
             notes.push(trouble.unwrap_or_else(|| "the worker's server does not run".to_owned()));
             worst = Status::NotStarted;
@@ -181,7 +181,7 @@ impl Asked {
         let mut state = servers.lock();
         let has_started = state.fleet.has_started(self.id);
         // If another server serves the pages, the broadcast does not wait until this one has started.
-        let is_awaited = state.fleet.is_starting(self.id) && state.fleet.current().is_none();
+        let is_awaited = state.fleet.is_starting(self.id) && state.fleet.current_beside(self.id).is_none();
         let Some(entry) = state.entries.get_mut(&self.id).filter(|_| has_started) else {
             drop(state);
             return Phase::Replaced;

@@ -9,12 +9,13 @@ use std::time::Duration;
 use rustix::net::Shutdown;
 use zhit_core::diagnosis::{self, Symptom};
 use zhit_core::fleet::ServerId;
+use zhit_core::protocol::limits::KILL_AFTER;
 use zhit_core::protocol::{Moment, SlotId, SocketFraming};
 
 use super::debugger::Debugger;
 use super::lend::Memory;
 use super::registry::Registry;
-use super::silence::Silence;
+use super::silence::Asker;
 use super::{dial, probe};
 #[cfg(test)]
 use crate::layout::Handler;
@@ -32,28 +33,31 @@ pub struct Connecting {
 }
 
 impl Connecting {
-    /// Begins to connect a Hit to a server; `None`: no server works.
-    pub(super) fn begin(servers: &Arc<Registry>) -> Option<Self> {
+    /// Begins to connect a Hit to a server; `None`: no server has a place. `left`: the server that the Hit leaves.
+    pub(super) fn begin(servers: &Arc<Registry>, left: Option<ServerId>) -> Option<Self> {
         let mut guard = servers.lock();
         let state = &mut *guard;
         let now = clock::now();
         state.free_places();
-        let entry = state.entries.get_mut(&state.fleet.vacant()?)?;
-        let id = state.fleet.claim(now, &mut state.actions)?;
-        if !state.actions.is_empty() {
+        let entry = state.entries.get_mut(&state.fleet.vacant(left)?)?;
+        let due_at = state.fleet.next_deadline();
+        let id = state.fleet.claim(now, left, &mut state.actions)?;
+        if !state.actions.is_empty() || state.fleet.next_deadline() != due_at {
             servers.waker.wake();
         }
         let spare = entry.spare.take().map(|(connection, _)| connection);
         let to_process = entry.address().is_none().then(|| entry.connect());
         // Only TCP needs time to connect.
         let stands = !matches!(entry.address(), Some(ServerAddress::Tcp(_)));
+        let kill_after = entry.server.upkeep().kill_after.unwrap_or(KILL_AFTER);
         let claim = Claim {
             servers: Some(Arc::clone(servers)),
             id,
             is_broadcast: false,
             connection: entry.connected,
             server: Arc::clone(&entry.server),
-            silence: Arc::clone(&entry.silence),
+            kill_after: state.fleet.policy().belongs_to_hit.then_some(kill_after),
+            silence: entry.silence.asker(),
             memory: entry.memory.clone(),
         };
         // Dropping the claim locks the state again.
@@ -125,7 +129,9 @@ pub struct Claim {
     /// Number of the Hit's connection.
     pub(super) connection: u64,
     pub(super) server: Arc<Server>,
-    silence: Arc<Silence>,
+    /// If the process belongs to this Hit: how long a call may go on after its deadline.
+    pub(super) kill_after: Option<Duration>,
+    silence: Asker,
     /// The memory that it shares with the server, if it may borrow connections.
     memory: Option<Arc<Memory>>,
 }
@@ -143,7 +149,8 @@ impl Claim {
                 is_broadcast: true,
                 connection: 0,
                 server,
-                silence: Arc::default(),
+                kill_after: None,
+                silence: Asker::default(),
                 memory: None,
             })
         };
@@ -162,7 +169,8 @@ impl Claim {
             is_broadcast: false,
             connection: 0,
             server: Arc::new(server),
-            silence: Arc::default(),
+            kill_after: None,
+            silence: Asker::default(),
             memory: None,
         }
     }
@@ -258,7 +266,7 @@ impl Claim {
 
     /// Connects to the server that gets new Hits now; `None`: there is none with this framing.
     pub fn connect_again(&self, framing: SocketFraming) -> Option<(Stream, Self)> {
-        let connecting = Connecting::begin(self.servers.as_ref()?)?;
+        let connecting = Connecting::begin(self.servers.as_ref()?, Some(self.id))?;
         (connecting.claim.server.framing == framing).then(|| connecting.into_parts())
     }
 
@@ -284,6 +292,26 @@ impl Claim {
             entry.answered = entry.answered.max(self.connection);
         }
         servers.tell(state, |fleet, now, out| fleet.on_reply(now, self.id, out));
+    }
+
+    /// A request has succeeded, for the first time in this Hit.
+    pub fn report_success(&self) {
+        if let Some(servers) = self.servers.as_ref().filter(|_| !self.is_broadcast) {
+            servers.tell(servers.lock(), |fleet, now, out| fleet.on_success(now, self.id, out));
+        }
+    }
+
+    /// The server has closed the connection after it had begun a request.
+    pub fn report_lost_request(&self) {
+        if let Some(servers) = self.servers.as_ref().filter(|_| self.kill_after.is_some()) {
+            servers.tell(servers.lock(), |fleet, now, _| fleet.on_lost_request(now, self.id));
+        }
+    }
+
+    /// Whether zhit's own debugger reads the stacks of the server, which counts as hung already.
+    pub fn is_being_read(&self) -> bool {
+        let is_reading = |servers: &Arc<Registry>| servers.reports.is_reading(self.process().0);
+        self.servers.as_ref().is_some_and(is_reading)
     }
 
     /// Whether the process that served the connection has ended or is ending, and how it has ended if the worker knows it.

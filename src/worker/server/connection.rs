@@ -3,7 +3,7 @@
 //!
 //! Between requests, the server must keep the connection open and silent. A request cannot be killed alone. So if the
 //! server does not reply, read on, or close the connection of an ended Hit within the grace, it counts as hung, and the
-//! connection is given up.
+//! connection is given up. A process that belongs to its Hit has until shortly after the deadline instead.
 //!
 //! This file has the requests and their deadlines. `line.rs` has the bytes, and `first_request.rs` knows whether the Hit can still move.
 
@@ -51,6 +51,8 @@ pub struct Connection {
     unwritten_bytes: u64,
     /// Whether the page has left during a loan. Then the server closes the line without a reply.
     pub(super) has_page_left: bool,
+    /// Whether the worker exits at once. Then the server had no time to end the Hit.
+    is_cut_off: bool,
 }
 
 /// The phases of a connection.
@@ -121,6 +123,7 @@ impl Connection {
             give_up_at: None,
             unwritten_bytes: 0,
             has_page_left: false,
+            is_cut_off: false,
         }
     }
 
@@ -141,8 +144,36 @@ impl Connection {
                 request.cancel = Cancel::Due;
                 self.give_up_at.get_or_insert(now + self.grace);
             }
-            _ => self.stop(now, Status::Cancelled, self.grace),
+            _ => self.cancel_now(now),
         }
+    }
+
+    /// Cancels the request, because its client has left or has given it up.
+    pub fn cancel_now(&mut self, now: Moment) {
+        let allowed = match &self.phase {
+            Phase::Replying(request) => self.time_to_end(request, now),
+            _ => self.grace,
+        };
+        self.stop(now, Status::Cancelled, allowed);
+    }
+
+    /// How long the server may go on with a request that is cancelled now.
+    fn time_to_end(&self, request: &Request, now: Moment) -> Duration {
+        match (self.line.claim.kill_after, request.timeout) {
+            (Some(kill_after), Some(_)) => request.timeout_at.map_or(Duration::ZERO, |at| at.since(now)) + kill_after,
+            _ => self.grace,
+        }
+    }
+
+    /// Gives the connection up at the next turn, and does not blame the server.
+    pub fn cut_off(&mut self, now: Moment) {
+        self.is_cut_off = true;
+        self.stop(now, Status::Cancelled, Duration::ZERO);
+    }
+
+    /// The server's process and its start, if the Hit has moved to it since the last call.
+    pub fn take_move(&mut self) -> Option<(u32, u64)> {
+        std::mem::take(&mut self.line.has_moved).then(|| self.line.claim.process())
     }
 
     /// Whether [`cancel_after_end`](Self::cancel_after_end) still waits for the end of the request.
@@ -224,6 +255,8 @@ impl Connection {
                     if !matches!(self.phase, Phase::Retiring) {
                         // The server gets the full grace for its next obligation.
                         self.give_up_at = None;
+                    } else if self.line.claim.kill_after.is_some() {
+                        self.give_up_at = Some(since + self.grace);
                     }
                 }
                 Some(_) => {}
@@ -256,7 +289,12 @@ impl Connection {
             self.give_up_at.get_or_insert(now + self.grace);
         }
         self.give_up_at.filter(|at| *at <= now)?;
-        if let Some(later) = self.delay(now, self.grace) {
+        if self.is_cut_off {
+            return Some("the worker has exited at once".to_owned());
+        }
+        if !self.line.claim.is_being_read()
+            && let Some(later) = self.delay(now, self.grace)
+        {
             self.give_up_at = Some(later);
             return None;
         }
@@ -264,6 +302,9 @@ impl Connection {
             self.line.claim.report_hung(now, self.grace),
             format_duration(self.grace),
         );
+        if self.line.claim.kill_after.is_some() {
+            return Some(self.line.describe("has not ended this Hit in time, so zhit kills it"));
+        }
         let text = self
             .line
             .describe(format_args!("has not ended this Hit for {grace}: it counts as hung"));
@@ -340,6 +381,7 @@ impl Connection {
                         result.output.push((Channel::Body, bytes));
                     }
                     if last {
+                        self.line.on_success();
                         return Some(replied((Status::Ok, String::new()), Next::Same));
                     }
                 }
@@ -377,6 +419,7 @@ impl Connection {
             // The server has ended the Hit as it must.
             return Some(lost("a client has disconnected in the middle of a request".to_owned()));
         }
+        line.claim.report_lost_request();
         let how = line
             .stream
             .error()
@@ -425,7 +468,8 @@ impl Connection {
         if std::mem::replace(&mut request.cancel, Cancel::Sent) == Cancel::Sent {
             return;
         }
-        self.give_up_at.get_or_insert(now + self.grace);
+        let allowed = self.time_to_end(request, now);
+        self.give_up_at.get_or_insert(now + allowed);
         if request.is_complete && self.line.framing == SocketFraming::Zhit {
             // If the server dies with unread bytes, these may be the last ones.
             self.line.first = FirstRequest::Taken;

@@ -29,7 +29,7 @@ use zhit_core::text::one_line;
 use self::stacks::Subject;
 use super::lend::Memory;
 use crate::os::spawn::allow_debuggers;
-use crate::os::{Archive, ArchiveLimits, Stat, Waker, clock, signals};
+use crate::os::{Archive, ArchiveLimits, Waker, clock, signals};
 use crate::runtime::state::{HitStage, ServedHit, WorkerFile};
 use crate::sockets::keep_tail;
 use crate::term::shell;
@@ -97,6 +97,24 @@ impl Program {
     }
 }
 
+/// How far zhit has gone to end a process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ending {
+    No,
+    /// It got SIGTERM. If it is a wrapper, the rest of its group may end later.
+    Asked,
+    /// It got SIGABRT, because it did not end its Hit.
+    Aborted,
+    Killed,
+}
+
+impl Ending {
+    /// The state after the next signal. An aborted process keeps this cause of its end.
+    pub fn then(self, next: Self) -> Self {
+        if self == Self::Aborted { self } else { next }
+    }
+}
+
 /// The reports of a worker.
 pub struct CrashReports {
     archive: Archive,
@@ -147,12 +165,13 @@ impl CrashReports {
         self.memories().insert(pid, memory);
     }
 
-    /// A server has ended. If it has crashed, or has left Hits without being `asked` to exit, this begins a report and returns its
+    /// A server has ended. If it has crashed, or has left Hits without being asked to exit, this begins a report and returns its
     /// path.
-    pub fn on_end(self: &Arc<Self>, pid: u32, exit: Exit, program: &Program, asked: bool) -> Option<PathBuf> {
+    pub fn on_end(self: &Arc<Self>, pid: u32, exit: Exit, program: &Program, ending: Ending) -> Option<PathBuf> {
         self.hung().remove(&pid);
         let is_crash = matches!(exit.status, Status::Signal(number) if CRASHES.contains(&number));
         let mut hits = self.hits_of(pid);
+        let asked = matches!(ending, Ending::Asked | Ending::Killed);
         if !exit.status.is_ok() {
             let ended = self.file.just_ended(pid, JUST_ENDED);
             for (number, hit) in ended {
@@ -165,7 +184,8 @@ impl CrashReports {
         if !is_crash && (asked || hits.is_empty()) {
             return None;
         }
-        let mut head = describe(pid, Some(exit.status), &hits, self.records.as_ref());
+        let end = Some(exit.status).filter(|_| ending != Ending::Aborted);
+        let mut head = describe(pid, end, &hits, self.records.as_ref());
         if !program.output.is_empty() {
             let output = String::from_utf8_lossy(&program.output);
             let _ = writeln!(head, "Last output of the server:\n{output}");
@@ -246,14 +266,10 @@ impl CrashReports {
         self.archive.path_of(&self.name_of(pid))
     }
 
-    /// The Hits that a server serves now. If their slots know only an earlier process, this one has taken their connections.
+    /// The Hits that a server serves now.
     fn hits_of(&self, pid: u32) -> Vec<(SlotId, ServedHit)> {
         let memories = self.memories();
-        let has_ended = |pid| Stat::of(pid).is_none_or(|stat| stat.is_exiting);
-        let served = self
-            .file
-            .served()
-            .filter(|(_, hit)| hit.group == pid || has_ended(hit.group));
+        let served = self.file.served().filter(|(_, hit)| hit.group == pid);
         let memory = memories.get(&pid);
         let served = served.map(|(number, mut hit)| {
             hit.thread = memory.map_or(0, |memory| memory.thread_of(number));
@@ -478,7 +494,7 @@ mod tests {
             has_core_file: true,
         };
         let reading = Arc::clone(&reports.core_file);
-        let report = reports.on_end(4711, exit, &program, false).unwrap();
+        let report = reports.on_end(4711, exit, &program, Ending::No).unwrap();
         while !fs::read_to_string(&report).is_ok_and(|text| text.contains("Stacks are missing")) {
             std::thread::yield_now();
         }
@@ -487,7 +503,7 @@ mod tests {
         // Where the kernel leaves core files, the next one has its own name before another server can crash.
         let is_left = fs::read_to_string("/proc/sys/kernel/core_pattern").is_ok_and(|pattern| pattern == "core\n");
         if is_left && core_file::limit().is_some() {
-            reports.on_end(4712, exit, &program, false).unwrap();
+            reports.on_end(4712, exit, &program, Ending::No).unwrap();
             assert_eq!(fs::read_to_string(dir.path().join("core.w1")).unwrap(), "core");
         }
     }

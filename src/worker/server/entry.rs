@@ -17,6 +17,8 @@ use crate::layout::{Server, ServerAddress};
 /// A server that has been started, or an address.
 pub(super) struct Entry {
     pub(super) server: Arc<Server>,
+    /// The number in the name of its socket. Paths must stay short, so numbers are used again.
+    pub(super) name: usize,
     /// `None` for an address.
     pub(super) socket: Option<ServerSocket>,
     /// Process id, and start in clock ticks; zeros for an address.
@@ -29,7 +31,7 @@ pub(super) struct Entry {
     pub(super) connected: u64,
     /// The newest connection that has got a reply.
     pub(super) answered: u64,
-    pub(super) silence: Arc<Silence>,
+    pub(super) silence: Silence,
     /// An unused connection to the address, and since when it is unused.
     pub(super) spare: Option<(OwnedFd, Moment)>,
     /// Connections of Hits that are over, and until when the process must close them.
@@ -48,16 +50,17 @@ pub(super) struct LastBroadcast {
 }
 
 impl Entry {
-    pub(super) fn new(now: Moment, server: Arc<Server>) -> Self {
+    pub(super) fn new(now: Moment, server: Arc<Server>, name: usize) -> Self {
         Self {
             server,
+            name,
             socket: None,
             process: (0, 0),
             debugger: None,
             memory: None,
             connected: 0,
             answered: 0,
-            silence: Arc::default(),
+            silence: Silence::default(),
             spare: None,
             unended: Vec::new(),
             waiting_since: (now, 0),
@@ -134,7 +137,7 @@ mod tests {
         let Handler::Server(server) = Handler::connected(ServerAddress::Path("unused".into())) else {
             unreachable!("a connected handler is a server");
         };
-        let mut entry = Entry::new(began_at, Arc::new(server));
+        let mut entry = Entry::new(began_at, Arc::new(server), 1);
         entry.socket = Some(ServerSocket::create(&dir.path().join("server")).unwrap());
         let works_at = began_at + START;
         assert_eq!(entry.waiting_for(works_at, true), Duration::ZERO);

@@ -67,6 +67,9 @@ impl Lent {
             line.claim.report_request(now, connection.grace);
         }
         let answered = loan.read_answered(now);
+        if answered.requests > answered.failed {
+            line.on_success();
+        }
         ControlFlow::Continue((Self { loan, connection }, answered))
     }
 
@@ -114,6 +117,12 @@ fn end(mut ended: EndedLoan, mut connection: Box<Connection>) -> (EndedLoan, Box
     }
     if let Some(at) = ended.output_at {
         line.on_output(at);
+    }
+    if ended.answered.requests > ended.answered.failed {
+        line.on_success();
+    }
+    if ended.is_taken && ended.cause == Some(Cause::LineEnded) {
+        line.claim.report_lost_request();
     }
     let why_lost = match (ended.next, ended.cause) {
         (_, Some(Cause::Damage)) => Some("has damaged the memory that it shares with the worker"),

@@ -17,7 +17,8 @@ const KEPT_FOR: Duration = Duration::from_millis(100);
 /// How long to wait for a TCP connection, or for the address of a name. The kernel asks again after a second.
 pub(super) const CONNECT_MAX: Duration = Duration::from_secs(2);
 
-/// Pause between two checks. It doubles, because some servers start within milliseconds, and others need a minute.
+/// The pause between two checks is this part of the time so far, because some servers start within milliseconds, and others need a minute.
+const PAUSES: u32 = 8;
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
@@ -26,10 +27,11 @@ pub(super) struct Probe {
     step: Step,
     /// Whether the server must close the connection after this worker. Servers with another protocol may not.
     must_close: bool,
+    /// How long the server must keep the connection.
+    kept_for: Duration,
     /// When the probe began, or when it began to wait for the end of the connection.
     began_at: Moment,
     check_at: Moment,
-    pause: Duration,
 }
 
 #[derive(Debug)]
@@ -71,10 +73,16 @@ impl Probe {
         Self {
             step,
             must_close,
+            kept_for: KEPT_FOR,
             began_at: now,
             check_at: now,
-            pause: PAUSE_MIN,
         }
+    }
+
+    /// The same probe for a program that has just worked in another process. It need not keep the connection.
+    pub(super) const fn trusting(mut self) -> Self {
+        self.kept_for = Duration::ZERO;
+        self
     }
 
     /// When to call [`check`](Self::check).
@@ -100,6 +108,7 @@ impl Probe {
             return Ok(self);
         }
         let mut began_at = self.began_at;
+        let next_pause = (now.since(began_at) / PAUSES).clamp(PAUSE_MIN, PAUSE_MAX);
         let (step, pause) = match self.step {
             Step::Connecting(begun, until) => {
                 let connect = || address.map_or(Ok(None), |address| dial::connect(address, wait_max));
@@ -111,11 +120,11 @@ impl Probe {
                         (Step::Taken(connection), KEPT_FOR)
                     }
                     begun if now >= until => return Err(Finding::Unreachable(timed_out(begun.is_some()))),
-                    begun => (Step::Connecting(begun, until), self.pause),
+                    begun => (Step::Connecting(begun, until), next_pause),
                 }
             }
-            Step::Queued(connection) if has_waiting => (Step::Queued(connection), self.pause),
-            Step::Queued(connection) => (Step::Taken(connection), KEPT_FOR),
+            Step::Queued(connection) if has_waiting => (Step::Queued(connection), next_pause),
+            Step::Queued(connection) => (Step::Taken(connection), self.kept_for),
             Step::Taken(connection) if !dial::is_open(&connection) => return Err(Finding::Closes),
             Step::Taken(connection) if !self.must_close => return Err(Finding::Works(Some(connection))),
             Step::Taken(connection) => {
@@ -124,14 +133,13 @@ impl Probe {
                 began_at = now;
                 (Step::Closing(connection), PAUSE_MIN)
             }
-            Step::Closing(connection) if dial::is_silent(&connection) => (Step::Closing(connection), self.pause),
+            Step::Closing(connection) if dial::is_silent(&connection) => (Step::Closing(connection), next_pause),
             Step::Closing(_) => return Err(Finding::Works(None)),
         };
         Ok(Self {
             step,
             began_at,
             check_at: now + pause,
-            pause: (self.pause * 2).min(PAUSE_MAX),
             ..self
         })
     }

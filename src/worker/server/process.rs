@@ -10,12 +10,12 @@ use std::sync::{Arc, OnceLock};
 
 use zhit_core::protocol::Moment;
 
-use super::crashes::Program;
+use super::crashes::{Ending, Program};
 use super::debugger::Debugger;
 use super::registry::Context;
 use crate::layout::Handler;
-use crate::os::Words;
 use crate::os::spawn::LENDING_VARIABLE;
+use crate::os::{Words, family};
 use crate::worker::handler::{self, Leader, Lines};
 
 pub(super) struct Process {
@@ -24,23 +24,31 @@ pub(super) struct Process {
     pub(super) lines: Lines,
     /// For the report if it crashes.
     pub(super) program: Program,
-    /// Whether it was asked to exit.
-    pub(super) is_stopping: bool,
+    pub(super) ending: Ending,
+    /// Its resident memory at the last measurement.
+    pub(super) memory_bytes: u64,
     pub(super) debugger: Arc<Debugger>,
     /// Since when a debugger has held it while Hits wait for it.
     pub(super) held_since: Option<Moment>,
 }
 
+/// What a new process gets.
+pub(super) struct Equipment {
+    /// The socket from which it accepts connections, and its path.
+    pub(super) listener: OwnedFd,
+    pub(super) path: PathBuf,
+    /// The file for [lending](crate::worker::server::lend).
+    pub(super) memory: Option<OwnedFd>,
+    /// Where it writes its group (rule O2).
+    pub(super) group_record: Words,
+    /// The number of its position, and its slots.
+    pub(super) number: u32,
+    pub(super) slots: u32,
+}
+
 impl Process {
-    /// Starts a server that accepts connections from `listener`, or returns the reason why that fails, for people. `memory`
-    /// is the file for [lending](crate::worker::server::lend). The process writes its group to `group_record` (rule O2).
-    pub(super) fn start(
-        context: &Context,
-        group_record: Words,
-        program: &Handler,
-        listener: OwnedFd,
-        memory: Option<&OwnedFd>,
-    ) -> Result<Self, String> {
+    /// Starts a server, or returns the reason why that fails, for people.
+    pub(super) fn start(context: &Context, program: &Handler, equipment: Equipment) -> Result<Self, String> {
         let mut command = handler::command_of(program)?;
         let dir = start_dir().unwrap_or(Path::new("."));
         if !dir.is_dir() {
@@ -49,11 +57,15 @@ impl Process {
                 dir.display()
             ));
         }
-        command.current_dir(dir);
-        if let Some(memory) = memory {
+        command
+            .current_dir(dir)
+            .env("ZHIT_PROCESS", equipment.number.to_string())
+            .env("ZHIT_SLOTS", equipment.slots.to_string())
+            .env("ZHIT_SERVER_SOCKET", &equipment.path);
+        if let Some(memory) = &equipment.memory {
             command.env(LENDING_VARIABLE, memory.as_raw_fd().to_string());
         }
-        Self::spawn(context, group_record, &mut command, listener)
+        Self::spawn(context, equipment.group_record, &mut command, equipment.listener)
             .map_err(|error| handler::start_error(command.get_program(), &context.host, &error))
     }
 
@@ -77,8 +89,14 @@ impl Process {
             leader,
             lines,
             program,
-            is_stopping: false,
+            ending: Ending::No,
+            memory_bytes: 0,
         })
+    }
+
+    /// Whether it has exited in order to stop, and processes of its group still do so.
+    pub(super) fn leaves_group(&mut self) -> bool {
+        self.ending == Ending::Asked && self.leader.exit().is_some() && family::has_members(self.leader.pid())
     }
 }
 

@@ -1,13 +1,13 @@
 //! The state of a worker's servers, which its slots and its control thread share.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use rustix::net::Shutdown;
-use tracing::warn;
+use tracing::{info, warn};
 use zhit_core::diagnosis::{Facts, Level, Symptom, diagnose};
 use zhit_core::fleet::{Action, Fleet, ServerId};
 use zhit_core::protocol::message::ServerState;
@@ -20,7 +20,7 @@ use super::socket::Refusal;
 use crate::layout::{Server, ServerAddress};
 use crate::os::{Waker, clock, flood};
 
-/// How many ended processes to remember for the Hits that they have left.
+/// How many ended processes to remember for the Hits that they have left, for each of `--processes`.
 const ENDS_MAX: usize = 16;
 
 /// All that the servers know about their worker. It never changes.
@@ -31,6 +31,8 @@ pub(super) struct Context {
     pub(super) pool: String,
     pub(super) host: String,
     pub(super) slots: u32,
+    /// Number of positions in the fleet.
+    pub(super) processes: u32,
     pub(super) timing: Timing,
     /// Whether the worker waits for its servers without a limit, as if a debugger held them (`--no-deadlines`).
     pub(super) has_no_deadlines: bool,
@@ -55,7 +57,6 @@ pub(super) struct Registry {
     state: Mutex<State>,
 }
 
-#[derive(Default)]
 pub(super) struct State {
     /// The server for new Hits, according to the latest options; `None`: they need no server.
     pub(super) wanted: Option<Arc<Server>>,
@@ -65,12 +66,39 @@ pub(super) struct State {
     pub(super) entries: BTreeMap<ServerId, Entry>,
     /// Servers that have closed the connection of a Hit without a reply. They may not work any more.
     pub(super) doubted: BTreeSet<ServerId>,
-    /// How the last process of each server has ended, after the number of its connections.
-    pub(super) ends: BTreeMap<ServerId, (u64, Status, String)>,
-    pub(super) trouble: Option<Trouble>,
+    /// The last processes that have ended, the oldest one first.
+    ends: VecDeque<End>,
+    /// By the number of their position.
+    pub(super) troubles: BTreeMap<u32, Trouble>,
+}
+
+/// How a process has ended.
+struct End {
+    id: ServerId,
+    /// Number of its last connection.
+    connected: u64,
+    status: Status,
+    how: String,
 }
 
 impl State {
+    fn new(processes: u32) -> Self {
+        Self {
+            wanted: None,
+            fleet: Fleet::new(processes),
+            actions: Vec::new(),
+            entries: BTreeMap::new(),
+            doubted: BTreeSet::new(),
+            ends: VecDeque::new(),
+            troubles: BTreeMap::new(),
+        }
+    }
+
+    /// How many processes have not worked yet.
+    pub(super) fn unstarted(&self) -> u32 {
+        self.wanted.as_ref().map_or(0, |_| self.fleet.unstarted())
+    }
+
     /// Frees the places of Hits that are over, if their processes have closed the connections.
     pub(super) fn free_places(&mut self) {
         for (id, entry) in &mut self.entries {
@@ -83,13 +111,16 @@ impl State {
 
     /// How the process has ended that served this connection; `None`: it has not, or the supervisor does not know yet.
     pub(super) fn end_of(&self, id: ServerId, connection: u64) -> Option<(Status, String)> {
-        let (connected, status, how) = self.ends.get(&id)?;
-        (connection <= *connected).then(|| (*status, how.clone()))
+        let mut ends = self.ends.iter();
+        let end = ends.find(|end| end.id == id && connection <= end.connected)?;
+        Some((end.status, end.how.clone()))
     }
 }
 
-/// Why the newest server does not get all new Hits.
+/// Why the newest server of a position does not get all its new Hits.
 pub(super) struct Trouble {
+    /// A server of this position.
+    pub(super) id: ServerId,
     pub(super) state: ServerState,
     pub(super) text: String,
 }
@@ -100,12 +131,12 @@ impl Registry {
         let mut refusal = Refusal::default();
         getrandom::fill(&mut refusal).map_err(|error| format!("cannot get random bytes: {error}"))?;
         Ok(Self {
+            state: Mutex::new(State::new(context.processes)),
             context,
             waker,
             refusal,
             reports,
             is_exiting: AtomicBool::new(false),
-            state: Mutex::default(),
         })
     }
 
@@ -131,9 +162,14 @@ impl Registry {
     pub(super) fn report_end(&self, id: ServerId, status: Status, how: String) {
         let mut state = self.lock();
         let connected = state.entries.get(&id).map_or(0, |entry| entry.connected);
-        state.ends.insert(id, (connected, status, how));
-        if state.ends.len() > ENDS_MAX {
-            state.ends.pop_first();
+        state.ends.push_back(End {
+            id,
+            connected,
+            status,
+            how,
+        });
+        if state.ends.len() > ENDS_MAX * self.context.processes as usize {
+            state.ends.pop_front();
         }
     }
 
@@ -153,13 +189,11 @@ impl Registry {
         event: impl FnOnce(&mut Fleet, Moment, &mut Vec<Action>) -> T,
     ) -> T {
         let state = &mut *state;
-        let was_settled = state.fleet.is_settled();
+        let outline = |state: &State| (state.fleet.places(), state.fleet.next_deadline(), state.troubles.len());
+        let before = outline(state);
         let result = event(&mut state.fleet, clock::now(), &mut state.actions);
-        let is_settled = state.fleet.is_settled();
-        if is_settled {
-            state.trouble = None;
-        }
-        if !state.actions.is_empty() || is_settled != was_settled {
+        state.troubles.retain(|_, trouble| !state.fleet.is_settled(trouble.id));
+        if !state.actions.is_empty() || outline(state) != before {
             self.waker.wake();
         }
         result
@@ -197,7 +231,8 @@ impl Registry {
         if let Some((level, text)) = if is_news { verdict.if_news } else { verdict.otherwise } {
             let text = with_report(text, report.as_deref());
             match level {
-                Level::Trouble(found) => self.report(found, text),
+                Level::Trouble(found) => self.report(id, found, text),
+                Level::Info => info!("{text}"),
                 Level::Repeated if !flood::may_log_line(clock::now()) => {}
                 Level::Warning | Level::Repeated => warn!("{text}"),
             }
@@ -206,14 +241,15 @@ impl Registry {
     }
 
     /// Stores and logs why a server cannot be used. A repeated problem is logged once.
-    fn report(&self, found: ServerState, mut text: String) {
+    fn report(&self, id: ServerId, found: ServerState, mut text: String) {
         let mut state = self.lock();
-        if state.fleet.current().is_some() {
+        if state.fleet.current_beside(id).is_some() {
             text += "; the old server stays in use";
         }
-        if state.trouble.as_ref().is_none_or(|trouble| trouble.text != text) {
+        if state.troubles.values().all(|trouble| trouble.text != text) {
             warn!("{text}");
         }
-        state.trouble = Some(Trouble { state: found, text });
+        let number = state.fleet.number_of(id);
+        state.troubles.insert(number, Trouble { id, state: found, text });
     }
 }

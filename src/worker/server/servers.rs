@@ -12,10 +12,23 @@ use zhit_core::protocol::{SocketFraming, WorkerId};
 
 use super::claim::Connecting;
 use super::crashes::CrashReports;
-use super::registry::{Context, Registry};
-use crate::layout::{Handler, ServerSource};
+use super::registry::{Context, Registry, Trouble};
+use crate::layout::Handler;
 use crate::os::Waker;
 use crate::worker::WorkerOptions;
+
+/// Whether the servers can serve new Hits.
+#[derive(Clone, Debug, Default)]
+pub struct Readiness {
+    /// Whether one of them works.
+    pub state: ServerState,
+    /// A problem, for people; empty: none. There can be a problem with one server while another one works.
+    pub trouble: String,
+    /// How many Hits they can have at a time.
+    pub places: u32,
+    /// How many processes have not worked yet.
+    pub unstarted: u32,
+}
 
 /// The servers of a worker.
 pub struct Servers(pub(super) Arc<Registry>);
@@ -38,6 +51,7 @@ impl Servers {
             pool: options.pool.clone(),
             host: options.place.host.clone(),
             slots: options.slots,
+            processes: options.processes(),
             timing: options.timing,
             has_no_deadlines: options.has_no_deadlines,
         };
@@ -48,22 +62,19 @@ impl Servers {
     /// because its program may be a new version. Until then, the old server gets them.
     pub fn set(&self, handler: &Handler, grace: Duration) {
         let mut state = self.0.lock();
-        state.trouble = None;
+        state.troubles.clear();
         let Handler::Server(server) = handler else {
             state.wanted = None;
             return self.0.tell(state, Fleet::leave);
         };
         state.wanted = Some(Arc::new(server.clone()));
-        let (max_hits, stops_first) = match server.source {
-            ServerSource::Started {
-                max_hits, stops_first, ..
-            } => (max_hits, stops_first),
-            ServerSource::Connected(_) => (None, false),
-        };
+        let upkeep = server.upkeep();
+        let slots = self.0.context.slots.div_ceil(self.0.context.processes);
         let policy = Policy {
-            slots: self.0.context.slots,
-            max_hits,
-            stops_first,
+            slots,
+            max_hits: upkeep.max_hits,
+            stops_first: upkeep.stops_first,
+            belongs_to_hit: upkeep.processes.is_some() && slots == 1,
             grace,
         };
         self.0.tell(state, |fleet, now, out| fleet.renew(now, policy, out));
@@ -71,13 +82,15 @@ impl Servers {
 
     /// Begins to connect a Hit to a server; `None`: no server works.
     pub fn connect(&self) -> Option<Connecting> {
-        Connecting::begin(&self.0)
+        Connecting::begin(&self.0, None)
     }
 
     /// Process id of the server that gets new Hits, if the worker has started it.
     pub fn pid(&self) -> Option<u32> {
         let state = self.0.lock();
-        let entry = state.entries.get(&state.fleet.current()?)?;
+        let entry = state
+            .entries
+            .get(&state.fleet.vacant(None).or_else(|| state.fleet.current())?)?;
         Some(entry.process.0).filter(|pid| *pid > 0)
     }
 
@@ -104,22 +117,27 @@ impl Servers {
     /// Whether new Hits can be served.
     pub fn can_serve(&self) -> bool {
         let state = self.0.lock();
-        state.wanted.is_none() || state.fleet.vacant().is_some()
+        state.wanted.is_none() || state.fleet.vacant(None).is_some()
     }
 
-    /// The state of the server for new Hits, and a problem with it as text, which is empty if there is none. There can be
-    /// a problem with a new server while the old one works.
-    pub fn state(&self) -> (ServerState, String) {
+    /// Whether they can serve new Hits.
+    pub fn readiness(&self) -> Readiness {
         let state = self.0.lock();
         let is_working = state.wanted.is_none() || state.fleet.current().is_some();
         // A quiet pool needs no alarm until the next Hit. But with `raw`, an address takes connections even if its server hangs.
-        let untried = state.fleet.untried().and_then(|id| state.entries.get(&id));
-        let is_ready =
-            untried.is_some_and(|entry| entry.address().is_none() || entry.server.framing == SocketFraming::Zhit);
-        let (found, text) = match state.trouble.as_ref().filter(|_| !is_ready) {
+        let is_ready = |trouble: &Trouble| {
+            let untried = state.fleet.untried(trouble.id).and_then(|id| state.entries.get(&id));
+            untried.is_some_and(|entry| entry.address().is_none() || entry.server.framing == SocketFraming::Zhit)
+        };
+        let (found, trouble) = match state.troubles.values().find(|trouble| !is_ready(trouble)) {
             Some(trouble) => (trouble.state, trouble.text.clone()),
             None => (ServerState::Starting, String::new()),
         };
-        (if is_working { ServerState::Working } else { found }, text)
+        Readiness {
+            state: if is_working { ServerState::Working } else { found },
+            trouble,
+            places: state.fleet.places(),
+            unstarted: state.unstarted(),
+        }
     }
 }

@@ -1,40 +1,76 @@
-//! Measures how long a server has not answered.
+//! Measures how long a server has not answered. One slow call proves nothing, so the time counts only after a second Hit has asked.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use zhit_core::protocol::Moment;
 
 /// How long a server process has been silent although it had requests. All its Hits share this.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Silence(Arc<Mutex<Unanswered>>);
+
+/// The requests since the last output of a server.
 #[derive(Debug, Default)]
-pub(super) struct Silence {
-    /// When it got the first request after its last output, in microseconds; 0: it has got none.
-    since: AtomicU64,
-    /// When it got its last request.
-    last_request: AtomicU64,
+struct Unanswered {
+    /// Number of Hits so far.
+    askers: u64,
+    /// The Hit of the first request, and its time.
+    first: Option<(u64, Moment)>,
+    /// When another Hit has asked.
+    since: Option<Moment>,
+    last_request_at: Moment,
 }
 
 impl Silence {
-    /// The server gets a request. If the one before is older than `grace`, its client has given up, and its age proves nothing.
-    pub(super) fn on_request(&self, now: Moment, grace: Duration) {
-        let last = Moment::from_micros(self.last_request.swap(now.as_micros(), Ordering::Relaxed));
-        if now.since(last) > grace || self.since.load(Ordering::Relaxed) == 0 {
-            self.since.store(now.as_micros(), Ordering::Relaxed);
+    /// The share of a new Hit.
+    pub(super) fn asker(&self) -> Asker {
+        let mut state = self.lock();
+        state.askers += 1;
+        Asker {
+            silence: self.clone(),
+            number: state.askers,
         }
     }
 
-    /// The server has sent something at this time.
-    pub(super) fn on_output(&self, at: Moment) {
-        let (since, order) = (&self.since, Ordering::Relaxed);
-        // This fails if the server has been silent since a later request.
-        let _ = since.fetch_update(order, order, |since| (since <= at.as_micros()).then_some(0));
+    fn lock(&self) -> MutexGuard<'_, Unanswered> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The share of a Hit in the silence of its server.
+#[derive(Debug, Default)]
+pub(super) struct Asker {
+    silence: Silence,
+    number: u64,
+}
+
+impl Asker {
+    /// The server gets a request. If the one before is older than `grace`, its client has given up, and its age proves nothing.
+    pub(super) fn on_request(&self, now: Moment, grace: Duration) {
+        let mut state = self.silence.lock();
+        let is_after_pause = now.since(std::mem::replace(&mut state.last_request_at, now)) > grace;
+        let (first, _) = *state.first.get_or_insert((self.number, now));
+        if is_after_pause {
+            state.since = None;
+        }
+        if first != self.number {
+            state.since.get_or_insert(now);
+        }
     }
 
-    /// Whether the server has sent nothing to any Hit for this long, although it had requests, and no debugger held it.
+    /// The server has sent something at this time. It may have been silent since a later request.
+    pub(super) fn on_output(&self, at: Moment) {
+        let mut state = self.silence.lock();
+        state.first.take_if(|(_, asked_at)| *asked_at <= at);
+        if state.first.is_none() {
+            state.since = None;
+        }
+    }
+
+    /// Whether the server has sent nothing for this long, although several Hits had requests, and no debugger held it.
     pub(super) fn is_for(&self, now: Moment, span: Duration, held_at: Option<Moment>) -> bool {
-        let since = self.since.load(Ordering::Relaxed);
-        let begins_at = Moment::from_micros(since).max(held_at.unwrap_or_default());
-        since > 0 && now.since(begins_at) >= span
+        let since = self.silence.lock().since;
+        since.is_some_and(|since| now.since(since.max(held_at.unwrap_or_default())) >= span)
     }
 }
 
@@ -42,30 +78,49 @@ impl Silence {
 mod tests {
     use super::*;
 
+    const GRACE: Duration = Duration::from_secs(10);
+    const START: Moment = Moment::from_micros(1);
+
+    fn two_hits() -> [Asker; 2] {
+        let silence = Silence::default();
+        [silence.asker(), silence.asker()]
+    }
+
+    #[test]
+    fn one_slow_call_proves_no_hang() {
+        let [slow, other] = two_hits();
+        slow.on_request(START, GRACE);
+        slow.on_request(START + GRACE, GRACE);
+        assert!(!slow.is_for(START + GRACE * 2, GRACE, None));
+        other.on_request(START + GRACE * 2, GRACE);
+        assert!(!slow.is_for(START + GRACE * 2, GRACE, None));
+        assert!(slow.is_for(START + GRACE * 3, GRACE, None));
+    }
+
     /// A client that disconnects, or a crash, leaves a request without an answer.
     #[test]
     fn an_old_request_without_an_answer_proves_no_hang() {
-        const GRACE: Duration = Duration::from_secs(10);
-        let (silence, start) = (Silence::default(), Moment::from_micros(1));
-        silence.on_request(start, GRACE);
-        let after_pause = start + GRACE * 6;
-        silence.on_request(after_pause, GRACE);
-        assert!(!silence.is_for(after_pause + GRACE / 2, GRACE, None));
+        let [first, second] = two_hits();
+        first.on_request(START, GRACE);
+        second.on_request(START, GRACE);
+        let after_pause = START + GRACE * 6;
+        second.on_request(after_pause, GRACE);
+        assert!(!second.is_for(after_pause + GRACE / 2, GRACE, None));
         // Pages go on, and none is answered.
-        silence.on_request(after_pause + GRACE / 2, GRACE);
-        assert!(silence.is_for(after_pause + GRACE, GRACE, None));
-        silence.on_output(after_pause + GRACE);
-        silence.on_request(after_pause + GRACE, GRACE);
-        assert!(!silence.is_for(after_pause + GRACE, GRACE, None));
+        first.on_request(after_pause + GRACE / 2, GRACE);
+        assert!(second.is_for(after_pause + GRACE, GRACE, None));
+        second.on_output(after_pause + GRACE);
+        second.on_request(after_pause + GRACE, GRACE);
+        assert!(!second.is_for(after_pause + GRACE * 2, GRACE, None));
     }
 
     #[test]
     fn the_silence_of_a_server_begins_anew_after_a_debugger() {
-        const GRACE: Duration = Duration::from_secs(10);
-        let (silence, start) = (Silence::default(), Moment::from_micros(1));
-        silence.on_request(start, GRACE);
-        let held_at = start + GRACE * 12;
-        assert!(!silence.is_for(held_at + GRACE / 2, GRACE, Some(held_at)));
-        assert!(silence.is_for(held_at + GRACE, GRACE, Some(held_at)));
+        let [first, second] = two_hits();
+        first.on_request(START, GRACE);
+        second.on_request(START, GRACE);
+        let held_at = START + GRACE * 12;
+        assert!(!first.is_for(held_at + GRACE / 2, GRACE, Some(held_at)));
+        assert!(first.is_for(held_at + GRACE, GRACE, Some(held_at)));
     }
 }

@@ -45,6 +45,10 @@ impl ServerSocket {
         Ok(Self { file, listener })
     }
 
+    pub(super) fn path(&self) -> &Path {
+        self.file.path()
+    }
+
     /// A descriptor for the server process.
     pub(super) fn inherit(&self) -> io::Result<OwnedFd> {
         Ok(self.listener.try_clone()?.into())

@@ -1,9 +1,10 @@
 //! Starts and watches the servers, as the fleet decides. Runs on the worker's control thread, because the kernel ends the
 //! processes with this thread.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::os::fd::OwnedFd;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,22 +12,24 @@ use rustix::process::Signal;
 use tracing::{info, warn};
 use zhit_core::diagnosis::{self, Symptom};
 use zhit_core::fleet::{Action, Fleet, ServerId};
-use zhit_core::protocol::time::earliest;
+use zhit_core::protocol::limits::LISTED_PROCESSES_MAX;
+use zhit_core::protocol::message::{Processes, ServerProcess};
 use zhit_core::protocol::{Moment, SocketFraming};
 
-use super::crashes::with_report;
+use super::crashes::{Ending, with_report};
 use super::debugger::LOOK_EVERY;
 use super::dial;
 use super::entry::Entry;
 use super::lend::Memory;
 use super::probe::{Finding, Probe};
-use super::process::{self, Process};
+use super::process::{self, Equipment, Process};
 use super::registry::Registry;
 use super::servers::Servers;
+use super::silence::Silence;
 use super::socket::ServerSocket;
 use crate::layout::{Handler, ServerAddress, ServerSource};
 use crate::net::{Interest, Poll};
-use crate::os::{Debugged, clock, start_ticks};
+use crate::os::{Debugged, clock, is_dumping_core, resident_bytes, start_ticks};
 use crate::runtime::state::WorkerFile;
 use crate::term::log::SERVER_OUTPUT;
 use crate::worker::handler;
@@ -34,8 +37,12 @@ use crate::worker::handler;
 /// How long an unused connection to an address waits for a Hit. Some servers have few places.
 const SPARE_MAX: Duration = Duration::from_secs(10);
 
-/// Sockets have one of this many names, so that their paths stay short. No worker has as many servers at the same time.
-const NAMES: u64 = 10_000;
+/// How often to measure the memory of the processes with `--max-memory`, and without it.
+const LIMITED_MEMORY_EVERY: Duration = Duration::from_millis(100);
+const MEMORY_EVERY: Duration = Duration::from_secs(1);
+
+/// How often to check whether the group of a stopped wrapper has ended.
+const GROUP_EVERY: Duration = Duration::from_millis(10);
 
 pub(in crate::worker) struct Supervisor {
     servers: Arc<Registry>,
@@ -43,6 +50,10 @@ pub(in crate::worker) struct Supervisor {
     file: WorkerFile,
     processes: BTreeMap<ServerId, Process>,
     probes: BTreeMap<ServerId, Probe>,
+    /// The servers whose process has exited, and whose group has not.
+    lingering: BTreeSet<ServerId>,
+    /// When to measure the memory again.
+    measure_at: Moment,
     has_logged_old_header: bool,
 }
 
@@ -54,6 +65,8 @@ impl Supervisor {
             file,
             processes: BTreeMap::new(),
             probes: BTreeMap::new(),
+            lingering: BTreeSet::new(),
+            measure_at: Moment::ZERO,
             has_logged_old_header: false,
         }
     }
@@ -66,6 +79,7 @@ impl Supervisor {
         self.check_unended(now);
         self.continue_probes(now);
         self.check_queues(now);
+        self.check_memory(now);
         loop {
             let servers = &self.servers;
             servers.tell(servers.lock(), Fleet::on_tick);
@@ -81,8 +95,10 @@ impl Supervisor {
 
     /// Adds events of the processes to `poll`.
     pub(in crate::worker) fn wait_for<'a>(&'a self, poll: &mut Poll<'a>) {
-        for Process { leader, lines, .. } in self.processes.values() {
-            poll.fd(leader, Interest::READ);
+        for (id, Process { leader, lines, .. }) in &self.processes {
+            if !self.lingering.contains(id) {
+                poll.fd(leader, Interest::READ);
+            }
             lines.add_to(poll, true);
         }
     }
@@ -90,13 +106,37 @@ impl Supervisor {
     /// When the next turn is due without an event.
     pub(in crate::worker) fn next_deadline(&self) -> Option<Moment> {
         let probes = self.probes.values().map(Probe::next_deadline).min();
-        earliest(probes, self.servers.lock().fleet.next_deadline())
+        let groups = (!self.lingering.is_empty()).then(|| clock::now() + GROUP_EVERY);
+        let memory = (!self.processes.is_empty()).then_some(self.measure_at);
+        let fleet = self.servers.lock().fleet.next_deadline();
+        [probes, groups, memory, fleet].into_iter().flatten().min()
+    }
+
+    /// The processes, for `zhit ping`.
+    pub(in crate::worker) fn describe(&self) -> Processes {
+        let state = self.servers.lock();
+        let is_started = state.wanted.as_ref().is_some_and(|server| server.address().is_none());
+        let all = state.fleet.summaries().filter_map(|summary| {
+            let process = self.processes.get(&summary.id);
+            (is_started || process.is_some()).then(|| ServerProcess {
+                number: state.fleet.number_of(summary.id),
+                pid: process.map_or(0, |process| process.leader.pid()),
+                state: summary.state,
+                busy: summary.open,
+                hits: summary.begun,
+                memory_bytes: process.map_or(0, |process| process.memory_bytes),
+            })
+        });
+        Processes {
+            list: all.take(LISTED_PROCESSES_MAX).collect(),
+            unstarted: state.unstarted(),
+        }
     }
 
     fn perform(&mut self, action: Action) {
         let servers = &self.servers;
         match action {
-            Action::Stop(id) | Action::Kill(id) if self.must_not_end(id) => {
+            Action::Stop(id) | Action::Abort(id) | Action::Kill(id) if self.must_not_end(id) => {
                 servers.tell(servers.lock(), |fleet, now, _| fleet.on_debugged(now, id));
             }
             Action::Start(id) => self.start(id),
@@ -107,7 +147,7 @@ impl Supervisor {
             }
             Action::Stop(id) => {
                 if let Some(process) = self.processes.get_mut(&id) {
-                    process.is_stopping = true;
+                    process.ending = process.ending.then(Ending::Asked);
                     process.leader.terminate();
                 } else {
                     // An address has no process to wait for.
@@ -115,9 +155,18 @@ impl Supervisor {
                     servers.tell(servers.lock(), |fleet, now, out| fleet.on_failed(now, id, out));
                 }
             }
+            Action::Abort(id) => {
+                if let Some(process) = self.processes.get_mut(&id) {
+                    process.ending = Ending::Aborted;
+                    process.leader.abort();
+                }
+            }
             Action::Kill(id) => {
-                if let Some(Process { leader, .. }) = self.processes.get(&id) {
-                    warn!("the server (pid {}) did not end within the grace: killed", leader.pid());
+                if let Some(Process { leader, ending, .. }) = self.processes.get_mut(&id) {
+                    if *ending != Ending::Aborted {
+                        warn!("the server (pid {}) did not end within the grace: killed", leader.pid());
+                    }
+                    *ending = ending.then(Ending::Killed);
                     leader.signal(Signal::KILL);
                 }
             }
@@ -142,24 +191,33 @@ impl Supervisor {
             Debugged::Attached => !debugger.is_tool(),
             Debugged::Held => true,
         };
-        servers.reports.is_reading(leader.pid()) || (!servers.is_exiting() && is_debugged())
+        let is_read = servers.reports.is_reading(leader.pid()) || is_dumping_core(leader.pid());
+        is_read || (!servers.is_exiting() && is_debugged())
     }
 
     /// Starts a server, or connects to its address, and begins to probe it.
     fn start(&mut self, id: ServerId) {
         let now = clock::now();
-        let (program, must_close, has_hung) = {
+        let (program, must_close, has_hung, is_trusted) = {
             let mut state = self.servers.lock();
             let state = &mut *state;
             let Some(wanted) = state.wanted.clone() else { return };
             // A server that has failed keeps its program, even if the layout has another one by now.
-            let entry = state.entries.entry(id).or_insert_with(|| Entry::new(now, wanted));
+            let names: BTreeSet<usize> = state.entries.values().map(|entry| entry.name).collect();
+            let name = (1..=names.len()).find(|name| !names.contains(name));
+            let new = || Entry::new(now, wanted, name.unwrap_or(names.len() + 1));
+            let entry = state.entries.entry(id).or_insert_with(new);
             let program = match &entry.server.source {
                 ServerSource::Started { program, .. } => Some(program.clone()),
                 ServerSource::Connected(_) => None,
             };
             let must_close = entry.server.framing == SocketFraming::Zhit;
-            (program, must_close, state.fleet.has_hung())
+            (
+                program,
+                must_close,
+                state.fleet.has_hung(id),
+                state.fleet.is_trusted(id),
+            )
         };
         let started = program.map(|program| self.start_process(now, id, &program)).transpose();
         match started {
@@ -167,6 +225,7 @@ impl Supervisor {
                 let probe = match connection {
                     // Some servers refuse hosts that connect and send nothing. So this connection should serve a Hit.
                     None => Probe::of_address(now, must_close && has_hung),
+                    Some(connection) if is_trusted => Probe::of_process(now, connection, must_close).trusting(),
                     Some(connection) => Probe::of_process(now, connection, must_close),
                 };
                 self.probes.insert(id, probe);
@@ -181,15 +240,28 @@ impl Supervisor {
     /// Starts a process, and returns a connection to probe it.
     fn start_process(&mut self, now: Moment, id: ServerId, program: &Handler) -> Result<OwnedFd, String> {
         let sockets = self.prepare_socket(id);
-        let (listener, connection) =
+        let (listener, path, connection) =
             sockets.map_err(|error| format!("cannot create the socket of the server: {error}"))?;
         let framing = self.servers.lock().entries.get(&id).map(|entry| entry.server.framing);
         let lends = framing == Some(SocketFraming::Zhit);
         // Without the memory, the requests pass the worker.
         let memory = lends.then(|| Memory::new(self.servers.context.slots).ok());
         let (memory, file) = memory.flatten().unzip();
-        let group_record = self.file.server_group(id);
-        let process = Process::start(&self.servers.context, group_record, program, listener, file.as_ref())?;
+        let (number, slots) = {
+            let state = self.servers.lock();
+            (state.fleet.number_of(id), state.fleet.policy().slots)
+        };
+        // The places for servers do not suffice for many processes, and a slot of a server has no spare processes of its own.
+        let ahead = (number > 1).then(|| self.file.slot(number).group_ahead());
+        let equipment = Equipment {
+            listener,
+            path,
+            memory: file,
+            group_record: ahead.flatten().unwrap_or_else(|| self.file.server_group(id)),
+            number,
+            slots,
+        };
+        let process = Process::start(&self.servers.context, program, equipment)?;
         let pid = process.leader.pid();
         info!("server {} started (pid {pid})", handler::name_of(program));
         if let Some(entry) = self.servers.lock().entries.get_mut(&id) {
@@ -202,15 +274,15 @@ impl Supervisor {
                 .iter()
                 .for_each(|memory| reports.on_start(pid, Arc::clone(memory)));
             entry.waiting_since = (now, entry.connected);
-            entry.silence = Arc::default();
+            entry.silence = Silence::default();
             entry.unended.clear();
         }
         self.processes.insert(id, process);
         Ok(connection)
     }
 
-    /// Returns the socket for a new process, and a connection to it.
-    fn prepare_socket(&self, id: ServerId) -> io::Result<(OwnedFd, OwnedFd)> {
+    /// Returns the socket for a new process, its path, and a connection to it.
+    fn prepare_socket(&self, id: ServerId) -> io::Result<(OwnedFd, PathBuf, OwnedFd)> {
         let servers = &self.servers;
         let mut state = servers.lock();
         let entry = state.entries.get_mut(&id).ok_or(io::ErrorKind::NotFound)?;
@@ -218,22 +290,27 @@ impl Supervisor {
             let path = servers
                 .context
                 .dir
-                .join(format!("{}.s{}", servers.context.worker, id % NAMES));
+                .join(format!("{}.s{}", servers.context.worker, entry.name));
             entry.socket = Some(ServerSocket::create(&path)?);
         }
         let socket = entry.socket.as_ref().ok_or(io::ErrorKind::NotFound)?;
-        Ok((socket.inherit()?, entry.connect()?))
+        Ok((socket.inherit()?, socket.path().to_owned(), entry.connect()?))
     }
 
     /// Logs the output of the processes, and removes ended ones.
     fn remove_ended(&mut self) {
         let mut ended = Vec::new();
         let servers = &self.servers;
+        self.lingering.clear();
         for (id, process) in &mut self.processes {
+            let mut exit = process.leader.exit();
+            if exit.take_if(|_| process.leaves_group()).is_some() {
+                self.lingering.insert(*id);
+            }
             let Process {
                 leader, lines, program, ..
             } = process;
-            let (pid, exit) = (leader.pid(), leader.exit());
+            let pid = leader.pid();
             program.update(pid);
             // After the end of the process, this is all that it has written.
             lines.read(|line| {
@@ -241,8 +318,13 @@ impl Supervisor {
                 program.on_line(line);
             });
             if let Some(exit) = exit {
-                let report = servers.reports.on_end(pid, exit, program, process.is_stopping);
-                let how = format!("the server (pid {pid}) has ended ({})", exit.status);
+                let report = servers.reports.on_end(pid, exit, program, process.ending);
+                let how = match process.ending {
+                    Ending::Aborted => {
+                        format!("the server (pid {pid}) was killed, because it did not end its Hit in time")
+                    }
+                    _ => format!("the server (pid {pid}) has ended ({})", exit.status),
+                };
                 let how = with_report(how, report.as_deref());
                 if report.is_some() {
                     warn!("{how}");
@@ -259,6 +341,22 @@ impl Supervisor {
             self.processes.remove(&id);
             self.probes.remove(&id);
             self.servers.treat(id, None, Symptom::Exited(status));
+        }
+    }
+
+    /// Measures the memory of the processes, and notices those that have grown too large.
+    fn check_memory(&mut self, now: Moment) {
+        if now < self.measure_at {
+            return;
+        }
+        let limit = (self.servers.lock().wanted.as_ref()).and_then(|server| server.upkeep().max_memory);
+        self.measure_at = now + limit.map_or(MEMORY_EVERY, |_| LIMITED_MEMORY_EVERY);
+        for (id, process) in &mut self.processes {
+            let bytes = resident_bytes(process.leader.pid());
+            process.memory_bytes = bytes;
+            if limit.is_some_and(|limit| bytes > limit) {
+                self.servers.treat(*id, None, Symptom::Grown { bytes });
+            }
         }
     }
 
@@ -279,7 +377,7 @@ impl Supervisor {
             }
         }
         for id in std::mem::take(&mut state.doubted) {
-            if state.fleet.current() == Some(id)
+            if state.fleet.current_beside(id) == Some(id)
                 && let Some(entry) = state.entries.get_mut(&id)
             {
                 let probe = match entry.address() {
@@ -358,14 +456,20 @@ impl Supervisor {
 
     /// A probe has found that a server works, and has left this connection open.
     fn on_works(&mut self, now: Moment, id: ServerId, connection: Option<OwnedFd>) {
-        if let Some(process) = self.processes.get(&id) {
+        if let Some(process) = self.processes.get_mut(&id) {
             process.debugger.on_works();
+            process.memory_bytes = resident_bytes(process.leader.pid());
         }
         let mut state = self.servers.lock();
         let Some(entry) = state.entries.get_mut(&id) else {
             return;
         };
-        let name = diagnosis::name(entry.address(), 0);
+        let pid = if self.servers.context.processes > 1 {
+            entry.process.0
+        } else {
+            0
+        };
+        let name = diagnosis::name(entry.address(), pid);
         // Some servers refuse hosts that connect and send nothing. So the next Hit uses this connection.
         let spare = connection.filter(|_| entry.address().is_some());
         entry.spare = spare.map(|connection| (connection, now));

@@ -279,8 +279,12 @@ impl Runner {
     /// Ends the running request. If its client `stays`, the rest of the request will arrive, and a server keeps the Hit.
     pub(super) fn stop(&mut self, stays: bool) {
         let now = clock::now();
-        if stays && let Some(connection) = self.server() {
-            connection.cancel_after_end(now);
+        if let Some(connection) = self.server() {
+            if stays {
+                connection.cancel_after_end(now);
+            } else {
+                connection.cancel_now(now);
+            }
         } else if let Some(handler) = self.handler.get_mut().filter(|_| self.result.end.is_none()) {
             handler.stop(now, Status::Cancelled, self.options.grace);
         }
@@ -302,7 +306,9 @@ impl Runner {
         let is_kill = self.worker.has_order(Order::Kill);
         let grace = if is_kill { Duration::ZERO } else { kill_at.since(now) };
         self.factory.clear();
-        if let Some(handler) = self.handler.get_mut() {
+        if is_kill && let HitHandler::Server(connection) = &mut self.handler {
+            connection.cut_off(now);
+        } else if let Some(handler) = self.handler.get_mut() {
             handler.stop(now, Status::Cancelled, grace);
         }
     }
@@ -350,6 +356,11 @@ impl Runner {
             handler.turn(clock::now(), room, &mut self.result);
             let late = self.handler.server().and_then(Connection::late);
             self.file.set_late(late.map_or(0, |late| late.replies));
+            if let HitHandler::Server(connection) = &mut self.handler
+                && let Some((pid, started_at)) = connection.take_move()
+            {
+                self.file.set_group(pid, started_at);
+            }
         }
         let taken = std::mem::take(&mut self.result.taken);
         hit.on_taken(taken);

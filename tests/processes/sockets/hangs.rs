@@ -26,9 +26,12 @@ fn pages_avoid_a_stopped_server_until_it_answers_again() {
     });
     other.signal(Signal::STOP);
     let mut site = Site::of(host, &["--timeout", AMPLE]);
-    eventually("a page at the stopped server", || {
-        matches!(site.connect().ask(b"t"), Reply::Failed(124, _)).then_some(())
-    });
+    // A single one could be a slow call.
+    for _ in 0..2 {
+        eventually("a page at the stopped server", || {
+            matches!(site.connect().ask(b"t"), Reply::Failed(124, _)).then_some(())
+        });
+    }
     site.host.worker().wait_for_stderr("counts as hung");
     site.host.wait_for("no Hit for the stopped server", |pong| {
         pong.workers

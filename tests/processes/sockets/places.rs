@@ -21,7 +21,7 @@ fn no_hit_enters_a_process_in_which_the_only_slot_is_stuck() {
     stuck.send(b"s");
     stuck.next();
     drop(stuck);
-    site.host.worker().wait_for_stderr("but answers");
+    site.host.worker().wait_for_stderr("but may answer others");
     let mut next = site.connect();
     next.send(b"i");
     site.host.wait_for("a client in the queue", |pong| pong.queued == 1);

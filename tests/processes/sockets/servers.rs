@@ -13,12 +13,16 @@ use crate::support::site::{Client, Reply, Site, server, text};
 
 #[test]
 fn a_hung_server_is_replaced_but_may_finish_its_other_hits() {
-    let mut site = Site::new(2, &[], &[]);
+    let mut site = Site::new(3, &[], &[]);
     let mut other = site.connect();
     let before = text(other.ask(b"i"));
-    let mut stuck = site.connect();
-    stuck.send(b"h");
-    site.host.worker().wait_for_stderr(": hangs");
+    // A single one could be a slow call.
+    let mut stuck = [site.connect(), site.connect()];
+    stuck.iter_mut().for_each(|page| page.send(b"h"));
+    eventually("two calls that hang", || {
+        let hits = site.host.zhit(&["ping", "--hits"]).run().text();
+        (hits.matches("runs").count() == 2).then_some(())
+    });
     drop(stuck);
     site.host.worker().wait_for_stderr("counts as hung");
     assert_eq!(text(other.ask(b"i")), before, "the other Hit stays on its server");

@@ -21,7 +21,7 @@ use zhit::os::clock;
 use crate::support::host::{NEVER, eventually};
 use crowd::Crowd;
 use faults::Faults;
-use processes::{Processes, Server};
+use processes::{Processes, SLOTS, Server};
 
 /// After its planned faults, the storm goes on for at most this long until each kind of page and of fault has happened.
 const OVERTIME: Duration = Duration::from_secs(60);
@@ -40,11 +40,20 @@ fn scale() -> (u64, u64) {
 
 #[test(alone)]
 fn pages_learn_the_truth_when_processes_are_killed_or_stopped() {
+    storm(SLOTS, &["--max-hits", "60"]);
+}
+
+#[test(alone)]
+fn pages_learn_the_truth_when_each_slot_is_a_process() {
+    storm(8, &["--processes", "8", "--max-hits", "15"]);
+}
+
+fn storm(slots: u32, flags: &[&str]) {
     let (clients, planned_faults) = scale();
     let mut servers = Server::all();
     // A second worker for C, so that pages can move to another worker.
     servers.push(servers[0].clone());
-    let (mut all, addresses) = Processes::start(&servers, &["--grace", "1s", "--max-hits", "60"], "honest");
+    let (mut all, addresses) = Processes::start(&servers, slots, &[&["--grace", "1s"], flags].concat(), "honest");
     let crowd = Crowd {
         addresses: &addresses,
         room: &all.host.room(),
@@ -78,7 +87,7 @@ fn pages_learn_the_truth_when_processes_are_killed_or_stopped() {
 #[test(alone)]
 fn pages_keep_their_hits_when_no_process_fails() {
     let servers = Server::all();
-    let (all, addresses) = Processes::start(&servers, &["--grace", NEVER], "honest");
+    let (all, addresses) = Processes::start(&servers, SLOTS, &["--grace", NEVER], "honest");
     let crowd = Crowd {
         addresses: &addresses,
         room: &all.host.room(),

@@ -6,6 +6,7 @@
 
 static int open_now, open_most;
 static char piece[65536];
+void *leaked;
 
 #ifdef recv /* a test gives this function another name: then the server dies as soon as it waits for bytes of a client's own connection */
 ssize_t recv(int fd, void *bytes, size_t size, int flags) {
@@ -130,6 +131,10 @@ static void call(void *state, zhit_hit *hit) {
         break;
     }
     case 'i': say(hit, "%ld", own_pid(), 0); break;
+    case 'N': say(hit, "process %ld with %ld", atol(getenv("ZHIT_PROCESS")), atol(getenv("ZHIT_SLOTS"))); break;
+    case 'M': /* leak this many MiB */
+        leaked = memset(malloc((size_t)atol(rest) << 20), 1, (size_t)atol(rest) << 20);
+        break;
     case 'h':
         fprintf(stderr, "hangs\n");
         while (1) pause();

@@ -33,6 +33,8 @@ enum Heard {
     Loan,
     /// The server has sent something, and the worker knows that.
     Output,
+    /// A request has succeeded, and the worker knows that.
+    Success,
 }
 
 /// A line.
@@ -50,6 +52,8 @@ pub(in crate::worker::server) struct Line {
     heard: Heard,
     /// When to ask again how the server has ended.
     inquiry: Option<Retry>,
+    /// Whether it has connected to another server, which the slot has not recorded yet.
+    pub(super) has_moved: bool,
 }
 
 impl Line {
@@ -64,6 +68,7 @@ impl Line {
             reads_left: READS_MAX,
             heard: Heard::Nothing,
             inquiry: None,
+            has_moved: false,
         }
     }
 
@@ -123,8 +128,22 @@ impl Line {
 
     /// The server has sent something at this time, here or to the page.
     pub(in crate::worker::server) fn on_output(&mut self, at: Moment) {
-        self.claim.report_output(at, self.heard != Heard::Output);
-        (self.heard, self.first) = (Heard::Output, FirstRequest::Taken);
+        self.claim.report_output(at, self.heard < Heard::Output);
+        (self.heard, self.first) = (self.heard.max(Heard::Output), FirstRequest::Taken);
+        if self.framing == SocketFraming::Raw {
+            // Plain bytes do not tell whether they report an error.
+            self.on_success();
+        }
+    }
+
+    /// A request has succeeded, here or during a loan.
+    pub(in crate::worker::server) fn on_success(&mut self) {
+        if self.heard < Heard::Output {
+            self.on_output(clock::now());
+        }
+        if std::mem::replace(&mut self.heard, Heard::Success) != Heard::Success {
+            self.claim.report_success();
+        }
     }
 
     /// The server has taken a loan, so the Hit belongs to it.
@@ -156,7 +175,7 @@ impl Line {
                 !self.stream.has_written() || (is_reset && self.first.is_indivisible() && self.claim.has_ended())
             }
             Heard::Refusal => true,
-            Heard::Loan | Heard::Output => false,
+            Heard::Loan | Heard::Output | Heard::Success => false,
         }
     }
 
@@ -171,7 +190,7 @@ impl Line {
         self.claim.report_lost();
         if let Some((stream, claim)) = self.claim.connect_again(self.framing) {
             self.stream = stream;
-            (self.claim, self.heard) = (claim, Heard::Nothing);
+            (self.claim, self.heard, self.has_moved) = (claim, Heard::Nothing, true);
             self.first.on_found();
             for bytes in self.first.sent() {
                 self.stream.write(bytes.clone());

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::page::{Player, Record};
 use super::plan::{Act, Page, Spot, Step, Transport};
-use super::processes::{Processes, Server};
+use super::processes::{Processes, SLOTS, Server};
 use super::verdict::check_truth;
 use crate::support::host::NEVER;
 use crate::support::rng::Rng;
@@ -26,7 +26,7 @@ fn verdict(server: Server, cheat: &str, act: Act) -> Result<(), String> {
         keeps_hit: false,
         steps: vec![step],
     };
-    let (all, addresses) = Processes::start(&[server], &["--grace", NEVER], cheat);
+    let (all, addresses) = Processes::start(&[server], SLOTS, &["--grace", NEVER], cheat);
     let (room, rng) = (&all.host.room(), &mut Rng::new(0));
     let mut connection = addresses.connect(page.transport, rng);
     let (wire, record) = (&mut connection, Record::new("0.0.0".to_owned(), page, None));

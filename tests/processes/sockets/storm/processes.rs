@@ -12,7 +12,7 @@ use crate::support::cluster;
 use crate::support::host::{Host, Process};
 use crate::support::site::compile;
 
-const SLOTS: u32 = 26;
+pub(super) const SLOTS: u32 = 26;
 
 /// A server, and the command that starts it.
 #[derive(Clone)]
@@ -76,18 +76,20 @@ pub(super) struct Processes {
     pub(super) listeners: Vec<Member>,
     pub(super) workers: Vec<Member>,
     pub(super) host: Host,
+    /// Of each worker.
+    slots: u32,
 }
 
 impl Processes {
     /// Starts a worker with these flags for each server, and a listener for each address.
-    pub(super) fn start(servers: &[Server], flags: &[&str], cheat: &str) -> (Self, Addresses) {
+    pub(super) fn start(servers: &[Server], slots: u32, flags: &[&str], cheat: &str) -> (Self, Addresses) {
         let mut host = Host::new();
         if let Ok(program) = std::env::var("ZHIT_STORM_PROGRAM") {
             host.install(&program);
         }
-        let (room, slots) = (host.room(), SLOTS.to_string());
+        let (room, number) = (host.room(), slots.to_string());
         let worker = |server: &Server| {
-            let own = ["worker", "--pool", server.language.pool(), "--slots", &slots];
+            let own = ["worker", "--pool", server.language.pool(), "--slots", &number];
             let mut words = owned(&[&own, flags, &["--server", "--"]].concat());
             words.extend(
                 server
@@ -119,13 +121,14 @@ impl Processes {
             listeners,
             workers,
             host,
+            slots,
         };
         all.wait_for_idle_slots();
         (all, addresses)
     }
 
     pub(super) fn wait_for_idle_slots(&self) {
-        self.host.wait_for_slots(SLOTS * self.workers.len() as u32);
+        self.host.wait_for_slots(self.slots * self.workers.len() as u32);
     }
 
     /// The notes of all servers so far.

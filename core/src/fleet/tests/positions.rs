@@ -1,0 +1,132 @@
+//! Fleets with several positions. With two of them, the first has the even ids from 2, and the second the odd ids from 3.
+
+use super::*;
+
+const OWN: Policy = Policy {
+    slots: 1,
+    belongs_to_hit: true,
+    ..POLICY
+};
+
+/// Both processes work since 0 ms.
+fn two(policy: Policy) -> Bench {
+    let mut bench = Bench {
+        fleet: Fleet::new(2),
+        out: Vec::new(),
+    };
+    bench.renews(0, policy);
+    assert_eq!(bench.tick(0), [Action::Start(2), Action::Start(3)]);
+    bench.works(0, 2);
+    assert_eq!(bench.fleet.unstarted(), 1);
+    bench.works(0, 3);
+    assert_eq!(bench.fleet.unstarted(), 0);
+    bench
+}
+
+#[test]
+fn hits_go_to_the_least_busy_process_that_has_a_place() {
+    let mut bench = two(Policy { slots: 2, ..POLICY });
+    let claims = [1; 5].map(|now| bench.claim(now));
+    assert_eq!(claims, [Some(2), Some(3), Some(2), Some(3), None]);
+    bench.releases(2, 3);
+    assert_eq!(bench.claim(3), Some(3));
+}
+
+#[test]
+fn a_hit_that_has_lost_its_process_can_use_the_next_one_in_the_same_place() {
+    let mut bench = two(OWN);
+    assert_eq!([1, 1].map(|now| bench.claim(now)), [Some(2), Some(3)]);
+    bench.fails(5000, 3);
+    bench.tick(5000);
+    bench.works(5001, 3);
+    assert_eq!([None, Some(3)].map(|left| bench.fleet.vacant(left)), [None, Some(3)]);
+}
+
+#[test]
+fn a_reload_replaces_one_process_after_the_other_and_has_one_trial() {
+    let mut bench = two(OWN);
+    bench.renews(10, OWN);
+    assert_eq!(bench.tick(10), [Action::Start(4)]);
+    bench.works(20, 4);
+    assert_eq!(bench.tick(1020), []);
+    assert_eq!(bench.claim(1021), Some(4));
+    assert_eq!(bench.replies(1022, 4), [Action::Stop(2)]);
+    assert_eq!(bench.tick(1022), [Action::Start(5)]);
+    assert_eq!(bench.works(1030, 5), [Action::Stop(3)]);
+}
+
+#[test]
+fn a_failed_reply_neither_proves_nor_blames_a_new_version() {
+    let mut bench = two(OWN);
+    bench.renews(10, OWN);
+    bench.tick(10);
+    bench.works(20, 4);
+    bench.tick(1020);
+    assert_eq!(bench.claim(1021), Some(4));
+    assert_eq!(bench.does(|fleet, out| fleet.on_reply(at(1022), 4, out)), []);
+    assert_eq!((bench.releases(1023, 4), bench.tick(1023)), (vec![], vec![]));
+    assert_eq!([1024, 1024].map(|now| bench.claim(now)), [Some(2), Some(3)]);
+    assert_eq!(bench.tick(11_021), []);
+    assert_eq!(bench.claim(11_022), Some(4), "it gets another trial");
+}
+
+#[test]
+fn a_crash_in_a_request_causes_no_pause_whoever_notices_it_first() {
+    let mut bench = two(OWN);
+    for round in 0..6 {
+        let now = round * 2 + 1;
+        assert_eq!(bench.claim(now), Some(2));
+        if round % 2 == 0 {
+            bench.fleet.on_lost_request(at(now), 2);
+        }
+        assert!(!bench.fleet.on_failed(at(now), 2, &mut Vec::new()), "no trouble");
+        if round % 2 == 1 {
+            bench.fleet.on_lost_request(at(now), 2);
+        }
+        bench.releases(now, 2);
+        assert_eq!(bench.tick(now), [Action::Start(2)]);
+        bench.works(now, 2);
+    }
+}
+
+#[test]
+fn a_crash_before_the_first_request_causes_a_pause() {
+    let mut bench = two(OWN);
+    bench.claim(1);
+    bench.fails(2, 2);
+    assert_eq!((bench.tick(101), bench.tick(102)), (vec![], vec![Action::Start(2)]));
+}
+
+#[test]
+fn an_overdue_process_is_aborted_alone_and_its_successor_starts_at_once() {
+    let mut bench = two(OWN);
+    bench.claim(1);
+    assert_eq!(
+        bench.does(|fleet, out| fleet.on_overdue(at(2), 2, out)),
+        [Action::Abort(2)]
+    );
+    assert_eq!(bench.tick(2), [Action::Start(4)]);
+    assert_eq!((bench.claim(3), bench.claim(3)), (Some(3), None));
+    assert_eq!(bench.tick(102), [Action::Kill(2)]);
+    bench.works(110, 4);
+    assert_eq!(bench.claim(111), Some(4));
+}
+
+#[test]
+fn a_process_that_belongs_to_its_hit_gets_exactly_max_hits() {
+    let max_hits = Some(1);
+    let mut bench = two(Policy { max_hits, ..OWN });
+    assert_eq!(bench.claim(1), Some(2));
+    assert_eq!(bench.tick(1), [Action::Start(4)], "while the Hit runs");
+    assert_eq!(bench.releases(2, 2), [Action::Stop(2)]);
+    assert_eq!((bench.claim(3), bench.claim(3)), (Some(3), None));
+}
+
+#[test]
+fn a_process_that_is_too_large_from_its_start_is_not_replaced_again_and_again() {
+    let mut bench = two(OWN);
+    assert!(!bench.fleet.on_worn_out(at(1), 2, &mut bench.out));
+    bench.claim(2);
+    assert!(bench.fleet.on_worn_out(at(3), 2, &mut bench.out));
+    assert_eq!(bench.tick(3), [Action::Start(4)]);
+}

@@ -1,0 +1,268 @@
+//! A worker keeps several processes of its server (`--processes`), and replaces those that have grown (`--max-memory`).
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+use rustix::process::Signal;
+use serde_json::Value;
+use zhit_core::protocol::message::{Pong, ProcessState};
+
+use crate::support::host::{AMPLE, Host, NEVER, eventually};
+use crate::support::site::{Client, Reply, Site, server, text};
+
+/// A site whose processes all work. Its grace never ends.
+fn site_with(slots: u32, flags: &[&str]) -> Site {
+    let flags = [&["--grace", NEVER, "--server"], flags, &["--", server()]].concat();
+    let host = Host::serving(slots, &flags);
+    host.zhit(&["ping", "--wait-ready", "30s"]).run().code(0);
+    Site::of(host, &[])
+}
+
+/// An open page, and its process.
+fn page(site: &Site) -> (Client, String) {
+    let mut page = site.connect();
+    let pid = text(page.ask(b"i"));
+    (page, pid)
+}
+
+fn wait_for_end(pid: &str) {
+    eventually("the end of a server", || {
+        (!Path::new("/proc").join(pid).exists()).then_some(())
+    });
+}
+
+fn serving(pong: &Pong) -> BTreeSet<String> {
+    let all = pong.workers[0].processes.list.iter();
+    let all = all.filter(|process| process.state == ProcessState::Serving);
+    all.map(|process| process.pid.to_string()).collect()
+}
+
+#[test]
+fn hits_go_to_the_least_busy_process_which_knows_its_number_and_slots() {
+    let site = site_with(4, &["--processes", "2"]);
+    let mut pages = [(); 4].map(|()| page(&site).0);
+    let told = pages.each_mut().map(|page| text(page.ask(b"N")));
+    assert_eq!(told, [1, 2, 1, 2].map(|number| format!("process {number} with 2")));
+    drop(pages);
+    site.stop();
+}
+
+#[test]
+fn ping_shows_each_process_and_a_broadcast_asks_each() {
+    let site = site_with(3, &["--processes", "3", "--broadcast-to-server"]);
+    let (open, pid) = page(&site);
+    site.host
+        .wait_for("a busy process", |pong| pong.workers[0].processes.list[0].busy == 1);
+    let json = site.host.zhit(&["ping", "--format", "json"]).run().code(0).text();
+    let probe: Value = serde_json::from_str(json.lines().next().unwrap()).unwrap();
+    let first = &probe["workers"][0]["processes"][0];
+    assert_eq!((first["pid"].to_string(), &first["state"]), (pid, &"serving".into()));
+    assert!(first["memory_bytes"].as_u64() > Some(100_000), "{first}");
+    let table = site.host.zhit(&["ping"]).run().code(0).text();
+    let answers = site.host.zhit(&["broadcast", "N"]).run().code(0).text();
+    for number in 1..=3 {
+        assert!(table.contains(&format!("\nw1 #{number} ")), "{table}");
+        assert!(answers.contains(&format!("process {number} with 1")), "{answers}");
+    }
+    drop(open);
+    site.stop();
+}
+
+#[test]
+fn a_crash_costs_one_page_and_causes_no_pause() {
+    let mut site = site_with(2, &["--processes", "2"]);
+    let (mut other, pid) = page(&site);
+    // With pauses, these would exceed the time limit of the test.
+    for _ in 0..50 {
+        assert!(matches!(site.connect().ask(b"x"), Reply::Over(_)));
+    }
+    assert_eq!(text(other.ask(b"i")), pid);
+    drop(other);
+    let log = site.host.take_worker().end_by(Signal::TERM).stderr;
+    assert!(!log.contains("soon after its start"), "{log}");
+    site.stop();
+}
+
+#[test]
+fn a_process_is_killed_alone_after_its_deadline() {
+    let mut site = site_with(2, &["--processes", "2"]);
+    let (mut other, other_pid) = page(&site);
+    let mut late = site.connect();
+    late.choose(&format!("timeout={AMPLE}"));
+    let pid = text(late.ask(b"i"));
+    assert!(matches!(late.ask(b"h"), Reply::Failed(124, _)));
+    assert!(late.over().text.contains("so zhit kills it"));
+    wait_for_end(&pid);
+    site.host
+        .worker()
+        .wait_for_stderr("was killed, because it did not end its Hit in time");
+    assert_ne!(page(&site).1, pid);
+    assert_eq!(text(other.ask(b"i")), other_pid);
+    drop((late, other));
+    site.stop();
+}
+
+#[test]
+fn a_call_that_ends_soon_after_its_deadline_keeps_its_process_and_hit() {
+    let site = site_with(1, &["--processes", "1", "--kill-after", NEVER]);
+    let mut late = site.connect();
+    late.choose(&format!("timeout={AMPLE}"));
+    let pid = text(late.ask(b"i"));
+    assert!(matches!(late.ask(b"c"), Reply::Failed(124, _)));
+    assert_eq!(text(late.ask(b"i")), pid);
+    drop(late);
+    site.stop();
+}
+
+/// The grace is over long before the call ends.
+#[test]
+fn a_call_whose_page_has_left_may_run_until_its_deadline() {
+    let host = Host::serving(1, &["--grace", "10ms", "--processes", "1", "--server", "--", server()]);
+    let site = Site::of(host, &["--timeout", NEVER]);
+    let (mut leaving, pid) = page(&site);
+    leaving.send(b"g");
+    eventually("a running call", || {
+        let hits = site.host.zhit(&["ping", "--hits"]).run().text();
+        hits.contains("runs").then_some(())
+    });
+    drop(leaving);
+    site.host.client(&["--wait", "1s", "i"]).run().code(5);
+    site.host.make_file("go");
+    assert_eq!(page(&site).1, pid);
+    site.stop();
+}
+
+#[test]
+fn a_hanging_call_whose_page_has_left_is_killed_at_its_deadline() {
+    let mut site = site_with(1, &["--processes", "1"]);
+    let mut leaving = site.connect();
+    leaving.choose(&format!("timeout={AMPLE}"));
+    let pid = text(leaving.ask(b"i"));
+    leaving.send(b"h");
+    site.host.worker().wait_for_stderr("hangs");
+    drop(leaving);
+    wait_for_end(&pid);
+    site.stop();
+}
+
+#[test]
+fn with_one_hit_for_each_process_no_two_pages_share_one() {
+    let site = site_with(2, &["--processes", "2", "--max-hits", "1"]);
+    let pids: BTreeSet<_> = (0..20).map(|_| page(&site).1).collect();
+    assert_eq!(pids.len(), 20);
+    site.host.wait_for("two new processes", |pong| {
+        serving(pong).len() == 2 && serving(pong).is_disjoint(&pids)
+    });
+    site.stop();
+}
+
+#[test]
+fn a_reload_replaces_all_processes_after_one_trial() {
+    let mut site = site_with(3, &["--processes", "3"]);
+    let old = serving(&site.host.pong_now().unwrap());
+    site.host.worker().signal(Signal::HUP);
+    eventually("a page on the new version", || {
+        (!old.contains(&page(&site).1)).then_some(())
+    });
+    site.host.wait_for("three new processes", |pong| {
+        serving(pong).len() == 3 && serving(pong).is_disjoint(&old)
+    });
+    site.stop();
+}
+
+#[test]
+fn a_new_version_is_proven_only_by_a_request_that_succeeds() {
+    let records = tempfile::tempdir().unwrap();
+    // With a loan, and through the worker.
+    for route in [&[][..], &["--record", records.path().to_str().unwrap()]] {
+        let mut site = site_with(2, route);
+        let old = page(&site).1;
+        site.host.worker().signal(Signal::HUP);
+        eventually("a trial that fails", || {
+            assert!(matches!(site.connect().ask(b"f"), Reply::Failed(..)));
+            let pong = site.host.pong_now()?;
+            let is_tried = pong.workers[0].processes.list.get(1)?.hits > 0;
+            is_tried.then_some(())
+        });
+        assert_eq!(page(&site).1, old);
+        site.stop();
+    }
+}
+
+#[test]
+fn a_process_that_has_grown_is_replaced_after_its_hit() {
+    let mut site = site_with(1, &["--max-memory", "40MiB"]);
+    let (mut large, pid) = page(&site);
+    text(large.ask(b"M50"));
+    site.host.worker().wait_for_stderr("has grown to");
+    assert_eq!(text(large.ask(b"i")), pid);
+    drop(large);
+    wait_for_end(&pid);
+    assert_ne!(page(&site).1, pid);
+    site.stop();
+}
+
+#[test]
+fn a_stop_waits_for_the_group_of_a_wrapper() {
+    let mut host = Host::new();
+    // This child ends only after the wrapper.
+    let child = "trap 'while grep -qs \"State:.[^Z]\" /proc/$PPID/status; do sleep 0.01; done; sleep 0.3; echo > $ROOM/cleaned; exit' TERM
+                 echo > $ROOM/started; while :; do sleep 0.01; done";
+    let script = format!("sh -c \"$0\" & exec {}", server());
+    host.start_worker(&["--grace", NEVER, "--server", "--", "sh", "-c", &script, child]);
+    host.wait_for_file("started");
+    host.take_worker().end_by(Signal::TERM).code(0);
+    assert!(host.room().join("cleaned").exists());
+    host.stop();
+}
+
+#[test]
+fn one_slow_call_on_a_quiet_site_blocks_no_other_page() {
+    let site = Site::new(4, &[], &[]);
+    let mut slow = site.connect();
+    slow.choose(&format!("timeout={AMPLE}"));
+    assert!(matches!(slow.ask(b"h"), Reply::Failed(124, _)));
+    let mut pages = [(); 3].map(|()| site.connect());
+    for page in &mut pages {
+        page.choose("wait=0s");
+        text(page.ask(b"i"));
+    }
+    drop((slow, pages));
+    let mut site = site;
+    let log = site.host.take_worker().end_by(Signal::TERM).stderr;
+    assert!(!log.contains("counts as hung: it has answered no request"), "{log}");
+    site.stop();
+}
+
+#[test]
+fn a_second_signal_reports_no_hang() {
+    let mut site = site_with(1, &[]);
+    let (open, _) = page(&site);
+    let mut worker = site.host.take_worker();
+    worker.signal(Signal::INT);
+    worker.wait_for_stderr("exiting");
+    // The same signal so soon would count as a repetition of the first.
+    let log = worker.end_by(Signal::TERM).stderr;
+    assert!(!log.contains("has not ended"), "{log}");
+    assert!(fs::read_dir(site.host.runtime_dir().join("crashes")).is_err());
+    drop(open);
+    site.stop();
+}
+
+#[test]
+fn wrong_flags_for_processes_say_what_to_write() {
+    let host = Host::new();
+    for (flags, advice) in [
+        ("--processes 4 --slots 6 --server", "slots is the total; write 8"),
+        ("--processes 2", "--processes works only with --server"),
+        ("--slots 2 --kill-after 1s --server", "set processes to 2"),
+        ("--max-memory 500 --server", "write a unit"),
+    ] {
+        let words = format!("worker {flags} -- cat");
+        host.zhit(&words.split(' ').collect::<Vec<_>>())
+            .run()
+            .code(2)
+            .says(advice);
+    }
+}
