@@ -6,12 +6,16 @@ this file, and call `zhit.serve`."""
 from __future__ import annotations
 
 import contextlib
+import faulthandler
+import functools
 import gc
+import inspect
 import io
 import os
 import re
 import select
 import shutil
+import signal
 import socket
 import struct
 import subprocess
@@ -20,11 +24,15 @@ import sysconfig
 import threading
 import time
 import traceback
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
 from pathlib import Path
 from types import FunctionType, GeneratorType, ModuleType
 from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypeVar, Union, overload
+
+if sys.platform != "win32":  # The package imports this file on Windows, too.
+    from resource import RLIM_INFINITY, RLIMIT_STACK, getrlimit
 
 if TYPE_CHECKING:
     from typing_extensions import Buffer
@@ -35,6 +43,10 @@ BODY_FRAME_BYTES = (1 << 31) - 1  # The longest payload of a D or E frame.
 TEXT_MAX = 16_000  # Characters of an error or of a report of progress. The rest is cut off.
 FLUSH_SECONDS = 0.01  # Small pieces of a reply that follow each other within this time are sent together.
 RETRY_SECONDS = 0.1  # The pause after the server has run out of files or threads.
+SIGNAL_SECONDS = 1.0  # Python overlooks a signal that arrives directly before a wait. So the server waits at most this long at a time.
+REPEAT_SECONDS = 1.0  # A second SIGTERM within this time is a copy of the first, which a wrapper has passed on.
+UNLIMITED_STACK_BYTES = 1 << 28  # The stack of a thread after `ulimit -s unlimited`. Only its used part takes memory.
+OPTIONS_BYTES = 512  # The H frame of a worker is shorter. A longer one takes a slower path.
 STATE_OBJECTS = 1000  # So many objects of a state are searched for reference cycles.
 DEFAULT_ADDRESS = "tcp://127.0.0.1:7000"  # Of a server that was started by hand.
 
@@ -47,6 +59,7 @@ END = HEAD.pack(b"E", 0)  # The last frame of a reply.
 NO_SIGPIPE = getattr(socket, "MSG_NOSIGNAL", 0)  # Python ignores SIGPIPE, but a library may change that.
 
 State = TypeVar("State")  # Whatever your library keeps for one Hit.
+Resource = TypeVar("Resource")  # Whatever your library keeps for one thread: the result of `setup`.
 Reply = Union[str, "Buffer", "Iterable[Buffer]"]  # Buffer: bytes or an array. Iterable: the pieces of a large reply.
 
 
@@ -68,6 +81,8 @@ class Disconnected(ConnectionError):
 class _Thread(threading.local):
     is_broadcast = False  # Whether this thread answers a broadcast, and belongs to no Hit.
     connection: _Connection | None = None
+    owner: int | None = None  # The process in which this thread serves.
+    blocks_sigterm = False  # Whether `_before_fork` has blocked the signal.
 
 
 thread = _Thread()
@@ -83,6 +98,8 @@ def serve(
     close: Callable[[State], object] | None = None,
     broadcast: Callable[[bytes], Reply] | None = None,
     *,
+    setup: Callable[[], None] | None = None,
+    teardown: Callable[[], object] | None = None,
     address: str | None = None,
 ) -> NoReturn: ...
 @overload
@@ -92,24 +109,58 @@ def serve(
     close: Callable[[State], object] | None = None,
     broadcast: Callable[[bytes], Reply] | None = None,
     *,
+    setup: Callable[[], None] | None = None,
+    teardown: Callable[[], object] | None = None,
+    stream: Literal[True],
+    address: str | None = None,
+) -> NoReturn: ...
+@overload
+def serve(
+    open: Callable[[Resource], State],
+    call: Callable[[State, bytes], Reply],
+    close: Callable[[State], object] | None = None,
+    broadcast: Callable[[bytes], Reply] | None = None,
+    *,
+    setup: Callable[[], Resource],
+    teardown: Callable[[Resource], object] | None = None,
+    address: str | None = None,
+) -> NoReturn: ...
+@overload
+def serve(
+    open: Callable[[Resource], State],
+    call: Callable[[State, Iterator[bytes]], Reply],
+    close: Callable[[State], object] | None = None,
+    broadcast: Callable[[bytes], Reply] | None = None,
+    *,
+    setup: Callable[[], Resource],
+    teardown: Callable[[Resource], object] | None = None,
     stream: Literal[True],
     address: str | None = None,
 ) -> NoReturn: ...
 def serve(
-    open: Callable[[], State],
+    open: Callable[..., State],
     call: Callable[[State, Any], Reply],
     close: Callable[[State], object] | None = None,
     broadcast: Callable[[bytes], Reply] | None = None,
     *,
+    setup: Callable[[], object] | None = None,
+    teardown: Callable[..., object] | None = None,
     stream: bool = False,
     address: str | None = None,
 ) -> NoReturn:
-    """Serves forever. Each Hit has a thread, which calls the first three functions:
+    """Serves until SIGTERM, and then raises `SystemExit`. Each Hit has a thread, which calls the first three functions:
 
     - `open()` begins the Hit, and returns its state.
     - `call(state, request)` returns the reply to a request: text, bytes, or an iterable of bytes. If it raises an exception, this request
       fails, and the Hit goes on. To choose the code and the text, raise `Failed`. A long call can use `progress` and `cancelled`.
     - `close(state)` ends the Hit, also if the page has crashed.
+
+    With `setup` or `teardown`, threads live on, and each serves one Hit after another. If the process has one slot, this is the thread that
+    calls `serve`.
+
+    - `setup()` runs once on each thread, before its first Hit. If it returns a value, this value is the argument of `open` and `teardown`.
+      If it raises an exception, the process exits.
+    - `teardown()` runs on the same thread when the server stops.
 
     `broadcast(request)` answers `zhit broadcast`, if the worker has the flag `--broadcast-to-server`. It has a thread that belongs to no Hit.
     With `stream=True`, `call` gets an iterator with the pieces of the request, so a request can be larger than the memory.
@@ -118,14 +169,12 @@ def serve(
     "tcp://127.0.0.1:7001", it listens there instead, and serves every client that can connect."""
     require_real_threads()
     inherited = find_listener()
-    listener = inherited or listen(address)
-    listener.setblocking(True)  # This overrides socket.setdefaulttimeout().
-    _sockets.add(listener)
-    is_private = not inherited and not address
-    while True:
-        connection = _accept(listener)
-        require_real_threads()  # A library that a Hit has imported may have patched them.
-        _start_thread(_Hit(open, call, close, broadcast, stream).serve, connection, is_private)
+    library = _Library(open, call, close, broadcast, setup, teardown, stream)
+    kind = _LastingServer if setup or teardown else _Server
+    server = kind(library, inherited or listen(address), is_private=not inherited and not address)
+    _enlarge_stacks()
+    _Sigterm.install(server.stop)
+    server.run()
 
 
 def progress(done: int, total: int = 0, text: str = "") -> None:
@@ -152,63 +201,324 @@ def _connection_of(function: str) -> _Connection:
     return thread.connection
 
 
-def _accept(listener: socket.socket) -> socket.socket:
-    while True:
+@dataclass(frozen=True)
+class _Library:
+    """The arguments of `serve` that describe the library."""
+
+    open: Callable[..., Any]
+    call: Callable[[Any, Any], Reply]
+    close: Callable[[Any], object] | None
+    broadcast: Callable[[bytes], Reply] | None
+    setup: Callable[[], object] | None
+    teardown: Callable[..., object] | None
+    stream: bool
+
+
+class _Server:
+    """Starts a thread for each connection."""
+
+    def __init__(self, library: _Library, listener: socket.socket, is_private: bool) -> None:
+        self.library, self.listener, self.is_private = library, listener, is_private
+        self.is_stopping = self.has_failed = False
+        self._stopped = _Bell()  # Rings once, and is never silenced, so that it wakes all threads.
+        self._connections: set[_Connection] = set()
+        self._threads: set[threading.Thread] = set()
+        listener.setblocking(False)
+        _sockets.add(listener)
+
+    def run(self) -> NoReturn:
+        self._serve_until_stop()
+        while self._threads:  # Exit handlers must not run while a thread is inside the library.
+            for other in list(self._threads):
+                with contextlib.suppress(RuntimeError):  # It is just being started.
+                    other.join()
+                    self._threads.discard(other)
+        _sockets.discard(self.listener)
+        self.listener.close()
+        if self.has_failed and any(not other.daemon and other is not threading.current_thread() for other in threading.enumerate()):
+            _exit_now(1)  # Python would wait for these threads.
+        sys.exit(int(self.has_failed))
+
+    def stop(self) -> None:
+        """Makes `run` exit after the running calls. It takes no lock, so a signal handler may call it."""
+        self.is_stopping = True
+        self._stopped.ring()
+        for connection in list(self._connections):
+            connection.end_after_request()
+
+    def _serve_until_stop(self) -> None:
+        events = select.poll()
+        events.register(self.listener, select.POLLIN)
+        events.register(self._stopped.file, select.POLLIN)
+        while not self.is_stopping:
+            if events.poll(SIGNAL_SECONDS * 1000) and (connection := self._accept()):
+                self._start_thread(self._greet, connection)
+
+    def _accept(self) -> _Connection | None:
+        if self.is_stopping:
+            return None
         try:
-            connection = listener.accept()[0]
+            client = self.listener.accept()[0]
+        except BlockingIOError:
+            return None
         except OSError as error:  # Too many open files: try again when some Hits have ended.
             if error.errno is None:  # A signal handler has raised it.
                 raise
             print(f"cannot accept a connection: {error}", file=sys.stderr)
             time.sleep(RETRY_SECONDS)
-        else:
-            _sockets.add(connection)
-            connection.setblocking(True)
-            return connection
+            return None
+        _sockets.add(client)
+        if client.gettimeout() is not None or sys.platform != "linux":  # From setdefaulttimeout(), or from the listener.
+            client.setblocking(True)
+        require_real_threads()  # A library that a Hit has imported may have patched them.
+        connection = _Connection(client)
+        self._connections.add(connection)
+        if self.is_stopping:  # `stop` may have missed it.
+            connection.end_after_request()
+        return connection
 
+    def _greet(self, connection: _Connection) -> None:
+        """Waits for the options of a connection, and then serves it. Runs on a thread of its own."""
+        thread.owner = _process
+        with contextlib.suppress(ConnectionError):
+            if not self.is_private or admit(connection.socket):
+                read_options(connection.socket)
+                self._dispatch(connection)
+                return
+        self._close(connection)
 
-def _start_thread(function: Callable[..., None], *arguments: object) -> None:
-    while True:
+    def _dispatch(self, connection: _Connection) -> None:
         try:
-            threading.Thread(target=function, args=arguments, daemon=True).start()
+            _Hit(self.library, self.library.open).serve(connection)
+        finally:
+            self._close(connection)
+
+    def _close(self, connection: _Connection) -> None:
+        """Frees the slot for the next Hit."""
+        self._connections.discard(connection)
+        connection.close()
+
+    def _start_thread(self, function: Callable[..., None], *arguments: object) -> None:
+        def run() -> None:
+            try:
+                function(*arguments)
+            finally:
+                if not self.is_stopping:
+                    self._threads.discard(threading.current_thread())
+
+        while True:
+            new = threading.Thread(target=run, daemon=True)
+            self._threads.add(new)
+            try:
+                new.start()
+                return
+            except RuntimeError as error:  # Too many threads: try again when some Hits have ended.
+                self._threads.discard(new)
+                print(f"cannot start a thread: {error}", file=sys.stderr)
+                time.sleep(RETRY_SECONDS)
+
+
+class _LastingServer(_Server):
+    """Serves Hits on threads that live on.
+
+    Idle threads wait for `_events`. So the thread that notices a Hit also serves it, and wakes no other. Only while all are busy does the
+    standby thread wait for these events. Each probe and broadcast gets a new thread."""
+
+    def __init__(self, library: _Library, listener: socket.socket, is_private: bool) -> None:
+        super().__init__(library, listener, is_private)
+        slots = os.environ.get("ZHIT_SLOTS", "")
+        self._slots = int(slots) if slots.isdecimal() else 0  # 0: unknown, so the number of threads grows with the Hits.
+        self._idle = self._slots or 1
+        self._lock = threading.Lock()  # For `_idle`.
+        self._all_set_up = threading.Barrier(self._idle)
+        self._silent: dict[int, _Connection] = {}  # Connections that have sent nothing yet, by their file descriptor.
+        self._waiting: deque[_Connection] = deque()  # Hits that another thread has noticed.
+        self._handed_over = _Bell()
+        self._events, self._standby = select.epoll(), select.epoll()
+        self._once = select.EPOLLIN | select.EPOLLONESHOT  # Such an event wakes only one thread.
+        self._events.register(listener, self._once)
+        self._events.register(self._handed_over.file, select.EPOLLIN)
+        self._events.register(self._stopped.file, select.EPOLLIN)
+        self._standby.register(self._stopped.file, select.EPOLLIN)
+        self._standby.register(self._events, 0)
+
+    def _serve_until_stop(self) -> None:
+        if self._slots == 1:
+            self._start_thread(self._stand_by)
+            self._live()
+        else:
+            for _ in range(self._slots or 1):
+                self._start_thread(self._live)
+            self._stand_by()
+
+    def _live(self, first: _Connection | None = None) -> None:
+        """The life of a thread. A thread that is added later brings its first Hit."""
+        thread.owner = _process
+        resources = self._set_up()  # The only reference to the result, so that `_free` can free it on this thread.
+        if not resources:
             return
-        except RuntimeError as error:  # Too many threads: try again when some Hits have ended.
-            print(f"cannot start a thread: {error}", file=sys.stderr)
-            time.sleep(RETRY_SECONDS)
+        try:
+            self._serve_hits(resources[0], first)
+        finally:
+            if self.library.teardown:
+                _call_and_log(_with_resource(self.library.teardown, resources[0]))
+            _free(resources)
+
+    def _set_up(self) -> list[object]:
+        """Returns a list with the result of `setup`. If that fails, stops the server, and returns an empty list."""
+        try:
+            resources = [self.library.setup() if self.library.setup else None]
+        except BaseException as error:  # noqa: BLE001 - it ends the process
+            _exit_if_child(error)
+            _log(error, "cannot serve: setup has failed\n")
+            self.has_failed = True
+            self.stop()
+            self._all_set_up.abort()
+            return []
+        _exit_if_child()
+        return resources
+
+    def _serve_hits(self, resource: object, first: _Connection | None) -> None:
+        open = _with_resource(self.library.open, resource)
+        if first:
+            self._serve_hit(first, _Hit(self.library, open, resource))
+        else:
+            with contextlib.suppress(threading.BrokenBarrierError):
+                self._all_set_up.wait()
+        while not self.is_stopping:
+            if connection := self._take_waiting() or self._next_hit(SIGNAL_SECONDS):
+                self._count_idle(-1)
+                self._serve_hit(connection, _Hit(self.library, open, resource))
+
+    def _serve_hit(self, connection: _Connection, hit: _Hit) -> None:
+        current = threading.current_thread()
+        is_main = current is threading.main_thread()
+        if not is_main:  # Some libraries recognize the main thread by its name.
+            current.name = connection.slot
+        try:
+            hit.serve(connection)
+        except BaseException as error:
+            if is_main and isinstance(error, (KeyboardInterrupt, SystemExit)):  # A signal handler has raised it.
+                raise
+            _log(error)
+        finally:
+            self._count_idle(+1)  # First, because the next Hit can arrive as soon as the connection is closed.
+            self._close(connection)
+
+    def _count_idle(self, change: int) -> None:
+        with self._lock:
+            self._idle += change
+            if self._idle in (0, change):  # It is 0, or it was.
+                self._standby.modify(self._events, 0 if self._idle else select.EPOLLIN)
+
+    def _stand_by(self) -> None:
+        while not self.is_stopping:
+            if self._standby.poll(SIGNAL_SECONDS) and (connection := self._next_hit(0)):
+                self._hand_over(connection)
+
+    def _next_hit(self, seconds: float) -> _Connection | None:
+        """Handles one event. Returns a connection if it is a Hit whose options have been read."""
+        for file, _ in self._events.poll(seconds, 1):
+            if connection := self._silent.pop(file, None):
+                if not self.is_private and connection.begins_hit():
+                    return connection
+                self._start_thread(self._greet, connection)
+            elif file == self._handed_over.file:
+                self._handed_over.silence()
+                return self._take_waiting()
+            elif file != self._stopped.file:
+                if connection := self._accept():
+                    self._silent[connection.socket.fileno()] = connection
+                    self._events.register(connection.socket, self._once)
+                self._events.modify(self.listener, self._once)
+        return None
+
+    def _dispatch(self, connection: _Connection) -> None:
+        if thread.is_broadcast or not connection.has_input():
+            super()._dispatch(connection)
+        else:
+            connection.slot = threading.current_thread().name
+            self._hand_over(connection)
+
+    def _hand_over(self, connection: _Connection) -> None:
+        with self._lock:
+            if self._idle or self._slots:
+                self._waiting.append(connection)
+                if self._idle:  # Otherwise the first thread that becomes idle finds it.
+                    self._handed_over.ring()
+                return
+        self._start_thread(self._live, connection)
+
+    def _take_waiting(self) -> _Connection | None:
+        try:
+            return self._waiting.popleft() if self._waiting else None
+        except IndexError:  # Another thread was faster.
+            return None
+
+
+class _Bell:
+    """A pipe that wakes the threads that poll `file`."""
+
+    def __init__(self) -> None:
+        self.file, self._writer = os.pipe()
+        os.set_blocking(self.file, False)
+        os.set_blocking(self._writer, False)
+
+    def ring(self) -> None:
+        with contextlib.suppress(BlockingIOError):
+            os.write(self._writer, b"!")
+
+    def silence(self) -> None:
+        """Undoes one `ring`."""
+        with contextlib.suppress(BlockingIOError):
+            os.read(self.file, 1)
+
+
+def _with_resource(function: Callable[..., Any], resource: object) -> Callable[[], Any]:
+    """Returns `function` with the result of `setup` as its argument, if it takes one. None is passed only if it needs one."""
+    is_passed = resource is not None
+    try:
+        inspect.signature(function).bind(*[resource] * is_passed)
+    except ValueError:  # A function in C may have no signature.
+        pass
+    except TypeError:
+        is_passed = not is_passed
+    return functools.partial(function, resource) if is_passed else function
+
+
+def _call_and_log(function: Callable[..., object], *arguments: object) -> None:
+    """Calls a function that cleans up. Its exception must not prevent the rest."""
+    try:
+        function(*arguments)
+    except (Exception, SystemExit) as error:  # noqa: BLE001
+        _exit_if_child(error)
+        _log(error)
+    _exit_if_child()
 
 
 class _Hit:
-    """Calls the functions of `serve` for one connection."""
+    """Calls the functions of `serve` for one connection, whose options have been read."""
 
-    def __init__(
-        self,
-        open: Callable[[], Any],
-        call: Callable[[Any, Any], Reply],
-        close: Callable[[Any], object] | None,
-        broadcast: Callable[[bytes], Reply] | None,
-        stream: bool,
-    ) -> None:
-        self.open, self.call, self.close, self.broadcast, self.stream = open, call, close, broadcast, stream
+    def __init__(self, library: _Library, open: Callable[[], Any], resource: object = None) -> None:
+        self.library, self.open, self.resource = library, open, resource
         self.states: list[Any] = []  # Empty until the first request, because zhit also connects to check that this server works.
         self.errors: list[BaseException] = []  # Why `open` has failed.
 
-    def serve(self, client: socket.socket, is_private: bool) -> None:
-        thread.connection = connection = _Connection(client)
+    def serve(self, connection: _Connection) -> None:
+        thread.connection = connection
         try:
-            with contextlib.suppress(ConnectionError):
-                if is_private and not admit(client):
-                    return
-                read_options(client)
-                # If this process dies while the request is unread, zhit gives the request to another one. So `open` comes first.
-                if client.recv(1, socket.MSG_PEEK) and not thread.is_broadcast:
-                    self.begin()
-                answer_requests(connection, self.answer)
+            # If this process dies while the request is unread, zhit gives the request to another one. So `open` comes first.
+            if connection.has_input() and not thread.is_broadcast:
+                self.begin()
+            answer_requests(connection, self.answer)
+        except ConnectionError:
+            pass
         finally:
             _exit_if_child(sys.exc_info()[1])
             try:
                 self.end()
-            finally:  # Now the slot is free for the next Hit.
-                connection.close()
+            finally:
+                thread.connection = None
 
     def begin(self) -> None:
         try:
@@ -220,27 +530,22 @@ class _Hit:
 
     def answer(self, request: Iterator[bytes]) -> Reply:
         if thread.is_broadcast:
-            if not self.broadcast:
+            if not self.library.broadcast:
                 raise Failed(BAD_REQUEST, "this server does not answer broadcasts")
-            return self.broadcast(b"".join(request))
+            return self.library.broadcast(b"".join(request))
         if self.errors:
             raise self.errors.pop()
-        body = request if self.stream else b"".join(request)
+        body = request if self.library.stream else b"".join(request)
         if not self.states:
             self.states.append(self.open())
-        return self.call(self.states[0], body)
+        return self.library.call(self.states[0], body)
 
     def end(self) -> None:
         for error in self.errors:  # No request has reported it.
             _log(error)
-        try:
-            if self.states and self.close:
-                self.close(self.states[0])
-        except (Exception, SystemExit) as error:  # noqa: BLE001 - the state must still be freed
-            _exit_if_child(error)
-            _log(error)
-        _exit_if_child()
-        _free(self.states)
+        if self.states and self.library.close:
+            _call_and_log(self.library.close, self.states[0])
+        _free(self.states, self.resource)
 
 
 class _Connection:
@@ -248,14 +553,38 @@ class _Connection:
 
     def __init__(self, client: socket.socket) -> None:
         self.socket, self.owner = client, _process
+        self.slot = "Hit"  # The name for its thread.
         self.request = 0  # The number of the running request.
         self.is_answering = False
+        self.is_ending = False  # Whether the server stops.
         self.may_be_cut = False  # Whether `cancelled` has returned true during this request. Then the reply may be incomplete.
         self._input, self._output = bytearray(), bytearray()
         self._scanned = 0  # Where in the input the next frame begins that `_receive` has not looked at.
         self._cancelled = -1  # The number in the last C frame.
         self._has_ended = self._has_left = False  # A client that only sends no more requests still waits for its reply.
         self._flush_at = 0.0
+
+    def begins_hit(self) -> bool:
+        """Reads the options and returns true if the bytes that have arrived prove that this is a Hit. Otherwise reads nothing."""
+        try:
+            start = self.socket.recv(OPTIONS_BYTES, socket.MSG_PEEK | socket.MSG_DONTWAIT)
+            if not start.startswith(b"H"):
+                return bool(start)
+            end = HEAD.size + int.from_bytes(start[1 : HEAD.size], "big")
+            if len(start) < end or "broadcast" in (options := _parse_options(start[HEAD.size : end])):
+                return False
+            self.socket.recv(end)
+        except OSError:
+            return False
+        self.slot = options.get("slot", self.slot)
+        return True
+
+    def has_input(self) -> bool:
+        """Waits for the first byte, and leaves it in the socket. Returns false if the stream ends instead."""
+        try:
+            return bool(self.socket.recv(1, socket.MSG_PEEK))
+        except ConnectionError:
+            return False
 
     def read(self, size: int) -> bytes:
         """Returns fewer bytes only if the stream has ended."""
@@ -306,6 +635,13 @@ class _Connection:
         self.request, self.is_answering, self._flush_at = self.request + 1, True, 0.0
         self.may_be_cut = False
 
+    def end_after_request(self) -> None:
+        """Makes `answer_requests` return as soon as no request runs. Any thread may call this."""
+        self.is_ending = True
+        if not self.is_answering:
+            with contextlib.suppress(OSError):
+                self.socket.shutdown(socket.SHUT_RD)
+
     def close(self) -> None:
         with contextlib.suppress(OSError):  # A child process may have a copy of the connection.
             self.socket.shutdown(socket.SHUT_RDWR)
@@ -330,7 +666,7 @@ class _Connection:
 
 def _exit_if_child(error: BaseException | None = None) -> None:
     """Ends a child that a function of the library has forked, when it returns or raises. It must not use the parent's connection."""
-    if not thread.connection or thread.connection.owner == _process:
+    if thread.owner is None or thread.owner == _process:
         return
     code = 1
     try:
@@ -341,41 +677,122 @@ def _exit_if_child(error: BaseException | None = None) -> None:
             _log(status)
         else:
             print(status, file=sys.stderr)
+    finally:
+        _exit_now(code & 0xFF)
+
+
+def _exit_now(code: int) -> NoReturn:
+    try:
         sys.stdout.flush()
         sys.stderr.flush()
     finally:
-        os._exit(code & 0xFF)
+        os._exit(code)
+
+
+class _Sigterm:
+    """The handler of SIGTERM. The first signal stops the server in order, and a later one ends the process at once."""
+
+    def __init__(self, stop: Callable[[], None]) -> None:
+        self._stop, self._owner = stop, os.getpid()
+        self._first_at: float | None = None
+
+    @classmethod
+    def install(cls, stop: Callable[[], None]) -> None:
+        """Does nothing if the user handles or ignores the signal, or if this is not the main thread."""
+        if signal.getsignal(signal.SIGTERM) == signal.SIG_DFL and not _has_handler(signal.SIGTERM):
+            with contextlib.suppress(ValueError):
+                signal.signal(signal.SIGTERM, cls(stop))
+
+    @classmethod
+    def is_installed(cls) -> bool:
+        return isinstance(signal.getsignal(signal.SIGTERM), cls)
+
+    def __call__(self, *_: object) -> None:
+        if self._owner != os.getpid() or (self._first_at is not None and time.monotonic() > self._first_at + REPEAT_SECONDS):
+            signal.signal(signal.SIGTERM, signal.SIG_DFL)
+            signal.raise_signal(signal.SIGTERM)
+        elif self._first_at is None:
+            self._first_at = time.monotonic()
+            self._stop()
+
+
+def _has_handler(number: int) -> bool:
+    """Returns whether a signal has a handler. Unlike `signal.getsignal`, this also finds the handlers of libraries in C."""
+    return bool(int(_status("SigCgt") or "0", 16) >> (number - 1) & 1)
+
+
+def _status(key: str) -> str | None:
+    """Returns a fact about this process, if the kernel lists it."""
+    with contextlib.suppress(OSError):
+        if line := re.search(rf"^{key}:\s*(\w+)", Path("/proc/self/status").read_text("latin-1"), re.MULTILINE):
+            return line[1]
+    return None
+
+
+def _before_fork() -> None:
+    """Delays SIGTERM. The child would lose a signal that arrives before it has removed the handler."""
+    thread.blocks_sigterm = _Sigterm.is_installed() and signal.SIGTERM not in signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
 
 
 def _after_fork() -> None:
+    if thread.blocks_sigterm:
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
+
+
+def _after_fork_in_child() -> None:
     """If a child kept its copies of the sockets, the clients of a server that has crashed would wait for the child."""
     global _process
     _process = os.getpid()
     while _sockets:
         _sockets.pop().close()
+    if _Sigterm.is_installed():
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    _after_fork()
 
 
-if hasattr(os, "register_at_fork"):  # Windows has no fork.
-    os.register_at_fork(after_in_child=_after_fork)
+def _enlarge_stacks() -> None:
+    """Gives new threads at least the stack of the main thread. Without a limit, glibc would give them only 2 MB."""
+    limit = getrlimit(RLIMIT_STACK)[0]
+    threading.stack_size(max(threading.stack_size(), UNLIMITED_STACK_BYTES if limit == RLIM_INFINITY else limit))
 
 
-def _log(error: BaseException) -> None:
+def _prepare_log() -> None:
+    """Makes each printed line reach the worker's log at once, and a crash print the stacks of Python."""
+    if isinstance(sys.stdout, io.TextIOWrapper) and not sys.stdout.closed and not sys.stdout.write_through:  # As after `python -u`.
+        sys.stdout.reconfigure(line_buffering=True)
+        _buffer_lines_of_c()
+    if not _has_handler(signal.SIGSEGV):  # Java and others need their handler while all is well.
+        faulthandler.enable(2)
+
+
+def _buffer_lines_of_c() -> None:
+    with contextlib.suppress(ImportError, OSError, ValueError, AttributeError):  # This Python lacks ctypes, or cannot find the C library.
+        import ctypes
+
+        libc, size, by_lines = ctypes.CDLL(None), ctypes.c_size_t(io.DEFAULT_BUFFER_SIZE), 1  # _IOLBF
+        libc.malloc.restype = ctypes.c_void_p
+        stdout = ctypes.c_void_p.in_dll(libc, "stdout")
+        libc.fflush(stdout)
+        libc.setvbuf(stdout, ctypes.c_void_p(libc.malloc(size)), by_lines, size)  # A used stream needs a new buffer to change its mode.
+
+
+def _log(error: BaseException, heading: str = "") -> None:
     """Writes the traceback to stderr, which is the worker's log. One write keeps the tracebacks of several threads apart."""
     with contextlib.suppress(OSError, ValueError):
-        sys.stderr.write("".join(traceback.format_exception(type(error), error, error.__traceback__)))
+        sys.stderr.write(heading + "".join(traceback.format_exception(type(error), error, error.__traceback__)))
         sys.stderr.flush()
 
 
-def _free(states: list[Any]) -> None:
+def _free(states: list[Any], resource: object = None) -> None:
     """Frees the state on this thread. If it has a reference cycle, the garbage collector would free it later, on any thread. Libraries
-    such as Tcl abort the process then."""
-    if not states or not hasattr(sys, "getrefcount") or not gc.is_tracked(states[0]):
+    such as Tcl abort the process then. The `resource` of the thread stays, so it need not be searched."""
+    if not states or states[0] is resource or not hasattr(sys, "getrefcount") or not gc.is_tracked(states[0]):
         states.clear()
         return
     if sys.getrefcount(states[0]) > 2:  # The list, and the argument.
         with _freeing:
             gc.collect(0)  # Garbage of the last request, such as a traceback, may still refer to the state.
-    if not _leaves_garbage(states):
+    if not _leaves_garbage(states, resource):
         states.clear()
         return
     with _freeing:
@@ -391,9 +808,9 @@ def _free(states: list[Any]) -> None:
                 gc.enable()
 
 
-def _leaves_garbage(root: list[Any]) -> bool:
+def _leaves_garbage(root: list[Any], resource: object) -> bool:
     """Returns whether a reference cycle remains if `root` is cleared. This search is much faster than a run of the garbage collector."""
-    objects, parts = _graph(root)
+    objects, parts = _graph(root, resource)
     inner = Counter(part for keys in parts.values() for part in keys)
     # An object stays in use if it has more references than those in the graph, in `objects` and in the argument. So do its parts.
     pending = [key for key in inner if sys.getrefcount(objects[key]) > inner[key] + 2]
@@ -411,7 +828,7 @@ def _leaves_garbage(root: list[Any]) -> bool:
     return any(count for key, count in inner.items() if key not in used)
 
 
-def _graph(root: Any) -> tuple[dict[int, Any], dict[int, list[int]]]:
+def _graph(root: Any, resource: object) -> tuple[dict[int, Any], dict[int, list[int]]]:
     """Returns the objects that are nearest to `root`, and the objects that each one refers to. Both have the `id` as their key."""
     objects, parts, keys = {id(root): root}, {}, [id(root)]
     for key in keys:
@@ -421,7 +838,7 @@ def _graph(root: Any) -> tuple[dict[int, Any], dict[int, list[int]]]:
         if type(item) in (dict, list, set, tuple) and len(item) > STATE_OBJECTS:
             continue
         found = [item.__closure__, item.__defaults__] if type(item) is FunctionType else gc.get_referents(item)
-        found = [part for part in found if gc.is_tracked(part) and not issubclass(type(part), (type, ModuleType))]
+        found = [part for part in found if gc.is_tracked(part) and part is not resource and not issubclass(type(part), (type, ModuleType))]
         parts[key] = [id(part) for part in found]
         new = {id(part): part for part in found if id(part) not in objects}
         objects.update(new)
@@ -442,23 +859,45 @@ def require_real_threads() -> None:
 
 
 def find_listener() -> socket.socket | None:
-    """Returns the socket that zhit passes as file descriptor 3, or None if this server was started by hand."""
-    status = Path("/proc/self/status")  # A debugger that has started this server has the number in LISTEN_PID.
-    tracer = re.search(rb"TracerPid:\s*(\d+)", status.read_bytes()) if status.exists() else None
-    if os.environ.get("LISTEN_PID") not in {str(os.getpid()), tracer[1].decode() if tracer else str(os.getpid())}:
+    """Takes the socket that zhit passes, so that child processes cannot serve it. Returns None if this server was started by hand."""
+    name = os.environ.pop("ZHIT_SERVER_SOCKET", None)
+    listener = _listener_at(3) if _is_listen_pid() else None
+    if name and not listener:  # A wrapper has started this process, and may use one of the descriptors for something else.
+        listener = _listener_at(3, name) or _listener_at(0, name)
+    if not listener:
         if "ZHIT_POOL" not in os.environ:  # A worker sets it for all of its programs.
             return None
+        if name:
+            sys.exit("cannot serve: the worker's socket is neither file descriptor 3 nor stdin; make the wrapper pass on one of them")
         if "LISTEN_PID" in os.environ:
             sys.exit(
-                f"cannot serve: the worker's socket belongs to process {os.environ['LISTEN_PID']}, not to its child; "
-                "call serve() in the process that the worker starts, and use exec in a script"
+                "cannot serve: the worker's socket belongs to a parent of this process; "
+                "call serve() in the process that the worker starts, and only once"
             )
         sys.exit("cannot serve: a worker has started this program without a socket (ZHIT_POOL is set); add --server to zhit worker")
+    if listener.fileno() == 0:
+        listener = socket.socket(fileno=os.dup(listener.detach()))
     with open(os.devnull) as null:  # zhit also passes the socket as stdin. Child processes must not inherit it.
         os.dup2(null.fileno(), 0)
-    listener = socket.socket(fileno=3)
     listener.set_inheritable(False)
     return listener
+
+
+def _is_listen_pid() -> bool:
+    """Returns whether the socket was passed to this process, or to a debugger that has started it."""
+    return "LISTEN_PID" in os.environ and os.environ["LISTEN_PID"] in (str(os.getpid()), _status("TracerPid"))
+
+
+def _listener_at(file: int, name: str | None = None) -> socket.socket | None:
+    """Returns the socket of a file descriptor if it listens, and has this name."""
+    try:
+        listener = socket.socket(fileno=file)
+    except OSError:
+        return None
+    if listener.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN) and name in (None, listener.getsockname()):
+        return listener
+    listener.detach()
+    return None
 
 
 def listen(address: str | None) -> socket.socket:
@@ -508,10 +947,13 @@ def read_options(connection: socket.socket) -> None:
         if problem := _problem_of(b"H", size):
             connection.sendall(_end_frame(INVALID, 0, 0, problem), NO_SIGPIPE)
             raise Disconnected(problem)
-        lines = _receive_exactly(connection, size).decode(errors="replace").split("\n")
-        options = dict(line.partition("=")[::2] for line in lines)
+        options = _parse_options(_receive_exactly(connection, size))
         thread.is_broadcast = "broadcast" in options
         threading.current_thread().name = options.get("slot", "broadcast" if thread.is_broadcast else "Hit")  # py-spy shows it.
+
+
+def _parse_options(payload: bytes) -> dict[str, str]:
+    return dict(line.partition("=")[::2] for line in payload.decode(errors="replace").split("\n"))
 
 
 def _receive_exactly(connection: socket.socket, size: int) -> bytes:
@@ -542,6 +984,8 @@ def answer_requests(file: _Connection | io.BufferedRWPair, answer: Callable[[Ite
             if connection:
                 connection.is_answering = False
             file.flush()
+            if connection and connection.is_ending:
+                return
             for _ in request:  # `call` may have left a part of it.
                 pass
     except _InvalidFrame as error:
@@ -704,6 +1148,13 @@ def ask_all_servers(request: str | bytes) -> bytes:
         raise ValueError("a function that answers broadcasts cannot start one: they could start each other for ever")
     command = [program(), "broadcast", "--pool", os.environ.get("ZHIT_POOL", "default"), "--", request]
     return subprocess.run(command, check=False, stdout=subprocess.PIPE, stderr=subprocess.STDOUT).stdout
+
+
+if hasattr(os, "register_at_fork"):  # Windows has no fork.
+    os.register_at_fork(before=_before_fork, after_in_parent=_after_fork, after_in_child=_after_fork_in_child)
+
+if "ZHIT_SERVER_SOCKET" in os.environ or ("ZHIT_POOL" in os.environ and _is_listen_pid()):
+    _prepare_log()  # Already now, because a library may print or crash while it loads.
 
 
 if __name__ == "__main__":

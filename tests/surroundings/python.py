@@ -52,8 +52,33 @@ def upper() -> None:
     zhit.serve(lambda: None, call, stream=True)
 
 
+def types_of_setup() -> None:
+    """Only for mypy, which reports an `ignore` that hides no error."""
+
+    def call(state: str, request: bytes) -> str:
+        return state
+
+    def title(folder: bytes) -> str:
+        return folder.decode()
+
+    def nothing() -> None:
+        pass
+
+    if runs == 1:
+        zhit.serve(title, call, setup=os.getcwdb, teardown=os.chdir)
+    if runs == 2:
+        zhit.serve(os.getcwd, call, setup=nothing, teardown=nothing)
+    if runs == 3:
+        zhit.serve(title, lambda state, pieces: next(pieces), setup=os.getcwdb, stream=True)
+    if runs == 4:
+        zhit.serve(title, call, setup=os.getpid)  # type: ignore[arg-type]
+    if runs == 5:
+        zhit.serve(title, call)  # type: ignore[arg-type]
+
+
 def counter_in_a_child() -> None:
-    multiprocessing.get_context("fork").Process(target=counter).start()
+    """The parent has taken the socket when it starts the child."""
+    zhit.serve(lambda: None, lambda state, request: request, setup=multiprocessing.get_context("fork").Process(target=counter).start)
 
 
 NUMBERS = array.array("d", range(30_000))
