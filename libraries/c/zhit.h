@@ -13,6 +13,7 @@
 #define ZHIT_H
 
 #include <errno.h>
+#include <signal.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -34,12 +35,12 @@ typedef struct zhit_hit zhit_hit;
 
 /**
  * Your functions. zhit.h starts a thread for each Hit, and calls `open`, `call` and `close` on that thread.
- * Only `call` is required.
+ * With `setup` or `teardown`, the threads live on, and each serves one Hit after another. Only `call` is required.
  */
 typedef struct zhit_server {
     /** Always sizeof(zhit_server), because later versions add fields at the end. */
     size_t size;
-    /** Any pointer; `open` gets it. Without `open`, it is the state of every Hit. */
+    /** Any pointer; `setup`, `open` and `broadcast` get it. Without `open`, it is the state of every Hit. */
     void *context;
     /** At the start of a Hit: creates and returns the state of the Hit. */
     void *(*open)(void *context);
@@ -52,10 +53,27 @@ typedef struct zhit_server {
      * It runs at the same time as `call`, so lock the data that both use.
      */
     void (*broadcast)(void *context, zhit_hit *hit);
+    /**
+     * Once on each thread, before its first Hit: creates what is expensive, or must stay on its thread. If you store a
+     * pointer in `*thread_context`, it replaces `context` for the Hits of this thread. Return 0 on success. Any other
+     * number ends the process with the exit code 1.
+     *
+     * The server has one thread for each of its slots ($ZHIT_SLOTS), and accepts connections when `setup` has returned
+     * on all of them. They run it at the same time. With one slot, the thread is the one that has called zhit_serve.
+     * Without $ZHIT_SLOTS, the server starts one thread, and another one whenever a Hit finds all of them busy.
+     */
+    int (*setup)(void *context, void **thread_context);
+    /** Once on each thread when the server stops, unless `setup` has failed there: frees what `setup` has created. */
+    void (*teardown)(void *thread_context);
 } zhit_server;
 
 /**
- * Serves forever. Returns only if it cannot serve: then it prints the reason, and returns the exit code for main.
+ * Serves until the process ends. Returns only if it cannot start: then it prints the reason, and returns the exit code
+ * for main.
+ *
+ * SIGTERM stops the server in order, unless your program handles or ignores this signal. Running calls may finish. Then
+ * zhit.h runs `close` for open Hits, `teardown`, and `exit(0)`. A second SIGTERM ends the process at once. On Windows,
+ * Ctrl+C does the same for a server with `setup` or `teardown`.
  *
  * If `address` is NULL, it uses the socket that `zhit worker --server` passes to the program. Otherwise it listens at
  * the path of a new socket, or at "tcp://HOST:PORT", for `zhit worker --connect`. Windows has only the last form.
@@ -550,8 +568,11 @@ static inline int zhit_is_file_(const char *path) {
 #include <pthread.h>
 #include <semaphore.h>
 #include <spawn.h>
+#include <sys/epoll.h>
+#include <sys/eventfd.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
+#include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/un.h>
@@ -996,30 +1017,41 @@ static inline int zhit_send_all_(zhit_fd_ fd, const char *from, size_t length) {
 /* ======== server_state.h ======== */
 
 typedef struct zhit_slot_ zhit_slot_;
+typedef struct zhit_service_ zhit_service_;
 
-/** The state of one thread of a server. */
+/** The state of one connection of a server. */
 struct zhit_hit {
     zhit_server server;
+    zhit_service_ *service;
     zhit_fd_ fd;
     int is_tcp;
     int is_broadcast;     /* this connection belongs to no Hit */
     int is_output_closed; /* the other end reads no more */
     int is_input_closed;  /* the other end sends no more */
+    int is_greeted;       /* the first frame has been read */
+    int is_idle;          /* the thread waits for a request, so a stop ends the Hit */
 
+    /* The thread. */
+    zhit_hit *next;        /* in the queue for a lasting thread */
+    void **thread_context; /* the result of `setup`, if a lasting thread serves the Hit */
+    const char *slot_name; /* in `body`, until the second frame; or NULL */
+    char thread_name[16];  /* the name of a lasting thread between its Hits */
+
+    zhit_fd_ listener; /* the socket at which the thread waits for its Hit */
 #ifndef _WIN32
-    int listener;    /* the socket at which the thread waits for its Hit */
     sem_t *accepted; /* tells zhit_serve to start the thread for the next Hit */
 #endif
 
     /* The loan. */
     zhit_slot_ *slots; /* the shared memory of all slots, or NULL */
     size_t slot_count;
-    zhit_slot_ *slot; /* the memory of the slot that has lent `fd`, or NULL */
-    zhit_slot_ *own;  /* the memory of the Hit's slot, or NULL */
-    uint64_t word;    /* the slot's word as this thread has left it */
-    size_t copied;    /* how many bytes of `in` are still in the client's connection, too */
-    int line;         /* the connection to the worker while `fd` is the client's own */
-    int offered;      /* the connection that the worker offers, or -1 */
+    zhit_slot_ *slot;   /* the memory of the slot that has lent `fd`, or NULL */
+    zhit_slot_ *own;    /* the memory of the Hit's slot, or NULL */
+    uint64_t word;      /* the slot's word as this thread has left it */
+    size_t copied;      /* how many bytes of `in` are still in the client's connection, too */
+    int line;           /* the connection to the worker while `fd` is the client's own */
+    int offered;        /* the connection that the worker offers, or -1 */
+    int has_ended_loan; /* the thread had the loan until the end of the Hit */
 
     /* The current request. */
     uint64_t request;    /* its number */
@@ -1053,6 +1085,186 @@ static inline int zhit_is_read_(const zhit_hit *hit) {
 
 #ifdef _WIN32
 
+/* ======== system_windows.h ======== */
+
+/* The lock of a server on Windows. system_linux.h describes these functions. Zeros are a valid initial value. */
+
+typedef struct zhit_system_ {
+    SRWLOCK lock;
+    CONDITION_VARIABLE changed;
+} zhit_system_;
+
+static inline void zhit_acquire_(zhit_system_ *system) {
+    AcquireSRWLockExclusive(&system->lock);
+}
+
+static inline void zhit_release_(zhit_system_ *system) {
+    ReleaseSRWLockExclusive(&system->lock);
+}
+
+static inline void zhit_await_change_(zhit_system_ *system) {
+    SleepConditionVariableSRW(&system->changed, &system->lock, INFINITE, 0);
+}
+
+static inline void zhit_announce_change_(zhit_system_ *system) {
+    WakeAllConditionVariable(&system->changed);
+}
+
+#else
+
+/* ======== system_linux.h ======== */
+
+/* The lock of a server on Linux, and the descriptors that wake its threads. */
+
+typedef struct zhit_system_ {
+    pthread_mutex_t lock;
+    pthread_cond_t changed;
+    pthread_mutex_t accepting; /* only one thread accepts at a time, so that none blocks in accept */
+    pthread_key_t task;        /* its destructor counts the exit of a thread */
+    int stop;                  /* readable as soon as the server stops */
+    sem_t accepted;            /* without lasting threads: the waiting thread has its connection */
+
+    /* Only with lasting threads. */
+    int queued;         /* readable while the queue has a Hit */
+    int idle_set;       /* the epoll set of the idle lasting threads */
+    int deputy_set;     /* the epoll set of the deputy */
+    int is_queued;      /* what `queued` shows; guarded by `lock` */
+    int deputy_accepts; /* whether `deputy_set` watches the listening socket; guarded by `lock` */
+} zhit_system_;
+
+static inline void zhit_acquire_(zhit_system_ *system) {
+    pthread_mutex_lock(&system->lock);
+}
+
+static inline void zhit_release_(zhit_system_ *system) {
+    pthread_mutex_unlock(&system->lock);
+}
+
+/** Releases the lock until another thread announces a change. */
+static inline void zhit_await_change_(zhit_system_ *system) {
+    pthread_cond_wait(&system->changed, &system->lock);
+}
+
+static inline void zhit_announce_change_(zhit_system_ *system) {
+    pthread_cond_broadcast(&system->changed);
+}
+
+#endif
+
+/* ======== service.h ======== */
+
+/* What all threads of a server share. */
+
+/** The state of one call of zhit_serve. */
+struct zhit_service_ {
+    zhit_server server;
+    zhit_fd_ listener;
+    int is_tcp;
+    zhit_slot_ *slots; /* the shared memory of all slots, or NULL */
+    size_t slot_count;
+    size_t thread_limit; /* how many lasting threads there must be; 0: as many as Hits */
+    long is_stopping;    /* atomic, because a signal handler sets it */
+    zhit_system_ system;
+
+    /* The lock of `system` guards the rest. */
+    int exit_code;
+    size_t threads; /* all threads that zhit.h has started, and that have not exited */
+    size_t lasting; /* the lasting threads, also those that are in `setup` */
+    size_t ready;   /* the lasting threads whose `setup` has succeeded */
+    size_t busy;    /* the lasting threads that have a connection */
+    size_t hits;    /* the Hits that have a lasting thread, or wait for one */
+    zhit_hit *queue;
+};
+
+static inline int zhit_is_stopping_(const zhit_service_ *service) {
+    return service && __atomic_load_n(&service->is_stopping, __ATOMIC_SEQ_CST);
+}
+
+/** Whether the threads serve one Hit after another. */
+static inline int zhit_has_lasting_threads_(const zhit_server *server) {
+    return server->setup || server->teardown;
+}
+
+/** The work of a new thread. */
+typedef struct zhit_task_ {
+    zhit_service_ *service;
+    void *(*function)(void *);
+    void *argument;
+    int is_done;
+} zhit_task_;
+
+#define ZHIT_RETRY_AFTER_ 100 /* milliseconds. Without memory, threads or files, clients wait until Hits have ended */
+
+#ifdef _WIN32
+
+/* ======== threads_windows.h ======== */
+
+/* How a server on Windows starts its threads, and how Ctrl+C stops them. threads_linux.h describes these functions. */
+
+#define ZHIT_STOP_CHECK_ 200 /* milliseconds between two checks for a stop, because select waits only for sockets */
+
+static inline void zhit_retry_later_(const char *what) {
+    fprintf(stderr, "%s: error %lu\n", what, GetLastError());
+    Sleep(ZHIT_RETRY_AFTER_);
+}
+
+static inline unsigned __stdcall zhit_run_task_(void *argument) {
+    zhit_task_ *task = (zhit_task_ *)argument;
+    zhit_service_ *service = task->service;
+    task->function(task->argument);
+    free(task);
+    zhit_acquire_(&service->system);
+    service->threads--;
+    zhit_announce_change_(&service->system);
+    zhit_release_(&service->system);
+    return 0;
+}
+
+/* By default, a thread gets the same stack as the main thread. */
+static inline int zhit_start_task_(zhit_task_ *task) {
+    uintptr_t thread = _beginthreadex(NULL, 0, zhit_run_task_, task, 0, NULL);
+    if (thread) {
+        CloseHandle((HANDLE)thread);
+    }
+    return thread != 0;
+}
+
+/* Windows runs the handler of Ctrl+C on a thread of its own, so it may take the lock. */
+static inline void zhit_stop_(zhit_service_ *service) {
+    zhit_acquire_(&service->system);
+    __atomic_store_n(&service->is_stopping, 1, __ATOMIC_SEQ_CST);
+    zhit_announce_change_(&service->system);
+    zhit_release_(&service->system);
+}
+
+static inline int zhit_await_input_(const zhit_service_ *service, zhit_fd_ fd, int milliseconds) {
+    if (milliseconds >= 0 || !zhit_has_lasting_threads_(&service->server)) {
+        return zhit_wait_(fd, ZHIT_READABLE_, milliseconds) || milliseconds < 0;
+    }
+    while (!zhit_is_stopping_(service) && !zhit_wait_(fd, ZHIT_READABLE_, ZHIT_STOP_CHECK_)) {
+    }
+    return !zhit_is_stopping_(service);
+}
+
+static inline zhit_service_ **zhit_own_stoppable_(void) {
+    static zhit_service_ *service;
+    return &service;
+}
+
+/* The C library has restored the default, so a second Ctrl+C ends the process at once. */
+static inline void zhit_on_interrupt_(int number) {
+    (void)number;
+    zhit_stop_(*zhit_own_stoppable_());
+}
+
+static inline void zhit_stop_at_signal_(zhit_service_ *service) {
+    *zhit_own_stoppable_() = service;
+    void (*before)(int) = signal(SIGINT, zhit_on_interrupt_);
+    if (before != SIG_DFL) { /* the user's handler stays. With two servers in a process, neither has one */
+        signal(SIGINT, before == zhit_on_interrupt_ ? SIG_DFL : before);
+    }
+}
+
 /* ======== loan_windows.h ======== */
 
 /* A worker lends connections only to servers that it has started, so a server on Windows has no loans. */
@@ -1065,6 +1277,8 @@ static inline int zhit_begin_(zhit_hit *hit) {
 #define zhit_may_get_offer_(hit) 0
 #define zhit_receive_offer_(hit, size, may_wait) (-1)
 #define zhit_take_(hit) (void)0
+#define zhit_return_loan_(hit) (void)0
+#define zhit_find_options_(hit) (void)0
 #define zhit_take_slot_(hit, name) (void)0
 #define zhit_count_input_(hit) (void)0
 #define zhit_refuses_frame_(hit, head) 0
@@ -1078,6 +1292,166 @@ static inline int zhit_begin_(zhit_hit *hit) {
 #define zhit_release_slot_(hit, is_finished) (void)(is_finished)
 
 #else
+
+/* ======== threads_linux.h ======== */
+
+/* How a server on Linux starts its threads, and how SIGTERM stops them. */
+
+/** The stack of a thread if the main thread's stack is unlimited, in bytes. Only the used part takes memory. */
+#define ZHIT_UNLIMITED_STACK_ ((size_t)(sizeof(void *) < 8 ? 16 : 256) << 20)
+/** The C library keeps thread-local variables in the stack of each thread except the main one. */
+#define ZHIT_STACK_MARGIN_ ((size_t)256 << 10)
+
+static inline void zhit_retry_later_(const char *what) {
+    perror(what);
+    poll(NULL, 0, ZHIT_RETRY_AFTER_);
+}
+
+/** Counts the exit of a thread. It waits for the second round of destructors, so that the user's ones have run. */
+static inline void zhit_end_task_(void *argument) {
+    zhit_task_ *task = (zhit_task_ *)argument;
+    zhit_service_ *service = task->service;
+    if (!task->is_done) {
+        task->is_done = 1;
+        pthread_setspecific(service->system.task, task);
+        return;
+    }
+    free(task);
+    zhit_acquire_(&service->system);
+    service->threads--;
+    zhit_announce_change_(&service->system);
+    zhit_release_(&service->system);
+}
+
+static inline void *zhit_run_task_(void *argument) {
+    zhit_task_ *task = (zhit_task_ *)argument;
+    pthread_setspecific(task->service->system.task, task);
+    return task->function(task->argument);
+}
+
+/** Returns how much stack the main thread may use, in bytes. */
+static inline size_t zhit_main_stack_(void) {
+    struct rlimit limit;
+    int is_unlimited = getrlimit(RLIMIT_STACK, &limit) || limit.rlim_cur == RLIM_INFINITY;
+    return is_unlimited ? ZHIT_UNLIMITED_STACK_ : (size_t)limit.rlim_cur;
+}
+
+/** Starts a thread, which frees `task`. Returns 0 and sets errno on failure. */
+static inline int zhit_start_task_(zhit_task_ *task) {
+    pthread_t thread;
+    pthread_attr_t attributes;
+    size_t usual = 0;
+    size_t wanted = zhit_main_stack_() + ZHIT_STACK_MARGIN_;
+    pthread_attr_init(&attributes);
+    pthread_attr_setdetachstate(&attributes, PTHREAD_CREATE_DETACHED);
+    pthread_attr_getstacksize(&attributes, &usual);
+    pthread_attr_setstacksize(&attributes, wanted > usual ? wanted : usual);
+    int error = pthread_create(&thread, &attributes, zhit_run_task_, task);
+    pthread_attr_destroy(&attributes);
+    errno = error;
+    return !error;
+}
+
+/** Tells all threads to stop. A signal handler may call this. */
+static inline void zhit_stop_(zhit_service_ *service) {
+    __atomic_store_n(&service->is_stopping, 1, __ATOMIC_SEQ_CST);
+    eventfd_write(service->system.stop, 1);
+}
+
+/** Waits for input; with -1 milliseconds, without a limit. Returns 0 if none has come, or if the server stops. */
+static inline int zhit_await_input_(const zhit_service_ *service, int fd, int milliseconds) {
+    struct pollfd ends[2] = {{fd, POLLIN, 0}, {service ? service->system.stop : -1, POLLIN, 0}};
+    int count;
+    do {
+        count = poll(ends, 2, milliseconds);
+    } while (count < 0 && errno == EINTR && milliseconds <= 0); /* frequent signals must not extend a limit */
+    return (count > 0 || milliseconds < 0) && !ends[1].revents;
+}
+
+/** The server that SIGTERM stops, and its process. */
+typedef struct zhit_stoppable_ {
+    zhit_service_ *service;
+    long process;
+} zhit_stoppable_;
+
+static inline zhit_stoppable_ *zhit_own_stoppable_(void) {
+    static zhit_stoppable_ stoppable;
+    return &stoppable;
+}
+
+typedef void (*zhit_signal_handler_)(int);
+
+/* With -std=c99 or -std=c11, the name `signal` means a variant whose handlers interrupt `read` and `write`. */
+extern zhit_signal_handler_ zhit_signal_(int, zhit_signal_handler_) __asm__("signal");
+
+static inline void zhit_on_sigterm_(int number) {
+    zhit_stoppable_ *stoppable = zhit_own_stoppable_();
+    int error = errno;
+    zhit_signal_(number, SIG_DFL); /* a second SIGTERM ends the process at once */
+    if (__atomic_load_n(&stoppable->process, __ATOMIC_SEQ_CST) == zhit_process_()) {
+        zhit_stop_(__atomic_load_n(&stoppable->service, __ATOMIC_SEQ_CST));
+    } else {
+        raise(number); /* a forked child that still has this handler */
+    }
+    errno = error;
+}
+
+/** Returns a number of /proc/self/status, or 0. `name` ends in a colon. */
+static inline uint64_t zhit_status_(const char *name, int base) {
+    uint64_t number = 0;
+    FILE *status = fopen("/proc/self/status", "re");
+    if (!status) {
+        return 0;
+    }
+    char line[128];
+    while (!number && fgets(line, sizeof line, status)) {
+        if (strncmp(line, name, strlen(name)) == 0) {
+            number = strtoull(line + strlen(name), NULL, base);
+        }
+    }
+    fclose(status);
+    return number;
+}
+
+/** Whether the user handles or ignores SIGTERM. */
+static inline int zhit_user_has_sigterm_(void) {
+#ifdef SA_NOCLDSTOP
+    struct sigaction action;
+#ifdef __clang__
+#pragma clang diagnostic push
+#pragma clang diagnostic ignored "-Wdisabled-macro-expansion" /* glibc defines sa_handler by its own name */
+#endif
+    return sigaction(SIGTERM, NULL, &action) || (action.sa_handler != SIG_DFL && action.sa_handler != zhit_on_sigterm_);
+#ifdef __clang__
+#pragma clang diagnostic pop
+#endif
+#else /* with -std=c99 or -std=c11 */
+    return (int)((zhit_status_("SigCgt:", 16) | zhit_status_("SigIgn:", 16)) >> (SIGTERM - 1) & 1);
+#endif
+}
+
+/** Gives a forked child the default. Without sigaction, the handler stays, and behaves like the default there. */
+static inline void zhit_reset_sigterm_(void) {
+#ifdef SA_NOCLDSTOP
+    if (!zhit_user_has_sigterm_()) {
+        zhit_signal_(SIGTERM, SIG_DFL);
+    }
+#endif
+}
+
+/** Lets SIGTERM stop this server in order, unless the user has other plans for the signal. */
+static inline void zhit_stop_at_signal_(zhit_service_ *service) {
+    zhit_stoppable_ *stoppable = zhit_own_stoppable_();
+    if (zhit_user_has_sigterm_()) {
+        return;
+    }
+    /* With two servers in a process, one could run the exit handlers during a call of the other. So neither does. */
+    int is_second = __atomic_load_n(&stoppable->process, __ATOMIC_SEQ_CST) == zhit_process_();
+    __atomic_store_n(&stoppable->service, service, __ATOMIC_SEQ_CST);
+    __atomic_store_n(&stoppable->process, zhit_process_(), __ATOMIC_SEQ_CST);
+    pthread_atfork(NULL, NULL, zhit_reset_sigterm_);
+    zhit_signal_(SIGTERM, is_second ? SIG_DFL : zhit_on_sigterm_);
+}
 
 /* ======== loan.h ======== */
 
@@ -1280,6 +1654,22 @@ static inline void zhit_send_lent_(zhit_hit *hit, int is_last) {
     }
 }
 
+/**
+ * The first request stays in the socket until `open` has returned. If the server dies before, the worker then knows
+ * that nothing ran. But options with an offer must be read in one call, because only then the kernel stops behind the
+ * offer.
+ */
+static inline void zhit_find_options_(zhit_hit *hit) {
+    ssize_t count;
+    do {
+        count = recvfrom(hit->fd, hit->in, 256, MSG_PEEK, NULL, NULL);
+    } while (count < 0 && errno == EINTR);
+    size_t size = count >= ZHIT_HEAD_ && hit->in[0] == 'H' ? ZHIT_HEAD_ + (size_t)zhit_get_number_(hit->in + 1, 4) : 0;
+    if (size > 0 && size < (size_t)count && hit->in[size] != 'L') {
+        hit->options_left = size;
+    }
+}
+
 /** Only the worker sends an offer, and only before the first request. */
 static inline int zhit_may_get_offer_(const zhit_hit *hit) {
     return hit->slots && !hit->slot && hit->request == 0;
@@ -1341,17 +1731,37 @@ static inline void zhit_take_(zhit_hit *hit) {
     if (hit->copied > 0) {
         return;
     }
-    struct pollfd ends[2] = {{fd, POLLIN, 0}, {hit->line, POLLIN, 0}};
-    while (poll(ends, 2, -1) < 0 && errno == EINTR) {
+    struct pollfd ends[3] = {{fd, POLLIN, 0}, {hit->line, POLLIN, 0}, {hit->service->system.stop, POLLIN, 0}};
+    while (poll(ends, 3, -1) < 0 && errno == EINTR) {
     }
-    zhit_step_(hit, 0, ZHIT_IDLE_);
+    if (!ends[2].revents) {
+        zhit_step_(hit, 0, ZHIT_IDLE_);
+    }
+}
+
+/** At a stop: gives the connection back, so that the worker can tell the client why its Hit ends. */
+static inline void zhit_return_loan_(zhit_hit *hit) {
+    if (hit->slot) {
+        zhit_give_back_(hit, NULL);
+    }
+}
+
+/** Names the thread after its slot. The main thread keeps its name, because `ps` shows it as the program's name. */
+static inline void zhit_name_thread_(zhit_hit *hit, const char *name) {
+    if (hit->thread_context && hit->service->thread_limit == 1) {
+        return;
+    }
+    if (hit->thread_context) {
+        prctl(PR_GET_NAME, hit->thread_name, 0, 0, 0);
+    }
+    prctl(PR_SET_NAME, name, 0, 0, 0);
 }
 
 /** Takes the name of the Hit's slot, such as "w1/3". The thread gets this name, for debuggers and `top`. */
 static inline void zhit_take_slot_(zhit_hit *hit, const char *name) {
     const char *slash = strchr(name, '/');
     size_t number = slash ? strtoul(slash + 1, NULL, 10) : 0;
-    prctl(PR_SET_NAME, name, 0, 0, 0);
+    zhit_name_thread_(hit, name);
     if (number > 0 && number < hit->slot_count) {
         hit->own = hit->slots + number;
         ZHIT_STORE_(&hit->own->thread, (uint64_t)pthread_self());
@@ -1531,6 +1941,9 @@ static inline void zhit_release_slot_(zhit_hit *hit, int is_finished) {
     if (hit->own) {
         (void)ZHIT_SWAP_(&hit->own->thread, &self, 0);
     }
+    if (hit->thread_name[0]) {
+        prctl(PR_SET_NAME, hit->thread_name, 0, 0, 0);
+    }
     if (hit->offered >= 0) {
         close(hit->offered);
     }
@@ -1546,15 +1959,17 @@ static inline void zhit_release_slot_(zhit_hit *hit, int is_finished) {
  */
 static inline zhit_slot_ *zhit_lend_(size_t *count) {
     const char *fd = getenv("ZHIT_LEND");
-    const char *pid = getenv("LISTEN_PID");
     struct stat file;
-    if (!fd || !pid || atol(pid) != (long)getpid() || fstat(atoi(fd), &file) || !S_ISREG(file.st_mode)) {
+    if (!fd || fstat(atoi(fd), &file) || !S_ISREG(file.st_mode)) {
         return NULL;
     }
     void *memory = mmap(NULL, (size_t)file.st_size, PROT_READ | PROT_WRITE, MAP_SHARED, atoi(fd), 0);
     zhit_slot_ *first = (zhit_slot_ *)memory;
-    if (memory == MAP_FAILED || first->word != ZHIT_MEMORY_) {
-        /* Another file has this number. */
+    if (memory == MAP_FAILED) {
+        return NULL;
+    }
+    if (first->word != ZHIT_MEMORY_) { /* another file has this number */
+        munmap(memory, (size_t)file.st_size);
         return NULL;
     }
     close(atoi(fd));
@@ -1598,6 +2013,9 @@ static inline void zhit_add_text_(zhit_hit *hit, size_t size, const char *text, 
 
 /** Receives up to `size` bytes. Returns 0 at the end of the input; unless `may_wait`, also if no byte has arrived. */
 static inline size_t zhit_receive_(zhit_hit *hit, char *to, size_t size, int may_wait) {
+    if (hit->in_start == hit->in_end && !hit->is_input_closed && hit->is_idle) {
+        hit->is_input_closed = !zhit_await_input_(hit->service, hit->fd, -1);
+    }
     if (hit->in_start == hit->in_end && !hit->is_input_closed) {
         size_t most = hit->options_left ? hit->options_left : sizeof hit->in;
         ssize_t received = zhit_may_get_offer_(hit) ? zhit_receive_offer_(hit, most, may_wait)
@@ -1654,7 +2072,7 @@ static inline void zhit_take_options_(zhit_hit *hit) {
             *next++ = 0;
         }
         if (strncmp(line, "slot=", 5) == 0) {
-            zhit_take_slot_(hit, line + 5);
+            hit->slot_name = line + 5;
         } else if (strncmp(line, "broadcast=", 10) == 0) {
             hit->is_broadcast = 1;
             hit->server.open = NULL;
@@ -1859,48 +2277,104 @@ static inline void zhit_serve_request_(zhit_hit *hit, void *state, long process)
     hit->is_answered = 0;
 }
 
-/** Serves a connection to its end. Then closes it, and frees `hit`. */
-static inline void zhit_serve_hit_(zhit_hit *hit) {
+/* ======== server_hit.h ======== */
+
+/* The life of a connection to the server, from its first frame to its end. */
+
+/** Reads the first frame, unless this has happened. Returns 0 if it does not begin in time, or if the server stops. */
+static inline int zhit_greet_(zhit_hit *hit, int milliseconds) {
+    if (!hit->is_greeted && zhit_await_input_(hit->service, hit->fd, milliseconds)) {
+        hit->is_greeted = 1;
+        hit->is_idle = 1;
+        zhit_find_options_(hit);
+        zhit_next_frame_(hit, 1); /* the options. A client without zhit may begin with its first request */
+    }
+    return hit->is_greeted;
+}
+
+/** After the first frame: whether the connection is a Hit. The worker's probe ends without a frame. */
+static inline int zhit_is_hit_(const zhit_hit *hit) {
+    return !hit->is_input_closed && !hit->is_broadcast;
+}
+
+/** Waits until the next request begins. Returns 0 if the Hit has ended, or if the server stops. */
+static inline int zhit_await_request_(zhit_hit *hit) {
+    hit->is_idle = 1;
+    int has_request = zhit_frame_left_(hit) > 0 || !hit->is_input_closed;
+    hit->is_idle = 0;
+    if (zhit_is_stopping_(hit->service)) {
+        zhit_return_loan_(hit);
+        return 0;
+    }
+    return has_request;
+}
+
+/** After the first frame: runs `open`, all requests, and `close`. */
+static inline void zhit_run_hit_(zhit_hit *hit) {
+    if (hit->is_input_closed || zhit_is_stopping_(hit->service)) {
+        return;
+    }
+    if (hit->slot_name) {
+        zhit_take_slot_(hit, hit->slot_name);
+    }
     long process = zhit_process_();
-    zhit_next_frame_(hit, 1);            /* the options. A client without zhit may begin with its first request */
-    int is_probe = hit->is_input_closed; /* zhit only checks whether the server accepts connections */
-    void *state = hit->server.open && !is_probe ? hit->server.open(hit->server.context) : hit->server.context;
-    while (zhit_frame_left_(hit) > 0 || !hit->is_input_closed) {
+    void *context = hit->thread_context ? *hit->thread_context : hit->server.context;
+    void *state = hit->server.open ? hit->server.open(context) : context;
+    while (zhit_await_request_(hit)) {
         if (zhit_begin_(hit)) {
             zhit_serve_request_(hit, state, process);
         }
     }
-    int is_finished = zhit_end_loan_(hit);
-    if (hit->server.close && !is_probe) {
+    hit->has_ended_loan = zhit_end_loan_(hit);
+    if (hit->server.close) {
         hit->server.close(state);
     }
+}
+
+/** Closes the connection, and frees `hit`. */
+static inline void zhit_free_hit_(zhit_hit *hit) {
     free(hit->body);
-    zhit_release_slot_(hit, is_finished);
+    zhit_release_slot_(hit, hit->has_ended_loan);
     zhit_shut_down_(hit->fd);
     zhit_close_socket_(hit->fd);
     free(hit);
 }
 
-/** Returns the state for a thread, or NULL without memory. */
-static inline zhit_hit *zhit_new_hit_(const zhit_server *server) {
-    zhit_hit *hit = (zhit_hit *)calloc(1, sizeof *hit);
-    if (hit) {
-        zhit_copy_fields_(&hit->server, sizeof hit->server, server);
-        hit->offered = -1;
-        hit->out_size = ZHIT_PIECE_;
+/** Serves a connection to its end, on a thread of its own. Then closes it, and frees `hit`. */
+static inline void zhit_serve_hit_(zhit_hit *hit) {
+    hit->thread_context = NULL;
+    if (zhit_greet_(hit, -1)) {
+        zhit_run_hit_(hit);
     }
+    zhit_free_hit_(hit);
+}
+
+/** Returns the state for the next connection. Waits until there is enough memory. */
+static inline zhit_hit *zhit_new_hit_(zhit_service_ *service) {
+    zhit_hit *hit;
+    while (!(hit = (zhit_hit *)calloc(1, sizeof *hit))) {
+        zhit_retry_later_("cannot wait for a Hit");
+    }
+    hit->server = service->server;
+    hit->service = service;
+    hit->listener = service->listener;
+    hit->is_tcp = service->is_tcp;
+    hit->slots = service->slots;
+    hit->slot_count = service->slot_count;
+    hit->offered = -1;
+    hit->out_size = ZHIT_PIECE_;
     return hit;
 }
 
-/** Whether the user has filled in what a server needs. If not, it prints the reason. */
-static inline int zhit_is_valid_server_(const zhit_server *server) {
-    zhit_server known;
-    zhit_copy_fields_(&known, sizeof known, server);
-    if (!known.call) {
+/** Begins a service with the user's functions. If they are incomplete, it prints the reason and returns 0. */
+static inline int zhit_init_service_(zhit_service_ *service, const zhit_server *server) {
+    memset(service, 0, sizeof *service);
+    zhit_copy_fields_(&service->server, sizeof service->server, server);
+    if (!service->server.call) {
         fputs("cannot serve: the zhit_server has no function `call`; set it, and set `size` to sizeof(zhit_server)\n",
               stderr);
     }
-    return known.call != NULL;
+    return service->server.call != NULL;
 }
 
 /** Returns a socket that listens at an address. On failure, it prints the reason. */
@@ -1913,7 +2387,219 @@ static inline zhit_fd_ zhit_listen_at_(const char *address) {
     return listener;
 }
 
-#define ZHIT_RETRY_AFTER_ 100 /* milliseconds. Without memory, threads or files, clients wait until Hits have ended */
+/* ======== server_threads.h ======== */
+
+/**
+ * The threads of a server. With `setup` or `teardown`, it has lasting threads, which serve one Hit after another.
+ *
+ * Only its first frame shows whether a connection is a Hit, a probe or a broadcast. An idle lasting thread accepts a
+ * connection itself, and keeps it if it soon proves to be a Hit. While all lasting threads are busy, another thread
+ * accepts: the deputy. Its connections, and silent ones, get a short-lived thread. This thread answers a probe or a
+ * broadcast, and puts a Hit into the queue of the lasting threads.
+ */
+
+/** A lasting thread waits for so many milliseconds for the first frame. Most pages send it at once. */
+#define ZHIT_FIRST_FRAME_WITHIN_ 10
+
+/* Each platform defines the next three functions. */
+
+/** Tells the waiting threads that `queue`, `ready` or `busy` has changed. The caller has the lock. */
+static inline void zhit_show_state_(zhit_service_ *service);
+
+/** Returns a new connection for an idle lasting thread. Returns NULL if it must check the queue, or for a stop. */
+static inline zhit_hit *zhit_await_work_(zhit_service_ *service);
+
+/** Returns a new connection for the deputy. Returns NULL if it must check for a stop. */
+static inline zhit_hit *zhit_await_deputy_work_(zhit_service_ *service);
+
+/** Runs a function on a new thread. Waits until the system allows one. */
+static inline void zhit_start_thread_(zhit_service_ *service, void *(*function)(void *), void *argument) {
+    zhit_task_ *task;
+    while (!(task = (zhit_task_ *)calloc(1, sizeof *task))) {
+        zhit_retry_later_("cannot start a thread");
+    }
+    task->service = service;
+    task->function = function;
+    task->argument = argument;
+    zhit_acquire_(&service->system);
+    service->threads++;
+    zhit_release_(&service->system);
+    while (!zhit_start_task_(task)) {
+        zhit_retry_later_("cannot start a thread");
+    }
+}
+
+/** Waits until the other threads have left the user's code. Then runs the exit handlers, and ends the process. */
+__attribute__((noreturn)) static inline void zhit_exit_in_order_(zhit_service_ *service) {
+    zhit_acquire_(&service->system);
+    while (service->threads > 0) {
+        zhit_await_change_(&service->system);
+    }
+    int code = service->exit_code;
+    zhit_release_(&service->system);
+    exit(code);
+}
+
+static inline void *zhit_lasting_thread_(void *service);
+
+/** Counts a new Hit. Without a limit, starts another lasting thread if each one has a Hit already. */
+static inline void zhit_count_hit_(zhit_service_ *service) {
+    zhit_acquire_(&service->system);
+    service->hits++;
+    int needs_thread = !service->thread_limit && service->hits > service->lasting;
+    service->lasting += (size_t)needs_thread;
+    zhit_release_(&service->system);
+    if (needs_thread) {
+        zhit_start_thread_(service, zhit_lasting_thread_, service);
+    }
+}
+
+static inline void zhit_enqueue_(zhit_service_ *service, zhit_hit *hit) {
+    zhit_acquire_(&service->system);
+    zhit_hit **end = &service->queue;
+    while (*end) {
+        end = &(*end)->next;
+    }
+    *end = hit;
+    zhit_show_state_(service);
+    zhit_release_(&service->system);
+}
+
+/** Returns the Hit that has waited longest, or NULL. */
+static inline zhit_hit *zhit_dequeue_(zhit_service_ *service) {
+    zhit_acquire_(&service->system);
+    zhit_hit *hit = service->queue;
+    if (hit) {
+        service->queue = hit->next;
+        zhit_show_state_(service);
+    }
+    zhit_release_(&service->system);
+    return hit;
+}
+
+/** A short-lived thread: answers a probe or a broadcast, or passes a Hit to the lasting threads. */
+static inline void *zhit_sorting_thread_(void *argument) {
+    zhit_hit *hit = (zhit_hit *)argument;
+    if (zhit_greet_(hit, -1) && zhit_is_hit_(hit)) {
+        zhit_count_hit_(hit->service);
+        zhit_enqueue_(hit->service, hit);
+    } else {
+        zhit_serve_hit_(hit);
+    }
+    return NULL;
+}
+
+/** Serves a connection on a lasting thread if it is a Hit. Otherwise, a short-lived thread gets it. */
+static inline void zhit_take_connection_(zhit_service_ *service, zhit_hit *hit) {
+    int is_counted = hit->is_greeted; /* it comes from the queue */
+    zhit_acquire_(&service->system);
+    service->busy++;
+    zhit_show_state_(service);
+    zhit_release_(&service->system);
+
+    int is_hit = is_counted || (zhit_greet_(hit, ZHIT_FIRST_FRAME_WITHIN_) && zhit_is_hit_(hit));
+    if (is_hit && !is_counted) {
+        zhit_count_hit_(service);
+    }
+    if (is_hit) {
+        zhit_run_hit_(hit);
+    }
+
+    /* The thread must count as idle before the worker sees the end of the Hit, and sends the next one. */
+    zhit_acquire_(&service->system);
+    service->busy--;
+    service->hits -= (size_t)is_hit;
+    zhit_show_state_(service);
+    zhit_release_(&service->system);
+    if (is_hit) {
+        zhit_free_hit_(hit);
+    } else {
+        zhit_start_thread_(service, zhit_sorting_thread_, hit);
+    }
+}
+
+/** Runs `setup` on this thread. If it fails, this stops the server, and returns 0. */
+static inline int zhit_set_up_(zhit_service_ *service, void **context) {
+    *context = service->server.context;
+    int code = service->server.setup ? service->server.setup(service->server.context, context) : 0;
+    if (code) {
+        fprintf(stderr, "cannot serve: the function `setup` has failed with %d\n", code);
+        zhit_stop_(service);
+    }
+    zhit_acquire_(&service->system);
+    if (code) {
+        service->exit_code = 1;
+    } else {
+        service->ready++;
+        zhit_show_state_(service);
+    }
+    zhit_announce_change_(&service->system);
+    zhit_release_(&service->system);
+    return !code;
+}
+
+/** Waits until the first threads are ready. So the worker's probe proves that `setup` has succeeded on all of them. */
+static inline void zhit_await_setup_(zhit_service_ *service) {
+    zhit_acquire_(&service->system);
+    while ((service->ready == 0 || service->ready < service->thread_limit) && !zhit_is_stopping_(service)) {
+        zhit_await_change_(&service->system);
+    }
+    zhit_release_(&service->system);
+}
+
+/** Serves one Hit after another until the server stops. Then runs `teardown`. */
+static inline void zhit_serve_hits_(zhit_service_ *service, void *context) {
+    zhit_await_setup_(service);
+    while (!zhit_is_stopping_(service)) {
+        zhit_hit *hit = zhit_dequeue_(service);
+        if (hit || (hit = zhit_await_work_(service))) {
+            hit->thread_context = &context;
+            zhit_take_connection_(service, hit);
+        }
+    }
+    if (service->server.teardown) {
+        service->server.teardown(context);
+    }
+}
+
+static inline void *zhit_lasting_thread_(void *service) {
+    void *context;
+    if (zhit_set_up_((zhit_service_ *)service, &context)) {
+        zhit_serve_hits_((zhit_service_ *)service, context);
+    }
+    return NULL;
+}
+
+static inline void *zhit_deputy_thread_(void *argument) {
+    zhit_service_ *service = (zhit_service_ *)argument;
+    zhit_await_setup_(service);
+    while (!zhit_is_stopping_(service)) {
+        zhit_hit *hit = zhit_await_deputy_work_(service);
+        if (hit) {
+            zhit_start_thread_(service, zhit_sorting_thread_, hit);
+        }
+    }
+    return NULL;
+}
+
+/** Serves with lasting threads until the server stops. With one slot, the calling thread is the lasting one. */
+static inline void zhit_serve_lasting_(zhit_service_ *service) {
+    const char *text = getenv("ZHIT_SLOTS");
+    long slots = text ? atol(text) : 0;
+    size_t count = slots > 0 ? (size_t)slots : 1;
+    void *context;
+    service->thread_limit = slots > 0 ? count : 0;
+    service->lasting = count;
+    if (slots != 1) {
+        for (size_t i = 0; i < count; i++) {
+            zhit_start_thread_(service, zhit_lasting_thread_, service);
+        }
+        zhit_deputy_thread_(service);
+    } else if (zhit_set_up_(service, &context)) {
+        zhit_start_thread_(service, zhit_deputy_thread_, service);
+        zhit_serve_hits_(service, context);
+    }
+}
 
 #ifdef _WIN32
 
@@ -1921,38 +2607,51 @@ static inline zhit_fd_ zhit_listen_at_(const char *address) {
 
 /* How a server on Windows gets its connections. */
 
-static inline unsigned __stdcall zhit_thread_(void *hit) {
+/** Waits for the next connection. Returns NULL if the server stops. */
+static inline zhit_hit *zhit_accept_(zhit_service_ *service) {
+    zhit_hit *hit = zhit_new_hit_(service);
+    while (zhit_await_input_(service, hit->listener, -1)) {
+        hit->fd = accept(hit->listener, NULL, NULL);
+        if (hit->fd != ZHIT_NO_FD_) {
+            SetHandleInformation((HANDLE)hit->fd, HANDLE_FLAG_INHERIT, 0);
+            zhit_never_block_(hit->fd);
+            zhit_tune_tcp_(hit->fd);
+            return hit;
+        }
+        zhit_retry_later_("cannot accept a connection");
+    }
+    free(hit);
+    return NULL;
+}
+
+static inline void zhit_show_state_(zhit_service_ *service) {
+    if (service->queue) {
+        zhit_announce_change_(&service->system);
+    }
+}
+
+/* Here the deputy accepts all connections, so the lasting threads wait only for the queue. */
+static inline zhit_hit *zhit_await_work_(zhit_service_ *service) {
+    zhit_acquire_(&service->system);
+    while (!service->queue && !zhit_is_stopping_(service)) {
+        zhit_await_change_(&service->system);
+    }
+    zhit_release_(&service->system);
+    return NULL;
+}
+
+static inline zhit_hit *zhit_await_deputy_work_(zhit_service_ *service) {
+    return zhit_accept_(service);
+}
+
+static inline void *zhit_thread_(void *hit) {
     zhit_serve_hit_((zhit_hit *)hit);
-    return 0;
-}
-
-static inline void zhit_retry_later_(const char *what, int code) {
-    fprintf(stderr, "%s: error %d\n", what, code);
-    Sleep(ZHIT_RETRY_AFTER_);
-}
-
-/** Waits for the next connection, and starts its thread. */
-static inline void zhit_accept_(const zhit_server *server, zhit_fd_ listener) {
-    zhit_hit *hit;
-    while (!(hit = zhit_new_hit_(server))) {
-        zhit_retry_later_("cannot wait for a Hit", ENOMEM);
-    }
-    while ((hit->fd = accept(listener, NULL, NULL)) == ZHIT_NO_FD_) {
-        zhit_retry_later_("cannot accept a connection", zhit_last_error_());
-    }
-    hit->is_tcp = 1;
-    SetHandleInformation((HANDLE)hit->fd, HANDLE_FLAG_INHERIT, 0);
-    zhit_never_block_(hit->fd);
-    zhit_tune_tcp_(hit->fd);
-    uintptr_t thread;
-    while (!(thread = _beginthreadex(NULL, 0, zhit_thread_, hit, 0, NULL))) {
-        zhit_retry_later_("cannot start a thread", errno);
-    }
-    CloseHandle((HANDLE)thread);
+    return NULL;
 }
 
 static inline int zhit_serve(const zhit_server *server, const char *address) {
-    if (!zhit_is_valid_server_(server)) {
+    zhit_service_ service;
+    if (!zhit_init_service_(&service, server)) {
         return 1;
     }
     if (!address) {
@@ -1961,13 +2660,20 @@ static inline int zhit_serve(const zhit_server *server, const char *address) {
               stderr);
         return 1;
     }
-    zhit_fd_ listener = zhit_listen_at_(address);
-    if (listener == ZHIT_NO_FD_) {
+    service.listener = zhit_listen_at_(address);
+    service.is_tcp = 1;
+    if (service.listener == ZHIT_NO_FD_) {
         return 1;
     }
-    for (;;) {
-        zhit_accept_(server, listener);
+    if (zhit_has_lasting_threads_(&service.server)) {
+        zhit_stop_at_signal_(&service);
+        zhit_serve_lasting_(&service);
+    } else {
+        for (zhit_hit *hit; (hit = zhit_accept_(&service));) {
+            zhit_start_thread_(&service, zhit_thread_, hit);
+        }
     }
+    zhit_exit_in_order_(&service);
 }
 
 static inline char *zhit_broadcast(zhit_hit *hit, const char *request, int *exit_code) {
@@ -1979,73 +2685,66 @@ static inline char *zhit_broadcast(zhit_hit *hit, const char *request, int *exit
 
 #else
 
-/* ======== server_linux.h ======== */
+/* ======== inherited.h ======== */
 
-/* How a server on Linux gets its connections, and how it starts a broadcast. */
+/* What a server inherits from `zhit worker --server`: its socket and its output. */
 
-static inline void zhit_retry_later_(const char *what) {
-    perror(what);
-    poll(NULL, 0, ZHIT_RETRY_AFTER_);
-}
+/* With -std=c99 or -std=c11, the C library hides this declaration. */
+extern int zhit_unsetenv_(const char *) __asm__("unsetenv");
 
-/**
- * The first request stays in the socket until `open` has returned. If the server dies before, the worker then knows
- * that nothing ran. But options with an offer must be read in one call, because only then the kernel stops behind the
- * offer.
- */
-static inline void zhit_find_options_(zhit_hit *hit) {
-    ssize_t count;
-    do {
-        count = recvfrom(hit->fd, hit->in, 256, MSG_PEEK, NULL, NULL);
-    } while (count < 0 && errno == EINTR);
-    size_t size = count >= ZHIT_HEAD_ && hit->in[0] == 'H' ? ZHIT_HEAD_ + (size_t)zhit_get_number_(hit->in + 1, 4) : 0;
-    if (size > 0 && size < (size_t)count && hit->in[size] != 'L') {
-        hit->options_left = size;
+/** Before `main`: the worker's log is no terminal, so the C library would keep lines back, and lose them in a crash. */
+__attribute__((constructor)) static void zhit_print_lines_at_once_(void) {
+    if (getenv("ZHIT_POOL") && getenv("LISTEN_PID")) {
+        fflush(stdout);
+        setvbuf(stdout, NULL, _IOLBF, BUFSIZ);
     }
 }
 
-/** Waits for the next connection, and serves it. */
-static inline void *zhit_thread_(void *argument) {
-    zhit_hit *hit = (zhit_hit *)argument;
-    while ((hit->fd = accept(hit->listener, NULL, NULL)) < 0) {
-        if (errno != EINTR) {
-            zhit_retry_later_("cannot accept a connection");
-        }
-    }
-    sem_post(hit->accepted);
-    fcntl(hit->fd, F_SETFD, FD_CLOEXEC);
-    if (hit->is_tcp) {
-        zhit_tune_tcp_(hit->fd);
-    }
-    zhit_find_options_(hit);
-    zhit_serve_hit_(hit);
-    return NULL;
+static inline int zhit_is_listening_(int fd) {
+    int listens = 0;
+    socklen_t length = sizeof listens;
+    return !getsockopt(fd, SOL_SOCKET, SO_ACCEPTCONN, &listens, &length) && listens;
 }
 
-/** Returns the process ID of the debugger that has started this process, or 0. */
-static inline long zhit_tracer_(void) {
-    long tracer = 0;
-    FILE *status = fopen("/proc/self/status", "r");
-    if (!status) {
-        return 0;
-    }
-    char line[128];
-    while (!tracer && fgets(line, sizeof line, status)) {
-        if (strncmp(line, "TracerPid:", 10) == 0) {
-            tracer = atol(line + 10);
-        }
-    }
-    fclose(status);
-    return tracer;
+/** Whether a descriptor is a Unix socket that listens at `path`. */
+static inline int zhit_listens_at_(int fd, const char *path) {
+    struct sockaddr_un address = {AF_UNSPEC, {0}};
+    socklen_t length = sizeof address;
+    return zhit_is_listening_(fd) && !getsockname(fd, (struct sockaddr *)(void *)&address, &length) &&
+           address.sun_family == AF_UNIX && *path && strlen(path) <= ZHIT_PATH_MAX_ &&
+           strncmp(address.sun_path, path, sizeof address.sun_path) == 0;
 }
 
-/** Returns the socket from `zhit worker --server`. On failure, it prints the reason and returns -1. */
-static inline int zhit_inherited_socket_(void) {
+static inline long zhit_listen_pid_(void) {
     const char *text = getenv("LISTEN_PID");
-    long pid = text ? atol(text) : 0;
-    if (pid <= 0 || (pid != zhit_process_() && pid != zhit_tracer_())) {
+    return text ? atol(text) : 0;
+}
+
+/** Whether the worker has started a debugger, which has started this process. */
+static inline int zhit_is_below_debugger_(void) {
+    long pid = zhit_listen_pid_();
+    return pid > 0 && pid != zhit_process_() && (uint64_t)pid == zhit_status_("TracerPid:", 10);
+}
+
+/** Returns the descriptor of the worker's socket, or -1. A wrapper such as xvfb-run may have closed or reused 3. */
+static inline int zhit_find_socket_(void) {
+    const char *path = getenv("ZHIT_SERVER_SOCKET");
+    if (path && zhit_listens_at_(3, path)) {
+        return 3;
+    }
+    if (path && zhit_listens_at_(0, path)) {
+        return fcntl(0, F_DUPFD, 3);
+    }
+    int is_ours = zhit_listen_pid_() == zhit_process_() || zhit_is_below_debugger_();
+    return is_ours && zhit_is_listening_(3) ? 3 : -1;
+}
+
+/** Takes the worker's socket, so that no child can serve it. On failure, it prints the reason and returns -1. */
+static inline int zhit_inherited_socket_(void) {
+    int fd = zhit_find_socket_();
+    if (fd < 0) {
         fputs("cannot serve: there is no socket from zhit; start this program with: zhit worker --server -- PROGRAM; "
-              "a script must start it with exec\n",
+              "a script must start it with exec, or pass on descriptor 3 or stdin; a server's children cannot serve\n",
               stderr);
         return -1;
     }
@@ -2053,42 +2752,162 @@ static inline int zhit_inherited_socket_(void) {
     if (!freopen("/dev/null", "r", stdin)) {
         perror("/dev/null");
     }
-    fcntl(3, F_SETFD, FD_CLOEXEC);
-    return 3;
+    fcntl(fd, F_SETFD, FD_CLOEXEC);
+    zhit_unsetenv_("ZHIT_SERVER_SOCKET");
+    return fd;
+}
+
+/* ======== server_linux.h ======== */
+
+/* How a server on Linux gets its connections. */
+
+/** Accepts a connection. On failure, it prints the reason, pauses, and returns 0. */
+static inline int zhit_accept_(zhit_hit *hit) {
+    hit->fd = accept(hit->listener, NULL, NULL);
+    if (hit->fd < 0) {
+        if (errno != EINTR) {
+            zhit_retry_later_("cannot accept a connection");
+        }
+        return 0;
+    }
+    fcntl(hit->fd, F_SETFD, FD_CLOEXEC);
+    if (hit->is_tcp) {
+        zhit_tune_tcp_(hit->fd);
+    }
+    return 1;
+}
+
+/** Waits for the next connection, and serves it. */
+static inline void *zhit_thread_(void *argument) {
+    zhit_hit *hit = (zhit_hit *)argument;
+    int has_connection = 0;
+    while (!has_connection && zhit_await_input_(hit->service, hit->listener, -1)) {
+        has_connection = zhit_accept_(hit);
+    }
+    sem_post(hit->accepted);
+    if (has_connection) {
+        zhit_serve_hit_(hit);
+    } else {
+        free(hit);
+    }
+    return NULL;
+}
+
+/** Gives each Hit a new thread until the server stops. One thread always waits, so no page waits for its start. */
+static inline void zhit_serve_fresh_(zhit_service_ *service) {
+    sem_init(&service->system.accepted, 0, 0);
+    while (!zhit_is_stopping_(service)) {
+        zhit_hit *hit = zhit_new_hit_(service);
+        hit->accepted = &service->system.accepted;
+        zhit_start_thread_(service, zhit_thread_, hit);
+        while (sem_wait(&service->system.accepted)) { /* a signal can interrupt it */
+        }
+    }
+}
+
+/** Adds a descriptor to an epoll set, or changes its events. Returns 0 on failure. */
+static inline int zhit_watch_(int set, int operation, int fd, uint32_t events) {
+    struct epoll_event event;
+    memset(&event, 0, sizeof event);
+    event.events = events;
+    event.data.fd = fd;
+    return !epoll_ctl(set, operation, fd, &event);
+}
+
+/* A change of the deputy's set does not wake the deputy. So a page wakes only the thread that serves it. */
+static inline void zhit_show_state_(zhit_service_ *service) {
+    zhit_system_ *system = &service->system;
+    int are_all_busy = service->busy == service->ready;
+    if (are_all_busy != system->deputy_accepts) {
+        zhit_watch_(system->deputy_set, EPOLL_CTL_MOD, service->listener, are_all_busy ? (uint32_t)EPOLLIN : 0);
+        system->deputy_accepts = are_all_busy;
+    }
+    eventfd_t count;
+    if (service->queue && !system->is_queued) {
+        eventfd_write(system->queued, 1);
+    } else if (!service->queue && system->is_queued) {
+        eventfd_read(system->queued, &count);
+    }
+    system->is_queued = service->queue != NULL;
+}
+
+/** Waits for an event of a set. Returns a new connection, or NULL after any other event. */
+static inline zhit_hit *zhit_await_connection_(zhit_service_ *service, int set) {
+    zhit_hit *hit = zhit_new_hit_(service);
+    struct epoll_event event;
+    int has_connection = 0;
+    if (epoll_wait(set, &event, 1, -1) == 1 && event.data.fd == service->listener) {
+        pthread_mutex_lock(&service->system.accepting);
+        has_connection = zhit_await_input_(service, service->listener, 0) && zhit_accept_(hit);
+        pthread_mutex_unlock(&service->system.accepting);
+        if (set == service->system.idle_set) { /* without EPOLLONESHOT, a connection would wake several threads */
+            zhit_watch_(set, EPOLL_CTL_MOD, service->listener, EPOLLIN | EPOLLONESHOT);
+        }
+    }
+    if (!has_connection) {
+        free(hit);
+        return NULL;
+    }
+    return hit;
+}
+
+static inline zhit_hit *zhit_await_work_(zhit_service_ *service) {
+    return zhit_await_connection_(service, service->system.idle_set);
+}
+
+static inline zhit_hit *zhit_await_deputy_work_(zhit_service_ *service) {
+    return zhit_await_connection_(service, service->system.deputy_set);
+}
+
+/** Creates what only lasting threads need. Returns 0 and sets errno on failure. */
+static inline int zhit_init_sets_(zhit_system_ *system, int listener) {
+    return (system->queued = eventfd(0, EFD_CLOEXEC)) >= 0 && (system->idle_set = epoll_create1(EPOLL_CLOEXEC)) >= 0 &&
+           (system->deputy_set = epoll_create1(EPOLL_CLOEXEC)) >= 0 &&
+           zhit_watch_(system->idle_set, EPOLL_CTL_ADD, system->stop, EPOLLIN) &&
+           zhit_watch_(system->idle_set, EPOLL_CTL_ADD, system->queued, EPOLLIN) &&
+           zhit_watch_(system->idle_set, EPOLL_CTL_ADD, listener, EPOLLIN | EPOLLONESHOT) &&
+           zhit_watch_(system->deputy_set, EPOLL_CTL_ADD, system->stop, EPOLLIN) &&
+           zhit_watch_(system->deputy_set, EPOLL_CTL_ADD, listener, 0);
+}
+
+/** Creates the locks and descriptors of a service. Returns 0 and sets errno on failure. */
+static inline int zhit_init_system_(zhit_service_ *service) {
+    zhit_system_ *system = &service->system;
+    pthread_mutex_init(&system->lock, NULL);
+    pthread_mutex_init(&system->accepting, NULL);
+    pthread_cond_init(&system->changed, NULL);
+    errno = pthread_key_create(&system->task, zhit_end_task_);
+    return !errno && (system->stop = eventfd(0, EFD_CLOEXEC)) >= 0 &&
+           (!zhit_has_lasting_threads_(&service->server) || zhit_init_sets_(system, service->listener));
 }
 
 static inline int zhit_serve(const zhit_server *server, const char *address) {
-    if (!zhit_is_valid_server_(server)) {
+    zhit_service_ service;
+    if (!zhit_init_service_(&service, server)) {
         return 1;
     }
-    int listener = address ? zhit_listen_at_(address) : zhit_inherited_socket_();
-    if (listener < 0) {
+    service.listener = address ? zhit_listen_at_(address) : zhit_inherited_socket_();
+    if (service.listener < 0) {
         return 1;
     }
-    size_t slot_count = 0;
-    zhit_slot_ *slots = address ? NULL : zhit_lend_(&slot_count);
-    sem_t accepted;
-    sem_init(&accepted, 0, 0);
-    /* One thread always waits for the next Hit, so that no page waits for the start of a thread. */
-    for (;;) {
-        zhit_hit *hit;
-        while (!(hit = zhit_new_hit_(server))) {
-            zhit_retry_later_("cannot wait for a Hit");
-        }
-        hit->listener = listener;
-        hit->accepted = &accepted;
-        hit->is_tcp = address && zhit_has_scheme_(address);
-        hit->slots = slots;
-        hit->slot_count = slot_count;
-        pthread_t thread;
-        while ((errno = pthread_create(&thread, NULL, zhit_thread_, hit)) != 0) {
-            zhit_retry_later_("cannot start a thread");
-        }
-        pthread_detach(thread);
-        while (sem_wait(&accepted)) { /* a signal can interrupt it */
-        }
+    service.is_tcp = address && zhit_has_scheme_(address);
+    service.slots = address || zhit_is_below_debugger_() ? NULL : zhit_lend_(&service.slot_count);
+    if (!zhit_init_system_(&service)) {
+        perror("cannot serve");
+        return 1;
     }
+    zhit_stop_at_signal_(&service);
+    if (zhit_has_lasting_threads_(&service.server)) {
+        zhit_serve_lasting_(&service);
+    } else {
+        zhit_serve_fresh_(&service);
+    }
+    zhit_exit_in_order_(&service);
 }
+
+/* ======== broadcast.h ======== */
+
+/* How a server on Linux starts a broadcast. */
 
 /** Reads everything from a socket, and adds a 0 byte. Returns NULL without memory. */
 static inline char *zhit_read_output_(int fd) {

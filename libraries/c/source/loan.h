@@ -197,6 +197,22 @@ static inline void zhit_send_lent_(zhit_hit *hit, int is_last) {
     }
 }
 
+/**
+ * The first request stays in the socket until `open` has returned. If the server dies before, the worker then knows
+ * that nothing ran. But options with an offer must be read in one call, because only then the kernel stops behind the
+ * offer.
+ */
+static inline void zhit_find_options_(zhit_hit *hit) {
+    ssize_t count;
+    do {
+        count = recvfrom(hit->fd, hit->in, 256, MSG_PEEK, NULL, NULL);
+    } while (count < 0 && errno == EINTR);
+    size_t size = count >= ZHIT_HEAD_ && hit->in[0] == 'H' ? ZHIT_HEAD_ + (size_t)zhit_get_number_(hit->in + 1, 4) : 0;
+    if (size > 0 && size < (size_t)count && hit->in[size] != 'L') {
+        hit->options_left = size;
+    }
+}
+
 /** Only the worker sends an offer, and only before the first request. */
 static inline int zhit_may_get_offer_(const zhit_hit *hit) {
     return hit->slots && !hit->slot && hit->request == 0;
@@ -258,17 +274,37 @@ static inline void zhit_take_(zhit_hit *hit) {
     if (hit->copied > 0) {
         return;
     }
-    struct pollfd ends[2] = {{fd, POLLIN, 0}, {hit->line, POLLIN, 0}};
-    while (poll(ends, 2, -1) < 0 && errno == EINTR) {
+    struct pollfd ends[3] = {{fd, POLLIN, 0}, {hit->line, POLLIN, 0}, {hit->service->system.stop, POLLIN, 0}};
+    while (poll(ends, 3, -1) < 0 && errno == EINTR) {
     }
-    zhit_step_(hit, 0, ZHIT_IDLE_);
+    if (!ends[2].revents) {
+        zhit_step_(hit, 0, ZHIT_IDLE_);
+    }
+}
+
+/** At a stop: gives the connection back, so that the worker can tell the client why its Hit ends. */
+static inline void zhit_return_loan_(zhit_hit *hit) {
+    if (hit->slot) {
+        zhit_give_back_(hit, NULL);
+    }
+}
+
+/** Names the thread after its slot. The main thread keeps its name, because `ps` shows it as the program's name. */
+static inline void zhit_name_thread_(zhit_hit *hit, const char *name) {
+    if (hit->thread_context && hit->service->thread_limit == 1) {
+        return;
+    }
+    if (hit->thread_context) {
+        prctl(PR_GET_NAME, hit->thread_name, 0, 0, 0);
+    }
+    prctl(PR_SET_NAME, name, 0, 0, 0);
 }
 
 /** Takes the name of the Hit's slot, such as "w1/3". The thread gets this name, for debuggers and `top`. */
 static inline void zhit_take_slot_(zhit_hit *hit, const char *name) {
     const char *slash = strchr(name, '/');
     size_t number = slash ? strtoul(slash + 1, NULL, 10) : 0;
-    prctl(PR_SET_NAME, name, 0, 0, 0);
+    zhit_name_thread_(hit, name);
     if (number > 0 && number < hit->slot_count) {
         hit->own = hit->slots + number;
         ZHIT_STORE_(&hit->own->thread, (uint64_t)pthread_self());
@@ -448,6 +484,9 @@ static inline void zhit_release_slot_(zhit_hit *hit, int is_finished) {
     if (hit->own) {
         (void)ZHIT_SWAP_(&hit->own->thread, &self, 0);
     }
+    if (hit->thread_name[0]) {
+        prctl(PR_SET_NAME, hit->thread_name, 0, 0, 0);
+    }
     if (hit->offered >= 0) {
         close(hit->offered);
     }
@@ -463,15 +502,17 @@ static inline void zhit_release_slot_(zhit_hit *hit, int is_finished) {
  */
 static inline zhit_slot_ *zhit_lend_(size_t *count) {
     const char *fd = getenv("ZHIT_LEND");
-    const char *pid = getenv("LISTEN_PID");
     struct stat file;
-    if (!fd || !pid || atol(pid) != (long)getpid() || fstat(atoi(fd), &file) || !S_ISREG(file.st_mode)) {
+    if (!fd || fstat(atoi(fd), &file) || !S_ISREG(file.st_mode)) {
         return NULL;
     }
     void *memory = mmap(NULL, (size_t)file.st_size, PROT_READ | PROT_WRITE, MAP_SHARED, atoi(fd), 0);
     zhit_slot_ *first = (zhit_slot_ *)memory;
-    if (memory == MAP_FAILED || first->word != ZHIT_MEMORY_) {
-        /* Another file has this number. */
+    if (memory == MAP_FAILED) {
+        return NULL;
+    }
+    if (first->word != ZHIT_MEMORY_) { /* another file has this number */
+        munmap(memory, (size_t)file.st_size);
         return NULL;
     }
     close(atoi(fd));

@@ -8,6 +8,8 @@ static inline int zhit_begin_(zhit_hit *hit) {
 #define zhit_may_get_offer_(hit) 0
 #define zhit_receive_offer_(hit, size, may_wait) (-1)
 #define zhit_take_(hit) (void)0
+#define zhit_return_loan_(hit) (void)0
+#define zhit_find_options_(hit) (void)0
 #define zhit_take_slot_(hit, name) (void)0
 #define zhit_count_input_(hit) (void)0
 #define zhit_refuses_frame_(hit, head) 0

@@ -11,6 +11,7 @@
 #define ZHIT_H
 
 #include <errno.h>
+#include <signal.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -46,17 +47,37 @@
 #include "server_state.h"
 
 #ifdef _WIN32
+#include "system_windows.h"
+#else
+#include "system_linux.h"
+#endif
+
+#include "service.h"
+
+#ifdef _WIN32
+#include "threads_windows.h"
+
 #include "loan_windows.h"
 #else
+#include "threads_linux.h"
+
 #include "loan.h"
 #endif
 
 #include "server.h"
 
+#include "server_hit.h"
+
+#include "server_threads.h"
+
 #ifdef _WIN32
 #include "server_windows.h"
 #else
+#include "inherited.h"
+
 #include "server_linux.h"
+
+#include "broadcast.h"
 #endif
 
 #include "client_connect.h"

@@ -26,6 +26,9 @@ static inline void zhit_add_text_(zhit_hit *hit, size_t size, const char *text, 
 
 /** Receives up to `size` bytes. Returns 0 at the end of the input; unless `may_wait`, also if no byte has arrived. */
 static inline size_t zhit_receive_(zhit_hit *hit, char *to, size_t size, int may_wait) {
+    if (hit->in_start == hit->in_end && !hit->is_input_closed && hit->is_idle) {
+        hit->is_input_closed = !zhit_await_input_(hit->service, hit->fd, -1);
+    }
     if (hit->in_start == hit->in_end && !hit->is_input_closed) {
         size_t most = hit->options_left ? hit->options_left : sizeof hit->in;
         ssize_t received = zhit_may_get_offer_(hit) ? zhit_receive_offer_(hit, most, may_wait)
@@ -82,7 +85,7 @@ static inline void zhit_take_options_(zhit_hit *hit) {
             *next++ = 0;
         }
         if (strncmp(line, "slot=", 5) == 0) {
-            zhit_take_slot_(hit, line + 5);
+            hit->slot_name = line + 5;
         } else if (strncmp(line, "broadcast=", 10) == 0) {
             hit->is_broadcast = 1;
             hit->server.open = NULL;
@@ -286,59 +289,3 @@ static inline void zhit_serve_request_(zhit_hit *hit, void *state, long process)
     hit->has_failed = 0;
     hit->is_answered = 0;
 }
-
-/** Serves a connection to its end. Then closes it, and frees `hit`. */
-static inline void zhit_serve_hit_(zhit_hit *hit) {
-    long process = zhit_process_();
-    zhit_next_frame_(hit, 1);            /* the options. A client without zhit may begin with its first request */
-    int is_probe = hit->is_input_closed; /* zhit only checks whether the server accepts connections */
-    void *state = hit->server.open && !is_probe ? hit->server.open(hit->server.context) : hit->server.context;
-    while (zhit_frame_left_(hit) > 0 || !hit->is_input_closed) {
-        if (zhit_begin_(hit)) {
-            zhit_serve_request_(hit, state, process);
-        }
-    }
-    int is_finished = zhit_end_loan_(hit);
-    if (hit->server.close && !is_probe) {
-        hit->server.close(state);
-    }
-    free(hit->body);
-    zhit_release_slot_(hit, is_finished);
-    zhit_shut_down_(hit->fd);
-    zhit_close_socket_(hit->fd);
-    free(hit);
-}
-
-/** Returns the state for a thread, or NULL without memory. */
-static inline zhit_hit *zhit_new_hit_(const zhit_server *server) {
-    zhit_hit *hit = (zhit_hit *)calloc(1, sizeof *hit);
-    if (hit) {
-        zhit_copy_fields_(&hit->server, sizeof hit->server, server);
-        hit->offered = -1;
-        hit->out_size = ZHIT_PIECE_;
-    }
-    return hit;
-}
-
-/** Whether the user has filled in what a server needs. If not, it prints the reason. */
-static inline int zhit_is_valid_server_(const zhit_server *server) {
-    zhit_server known;
-    zhit_copy_fields_(&known, sizeof known, server);
-    if (!known.call) {
-        fputs("cannot serve: the zhit_server has no function `call`; set it, and set `size` to sizeof(zhit_server)\n",
-              stderr);
-    }
-    return known.call != NULL;
-}
-
-/** Returns a socket that listens at an address. On failure, it prints the reason. */
-static inline zhit_fd_ zhit_listen_at_(const char *address) {
-    char cause[ZHIT_CAUSE_SIZE_];
-    zhit_fd_ listener = zhit_open_socket_(address, 1, cause);
-    if (listener == ZHIT_NO_FD_) {
-        fprintf(stderr, "cannot listen on %s: %s\n", address, cause);
-    }
-    return listener;
-}
-
-#define ZHIT_RETRY_AFTER_ 100 /* milliseconds. Without memory, threads or files, clients wait until Hits have ended */

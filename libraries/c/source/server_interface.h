@@ -3,12 +3,12 @@ typedef struct zhit_hit zhit_hit;
 
 /**
  * Your functions. zhit.h starts a thread for each Hit, and calls `open`, `call` and `close` on that thread.
- * Only `call` is required.
+ * With `setup` or `teardown`, the threads live on, and each serves one Hit after another. Only `call` is required.
  */
 typedef struct zhit_server {
     /** Always sizeof(zhit_server), because later versions add fields at the end. */
     size_t size;
-    /** Any pointer; `open` gets it. Without `open`, it is the state of every Hit. */
+    /** Any pointer; `setup`, `open` and `broadcast` get it. Without `open`, it is the state of every Hit. */
     void *context;
     /** At the start of a Hit: creates and returns the state of the Hit. */
     void *(*open)(void *context);
@@ -21,10 +21,27 @@ typedef struct zhit_server {
      * It runs at the same time as `call`, so lock the data that both use.
      */
     void (*broadcast)(void *context, zhit_hit *hit);
+    /**
+     * Once on each thread, before its first Hit: creates what is expensive, or must stay on its thread. If you store a
+     * pointer in `*thread_context`, it replaces `context` for the Hits of this thread. Return 0 on success. Any other
+     * number ends the process with the exit code 1.
+     *
+     * The server has one thread for each of its slots ($ZHIT_SLOTS), and accepts connections when `setup` has returned
+     * on all of them. They run it at the same time. With one slot, the thread is the one that has called zhit_serve.
+     * Without $ZHIT_SLOTS, the server starts one thread, and another one whenever a Hit finds all of them busy.
+     */
+    int (*setup)(void *context, void **thread_context);
+    /** Once on each thread when the server stops, unless `setup` has failed there: frees what `setup` has created. */
+    void (*teardown)(void *thread_context);
 } zhit_server;
 
 /**
- * Serves forever. Returns only if it cannot serve: then it prints the reason, and returns the exit code for main.
+ * Serves until the process ends. Returns only if it cannot start: then it prints the reason, and returns the exit code
+ * for main.
+ *
+ * SIGTERM stops the server in order, unless your program handles or ignores this signal. Running calls may finish. Then
+ * zhit.h runs `close` for open Hits, `teardown`, and `exit(0)`. A second SIGTERM ends the process at once. On Windows,
+ * Ctrl+C does the same for a server with `setup` or `teardown`.
  *
  * If `address` is NULL, it uses the socket that `zhit worker --server` passes to the program. Otherwise it listens at
  * the path of a new socket, or at "tcp://HOST:PORT", for `zhit worker --connect`. Windows has only the last form.

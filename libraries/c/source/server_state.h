@@ -1,28 +1,39 @@
 typedef struct zhit_slot_ zhit_slot_;
+typedef struct zhit_service_ zhit_service_;
 
-/** The state of one thread of a server. */
+/** The state of one connection of a server. */
 struct zhit_hit {
     zhit_server server;
+    zhit_service_ *service;
     zhit_fd_ fd;
     int is_tcp;
     int is_broadcast;     /* this connection belongs to no Hit */
     int is_output_closed; /* the other end reads no more */
     int is_input_closed;  /* the other end sends no more */
+    int is_greeted;       /* the first frame has been read */
+    int is_idle;          /* the thread waits for a request, so a stop ends the Hit */
 
+    /* The thread. */
+    zhit_hit *next;        /* in the queue for a lasting thread */
+    void **thread_context; /* the result of `setup`, if a lasting thread serves the Hit */
+    const char *slot_name; /* in `body`, until the second frame; or NULL */
+    char thread_name[16];  /* the name of a lasting thread between its Hits */
+
+    zhit_fd_ listener; /* the socket at which the thread waits for its Hit */
 #ifndef _WIN32
-    int listener;    /* the socket at which the thread waits for its Hit */
     sem_t *accepted; /* tells zhit_serve to start the thread for the next Hit */
 #endif
 
     /* The loan. */
     zhit_slot_ *slots; /* the shared memory of all slots, or NULL */
     size_t slot_count;
-    zhit_slot_ *slot; /* the memory of the slot that has lent `fd`, or NULL */
-    zhit_slot_ *own;  /* the memory of the Hit's slot, or NULL */
-    uint64_t word;    /* the slot's word as this thread has left it */
-    size_t copied;    /* how many bytes of `in` are still in the client's connection, too */
-    int line;         /* the connection to the worker while `fd` is the client's own */
-    int offered;      /* the connection that the worker offers, or -1 */
+    zhit_slot_ *slot;   /* the memory of the slot that has lent `fd`, or NULL */
+    zhit_slot_ *own;    /* the memory of the Hit's slot, or NULL */
+    uint64_t word;      /* the slot's word as this thread has left it */
+    size_t copied;      /* how many bytes of `in` are still in the client's connection, too */
+    int line;           /* the connection to the worker while `fd` is the client's own */
+    int offered;        /* the connection that the worker offers, or -1 */
+    int has_ended_loan; /* the thread had the loan until the end of the Hit */
 
     /* The current request. */
     uint64_t request;    /* its number */

@@ -1,37 +1,50 @@
 /* How a server on Windows gets its connections. */
 
-static inline unsigned __stdcall zhit_thread_(void *hit) {
+/** Waits for the next connection. Returns NULL if the server stops. */
+static inline zhit_hit *zhit_accept_(zhit_service_ *service) {
+    zhit_hit *hit = zhit_new_hit_(service);
+    while (zhit_await_input_(service, hit->listener, -1)) {
+        hit->fd = accept(hit->listener, NULL, NULL);
+        if (hit->fd != ZHIT_NO_FD_) {
+            SetHandleInformation((HANDLE)hit->fd, HANDLE_FLAG_INHERIT, 0);
+            zhit_never_block_(hit->fd);
+            zhit_tune_tcp_(hit->fd);
+            return hit;
+        }
+        zhit_retry_later_("cannot accept a connection");
+    }
+    free(hit);
+    return NULL;
+}
+
+static inline void zhit_show_state_(zhit_service_ *service) {
+    if (service->queue) {
+        zhit_announce_change_(&service->system);
+    }
+}
+
+/* Here the deputy accepts all connections, so the lasting threads wait only for the queue. */
+static inline zhit_hit *zhit_await_work_(zhit_service_ *service) {
+    zhit_acquire_(&service->system);
+    while (!service->queue && !zhit_is_stopping_(service)) {
+        zhit_await_change_(&service->system);
+    }
+    zhit_release_(&service->system);
+    return NULL;
+}
+
+static inline zhit_hit *zhit_await_deputy_work_(zhit_service_ *service) {
+    return zhit_accept_(service);
+}
+
+static inline void *zhit_thread_(void *hit) {
     zhit_serve_hit_((zhit_hit *)hit);
-    return 0;
-}
-
-static inline void zhit_retry_later_(const char *what, int code) {
-    fprintf(stderr, "%s: error %d\n", what, code);
-    Sleep(ZHIT_RETRY_AFTER_);
-}
-
-/** Waits for the next connection, and starts its thread. */
-static inline void zhit_accept_(const zhit_server *server, zhit_fd_ listener) {
-    zhit_hit *hit;
-    while (!(hit = zhit_new_hit_(server))) {
-        zhit_retry_later_("cannot wait for a Hit", ENOMEM);
-    }
-    while ((hit->fd = accept(listener, NULL, NULL)) == ZHIT_NO_FD_) {
-        zhit_retry_later_("cannot accept a connection", zhit_last_error_());
-    }
-    hit->is_tcp = 1;
-    SetHandleInformation((HANDLE)hit->fd, HANDLE_FLAG_INHERIT, 0);
-    zhit_never_block_(hit->fd);
-    zhit_tune_tcp_(hit->fd);
-    uintptr_t thread;
-    while (!(thread = _beginthreadex(NULL, 0, zhit_thread_, hit, 0, NULL))) {
-        zhit_retry_later_("cannot start a thread", errno);
-    }
-    CloseHandle((HANDLE)thread);
+    return NULL;
 }
 
 static inline int zhit_serve(const zhit_server *server, const char *address) {
-    if (!zhit_is_valid_server_(server)) {
+    zhit_service_ service;
+    if (!zhit_init_service_(&service, server)) {
         return 1;
     }
     if (!address) {
@@ -40,13 +53,20 @@ static inline int zhit_serve(const zhit_server *server, const char *address) {
               stderr);
         return 1;
     }
-    zhit_fd_ listener = zhit_listen_at_(address);
-    if (listener == ZHIT_NO_FD_) {
+    service.listener = zhit_listen_at_(address);
+    service.is_tcp = 1;
+    if (service.listener == ZHIT_NO_FD_) {
         return 1;
     }
-    for (;;) {
-        zhit_accept_(server, listener);
+    if (zhit_has_lasting_threads_(&service.server)) {
+        zhit_stop_at_signal_(&service);
+        zhit_serve_lasting_(&service);
+    } else {
+        for (zhit_hit *hit; (hit = zhit_accept_(&service));) {
+            zhit_start_thread_(&service, zhit_thread_, hit);
+        }
     }
+    zhit_exit_in_order_(&service);
 }
 
 static inline char *zhit_broadcast(zhit_hit *hit, const char *request, int *exit_code) {

@@ -2,10 +2,12 @@
 # needs: x86_64-w64-mingw32-gcc wine wineserver
 
 import fcntl
+import re
 import socket
 import subprocess
 import sys
 import zlib
+from pathlib import Path
 
 from support import LIBRARIES, PATIENCE, Site, cache, equal, eventually, free_port
 
@@ -93,6 +95,30 @@ def check_client(page: Page, address: str) -> None:
     equal(page.ask("n"), "reply 2")
 
 
+def check_lasting_threads(site: Site, first: Page, second: Page) -> None:
+    """Threads live on, another one starts if all are busy, and Ctrl+C runs `teardown` on each."""
+    source = Path(__file__).resolve().with_name("lasting.c")
+    site.run("x86_64-w64-mingw32-gcc", f"-I{LIBRARIES}/c", source, "-lws2_32", "-o", "lasting.exe")
+    site.run("wine", "lasting.exe", "setup", "fail", f"tcp://127.0.0.1:{free_port()}", env={"ZHIT_SLOTS": "2"}, code=1)
+    assert "the function `setup` has failed with 7" in site.log("run")
+
+    port = free_port()
+    process = site.start("wine", "lasting.exe", "setup", "teardown", f"tcp://127.0.0.1:{port}", log="lasting")
+    eventually("the server listens", lambda: listens(port))
+    for _ in range(3):
+        with socket.create_connection(("127.0.0.1", port), PATIENCE) as hit, hit.makefile("rb") as replies:
+            hit.sendall(b"E\0\0\0\0")
+            equal(replies.read(6), b"E\0\0\0\x011")
+            hit.shutdown(socket.SHUT_WR)
+            equal(replies.read(), b"")
+    for page, reply in ((first, "reply 1"), (second, "reply 2")):
+        equal([page.open(f"tcp://127.0.0.1:{port}"), page.ask("thread")], ["ok", reply])
+    equal(first.ask("stop"), "reply 1")
+    equal(process.wait(PATIENCE), 0)
+    events = re.findall(r"<(teardown.*|exit.*)>", site.log("lasting"))
+    equal([*sorted(events[:2]), *events[2:]], ["teardown 1", "teardown 2", "exit 0"])
+
+
 with (cache("wine") / "lock").open("w") as lock, Site() as site:
     fcntl.flock(lock, fcntl.LOCK_EX)  # The end of a site also ends the wineserver of this folder.
     prepare_wine(site)
@@ -101,6 +127,8 @@ with (cache("wine") / "lock").open("w") as lock, Site() as site:
     page = Page(site, client)
     suite = {"PYTHONPATH": str(DRIVERS.parent)}
     print(site.run(sys.executable, "-c", CONFORMANCE, "client", "--", "wine", client, env=suite, seconds=5 * PATIENCE))
+
+    check_lasting_threads(site, page, Page(site, client))
 
     site.run("wine", server, code=1)
     assert "a server on Windows needs an address" in site.log("run")

@@ -1,0 +1,211 @@
+/**
+ * The threads of a server. With `setup` or `teardown`, it has lasting threads, which serve one Hit after another.
+ *
+ * Only its first frame shows whether a connection is a Hit, a probe or a broadcast. An idle lasting thread accepts a
+ * connection itself, and keeps it if it soon proves to be a Hit. While all lasting threads are busy, another thread
+ * accepts: the deputy. Its connections, and silent ones, get a short-lived thread. This thread answers a probe or a
+ * broadcast, and puts a Hit into the queue of the lasting threads.
+ */
+
+/** A lasting thread waits for so many milliseconds for the first frame. Most pages send it at once. */
+#define ZHIT_FIRST_FRAME_WITHIN_ 10
+
+/* Each platform defines the next three functions. */
+
+/** Tells the waiting threads that `queue`, `ready` or `busy` has changed. The caller has the lock. */
+static inline void zhit_show_state_(zhit_service_ *service);
+
+/** Returns a new connection for an idle lasting thread. Returns NULL if it must check the queue, or for a stop. */
+static inline zhit_hit *zhit_await_work_(zhit_service_ *service);
+
+/** Returns a new connection for the deputy. Returns NULL if it must check for a stop. */
+static inline zhit_hit *zhit_await_deputy_work_(zhit_service_ *service);
+
+/** Runs a function on a new thread. Waits until the system allows one. */
+static inline void zhit_start_thread_(zhit_service_ *service, void *(*function)(void *), void *argument) {
+    zhit_task_ *task;
+    while (!(task = (zhit_task_ *)calloc(1, sizeof *task))) {
+        zhit_retry_later_("cannot start a thread");
+    }
+    task->service = service;
+    task->function = function;
+    task->argument = argument;
+    zhit_acquire_(&service->system);
+    service->threads++;
+    zhit_release_(&service->system);
+    while (!zhit_start_task_(task)) {
+        zhit_retry_later_("cannot start a thread");
+    }
+}
+
+/** Waits until the other threads have left the user's code. Then runs the exit handlers, and ends the process. */
+__attribute__((noreturn)) static inline void zhit_exit_in_order_(zhit_service_ *service) {
+    zhit_acquire_(&service->system);
+    while (service->threads > 0) {
+        zhit_await_change_(&service->system);
+    }
+    int code = service->exit_code;
+    zhit_release_(&service->system);
+    exit(code);
+}
+
+static inline void *zhit_lasting_thread_(void *service);
+
+/** Counts a new Hit. Without a limit, starts another lasting thread if each one has a Hit already. */
+static inline void zhit_count_hit_(zhit_service_ *service) {
+    zhit_acquire_(&service->system);
+    service->hits++;
+    int needs_thread = !service->thread_limit && service->hits > service->lasting;
+    service->lasting += (size_t)needs_thread;
+    zhit_release_(&service->system);
+    if (needs_thread) {
+        zhit_start_thread_(service, zhit_lasting_thread_, service);
+    }
+}
+
+static inline void zhit_enqueue_(zhit_service_ *service, zhit_hit *hit) {
+    zhit_acquire_(&service->system);
+    zhit_hit **end = &service->queue;
+    while (*end) {
+        end = &(*end)->next;
+    }
+    *end = hit;
+    zhit_show_state_(service);
+    zhit_release_(&service->system);
+}
+
+/** Returns the Hit that has waited longest, or NULL. */
+static inline zhit_hit *zhit_dequeue_(zhit_service_ *service) {
+    zhit_acquire_(&service->system);
+    zhit_hit *hit = service->queue;
+    if (hit) {
+        service->queue = hit->next;
+        zhit_show_state_(service);
+    }
+    zhit_release_(&service->system);
+    return hit;
+}
+
+/** A short-lived thread: answers a probe or a broadcast, or passes a Hit to the lasting threads. */
+static inline void *zhit_sorting_thread_(void *argument) {
+    zhit_hit *hit = (zhit_hit *)argument;
+    if (zhit_greet_(hit, -1) && zhit_is_hit_(hit)) {
+        zhit_count_hit_(hit->service);
+        zhit_enqueue_(hit->service, hit);
+    } else {
+        zhit_serve_hit_(hit);
+    }
+    return NULL;
+}
+
+/** Serves a connection on a lasting thread if it is a Hit. Otherwise, a short-lived thread gets it. */
+static inline void zhit_take_connection_(zhit_service_ *service, zhit_hit *hit) {
+    int is_counted = hit->is_greeted; /* it comes from the queue */
+    zhit_acquire_(&service->system);
+    service->busy++;
+    zhit_show_state_(service);
+    zhit_release_(&service->system);
+
+    int is_hit = is_counted || (zhit_greet_(hit, ZHIT_FIRST_FRAME_WITHIN_) && zhit_is_hit_(hit));
+    if (is_hit && !is_counted) {
+        zhit_count_hit_(service);
+    }
+    if (is_hit) {
+        zhit_run_hit_(hit);
+    }
+
+    /* The thread must count as idle before the worker sees the end of the Hit, and sends the next one. */
+    zhit_acquire_(&service->system);
+    service->busy--;
+    service->hits -= (size_t)is_hit;
+    zhit_show_state_(service);
+    zhit_release_(&service->system);
+    if (is_hit) {
+        zhit_free_hit_(hit);
+    } else {
+        zhit_start_thread_(service, zhit_sorting_thread_, hit);
+    }
+}
+
+/** Runs `setup` on this thread. If it fails, this stops the server, and returns 0. */
+static inline int zhit_set_up_(zhit_service_ *service, void **context) {
+    *context = service->server.context;
+    int code = service->server.setup ? service->server.setup(service->server.context, context) : 0;
+    if (code) {
+        fprintf(stderr, "cannot serve: the function `setup` has failed with %d\n", code);
+        zhit_stop_(service);
+    }
+    zhit_acquire_(&service->system);
+    if (code) {
+        service->exit_code = 1;
+    } else {
+        service->ready++;
+        zhit_show_state_(service);
+    }
+    zhit_announce_change_(&service->system);
+    zhit_release_(&service->system);
+    return !code;
+}
+
+/** Waits until the first threads are ready. So the worker's probe proves that `setup` has succeeded on all of them. */
+static inline void zhit_await_setup_(zhit_service_ *service) {
+    zhit_acquire_(&service->system);
+    while ((service->ready == 0 || service->ready < service->thread_limit) && !zhit_is_stopping_(service)) {
+        zhit_await_change_(&service->system);
+    }
+    zhit_release_(&service->system);
+}
+
+/** Serves one Hit after another until the server stops. Then runs `teardown`. */
+static inline void zhit_serve_hits_(zhit_service_ *service, void *context) {
+    zhit_await_setup_(service);
+    while (!zhit_is_stopping_(service)) {
+        zhit_hit *hit = zhit_dequeue_(service);
+        if (hit || (hit = zhit_await_work_(service))) {
+            hit->thread_context = &context;
+            zhit_take_connection_(service, hit);
+        }
+    }
+    if (service->server.teardown) {
+        service->server.teardown(context);
+    }
+}
+
+static inline void *zhit_lasting_thread_(void *service) {
+    void *context;
+    if (zhit_set_up_((zhit_service_ *)service, &context)) {
+        zhit_serve_hits_((zhit_service_ *)service, context);
+    }
+    return NULL;
+}
+
+static inline void *zhit_deputy_thread_(void *argument) {
+    zhit_service_ *service = (zhit_service_ *)argument;
+    zhit_await_setup_(service);
+    while (!zhit_is_stopping_(service)) {
+        zhit_hit *hit = zhit_await_deputy_work_(service);
+        if (hit) {
+            zhit_start_thread_(service, zhit_sorting_thread_, hit);
+        }
+    }
+    return NULL;
+}
+
+/** Serves with lasting threads until the server stops. With one slot, the calling thread is the lasting one. */
+static inline void zhit_serve_lasting_(zhit_service_ *service) {
+    const char *text = getenv("ZHIT_SLOTS");
+    long slots = text ? atol(text) : 0;
+    size_t count = slots > 0 ? (size_t)slots : 1;
+    void *context;
+    service->thread_limit = slots > 0 ? count : 0;
+    service->lasting = count;
+    if (slots != 1) {
+        for (size_t i = 0; i < count; i++) {
+            zhit_start_thread_(service, zhit_lasting_thread_, service);
+        }
+        zhit_deputy_thread_(service);
+    } else if (zhit_set_up_(service, &context)) {
+        zhit_start_thread_(service, zhit_deputy_thread_, service);
+        zhit_serve_hits_(service, context);
+    }
+}
