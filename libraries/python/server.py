@@ -724,7 +724,7 @@ def _has_handler(number: int) -> bool:
 def _status(key: str) -> str | None:
     """Returns a fact about this process, if the kernel lists it."""
     with contextlib.suppress(OSError):
-        if line := re.search(rf"^{key}:\s*(\w+)", Path("/proc/self/status").read_text("latin-1"), re.MULTILINE):
+        if line := re.search(rf"^{key}:\s*(\w+)", Path("/proc/self/status").read_bytes().decode(errors="replace"), re.MULTILINE):
             return line[1]
     return None
 
