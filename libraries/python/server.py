@@ -87,6 +87,7 @@ class _Thread(threading.local):
 
 thread = _Thread()
 _sockets: set[socket.socket] = set()  # All sockets of this server. A forked child closes them.
+_servers: set[_Server] = set()  # Several threads may call `serve`. SIGTERM stops them all.
 _process = os.getpid()  # Changes in a forked child.
 _freeing = threading.Lock()  # Only one thread at a time collects garbage. Otherwise it could free the state of another one.
 
@@ -173,7 +174,6 @@ def serve(
     kind = _LastingServer if setup or teardown else _Server
     server = kind(library, inherited or listen(address), is_private=not inherited and not address)
     _enlarge_stacks()
-    _Sigterm.install(server.stop)
     server.run()
 
 
@@ -221,18 +221,24 @@ class _Server:
         self.library, self.listener, self.is_private = library, listener, is_private
         self.is_stopping = self.has_failed = False
         self._stopped = _Bell()  # Rings once, and is never silenced, so that it wakes all threads.
+        self._ended = threading.Event()
         self._connections: set[_Connection] = set()
         self._threads: set[threading.Thread] = set()
         listener.setblocking(False)
         _sockets.add(listener)
 
     def run(self) -> NoReturn:
-        self._serve_until_stop()
-        while self._threads:  # Exit handlers must not run while a thread is inside the library.
-            for other in list(self._threads):
-                with contextlib.suppress(RuntimeError):  # It is just being started.
-                    other.join()
-                    self._threads.discard(other)
+        _servers.add(self)
+        try:
+            _Sigterm.install()
+            self._serve_until_stop()
+            self._join_threads()
+        finally:
+            _servers.discard(self)
+            self._ended.set()
+        for server in list(_servers):
+            if server.is_stopping:
+                server._ended.wait()
         _sockets.discard(self.listener)
         self.listener.close()
         if self.has_failed and any(not other.daemon and other is not threading.current_thread() for other in threading.enumerate()):
@@ -253,6 +259,14 @@ class _Server:
         while not self.is_stopping:
             if events.poll(SIGNAL_SECONDS * 1000) and (connection := self._accept()):
                 self._start_thread(self._greet, connection)
+
+    def _join_threads(self) -> None:
+        """Exit handlers must not run while a thread is inside the library."""
+        while self._threads:
+            for other in list(self._threads):
+                with contextlib.suppress(RuntimeError):  # It is just being started.
+                    other.join()
+                    self._threads.discard(other)
 
     def _accept(self) -> _Connection | None:
         if self.is_stopping:
@@ -692,28 +706,33 @@ def _exit_now(code: int) -> NoReturn:
 class _Sigterm:
     """The handler of SIGTERM. The first signal stops the server in order, and a later one ends the process at once."""
 
-    def __init__(self, stop: Callable[[], None]) -> None:
-        self._stop, self._owner = stop, os.getpid()
+    def __init__(self) -> None:
+        self._owner = os.getpid()
         self._first_at: float | None = None
 
     @classmethod
-    def install(cls, stop: Callable[[], None]) -> None:
+    def install(cls) -> None:
         """Does nothing if the user handles or ignores the signal, or if this is not the main thread."""
         if signal.getsignal(signal.SIGTERM) == signal.SIG_DFL and not _has_handler(signal.SIGTERM):
             with contextlib.suppress(ValueError):
-                signal.signal(signal.SIGTERM, cls(stop))
+                signal.signal(signal.SIGTERM, cls())
 
     @classmethod
     def is_installed(cls) -> bool:
         return isinstance(signal.getsignal(signal.SIGTERM), cls)
 
     def __call__(self, *_: object) -> None:
-        if self._owner != os.getpid() or (self._first_at is not None and time.monotonic() > self._first_at + REPEAT_SECONDS):
+        if self._first_at is None:
+            is_fatal = self._owner != os.getpid() or not _servers  # A library in C has forked, or an exception has ended `serve`.
+        else:
+            is_fatal = time.monotonic() > self._first_at + REPEAT_SECONDS
+        if is_fatal:
             signal.signal(signal.SIGTERM, signal.SIG_DFL)
             signal.raise_signal(signal.SIGTERM)
         elif self._first_at is None:
             self._first_at = time.monotonic()
-            self._stop()
+            for server in list(_servers):
+                server.stop()
 
 
 def _has_handler(number: int) -> bool:
@@ -745,6 +764,7 @@ def _after_fork_in_child() -> None:
     _process = os.getpid()
     while _sockets:
         _sockets.pop().close()
+    _servers.clear()
     if _Sigterm.is_installed():
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
     _after_fork()

@@ -72,7 +72,7 @@ def by_hand(site, arguments="", slots="2", before="pass"):
     port = free_port()
     code = f"sys.stdout.reconfigure(line_buffering=True); {before}; serve(address='127.0.0.1:{port}', {arguments})"
     process = site.start(*command(site, code), log=str(port), env={"ZHIT_SLOTS": slots})
-    eventually("the server listens", lambda: "listens" in site.log(str(port)))
+    eventually("the server listens", lambda: f"listens on 127.0.0.1:{port}" in site.log(str(port)))
     hit = zhit.Hit(f"tcp://127.0.0.1:{port}")
     hit.ask("0")
     return process, hit, lambda: site.log(str(port)).splitlines()[3:]
@@ -140,6 +140,16 @@ def a_later_sigterm_ends_a_call_that_hangs(site):
     equal(lines(), ["held"])
 
 
+def sigterm_stops_the_servers_of_other_threads(site):
+    other = "lambda: serve(address='127.0.0.1:0', setup=ready.set, teardown=lambda: print('teardown'))"
+    process, hit, lines = by_hand(site, before=f"ready = threading.Event(); threading.Thread(target={other}).start()")
+    with hit:
+        hit.ask("ready.wait()")
+        process.terminate()
+        equal(process.wait(PATIENCE), 0)
+    equal("".join(lines()).count("teardown"), 2)
+
+
 def the_handler_of_the_user_stays(site):
     for before, code in (("signal.signal(15, lambda *_: sys.exit(9))", 9), ("libc.signal(15, libc._exit)", 15)):
         process, hit, _ = by_hand(site, before=before)
@@ -178,6 +188,7 @@ for test in (
     sigterm_closes_an_idle_hit,
     sigterm_lets_a_call_finish,
     a_later_sigterm_ends_a_call_that_hangs,
+    sigterm_stops_the_servers_of_other_threads,
     the_handler_of_the_user_stays,
     children_get_the_default_sigterm,
     a_server_works_below_a_wrapper_and_its_children_do_not,
