@@ -25,6 +25,8 @@ pools:
   pages:
     handler: {server: [./server, --cache], max_hits: 10000}   # starts once; serves each Hit on its own connection and thread
     slots: 16
+  pdf:
+    handler: {server: [./pdf-server], processes: 4, max_memory: 500MiB}   # one Hit at a time in each process
   sql:
     handler: {connect: /run/postgresql/.s.PGSQL.5432}   # a server that already runs; use passwords, not peer authentication
     framing: raw                     # zhit passes its protocol unchanged

@@ -228,17 +228,21 @@ fn a_local_client_knows_no_other_hosts() {
 
 /// The server may be in the layout.
 #[test]
-fn a_flag_of_servers_without_a_server_names_the_key_of_the_layout() {
+fn flags_of_servers_override_the_layout_and_need_a_server() {
     let dir = tempfile::tempdir().unwrap();
     let layout = dir.path().join("layout.yaml");
-    std::fs::write(&layout, "cluster: c\npools: {pages: {handler: {server: [./app]}}}\n").unwrap();
-    let line = format!("zhit worker --layout {} --pool pages", layout.display());
-    for (flag, key) in [("--max-hits 60", "max_hits"), ("--stop-first", "stop_first")] {
-        let error = error_of(&format!("{line} {flag}"));
-        assert!(
-            error.contains(&format!("pool pages, write {key} into the layout")),
-            "{error}"
-        );
+    let pool = "{handler: {server: [./app], processes: 2, max_hits: 5, max_memory: 1GiB}}";
+    std::fs::write(&layout, format!("cluster: c\npools: {{pages: {pool}}}\n")).unwrap();
+    let line = format!("zhit worker --layout {} --pool pages --max-hits 60", layout.display());
+    let Ok(Command::Worker(options)) = convert::parse(line.split(' '), false, false) else {
+        panic!("{line}");
+    };
+    let upkeep = options.handler.upkeep();
+    assert_eq!(
+        (options.slots, upkeep.max_hits, upkeep.max_memory),
+        (2, Some(60), Some(1 << 30))
+    );
+    for flag in ["--max-hits 60", "--stop-first"] {
         let error = error_of(&format!("zhit worker {flag} -- ./app"));
         assert!(error.contains("works only with --server -- CMD"), "{error}");
     }

@@ -29,7 +29,7 @@ use zhit_core::text::one_line;
 use self::stacks::Subject;
 use super::lend::Memory;
 use crate::os::spawn::allow_debuggers;
-use crate::os::{Archive, ArchiveLimits, Waker, clock, signals};
+use crate::os::{Archive, ArchiveLimits, Stat, Waker, clock, signals};
 use crate::runtime::state::{HitStage, ServedHit, WorkerFile};
 use crate::sockets::keep_tail;
 use crate::term::shell;
@@ -266,10 +266,14 @@ impl CrashReports {
         self.archive.path_of(&self.name_of(pid))
     }
 
-    /// The Hits that a server serves now.
+    /// The Hits that a server serves now. If their slots know only an ended process, they may just have moved to this one.
     fn hits_of(&self, pid: u32) -> Vec<(SlotId, ServedHit)> {
         let memories = self.memories();
-        let served = self.file.served().filter(|(_, hit)| hit.group == pid);
+        let has_ended = |pid| Stat::of(pid).is_none_or(|stat| stat.is_exiting);
+        let served = self
+            .file
+            .served()
+            .filter(|(_, hit)| hit.group == pid || has_ended(hit.group));
         let memory = memories.get(&pid);
         let served = served.map(|(number, mut hit)| {
             hit.thread = memory.map_or(0, |memory| memory.thread_of(number));

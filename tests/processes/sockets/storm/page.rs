@@ -8,7 +8,7 @@ use zhit::os::clock;
 use zhit_core::frame;
 use zhit_core::frame::{Frame, HEAD_BYTES, Over};
 
-use super::plan::{Act, Page, Step};
+use super::plan::{Act, Language, Page, Step};
 use super::request::{CANCELLED, FAILED, Request};
 use super::wire::Wire;
 use crate::support::host::eventually;
@@ -165,6 +165,8 @@ impl Player<'_> {
             (_, &End::LATE) => self.record.page.deadline.is_some_and(is_due),
             (Act::Fail, End::Failed(code)) => *code == FAILED,
             (Act::CancelAtOnce, End::Failed(code)) => *code == CANCELLED_BY_ZHIT,
+            // `zhit.serve` itself ends a reply in pieces if the cancel comes between two of them.
+            (Act::CancelRunning, End::Failed(CANCELLED_BY_ZHIT)) => self.record.page.language == Language::Python,
             (Act::CancelRunning, End::Failed(code)) => *code == CANCELLED,
             (Act::Fail | Act::MissDeadline | Act::LoseHit | Act::CancelRunning, End::Answered)
             | (_, End::Failed(_)) => false,
