@@ -8,6 +8,7 @@ mod find;
 mod local;
 mod log;
 pub mod roles;
+mod serve;
 mod settings;
 mod shell;
 #[cfg(test)]
@@ -41,12 +42,15 @@ use crate::layout::{
 use crate::listener::ListenOptions;
 use crate::net::Address;
 use crate::ping::{HopsOptions, PingFormat, PingOptions, Target};
+use crate::serve::ServeOptions;
 use crate::term::{Format, Progress};
 use crate::worker::WorkerOptions;
 
 /// A parsed command line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
+    /// `zhit serve`.
+    Serve(ServeOptions),
     /// `zhit broker`.
     Broker(BrokerOptions),
     /// `zhit worker`.
@@ -153,6 +157,8 @@ struct PlaceArgs {
 #[derive(Debug, Subcommand)]
 #[command(defer = true)]
 enum CommandArgs {
+    /// Run a server, and a socket for the pages that call it
+    Serve(Box<serve::ServeArgs>),
     /// Route requests between the clients and workers of this host
     ///
     /// You rarely need this command: workers start a broker if their host has none, and it exits after the last worker
@@ -460,7 +466,7 @@ struct ListenArgs {
     /// such as a web server, removes the socket when CMD exits, and exits with its code.
     ///
     /// If the path has a colon and no slash, such as a:1, write ./a:1.
-    #[arg(long, value_name = "PATH", value_parser = values::listen_address(), conflicts_with_all = ["lines", "local", "hold", "open", "hit", "close", "route", "format", "progress"])]
+    #[arg(long, value_name = "PATH", value_parser = values::listen_address())]
     listen: Option<ServerAddress>,
     /// With HOST:PORT: the listener's certificate, in PEM form
     ///

@@ -9,6 +9,8 @@ extern crate harness;
 
 pub mod cli;
 
+pub mod serve;
+
 pub mod broadcast;
 pub mod client;
 pub mod listener;

@@ -171,7 +171,7 @@ fn convert(cli: Cli, stdin_is_terminal: bool, is_reload: bool) -> Result<Command
     for file in [&mut place.layout, &mut place.key] {
         file.take_if(|file| file.as_os_str().is_empty());
     }
-    let serves = matches!(role, CommandArgs::Broker(_) | CommandArgs::Worker(_));
+    let serves = matches!(role, CommandArgs::Broker(_) | CommandArgs::Worker(_) | CommandArgs::Serve(_));
     let is_elected = matches!(&role, CommandArgs::Broker(args) if args.elected);
     let is_check = matches!(&role, CommandArgs::Ping(args) if args.check.is_some());
     let cluster = place.cluster.clone();
@@ -216,6 +216,7 @@ fn convert(cli: Cli, stdin_is_terminal: bool, is_reload: bool) -> Result<Command
     let stdin_is_layout = place.layout.as_deref() == Some(Path::new(layout::STDIN));
     let timing = settings::timing_of(&role, &layout)?;
     let command = match role {
+        CommandArgs::Serve(args) => super::serve::options(place, *args, timing, &layout).map(Command::Serve),
         CommandArgs::Broker(args) => Ok(Command::Broker(broker(place, &args, timing, &layout))),
         CommandArgs::Worker(args) => {
             if may_lack_layout && args.cmd.is_empty() && args.builtin.is_none() && args.connect.is_none() {
@@ -314,7 +315,7 @@ fn upkeep(args: &WorkerArgs) -> Option<(&'static str, Upkeep)> {
     Some((flag, upkeep))
 }
 
-fn worker(place: Place, args: WorkerArgs, timing: Timing, layout: &Layout) -> Result<WorkerOptions, String> {
+pub(super) fn worker(place: Place, args: WorkerArgs, timing: Timing, layout: &Layout) -> Result<WorkerOptions, String> {
     let pool = layout.pools.get(&args.pool);
     if args.cmd.first().is_some_and(|program| program.is_empty()) {
         return Err("CMD is empty: name a program after --".to_owned());
@@ -552,7 +553,7 @@ fn client(
     }))
 }
 
-fn listen(
+pub(super) fn listen(
     place: Place,
     args: Box<ClientArgs>,
     address: ServerAddress,

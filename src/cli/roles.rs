@@ -56,6 +56,7 @@ pub struct CheckOptions {
 /// [`Unfinished`] if the thread cannot start, or does not end in time after the second signal.
 pub fn run(command: Command) -> Result<Exit, Unfinished> {
     let (role, hangup) = match &command {
+        Command::Serve(_) => ("serve", Hangup::of_server()),
         Command::Broker(_) => ("broker", Hangup::of_server()),
         Command::Worker(_) => ("worker", Hangup::of_server()),
         Command::Client(_) => ("client", Hangup::End),
@@ -73,6 +74,7 @@ pub fn run(command: Command) -> Result<Exit, Unfinished> {
     }
     run_role(role, hangup, move |stop| {
         let result = match command {
+            Command::Serve(options) => crate::serve::run(&options, &stop),
             Command::Broker(options) => broker(&options, &stop),
             Command::Worker(options) => worker(&options, &stop),
             Command::Client(options) => client(options, &stop),

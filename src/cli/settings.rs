@@ -11,6 +11,7 @@ use crate::layout::{Layout, Misplaced};
 /// The heartbeats of a command, or why it cannot work with them.
 pub(super) fn timing_of(command: &CommandArgs, layout: &Layout) -> Result<Timing, String> {
     let flags = match command {
+        CommandArgs::Serve(args) => &args.worker.timing,
         CommandArgs::Broker(args) => &args.timing,
         CommandArgs::Worker(args) => &args.timing,
         CommandArgs::Broadcast(args) => &args.timing,

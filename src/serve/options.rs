@@ -1,0 +1,19 @@
+//! The options of `zhit serve`. `cli/serve.rs` fills them from the flags and the layout.
+
+use std::path::PathBuf;
+
+use crate::listener::ListenOptions;
+use crate::worker::WorkerOptions;
+
+/// `zhit serve`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ServeOptions {
+    /// The worker, which starts the server.
+    pub worker: WorkerOptions,
+    /// The listener. It has no command, and serves only the worker's pool.
+    pub listen: ListenOptions,
+    /// Whether the pool belongs to this command alone, because it has no `--pool`.
+    pub is_private: bool,
+    /// With `--reload`: the files of the server's command and the paths of `--watch`, absolute.
+    pub watched: Option<Vec<PathBuf>>,
+}
