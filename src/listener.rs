@@ -44,6 +44,7 @@ use crate::os::signals::Stop;
 use crate::os::spawn::inherited_sockets;
 use crate::os::{Waker, clock, notify, raise_descriptor_limit};
 use crate::runtime::RuntimeDir;
+use crate::sockets::Listening;
 use crate::term::exit::Failure;
 
 /// When the listener exits, clients that have connected and sent nothing have this long to send their first byte.
@@ -71,10 +72,7 @@ pub fn listen(
     context: &Context,
     stop: &Stop,
 ) -> Result<Option<Exit>, Failure> {
-    raise_descriptor_limit();
-    let waker = Waker::new()?;
-    stop.register(&waker);
-    let socket = open_socket(options, inherited_sockets())?;
+    let socket = open(options)?;
     let predecessor = Predecessor::of(&socket);
     if options.command.is_empty() {
         let address = socket
@@ -84,6 +82,29 @@ pub fn listen(
     }
     let mut listener = Listener::new(options, dir, context, socket, predecessor)?;
     listener.report_ready();
+    run(listener, options, stop)
+}
+
+/// Creates the socket, or takes it from the service manager. From now on, clients can connect, and wait.
+pub fn open(options: &ListenOptions) -> Result<Listening, Failure> {
+    raise_descriptor_limit();
+    open_socket(options, inherited_sockets())
+}
+
+/// Serves the clients of an [open] socket until `stop` asks for the end. The caller tells the service manager when it is ready.
+pub fn listen_on(
+    socket: Listening,
+    options: &ListenOptions,
+    dir: &RuntimeDir,
+    context: &Context,
+    stop: &Stop,
+) -> Result<(), Failure> {
+    run(Listener::new(options, dir, context, socket, None)?, options, stop).map(drop)
+}
+
+fn run(mut listener: Listener<'_>, options: &ListenOptions, stop: &Stop) -> Result<Option<Exit>, Failure> {
+    let waker = Waker::new()?;
+    stop.register(&waker);
     let mut command = match &options.command[..] {
         [] => None,
         words => Some(Command::start(words, &[], stop)?),

@@ -21,9 +21,11 @@ pub mod notify;
 mod paths;
 mod process;
 mod random;
+mod role_thread;
 pub mod signals;
 pub mod spawn;
 mod waker;
+pub mod watched;
 
 pub use archive::{Archive, ArchiveLimits};
 pub use debugger::{Debugged, thread_named};
@@ -37,4 +39,5 @@ pub use process::{
     this_process, watch_child,
 };
 pub use random::random_key;
+pub use role_thread::RoleThread;
 pub use waker::{NoEventfd, Waker};

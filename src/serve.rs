@@ -1,24 +1,87 @@
-//! `zhit serve`: a worker with a server, and its listener.
+//! `zhit serve`: a worker with a server, and its listener, as threads of one process. They use the ordinary broker of the host.
 
 mod options;
+mod private;
 
-use zhit_core::Exit;
+use std::sync::Arc;
 
-pub use options::ServeOptions;
+use tracing::info;
 
-use crate::layout::ServerAddress;
+pub use self::options::ServeOptions;
+pub use self::private::private_pool;
+use crate::layout::Place;
+use crate::listener;
+use crate::net::Context;
+use crate::os::RoleThread;
 use crate::os::signals::Stop;
+use crate::os::watched::WatchedFiles;
+use crate::runtime::{RuntimeDir, RuntimeError};
 use crate::term::exit::Failure;
+use crate::term::log::FOREGROUND;
+use crate::worker::{self, Foreground};
 
-/// The name of the pool of a `zhit serve` without `--pool`.
-pub fn private_pool(_address: &ServerAddress) -> String {
-    "private".to_owned()
-}
-
-/// Runs the worker and the listener until `stop` is raised.
+/// Runs the worker and the listener until `stop` asks for the end. `open` opens the runtime directory. After SIGHUP, `reread` returns
+/// the options from the current layout.
 ///
 /// # Errors
-/// If one of them cannot start.
-pub fn run(_options: &ServeOptions, _stop: &Stop) -> Result<Exit, Failure> {
-    Err("cannot serve yet".into())
+/// If the listener, the worker or its server cannot start, or one of the first two fails.
+pub fn run(
+    mut options: ServeOptions,
+    open: fn(&Place) -> Result<RuntimeDir, RuntimeError>,
+    reread: fn() -> Result<ServeOptions, String>,
+    context: &Context,
+    stop: &Arc<Stop>,
+) -> Result<(), Failure> {
+    let dir = open(&options.listen.place)?;
+    let files = watch(&options, &dir)?;
+    // This comes before the worker: if the socket is in use, no server must start. Early pages wait in it.
+    let socket = listener::open(&options.listen)?;
+    let address = socket
+        .port()
+        .map_or_else(|| options.listen.address.to_string(), |port| port.to_string());
+    let private_pool = options.is_private.then(|| private::unused(&options.worker.pool, &dir));
+    if let Some(pool) = &private_pool {
+        private::confine(&mut options, pool);
+    }
+    let reload = move || {
+        let mut options = reread()?;
+        if let Some(pool) = &private_pool {
+            private::confine(&mut options, pool);
+        }
+        info!(target: FOREGROUND, "reloading the server");
+        Ok(options.worker)
+    };
+    let foreground = Arc::new(Foreground::new(address, options.is_private, files));
+    let ServeOptions { worker, listen, .. } = options;
+    let (listener_context, worker_context) = (context.clone(), context.clone());
+    let listener = RoleThread::start("listener", stop, move |stop| {
+        listener::listen_on(socket, &listen, &dir, &listener_context, stop)
+    })?;
+    let worker = RoleThread::start("worker", stop, move |stop| {
+        worker::serve(&worker, Some(&foreground), open, reload, &worker_context, stop)
+    });
+    let worker = match worker {
+        Ok(worker) => worker,
+        Err(error) => return listener.cut().and(Err(error)),
+    };
+    worker.pass_reloads();
+    if let Some(result) = worker.take_result() {
+        // Pages would wait in vain.
+        return result.and(listener.cut());
+    }
+    // The pages that have connected still need the worker.
+    let listened = listener.end();
+    worker.end().and(listened)
+}
+
+/// Takes the first look at the files of `--reload`.
+fn watch(options: &ServeOptions, dir: &RuntimeDir) -> Result<Option<WatchedFiles>, String> {
+    let worker = &options.worker;
+    let records = worker.record.as_ref().map(|(dir, _)| dir);
+    let outputs = [records, worker.access_log.as_ref(), worker.crashes.as_ref()]
+        .into_iter()
+        .flatten();
+    let outputs = outputs.cloned().chain([dir.base().to_owned()]).collect();
+    let paths = options.watched.clone();
+    paths.map(|paths| WatchedFiles::new(paths, outputs)).transpose()
 }

@@ -5,6 +5,7 @@
 
 mod broadcast_runner;
 mod control;
+mod foreground;
 pub mod handler;
 mod journal;
 mod options;
@@ -16,5 +17,6 @@ mod slot;
 mod stall;
 mod stats;
 
+pub use foreground::Foreground;
 pub use options::{OnBroadcast, WorkerOptions, slots_max};
 pub use serve::serve;

@@ -37,6 +37,7 @@ fn messages() -> Vec<Message> {
         member: member(number),
         pool: "default".to_owned(),
         draining: false,
+        is_private: false,
     };
     let roster = Message::Roster(Roster {
         id: ID,

@@ -24,6 +24,8 @@ mod registry;
 mod shared;
 #[cfg(test)]
 mod testing;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeSet;
 
@@ -166,12 +168,17 @@ impl Machine {
             // would end the Hit.
             return self.shared.send(from, Message::Disconnect(Disconnect::Unexpected));
         }
+        if self.shared.registry.hides(&open.pool, from) {
+            return self.shared.refuse(from, &open, RefusalReason::Forbidden);
+        }
         let open = Open { owner, ..open };
         self.leasing.on_open(&mut self.shared, from, open);
     }
 
     fn on_ping(&mut self, from: Peer, nonce: u64) {
-        let (workers_total, workers) = self.members.describe(&self.shared, PONG_WORKERS_MAX);
+        let (mut workers_total, mut workers) = self.members.describe(&self.shared, PONG_WORKERS_MAX);
+        let hidden = workers.extract_if(.., |worker| self.shared.registry.hides(&worker.pool, from));
+        workers_total -= hidden.count();
         let config = &self.shared.config;
         let trouble = self.trouble.clone().or_else(|| self.mesh.trouble());
         let pong = Pong {
@@ -193,16 +200,20 @@ impl Machine {
 
     /// Answers who uses the slots of this host.
     fn on_probe(&mut self, from: Peer, nonce: u64) {
-        let usage = Usage {
+        let registry = &self.shared.registry;
+        let mut usage = Usage {
             nonce,
             busy: self
                 .leasing
-                .busy_slots(&self.shared.registry)
+                .busy_slots(registry)
+                .filter(|slot| !registry.hides_slot(*slot, from))
                 .take(BUSY_LISTED_MAX)
                 .collect(),
             waiting: self.leasing.queue().longest(self.shared.now, WAITING_LISTED_MAX),
             queues: self.leasing.queue().lengths().take(POOLS_LISTED_MAX).collect(),
         };
+        usage.waiting.retain(|client| !registry.hides(&client.pool, from));
+        usage.queues.retain(|queue| !registry.hides(&queue.pool, from));
         self.shared.send(from, Message::Usage(usage));
     }
 

@@ -200,6 +200,11 @@ pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Verdict {
     let unusable = Some(if is_process { Event::Hung } else { Event::Failed });
     match symptom {
         Symptom::NotStarted(why) => Verdict::always(Some(Event::Failed), FAILED, why),
+        Symptom::Exited(status) if fleet.is_only_attempt(facts.id) => Verdict::if_news(
+            Event::Failed,
+            FAILED,
+            format!("the server exited at its start ({status})"),
+        ),
         Symptom::Exited(status) => {
             let mut text =
                 format!("the server exited soon after its start ({status}); its output is in the worker's log");

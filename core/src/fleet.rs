@@ -61,6 +61,17 @@ pub struct Summary {
     pub begun: u32,
 }
 
+/// What happens if the latest version does not start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Attempts {
+    /// It is started again and again.
+    Unlimited,
+    /// The fleet gives up.
+    One,
+    /// This has happened.
+    GivenUp,
+}
+
 /// The servers of a worker. There are none before the first [`renew`](Self::renew).
 #[derive(Debug)]
 pub struct Fleet {
@@ -70,6 +81,7 @@ pub struct Fleet {
     renewed: Vec<Option<ServerId>>,
     /// Whether a request has succeeded on the latest version.
     is_proven: bool,
+    attempts: Attempts,
 }
 
 impl Fleet {
@@ -81,6 +93,7 @@ impl Fleet {
             policy: Policy::default(),
             renewed: Vec::new(),
             is_proven: false,
+            attempts: Attempts::Unlimited,
         }
     }
 
@@ -109,9 +122,53 @@ impl Fleet {
 
     /// Replaces the servers, because their program or address may be new.
     pub fn renew(&mut self, now: Moment, policy: Policy, out: &mut Vec<Action>) {
-        (self.policy, self.is_proven) = (policy, false);
+        (self.policy, self.is_proven, self.attempts) = (policy, false, Attempts::Unlimited);
         self.renewed = vec![None; self.positions.len()];
         self.go_on_renewing(now, out);
+    }
+
+    /// Replaces all servers without a trial. The old ones get no Hit from now on, and the new ones start at `start_at`. If one of
+    /// them fails before it has worked, the fleet [gives up](Self::has_given_up).
+    pub fn restart(&mut self, now: Moment, policy: Policy, start_at: Moment, out: &mut Vec<Action>) {
+        (self.policy, self.attempts) = (policy, Attempts::One);
+        let restart = |position: &mut Position| Some(position.restart(now, policy, start_at, out));
+        self.renewed = self.positions.iter_mut().map(restart).collect();
+    }
+
+    /// Whether the fleet gives up if this server fails now.
+    pub fn is_only_attempt(&self, id: ServerId) -> bool {
+        let first = self.renewed.get(self.index_of(id)).copied().flatten();
+        let is_unproven = |first| id >= first && !self.position(id).has_served_since(first);
+        self.attempts == Attempts::One && first.is_some_and(is_unproven)
+    }
+
+    /// Whether a server of the last [`restart`](Self::restart) has never worked. Then none starts until the next one.
+    pub fn has_given_up(&self) -> bool {
+        self.attempts == Attempts::GivenUp
+    }
+
+    /// Whether all servers of the latest version have worked.
+    pub fn is_renewed(&self) -> bool {
+        let mut all = self.positions.iter().zip(&self.renewed);
+        !self.renewed.is_empty()
+            && all.all(|(position, first)| first.is_some_and(|first| position.has_served_since(first)))
+    }
+
+    /// Reports a failure to the server's position. Returns its result, or true if the fleet gives up.
+    fn on_fault(
+        &mut self,
+        now: Moment,
+        id: ServerId,
+        out: &mut Vec<Action>,
+        report: fn(&mut Position, Moment, ServerId, &mut Vec<Action>) -> bool,
+    ) -> bool {
+        let gives_up = self.is_only_attempt(id);
+        let is_news = report(self.position_mut(id), now, id, out);
+        if gives_up {
+            self.attempts = Attempts::GivenUp;
+            self.leave(now, out);
+        }
+        is_news || gives_up
     }
 
     /// Renews the next position if the earlier ones serve. A position without a working server has nothing to lose, and does not wait.
@@ -150,7 +207,7 @@ impl Fleet {
     /// The process of a server has ended, or its address does not answer. Returns whether the next start must wait,
     /// because the server has failed too soon.
     pub fn on_failed(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
-        self.position_mut(id).on_failed(now, id, out)
+        self.on_fault(now, id, out, Position::on_failed)
     }
 
     /// A process has closed the connection of a Hit in which it had begun a request.
@@ -178,7 +235,7 @@ impl Fleet {
 
     /// A server runs, but cannot be used: another one must take its place. Returns whether that is new.
     pub fn on_hung(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
-        self.position_mut(id).on_hung(now, id, out)
+        self.on_fault(now, id, out, Position::on_hung)
     }
 
     /// A server has left a Hit open. Another one takes its place when it works. Returns whether that is new.

@@ -261,7 +261,13 @@ impl Slot {
     /// Whether the slot would accept this lease. Then its thread connects to the server first. If that fails, it calls
     /// [`decline`](Self::decline) instead of [`on_message`](Self::on_message).
     pub fn would_accept(&self, open: &Open) -> bool {
-        self.hit.is_none() && self.registration.broker.is_some() && self.decline_reason(open).is_none()
+        let is_free = self.hit.is_none() && self.registration.broker.is_some();
+        is_free && self.decline_reason(open).is_none() && !self.is_forbidden(open)
+    }
+
+    /// Whether the pool is private, and the client is on another host. Brokers of release 0.2.0 lease slots to such clients.
+    fn is_forbidden(&self, open: &Open) -> bool {
+        self.registration.me.is_private && !(open.host.is_empty() && open.owner.is_empty())
     }
 
     fn decline_reason(&self, open: &Open) -> Option<DeclineReason> {
@@ -303,12 +309,18 @@ impl Slot {
         let is_end = matches!(close.reason, CloseReason::Done | CloseReason::Abandoned);
         let is_ended =
             |open: &mut Open| is_end && open.hit == close.hit && [Attach(0), open.attach].contains(&close.attach);
-        if let Some(open) = waiting.take_if(is_ended)
-            && let Some(opened) = self.opened(&open)
-        {
+        if let Some(open) = waiting.take_if(is_ended) {
+            self.refuse(now, open, close.note.clone(), out);
+        }
+    }
+
+    /// Ends a Hit that the slot [would accept](Self::would_accept), and tells its client why. Unlike after
+    /// [`decline`](Self::decline), the client does not wait for another slot.
+    pub fn refuse(&mut self, now: Moment, open: Open, why: String, out: &mut Vec<Action>) {
+        if let Some(opened) = self.opened(&open) {
             // The Hit has not begun, so there is nothing to record.
             let mut hit = Box::new(Hit::new(now, open, opened, &mut Vec::new()));
-            hit.end(ClosedReason::Done, close.note.clone(), &mut Vec::new());
+            hit.end(ClosedReason::Done, why, &mut Vec::new());
             self.on_hit_ended(now, hit, out);
             self.flush(now, out);
         }
@@ -319,6 +331,10 @@ impl Slot {
         let Some(opened) = self.opened(&open) else { return };
         if let Some(reason) = self.decline_reason(&open) {
             return self.decline(now, &open, reason, out);
+        }
+        if self.is_forbidden(&open) {
+            let why = format!("pool {} serves only its own host", self.registration.me.pool);
+            return self.refuse(now, open, why, out);
         }
         (self.offer, self.report_end_at) = (None, None);
         let Open {

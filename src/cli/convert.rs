@@ -171,7 +171,10 @@ fn convert(cli: Cli, stdin_is_terminal: bool, is_reload: bool) -> Result<Command
     for file in [&mut place.layout, &mut place.key] {
         file.take_if(|file| file.as_os_str().is_empty());
     }
-    let serves = matches!(role, CommandArgs::Broker(_) | CommandArgs::Worker(_) | CommandArgs::Serve(_));
+    let serves = matches!(
+        role,
+        CommandArgs::Broker(_) | CommandArgs::Worker(_) | CommandArgs::Serve(_)
+    );
     let is_elected = matches!(&role, CommandArgs::Broker(args) if args.elected);
     let is_check = matches!(&role, CommandArgs::Ping(args) if args.check.is_some());
     let cluster = place.cluster.clone();

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use zhit_core::Exit;
@@ -12,7 +11,7 @@ use crate::broker::{self, BrokerOptions, Origin, Takeover};
 use crate::client::{self, ClientOptions};
 use crate::layout::{Handler, Layout};
 use crate::net::{Context, Dealer};
-use crate::os::signals;
+use crate::os::RoleThread;
 use crate::os::signals::Stop;
 use crate::runtime;
 use crate::runtime::RuntimeDir;
@@ -21,9 +20,6 @@ use crate::worker::{self, OnBroadcast, WorkerOptions};
 
 /// Time for the handler to exit if the client is interrupted.
 const GRACE: Duration = Duration::from_secs(1);
-
-/// Number of SIGTERM, which asks the broker and the worker to exit.
-const SIGTERM: i32 = 15;
 
 /// Runs the client's Hit with this handler.
 ///
@@ -81,7 +77,7 @@ fn run_in(base: &Path, mut options: ClientOptions, handler: Handler, stop: &Arc<
     let (worker_context, worker_place) = (context.clone(), place.clone());
     let worker = RoleThread::start("worker", stop, move |stop| {
         let (open, reread) = (|_: &_| RuntimeDir::open(&worker_place), || Ok(worker_options.clone()));
-        worker::serve(&worker_options, open, reread, &worker_context, stop)
+        worker::serve(&worker_options, None, open, reread, &worker_context, stop)
     })?;
     let run_client = || client::run(options, Dealer::new(&context)?, &place, stop);
     let client_result = run_client();
@@ -90,31 +86,4 @@ fn run_in(base: &Path, mut options: ClientOptions, handler: Handler, stop: &Arc<
     broker.end()?;
     worker_result?;
     client_result
-}
-
-/// A thread that runs the broker or the worker.
-struct RoleThread {
-    stop: Arc<Stop>,
-    thread: JoinHandle<Result<(), Failure>>,
-}
-
-impl RoleThread {
-    /// Starts the thread. If `serve` fails, the client stops waiting.
-    fn start<F>(name: &str, client: &Arc<Stop>, serve: F) -> Result<Self, String>
-    where
-        F: FnOnce(&Stop) -> Result<(), Failure> + Send + 'static,
-    {
-        let stop = Arc::new(Stop::default());
-        let (own_stop, client) = (Arc::clone(&stop), Arc::clone(client));
-        let thread = signals::spawn(name, move || serve(&own_stop).inspect_err(|_| client.raise(SIGTERM)));
-        let thread = thread
-            .map_err(|error| format!("cannot start a thread: {error}; raise the limit of processes (ulimit -u)"))?;
-        Ok(Self { stop, thread })
-    }
-
-    fn end(self) -> Result<(), Failure> {
-        self.stop.raise(SIGTERM);
-        // A panic has already printed its message.
-        self.thread.join().unwrap_or(Ok(()))
-    }
 }

@@ -14,7 +14,7 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 use zhit_core::text::{one_line, quoted, value, without_secrets};
 
 use crate::term;
-use crate::term::log::{Log, SERVER_OUTPUT};
+use crate::term::log::{FOREGROUND, Log, SERVER_OUTPUT};
 
 /// The variable with the log filter: a level, or `MODULE=LEVEL` for the lines of a module, or several with commas. The
 /// default is `info`.
@@ -25,11 +25,24 @@ pub(super) fn log() {
     log_to(Log::default, term::Screen::stderr().has_colour());
 }
 
+/// Logs to stderr for `zhit serve`: by default only problems, the servers' output, and its own few lines.
+pub(super) fn log_quietly() {
+    let quiet = Targets::new()
+        .with_default(LevelFilter::WARN)
+        .with_target(FOREGROUND, LevelFilter::INFO);
+    start(Log::default, term::Screen::stderr().has_colour(), Some(quiet));
+}
+
 /// Logs to this writer.
 pub(super) fn log_to(writer: impl for<'a> MakeWriter<'a> + Send + Sync + 'static, colour: bool) {
+    start(writer, colour, None);
+}
+
+/// Starts the log. `default`: the filter if the variable is not set.
+fn start(writer: impl for<'a> MakeWriter<'a> + Send + Sync + 'static, colour: bool, default: Option<Targets>) {
     let text = std::env::var_os(LOG_VARIABLE).unwrap_or_default();
     let text = text.to_string_lossy();
-    let filter = filter(&text);
+    let filter = default.filter(|_| value(&text).is_empty()).or_else(|| filter(&text));
     let is_invalid = filter.is_none();
     let lines = tracing_subscriber::fmt::layer()
         .fmt_fields(Escaped)

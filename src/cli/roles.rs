@@ -8,7 +8,7 @@ use zhit_core::Exit;
 use zhit_core::text::human::count;
 use zhit_core::text::without_secrets;
 
-use super::log::{log, log_to};
+use super::log::{log, log_quietly, log_to};
 use super::{Command, local, parse_again};
 use crate::broadcast::{self, BroadcastOptions};
 use crate::broker::{self, BrokerOptions, Origin};
@@ -23,6 +23,7 @@ use crate::ping::HopsOptions;
 use crate::ping::{self, PingOptions, Task};
 use crate::runtime::state::BrokerState;
 use crate::runtime::{HostLog, RuntimeDir, RuntimeError};
+use crate::serve::ServeOptions;
 use crate::term::exit::{Ended, Failure};
 use crate::term::{self, Format, Output};
 use crate::worker::{self, WorkerOptions};
@@ -74,7 +75,7 @@ pub fn run(command: Command) -> Result<Exit, Unfinished> {
     }
     run_role(role, hangup, move |stop| {
         let result = match command {
-            Command::Serve(options) => crate::serve::run(&options, &stop),
+            Command::Serve(options) => serve(options, &stop),
             Command::Broker(options) => broker(&options, &stop),
             Command::Worker(options) => worker(&options, &stop),
             Command::Client(options) => client(options, &stop),
@@ -87,6 +88,19 @@ pub fn run(command: Command) -> Result<Exit, Unfinished> {
         };
         result.unwrap_or_else(|failure| report(role, &failure))
     })
+}
+
+fn serve(options: ServeOptions, stop: &Arc<Stop>) -> Result<Exit, Failure> {
+    net::return_free_memory();
+    log_quietly();
+    info!("{}", layout_in_force(&options.worker.place));
+    let reread = || match parse_again()? {
+        Command::Serve(options) => Ok(options),
+        _ => Err("the command line does not start zhit serve".to_owned()),
+    };
+    let context = Context::new()?.with_key(key_of(&options.worker.place));
+    crate::serve::run(options, open, reread, &context, stop)?;
+    Ok(exit_of(stop))
 }
 
 fn broker(options: &BrokerOptions, stop: &Stop) -> Result<Exit, Failure> {
@@ -115,7 +129,7 @@ fn worker(options: &WorkerOptions, stop: &Stop) -> Result<Exit, Failure> {
         _ => Err("the command line does not start a worker".to_owned()),
     };
     let context = Context::new()?.with_key(key_of(&options.place));
-    worker::serve(options, open, reread, &context, stop)?;
+    worker::serve(options, None, open, reread, &context, stop)?;
     Ok(exit_of(stop))
 }
 

@@ -30,7 +30,12 @@ pub(super) struct ServeArgs {
     watch: Vec<PathBuf>,
 }
 
-pub(super) fn options(place: Place, mut args: ServeArgs, timing: Timing, layout: &Layout) -> Result<ServeOptions, String> {
+pub(super) fn options(
+    place: Place,
+    mut args: ServeArgs,
+    timing: Timing,
+    layout: &Layout,
+) -> Result<ServeOptions, String> {
     let address = args.listen.listen.take().ok_or("add --listen PATH")?;
     let CommandArgs::Client(mut client) = Cli::parse_from(["zhit", "client"]).role else {
         return Err("cannot read the flags of the listener".to_owned());
@@ -47,8 +52,12 @@ pub(super) fn options(place: Place, mut args: ServeArgs, timing: Timing, layout:
     listen.hit.pool.clone_from(&args.worker.pool);
     listen.pool = Some(args.worker.pool.clone());
     let files = args.worker.cmd.iter().map(PathBuf::from).filter(|word| word.is_file());
-    let watched = (args.reload || !args.watch.is_empty())
-        .then(|| files.chain(args.watch).filter_map(|path| std::path::absolute(path).ok()).collect());
+    let watched = (args.reload || !args.watch.is_empty()).then(|| {
+        files
+            .chain(args.watch)
+            .filter_map(|path| std::path::absolute(path).ok())
+            .collect()
+    });
     if !args.worker.cmd.is_empty() {
         args.worker.server = true;
         args.worker.processes.get_or_insert(1);

@@ -3,7 +3,7 @@
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::Arc;
 
-use rustix::event::{EventfdFlags, eventfd};
+use rustix::event::{EventfdFlags, PollFd, PollFlags, eventfd, poll};
 
 /// An eventfd, which is readable from [`wake`](Self::wake) until [`drain`](Self::drain). All clones share it.
 ///
@@ -31,6 +31,13 @@ impl Waker {
     pub fn wake(&self) {
         // This fails only if the counter is full, and then the waker is awake already.
         let _ = rustix::io::write(&self.0, &1u64.to_ne_bytes());
+    }
+
+    /// Waits until it is awake, and resets it. This is for threads that wait for nothing else.
+    pub fn wait(&self) {
+        // After an interruption, the caller checks its condition and waits again.
+        let _ = poll(&mut [PollFd::new(&self.0, PollFlags::IN)], None);
+        self.drain();
     }
 
     /// Resets the waker. Never blocks.

@@ -10,6 +10,9 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 /// The target of lines that a server has written. They appear at each log level, because they can explain a crash.
 pub const SERVER_OUTPUT: &str = "server";
 
+/// The target of the few lines by which `zhit serve` reports what it does.
+pub const FOREGROUND: &str = "serve";
+
 /// If poll(2) reports a pipe as writable, a write of this size does not block (`PIPE_BUF`).
 pub const AT_ONCE_BYTES_MAX: usize = 4096;
 

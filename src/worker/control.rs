@@ -35,6 +35,8 @@ struct Heartbeats {
     liveness: u32,
     /// Term of the broker that has registered this worker, and the time of its last answer.
     broker: Option<(Term, Moment)>,
+    /// The last term in which a broker has registered this worker. A broker can answer several first REGISTERs.
+    logged_term: Option<Term>,
     /// When to send the next REGISTER, which is also the heartbeat.
     register_at: Moment,
 }
@@ -107,13 +109,14 @@ impl Control {
         let Timing { interval, liveness, .. } = worker.options.timing;
         Ok(Self {
             link: Link::to(&worker.context, &worker.broker_socket)?,
-            broadcasts: Broadcasts::new(worker.presence.member(), interval, is_prompt),
+            broadcasts: Broadcasts::new(worker.presence.member(), interval, is_prompt).private(worker.is_private()),
             runner: BroadcastRunner::new(Arc::clone(&worker)),
             servers: Supervisor::new(&worker.servers, worker.presence.file().clone()),
             heartbeats: Heartbeats {
                 interval,
                 liveness,
                 broker: None,
+                logged_term: None,
                 register_at: Moment::ZERO,
             },
             worker,
@@ -148,6 +151,13 @@ impl Control {
             }
         }
         self.register_if_due(clock::now())?;
+        if let Some(foreground) = self.worker.starting()
+            && self.heartbeats.broker.is_some()
+            && self.readiness.unstarted == 0
+            && !self.worker.has_order(Order::Drain)
+        {
+            foreground.report_ready(&self.worker.options);
+        }
         self.wait(longest.min(self.heartbeats.interval / 4))
     }
 
@@ -218,11 +228,15 @@ impl Control {
         }
         if self.heartbeats.on_registered(now, registered) {
             self.register_slots_again();
+        }
+        if self.heartbeats.logged_term.replace(term) != Some(term) {
             let (host, worker) = (&registered.host, self.worker.presence.member().worker);
             let WorkerOptions { pool, slots, .. } = &*self.worker.options;
             let slots = count((*slots).into(), "slot");
             info!("{host}/{worker} serves pool {pool} with {slots} (broker term {term})");
-            notify::ready();
+            if self.worker.foreground.is_none() {
+                notify::ready();
+            }
             self.has_logged_broker = true;
         }
     }

@@ -24,7 +24,7 @@ use crate::os::{HeldProcess, Waker, clock, family, notify, raise_descriptor_limi
 use crate::runtime::state::WorkerInfo;
 use crate::runtime::{Presence, RuntimeDir, RuntimeError};
 use crate::term::exit::Failure;
-use crate::worker::WorkerOptions;
+use crate::worker::{Foreground, WorkerOptions};
 
 /// How long a killed worker waits for its slots to kill their handlers; the process has 200 ms in all.
 const KILL_WAIT: Duration = Duration::from_millis(100);
@@ -37,9 +37,10 @@ const KILL_WAIT: Duration = Duration::from_millis(100);
 /// the current layout.
 ///
 /// # Errors
-/// If the worker cannot start, or a slot or the control thread fails.
+/// If the worker cannot start, or a slot or the control thread fails. In the `foreground`, also if the server cannot start at first.
 pub fn serve(
     options: &WorkerOptions,
+    foreground: Option<&Arc<Foreground>>,
     open: impl Fn(&Place) -> Result<RuntimeDir, RuntimeError>,
     reload: impl Fn() -> Result<WorkerOptions, String>,
     context: &Context,
@@ -63,7 +64,8 @@ pub fn serve(
         let mut serve = || {
             loop {
                 let entered = open(&options.place).map_err(Failure::from);
-                let entered = entered.and_then(|dir| Entry::new(&options, dir, context, stop, &mut brokers));
+                let entered =
+                    entered.and_then(|dir| Entry::new(&options, foreground, dir, context, stop, &mut brokers));
                 let mut entry = match entered {
                     // The cause may be temporary, such as a full disk or a directory that is still being removed.
                     Err(error) if !earlier_entries.is_empty() && stop.stage() == 0 => {
@@ -127,6 +129,7 @@ impl Entry {
     /// Creates the entry. `started_brokers`: the brokers that the worker has started under an earlier entry.
     fn new(
         options: &Arc<WorkerOptions>,
+        foreground: Option<&Arc<Foreground>>,
         dir: RuntimeDir,
         context: &Context,
         stop: &Stop,
@@ -166,11 +169,20 @@ impl Entry {
             journals.recorder.as_ref().map(|recorder| recorder.archive().clone()),
             control_waker.clone(),
         );
-        let servers = Servers::new(dir.path().join("scratch"), id, control_waker.clone(), options, reports)?;
+        let scratch = dir.path().join("scratch");
+        let servers = Servers::new(
+            scratch,
+            id,
+            control_waker.clone(),
+            options,
+            foreground.cloned(),
+            reports,
+        )?;
         servers.set(&options.handler, options.grace);
         let worker = Arc::new(Worker {
             options: Arc::clone(options),
             latest_options: RwLock::new(Arc::clone(options)),
+            foreground: foreground.cloned(),
             presence: Arc::clone(&presence),
             context: context.clone(),
             broker_socket: dir.broker_socket(),
@@ -214,6 +226,9 @@ impl Entry {
         while stop.stage() == 0 && worker.failed_slots.load(Ordering::Acquire) == 0 {
             self.start_slots(permits)?;
             self.control.turn(interval)?;
+            if let Some(why) = worker.starting().and_then(|_| worker.servers.failure()) {
+                return Err(why.into());
+            }
             let mut must_reload = stop.take_reload();
             if clock::now() >= check_files_at {
                 check_files_at = clock::now() + interval;

@@ -5,6 +5,7 @@
 //! | `servers` | what the rest of the worker may ask and order |
 //! | `registry`, `entry` | the state that the slots and the control thread share, and that of one server |
 //! | `supervisor` | starts and watches the servers, on the worker's control thread |
+//! | `restart` | starts them again after a change of their files, for `zhit serve` |
 //! | `probe` | finds out whether a server takes connections |
 //! | `process`, `socket` | a server process, and its socket |
 //! | `debugger`, `silence` | remember what debuggers do with a server, and how long it has not answered |
@@ -27,6 +28,7 @@ mod lent;
 mod probe;
 mod process;
 mod registry;
+mod restart;
 mod servers;
 mod silence;
 mod socket;

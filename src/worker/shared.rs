@@ -9,11 +9,11 @@ use tracing::{info, warn};
 use zhit_core::protocol::message::{Register, ServerState, Work};
 use zhit_core::protocol::{Member, SlotId};
 
-use super::WorkerOptions;
 use super::handler::RequestContext;
 use super::journal::Journals;
 use super::scratch::Scratch;
 use super::server::Servers;
+use super::{Foreground, WorkerOptions};
 use crate::layout::Handler;
 use crate::net::Context;
 use crate::os::start_ticks;
@@ -36,6 +36,8 @@ pub(super) struct Worker {
     pub(super) options: Arc<WorkerOptions>,
     /// The options after the last SIGHUP; new Hits use them.
     pub(super) latest_options: RwLock<Arc<WorkerOptions>>,
+    /// `None`: the worker is not a part of `zhit serve`.
+    pub(super) foreground: Option<Arc<Foreground>>,
     /// Its number, state file and scratch directory on this host.
     pub(super) presence: Arc<Presence>,
     pub(super) context: Context,
@@ -67,8 +69,19 @@ impl Worker {
                 Handler::Server(_) => ServerState::Starting,
                 _ => ServerState::Working,
             },
+            is_private: self.is_private(),
             ..Register::default()
         }
+    }
+
+    /// Whether it serves only its own host.
+    pub(super) fn is_private(&self) -> bool {
+        self.foreground.as_ref().is_some_and(|foreground| foreground.is_private)
+    }
+
+    /// The demands of `zhit serve`, until the worker has been ready.
+    pub(super) fn starting(&self) -> Option<&Foreground> {
+        self.foreground.as_deref().filter(|foreground| !foreground.is_ready())
     }
 
     /// The context of a handler that this worker starts. The caller adds the Hit or broadcast.

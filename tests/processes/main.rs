@@ -49,6 +49,7 @@ mod metrics;
 mod other_hosts;
 mod ping;
 mod requests;
+mod serve;
 mod service;
 mod shared_hits;
 mod slots;

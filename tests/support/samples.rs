@@ -122,6 +122,7 @@ fn registry() -> Vec<Sample> {
         work: None,
         logs: false,
         processes: Processes::default(),
+        is_private: true,
     };
     let leaving = Register {
         leaves: true,

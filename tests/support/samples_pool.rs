@@ -126,6 +126,7 @@ fn enrolled(worker: u32, pool: &str) -> ListedWorker {
         },
         pool: pool.to_owned(),
         draining: worker == 2,
+        is_private: worker == 2,
     }
 }
 

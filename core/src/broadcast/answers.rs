@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::protocol::ids::{BroadcastId, Member};
+use crate::protocol::ids::{BroadcastId, Member, Peer, Side};
 use crate::protocol::limits::{ANSWER_KEPT_FOR, BROADCASTS_PENDING_MAX, BROADCASTS_REMEMBERED_MAX};
 use crate::protocol::message::{Answer, Ask, WorkState};
 use crate::protocol::mutation::{Rule, is_off};
@@ -14,6 +14,9 @@ use crate::protocol::{Moment, Status};
 
 /// The answer to broadcasts that an exiting worker has not started.
 const NOT_RUN: &str = "the worker is exiting, and did not run this broadcast";
+
+/// The answer of a private pool to other hosts. Only brokers of release 0.2.0 forward their broadcasts to it.
+const PRIVATE: &str = "this pool serves only its own host";
 
 /// An action for the control thread.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,6 +85,7 @@ pub struct Broadcasts {
     /// In the order of their arrival, in which they also run.
     entries: VecDeque<Entry>,
     is_leaving: bool,
+    is_private: bool,
 }
 
 impl Broadcasts {
@@ -93,7 +97,15 @@ impl Broadcasts {
             is_prompt,
             entries: VecDeque::new(),
             is_leaving: false,
+            is_private: false,
         }
+    }
+
+    /// Sets whether to refuse the broadcasts of other hosts.
+    #[must_use]
+    pub const fn private(mut self, is_private: bool) -> Self {
+        self.is_private = is_private;
+        self
     }
 
     /// Whether no broadcast runs or waits.
@@ -107,6 +119,16 @@ impl Broadcasts {
         if !ask.members.contains(&self.me) {
             // The message is for an earlier or later worker of the same number.
             return;
+        }
+        let is_local = Peer::from_path(&ask.path).is_some_and(|issuer| issuer.side() == Side::Local);
+        if self.is_private && !is_local {
+            let answer = Answer {
+                id: ask.id,
+                member: self.me,
+                path: ask.path,
+                ..refusal(PRIVATE)
+            };
+            return out.extend((!ask.is_confirmation).then_some(Action::Send(answer)));
         }
         let entry = self.find(ask.id);
         if ask.is_confirmation {

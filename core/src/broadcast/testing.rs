@@ -36,6 +36,7 @@ pub fn roster(members: u32) -> Message {
         member: member(number),
         pool: "default".to_owned(),
         draining: false,
+        is_private: false,
     };
     Message::Roster(Roster {
         id: ID,

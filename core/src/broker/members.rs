@@ -281,11 +281,13 @@ impl Members {
         let expected = self.expected.iter();
         let expected = expected.map(|(member, worker)| (*member, &worker.pool, false));
         let is_wanted = |pool: &String| roll.pool.as_ref().is_none_or(|wanted| wanted == pool);
-        let all = registered.chain(expected).filter(|(_, pool, _)| is_wanted(pool));
+        let all = registered.chain(expected);
+        let all = all.filter(|(_, pool, _)| is_wanted(pool) && !shared.registry.hides(pool, from));
         let listed = |(member, pool, draining): (Member, &String, bool)| ListedWorker {
             member,
             pool: pool.clone(),
             draining,
+            is_private: shared.registry.is_private(pool),
         };
         let mut members: Vec<ListedWorker> = all.map(listed).collect();
         members.sort_by_key(|one| one.member);

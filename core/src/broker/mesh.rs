@@ -499,6 +499,7 @@ fn own_news(shared: &Shared) -> News {
     let pools = shared.registry.pools(shared.now, silence_max);
     let pools = pools
         .into_iter()
+        .filter(|(pool, _)| !shared.registry.is_private(pool))
         .map(|(pool, (slots, idle))| PoolNews { pool, slots, idle });
     News {
         term: shared.config.term,

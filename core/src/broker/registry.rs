@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use crate::protocol::ids::Side;
 use crate::protocol::message::{PongWorker, Processes, Register, ServerState, Work};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::time::milliseconds;
@@ -86,6 +87,8 @@ pub(super) struct Registry {
     /// The slot of each connection. Sorted, because `tests/machines/recovery.rs` compares machines as text.
     peers: BTreeMap<Peer, SlotKey>,
     pools: BTreeMap<String, Pool>,
+    /// The workers that serve only this host, with their pools.
+    private: BTreeMap<Member, String>,
     /// Counts the changes of [`pools`](Self::pools).
     changes: u64,
 }
@@ -205,6 +208,21 @@ impl Registry {
         self.workers.iter().map(|(id, worker)| (*id, worker))
     }
 
+    /// Whether only processes of this host may use this pool.
+    pub(super) fn is_private(&self, pool: &str) -> bool {
+        self.private.values().any(|private| private == pool)
+    }
+
+    /// Whether this peer may neither use this pool nor know of it.
+    pub(super) fn hides(&self, pool: &str, from: Peer) -> bool {
+        from.side() != Side::Local && self.is_private(pool)
+    }
+
+    /// Whether this slot belongs to a pool that is [hidden](Self::hides) from this peer.
+    pub(super) fn hides_slot(&self, slot: SlotId, from: Peer) -> bool {
+        from.side() != Side::Local && self.private.keys().any(|id| id.worker == slot.worker)
+    }
+
     /// The slot, or control thread, with this connection.
     pub(super) fn key_of(&self, peer: Peer) -> Option<SlotKey> {
         self.peers.get(&peer).copied()
@@ -286,6 +304,9 @@ impl Registry {
     pub(super) fn register(&mut self, now: Moment, from: Peer, register: &Register) -> bool {
         let (id, number) = (register.member(), register.slot.number);
         let is_new = !self.workers.contains_key(&id);
+        if is_new && register.is_private {
+            self.private.insert(id, register.pool.clone());
+        }
         self.workers.entry(id).or_insert_with(|| Worker {
             pool: register.pool.clone(),
             pid: register.pid,
@@ -340,6 +361,7 @@ impl Registry {
         });
         let Some(threads) = removed else { return false };
         self.changes += 1;
+        self.private.remove(&id);
         for thread in threads.values() {
             self.peers.remove(&thread.peer);
         }

@@ -125,6 +125,9 @@ impl Shared {
     /// Forwards a question to a slot, with the return path to its sender. If there is no such slot, the question is
     /// dropped.
     pub(super) fn forward_probe(&mut self, from: Peer, probe: &Probe) {
+        if self.registry.hides_slot(probe.slot, from) {
+            return;
+        }
         for slot in self.registry.peers_named(probe.slot) {
             let path = from.to_path();
             let probe = Message::Probe(Probe { path, ..*probe });
@@ -137,6 +140,7 @@ impl Shared {
     pub(super) fn forward_ask(&mut self, from: Peer, ask: &Ask) {
         for member in ask.members.iter().collect::<BTreeSet<_>>() {
             let worker = self.registry.worker(*member);
+            let worker = worker.filter(|worker| !self.registry.hides(&worker.pool, from));
             if let Some(control) = worker.and_then(Worker::control) {
                 let ask = Ask {
                     path: from.to_path(),

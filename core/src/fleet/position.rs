@@ -14,7 +14,7 @@
 //!
 //! `Overdue` *aborts* each server that runs, which is then `Stopping`.
 //!
-//! Six rules connect the servers:
+//! Seven rules connect the servers:
 //!
 //! 1. SIGHUP, `--max-hits`, `--max-memory` and a hang add a server. It replaces servers that do not serve yet.
 //! 2. When it serves, it replaces all older ones. Until then, the old server gets the new Hits, unless it hangs.
@@ -25,6 +25,7 @@
 //! 5. A process has a place for each slot. If a Hit is over and the process has not ended it, the Hit keeps its place.
 //! 6. A process that [belongs to its Hit](Policy::belongs_to_hit) gets no Hit after it is worn out, and a request that crashes it
 //!    causes no pause.
+//! 7. A [restart](super::Fleet::restart) replaces all servers before the new one starts, so no Hit gets the old version.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -276,6 +277,16 @@ impl Position {
         self.doubt = (!is_proven).then_some((Doubt::NewVersion, self.newest + 1));
         self.add(now, out);
         self.newest
+    }
+
+    /// Replaces all servers now, by one that starts at `start_at` and needs no trial. Returns its id.
+    pub(super) fn restart(&mut self, now: Moment, policy: Policy, start_at: Moment, out: &mut Vec<Action>) -> ServerId {
+        self.replace_older(now, ServerId::MAX, out);
+        let id = self.renew(now, policy, true, out);
+        self.servers
+            .entry(id)
+            .and_modify(|server| server.state = State::Waiting { start_at });
+        id
     }
 
     /// No new Hit needs a server. The running Hits finish. Hits that wait for a starting server still get it.

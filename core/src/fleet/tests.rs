@@ -1,4 +1,5 @@
 mod positions;
+mod restarts;
 
 use super::position::STEADY_REPLIES;
 use super::*;

@@ -46,6 +46,9 @@ pub struct ListedWorker {
     /// Whether the worker is about to leave.
     #[n(2)]
     pub draining: bool,
+    /// Whether its pool exists only on this host. Issuers of other hosts do not get such workers.
+    #[cbor(n(3), skip_if = "fields::is_default")]
+    pub is_private: bool,
 }
 
 /// ASK: has each of these workers run a request once and answer.

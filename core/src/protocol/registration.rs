@@ -62,6 +62,9 @@ pub struct Register {
     /// From a control thread: the processes of its server.
     #[cbor(n(15), skip_if = "fields::is_default")]
     pub processes: Processes,
+    /// Whether only processes of this host may use the pool, and know of it.
+    #[cbor(n(16), skip_if = "fields::is_default")]
+    pub is_private: bool,
 }
 
 /// The server processes of a worker.

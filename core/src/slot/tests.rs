@@ -874,3 +874,22 @@ fn a_server_that_speaks_first_waits_for_the_connection_of_its_client() {
         assert!(has_started(&bench));
     }
 }
+
+/// A broker of release 0.2.0 does not know private pools.
+#[test]
+fn a_private_slot_ends_the_hits_of_other_hosts_and_guests_before_they_begin() {
+    for (host, owner, is_served) in [("", "", true), ("beta", "", false), ("", "web", false)] {
+        let mut bench = Bench::registered();
+        bench.slot.registration.me.is_private = true;
+        let open = Open {
+            host: host.to_owned(),
+            owner: owner.to_owned(),
+            ..lease(1)
+        };
+        assert_eq!(bench.slot.would_accept(&open), is_served);
+        bench.receive(Message::Open(open));
+        let is_refusal = |action: &Action| matches!(action, Action::Send(Message::Closed(closed)) if closed.note.contains("only its own host"));
+        assert_eq!(bench.out.iter().any(is_refusal), !is_served);
+        assert_eq!(bench.slot.serving().is_some(), is_served);
+    }
+}

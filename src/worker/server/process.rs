@@ -22,6 +22,8 @@ pub(super) struct Process {
     pub(super) leader: Leader,
     /// Its output.
     pub(super) lines: Lines,
+    /// Number of lines that it has written during its only attempt to start; `None`: that is over, or it has more attempts.
+    pub(super) start_lines: Option<usize>,
     /// For the report if it crashes.
     pub(super) program: Program,
     pub(super) ending: Ending,
@@ -46,16 +48,34 @@ pub(super) struct Equipment {
     pub(super) slots: u32,
 }
 
+/// Why a process cannot start.
+pub(super) struct StartError {
+    /// For people.
+    pub(super) why: String,
+    /// Whether another process still writes the program.
+    pub(super) is_being_written: bool,
+}
+
+impl From<String> for StartError {
+    fn from(why: String) -> Self {
+        Self {
+            why,
+            is_being_written: false,
+        }
+    }
+}
+
 impl Process {
-    /// Starts a server, or returns the reason why that fails, for people.
-    pub(super) fn start(context: &Context, program: &Handler, equipment: Equipment) -> Result<Self, String> {
+    /// Starts a server.
+    pub(super) fn start(context: &Context, program: &Handler, equipment: Equipment) -> Result<Self, StartError> {
         let mut command = handler::command_of(program)?;
         let dir = start_dir().unwrap_or(Path::new("."));
         if !dir.is_dir() {
             return Err(format!(
                 "cannot start the server in {}: there is no such directory; create it, or start the worker elsewhere",
                 dir.display()
-            ));
+            )
+            .into());
         }
         command
             .current_dir(dir)
@@ -65,8 +85,10 @@ impl Process {
         if let Some(memory) = &equipment.memory {
             command.env(LENDING_VARIABLE, memory.as_raw_fd().to_string());
         }
-        Self::spawn(context, equipment.group_record, &mut command, equipment.listener)
-            .map_err(|error| handler::start_error(command.get_program(), &context.host, &error))
+        Self::spawn(context, equipment.group_record, &mut command, equipment.listener).map_err(|error| StartError {
+            why: handler::start_error(command.get_program(), &context.host, &error),
+            is_being_written: error.kind() == io::ErrorKind::ExecutableFileBusy,
+        })
     }
 
     fn spawn(context: &Context, group_record: Words, command: &mut Command, listener: OwnedFd) -> io::Result<Self> {
@@ -86,6 +108,7 @@ impl Process {
         Ok(Self {
             debugger: Arc::new(Debugger::new(leader.pid())),
             held_since: None,
+            start_lines: None,
             leader,
             lines,
             program,

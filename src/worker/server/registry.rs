@@ -16,9 +16,11 @@ use zhit_core::protocol::{Moment, Status, Timing, WorkerId};
 use super::crashes::{CrashReports, with_report};
 use super::dial;
 use super::entry::Entry;
+use super::restart::Restart;
 use super::socket::Refusal;
 use crate::layout::{Server, ServerAddress};
 use crate::os::{Waker, clock, flood};
+use crate::worker::Foreground;
 
 /// How many ended processes to remember for the Hits that they have left, for each of `--processes`.
 const ENDS_MAX: usize = 16;
@@ -36,6 +38,7 @@ pub(super) struct Context {
     pub(super) timing: Timing,
     /// Whether the worker waits for its servers without a limit, as if a debugger held them (`--no-deadlines`).
     pub(super) has_no_deadlines: bool,
+    pub(super) foreground: Option<Arc<Foreground>>,
 }
 
 impl Context {
@@ -70,6 +73,9 @@ pub(super) struct State {
     ends: VecDeque<End>,
     /// By the number of their position.
     pub(super) troubles: BTreeMap<u32, Trouble>,
+    pub(super) restart: Restart,
+    /// Whether no new Hit comes.
+    pub(super) is_draining: bool,
 }
 
 /// How a process has ended.
@@ -91,6 +97,8 @@ impl State {
             doubted: BTreeSet::new(),
             ends: VecDeque::new(),
             troubles: BTreeMap::new(),
+            restart: Restart::default(),
+            is_draining: false,
         }
     }
 
@@ -243,6 +251,9 @@ impl Registry {
     /// Stores and logs why a server cannot be used. A repeated problem is logged once.
     fn report(&self, id: ServerId, found: ServerState, mut text: String) {
         let mut state = self.lock();
+        if state.fleet.has_given_up() {
+            return self.give_up(&mut state, id, &text);
+        }
         if state.fleet.current_beside(id).is_some() {
             text += "; the old server stays in use";
         }

@@ -15,7 +15,7 @@ use super::crashes::CrashReports;
 use super::registry::{Context, Registry, Trouble};
 use crate::layout::Handler;
 use crate::os::Waker;
-use crate::worker::WorkerOptions;
+use crate::worker::{Foreground, WorkerOptions};
 
 /// Whether the servers can serve new Hits.
 #[derive(Clone, Debug, Default)]
@@ -43,6 +43,7 @@ impl Servers {
         worker: WorkerId,
         waker: Waker,
         options: &WorkerOptions,
+        foreground: Option<Arc<Foreground>>,
         reports: Arc<CrashReports>,
     ) -> Result<Arc<Self>, String> {
         let context = Context {
@@ -54,6 +55,7 @@ impl Servers {
             processes: options.processes(),
             timing: options.timing,
             has_no_deadlines: options.has_no_deadlines,
+            foreground,
         };
         Ok(Arc::new(Self(Arc::new(Registry::new(context, waker, reports)?))))
     }
@@ -63,6 +65,7 @@ impl Servers {
     pub fn set(&self, handler: &Handler, grace: Duration) {
         let mut state = self.0.lock();
         state.troubles.clear();
+        state.restart.failure = None;
         let Handler::Server(server) = handler else {
             state.wanted = None;
             return self.0.tell(state, Fleet::leave);
@@ -77,12 +80,21 @@ impl Servers {
             belongs_to_hit: upkeep.processes.is_some() && slots == 1,
             grace,
         };
+        if self.0.has_one_attempt() {
+            return self.0.restart(state, policy, Duration::ZERO);
+        }
         self.0.tell(state, |fleet, now, out| fleet.renew(now, policy, out));
     }
 
     /// Begins to connect a Hit to a server; `None`: no server works.
     pub fn connect(&self) -> Option<Connecting> {
+        self.0.check_files();
         Connecting::begin(&self.0, None)
+    }
+
+    /// Why no server will start until its files change; `None`: one runs, or will start.
+    pub fn failure(&self) -> Option<String> {
+        self.0.lock().restart.failure.clone()
     }
 
     /// Process id of the server that gets new Hits, if the worker has started it.
@@ -101,7 +113,9 @@ impl Servers {
 
     /// No new Hit comes.
     pub fn drain(&self) {
-        self.0.tell(self.0.lock(), Fleet::drain);
+        let mut state = self.0.lock();
+        state.is_draining = true;
+        self.0.tell(state, Fleet::drain);
     }
 
     /// Lets each server end after its last Hit. No other one starts.
@@ -114,16 +128,17 @@ impl Servers {
         self.0.lock().fleet.is_empty()
     }
 
-    /// Whether new Hits can be served.
+    /// Whether new Hits can be served, or told the [failure](Self::failure).
     pub fn can_serve(&self) -> bool {
         let state = self.0.lock();
-        state.wanted.is_none() || state.fleet.vacant(None).is_some()
+        state.wanted.is_none() || state.fleet.vacant(None).is_some() || state.restart.failure.is_some()
     }
 
     /// Whether they can serve new Hits.
     pub fn readiness(&self) -> Readiness {
         let state = self.0.lock();
-        let is_working = state.wanted.is_none() || state.fleet.current().is_some();
+        // After a failure, Hits must still reach the slots: each one looks for a change, and else gets the reason at once.
+        let is_working = state.wanted.is_none() || state.fleet.current().is_some() || state.restart.failure.is_some();
         // A quiet pool needs no alarm until the next Hit. But with `raw`, an address takes connections even if its server hangs.
         let is_ready = |trouble: &Trouble| {
             let untried = state.fleet.untried(trouble.id).and_then(|id| state.entries.get(&id));

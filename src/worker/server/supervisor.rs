@@ -22,8 +22,9 @@ use super::dial;
 use super::entry::Entry;
 use super::lend::Memory;
 use super::probe::{Finding, Probe};
-use super::process::{self, Equipment, Process};
+use super::process::{self, Equipment, Process, StartError};
 use super::registry::Registry;
+use super::restart::SETTLED_AFTER;
 use super::servers::Servers;
 use super::silence::Silence;
 use super::socket::ServerSocket;
@@ -41,6 +42,9 @@ const SPARE_MAX: Duration = Duration::from_secs(10);
 const LIMITED_MEMORY_EVERY: Duration = Duration::from_millis(100);
 const MEMORY_EVERY: Duration = Duration::from_secs(1);
 
+/// Shortest time between two looks at the watched files, unless a Hit comes or a server starts.
+const FILES_EVERY: Duration = Duration::from_millis(200);
+
 /// How often to check whether the group of a stopped wrapper has ended.
 const GROUP_EVERY: Duration = Duration::from_millis(10);
 
@@ -54,6 +58,8 @@ pub(in crate::worker) struct Supervisor {
     lingering: BTreeSet<ServerId>,
     /// When to measure the memory again.
     measure_at: Moment,
+    /// When to look at the watched files again, if no Hit comes.
+    look_at: Moment,
     has_logged_old_header: bool,
 }
 
@@ -67,6 +73,7 @@ impl Supervisor {
             probes: BTreeMap::new(),
             lingering: BTreeSet::new(),
             measure_at: Moment::ZERO,
+            look_at: Moment::ZERO,
             has_logged_old_header: false,
         }
     }
@@ -74,6 +81,11 @@ impl Supervisor {
     /// Does what is due.
     pub(in crate::worker) fn turn(&mut self) {
         let now = clock::now();
+        let is_start_due = self.servers.lock().fleet.next_deadline().is_some_and(|at| at <= now);
+        if is_start_due || now >= self.look_at {
+            self.look_at = now + FILES_EVERY;
+            self.servers.check_files();
+        }
         self.remove_ended();
         self.check_addresses(now);
         self.check_unended(now);
@@ -201,7 +213,10 @@ impl Supervisor {
         let (program, must_close, has_hung, is_trusted) = {
             let mut state = self.servers.lock();
             let state = &mut *state;
-            let Some(wanted) = state.wanted.clone() else { return };
+            // Since this action, the fleet may have replaced the server.
+            let Some(wanted) = state.wanted.clone().filter(|_| state.fleet.is_starting(id)) else {
+                return;
+            };
             // A server that has failed keeps its program, even if the layout has another one by now.
             let names: BTreeSet<usize> = state.entries.values().map(|entry| entry.name).collect();
             let name = (1..=names.len()).find(|name| !names.contains(name));
@@ -230,7 +245,13 @@ impl Supervisor {
                 };
                 self.probes.insert(id, probe);
             }
-            Err(why) => {
+            Err(error) if error.is_being_written && self.servers.lock().fleet.is_only_attempt(id) => {
+                // The last write is no change if it goes through a mapping, so try again without one.
+                let state = self.servers.lock();
+                let policy = state.fleet.policy();
+                self.servers.restart(state, policy, SETTLED_AFTER);
+            }
+            Err(StartError { why, .. }) => {
                 self.probes.remove(&id);
                 self.servers.treat(id, None, Symptom::NotStarted(why));
             }
@@ -238,7 +259,7 @@ impl Supervisor {
     }
 
     /// Starts a process, and returns a connection to probe it.
-    fn start_process(&mut self, now: Moment, id: ServerId, program: &Handler) -> Result<OwnedFd, String> {
+    fn start_process(&mut self, now: Moment, id: ServerId, program: &Handler) -> Result<OwnedFd, StartError> {
         let sockets = self.prepare_socket(id);
         let (listener, path, connection) =
             sockets.map_err(|error| format!("cannot create the socket of the server: {error}"))?;
@@ -261,7 +282,12 @@ impl Supervisor {
             number,
             slots,
         };
-        let process = Process::start(&self.servers.context, program, equipment)?;
+        let mut process = Process::start(&self.servers.context, program, equipment)?;
+        {
+            let mut state = self.servers.lock();
+            process.start_lines = state.fleet.is_only_attempt(id).then_some(0);
+            state.restart.on_start();
+        }
         let pid = process.leader.pid();
         info!("server {} started (pid {pid})", handler::name_of(program));
         if let Some(entry) = self.servers.lock().entries.get_mut(&id) {
@@ -308,13 +334,20 @@ impl Supervisor {
                 self.lingering.insert(*id);
             }
             let Process {
-                leader, lines, program, ..
+                leader,
+                lines,
+                program,
+                start_lines,
+                ..
             } = process;
             let pid = leader.pid();
             program.update(pid);
             // After the end of the process, this is all that it has written.
             lines.read(|line| {
-                info!(target: SERVER_OUTPUT, "server {pid}: {line}");
+                if start_lines.is_none_or(|index| servers.lock().restart.is_new_line(index, line)) {
+                    info!(target: SERVER_OUTPUT, "server {pid}: {line}");
+                }
+                *start_lines = start_lines.map(|count| count + 1);
                 program.on_line(line);
             });
             if let Some(exit) = exit {
@@ -326,7 +359,7 @@ impl Supervisor {
                     _ => format!("the server (pid {pid}) has ended ({})", exit.status),
                 };
                 let how = with_report(how, report.as_deref());
-                if report.is_some() {
+                if report.is_some() || (process.ending == Ending::No && start_lines.is_none()) {
                     warn!("{how}");
                 } else {
                     info!("{how}");
@@ -458,6 +491,7 @@ impl Supervisor {
     fn on_works(&mut self, now: Moment, id: ServerId, connection: Option<OwnedFd>) {
         if let Some(process) = self.processes.get_mut(&id) {
             process.debugger.on_works();
+            process.start_lines = None;
             process.memory_bytes = resident_bytes(process.leader.pid());
         }
         let mut state = self.servers.lock();
@@ -476,6 +510,7 @@ impl Supervisor {
         let has_old_header = entry.memory.as_ref().is_some_and(|memory| memory.has_old_header());
         if self.servers.tell(state, |fleet, now, out| fleet.on_works(now, id, out)) {
             info!("{name} works");
+            self.servers.report_restarted();
         }
         if has_old_header && !std::mem::replace(&mut self.has_logged_old_header, true) {
             warn!(

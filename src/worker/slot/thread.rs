@@ -488,6 +488,9 @@ impl SlotThread {
         match reserved {
             Reserved::Later => self.waiting_open = Some(open),
             Reserved::No => {
+                if let Some(why) = self.worker.servers.failure() {
+                    return self.act(|slot, now, out| slot.refuse(now, open, why, out));
+                }
                 self.broker.on_declined();
                 self.act(|slot, now, out| slot.decline(now, &open, DeclineReason::Draining, out))?;
             }

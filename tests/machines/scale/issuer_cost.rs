@@ -68,6 +68,7 @@ fn roster(workers: u32) -> Message {
         member: member(worker),
         pool: "default".to_owned(),
         draining: false,
+        is_private: false,
     });
     Message::Roster(Roster {
         id: BroadcastId([9; 16]),

@@ -196,3 +196,17 @@ fn a_prompt_answer_has_no_report_before_it() {
     all.on_ask(at(10), ask(1, 2), &mut out);
     assert_eq!(actions(&mut out), ["answer 1 ok", "answer 2 ok"]);
 }
+
+/// A broker of release 0.2.0 does not know private pools.
+#[test]
+fn a_private_worker_runs_only_the_broadcasts_of_its_host() {
+    let (mut broadcasts, mut out) = (Broadcasts::new(ME, INTERVAL, false).private(true), Vec::new());
+    let here = Peer::from_routing_id(b"issuer").unwrap();
+    let behind = Peer::behind(crate::protocol::ids::Caller(1), &here.to_path()).unwrap();
+    for issuer in [here.public(), behind, here] {
+        let path = issuer.to_path();
+        broadcasts.on_ask(at(0), Ask { path, ..ask(1, 0) }, &mut out);
+    }
+    let refused = |side| format!("answer {side} {}", Status::Refused);
+    assert_eq!(actions(&mut out), [refused(1), refused(2), "run 500".to_owned()]);
+}

@@ -76,6 +76,12 @@ impl Coordinator {
         if self.hosts[host].is_pending() || is_off(Rule::B1) {
             self.unlisted += (roster.total as usize).saturating_sub(listed);
         }
+        if self.config.targets.pool.is_some() && members.iter().any(|listed| listed.is_private) {
+            // No other host has this pool, so one that does not answer must not delay the broadcast, or fail it.
+            self.hosts
+                .iter_mut()
+                .for_each(|other| other.list = Some(Ok(Vec::new())));
+        }
         self.hosts[host].list = Some(Ok(members));
         self.pin_if_complete(now, out);
     }

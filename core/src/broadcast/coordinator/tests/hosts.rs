@@ -206,3 +206,19 @@ fn a_host_whose_workers_wait_for_their_turn_is_asked_for_signs_of_life() {
     }
     assert_eq!(bench.books().unreachable, 0);
 }
+
+#[test]
+fn a_broadcast_to_a_private_pool_waits_for_no_other_host() {
+    for (pool, phase) in [(Some("default".to_owned()), Phase::Asking), (None, Phase::Rolling)] {
+        let mut config = two_hosts();
+        config.targets.pool = pool;
+        let mut bench = Bench::new(config);
+        bench.tick(0);
+        let mut roster = testing::roster(1);
+        if let Message::Roster(roster) = &mut roster {
+            roster.members[0].is_private = true;
+        }
+        bench.receive_from(0, 1, roster);
+        assert_eq!(bench.phase(), phase);
+    }
+}

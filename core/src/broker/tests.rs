@@ -1,0 +1,98 @@
+//! Private pools, which all parts of the machine must hide from other hosts.
+
+use super::testing::{config, peer, receive, register};
+use super::*;
+use crate::protocol::ids::{BroadcastId, ReturnPath};
+use crate::protocol::mesh::Greeting;
+use crate::protocol::message::{Ask, Register, Roll};
+use crate::protocol::{Incarnation, WorkerId};
+
+const NOW: Moment = Moment::from_micros(1_000_000_000);
+
+/// A broker that has no earlier state, with one worker of one slot.
+fn broker(is_private: bool) -> Machine {
+    let mut machine = Machine::new(NOW, config("alpha", 10));
+    let earlier = EarlierState {
+        leases: &[],
+        known_since: Moment::ZERO,
+        workers: &[],
+        complete: true,
+    };
+    machine.recover(NOW, &earlier, &mut Vec::new());
+    machine.set_other_hosts(NOW, [0; 16], ["beta".to_owned()]);
+    for (number, name) in [(0, "control"), (1, "slot")] {
+        let register = Register {
+            is_private,
+            ..register(1, number)
+        };
+        receive(&mut machine, NOW, peer(name), Message::Register(register));
+    }
+    machine
+}
+
+/// Whether the broker passes this message to the worker, or tells the sender of the worker.
+fn reveals(is_private: bool, from: Peer, message: Message) -> bool {
+    let message = match message {
+        Message::Open(_) | Message::Greet(_) => message,
+        question => Message::Relay(Relay {
+            host: "alpha".to_owned(),
+            path: ReturnPath(vec![1]),
+            term: Term(1),
+            note: String::new(),
+            within: Some(question.encode()),
+        }),
+    };
+    let out = receive(&mut broker(is_private), NOW, from, message);
+    out.iter().any(|action| match action {
+        Action::Send(_, Message::Pong(pong)) => pong.workers_total > 0 || !pong.workers.is_empty(),
+        Action::Send(_, Message::Roster(roster)) => roster.total > 0,
+        Action::Send(_, Message::News(news)) => !news.pools.is_empty(),
+        Action::Send(to, _) => [peer("control"), peer("slot")].contains(to),
+        _ => false,
+    })
+}
+
+#[test]
+fn only_its_own_host_reaches_a_private_pool() {
+    let id = BroadcastId([1; 16]);
+    let messages = [
+        Message::Open(Open {
+            hit: HitKey::from_bytes([1; 16]),
+            attach: Attach(1),
+            pool: "default".to_owned(),
+            ..Open::default()
+        }),
+        Message::Ping(Ping { nonce: 1 }),
+        Message::Roll(Roll { id, pool: None }),
+        Message::Ask(Ask {
+            members: vec![Member::new(WorkerId(1), Incarnation(1))],
+            ..Ask::default()
+        }),
+        Message::Probe(Probe {
+            nonce: 1,
+            slot: SlotId::new(WorkerId(1), 1),
+            path: ReturnPath::default(),
+        }),
+    ];
+    let (here, elsewhere) = (peer("client"), peer("client").public());
+    for message in messages {
+        let cases = [(true, here), (true, elsewhere), (false, elsewhere)];
+        let revealed = cases.map(|(is_private, from)| reveals(is_private, from, message.clone()));
+        assert_eq!(revealed, [true, false, true], "{message:?}");
+    }
+}
+
+#[test]
+fn a_private_pool_is_not_in_the_news() {
+    let greeting = Message::Greet(Greeting {
+        host: "beta".to_owned(),
+        term: Term(1),
+        incarnation: Incarnation(1),
+        layout: [0; 16],
+        interval_ms: 1000,
+        liveness: 3,
+        cannot_connect: false,
+    });
+    let revealed = [true, false].map(|is_private| reveals(is_private, peer("beta").public(), greeting.clone()));
+    assert_eq!(revealed, [false, true]);
+}

@@ -1,0 +1,193 @@
+//! Notices changes of files and directories. It compares their metadata at each call, so a change is seen as soon as it is made, on
+//! each kind of file system.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File, Metadata};
+use std::os::fd::AsFd as _;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+/// Most files and directories to watch. Each page waits for a look at all of them, which takes some microseconds for each.
+pub const WATCHED_FILES_MAX: usize = 10_000;
+
+/// Directories in which tools keep what they make or download.
+const IGNORED_NAMES: [&str; 3] = ["__pycache__", "node_modules", VIM_PROBE];
+
+/// Vim creates this file to test whether it may write to a directory.
+const VIM_PROBE: &str = "4913";
+
+/// Ends of the names of backups, swap files and logs.
+const IGNORED_ENDS: [&str; 7] = ["~", "#", ".swp", ".swx", ".tmp", ".pyc", ".log"];
+
+/// Device and inode.
+type FileId = (u64, u64);
+
+/// What differs after a write, a rename over the file, or chmod: its id, size and ctime.
+type Stamp = (FileId, u64, i64, i64);
+
+/// A change since the last look.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Change {
+    /// One of the files that are new, changed or removed.
+    pub path: PathBuf,
+    /// Whether one of the named paths is missing now, as while a linker replaces a program.
+    pub is_incomplete: bool,
+}
+
+/// Some paths, and their files at the last look.
+#[derive(Debug)]
+pub struct WatchedFiles {
+    paths: Vec<PathBuf>,
+    /// Files and directories to which this process writes.
+    outputs: Vec<PathBuf>,
+    /// The files of stdout and stderr.
+    streams: Vec<FileId>,
+    stamps: BTreeMap<PathBuf, Stamp>,
+}
+
+impl WatchedFiles {
+    /// Takes the first look. In directories, `outputs` are ignored, or else the log of a change would be the next change.
+    ///
+    /// # Errors
+    /// For people: there are more than [`WATCHED_FILES_MAX`] files.
+    pub fn new(paths: Vec<PathBuf>, outputs: Vec<PathBuf>) -> Result<Self, String> {
+        let streams = [std::io::stdout().as_fd(), std::io::stderr().as_fd()].map(|fd| fd.try_clone_to_owned());
+        let streams = streams.into_iter().flatten().flat_map(|fd| File::from(fd).metadata());
+        let mut files = Self {
+            paths,
+            outputs,
+            streams: streams.map(|found| id_of(&found)).collect(),
+            stamps: BTreeMap::new(),
+        };
+        let (stamps, crowded) = files.look();
+        if let Some(dir) = crowded {
+            return Err(format!(
+                "cannot watch {}: there are more than {WATCHED_FILES_MAX} files; name only the directories of your own code",
+                dir.display()
+            ));
+        }
+        files.stamps = stamps;
+        Ok(files)
+    }
+
+    /// Looks at all files; `None`: they are as at the last look.
+    pub fn take_change(&mut self) -> Option<Change> {
+        let (now, _) = self.look();
+        let before = std::mem::replace(&mut self.stamps, now);
+        let changed = self
+            .stamps
+            .iter()
+            .find(|(path, stamp)| before.get(*path) != Some(stamp));
+        let (path, _) = changed.or_else(|| before.iter().find(|(path, _)| !self.stamps.contains_key(*path)))?;
+        Some(Change {
+            path: path.clone(),
+            is_incomplete: self.paths.iter().any(|path| !path.exists()),
+        })
+    }
+
+    /// The files now, and the named directory in which the limit was reached.
+    fn look(&self) -> (BTreeMap<PathBuf, Stamp>, Option<&Path>) {
+        let outputs = self.outputs.iter().flat_map(fs::metadata).map(|found| id_of(&found));
+        // It also gets the directories that were read, because links can form a circle.
+        let mut skipped: BTreeSet<FileId> = outputs.chain(self.streams.iter().copied()).collect();
+        let (mut stamps, mut room, mut crowded) = (BTreeMap::new(), WATCHED_FILES_MAX, None);
+        for named in &self.paths {
+            let mut open = vec![named.clone()];
+            while let Some(path) = open.pop() {
+                let Some(found) = fs::metadata(&path)
+                    .ok()
+                    .filter(|found| !skipped.contains(&id_of(found)))
+                else {
+                    continue;
+                };
+                if found.is_file() {
+                    stamps.insert(path, (id_of(&found), found.len(), found.ctime(), found.ctime_nsec()));
+                } else if found.is_dir() && skipped.insert(id_of(&found)) {
+                    let entries = fs::read_dir(&path).into_iter().flatten().flatten();
+                    let mut entries = entries.filter(|entry| !is_ignored(&entry.file_name().to_string_lossy()));
+                    let before = open.len();
+                    open.extend(entries.by_ref().take(room).map(|entry| entry.path()));
+                    room -= open.len() - before;
+                    crowded = crowded.or_else(|| entries.next().map(|_| named.as_path()));
+                }
+            }
+        }
+        (stamps, crowded)
+    }
+}
+
+fn id_of(found: &Metadata) -> FileId {
+    (found.dev(), found.ino())
+}
+
+/// Whether a file or directory with this name is not code.
+fn is_ignored(name: &str) -> bool {
+    name.starts_with('.') || IGNORED_NAMES.contains(&name) || IGNORED_ENDS.iter().any(|end| name.ends_with(end))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::net::UnixListener;
+
+    use super::*;
+
+    fn changed(files: &mut WatchedFiles) -> Option<(PathBuf, bool)> {
+        files.take_change().map(|change| (change.path, change.is_incomplete))
+    }
+
+    #[test]
+    fn each_step_of_saving_a_file_is_one_change() {
+        let dir = tempfile::tempdir().unwrap();
+        let [path, new] = ["app.py", "new"].map(|name| dir.path().join(name));
+        fs::write(&path, "1").unwrap();
+        let mut files = WatchedFiles::new(vec![path.clone()], Vec::new()).unwrap();
+        fs::write(&new, "2").unwrap();
+        assert_eq!(changed(&mut files), None);
+        fs::rename(&new, &path).unwrap();
+        assert_eq!(changed(&mut files), Some((path.clone(), false)));
+        assert_eq!(changed(&mut files), None);
+        fs::remove_file(&path).unwrap();
+        assert_eq!(changed(&mut files), Some((path.clone(), true)));
+        fs::write(&path, "3").unwrap();
+        assert_eq!(changed(&mut files), Some((path, false)));
+    }
+
+    #[test]
+    fn in_a_directory_only_code_counts() {
+        let dir = tempfile::tempdir().unwrap();
+        let at = |name| dir.path().join(name);
+        let mut files = WatchedFiles::new(vec![dir.path().to_owned()], vec![at("records")]).unwrap();
+        for name in [".git", "__pycache__", "records", "lib"] {
+            fs::create_dir(at(name)).unwrap();
+        }
+        for name in [
+            ".git/HEAD",
+            "__pycache__/a",
+            "records/1",
+            ".a.py.swp",
+            "a.py~",
+            "#a.py#",
+            "4913",
+            "a.log",
+        ] {
+            fs::write(at(name), "x").unwrap();
+        }
+        let _socket = UnixListener::bind(at("app.sock")).unwrap();
+        std::os::unix::fs::symlink("..", at("lib/circle")).unwrap();
+        assert_eq!(changed(&mut files), None);
+        fs::write(at("lib/a.py"), "x").unwrap();
+        assert_eq!(changed(&mut files), Some((at("lib/a.py"), false)));
+    }
+
+    #[test]
+    fn too_many_files_are_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let watch = || WatchedFiles::new(vec![dir.path().to_owned()], Vec::new());
+        for number in 0..WATCHED_FILES_MAX {
+            File::create(dir.path().join(format!("f{number}"))).unwrap();
+        }
+        watch().unwrap();
+        File::create(dir.path().join("last")).unwrap();
+        assert!(watch().unwrap_err().contains("more than 10000 files"));
+    }
+}

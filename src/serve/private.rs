@@ -1,0 +1,108 @@
+//! The pool of a `zhit serve` without `--pool`. It belongs to one socket, and other hosts do not reach it.
+
+use std::collections::BTreeSet;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::Path;
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::ServeOptions;
+use crate::layout::ServerAddress;
+use crate::net::Others;
+use crate::os::Life;
+use crate::runtime::state::WorkerFile;
+use crate::runtime::{RuntimeDir, Workers, life_of_worker};
+
+/// Most characters of the socket's name in the pool's name. The rest of its 64 bytes is for the hash and a number.
+const SOCKET_CHARS_MAX: usize = 48;
+
+/// The hash has six hexadecimal digits.
+const HASH_MASK: u64 = 0xff_ffff;
+
+/// The name of the pool for this socket, such as `app.sock-3f9a1c`. It is the same after a restart.
+pub fn private_pool(address: &ServerAddress) -> String {
+    let (name, hash) = match address {
+        ServerAddress::Path(path) => {
+            let path = std::path::absolute(path).unwrap_or_else(|_| path.clone());
+            let (dir, name) = (
+                path.parent().unwrap_or(Path::new("/")),
+                path.file_name().unwrap_or_default(),
+            );
+            let place = dir.canonicalize().unwrap_or_else(|_| dir.to_owned()).join(name);
+            (
+                name.to_string_lossy().into_owned(),
+                xxh3_64(place.as_os_str().as_bytes()),
+            )
+        }
+        ServerAddress::Tcp(address) => (address.to_string(), xxh3_64(address.to_string().as_bytes())),
+    };
+    let plain = |c: char| {
+        if c.is_ascii_alphanumeric() || matches!(c, '.' | '-') {
+            c
+        } else {
+            '_'
+        }
+    };
+    let name: String = name
+        .trim_start_matches(['.', '-'])
+        .chars()
+        .take(SOCKET_CHARS_MAX)
+        .map(plain)
+        .collect();
+    let name = if name.is_empty() { "socket" } else { &name };
+    format!("{name}-{:06x}", hash & HASH_MASK)
+}
+
+/// This name, or this name with a number if a worker of the host has it. That can be an earlier `zhit serve` that finishes its pages, or
+/// one whose socket was deleted, or one with the same path in another container.
+pub(super) fn unused(pool: &str, dir: &RuntimeDir) -> String {
+    let workers = Workers::with_file(dir).unwrap_or_default().into_iter();
+    let living = workers.filter(|worker| life_of_worker(dir, *worker) != Life::Ended);
+    let pool_of = |worker| Some(WorkerFile::open(dir, worker).ok()??.state(worker)?.pool);
+    let used: BTreeSet<String> = living.filter_map(pool_of).collect();
+    let (mut name, mut number) = (pool.to_owned(), 1);
+    while used.contains(&name) {
+        number += 1;
+        name = format!("{pool}-{number}");
+    }
+    name
+}
+
+/// Gives worker and listener this pool, and keeps both from other hosts.
+pub(super) fn confine(options: &mut ServeOptions, pool: &str) {
+    let ServeOptions { worker, listen, .. } = options;
+    pool.clone_into(&mut worker.pool);
+    (worker.direct, worker.guests) = (None, BTreeSet::new());
+    pool.clone_into(&mut listen.hit.pool);
+    (listen.pool, listen.others) = (Some(pool.to_owned()), Others::default());
+    listen.hit.hosts.others.clear();
+    listen.hit.hosts.may_join = false;
+}
+
+#[cfg(test)]
+mod tests {
+    use zhit_core::protocol::ids::is_name;
+
+    use super::*;
+
+    fn pool(path: impl AsRef<Path>) -> String {
+        private_pool(&ServerAddress::Path(path.as_ref().to_owned()))
+    }
+
+    #[test]
+    fn the_name_depends_on_where_the_socket_is_and_not_on_how_it_is_written() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::create_dir(dir.path().join("a")).unwrap();
+        let here = pool(dir.path().join("app.sock"));
+        assert!(here.starts_with("app.sock-"), "{here}");
+        assert_eq!(pool(dir.path().join("a/../app.sock")), here);
+        assert_ne!(pool("/one/app.sock"), pool("/other/app.sock"));
+    }
+
+    #[test]
+    fn each_socket_gives_a_valid_name() {
+        for name in ["/.hidden", "/-", "/größe 1", "/", &"x".repeat(100)] {
+            assert!(is_name(&format!("{}-1000", pool(name))), "{}", pool(name));
+        }
+    }
+}

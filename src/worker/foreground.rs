@@ -1,0 +1,48 @@
+//! What `zhit serve` asks of its worker, beyond the options.
+
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use tracing::info;
+
+use super::WorkerOptions;
+use crate::os::notify;
+use crate::os::watched::WatchedFiles;
+use crate::term::log::FOREGROUND;
+
+/// A worker with this is ready only when all its processes work, and it fails if one of them cannot start before that.
+#[derive(Debug)]
+pub struct Foreground {
+    /// Where pages connect, for people.
+    address: String,
+    pub(super) is_private: bool,
+    /// After a change of these, the servers restart.
+    pub(super) files: Option<Mutex<WatchedFiles>>,
+    is_ready: AtomicBool,
+}
+
+impl Foreground {
+    /// A worker that is not ready yet. `is_private`: it serves only its own host.
+    pub fn new(address: String, is_private: bool, files: Option<WatchedFiles>) -> Self {
+        Self {
+            address,
+            is_private,
+            files: files.map(Mutex::new),
+            is_ready: AtomicBool::new(false),
+        }
+    }
+
+    /// Whether the worker has been ready.
+    pub(super) fn is_ready(&self) -> bool {
+        self.is_ready.load(Ordering::Acquire)
+    }
+
+    /// Tells the user and the service manager that pages can come.
+    pub(super) fn report_ready(&self, options: &WorkerOptions) {
+        self.is_ready.store(true, Ordering::Release);
+        let processes = options.processes();
+        let noun = if processes == 1 { "process" } else { "processes" };
+        info!(target: FOREGROUND, "ready on {} with {processes} {noun} (pool {})", self.address, options.pool);
+        notify::ready();
+    }
+}

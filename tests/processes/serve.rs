@@ -1,0 +1,223 @@
+//! `zhit serve`: one command for a server and its socket.
+
+use std::fs;
+use std::os::unix::net::UnixDatagram;
+use std::path::Path;
+
+use rustix::process::Signal;
+
+use crate::support::host::{AMPLE, Host, Process, Start, eventually};
+use crate::support::site::{Client, Reply, server, text};
+
+/// The command for the socket `NAME/app.sock`. Its server is the shell script `NAME/server`.
+fn command(host: &Host, name: &str, flags: &[&str]) -> Start {
+    let [socket, script] = ["app.sock", "server"].map(|file| format!("{}/{name}/{file}", host.room().display()));
+    let words = [
+        &["serve", "--listen", &socket, "--wait", AMPLE],
+        flags,
+        &["--", "sh", &script],
+    ]
+    .concat();
+    host.zhit(&words).env("ZHIT_LOG", "")
+}
+
+/// Saves the script as editors do. After these commands it becomes the server.
+fn save(host: &Host, name: &str, commands: &str) {
+    let dir = host.room().join(name);
+    fs::create_dir_all(&dir).unwrap();
+    fs::write(dir.join("new"), format!("{commands}\nexec {}\n", server())).unwrap();
+    fs::rename(dir.join("new"), dir.join("server")).unwrap();
+}
+
+/// Saves a server that works, and tells this number.
+fn save_version(host: &Host, name: &str, version: u32) {
+    save(host, name, &format!("export ZHIT_PROCESS={version}"));
+}
+
+fn serve(host: &Host, name: &str, flags: &[&str]) -> Process {
+    let mut serve = command(host, name, flags).start();
+    serve.wait_for_stderr("ready on");
+    serve
+}
+
+fn connect(host: &Host, name: &str) -> Client {
+    Client::connect(&host.room().join(name).join("app.sock"))
+}
+
+fn version(page: &mut Client) -> u32 {
+    text(page.ask(b"N")).split(' ').nth(1).unwrap().parse().unwrap()
+}
+
+#[test]
+fn early_pages_wait_and_ready_comes_when_all_processes_work() {
+    let host = Host::new();
+    save(
+        &host,
+        "a",
+        "[ $ZHIT_PROCESS = 1 ] || until [ -e $ROOM/go ]; do sleep 0.01; done",
+    );
+    let notify = host.room().join("notify");
+    let manager = UnixDatagram::bind(&notify).unwrap();
+    manager.set_nonblocking(true).unwrap();
+    let message = || {
+        let mut bytes = [0; 64];
+        let length = manager.recv(&mut bytes).ok()?;
+        Some(String::from_utf8_lossy(&bytes[..length]).into_owned())
+    };
+    let serve = command(&host, "a", &["--processes", "2"])
+        .env("NOTIFY_SOCKET", &notify)
+        .start();
+    let socket = host.room().join("a/app.sock");
+    eventually("the socket", || socket.exists().then_some(()));
+    assert_eq!(version(&mut connect(&host, "a")), 1);
+    assert_eq!(message(), None);
+    host.make_file("go");
+    assert_eq!(eventually("a message", message), "READY=1\n");
+    let log = serve
+        .end_by(Signal::TERM)
+        .code(0)
+        .says("app.sock with 2 processes")
+        .stderr;
+    assert_eq!(log.lines().count(), 1, "{log}");
+    assert_eq!(message().as_deref(), Some("STOPPING=1\n"));
+    host.stop();
+}
+
+#[test]
+fn at_the_end_the_socket_goes_first_and_open_pages_finish() {
+    let host = Host::new();
+    save_version(&host, "a", 7);
+    let mut serve = serve(&host, "a", &["--grace", AMPLE]);
+    let mut page = connect(&host, "a");
+    assert_eq!(version(&mut page), 7);
+    serve.signal(Signal::TERM);
+    eventually("the removal of the socket", || {
+        (!host.room().join("a/app.sock").exists()).then_some(())
+    });
+    assert_eq!(version(&mut page), 7);
+    drop(page);
+    serve.wait().code(0);
+    host.stop();
+}
+
+#[test]
+fn a_server_that_cannot_start_at_first_ends_the_command_with_its_output() {
+    let host = Host::new();
+    save(&host, "a", "echo no licence; exit 3");
+    for flags in [&["--processes", "3"][..], &["--reload"]] {
+        let log = command(&host, "a", flags)
+            .run()
+            .code(2)
+            .says("exited at its start (exit 3)")
+            .stderr;
+        assert_eq!(log.matches("no licence").count(), 1, "{log}");
+        assert!(!host.room().join("a/app.sock").exists());
+    }
+    host.stop();
+}
+
+#[test]
+fn each_socket_has_its_own_server() {
+    let host = Host::new();
+    let start = |name, version| {
+        save_version(&host, name, version);
+        serve(&host, name, &[])
+    };
+    let (a, b) = (start("a", 1), start("b", 2));
+    command(&host, "a", &[])
+        .run()
+        .code(2)
+        .says("another process listens on");
+    fs::remove_file(host.room().join("b/app.sock")).unwrap();
+    let second_b = start("b", 3);
+    for _ in 0..10 {
+        assert_eq!(["a", "b"].map(|name| version(&mut connect(&host, name))), [1, 3]);
+    }
+    for serve in [a, b, second_b] {
+        serve.end_by(Signal::TERM).code(0);
+    }
+    host.stop();
+}
+
+#[test]
+fn after_a_kill_no_server_is_left_and_the_next_start_takes_the_socket() {
+    let host = Host::new();
+    save_version(&host, "a", 1);
+    let first = serve(&host, "a", &[]);
+    let pid = text(connect(&host, "a").ask(b"i"));
+    first.end_by(Signal::KILL);
+    let runs = || fs::read(Path::new("/proc").join(&pid).join("cmdline")).is_ok_and(|words| !words.is_empty());
+    eventually("the end of the server", || (!runs()).then_some(()));
+    let second = serve(&host, "a", &[]);
+    assert_eq!(version(&mut connect(&host, "a")), 1);
+    second.end_by(Signal::TERM).code(0);
+    host.stop();
+}
+
+#[test]
+fn sighup_reloads_the_server() {
+    let host = Host::new();
+    save_version(&host, "a", 1);
+    let mut serve = serve(&host, "a", &[]);
+    save_version(&host, "a", 2);
+    assert_eq!(version(&mut connect(&host, "a")), 1);
+    serve.signal(Signal::HUP);
+    eventually("the new version", || {
+        (version(&mut connect(&host, "a")) == 2).then_some(())
+    });
+    serve.end_by(Signal::TERM).code(0);
+    host.stop();
+}
+
+#[test]
+fn the_first_page_after_a_change_gets_the_new_code_and_open_pages_keep_the_old_one() {
+    let host = Host::new();
+    save_version(&host, "a", 1);
+    let serve = serve(&host, "a", &["--reload", "--processes", "2"]);
+    let mut open = connect(&host, "a");
+    assert_eq!(version(&mut open), 1);
+    for next in 2..8 {
+        save_version(&host, "a", next);
+        assert_eq!(version(&mut connect(&host, "a")), next);
+    }
+    assert_eq!(version(&mut open), 1);
+    drop(open);
+    serve.end_by(Signal::TERM).code(0);
+    host.stop();
+}
+
+#[test]
+fn broken_code_starts_once_and_pages_get_its_error_until_the_next_change() {
+    let host = Host::new();
+    save_version(&host, "a", 1);
+    let serve = serve(&host, "a", &["--reload"]);
+    save(&host, "a", "echo started >> $ROOM/starts; echo bad syntax; exit 1");
+    for _ in 0..5 {
+        let reply = connect(&host, "a").ask(b"N");
+        assert!(
+            matches!(reply, Reply::Over(_)) && format!("{reply:?}").contains("bad syntax"),
+            "{reply:?}"
+        );
+    }
+    save_version(&host, "a", 2);
+    assert_eq!(version(&mut connect(&host, "a")), 2);
+    assert_eq!(host.wait_for_file("starts"), "started\n");
+    let log = serve.end_by(Signal::TERM).code(0).stderr;
+    assert_eq!(log.matches("waiting for the next change").count(), 1, "{log}");
+    host.stop();
+}
+
+#[test]
+fn a_server_can_broadcast_to_its_private_pool() {
+    let host = Host::new();
+    save(&host, "a", "");
+    let serve = serve(&host, "a", &["--processes", "2", "--broadcast-to-server"]);
+    let answers = text(connect(&host, "a").ask(b"AN"));
+    assert!(
+        answers.contains("process 1") && answers.contains("process 2"),
+        "{answers}"
+    );
+    assert!(host.zhit(&["ping"]).run().code(0).text().contains("app.sock-"));
+    serve.end_by(Signal::TERM).code(0);
+    host.stop();
+}
