@@ -68,6 +68,8 @@ pub struct Fleet {
     policy: Policy,
     /// For each position, its first server of the latest version; `None`: it is not renewed yet. Empty if no server is wanted.
     renewed: Vec<Option<ServerId>>,
+    /// The position whose turn has come last, and its first server of that version.
+    turn: Option<(usize, ServerId)>,
     /// Whether a request has succeeded on the latest version.
     is_proven: bool,
 }
@@ -80,6 +82,7 @@ impl Fleet {
             positions: (0..count).map(|index| Position::new(index, count)).collect(),
             policy: Policy::default(),
             renewed: Vec::new(),
+            turn: None,
             is_proven: false,
         }
     }
@@ -109,22 +112,33 @@ impl Fleet {
 
     /// Replaces the servers, because their program or address may be new.
     pub fn renew(&mut self, now: Moment, policy: Policy, out: &mut Vec<Action>) {
-        (self.policy, self.is_proven) = (policy, false);
+        (self.policy, self.turn, self.is_proven) = (policy, None, false);
         self.renewed = vec![None; self.positions.len()];
         self.go_on_renewing(now, out);
     }
 
-    /// Renews the next position if the earlier ones serve. A position without a working server has nothing to lose, and does not wait.
+    /// Renews the next position if the last one serves. A position that starts a process anyway gets the new version at once.
     fn go_on_renewing(&mut self, now: Moment, out: &mut Vec<Action>) {
-        if !self.renewed.contains(&None) {
+        if self.renewed.is_empty() {
             return;
         }
-        let mut all = self.positions.iter().zip(&self.renewed);
-        let mut may_go_on = all.all(|(position, first)| first.is_none_or(|first| position.has_served_since(first)));
-        for (position, first) in self.positions.iter_mut().zip(&mut self.renewed) {
-            if first.is_none() && (std::mem::take(&mut may_go_on) || position.is_down()) {
-                *first = Some(position.renew(now, self.policy, self.is_proven, out));
+        for (index, first) in self.renewed.iter_mut().enumerate().filter(|(_, first)| first.is_none()) {
+            let is_starting = !self.positions[index].is_settled();
+            let has_turn = self
+                .turn
+                .is_none_or(|(last, id)| self.positions[last].has_served_since(id));
+            if is_starting || has_turn {
+                let id = self.positions[index].renew(now, self.policy, self.is_proven, out);
+                *first = Some(id);
+                if !is_starting {
+                    self.turn = Some((index, id));
+                }
             }
+        }
+        let mut all = self.positions.iter().zip(&self.renewed);
+        let has_old = all.any(|(position, first)| position.serves_before(first.unwrap_or(ServerId::MAX)));
+        for position in &mut self.positions {
+            position.follow_trial(now, self.is_proven, has_old);
         }
     }
 
@@ -166,9 +180,11 @@ impl Fleet {
     /// A request has succeeded, for the first time in its Hit.
     pub fn on_success(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) {
         let first = self.renewed.get(self.index_of(id)).copied().flatten();
-        self.is_proven |= first.is_some_and(|first| id >= first);
         self.position_mut(id).on_success(now, id, out);
-        self.go_on_renewing(now, out);
+        if !self.is_proven && first.is_some_and(|first| id >= first) {
+            self.is_proven = true;
+            self.go_on_renewing(now, out);
+        }
     }
 
     /// A deadline has passed, and the server has replied to no Hit for the grace. Returns whether that is new.

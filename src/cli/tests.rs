@@ -234,7 +234,7 @@ fn flags_of_servers_override_the_layout_and_need_a_server() {
     let pool = "{handler: {server: [./app], processes: 2, max_hits: 5, max_memory: 1GiB}}";
     std::fs::write(&layout, format!("cluster: c\npools: {{pages: {pool}}}\n")).unwrap();
     let line = format!("zhit worker --layout {} --pool pages --max-hits 60", layout.display());
-    let Ok(Command::Worker(options)) = convert::parse(line.split(' '), false, false) else {
+    let Ok(Command::Worker(options)) = convert::parse(line.split(' ').map(OsString::from), false, false) else {
         panic!("{line}");
     };
     let upkeep = options.handler.upkeep();

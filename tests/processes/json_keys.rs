@@ -122,7 +122,13 @@ impl Keys {
 /// Adds the keys that `zhit ping` prints after the workers have replaced a hung broker.
 fn add_keys_of_incident(keys: &mut Keys) {
     let mut host = Host::new();
-    host.start_worker(&[&short_silence("500ms")[..], &["--server", "--", "sleep", "1h"]].concat());
+    host.start_worker(
+        &[
+            &short_silence("500ms")[..],
+            &["--server", "--", crate::support::site::server()],
+        ]
+        .concat(),
+    );
     host.wait_for_slots(1);
     signal(host.elected_broker().expect("a broker"), Signal::STOP);
     eventually("a new broker", || {

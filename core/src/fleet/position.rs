@@ -12,7 +12,7 @@
 //! | `Finishing` its last Hits | *stop* → `Stopping` | | | | | removed | | *stop* → `Stopping` |
 //! | `Stopping`, was asked to exit | *kill* | | | | | removed | | |
 //!
-//! `Overdue` *aborts* each server that runs, which is then `Stopping`.
+//! `Overdue` *aborts* each server that runs, which is then `Stopping`. `WornOut` is like `Replaced`, without a time limit.
 //!
 //! Six rules connect the servers:
 //!
@@ -20,7 +20,7 @@
 //! 2. When it serves, it replaces all older ones. Until then, the old server gets the new Hits, unless it hangs.
 //! 3. After a hang, and if a new version is to replace a server that works, one reply must prove that the new server works.
 //!    Until then it gets one Hit in each grace: only a reply shows that a server does not hang, and some replies take hours.
-//!    While an older server serves, a reply that fails proves nothing.
+//!    While an older version serves, here or in another position, a reply that fails proves nothing.
 //! 4. With `--stop-first`, a new server replaces all older ones at once, and starts when they have ended.
 //! 5. A process has a place for each slot. If a Hit is over and the process has not ended it, the Hit keeps its place.
 //! 6. A process that [belongs to its Hit](Policy::belongs_to_hit) gets no Hit after it is worn out, and a request that crashes it
@@ -79,6 +79,8 @@ enum Event {
     Idle,
     /// The process belongs to a Hit, and has not ended it in time.
     Overdue,
+    /// The process belongs to a Hit, and gets no other one. That Hit may take its time, even with `--stop-first`.
+    WornOut,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -129,6 +131,8 @@ pub(super) struct Position {
     stride: u64,
     /// The newest server that has got all new Hits, or has passed its trial.
     served: Option<ServerId>,
+    /// Whether an older version serves in any position, and the new one is not proven.
+    has_fallback: bool,
     policy: Policy,
     /// Whether new Hits need a server.
     is_wanted: bool,
@@ -146,6 +150,7 @@ impl Position {
             newest: index,
             stride: count,
             served: None,
+            has_fallback: false,
             policy: Policy::default(),
             is_wanted: false,
             failures: 0,
@@ -156,7 +161,7 @@ impl Position {
     /// Changes the state of a server as the table says.
     #[expect(clippy::match_same_arms, reason = "the arms are in the order of the table")]
     fn on(&mut self, now: Moment, id: ServerId, event: Event, out: &mut Vec<Action>) {
-        use Event::{Begun, Due, Failed, Idle, Overdue, Replaced, Replied, Silent, Works};
+        use Event::{Begun, Due, Failed, Idle, Overdue, Replaced, Replied, Silent, Works, WornOut};
         use State::{Finishing, Resting, Serving, Starting, Stopping, Trying, Waiting};
         let Some(mut server) = self.servers.get(&id).copied() else {
             return;
@@ -181,6 +186,7 @@ impl Position {
                 (Some(next), Some(Action::Refuse(id)))
             }
             (Resting { .. } | Trying | Serving { .. }, Replaced) => (Some(Finishing { stop_at }), None),
+            (Resting { .. } | Trying | Serving { .. }, WornOut) => (Some(Finishing { stop_at: None }), None),
             (Finishing { .. }, Due | Idle) => (Some(stopping), Some(Action::Stop(id))),
             (Stopping { .. }, Due) => (Some(Stopping { kill_at: None }), Some(Action::Kill(id))),
             (Finishing { .. } | Stopping { .. }, Failed) => (None, None),
@@ -218,6 +224,7 @@ impl Position {
         match self.doubt.filter(|(_, first)| id >= *first) {
             Some(_) if self.current().is_some() => State::Resting { until },
             Some((Doubt::Hang, _)) => State::Trying,
+            Some((Doubt::NewVersion, _)) if self.has_fallback => State::Trying,
             _ => State::Serving { since: now },
         }
     }
@@ -332,7 +339,7 @@ impl Position {
         if let Some(server) = self.servers.get_mut(&id) {
             (server.replied, server.has_run) = (server.replied.saturating_add(1), true);
         }
-        if !self.serves_before(id) {
+        if !(self.has_fallback && self.doubt.is_some_and(|(_, first)| id >= first)) {
             self.on_success(now, id, out);
         }
     }
@@ -345,7 +352,8 @@ impl Position {
         self.on(now, id, Event::Replied, out);
     }
 
-    fn serves_before(&self, id: ServerId) -> bool {
+    /// Whether an older server than this one gets all new Hits.
+    pub(super) fn serves_before(&self, id: ServerId) -> bool {
         let mut older = self.servers.range(..id);
         older.any(|(_, server)| matches!(server.state, State::Serving { .. }))
     }
@@ -372,11 +380,10 @@ impl Position {
         if !(is_used && self.is_wanted && self.is_in_use(id)) {
             return false;
         }
-        let is_new = self.on_stuck_hit(now, id, out);
         if self.policy.belongs_to_hit {
-            self.on(now, id, Event::Replaced, out);
+            self.on(now, id, Event::WornOut, out);
         }
-        is_new || self.policy.belongs_to_hit
+        self.on_stuck_hit(now, id, out) || self.policy.belongs_to_hit
     }
 
     /// A deadline has passed, and the server has replied to no Hit for the grace. Returns whether that is new.
@@ -556,9 +563,18 @@ impl Position {
         self.served >= Some(first)
     }
 
-    /// Whether no server takes Hits, and none is expected to do so soon.
-    pub(super) fn is_down(&self) -> bool {
-        self.current().is_none() && !(self.is_wanted && self.is_trusted())
+    /// Learns whether the new version `is_proven` in any position, and whether one of them still `has_old` servers.
+    pub(super) fn follow_trial(&mut self, now: Moment, is_proven: bool, has_old: bool) {
+        self.has_fallback = has_old && !is_proven;
+        let is_over = |(doubt, _): &mut (Doubt, _)| *doubt == Doubt::NewVersion && !self.has_fallback;
+        if self.doubt.take_if(is_over).is_none() {
+            return;
+        }
+        for server in self.servers.values_mut() {
+            if matches!(server.state, State::Resting { .. } | State::Trying) {
+                server.state = State::Resting { until: now };
+            }
+        }
     }
 
     /// Whether the next server has the same program as one that has worked without a doubt.

@@ -649,7 +649,8 @@ impl RunningHandler for Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        if self.has_begun() && !self.line.stream.has_ended() && !matches!(self.phase, Phase::Finished) {
+        let is_ended = self.line.stream.has_ended() || matches!(self.phase, Phase::Finished);
+        if self.has_begun() && !is_ended && !self.is_cut_off {
             let until = self.give_up_at.unwrap_or_else(|| clock::now() + self.grace);
             self.line.claim.keep_place(self.line.stream.share(), until);
         }

@@ -443,7 +443,7 @@ impl Supervisor {
                     if self
                         .processes
                         .get_mut(&id)
-                        .is_some_and(|process| process.leader.exit().is_some()) =>
+                        .is_some_and(|process| process.ending != Ending::No || process.leader.exit().is_some()) =>
                 {
                     continue;
                 }

@@ -130,3 +130,43 @@ fn a_process_that_is_too_large_from_its_start_is_not_replaced_again_and_again() 
     assert!(bench.fleet.on_worn_out(at(3), 2, &mut bench.out));
     assert_eq!(bench.tick(3), [Action::Start(4)]);
 }
+
+#[test]
+fn the_last_hit_of_a_process_has_its_time_even_if_the_successor_waits_for_it() {
+    let (max_hits, stops_first) = (Some(1), true);
+    let mut bench = two(Policy {
+        max_hits,
+        stops_first,
+        ..OWN
+    });
+    bench.claim(1);
+    assert_eq!(bench.tick(99_999), []);
+    assert_eq!(bench.releases(99_999, 2), [Action::Stop(2)]);
+}
+
+#[test]
+fn a_position_that_cannot_start_does_not_hold_up_a_reload() {
+    let mut bench = two(OWN);
+    bench.fails(5, 2);
+    bench.renews(10, OWN);
+    assert_eq!(bench.tick(10), [Action::Start(4), Action::Start(5)]);
+}
+
+/// The next process of a crashed server would run the new program, too.
+#[test]
+fn no_position_serves_an_unproven_version_while_an_old_process_works() {
+    for stops_first in [false, true] {
+        let policy = Policy { stops_first, ..OWN };
+        let mut bench = two(policy);
+        bench.renews(5000, policy);
+        bench.fails(5001, 2);
+        bench.tick(5001);
+        bench.works(5002, 4);
+        bench.tick(6002);
+        assert_eq!(bench.claim(6003), Some(4));
+        bench.does(|fleet, out| fleet.on_reply(at(6004), 4, out));
+        bench.releases(6005, 4);
+        assert_eq!(bench.tick(6006), []);
+        assert_eq!([6007, 6007].map(|now| bench.claim(now)), [Some(3), None]);
+    }
+}
