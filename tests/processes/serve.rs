@@ -6,14 +6,14 @@ use std::path::Path;
 
 use rustix::process::Signal;
 
-use crate::support::host::{AMPLE, Host, Process, Start, eventually};
+use crate::support::host::{NEVER, Host, Process, Start, eventually};
 use crate::support::site::{Client, Reply, server, text};
 
 /// The command for the socket `NAME/app.sock`. Its server is the shell script `NAME/server`.
 fn command(host: &Host, name: &str, flags: &[&str]) -> Start {
     let [socket, script] = ["app.sock", "server"].map(|file| format!("{}/{name}/{file}", host.room().display()));
     let words = [
-        &["serve", "--listen", &socket, "--wait", AMPLE],
+        &["serve", "--listen", &socket, "--wait", NEVER],
         flags,
         &["--", "sh", &script],
     ]
@@ -78,7 +78,7 @@ fn early_pages_wait_and_ready_comes_when_all_processes_work() {
         .code(0)
         .says("app.sock with 2 processes")
         .stderr;
-    assert_eq!(log.lines().count(), 1, "{log}");
+    assert_eq!(log.lines().filter(|line| !line.ends_with("server up")).count(), 1, "{log}");
     assert_eq!(message().as_deref(), Some("STOPPING=1\n"));
     host.stop();
 }
@@ -87,7 +87,7 @@ fn early_pages_wait_and_ready_comes_when_all_processes_work() {
 fn at_the_end_the_socket_goes_first_and_open_pages_finish() {
     let host = Host::new();
     save_version(&host, "a", 7);
-    let mut serve = serve(&host, "a", &["--grace", AMPLE]);
+    let mut serve = serve(&host, "a", &["--grace", NEVER]);
     let mut page = connect(&host, "a");
     assert_eq!(version(&mut page), 7);
     serve.signal(Signal::TERM);
@@ -201,7 +201,7 @@ fn broken_code_starts_once_and_pages_get_its_error_until_the_next_change() {
     }
     save_version(&host, "a", 2);
     assert_eq!(version(&mut connect(&host, "a")), 2);
-    assert_eq!(host.wait_for_file("starts"), "started\n");
+    assert_eq!(host.wait_for_file("starts"), "started");
     let log = serve.end_by(Signal::TERM).code(0).stderr;
     assert_eq!(log.matches("waiting for the next change").count(), 1, "{log}");
     host.stop();

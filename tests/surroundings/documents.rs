@@ -14,6 +14,7 @@ const GUIDE: &str = include_str!("../../docs/guide.md");
 const OTHER_MACHINES: &str = include_str!("../../docs/other-machines.md");
 const PYTHON: &str = include_str!("../../docs/python.md");
 const RUNNING: &str = include_str!("../../docs/running.md");
+const SERVE: &str = include_str!("../../docs/serve.md");
 const SOCKETS: &str = include_str!("../../docs/sockets.md");
 
 /// A fenced block of a document.
@@ -32,6 +33,7 @@ pub(crate) fn trials() -> Vec<Test> {
         ("python", PYTHON),
         ("readme", README),
         ("running", RUNNING),
+        ("serve", SERVE),
         ("sockets", SOCKETS),
     ];
     let scripts = documents.into_iter().flat_map(|(name, text)| scripts(name, text));
