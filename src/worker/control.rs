@@ -153,7 +153,7 @@ impl Control {
         self.register_if_due(clock::now())?;
         if let Some(foreground) = self.worker.starting()
             && self.heartbeats.broker.is_some()
-            && self.readiness.unstarted == 0
+            && self.worker.servers.have_started()
             && !self.worker.has_order(Order::Drain)
         {
             foreground.report_ready(&self.worker.options);

@@ -6,7 +6,8 @@ use std::path::Path;
 
 use rustix::process::Signal;
 
-use crate::support::host::{NEVER, Host, Process, Start, eventually};
+use crate::support::cluster::Cluster;
+use crate::support::host::{Host, NEVER, Process, Start, eventually};
 use crate::support::site::{Client, Reply, server, text};
 
 /// The command for the socket `NAME/app.sock`. Its server is the shell script `NAME/server`.
@@ -78,7 +79,11 @@ fn early_pages_wait_and_ready_comes_when_all_processes_work() {
         .code(0)
         .says("app.sock with 2 processes")
         .stderr;
-    assert_eq!(log.lines().filter(|line| !line.ends_with("server up")).count(), 1, "{log}");
+    assert_eq!(
+        log.lines().filter(|line| !line.ends_with("server up")).count(),
+        1,
+        "{log}"
+    );
     assert_eq!(message().as_deref(), Some("STOPPING=1\n"));
     host.stop();
 }
@@ -220,4 +225,37 @@ fn a_server_can_broadcast_to_its_private_pool() {
     assert!(host.zhit(&["ping"]).run().code(0).text().contains("app.sock-"));
     serve.end_by(Signal::TERM).code(0);
     host.stop();
+}
+
+#[test]
+fn other_hosts_reach_it_only_if_it_has_a_pool() {
+    let mut cluster = Cluster::with_keys(&["alpha", "beta"]);
+    for host in &mut cluster.hosts {
+        host.start_broker(&[]);
+    }
+    cluster.wait_until_connected();
+    let (alpha, beta) = (&cluster.hosts[0], &cluster.hosts[1]);
+    save_version(alpha, "a", 1);
+    save_version(alpha, "b", 2);
+    let all = [serve(alpha, "a", &[]), serve(alpha, "b", &["--pool", "open"])];
+    let workers = alpha.pong_now().unwrap().workers;
+    let private = &workers.iter().find(|worker| worker.pool != "open").unwrap().pool;
+    assert_eq!(version(&mut connect(alpha, "a")), 1);
+    let ask = |host: &Host, pool| {
+        host.client(&["--pool", pool, "--wait", NEVER, "N"])
+            .run()
+            .code(0)
+            .text()
+    };
+    assert!(ask(alpha, private).starts_with("process 1"));
+    assert!(ask(beta, "open").starts_with("process 2"));
+    beta.client(&["--pool", private, "--wait", "0s", "N"]).run().code(5);
+    for command in [&["ping", "alpha"][..], &["broadcast", "--all", "x"]] {
+        let seen = beta.zhit(command).run().code(0).text();
+        assert!(seen.contains("w2") && !seen.contains("w1"), "{seen}");
+    }
+    for serve in all {
+        serve.end_by(Signal::TERM).code(0);
+    }
+    cluster.stop();
 }

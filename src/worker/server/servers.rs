@@ -123,6 +123,12 @@ impl Servers {
         self.0.tell(self.0.lock(), Fleet::leave);
     }
 
+    /// Whether each process of the latest version has worked, or the handler needs no server.
+    pub fn have_started(&self) -> bool {
+        let state = self.0.lock();
+        state.wanted.is_none() || state.fleet.is_renewed()
+    }
+
     /// Whether no server is left.
     pub fn have_ended(&self) -> bool {
         self.0.lock().fleet.is_empty()
