@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use zhit_core::Exit;
 use zhit_core::protocol::message::{Pong, PongWorker, ServerState};
-use zhit_core::text::human::span;
+use zhit_core::text::human::{count, span};
 
 use super::inquiry::{Answer, Inquiry};
 use super::prober::{Obstacle, Prober};
@@ -205,10 +205,14 @@ impl Series<'_> {
 
     /// Waits until the broker has a slot that can serve a Hit, now or after its current one.
     fn wait_until_ready(&mut self, patience: Duration) -> Result<(), Failure> {
-        let (ends_at, mut is_answered) = (clock::now() + patience, false);
+        let (ends_at, mut is_answered, mut unstarted) = (clock::now() + patience, false, 0);
         while clock::now() < ends_at {
             let wait = ends_at.since(clock::now()).min(READY_CHECK_TIMEOUT);
             if let Some(Answer::Pong(mut pong, _)) = self.prober.ping(wait, false)? {
+                let pool = self.options.pool.as_ref();
+                pong.workers
+                    .retain(|worker| pool.is_none_or(|pool| worker.pool == *pool));
+                unstarted = pong.workers.iter().map(|worker| worker.processes.unstarted).sum();
                 // A worker is ready when all its processes are.
                 pong.workers.retain(|worker| worker.processes.unstarted == 0);
                 if has_slot(&pong, self.options.pool.as_deref()) {
@@ -230,11 +234,14 @@ impl Series<'_> {
         let (of_pool, option) = pool.map_or_else(Default::default, |pool| {
             (format!(" of pool {pool}"), format!(" --pool {pool}"))
         });
+        let zhit = shell::zhit();
+        let advice = match unstarted {
+            0 => format!("start a worker on this host: {zhit} worker{option}"),
+            _ => format!("{} did not start; see {zhit} ping", count(unstarted.into(), "server")),
+        };
         let why = format!(
-            "no slot{of_pool} was ready within {patience}, according to the broker at {}; start a worker on this host: \
-             {} worker{option}",
-            self.prober.home().broker_socket().display(),
-            shell::zhit()
+            "no slot{of_pool} was ready within {patience}, according to the broker at {}; {advice}",
+            self.prober.home().broker_socket().display()
         );
         Err(Ended::with(Exit::NoSlot, why))
     }

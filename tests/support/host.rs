@@ -123,7 +123,10 @@ impl Host {
         // Release 0.2.0 does not know `$ZHIT_ETC`, but the user's layout comes before the machine's.
         let config = self.base.path().join("zhit");
         fs::create_dir_all(&config).expect("cannot create a directory");
-        fs::write(config.join("layout.yaml"), "cluster: default\n").expect("cannot write a layout");
+        // After an earlier call, processes may be reading it.
+        if !config.join("layout.yaml").exists() {
+            fs::write(config.join("layout.yaml"), "cluster: default\n").expect("cannot write a layout");
+        }
     }
 
     /// Prepares any program, with the environment that `zhit` gets on this host. `zhit` is on the PATH.

@@ -275,6 +275,7 @@ fn the_first_request_reaches_the_server_together_with_the_connection() {
     let site = Site::of(Host::serving(1, &["--server", "--", &program]), &[]);
     let mut client = site.connect();
     assert!(text(client.ask(b"t")).ends_with("request 1"));
+    client.send(b"t");
     let over = client.over();
     assert_eq!((over.answered, over.maybe), (1, 1), "{over:?}");
     drop(client);

@@ -8,7 +8,7 @@ static int open_now, open_most;
 static char piece[65536];
 void *leaked;
 
-#ifdef recv /* a test gives this function another name: then the server dies as soon as it waits for bytes of a client's own connection */
+#ifdef recv /* a test gives this function another name: then the server dies as soon as it reads new bytes of a client's own connection */
 ssize_t recv(int fd, void *bytes, size_t size, int flags) {
 #ifdef IS_EMPTY /* as if another process had read the first request */
     if (flags == MSG_DONTWAIT) return 0;
