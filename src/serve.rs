@@ -70,8 +70,8 @@ pub fn run(
         return result.and(listener.cut());
     }
     // The pages that have connected still need the worker.
-    let listened = listener.end();
-    worker.end().and(listened)
+    let result = listener.end();
+    worker.end().and(result)
 }
 
 /// Takes the first look at the files of `--reload`.

@@ -230,14 +230,12 @@ fn a_server_can_broadcast_to_its_private_pool() {
 #[test]
 fn other_hosts_reach_it_only_if_it_has_a_pool() {
     let mut cluster = Cluster::with_keys(&["alpha", "beta"]);
-    for host in &mut cluster.hosts {
-        host.start_broker(&[]);
-    }
-    cluster.wait_until_connected();
+    cluster.hosts[1].start_worker(&[]);
     let (alpha, beta) = (&cluster.hosts[0], &cluster.hosts[1]);
     save_version(alpha, "a", 1);
     save_version(alpha, "b", 2);
     let all = [serve(alpha, "a", &[]), serve(alpha, "b", &["--pool", "open"])];
+    cluster.wait_until_connected();
     let workers = alpha.pong_now().unwrap().workers;
     let private = &workers.iter().find(|worker| worker.pool != "open").unwrap().pool;
     assert_eq!(version(&mut connect(alpha, "a")), 1);
@@ -250,7 +248,7 @@ fn other_hosts_reach_it_only_if_it_has_a_pool() {
     assert!(ask(alpha, private).starts_with("process 1"));
     assert!(ask(beta, "open").starts_with("process 2"));
     beta.client(&["--pool", private, "--wait", "0s", "N"]).run().code(5);
-    for command in [&["ping", "alpha"][..], &["broadcast", "--all", "x"]] {
+    for command in [&["ping", "alpha"][..], &["broadcast", "--all", "--to", "alpha", "x"]] {
         let seen = beta.zhit(command).run().code(0).text();
         assert!(seen.contains("w2") && !seen.contains("w1"), "{seen}");
     }
