@@ -5,7 +5,7 @@
 //! | `servers` | what the rest of the worker may ask and order |
 //! | `registry`, `entry` | the state that the slots and the control thread share, and that of one server |
 //! | `supervisor` | starts and watches the servers, on the worker's control thread |
-//! | `restart` | starts them again after a change of their files, for `zhit serve` |
+//! | `restart`, `attempt` | start them again after a change of their files, and keep the result, for `zhit serve` |
 //! | `probe` | finds out whether a server takes connections |
 //! | `process`, `socket` | a server process, and its socket |
 //! | `debugger`, `silence` | remember what debuggers do with a server, and how long it has not answered |
@@ -16,6 +16,7 @@
 //!
 //! [`zhit_core::diagnosis`] decides what to do about a server that fails, and [`zhit_core::fleet`] when servers start and end.
 
+mod attempt;
 mod broadcast;
 mod claim;
 mod connection;

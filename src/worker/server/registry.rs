@@ -13,10 +13,10 @@ use zhit_core::fleet::{Action, Fleet, ServerId};
 use zhit_core::protocol::message::ServerState;
 use zhit_core::protocol::{Moment, Status, Timing, WorkerId};
 
+use super::attempt::Attempt;
 use super::crashes::{CrashReports, with_report};
 use super::dial;
 use super::entry::Entry;
-use super::restart::Restart;
 use super::socket::Refusal;
 use crate::layout::{Server, ServerAddress};
 use crate::os::{Waker, clock, flood};
@@ -73,7 +73,7 @@ pub(super) struct State {
     ends: VecDeque<End>,
     /// By the number of their position.
     pub(super) troubles: BTreeMap<u32, Trouble>,
-    pub(super) restart: Restart,
+    pub(super) attempt: Attempt,
     /// Whether no new Hit comes.
     pub(super) is_draining: bool,
 }
@@ -97,7 +97,7 @@ impl State {
             doubted: BTreeSet::new(),
             ends: VecDeque::new(),
             troubles: BTreeMap::new(),
-            restart: Restart::default(),
+            attempt: Attempt::default(),
             is_draining: false,
         }
     }
@@ -252,13 +252,18 @@ impl Registry {
     fn report(&self, id: ServerId, found: ServerState, mut text: String) {
         let mut state = self.lock();
         if state.fleet.has_given_up() {
-            return self.give_up(&mut state, id, &text);
-        }
-        if state.fleet.current_beside(id).is_some() {
-            text += "; the old server stays in use";
-        }
-        if state.troubles.values().all(|trouble| trouble.text != text) {
-            warn!("{text}");
+            let foreground = self.context.foreground.as_ref();
+            text = state
+                .attempt
+                .fail(&text, foreground.is_some_and(|foreground| foreground.is_ready()));
+            self.waker.wake();
+        } else {
+            if state.fleet.current_beside(id).is_some() {
+                text += "; the old server stays in use";
+            }
+            if state.troubles.values().all(|trouble| trouble.text != text) {
+                warn!("{text}");
+            }
         }
         let number = state.fleet.number_of(id);
         state.troubles.insert(number, Trouble { id, state: found, text });

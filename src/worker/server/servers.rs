@@ -65,7 +65,7 @@ impl Servers {
     pub fn set(&self, handler: &Handler, grace: Duration) {
         let mut state = self.0.lock();
         state.troubles.clear();
-        state.restart.failure = None;
+        state.attempt.failure = None;
         let Handler::Server(server) = handler else {
             state.wanted = None;
             return self.0.tell(state, Fleet::leave);
@@ -94,7 +94,7 @@ impl Servers {
 
     /// Why no server will start until its files change; `None`: one runs, or will start.
     pub fn failure(&self) -> Option<String> {
-        self.0.lock().restart.failure.clone()
+        self.0.lock().attempt.failure.clone()
     }
 
     /// Process id of the server that gets new Hits, if the worker has started it.
@@ -137,14 +137,14 @@ impl Servers {
     /// Whether new Hits can be served, or told the [failure](Self::failure).
     pub fn can_serve(&self) -> bool {
         let state = self.0.lock();
-        state.wanted.is_none() || state.fleet.vacant(None).is_some() || state.restart.failure.is_some()
+        state.wanted.is_none() || state.fleet.vacant(None).is_some() || state.attempt.failure.is_some()
     }
 
     /// Whether they can serve new Hits.
     pub fn readiness(&self) -> Readiness {
         let state = self.0.lock();
         // After a failure, Hits must still reach the slots: each one looks for a change, and else gets the reason at once.
-        let is_working = state.wanted.is_none() || state.fleet.current().is_some() || state.restart.failure.is_some();
+        let is_working = state.wanted.is_none() || state.fleet.current().is_some() || state.attempt.failure.is_some();
         // A quiet pool needs no alarm until the next Hit. But with `raw`, an address takes connections even if its server hangs.
         let is_ready = |trouble: &Trouble| {
             let untried = state.fleet.untried(trouble.id).and_then(|id| state.entries.get(&id));

@@ -286,7 +286,7 @@ impl Supervisor {
         {
             let mut state = self.servers.lock();
             process.start_lines = state.fleet.is_only_attempt(id).then_some(0);
-            state.restart.on_start();
+            state.attempt.on_start();
         }
         let pid = process.leader.pid();
         info!("server {} started (pid {pid})", handler::name_of(program));
@@ -344,7 +344,7 @@ impl Supervisor {
             program.update(pid);
             // After the end of the process, this is all that it has written.
             lines.read(|line| {
-                if start_lines.is_none_or(|index| servers.lock().restart.is_new_line(index, line)) {
+                if start_lines.is_none_or(|index| servers.lock().attempt.is_new_line(index, line)) {
                     info!(target: SERVER_OUTPUT, "server {pid}: {line}");
                 }
                 *start_lines = start_lines.map(|count| count + 1);
