@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `files` | finds and reads the file |
 //! | `read` | turns its YAML into a [`Layout`] |
-//! | `entries`, `handler` | read hosts, pools and guests |
+//! | `entries`, `pools`, `handler`, `journals`, `listen` | read hosts, pools and guests |
 //! | `kind`, `scalars`, `addresses`, `commands` | read single values, also for the command line |
 //! | `check` | checks what the keys mean for each other |
 //! | `error`, `position` | describe errors, and find their line and column |
@@ -20,9 +20,12 @@ mod entries;
 mod error;
 mod files;
 mod handler;
+mod journals;
 mod kind;
 mod listed;
+mod listen;
 mod place;
+mod pools;
 mod position;
 mod read;
 mod scalars;
@@ -31,6 +34,7 @@ mod scalars;
 mod tests;
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -42,7 +46,9 @@ pub use files::{STDIN, Search, absolute, copy_of_stream, find, name_of, read_fil
 pub use handler::{
     AnyFraming, BROADCAST_VARIABLE, Builtin, Framing, Handler, SLOTS_MAX, Server, ServerAddress, ServerSource, Upkeep,
 };
+pub use journals::Journals;
 pub use kind::Kind;
+pub use listen::{Listen, ListenAddress, Mode};
 pub use place::{DURATION_MAX, DURATION_MIN, INTERVAL_MIN, Place, identify};
 pub use read::{Layouts, choose, names, parse, parse_all, parse_checked, parse_stored};
 pub use scalars::{
@@ -138,6 +144,14 @@ pub struct Pool {
     pub tags: Vec<String>,
     /// Deadline of each request.
     pub timeout: Option<Duration>,
+    /// Where its workers write their access log, records and crash reports.
+    pub journals: Journals,
+    /// The shell command that answers broadcasts.
+    pub on_broadcast: Option<OsString>,
+    /// Whether the server of `handler` answers broadcasts.
+    pub broadcast_to_server: bool,
+    /// Defaults for the flags of its listener.
+    pub listen: Option<Listen>,
 }
 
 /// Defaults for the flags of heartbeats.

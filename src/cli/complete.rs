@@ -9,7 +9,7 @@ use clap::{CommandFactory as _, Parser as _};
 
 use super::find::Site;
 use super::settings::configured_timing;
-use super::{Cli, Command, convert};
+use super::{Cli, Command, ping};
 use crate::layout::Layout;
 use crate::ping::{NameKind, Names, Target, Task};
 
@@ -21,8 +21,11 @@ const FLAGS: [(&str, NameKind); 4] = [
     ("host", NameKind::Host),
 ];
 
-/// The command whose argument is a host or worker.
+/// The command that shells call.
 const PING: &str = "ping";
+
+/// Commands whose arguments are names.
+const ARGUMENTS: [(&str, NameKind); 2] = [(PING, NameKind::Worker), ("top", NameKind::Host)];
 
 /// Flags that decide which cluster to ask.
 const PLACE: [&str; 4] = ["--cluster", "--host", "--key", "--layout"];
@@ -34,7 +37,10 @@ pub fn has_names(command: &str, argument: &clap::Arg) -> bool {
 
 fn kind_of(command: &str, argument: &clap::Arg) -> Option<NameKind> {
     let Some(flag) = argument.get_long() else {
-        return (command == PING && argument.is_positional()).then_some(NameKind::Worker);
+        let found = ARGUMENTS
+            .iter()
+            .find(|(name, _)| *name == command && argument.is_positional());
+        return found.map(|(_, kind)| *kind);
     };
     FLAGS.iter().find(|(name, _)| *name == flag).map(|(_, kind)| *kind)
 }
@@ -68,7 +74,7 @@ pub(super) fn parse(words: &[OsString]) -> Result<Command, String> {
     let cli = Cli::try_parse_from(line).map_err(|error| error.to_string())?;
     let site = Site::find(&cli.place, false)?;
     let timing = configured_timing(&site.layout);
-    let mut options = convert::ping_options(site.place, timing, &site.layout);
+    let mut options = ping::defaults(site.place, timing, &site.layout);
     if matches!(kind, NameKind::Host | NameKind::Worker) {
         // The workers of all hosts would be too many to choose from.
         let typed = word.split_once('/').map(|(host, _)| host);
@@ -132,6 +138,9 @@ mod tests {
         assert_eq!(wanted("client --close "), some(NameKind::Hit, ""));
         assert_eq!(wanted("--host "), some(NameKind::Host, ""));
         assert_eq!(wanted("ping "), some(NameKind::Worker, ""));
+        assert_eq!(wanted("status "), some(NameKind::Worker, ""));
+        assert_eq!(wanted("top "), some(NameKind::Host, ""));
+        assert_eq!(wanted("serve --pool "), some(NameKind::Pool, ""));
         assert_eq!(wanted("ping --vote "), some(NameKind::Worker, ""));
         for line in [
             "",

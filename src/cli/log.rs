@@ -1,4 +1,4 @@
-//! The logs of brokers, workers and `client --listen`.
+//! The logs of brokers, workers and listeners.
 
 use std::fmt;
 use std::io::{self, Write};

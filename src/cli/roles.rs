@@ -37,7 +37,7 @@ pub enum KeygenOptions {
     Show(Option<PathBuf>),
 }
 
-/// `zhit ping --check`.
+/// `zhit check`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CheckOptions {
     /// The host and cluster of this process.
@@ -62,10 +62,13 @@ pub fn run(command: Command) -> Result<Exit, Unfinished> {
         Command::Client(_) => ("client", Hangup::End),
         Command::Ping(options) if matches!(options.task, Task::End(_)) => ("client", Hangup::End),
         // SIGHUP is for the listener's command, if there is one.
-        Command::Listen(options) if !options.command.is_empty() => ("client", Hangup::Reload),
-        Command::Listen(_) => ("client", Hangup::of_server()),
+        Command::Listen(options) if !options.command.is_empty() => ("listen", Hangup::Reload),
+        Command::Listen(_) => ("listen", Hangup::of_server()),
         Command::Broadcast(_) => ("broadcast", Hangup::End),
-        Command::Ping(_) | Command::Hops(_) | Command::Check(_) => ("ping", Hangup::End),
+        Command::Ping(options) if options.task == Task::Watch => ("top", Hangup::End),
+        Command::Ping(options) if matches!(options.task, Task::Serve(_)) => ("metrics", Hangup::End),
+        Command::Ping(_) | Command::Hops(_) => ("ping", Hangup::End),
+        Command::Check(_) => ("check", Hangup::End),
         Command::Keygen(_) => ("keygen", Hangup::End),
     };
     if matches!(&command, Command::Client(options) if options.local.is_none()) {

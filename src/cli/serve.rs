@@ -1,62 +1,169 @@
 //! The command line of `zhit serve`.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, Parser as _};
-use zhit_core::protocol::Timing;
+use clap::{Arg, Args};
+use zhit_core::protocol::{SocketFraming, Timing};
 
-use super::{Cli, CommandArgs, ListenArgs, WorkerArgs, convert};
-use crate::layout::{Kind as _, Layout, Place, Span, SpanOrZero};
+use super::flags::{ListenerArgs, SlotArgs, TimingArgs, absolute};
+use super::{texts, values, worker};
+use crate::layout::{AnyFraming, Handler, Kind as _, Layout, Name, Place, Server, ServerAddress, ServerSource, Upkeep};
 use crate::serve::{ServeOptions, private_pool};
 
+/// Default `--wait`: without a limit, waiting pages would occupy all processes of the web server.
+const WAIT: Duration = Duration::from_secs(10);
+
+/// Default `--timeout`, for the same reason.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Default `--processes`.
+const PROCESSES: u32 = 1;
+
 #[derive(Debug, Args)]
+#[command(after_help = texts::after_help("serve"), after_long_help = texts::after_long_help("serve"))]
+#[command(mut_args = with_own_defaults)]
 pub(super) struct ServeArgs {
-    #[command(flatten)]
-    pub(super) worker: WorkerArgs,
-    #[command(flatten)]
-    listen: ListenArgs,
-    /// How long a page waits for a slot [default: 10s]
-    #[arg(long, value_name = "TIME", value_parser = SpanOrZero::read)]
-    wait: Option<Duration>,
-    /// Deadline for each request [default: 30s]
-    #[arg(long, value_name = "TIME", value_parser = Span::read)]
-    timeout: Option<Duration>,
-    /// Restart the server when a file of its command changes
+    /// Unix socket to create for the pages, or HOST:PORT
+    ///
+    /// If the path has a colon and no slash, such as a:1, write ./a:1.
+    #[arg(long, value_name = "PATH", value_parser = values::listen_address(), required_unless_present = "pool")]
+    listen: Option<ServerAddress>,
+    /// Join this pool, and use its keys in the layout [default: a private pool]
+    ///
+    /// The pool's keys are the defaults of CMD, --listen and the other flags. All workers of the pool share its pages, also on other
+    /// hosts. Without --pool, the server gets only the pages of this socket.
+    #[arg(long, value_name = "NAME", value_parser = Name::read)]
+    pool: Option<String>,
+    /// Restart the server when a file in CMD changes
+    ///
+    /// This is for development. If the new code does not start, zhit shows the error and waits for the next change.
     #[arg(long)]
     reload: bool,
     /// Like --reload, and also watch this file or directory
+    ///
+    /// You can use --watch several times.
     #[arg(long, value_name = "PATH")]
     watch: Vec<PathBuf>,
+    /// What the sockets of the server and the pages carry [default: zhit]
+    #[arg(hide_short_help = true, long, value_name = "HOW", value_parser = values::socket_framing(), requires = "cmd")]
+    framing: Option<SocketFraming>,
+    #[command(flatten)]
+    listener: ListenerArgs,
+    #[command(flatten)]
+    slots: SlotArgs,
+    #[command(flatten)]
+    pub(super) timing: TimingArgs,
+    /// The server, and its arguments
+    #[arg(last = true, value_name = "CMD", required_unless_present = "pool")]
+    pub(super) cmd: Vec<OsString>,
 }
 
-pub(super) fn options(place: Place, mut args: ServeArgs, timing: Timing, layout: &Layout) -> Result<ServeOptions, String> {
-    let address = args.listen.listen.take().ok_or("add --listen PATH")?;
-    let CommandArgs::Client(mut client) = Cli::parse_from(["zhit", "client"]).role else {
-        return Err("cannot read the flags of the listener".to_owned());
+/// Changes the help of the shared flags whose defaults differ here.
+fn with_own_defaults(flag: Arg) -> Arg {
+    let help = match flag.get_id().as_str() {
+        "wait" => "How long a page waits for a slot [default: the layout's, or 10s]",
+        "timeout" => "Deadline for each request [default: the layout's, or 30s]",
+        "slots" => "Number of pages to serve at the same time, each on its own thread [default: one for each process]",
+        "processes" => "Number of processes of CMD, which share the slots [default: the layout's, or 1]",
+        _ => return flag,
     };
-    client.listen = args.listen;
-    client.framing = args.worker.framing;
-    client.wait = args.wait.or(Some(Duration::from_secs(10)));
-    client.timeout = args.timeout.or(Some(Duration::from_secs(30)));
-    let mut listen = convert::listen(place.clone(), client, address, timing, layout)?;
-    let is_private = args.worker.pool == "default";
-    if is_private {
-        args.worker.pool = private_pool(&listen.address);
+    let long = flag.get_long_help().map(ToString::to_string).unwrap_or_default();
+    let long = long
+        .split_once("\n\n")
+        .map(|(_, details)| format!("{help}\n\n{details}"));
+    match long {
+        Some(long) => flag.help(help).long_help(long),
+        None => flag.help(help),
     }
-    listen.hit.pool.clone_from(&args.worker.pool);
-    listen.pool = Some(args.worker.pool.clone());
-    let files = args.worker.cmd.iter().map(PathBuf::from).filter(|word| word.is_file());
-    let watched = (args.reload || !args.watch.is_empty())
-        .then(|| files.chain(args.watch).filter_map(|path| std::path::absolute(path).ok()).collect());
-    if !args.worker.cmd.is_empty() {
-        args.worker.server = true;
-        args.worker.processes.get_or_insert(1);
+}
+
+/// `is_reload`: the process runs already, so a watched file may be missing for a moment.
+pub(super) fn options(
+    place: Place,
+    args: ServeArgs,
+    timing: Timing,
+    layout: &Layout,
+    is_reload: bool,
+) -> Result<ServeOptions, String> {
+    let (program, server) = server(args.cmd, args.framing, args.pool.as_deref(), layout)?;
+    let is_private = args.pool.is_none();
+    if !is_private {
+        worker::warn_if_unreachable(&place, layout);
     }
+    let mut keys = ListenerArgs::keys(args.listen, args.pool.as_deref(), &place, layout);
+    keys.framing = Some(server.framing);
+    let pool = args.pool.or_else(|| keys.address.as_ref().map(private_pool));
+    let mut listen = args.listener.options(place.clone(), pool, keys, timing, layout)?;
+    listen.hit.wait.get_or_insert(WAIT);
+    listen.hit.timeout.get_or_insert(TIMEOUT);
+    let watches = args.reload || !args.watch.is_empty();
     Ok(ServeOptions {
-        worker: convert::worker(place, args.worker, timing, layout)?,
+        worker: args
+            .slots
+            .options(place, listen.hit.pool.clone(), Handler::Server(server), timing, layout)?,
         listen,
         is_private,
-        watched,
+        watched: watches.then(|| watched(&program, &args.watch, is_reload)).transpose()?,
     })
+}
+
+/// The program and the server of the command line, or else of the pool.
+fn server(
+    cmd: Vec<OsString>,
+    framing: Option<SocketFraming>,
+    pool: Option<&str>,
+    layout: &Layout,
+) -> Result<(Handler, Server), String> {
+    let pool = pool.unwrap_or_default();
+    let mut handler = match worker::program(cmd)? {
+        Some(program) => {
+            Handler::started(program, Upkeep::default()).framed(framing.map(AnyFraming::Socket), None, None)?
+        }
+        None if layout.pools.is_empty() => {
+            return Err(format!(
+                "cannot choose a server for pool {pool}: no layout has pools; name the server with -- CMD, or the layout with --layout"
+            ));
+        }
+        None => worker::handler_of(pool, layout)?,
+    };
+    handler.override_upkeep(Upkeep {
+        processes: handler.upkeep().processes.or(Some(PROCESSES)),
+        ..Upkeep::default()
+    });
+    if let Handler::Server(server) = handler
+        && let ServerSource::Started { program, .. } = &server.source
+    {
+        return Ok(((**program).clone(), server));
+    }
+    Err(format!(
+        "cannot serve pool {pool}: its handler is not a server that zhit starts; write handler: {{server: [PROGRAM]}}, or use zhit \
+         worker and zhit listen"
+    ))
+}
+
+/// The files among the words of the program, and the `named` paths.
+fn watched(program: &Handler, named: &[PathBuf], is_reload: bool) -> Result<Vec<PathBuf>, String> {
+    let words: Vec<PathBuf> = match program {
+        Handler::Command(words) => words.iter().map(PathBuf::from).collect(),
+        Handler::Shell(text) => text.to_string_lossy().split_whitespace().map(PathBuf::from).collect(),
+        _ => Vec::new(),
+    };
+    let files = words.iter().filter(|word| word.is_file());
+    let paths: Vec<PathBuf> = files
+        .chain(named)
+        .map(|path| absolute(path))
+        .collect::<Result<_, _>>()?;
+    if is_reload {
+        return Ok(paths);
+    }
+    if let Some((path, error)) = named.iter().find_map(|path| Some((path, path.metadata().err()?))) {
+        return Err(format!("cannot watch {}: {error}; correct --watch", path.display()));
+    }
+    if paths.is_empty() {
+        let text = "cannot watch the server's code: no word of its command is a file; name a file or directory with --watch PATH";
+        return Err(text.to_owned());
+    }
+    Ok(paths)
 }

@@ -3,22 +3,27 @@
 use humantime::format_duration;
 use zhit_core::protocol::{Timing, limits};
 
+use super::CommandArgs;
 use super::find::DEFAULT;
-use super::{CommandArgs, TimingArgs};
-use crate::client::HitToClose;
+use super::flags::TimingArgs;
 use crate::layout::{Layout, Misplaced};
 
 /// The heartbeats of a command, or why it cannot work with them.
 pub(super) fn timing_of(command: &CommandArgs, layout: &Layout) -> Result<Timing, String> {
     let flags = match command {
-        CommandArgs::Serve(args) => &args.worker.timing,
+        CommandArgs::Serve(args) => &args.timing,
+        CommandArgs::Listen(args) => &args.timing,
         CommandArgs::Broker(args) => &args.timing,
         CommandArgs::Worker(args) => &args.timing,
         CommandArgs::Broadcast(args) => &args.timing,
-        CommandArgs::Client(args) if !matches!(args.hit_use.close, Some(HitToClose::Shown(..))) => &args.timing,
+        CommandArgs::Client(args) if !args.ends_a_hit() => &args.timing,
         // These do not use the patience, so they also work with a layout whose other commands need a --patience.
         CommandArgs::Client(args) => return Ok(resolve(&args.timing, layout)),
-        CommandArgs::Ping(_) | CommandArgs::Keygen(_) => return Ok(configured_timing(layout)),
+        CommandArgs::Ping(_)
+        | CommandArgs::Top(_)
+        | CommandArgs::Metrics(_)
+        | CommandArgs::Check(_)
+        | CommandArgs::Keygen(_) => return Ok(configured_timing(layout)),
     };
     let timing = resolve(flags, layout);
     check(timing, "--").map(|()| timing)

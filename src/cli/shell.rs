@@ -16,10 +16,15 @@ use crate::worker::handler::{cannot_start, path_of};
 pub(super) fn check(layout: &Layout, host: &str) -> Result<Vec<Misplaced>, Misplaced> {
     let mut doubts = Vec::new();
     for (name, pool) in &layout.pools {
-        let misplaced = |cause: String| {
-            let keys = ["pools", name, "handler"].map(str::to_owned);
+        let at = |key: &str, cause: String| {
+            let keys = ["pools", name, key].map(str::to_owned);
             (keys.to_vec(), format!("{}: {cause}", keys.join(".")))
         };
+        if let Some(text) = &pool.on_broadcast {
+            refusal(text).map_or(Ok(()), |cause| Err(at("on_broadcast", cause)))?;
+            doubts.extend(unknown_command(text, host).map(|cause| at("on_broadcast", cause)));
+        }
+        let misplaced = |cause| at("handler", cause);
         match command_of(&pool.handler) {
             Some(Handler::Shell(text)) => {
                 refusal(text).map_or(Ok(()), |cause| Err(misplaced(cause)))?;

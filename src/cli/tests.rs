@@ -1,14 +1,16 @@
 //! Tests of the flags, their help, and the options that they become.
 
+mod services;
+
 use std::collections::BTreeMap;
 use std::os::unix::ffi::OsStringExt as _;
 use std::time::Duration;
 
-use zhit_core::protocol::{Timing, ids};
+use zhit_core::protocol::{Timing, ids, limits};
 
 use super::*;
 use crate::client::Input;
-use crate::layout::{Handler, Place};
+use crate::layout::{Builtin, Handler, Place};
 
 fn read(line: &str) -> Result<Command, clap::Error> {
     convert::parse(line.split_whitespace().map(OsString::from), false, false)
@@ -41,22 +43,23 @@ fn every_flag_has_help_and_every_value_a_name() {
     // This also checks the definitions.
     whole.build();
     let commands: Vec<_> = std::iter::once(&whole).chain(whole.get_subcommands()).collect();
-    assert_eq!(
-        commands.len(),
-        1 + 7,
-        "broker, worker, client, broadcast, ping, keygen and help"
-    );
     // A doc comment on a struct of shared flags would replace the help of a command.
     let abouts = [
         "Reserve",
-        "Route",
-        "Serve",
+        "Run your",
         "Send requests",
         "Send a request",
-        "Show",
-        "Create",
+        "Show the",
+        "Show pools",
+        "Serve metrics",
+        "Serve requests",
+        "Create a socket",
+        "Route",
+        "Check",
+        "Create a key",
         "Print",
     ];
+    assert_eq!(commands.len(), abouts.len());
     for (part, begins) in commands.iter().zip(abouts) {
         let about = part.get_about().map(ToString::to_string).unwrap_or_default();
         assert!(about.starts_with(begins), "{}: {about}", part.get_name());
@@ -85,15 +88,57 @@ fn every_flag_has_help_and_every_value_a_name() {
 
 #[test]
 fn examples_and_exit_codes_fit_into_80_columns() {
-    for command in ["zhit", "broker", "worker", "client", "broadcast", "ping", "keygen"] {
-        let text = texts::after_help(command) + &texts::after_long_help();
+    let zhit = command();
+    for command in zhit.get_subcommands().map(clap::Command::get_name).chain(["zhit"]) {
+        let text = texts::after_long_help(command);
         assert_eq!(text.lines().find(|line| line.chars().count() > 80), None, "{command}");
     }
 }
 
 #[test]
+fn each_short_help_has_at_most_50_lines_of_80_columns() {
+    let mut zhit = command().term_width(80);
+    zhit.build();
+    for mut command in zhit.get_subcommands().chain([&zhit]).cloned() {
+        let help = command.render_help().to_string();
+        assert!(help.lines().count() <= 50, "{help}");
+        assert_eq!(help.lines().find(|line| line.chars().count() > 80), None);
+    }
+}
+
+#[test]
+fn the_help_lists_all_commands_in_groups() {
+    let mut zhit = command();
+    let names: Vec<String> = zhit.get_subcommands().map(|one| one.get_name().to_owned()).collect();
+    let help = zhit.render_help().to_string();
+    let (groups, _) = help.split_once("Options:").expect("options");
+    let listed = groups
+        .lines()
+        .filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+    assert_eq!(listed.collect::<Vec<_>>(), names);
+    assert_eq!(names[0], "serve");
+}
+
+#[test]
+fn old_spellings_have_the_options_of_the_new_commands() {
+    for (old, new) in [
+        (
+            "client --wait 1s --listen s --mode 660 app",
+            "listen s --mode 660 --wait 1s -- app",
+        ),
+        ("ping --watch --pool a --count 2", "top --count 2 --pool a"),
+        ("ping --serve 9420 --wait 1s", "metrics 9420 --wait 1s"),
+        ("ping --hits", "status --hits"),
+    ] {
+        let read = |line| read(&format!("zhit {line}")).expect(line);
+        assert_eq!(read(old), read(new));
+    }
+}
+
+#[test]
 fn every_command_shows_valid_examples() {
-    let mut whole = command();
+    let mut whole = command().disable_help_subcommand(true);
+    whole.build();
     for part in whole.get_subcommands_mut() {
         let name = part.get_name().to_owned();
         assert!(part.render_help().to_string().contains("Examples:"), "{name}");
@@ -107,9 +152,8 @@ fn every_command_shows_valid_examples() {
                 .take_while(|w| !matches!(*w, "<" | ">"))
                 .collect::<Vec<_>>()
                 .join(" ");
-            // Some examples name a worker of the host alpha.
-            let on_alpha = words.replacen("zhit", "zhit --host alpha", 1);
-            assert!(read(&on_alpha).is_ok(), "{words}");
+            // tests/surroundings/examples.rs runs them, with the files that they name.
+            assert!(Cli::try_parse_from(words.split(' ')).is_ok(), "{words}");
         }
     }
 }
@@ -221,7 +265,7 @@ fn a_local_client_knows_no_other_hosts() {
             "{input}"
         );
     }
-    for flag in ["--listen s", "--open", "--hold cat", "--close 1933f5b764407117"] {
+    for flag in ["--open", "--hold cat", "--close 1933f5b764407117"] {
         assert!(error_of(&format!("{line} --local {flag}")).contains("cannot be used with"));
     }
 }
@@ -234,7 +278,7 @@ fn flags_of_servers_override_the_layout_and_need_a_server() {
     let pool = "{handler: {server: [./app], processes: 2, max_hits: 5, max_memory: 1GiB}}";
     std::fs::write(&layout, format!("cluster: c\npools: {{pages: {pool}}}\n")).unwrap();
     let line = format!("zhit worker --layout {} --pool pages --max-hits 60", layout.display());
-    let Ok(Command::Worker(options)) = convert::parse(line.split(' '), false, false) else {
+    let Ok(Command::Worker(options)) = read(&line) else {
         panic!("{line}");
     };
     let upkeep = options.handler.upkeep();
@@ -257,7 +301,7 @@ fn a_flag_without_its_required_flag_is_an_error() {
         (
             "client",
             &["--builtin echo", "--handler wc"],
-            &[HIT, CLOSE, "--hold x", "--open", "--listen s"],
+            &[HIT, CLOSE, "--hold x", "--open"],
         ),
         (
             "worker",
@@ -265,11 +309,7 @@ fn a_flag_without_its_required_flag_is_an_error() {
             &["--builtin echo", "--connect ./s"],
         ),
         ("worker", &["--warm 2"], &["--builtin echo"]),
-        (
-            "ping",
-            &["--request x"],
-            &["alpha", "--vote", "--wait-ready 1s", "--check l"],
-        ),
+        ("ping", &["--request x"], &["alpha", "--vote", "--wait-ready 1s"]),
     ];
     for (command, flags, others) in table {
         for (flag, other) in flags
@@ -302,6 +342,8 @@ fn the_tip_for_missing_dashes_keeps_all_words() {
     for (before, program) in [
         ("zhit worker --pool shop --server", "python3 shop.py"),
         ("./zhit --cluster c worker --pool sort", "sort -n --slots 2"),
+        ("zhit serve --listen s", "python3 shop.py"),
+        ("zhit listen s", "python3 page.py"),
         ("zhit worker", &"x".repeat(100)),
     ] {
         let error = error_of(&format!("{before} {program}"));
@@ -353,7 +395,7 @@ fn read_with_layout(text: &str, line: &str) -> Result<Command, clap::Error> {
 }
 
 #[test]
-fn ping_check_refuses_the_layouts_with_which_commands_do_not_start() {
+fn check_refuses_the_layouts_with_which_commands_do_not_start() {
     for (timing, error) in [
         (
             "{interval: 10s}",
@@ -367,11 +409,18 @@ fn ping_check_refuses_the_layouts_with_which_commands_do_not_start() {
         ("{interval: 10s, patience: 10s}", None),
     ] {
         let read = |line| read_with_layout(&format!("timing: {timing}"), line);
-        match (read("ping --check FILE"), error) {
+        match (read("check FILE"), error) {
             (Err(found), Some(error)) => assert!(found.to_string().contains(error), "{found}"),
             (found, _) => assert!(found.is_ok() && error.is_none(), "{timing}: {found:?}"),
         }
-        for line in ["broker", "worker", "client x", "client --listen s", "broadcast x"] {
+        for line in [
+            "broker",
+            "worker",
+            "client x",
+            "listen s",
+            "serve --listen s -- app",
+            "broadcast x",
+        ] {
             assert_eq!(read(line).is_err(), error.is_some(), "{timing}: {line}");
         }
         for line in [

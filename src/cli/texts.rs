@@ -1,4 +1,4 @@
-//! The examples of the help and the man pages.
+//! The groups of commands in the help, and the examples of the help and the man pages.
 
 use std::fmt::Write as _;
 
@@ -7,10 +7,27 @@ use zhit_core::Exit;
 /// A term and its explanation, or an explanation and its example.
 pub type Entry = (&'static str, &'static str);
 
+/// The headings in `zhit --help`, each with its commands.
+const GROUPS: [(&str, &[&str]); 5] = [
+    ("Serve a library", &["serve"]),
+    ("Send requests", &["client", "broadcast"]),
+    ("See what runs", &["ping", "top", "metrics"]),
+    (
+        "Run the parts of zhit serve on their own",
+        &["worker", "listen", "broker"],
+    ),
+    ("Set up a cluster", &["check", "keygen"]),
+];
+
+/// Number of examples in `-h`, which must fit on one screen.
+const SHORT_EXAMPLES: usize = 2;
+
 /// The examples of each command, below its name. Each explanation takes one line, and the next line is what it explains.
 /// Help shows them in 80 columns.
 const EXAMPLES: &str = "\
 zhit
+Serve your library to web pages, with four processes
+zhit serve --listen pdf.sock --processes 4 -- ./pdf-server
 Send three requests to one thread, without starting a worker
 zhit client --local --builtin whoami a b c
 Start a worker that runs four copies of a program at a time
@@ -19,6 +36,36 @@ Send it a request
 zhit client < names.txt
 Show the worker and its broker
 zhit ping
+
+serve
+Serve four pages at a time, each in a process of its own
+zhit serve --listen pdf.sock --processes 4 -- ./pdf-server
+Restart the server whenever you save app.py
+zhit serve --listen app.sock --reload -- python3 app.py
+Serve eight pages at a time, on the threads of one process
+zhit serve --listen app.sock --slots 8 -- python3 app.py
+Take the server, the socket and all flags from the layout
+zhit serve --pool pdf
+
+listen
+Create a socket for the workers of this host and its cluster
+zhit listen app.sock --wait 10s --timeout 30s
+Keep the socket while a program runs
+zhit listen app.sock -- python3 page.py
+Take the socket and all flags from the layout
+zhit listen --pool pdf
+
+top
+Watch the whole cluster
+zhit top
+
+metrics
+Give metrics to Prometheus, and the health of this host to load balancers
+zhit metrics 9420
+
+check
+Check a layout before you copy it to all hosts
+zhit check new.yaml
 
 broker
 Start a broker that runs until you stop it
@@ -79,14 +126,10 @@ Show which workers think that the broker hangs
 zhit ping --vote
 Measure five round trips, for a script
 zhit ping --count 5 --interval 200ms --format json
-Watch the whole cluster
-zhit ping --watch
 Show who uses the slots of all hosts
 zhit ping --hits
 Show what a slot does, and for which client
 zhit ping alpha/w1/1
-Give metrics to Prometheus, and the health of this host to load balancers
-zhit ping --serve 9420
 Find out where the time of a request goes
 zhit ping --hops --pool web --count 1000
 
@@ -110,21 +153,46 @@ pub fn pairs(text: &'static str) -> impl Iterator<Item = Entry> {
     text.lines().zip(text.lines().skip(1)).step_by(2)
 }
 
-/// The examples below the flags in `--help`.
+/// The first examples, below the flags in `-h`.
 pub(super) fn after_help(command: &str) -> String {
+    listed(examples(command).take(SHORT_EXAMPLES))
+}
+
+/// All examples, below the flags in `--help`. `zhit --help` also has the exit codes.
+pub(super) fn after_long_help(command: &str) -> String {
+    let mut text = listed(examples(command));
+    if command == "zhit" {
+        text.push_str("\n\nExit codes:");
+        for (code, meaning) in Exit::TABLE {
+            let _ = write!(text, "\n  {code:<6} {meaning}");
+        }
+    }
+    text
+}
+
+fn listed(examples: impl Iterator<Item = Entry>) -> String {
     let mut text = String::from("Examples:");
-    for (what, line) in examples(command) {
+    for (what, line) in examples {
         let _ = write!(text, "\n  # {what}\n  {line}");
     }
     text
 }
 
-/// The examples and exit codes at the end of `zhit --help`.
-pub(super) fn after_long_help() -> String {
-    let mut text = after_help("zhit");
-    text.push_str("\n\nExit codes:");
-    for (code, meaning) in Exit::TABLE {
-        let _ = write!(text, "\n  {code:<6} {meaning}");
+/// Lets the help list the commands in groups. Clap itself has only one heading for them.
+pub(super) fn with_groups(zhit: clap::Command) -> clap::Command {
+    let (header, literal) = (zhit.get_styles().get_header(), zhit.get_styles().get_literal());
+    let mut text = String::from("{about-with-newline}\n{usage-heading} {usage}\n");
+    for (heading, names) in GROUPS {
+        let _ = writeln!(text, "\n{header}{heading}:{header:#}");
+        for command in names.iter().filter_map(|name| zhit.find_subcommand(name)) {
+            let (name, about) = (command.get_name(), command.get_about().cloned().unwrap_or_default());
+            let _ = write!(text, "  {literal}{name:<10}{literal:#} {about}");
+            for alias in command.get_visible_aliases() {
+                let _ = write!(text, " (also: zhit {alias})");
+            }
+            text.push('\n');
+        }
     }
-    text
+    let _ = write!(text, "\n{header}Options:{header:#}\n{{options}}{{after-help}}");
+    zhit.help_template(text)
 }

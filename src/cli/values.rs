@@ -7,11 +7,12 @@ use std::str::FromStr;
 
 use clap::builder::{OsStringValueParser, PossibleValue, PossibleValuesParser, TypedValueParser};
 use zhit_core::broadcast::Batch;
+use zhit_core::protocol::SocketFraming;
 use zhit_core::protocol::limits::LABEL_BYTES_MAX;
 use zhit_core::text;
 use zhit_core::text::Choice;
 
-use crate::layout::{Kind as _, Name, ServerAddress};
+use crate::layout::{AnyFraming, Kind as _, ListenAddress, Name, ServerAddress};
 use crate::net::Address;
 use crate::os::typed_path;
 
@@ -34,21 +35,21 @@ pub(super) fn file() -> impl TypedValueParser<Value = PathBuf> {
     OsStringValueParser::new().map(typed_path)
 }
 
-/// Where a listener listens: an address if there is no slash and a port at the end, otherwise the path of a socket.
+/// Where a listener listens.
 pub(super) fn listen_address() -> impl TypedValueParser<Value = ServerAddress> {
     OsStringValueParser::new().try_map(|typed| {
-        let has_port = |text: &&str| {
-            let port = text.rsplit_once(':').map_or("", |(_, port)| port);
-            !text.contains('/') && !port.is_empty() && port.bytes().all(|byte| byte.is_ascii_digit())
-        };
-        match typed.to_str().map(text::value).filter(has_port) {
+        match typed
+            .to_str()
+            .map(text::value)
+            .filter(|text| ListenAddress::has_port(text))
+        {
             Some(address) => ServerAddress::parse(address),
             None => Ok(ServerAddress::Path(typed.into())),
         }
     })
 }
 
-/// Where `--serve` listens. A port alone means that only this machine can connect.
+/// Where `zhit metrics` listens. A port alone means that only this machine can connect.
 pub(super) fn served_address(typed: &str) -> Result<Address, String> {
     let typed = text::value(typed);
     let port = typed.parse().ok().filter(|port: &u16| *port > 0);
@@ -73,19 +74,6 @@ pub(super) fn label(typed: &str) -> Result<String, String> {
     Ok(typed.to_owned())
 }
 
-/// Permissions of a socket, as octal digits, as in chmod(1).
-pub(super) fn mode(typed: &str) -> Result<u32, String> {
-    let mode = u32::from_str_radix(text::value(typed), 8)
-        .ok()
-        .filter(|mode| *mode <= 0o777);
-    mode.ok_or_else(|| {
-        format!(
-            "invalid mode {}: write 600 for yourself, 660 for a group or 666 for all users",
-            text::quoted(typed)
-        )
-    })
-}
-
 /// A command for the shell, which must not be blank.
 pub(super) fn shell_text() -> impl TypedValueParser<Value = OsString> {
     OsStringValueParser::new().try_map(|text| {
@@ -100,10 +88,28 @@ pub(super) fn shell_text() -> impl TypedValueParser<Value = OsString> {
 
 /// One of several values, by its name.
 pub(super) fn choice<T: Choice>() -> impl TypedValueParser<Value = T> {
-    let values = T::ALL.iter().map(|(_, name, help)| match *help {
-        "" => PossibleValue::new(name),
-        help => PossibleValue::new(name).help(help),
-    });
+    choice_among(|_| true)
+}
+
+/// A framing for the pipes of a co-process.
+pub(super) fn pipe_framing() -> impl TypedValueParser<Value = AnyFraming> {
+    choice_among(|framing| matches!(framing, AnyFraming::Pipes(_)))
+}
+
+/// A framing for sockets.
+pub(super) fn socket_framing() -> impl TypedValueParser<Value = SocketFraming> {
+    choice_among(|framing| matches!(framing, AnyFraming::Socket(_)))
+        .try_map(|framing| AnyFraming::of_socket(Some(framing)))
+}
+
+fn choice_among<T: Choice>(fits: fn(&T) -> bool) -> impl TypedValueParser<Value = T> {
+    let values = T::ALL
+        .iter()
+        .filter(|(value, ..)| fits(value))
+        .map(|(_, name, help)| match *help {
+            "" => PossibleValue::new(name),
+            help => PossibleValue::new(name).help(help),
+        });
     PossibleValuesParser::new(values).try_map(|text| T::named(&text))
 }
 

@@ -1,10 +1,14 @@
 //! Compares two layouts, for people.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::time::Duration;
 
 use zhit_core::key::PublicKey;
+use zhit_core::protocol::SocketFraming;
+use zhit_core::text::quoted;
 
-use super::Layout;
+use super::{Guest, Host, Journals, Layout, Pool};
 
 /// Describes what changes if a cluster gets the layout `next` instead of `now`: a line for each change.
 pub fn changes(now: &Layout, next: &Layout) -> Vec<String> {
@@ -13,38 +17,48 @@ pub fn changes(now: &Layout, next: &Layout) -> Vec<String> {
         lines.push(format!("the cluster is {} instead of {}", next.cluster, now.cluster));
     }
     let fates = ["is new", "is removed: the other hosts disconnect from it"];
-    lines.extend(of_each("host", [&now.entries(), &next.entries()], fates, |host| {
-        let ports = host.direct_ports.as_ref();
-        let ports = ports.map(|ports| format!("{}-{}", ports.start(), ports.end()));
-        vec![
-            ("address", list(&host.address)),
-            ("srv", list(&host.srv)),
-            ("key", keys(&host.keys)),
-            ("direct_ports", list(&ports)),
-            ("tags", list(&host.tags)),
-        ]
-    }));
+    lines.extend(of_each(
+        "host",
+        [&now.entries(), &next.entries()],
+        fates,
+        by_facts("host", |host: &Host| {
+            let ports = host.direct_ports.as_ref();
+            let ports = ports.map(|ports| format!("{}-{}", ports.start(), ports.end()));
+            vec![
+                ("address", list(&host.address)),
+                ("srv", list(&host.srv)),
+                ("key", keys(&host.keys)),
+                ("direct_ports", list(&ports)),
+                ("tags", list(&host.tags)),
+            ]
+        }),
+    ));
     let fates = [
         "is new",
         "is removed: Hits that it has opened with its key end, and pages that are connected with its certificate finish",
     ];
-    lines.extend(of_each("guest", [&now.access, &next.access], fates, |guest| {
-        let pools = if guest.operator {
-            "all".to_owned()
-        } else {
-            list(&guest.pools)
-        };
-        vec![
-            ("key", keys(&guest.keys)),
-            ("pools", pools),
-            ("hits", list(&guest.hits)),
-        ]
-    }));
+    lines.extend(of_each(
+        "guest",
+        [&now.access, &next.access],
+        fates,
+        by_facts("guest", |guest: &Guest| {
+            let pools = if guest.operator {
+                "all".to_owned()
+            } else {
+                list(&guest.pools)
+            };
+            vec![
+                ("key", keys(&guest.keys)),
+                ("pools", pools),
+                ("hits", list(&guest.hits)),
+            ]
+        }),
+    ));
     let fates = [
         "is new: start workers for it",
         "is removed: its running workers keep their handler",
     ];
-    lines.extend(of_each("pool", [&now.pools, &next.pools], fates, |_| Vec::new()));
+    lines.extend(of_each("pool", [&now.pools, &next.pools], fates, pool_changes));
     if now.insecure != next.insecure {
         lines.push(if next.insecure {
             "hosts need no keys: anyone who can connect can run commands as the workers' user".to_owned()
@@ -61,36 +75,104 @@ pub fn changes(now: &Layout, next: &Layout) -> Vec<String> {
     lines
 }
 
-/// A line for each name that is new, removed or different. `facts` returns the properties to compare.
+/// The keys of an entry, each with its value for people.
+type Facts = Vec<(&'static str, String)>;
+
+/// The lines for each name that is new, removed or different. `compare` describes an entry that differs.
 fn of_each<T: PartialEq>(
     what: &str,
     [now, next]: [&BTreeMap<String, T>; 2],
     [is_new, is_removed]: [&str; 2],
-    facts: impl Fn(&T) -> Vec<(&'static str, String)>,
+    compare: impl Fn(&str, &T, &T) -> Vec<String>,
 ) -> Vec<String> {
     let names: BTreeSet<&String> = now.keys().chain(next.keys()).collect();
     let changed = names.into_iter().filter(|name| now.get(*name) != next.get(*name));
-    let lines = changed.map(|name| match (now.get(name), next.get(name)) {
-        (Some(now), Some(next)) => {
-            let facts = facts(now)
-                .into_iter()
-                .zip(facts(next))
-                .filter(|(now, next)| now != next);
-            let facts: Vec<_> = facts
-                .map(|((fact, now), (_, next))| format!("{fact} {next} instead of {now}"))
-                .collect();
-            if facts.is_empty() {
-                format!(
-                    "{what} {name} has changed: send SIGHUP to its workers; to change the number of slots, restart them"
-                )
-            } else {
-                format!("{what} {name}: {}", facts.join("; "))
-            }
-        }
-        (None, _) => format!("{what} {name} {is_new}"),
-        (_, None) => format!("{what} {name} {is_removed}"),
+    let lines = changed.flat_map(|name| match (now.get(name), next.get(name)) {
+        (Some(now), Some(next)) => compare(name, now, next),
+        (None, _) => vec![format!("{what} {name} {is_new}")],
+        (_, None) => vec![format!("{what} {name} {is_removed}")],
     });
     lines.collect()
+}
+
+/// Compares two entries by these facts, in one line.
+fn by_facts<T>(what: &str, facts: fn(&T) -> Facts) -> impl Fn(&str, &T, &T) -> Vec<String> {
+    move |name, now, next| {
+        let line = differences(facts(now), facts(next)).map(|text| format!("{what} {name}: {text}"));
+        vec![line.unwrap_or_else(|| format!("{what} {name} has changed"))]
+    }
+}
+
+fn differences(now: Facts, next: Facts) -> Option<String> {
+    let changed = now.into_iter().zip(next).filter(|(now, next)| now != next);
+    let texts = changed.map(|((fact, now), (_, next))| format!("{fact} {next} instead of {now}"));
+    Some(texts.collect::<Vec<_>>().join("; ")).filter(|text| !text.is_empty())
+}
+
+/// A line for each way in which the changes of a pool take effect.
+fn pool_changes(name: &str, now: &Pool, next: &Pool) -> Vec<String> {
+    let for_new_hits = |pool: &Pool| Pool {
+        journals: Journals::default(),
+        on_broadcast: None,
+        broadcast_to_server: false,
+        listen: None,
+        ..pool.clone()
+    };
+    let reload = (for_new_hits(now) != for_new_hits(next)).then(|| {
+        format!("pool {name} has changed: send SIGHUP to its workers; to change the number of slots, restart them")
+    });
+    let workers = differences(worker_facts(now), worker_facts(next));
+    let listeners = differences(listener_facts(now), listener_facts(next));
+    let lines = [
+        reload,
+        workers.map(|text| format!("pool {name}: {text}: restart its workers")),
+        listeners.map(|text| format!("listen of pool {name}: {text}: restart its zhit serve or zhit listen")),
+    ];
+    lines.into_iter().flatten().collect()
+}
+
+/// The keys that a worker reads only at its start.
+fn worker_facts(pool: &Pool) -> Facts {
+    let record = |only_failed| {
+        let record = pool.journals.record.as_ref().filter(|record| record.1 == only_failed);
+        path(record.map(|(dir, _)| dir))
+    };
+    let command = pool.on_broadcast.as_ref().map(|text| quoted(&text.to_string_lossy()));
+    vec![
+        ("access_log", path(pool.journals.access_log.as_ref())),
+        ("record", record(false)),
+        ("record_failed", record(true)),
+        ("crashes", path(pool.journals.crashes.as_ref())),
+        ("on_broadcast", list(&command)),
+        ("broadcast_to_server", pool.broadcast_to_server.to_string()),
+    ]
+}
+
+fn listener_facts(pool: &Pool) -> Facts {
+    let listen = pool.listen.clone().unwrap_or_default();
+    let time = |time: Option<Duration>| list(&time.map(humantime::format_duration));
+    let tls = |index: usize| path(listen.tls.as_ref().map(|files| &files[index]));
+    let is_raw = listen.framing == Some(SocketFraming::Raw);
+    vec![
+        ("address", list(&listen.address)),
+        ("mode", list(&listen.mode.map(|mode| format!("{mode:03o}")))),
+        ("group", list(&listen.group)),
+        ("tls_cert", tls(0)),
+        ("tls_key", tls(1)),
+        ("tls_clients", tls(2)),
+        ("insecure", listen.insecure.to_string()),
+        ("framing", if is_raw { "raw" } else { "zhit" }.to_owned()),
+        ("server_speaks_first", listen.server_speaks_first.to_string()),
+        ("wait", time(listen.wait)),
+        ("timeout", time(listen.timeout)),
+        ("ttl", time(listen.ttl)),
+        ("idle", time(listen.idle)),
+        ("limit", list(&listen.limit)),
+    ]
+}
+
+fn path(path: Option<&PathBuf>) -> String {
+    list(&path.map(|path| path.display()))
 }
 
 fn keys(keys: &[PublicKey]) -> String {
@@ -143,6 +225,28 @@ mod tests {
             [
                 "guest web1 is removed: Hits that it has opened with its key end, and pages that are connected with its \
                  certificate finish"
+            ]
+        );
+    }
+
+    #[test]
+    fn the_keys_of_a_service_need_a_restart() {
+        let layout = |keys: &str| {
+            parse(
+                "layout",
+                &format!("cluster: a\npools: {{one: {{handler: [cat], {keys}}}}}"),
+                None,
+            )
+            .unwrap()
+        };
+        let now = layout("record: hits, listen: {address: a.sock, wait: 10s}");
+        let next = layout("record_failed: hits, on_broadcast: date, listen: {address: a.sock, mode: 0660, wait: 2s}");
+        assert_eq!(
+            changes(&now, &next),
+            [
+                "pool one: record none instead of hits; record_failed hits instead of none; on_broadcast \"date\" instead of none: \
+                 restart its workers",
+                "listen of pool one: mode 660 instead of none; wait 2s instead of 10s: restart its zhit serve or zhit listen",
             ]
         );
     }

@@ -1,4 +1,4 @@
-//! Reads the named entries of a layout: hosts, pools and guests.
+//! Reads the named entries of a layout: hosts and guests. `pools.rs` reads the pools.
 //!
 //! An entry can take keys from another one by YAML's merge key, `<<: *other`. Its own keys have precedence.
 
@@ -9,12 +9,11 @@ use serde::Deserialize;
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{self, DeserializeSeed, Deserializer, Error as _, MapAccess, SeqAccess, Visitor};
 use zhit_core::key::PublicKey;
-use zhit_core::protocol::limits::WARM_MAX;
 
 use super::addresses::Records;
 use super::kind::{Kind, Parsed, value};
-use super::scalars::{Count, FrameBytes, Name, OneOf, Span, SpanOrZero};
-use super::{AnyFraming, Guest, HITS_MAX, HOSTS_MAX, Handler, Host, POOLS_MAX, Pool, SLOTS_MAX};
+use super::scalars::{Count, Name};
+use super::{Guest, HITS_MAX, HOSTS_MAX, Host};
 use crate::net::Address;
 
 /// Most keys of an entry: the new and the old one.
@@ -92,7 +91,7 @@ impl<V: Entry> Visitor<'_> for NewName<'_, V> {
 }
 
 /// The value of a merge key: an entry, or a list of entries, of which the first has precedence.
-struct Bases<K>(K);
+pub(super) struct Bases<K>(K);
 
 impl<K: Kind> Kind for Bases<K> {
     type Value = Vec<K::Value>;
@@ -130,10 +129,10 @@ macro_rules! read_keys {
         }
     };
 }
+pub(super) use read_keys;
 
 read_keys!(HostKeys of Host: address, srv, key, direct_ports, tags);
 read_keys!(GuestKeys of Guest: key, pools, hits, operator);
-read_keys!(PoolKeys of Pool: handler, slots, framing, warm, grace, tags, limits);
 
 /// The keys of a host.
 #[derive(Deserialize)]
@@ -244,61 +243,11 @@ impl Entry for Guest {
     const ALL: &'static str = "guests by name, such as web: {key: zhit1…, pools: [render]}";
 }
 
-/// The keys of a pool.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct PoolKeys {
-    handler: Option<Parsed<Handler>>,
-    slots: Option<Parsed<Count<1, SLOTS_MAX>>>,
-    framing: Option<Parsed<OneOf<AnyFraming>>>,
-    warm: Option<Parsed<Count<0, WARM_MAX>>>,
-    grace: Option<Parsed<SpanOrZero>>,
-    tags: Option<Vec<Parsed<Name>>>,
-    limits: Option<Limits>,
-    #[serde(rename = "<<", default, deserialize_with = "value::<Bases<PoolKeys>, _>")]
-    bases: Vec<Self>,
-}
-
-/// Limits for each request of a pool.
-#[derive(Default, Deserialize)]
-#[serde(deny_unknown_fields, expecting = "keys: timeout, frame_max")]
-struct Limits {
-    timeout: Option<Parsed<Span>>,
-    frame_max: Option<Parsed<FrameBytes>>,
-}
-
-impl Kind for Pool {
-    type Value = Self;
-    const EXPECTED: &'static str = "keys, with at least handler: [PROGRAM]";
-
-    fn of_keys<'de, A: MapAccess<'de>>(keys: A) -> Result<Self, A::Error> {
-        let pool = PoolKeys::of_keys(keys)?;
-        let limits = pool.limits.unwrap_or_default();
-        let handler = optional(pool.handler).ok_or_else(|| A::Error::missing_field("handler"))?;
-        let handler = handler.framed(optional(pool.framing), optional(pool.warm), optional(limits.frame_max));
-        let (handler, slots) = (handler.map_err(A::Error::custom)?, optional(pool.slots));
-        handler.upkeep().slots(slots).map_err(A::Error::custom)?;
-        Ok(Self {
-            handler,
-            slots,
-            grace: optional(pool.grace),
-            tags: names(pool.tags),
-            timeout: optional(limits.timeout),
-        })
-    }
-}
-
-impl Entry for Pool {
-    const WHAT: &'static str = "pool";
-    const MOST: usize = POOLS_MAX;
-    const ALL: &'static str = "pools by name, such as render: {handler: [sort]}";
-}
-
-fn optional<K: Kind>(value: Option<Parsed<K>>) -> Option<K::Value> {
+pub(super) fn optional<K: Kind>(value: Option<Parsed<K>>) -> Option<K::Value> {
     value.map(|value| value.0)
 }
 
-fn names(all: Option<Vec<Parsed<Name>>>) -> Vec<String> {
+pub(super) fn names(all: Option<Vec<Parsed<Name>>>) -> Vec<String> {
     all.into_iter().flatten().map(|name| name.0).collect()
 }
 

@@ -131,6 +131,15 @@ pub fn absolute(path: PathBuf) -> PathBuf {
     std::path::absolute(&path).unwrap_or(path)
 }
 
+/// The directory of a layout's file. `None`: the layout came from a pipe or from stdin.
+pub(super) fn directory_of(path: &Path) -> Option<&Path> {
+    let is_descriptor = ["/dev/stdin", "/dev/fd", "/proc/self/fd"]
+        .iter()
+        .any(|start| path.starts_with(start));
+    path.parent()
+        .filter(|_| !is_descriptor && !streams().contains_key(path))
+}
+
 fn streams() -> MutexGuard<'static, BTreeMap<PathBuf, String>> {
     STREAMS.lock().unwrap_or_else(PoisonError::into_inner)
 }

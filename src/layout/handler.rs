@@ -288,6 +288,23 @@ impl Handler {
         }
     }
 
+    /// Whether it is a server that can answer broadcasts.
+    pub fn takes_broadcasts(&self) -> bool {
+        matches!(self, Self::Server(server) if server.takes_broadcasts())
+    }
+
+    /// Whether both start the same server, however the worker keeps it.
+    pub fn is_same_server(&self, other: &Self) -> bool {
+        let (Self::Server(one), Self::Server(other)) = (self, other) else {
+            return false;
+        };
+        let is_same_program = matches!(
+            (&one.source, &other.source),
+            (ServerSource::Started { program: one, .. }, ServerSource::Started { program: other, .. }) if one == other
+        );
+        is_same_program && one.framing == other.framing
+    }
+
     /// Changes how the worker keeps its server. Returns false if it starts none.
     pub fn override_upkeep(&mut self, new: Upkeep) -> bool {
         let Self::Server(Server {

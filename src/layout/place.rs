@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use zhit_core::protocol::ids::is_name;
 
-use super::Layout;
+use super::{Layout, files};
 use crate::net::{Address, KeyPair, is_own};
 use crate::runtime;
 use crate::runtime::Identity;
@@ -50,6 +50,14 @@ pub struct Place {
 }
 
 impl Place {
+    /// Where the relative paths of the layout's sockets, logs and certificates begin. Empty: in the working directory.
+    pub fn layout_directory(&self) -> &Path {
+        self.layout
+            .as_deref()
+            .and_then(files::directory_of)
+            .unwrap_or(Path::new(""))
+    }
+
     /// Why other hosts are not asked, if it is for want of a key, and what to do.
     pub fn no_key(&self) -> Option<String> {
         self.lacks_key.then(|| {

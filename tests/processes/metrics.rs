@@ -1,4 +1,4 @@
-//! `zhit ping --serve` and `--format prometheus`, as Prometheus and load balancers use them.
+//! `zhit metrics` and `zhit ping --format prometheus`, as Prometheus and load balancers use them.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;

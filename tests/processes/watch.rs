@@ -1,4 +1,4 @@
-//! `zhit ping --watch`, on a terminal and without one.
+//! `zhit top`, on a terminal and without one.
 
 use std::io::Write as _;
 
@@ -6,10 +6,11 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support::host::{Host, Process};
 
-/// Starts `zhit ping --watch` on a terminal of 80 × 24, and waits for its first screen. Afterwards, a shell prints the exit code and the
+/// Starts `zhit top` on a terminal of 80 × 24, and waits for its first screen. Afterwards, a shell prints the exit code and the
 /// settings of the terminal.
 fn watch(host: &Host, fault: &str) -> Process {
-    let script = "trap : INT; stty rows 24 cols 80; sh -c 'echo $$ > $ROOM/pid; exec zhit ping --watch'; echo \"exit $?\"; stty -a";
+    let script =
+        "trap : INT; stty rows 24 cols 80; sh -c 'echo $$ > $ROOM/pid; exec zhit top'; echo \"exit $?\"; stty -a";
     std::fs::write(host.room().join("watch.sh"), script).expect("a file");
     let terminal = host.run_program("script", &["-qec", "sh $ROOM/watch.sh", "/dev/null"]);
     let mut terminal = terminal

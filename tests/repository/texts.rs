@@ -1,4 +1,4 @@
-//! Generates the completions and the man pages of section 1, from the flags in `src/cli.rs`, the examples in
+//! Generates the completions and the man pages of section 1, from the flags in `src/cli/`, the examples in
 //! `src/cli/texts.rs`, and the texts in `man/source/` and `completions/source/`.
 //!
 //! `generated.rs` compares them with the files in `completions/` and `man/`, or writes these files.
@@ -82,7 +82,8 @@ fn names_in_fish() -> String {
         let condition = if name == "zhit" {
             "__fish_zhit_needs_command".to_owned()
         } else {
-            format!("__fish_zhit_using_subcommand {name}")
+            let names: Vec<&str> = std::iter::once(name).chain(command.get_visible_aliases()).collect();
+            format!("__fish_zhit_using_subcommand {}", names.join(" "))
         };
         for argument in command
             .get_arguments()

@@ -10,7 +10,20 @@ use crate::support::cluster::addresses;
 use crate::support::host::Host;
 use crate::{name_of, named, test};
 
-const COMMANDS: [&str; 7] = ["zhit", "broker", "worker", "client", "broadcast", "ping", "keygen"];
+const COMMANDS: [&str; 12] = [
+    "zhit",
+    "serve",
+    "client",
+    "broadcast",
+    "ping",
+    "top",
+    "metrics",
+    "worker",
+    "listen",
+    "broker",
+    "check",
+    "keygen",
+];
 
 /// An example, with scripts of bash that run before and after it.
 struct Case {
@@ -66,8 +79,47 @@ const WATCH_NEW_WORKER: &str = "until grep -m1 '1 slot:' shown >&3; do :; done
     zhit worker --slots 2 --builtin echo &
     until grep -m1 '3 slots: 3 idle' shown >&3; do :; done";
 const FOUR_SLOTS: &str = "until zhit ping 2>/dev/null | grep '4 slots'; do :; done; printf 'b\\na\\n' | zhit client";
+/// A server that adds numbers, under both names that the examples use, a page for it, and a layout.
+const PROJECT: &str = "cp examples/server.py app.py; cp app.py pdf-server; cp examples/clients/zhit.py client.py
+    echo 'import sys, client\nwith client.Hit(sys.argv[-1] if sys.argv[1:] else \"app.sock\") as hit: hit.ask(b\"20\"); print(hit.ask(b\"22\"))' > page.py
+    echo '{cluster: default, pools: {pdf: {handler: {server: [./pdf-server]}, listen: pdf.sock}}}' > new.yaml";
+const CALL_APP: &str = "until [ -S app.sock ]; do :; done; python3 page.py";
+const CALL_PDF: &str = "until [ -S pdf.sock ]; do :; done; python3 page.py pdf.sock";
 
 const CASES: &[Case] = &[
+    serves(
+        "zhit serve --listen pdf.sock --processes 4 -- ./pdf-server",
+        "",
+        CALL_PDF,
+        "42, says",
+    ),
+    serves(
+        "zhit serve --listen app.sock --reload -- python3 app.py",
+        "",
+        CALL_APP,
+        "42, says",
+    ),
+    serves(
+        "zhit serve --listen app.sock --slots 8 -- python3 app.py",
+        "",
+        CALL_APP,
+        "42, says",
+    ),
+    serves(
+        "zhit serve --pool pdf",
+        "export ZHIT_LAYOUT=new.yaml",
+        CALL_PDF,
+        "42, says",
+    ),
+    serves("zhit listen app.sock --wait 10s --timeout 30s", ECHO, CALL_APP, "b'22'"),
+    ends("zhit listen app.sock -- python3 page.py", ECHO, "b'22'"),
+    serves(
+        "zhit listen --pool pdf",
+        "export ZHIT_LAYOUT=new.yaml; zhit worker --pool pdf &",
+        CALL_PDF,
+        "42, says",
+    ),
+    ends("zhit check new.yaml", "", "new.yaml is right: 0 hosts, 1 pool"),
     ends("zhit client --local --builtin whoami a b c", "", "request 3\n"),
     ends("zhit client < names.txt", SORT, "a\nb\n"),
     ends("zhit ping", ECHO, "1 worker, 1 slot: 1 idle, 0 busy"),
@@ -103,7 +155,7 @@ const CASES: &[Case] = &[
     },
     ends("zhit ping --hits", OPEN_HIT, "1 Hit"),
     serves(
-        "zhit ping --watch",
+        "zhit top",
         ECHO_TO_FILE,
         WATCH_NEW_WORKER,
         "default: 1 host, 1 slot: 1 idle, 0 busy; 0 waiting\ndefault: 1 host, 3 slots: 3 idle, 0 busy; 0 waiting\n",
@@ -136,7 +188,7 @@ const CASES: &[Case] = &[
     ends("zhit keygen", "", "zhit1"),
     ends("zhit keygen -y", "zhit keygen >/dev/null", "zhit1"),
     ends("zhit keygen --out /etc/zhit/key", "", "zhit1"),
-    serves("zhit ping --serve 9420", ECHO, READ_HEALTH, "\r\n\r\nok\n"),
+    serves("zhit metrics 9420", ECHO, READ_HEALTH, "\r\n\r\nok\n"),
     serves("zhit worker --slots 4 -- sort &", "", FOUR_SLOTS, "a\nb\n"),
     serves("zhit worker --slots 4 -- sort", "", FOUR_SLOTS, "a\nb\n"),
     serves(
@@ -169,11 +221,12 @@ const CASES: &[Case] = &[
 ];
 
 /// The pools of examples.yaml: what a client asks, as words of bash, and a part of the replies.
-const POOLS: [(&str, &str, &str); 8] = [
+const POOLS: [(&str, &str, &str); 9] = [
     ("desk/render", "$'10\\n9\\n'", "9\n10\n"),
     ("desk/count", "'one two one'", "2\n"),
     ("desk/sessions", "a b", "a 1\nb 2\n"),
     ("desk/pages", "20 22", "42, says thread "),
+    ("desk/pdf", "20 22", "42, says thread "),
     ("desk/echo", "hello", "hello\n"),
     ("shop/render", "$'b\\na\\n'", "a\nb\n"),
     ("farm/render", "$'b\\na\\n'", "a\nb\n"),
@@ -195,7 +248,11 @@ pub(crate) fn trials() -> Vec<Test> {
     });
     let pools = pools().into_iter().map(|pool| {
         let name = format!("examples::layouts::{}", name_of(&pool));
-        let needs: &[_] = if pool == "desk/pages" { &["python3"] } else { &[] };
+        let needs: &[_] = if matches!(&*pool, "desk/pages" | "desk/pdf") {
+            &["python3"]
+        } else {
+            &[]
+        };
         named(name, needs, move || serves_as_its_layout_says(&pool))
     });
     let others = [
@@ -207,9 +264,10 @@ pub(crate) fn trials() -> Vec<Test> {
 
 /// The programs in an example that may be missing.
 fn needs(line: &str) -> Vec<&'static str> {
+    let has_page = line.starts_with("zhit serve") || line.starts_with("zhit listen");
     ["python3", "jq"]
         .into_iter()
-        .filter(|program| line.contains(program))
+        .filter(|program| line.contains(program) || (has_page && *program == "python3"))
         .collect()
 }
 
@@ -225,7 +283,7 @@ fn does_what_it_says(line: &str) {
     // No test writes to /etc.
     let line = line.trim_end_matches(" &").replace("/etc/", "etc/");
     let end = if *serves { " &" } else { "" };
-    run_script(&format!("{before}\n{line}{end}\n{then}"), prints);
+    run_script(&format!("{PROJECT}\n{before}\n{line}{end}\n{then}"), prints);
 }
 
 /// Runs a script, then ends what it has started.
@@ -277,7 +335,7 @@ fn serves_as_its_layout_says(pool: &str) {
     let layouts = concat!(env!("CARGO_MANIFEST_DIR"), "/examples.yaml");
     let script = format!(
         "sed \"s/ 10\\.0\\.0\\./ {network}/; /alpha:/s/key: [a-z0-9]*/key: $(zhit keygen)/\" '{layouts}' > layout.yaml
-        ln -s examples/server.py server
+        ln -s examples/server.py server; ln -s server pdf-server
         export ZHIT_LAYOUT=layout.yaml
         zhit --cluster {cluster} worker --pool {pool} &
         zhit --cluster {cluster} client --wait 20s --pool {pool} {requests}"

@@ -1,4 +1,4 @@
-//! `zhit client --listen`: its socket and options, and clients and servers that break the rules.
+//! `zhit listen`: its socket and options, and clients and servers that break the rules.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -222,12 +222,15 @@ fn a_slow_reader_frees_its_slot_after_the_last_reply() {
 #[test]
 fn flags_without_effect_are_refused() {
     let host = Host::new();
-    for words in [
-        &["--mode", "600", "a"][..],
-        &["--limit", "5"],
-        &["--listen", "x", "--handler", "cat"],
+    for (words, flag) in [
+        (&["--mode", "600", "a"][..], "--mode"),
+        (&["--limit", "5"], "--limit"),
+        (&["--listen", "x", "--handler", "cat"], "--handler"),
     ] {
-        host.client(words).run().code(2).says("--listen");
+        host.client(words)
+            .run()
+            .code(2)
+            .says(&format!("unexpected argument '{flag}'"));
     }
 }
 

@@ -1,0 +1,163 @@
+//! The command line of `zhit broadcast`.
+
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt as _;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use zhit_core::broadcast::target::{Glob, Targets};
+use zhit_core::broadcast::{Batch, coordinator};
+use zhit_core::protocol::Timing;
+
+use super::flags::TimingArgs;
+use super::hosts::{is_guest, other_hosts, unknown_host};
+use super::settings::default_pool;
+use super::texts;
+use super::values::{batch, choice};
+use crate::broadcast::{BroadcastOptions, ReportFormat};
+use crate::layout::{AtLeastOne, BROADCAST_VARIABLE, Kind as _, Layout, Name, Place, Span, names};
+use crate::term::Progress;
+
+#[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
+#[command(after_help = texts::after_help("broadcast"), after_long_help = texts::after_long_help("broadcast"))]
+pub(super) struct BroadcastArgs {
+    /// Text to send [default: all of stdin]
+    #[arg(value_name = "REQUEST")]
+    request: Option<OsString>,
+    /// Pool whose workers to ask [default: the layout's, or default]
+    #[arg(long, value_name = "NAME", value_parser = Name::read, conflicts_with = "all")]
+    pool: Option<String>,
+    /// Ask the workers of all pools
+    #[arg(long)]
+    all: bool,
+    /// Ask only these workers, such as 'alpha/*', 'alpha/w[1-8,12],beta' or @TAG
+    ///
+    /// @TAG means the hosts and pools that have this tag in the layout. You can use --to several times.
+    #[arg(long, value_name = "WORKERS")]
+    to: Vec<String>,
+    /// Ask this many workers at a time, such as 4 or 25%
+    #[arg(long, value_name = "BATCH", value_parser = batch)]
+    batch: Option<Batch>,
+    /// Stop after N workers have failed or not answered, and skip the others
+    #[arg(long, value_name = "N", value_parser = AtLeastOne::read)]
+    stop_after: Option<u32>,
+    /// Succeed even if no worker matches
+    #[arg(long)]
+    allow_none: bool,
+    /// Exit with the largest exit code of the workers' commands instead of 1
+    #[arg(short = 'S')]
+    largest: bool,
+    /// Deadline for the whole broadcast [default: none]
+    #[arg(long, value_name = "TIME", value_parser = Span::read)]
+    timeout: Option<Duration>,
+    /// Print each distinct reply once, with the names of its workers
+    #[arg(long)]
+    fold: bool,
+    /// How to print the replies [default: text]
+    #[arg(long, value_name = "FORMAT", default_value = "text", hide_default_value = true, value_parser = choice::<ReportFormat>())]
+    format: ReportFormat,
+    /// When to show a progress bar on stderr [default: auto]
+    #[arg(long, value_name = "WHEN", default_value = "auto", hide_default_value = true, value_parser = choice::<Progress>())]
+    progress: Progress,
+    /// Write a log with the same columns as GNU parallel's --joblog
+    #[arg(long, value_name = "FILE")]
+    joblog: Option<PathBuf>,
+    #[command(flatten)]
+    pub(super) timing: TimingArgs,
+}
+
+pub(super) fn options(
+    place: Place,
+    args: BroadcastArgs,
+    stdin_is_terminal: bool,
+    timing: Timing,
+    layout: &Layout,
+) -> Result<BroadcastOptions, String> {
+    if let Some(id) = std::env::var_os(BROADCAST_VARIABLE).filter(|id| !id.is_empty()) {
+        return Err(format!(
+            "cannot start a broadcast from a command that answers one ($ZHIT_BROADCAST is {}): they could start each other for ever",
+            id.to_string_lossy()
+        ));
+    }
+    if args.request.is_none() && stdin_is_terminal {
+        let text =
+            "there is no REQUEST, and stdin is a terminal: add a REQUEST, or redirect stdin from a file or a pipe";
+        return Err(text.to_owned());
+    }
+    if args.fold && args.format != ReportFormat::Text {
+        let text = "--fold works only with --format text, because json and jsonl list every worker: omit one of them";
+        return Err(text.to_owned());
+    }
+    let pool = args.pool.unwrap_or_else(|| default_pool(layout));
+    let targets = targets((!args.all).then_some(pool), &args.to, &place.host, layout)?;
+    let others = layout.hosts.keys().filter(|host| **host != place.host);
+    // A guest's machine has no workers of the cluster.
+    let hosts = Some(&place.host)
+        .filter(|_| !is_guest(&place, layout))
+        .into_iter()
+        .chain(others);
+    Ok(BroadcastOptions {
+        others: other_hosts(&place, layout),
+        timing,
+        config: coordinator::Config {
+            hosts: hosts.filter(|host| targets.may_match_host(host)).cloned().collect(),
+            targets,
+            patience: timing.patience,
+            interval: timing.interval,
+            timeout: args.timeout,
+            batch: args.batch,
+            stop_after: args.stop_after,
+            ..coordinator::Config::default()
+        },
+        request: args.request.map(OsString::into_vec),
+        place,
+        allow_none: args.allow_none,
+        largest_code: args.largest,
+        fold: args.fold,
+        format: args.format,
+        progress: args.progress,
+        joblog: args.joblog,
+    })
+}
+
+/// The workers that a broadcast asks. Pools, hosts and tags must be in the layout.
+fn targets(pool: Option<String>, to: &[String], here: &str, layout: &Layout) -> Result<Targets, String> {
+    if let Some(pool) = &pool
+        && !layout.pools.is_empty()
+        && !layout.pools.contains_key(pool)
+    {
+        return Err(format!(
+            "the layout has no pool {pool}; there are: {}",
+            names(&layout.pools)
+        ));
+    }
+    let mut targets = Targets {
+        pool,
+        ..Targets::default()
+    };
+    for text in to {
+        let Some(tag) = text.strip_prefix('@') else {
+            let globs = Glob::parse_list(text)?;
+            let unknown = |host: &String| host != here && !layout.hosts.contains_key(host);
+            if let Some(host) = globs.iter().filter_map(Glob::single_host).find(unknown) {
+                return Err(unknown_host(&host, here, layout));
+            }
+            targets.globs.extend(globs);
+            continue;
+        };
+        let has = |tags: &[String]| tags.iter().any(|one| one == tag);
+        let hosts: Vec<_> = layout.hosts.iter().filter(|(_, host)| has(&host.tags)).collect();
+        let pools: Vec<_> = layout.pools.iter().filter(|(_, pool)| has(&pool.tags)).collect();
+        if hosts.is_empty() && pools.is_empty() {
+            return Err(format!(
+                "no host or pool of the layout has the tag {tag}: add it there, or use another one"
+            ));
+        }
+        let tagged = targets.tagged.get_or_insert_default();
+        tagged.hosts.extend(hosts.into_iter().map(|(name, _)| name.clone()));
+        tagged.pools.extend(pools.into_iter().map(|(name, _)| name.clone()));
+    }
+    Ok(targets)
+}

@@ -1,0 +1,46 @@
+//! The command line of `zhit broker`.
+
+use std::time::Duration;
+
+use clap::Args;
+use zhit_core::protocol::Timing;
+
+use super::flags::TimingArgs;
+use super::texts;
+use crate::broker::{BrokerOptions, Origin, Takeover};
+use crate::layout::{Kind as _, Layout, Place, SpanOrZero};
+
+#[derive(Debug, Args)]
+#[command(after_help = texts::after_help("broker"), after_long_help = texts::after_long_help("broker"))]
+pub(super) struct BrokerArgs {
+    /// Replace the running broker even if it was started by hand
+    #[arg(long)]
+    takeover: bool,
+    /// With --takeover: kill the running broker instead of asking it to exit
+    #[arg(long, requires = "takeover")]
+    force: bool,
+    /// Workers start their broker with this flag
+    #[arg(long, hide = true, conflicts_with = "takeover")]
+    pub(super) elected: bool,
+    /// Time for running Hits to finish after SIGTERM, if no worker can start the next broker [default: 10s]
+    #[arg(long, value_name = "TIME", default_value = "10s", hide_default_value = true, value_parser = SpanOrZero::read)]
+    grace: Duration,
+    #[command(flatten)]
+    pub(super) timing: TimingArgs,
+}
+
+pub(super) fn options(place: Place, args: &BrokerArgs, timing: Timing, layout: &Layout) -> BrokerOptions {
+    let origin = match (args.elected, args.takeover, args.force) {
+        (true, ..) => Origin::Elected,
+        (_, false, _) => Origin::Dedicated(Takeover::Refuse),
+        (_, true, false) => Origin::Dedicated(Takeover::Ask),
+        (_, true, true) => Origin::Dedicated(Takeover::Force),
+    };
+    BrokerOptions {
+        origin,
+        place,
+        timing,
+        grace: args.grace,
+        layout: layout.clone(),
+    }
+}

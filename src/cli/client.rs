@@ -1,0 +1,249 @@
+//! The command line of `zhit client`.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fmt::Display;
+use std::os::unix::ffi::OsStringExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::Args;
+use zhit_core::protocol::route::Routing;
+use zhit_core::protocol::{Timing, limits};
+use zhit_core::session::HitName;
+use zhit_core::text;
+
+use super::flags::{HitArgs, TimingArgs};
+use super::hosts::{known_target, other_hosts};
+use super::values::{self, choice, shell_text};
+use super::{Command, ping, texts};
+use crate::client::{ClientOptions, HitToClose, HitUse, Input};
+use crate::layout::{AnyFraming, Builtin, Handler, Kind as _, Layout, Name, Place};
+use crate::net::{Others, Remote};
+use crate::ping::{PingOptions, Target, Task};
+use crate::sockets::record::Record;
+use crate::term::{Format, Progress};
+
+/// The variable with the default of `--hit`.
+const HIT_VARIABLE: &str = "ZHIT_HIT";
+
+/// Default `--ttl` of `client --open`.
+const OPEN_TTL: Duration = Duration::from_secs(600);
+
+/// Heading in help for the flags of clients that need no worker.
+const LOCAL: &str = "Without a worker";
+
+/// Flags that exclude `--local`. Flags that require `--local` must exclude them, too: clap does not check a requirement
+/// if the required flag conflicts with another one on the command line.
+const NOT_LOCAL: [&str; 4] = ["hold", "open", "hit", "close"];
+
+#[derive(Debug, Args)]
+#[command(after_help = texts::after_help("client"), after_long_help = texts::after_long_help("client"))]
+pub(super) struct ClientArgs {
+    /// Texts to send, not file names [default: all of stdin, as one request]
+    #[arg(value_name = "REQUEST")]
+    requests: Vec<OsString>,
+    /// Send each line of stdin as a request
+    #[arg(long, conflicts_with = "requests")]
+    lines: bool,
+    /// Repeat a Hit that zhit worker --record has recorded, and compare the replies
+    ///
+    /// The exit code is 1 if a reply differs, or if the record is incomplete. The requests run again, so choose a --pool that no
+    /// users need.
+    #[arg(hide_short_help = true, long, value_name = "FILE", conflicts_with_all = ["requests", "lines", "hold", "open", "close"])]
+    replay: Option<PathBuf>,
+    /// Pool that serves the requests [default: the layout's, or default]
+    #[arg(long, value_name = "NAME", value_parser = Name::read)]
+    pool: Option<String>,
+    #[command(flatten)]
+    hits: HitArgs,
+    /// Route of requests and replies [default: auto]
+    #[arg(hide_short_help = true, long, value_name = "ROUTE", default_value = "auto", hide_default_value = true, value_parser = choice::<Routing>())]
+    route: Routing,
+    /// Print replies as they are, or a JSON object for each [default: text]
+    #[arg(long, value_name = "FORMAT", default_value = "text", hide_default_value = true, value_parser = choice::<Format>())]
+    format: Format,
+    /// When to show a progress bar on stderr [default: auto]
+    #[arg(hide_short_help = true, long, value_name = "WHEN", default_value = "auto", hide_default_value = true, value_parser = choice::<Progress>())]
+    progress: Progress,
+    /// Run a worker and a broker inside this command, for this Hit only
+    #[arg(long, help_heading = LOCAL)]
+    local: bool,
+    /// With --local: the builtin that serves the requests [default: hello]
+    #[arg(hide_short_help = true, long, value_name = "NAME", value_parser = choice::<Builtin>(), requires = "local", conflicts_with = "handler", conflicts_with_all = NOT_LOCAL, help_heading = LOCAL)]
+    builtin: Option<Builtin>,
+    /// With --local: the shell command that serves each request
+    #[arg(long, value_name = "TEXT", value_parser = shell_text(), requires = "local", conflicts_with_all = NOT_LOCAL, help_heading = LOCAL)]
+    handler: Option<OsString>,
+    /// Start the --handler once for the whole Hit; HOW separates its requests and replies
+    #[arg(hide_short_help = true, long, value_name = "HOW", value_parser = values::pipe_framing(), help_heading = LOCAL)]
+    framing: Option<AnyFraming>,
+    #[command(flatten)]
+    hit_use: HitUseArgs,
+    #[command(flatten)]
+    pub(super) timing: TimingArgs,
+}
+
+// The flags that decide which Hit a client uses. A doc comment on these structs would replace the help of their
+// command.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "One Hit for several commands")]
+struct HitUseArgs {
+    #[arg(
+        help = "Run a command: zhit client --hold -- CMD. All clients that it starts use the same Hit",
+        long_help = "Run a command: zhit client --hold -- CMD. All clients that it starts use the same Hit, through $ZHIT_HIT\n\nThe \
+                     Hit ends with the command, and zhit exits with its code: 127 if the command was not found, 126 if it could not be \
+                     started."
+    )]
+    #[arg(long, conflicts_with_all = ["lines", "local", "open", "hit", "close"], requires = "requests")]
+    hold: bool,
+    /// Open a Hit for other commands, and print its KEY
+    ///
+    /// The Hit ends when you close it, or when no command has used it for the --ttl, which is 10m by default.
+    #[arg(long, conflicts_with_all = ["requests", "lines", "local", "hit", "close"])]
+    open: bool,
+    #[arg(help = "Use the Hit with this KEY, and leave it open [default: $ZHIT_HIT]")]
+    #[arg(long, value_name = "KEY", value_parser = values::parse::<HitName>, conflicts_with_all = ["local", "close"])]
+    hit: Option<HitName>,
+    /// End the Hit with this KEY, or with the ID that zhit ping --hits shows
+    ///
+    /// With an ID, the Hit ends even if its client uses it, and the client learns who has ended it. On a cluster with keys,
+    /// a guest can end only its own Hits, and an operator all.
+    #[arg(long, value_name = "KEY", value_parser = values::parse::<HitToClose>, conflicts_with_all = ["requests", "lines", "local"])]
+    close: Option<HitToClose>,
+}
+
+impl ClientArgs {
+    /// Whether the command ends a Hit by its ID, which needs no Hit of its own.
+    pub(super) const fn ends_a_hit(&self) -> bool {
+        matches!(self.hit_use.close, Some(HitToClose::Shown(..)))
+    }
+}
+
+pub(super) fn options(
+    place: Place,
+    mut args: Box<ClientArgs>,
+    stdin_is_terminal: bool,
+    timing: Timing,
+    layout: &Layout,
+) -> Result<Command, String> {
+    if args.framing.is_some() && args.handler.is_none() {
+        return Err("--framing needs a --handler".to_owned());
+    }
+    if args.replay.is_some() && args.pool.is_none() && !args.local {
+        let text = "--replay needs --pool NAME: the requests run again, so choose a pool that no users need";
+        return Err(text.to_owned());
+    }
+    if let Some(HitToClose::Shown(host, id)) = args.hit_use.close.take_if(|hit| matches!(hit, HitToClose::Shown(..))) {
+        let target = host
+            .map(Target::host)
+            .map(|target| known_target(target, &place, layout));
+        return Ok(Command::Ping(PingOptions {
+            target: target.transpose()?,
+            wait: args.hits.wait.unwrap_or(limits::PATIENCE),
+            task: Task::End(id),
+            ..ping::defaults(place, timing, layout)
+        }));
+    }
+    let record = args.replay.as_deref().map(read_record).transpose()?;
+    // A client asks other hosts while its own broker does not answer, and the broker of --local needs a moment to start.
+    let others = if args.local {
+        Others::default()
+    } else {
+        other_hosts(&place, layout)
+    };
+    let hit_use = hit_use(&mut args, &place, &others)?;
+    let mut hit = args.hits.config(args.pool.as_deref(), &place, timing, &others, layout);
+    hit.routing = args.route;
+    if hit_use == HitUse::Open {
+        hit.ttl = args.hits.ttl.unwrap_or(OPEN_TTL);
+    }
+    let input = if !matches!(hit_use, HitUse::Own | HitUse::Use(_)) {
+        Input::Arguments(Vec::new())
+    } else if let Some(record) = record {
+        Input::Replay(record)
+    } else if args.lines {
+        Input::Lines
+    } else if !args.requests.is_empty() {
+        Input::Arguments(args.requests.into_iter().map(OsString::into_vec).collect())
+    } else if stdin_is_terminal {
+        return Err("there is no REQUEST, and stdin is a terminal: \
+                    add a REQUEST, redirect stdin from a file or a pipe, or type requests with --lines"
+            .to_owned());
+    } else {
+        Input::Stdin
+    };
+    let handler = match (args.builtin, args.handler) {
+        (Some(builtin), _) => Handler::Builtin(builtin),
+        (None, Some(text)) => Handler::Shell(text).framed(args.framing, None, None)?,
+        (None, None) => Handler::default(),
+    };
+    Ok(Command::Client(ClientOptions {
+        timing,
+        hit,
+        input,
+        local: args.local.then_some(handler),
+        others,
+        format: args.format,
+        progress: args.progress,
+        hit_use,
+        place,
+    }))
+}
+
+/// Which Hit a client uses, and whether the Hit ends with the client.
+fn hit_use(args: &mut ClientArgs, place: &Place, others: &BTreeMap<String, Remote>) -> Result<HitUse, String> {
+    let variable = || std::env::var_os(HIT_VARIABLE).filter(|text| !text.is_empty() && !args.local);
+    let mut hit_use = if args.hit_use.hold {
+        HitUse::Hold(std::mem::take(&mut args.requests))
+    } else if args.hit_use.open {
+        HitUse::Open
+    } else if let Some(HitToClose::Named(name)) = args.hit_use.close.take() {
+        HitUse::Close(name)
+    } else if let Some(name) = args.hit_use.hit.take() {
+        HitUse::Use(name)
+    } else if let Some(text) = variable() {
+        let text = text.to_string_lossy();
+        HitUse::Use(
+            text::value(&text)
+                .parse()
+                .map_err(|why| format!("cannot use ${HIT_VARIABLE} {}: {why}", text::quoted(&text)))?,
+        )
+    } else {
+        HitUse::Own
+    };
+    if let HitUse::Use(name) | HitUse::Close(name) = &mut hit_use
+        && name.host == place.dir
+    {
+        // The Hit was opened before this machine got its current name.
+        name.host.clone_from(&place.host);
+    }
+    match &hit_use {
+        HitUse::Use(name) | HitUse::Close(name) if name.host != place.host && !others.contains_key(&name.host) => {
+            Err(format!(
+                "cannot reach the Hit {name} from {}: no layout has the address of {there}; run this on {there}, or name the layout \
+                 (--layout) or this host (--host)",
+                place.host,
+                there = name.host
+            ))
+        }
+        _ => Ok(hit_use),
+    }
+}
+
+/// Reads a recorded Hit whose requests can be sent again.
+fn read_record(file: &Path) -> Result<Record, String> {
+    let refuse = |why: &dyn Display| format!("cannot replay {}: {why}", file.display());
+    let bytes = std::fs::read(file).map_err(|error| refuse(&error))?;
+    let record = Record::parse(bytes.into()).map_err(|why| refuse(&why))?;
+    if record.requests.is_empty() {
+        return Err(refuse(&"it has no requests"));
+    }
+    match record.requests.iter().position(|(request, _)| request.missing > 0) {
+        Some(at) => Err(refuse(&format_args!(
+            "request {} is incomplete: it was too long, or its client ended too early",
+            at + 1
+        ))),
+        None => Ok(record),
+    }
+}

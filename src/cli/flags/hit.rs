@@ -1,0 +1,60 @@
+//! The flags for the Hits that a client or a listener opens.
+
+use std::time::Duration;
+
+use clap::Args;
+use zhit_core::protocol::Timing;
+use zhit_core::session::{Config, Hosts};
+
+use crate::cli::settings::default_pool;
+use crate::cli::values;
+use crate::layout::{Kind as _, Layout, Period, Place, Span, SpanOrZero};
+use crate::net::Others;
+use crate::net::broker_client::hosts_in_turn;
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct HitArgs {
+    /// How long to wait for a slot [default: the layout's, or 5s to find a worker and then no limit]
+    #[arg(long, value_name = "TIME", value_parser = SpanOrZero::read)]
+    pub(in crate::cli) wait: Option<Duration>,
+    /// Deadline for each request [default: the layout's, or none]
+    #[arg(long, value_name = "TIME", value_parser = Span::read)]
+    pub(in crate::cli) timeout: Option<Duration>,
+    /// Free the slot if the client is silent for this long [default: the layout's, or 15s]
+    ///
+    /// Requests may take longer: the client sends heartbeats while it waits. If it exits on the slot's host, the slot
+    /// is free at once.
+    #[arg(hide_short_help = true, long, value_name = "TIME", value_parser = Period::read)]
+    pub(in crate::cli) ttl: Option<Duration>,
+    /// Name for the Hit, which zhit ping --hits and the listener's log show
+    #[arg(hide_short_help = true, long, value_name = "TEXT", value_parser = values::label)]
+    label: Option<String>,
+}
+
+impl HitArgs {
+    /// Options of the Hits of this pool, from these flags, the layout or the defaults.
+    pub(in crate::cli) fn config(
+        &self,
+        pool: Option<&str>,
+        place: &Place,
+        timing: Timing,
+        others: &Others,
+        layout: &Layout,
+    ) -> Config {
+        let defaults = Config::with_timing(timing);
+        Config {
+            pool: pool.map_or_else(|| default_pool(layout), str::to_owned),
+            label: self.label.clone().unwrap_or_default(),
+            wait: self.wait.or(layout.client.wait),
+            ttl: self.ttl.or(layout.client.ttl).unwrap_or(defaults.ttl),
+            timeout: self.timeout.or(layout.client.timeout),
+            hosts: Hosts {
+                here: place.host.clone(),
+                others: hosts_in_turn(&place.host, others).cloned().collect(),
+                may_join: others.may_change(),
+                only: None,
+            },
+            ..defaults
+        }
+    }
+}

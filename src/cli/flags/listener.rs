@@ -1,0 +1,165 @@
+//! The flags of a listener, for `zhit listen` and `zhit serve`.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use zhit_core::protocol::{SocketFraming, Timing, limits};
+use zhit_core::session::Config;
+
+use super::HitArgs;
+use crate::cli::hosts::other_hosts;
+use crate::layout::{AtLeastOne, Kind as _, Layout, Listen, Mode, Place, ServerAddress, Span};
+use crate::listener::{ListenOptions, TlsFiles};
+
+/// Default `--mode` of a listener's socket: only its user may connect.
+const MODE: u32 = 0o600;
+
+/// Heading in help for the flags of TCP ports.
+const TCP: &str = "With HOST:PORT";
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct ListenerArgs {
+    #[command(flatten)]
+    hit: HitArgs,
+    /// Permissions of the socket, as for chmod [default: 600]
+    #[arg(long, value_name = "MODE", value_parser = Mode::read)]
+    mode: Option<u32>,
+    /// Group of the socket; with --mode 660 its members may connect
+    #[arg(long, value_name = "NAME")]
+    group: Option<String>,
+    /// End a Hit after this long without a request [default: never]
+    #[arg(hide_short_help = true, long, value_name = "TIME", value_parser = Span::read)]
+    idle: Option<Duration>,
+    /// Number of Hits at the same time; further clients wait [default: no limit]
+    #[arg(hide_short_help = true, long, value_name = "N", value_parser = AtLeastOne::read)]
+    limit: Option<u32>,
+    /// With --framing raw: reserve a slot as soon as a client connects
+    ///
+    /// Use this if the server sends the first bytes, as many databases and mail servers do. Otherwise a client gets a
+    /// slot when it sends its first byte.
+    #[arg(hide_short_help = true, long)]
+    server_speaks_first: bool,
+    /// The listener's certificate, in PEM form
+    ///
+    /// TCP clients then need TLS and a certificate. Also set --tls-key and --tls-clients. If a file changes, zhit reads
+    /// it again.
+    #[arg(hide_short_help = true, long, value_name = "FILE", requires_all = ["tls_key", "tls_clients"], help_heading = TCP)]
+    tls_cert: Option<PathBuf>,
+    /// The key of the certificate
+    #[arg(hide_short_help = true, long, value_name = "FILE", requires = "tls_cert", help_heading = TCP)]
+    tls_key: Option<PathBuf>,
+    /// The CA that signs the certificates of the clients
+    ///
+    /// With a layout, the name in a certificate must be an entry under access.
+    #[arg(hide_short_help = true, long, value_name = "FILE", requires = "tls_cert", help_heading = TCP)]
+    tls_clients: Option<PathBuf>,
+    /// Let other machines connect without TLS
+    ///
+    /// Everybody who can connect can send requests and read replies. Use this only if something else protects the
+    /// connections, such as a VPN or stunnel.
+    #[arg(hide_short_help = true, long, conflicts_with = "tls_cert", help_heading = TCP)]
+    insecure: bool,
+}
+
+impl ListenerArgs {
+    /// The options of a listener without a command. These flags come first, then the `keys` of its pool, then the defaults.
+    pub(in crate::cli) fn options(
+        self,
+        place: Place,
+        pool: Option<String>,
+        keys: Listen,
+        timing: Timing,
+        layout: &Layout,
+    ) -> Result<ListenOptions, String> {
+        let address = keys.address.ok_or_else(|| match &pool {
+            Some(pool) => format!(
+                "cannot choose a socket: name its path or HOST:PORT, or write it into the layout, as listen under the pool {pool}"
+            ),
+            None => "cannot choose a socket: name its path, such as app.sock, or HOST:PORT".to_owned(),
+        })?;
+        let tls = match [self.tls_cert, self.tls_key, self.tls_clients] {
+            [Some(certificate), Some(key), Some(clients)] => Some([certificate, key, clients]),
+            _ => None,
+        };
+        let (is_tcp, has_flags_of_tcp) = (matches!(address, ServerAddress::Tcp(_)), tls.is_some() || self.insecure);
+        if !is_tcp && has_flags_of_tcp {
+            return Err(format!(
+                "{address} is the path of a Unix socket, which needs no TLS; for TCP, write HOST:PORT"
+            ));
+        }
+        if is_tcp && (self.mode.is_some() || self.group.is_some()) {
+            return Err(format!(
+                "--mode and --group are for Unix sockets, and {address} is a TCP port"
+            ));
+        }
+        // The command line may name another kind of address than the layout.
+        let (tls, insecure) = if is_tcp && !has_flags_of_tcp {
+            (keys.tls, keys.insecure)
+        } else {
+            (tls, self.insecure)
+        };
+        let framing = keys.framing.unwrap_or_default();
+        if self.server_speaks_first && framing != SocketFraming::Raw {
+            return Err("--server-speaks-first needs --framing raw".to_owned());
+        }
+        let others = other_hosts(&place, layout);
+        let mut hit = self.hit;
+        (hit.wait, hit.timeout, hit.ttl) = (
+            hit.wait.or(keys.wait),
+            hit.timeout.or(keys.timeout),
+            hit.ttl.or(keys.ttl),
+        );
+        Ok(ListenOptions {
+            timing,
+            hit: Config {
+                server_speaks_first: self.server_speaks_first
+                    || (keys.server_speaks_first && framing == SocketFraming::Raw),
+                ..hit.config(pool.as_deref(), &place, timing, &others, layout)
+            },
+            others,
+            guests: place.layout.is_some().then(|| layout.guests().collect()),
+            place,
+            address,
+            tls: tls.map(|[certificate, key, clients]| TlsFiles {
+                certificate,
+                key,
+                clients,
+            }),
+            insecure,
+            command: Vec::new(),
+            mode: self.mode.or(keys.mode).unwrap_or(MODE),
+            group: self.group.or(keys.group).filter(|_| !is_tcp),
+            framing,
+            pool,
+            idle: self.idle.or(keys.idle),
+            limit: self.limit.or(keys.limit),
+        })
+    }
+
+    /// The keys of this pool's listener in the layout, with the address of the command line if there is one.
+    pub(in crate::cli) fn keys(
+        address: Option<ServerAddress>,
+        pool: Option<&str>,
+        place: &Place,
+        layout: &Layout,
+    ) -> Listen {
+        let keys = pool.and_then(|pool| layout.pools.get(pool)?.listen.clone());
+        let keys = keys.unwrap_or_default().below(place.layout_directory());
+        Listen {
+            address: address.or(keys.address).map(bound_address),
+            ..keys
+        }
+    }
+}
+
+/// systemd passes the absolute paths of its sockets. But in a deep directory, only a relative path is short enough.
+fn bound_address(address: ServerAddress) -> ServerAddress {
+    let ServerAddress::Path(path) = address else {
+        return address;
+    };
+    let absolute = std::path::absolute(&path).ok();
+    let absolute = absolute.filter(|path| path.as_os_str().len() <= limits::SOCKET_PATH_BYTES_MAX);
+    let relative = || Some(path.strip_prefix(std::env::current_dir().ok()?).ok()?.to_owned());
+    ServerAddress::Path(absolute.or_else(relative).unwrap_or(path))
+}

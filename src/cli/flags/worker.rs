@@ -1,0 +1,226 @@
+//! The flags of a worker besides its handler, for `zhit worker` and `zhit serve`.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::Args;
+use zhit_core::protocol::{Timing, limits};
+
+use crate::cli::values::shell_text;
+use crate::layout::{
+    AtLeastOne, Count, Handler, Journals, Kind as _, Layout, MemoryBytes, Place, Pool, SLOTS_MAX, SpanOrZero, Upkeep,
+};
+use crate::os::descriptors_max;
+use crate::worker::{OnBroadcast, WorkerOptions, slots_max};
+
+/// Heading in help for the flags about a server that the worker starts.
+const SERVER: &str = "Processes of the server";
+
+/// Heading in help for the flags that log requests and record Hits.
+const RECORDS: &str = "Records";
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct SlotArgs {
+    /// Number of Hits to serve at the same time, each on its own thread [default: the layout's, or 1]
+    #[arg(long, value_name = "N", value_parser = Count::<1, SLOTS_MAX>::read)]
+    slots: Option<u32>,
+    /// Time for running Hits to finish after SIGTERM [default: the layout's, or 10s]
+    ///
+    /// A program that exceeds the deadline of its request also gets SIGTERM, and SIGKILL after this time.
+    #[arg(hide_short_help = true, long, value_name = "TIME", value_parser = SpanOrZero::read)]
+    grace: Option<Duration>,
+    /// Shell command that answers zhit broadcast [default: answer with statistics]
+    #[arg(hide_short_help = true, long, value_name = "TEXT", value_parser = shell_text())]
+    on_broadcast: Option<OsString>,
+    /// Let the server itself answer zhit broadcast
+    ///
+    /// Each process of the server gets a connection that begins with the option broadcast (docs/sockets.md). Use this
+    /// only if your server knows this option. Otherwise, it would run the broadcast as the request of a page.
+    #[arg(hide_short_help = true, long, conflicts_with = "on_broadcast")]
+    broadcast_to_server: bool,
+    /// Wait for the server without a limit, because you debug it
+    ///
+    /// zhit notices gdb and other debuggers that use ptrace(2) by itself. It cannot notice valgrind, pdb or jdb.
+    #[arg(hide_short_help = true, long)]
+    no_deadlines: bool,
+    #[command(flatten)]
+    upkeep: UpkeepArgs,
+    #[command(flatten)]
+    journals: JournalArgs,
+}
+
+#[derive(Debug, Args)]
+struct UpkeepArgs {
+    /// Keep N processes of CMD, which share the slots [default slots: N]
+    ///
+    /// Each process gets its number in $ZHIT_PROCESS, and its number of slots in $ZHIT_SLOTS. A process with one slot belongs to its
+    /// Hit: a crash or a hang costs only this Hit.
+    #[arg(long, value_name = "N", value_parser = Count::<1, SLOTS_MAX>::read, help_heading = SERVER)]
+    processes: Option<u32>,
+    /// Replace a process that has more resident memory, such as 500MiB
+    ///
+    /// The processes that it has started count, too. zhit measures ten times a second, and running Hits finish on the old process.
+    #[arg(long, value_name = "SIZE", value_parser = MemoryBytes::read, help_heading = SERVER)]
+    max_memory: Option<u64>,
+    /// Replace a process after N Hits, for example because it leaks memory
+    ///
+    /// Running Hits finish on the old process. It gets more Hits until the new one works, except with one slot in each of --processes.
+    #[arg(long, value_name = "N", value_parser = AtLeastOne::read, help_heading = SERVER)]
+    max_hits: Option<u32>,
+    /// With one slot in each of --processes: kill a process this long after its deadline [default: 500ms]
+    #[arg(hide_short_help = true, long, value_name = "TIME", value_parser = SpanOrZero::read, help_heading = SERVER)]
+    kill_after: Option<Duration>,
+    /// End the old server before a new one starts, because two cannot run at the same time
+    ///
+    /// Use this if the server needs a lock, a port or a licence for itself. New Hits wait in the meantime, or use another
+    /// worker. Running Hits have the --grace to finish.
+    #[arg(hide_short_help = true, long, help_heading = SERVER)]
+    stop_first: bool,
+}
+
+#[derive(Debug, Args)]
+struct JournalArgs {
+    /// Write a line of JSON for each request to this file; - means stdout
+    ///
+    /// A line has the client, the sizes, the times and the status of the request, and the end of its stderr if it has failed. zhit opens
+    /// the file again when logrotate has renamed it.
+    #[arg(long, value_name = "FILE", help_heading = RECORDS)]
+    access_log: Option<PathBuf>,
+    /// Record the requests and replies of each Hit in this directory, for zhit client --replay
+    ///
+    /// The files contain all data of your users, and only you can read them. zhit keeps 10,000 files with 1 GiB for 7 days.
+    /// Requests and replies are cut after 1 MiB.
+    #[arg(hide_short_help = true, long, value_name = "DIR", conflicts_with = "record_failed", help_heading = RECORDS)]
+    record: Option<PathBuf>,
+    /// Like --record, but keep only Hits that were lost or had a failed request
+    #[arg(hide_short_help = true, long, value_name = "DIR", help_heading = RECORDS)]
+    record_failed: Option<PathBuf>,
+    /// Directory for reports about a server that crashes or hangs [default: crashes in the runtime directory]
+    ///
+    /// A report has the stacks of all threads and the Hits that the server served. It can contain data of users. zhit keeps
+    /// 100 reports for 90 days.
+    #[arg(hide_short_help = true, long, value_name = "DIR", help_heading = RECORDS)]
+    crashes: Option<PathBuf>,
+}
+
+impl SlotArgs {
+    /// The options of a worker with this handler. These flags come first, then the keys of its pool, then the defaults.
+    pub(in crate::cli) fn options(
+        self,
+        place: Place,
+        name: String,
+        mut handler: Handler,
+        timing: Timing,
+        layout: &Layout,
+    ) -> Result<WorkerOptions, String> {
+        let pool = layout.pools.get(&name);
+        let on_broadcast = self.on_broadcast(&handler, pool)?;
+        if let Some((flag, upkeep)) = self.upkeep.given()
+            && !handler.override_upkeep(upkeep)
+        {
+            return Err(format!("{flag} works only with --server -- CMD"));
+        }
+        if self.no_deadlines && !matches!(handler, Handler::Server(_)) {
+            return Err("--no-deadlines needs --server or --connect".to_owned());
+        }
+        let slots = handler
+            .upkeep()
+            .slots(self.slots.or(pool.and_then(|pool| pool.slots)))?;
+        let used_slots = slots.min(slots_max(&handler, descriptors_max()));
+        let keys = pool.map(|pool| pool.journals.clone()).unwrap_or_default();
+        let journals = self.journals.or(keys.below(place.layout_directory()))?;
+        let here = layout.hosts.get(&place.host);
+        let mut guests = layout.principals();
+        guests.retain(|_, guest| guest.may_use(&name));
+        Ok(WorkerOptions {
+            direct: here.and_then(|host| Some((host.remote_here(&place.host)?, host.direct_ports.clone()?))),
+            guests: guests.into_keys().collect(),
+            place,
+            timing,
+            pool: name,
+            slots: used_slots,
+            unused_slots: slots - used_slots,
+            grace: self.grace.or(pool.and_then(|pool| pool.grace)).unwrap_or(limits::GRACE),
+            has_no_deadlines: self.no_deadlines,
+            handler,
+            timeout_max: pool.and_then(|pool| pool.timeout),
+            record: journals.record,
+            access_log: journals.access_log,
+            crashes: journals.crashes,
+            on_broadcast,
+            elects: true,
+        })
+    }
+
+    fn on_broadcast(&self, handler: &Handler, pool: Option<&Pool>) -> Result<OnBroadcast, String> {
+        if let Some(command) = &self.on_broadcast {
+            return Ok(OnBroadcast::Command(command.clone()));
+        }
+        if let Some(pool) = pool.filter(|_| !self.broadcast_to_server) {
+            // Another server than the layout's may not know broadcasts, and would run them as requests.
+            if pool.broadcast_to_server && pool.handler.is_same_server(handler) {
+                return Ok(OnBroadcast::Servers);
+            }
+            return Ok(pool
+                .on_broadcast
+                .clone()
+                .map_or(OnBroadcast::Stats, OnBroadcast::Command));
+        }
+        if !self.broadcast_to_server {
+            return Ok(OnBroadcast::Stats);
+        }
+        if handler.takes_broadcasts() {
+            return Ok(OnBroadcast::Servers);
+        }
+        let text = "--broadcast-to-server works only with a server that the worker starts, and with its framing zhit: add \
+                    --server -- CMD";
+        Err(text.to_owned())
+    }
+}
+
+impl UpkeepArgs {
+    /// The flags about the processes of a server, and the name of one of them; `None`: there are none.
+    fn given(&self) -> Option<(&'static str, Upkeep)> {
+        let flags = [
+            ("--processes", self.processes.is_some()),
+            ("--max-hits", self.max_hits.is_some()),
+            ("--max-memory", self.max_memory.is_some()),
+            ("--stop-first", self.stop_first),
+            ("--kill-after", self.kill_after.is_some()),
+        ];
+        let upkeep = Upkeep {
+            processes: self.processes,
+            max_hits: self.max_hits,
+            max_memory: self.max_memory,
+            stops_first: self.stop_first,
+            kill_after: self.kill_after,
+        };
+        let (flag, _) = flags.into_iter().find(|(_, is_given)| *is_given)?;
+        Some((flag, upkeep))
+    }
+}
+
+impl JournalArgs {
+    /// The absolute paths of these flags, and of the layout's `keys` where there is no flag.
+    fn or(self, keys: Journals) -> Result<Journals, String> {
+        let all = self.record.map(|dir| (dir, false));
+        let record = all.or(self.record_failed.map(|dir| (dir, true))).or(keys.record);
+        Ok(Journals {
+            access_log: match self.access_log.or(keys.access_log) {
+                Some(file) if file != Path::new(Journals::STDOUT) => Some(absolute(&file)?),
+                stdout => stdout,
+            },
+            record: match record {
+                Some((dir, only_failed)) => Some((absolute(&dir)?, only_failed)),
+                None => None,
+            },
+            crashes: self.crashes.or(keys.crashes).map(|dir| absolute(&dir)).transpose()?,
+        })
+    }
+}
+
+/// The absolute path, for messages to people who are elsewhere.
+pub(in crate::cli) fn absolute(path: &Path) -> Result<PathBuf, String> {
+    std::path::absolute(path).map_err(|error| format!("cannot use the path {}: {error}", path.display()))
+}

@@ -1,0 +1,39 @@
+//! The hosts that a command can name and reach.
+
+use crate::layout::{Layout, Place, names};
+use crate::net::Others;
+use crate::ping::Target;
+
+/// The error for an unknown host. If its name looks like a worker's, such as w1, the error shows how to write a worker.
+pub(super) fn unknown_host(name: &str, here: &str, layout: &Layout) -> String {
+    let mut all = names(&layout.hosts);
+    if all.is_empty() {
+        here.clone_into(&mut all);
+    } else if !layout.hosts.contains_key(here) {
+        all = format!("{here}, {all}");
+    }
+    let is_worker = name.strip_prefix('w').is_some_and(|rest| rest.parse::<u32>().is_ok());
+    let hint = is_worker.then(|| format!("; for a worker, write {here}/{name}"));
+    format!("there is no host {name}; there are: {all}{}", hint.unwrap_or_default())
+}
+
+/// The target, if its host is in the layout.
+pub(super) fn known_target(target: Target, place: &Place, layout: &Layout) -> Result<Target, String> {
+    if target.host != place.host && !layout.hosts.contains_key(&target.host) {
+        return Err(unknown_host(&target.host, &place.host, layout));
+    }
+    Ok(target)
+}
+
+/// Whether this machine is outside the cluster, and needs a key to use it.
+pub(super) fn is_guest(place: &Place, layout: &Layout) -> bool {
+    layout.is_closed() && !layout.hosts.contains_key(&place.host)
+}
+
+/// Addresses of the brokers of other hosts. Without a key for them, a client uses only its own host.
+pub(super) fn other_hosts(place: &Place, layout: &Layout) -> Others {
+    if place.lacks_key {
+        return Others::default();
+    }
+    layout.others(&place.host)
+}

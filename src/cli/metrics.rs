@@ -1,0 +1,30 @@
+//! The command line of `zhit metrics`.
+
+use std::time::Duration;
+
+use clap::Args;
+use zhit_core::protocol::Timing;
+
+use super::{ping, texts, values};
+use crate::layout::{Kind as _, Layout, Place, Span};
+use crate::net::Address;
+use crate::ping::{PingOptions, Task};
+
+#[derive(Debug, Args)]
+#[command(after_help = texts::after_help("metrics"), after_long_help = texts::after_long_help("metrics"))]
+pub(super) struct MetricsArgs {
+    /// PORT for programs on this machine, or HOST:PORT, such as 0.0.0.0:9420 for all machines
+    #[arg(value_name = "ADDRESS", value_parser = values::served_address)]
+    address: Address,
+    /// How long to wait for the broker [default: 5s]
+    #[arg(long, value_name = "TIME", default_value = "5s", hide_default_value = true, value_parser = Span::read)]
+    wait: Duration,
+}
+
+pub(super) fn options(place: Place, args: MetricsArgs, timing: Timing, layout: &Layout) -> PingOptions {
+    PingOptions {
+        wait: args.wait,
+        task: Task::Serve(args.address),
+        ..ping::defaults(place, timing, layout)
+    }
+}

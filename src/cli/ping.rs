@@ -1,0 +1,143 @@
+//! The command line of `zhit ping`.
+
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt as _;
+use std::time::Duration;
+
+use clap::{ArgGroup, Args};
+use zhit_core::protocol::{Timing, limits};
+
+use super::find::DEFAULT;
+use super::hosts::{is_guest, known_target, other_hosts};
+use super::settings::default_pool;
+use super::values::{self, choice};
+use super::{Command, texts};
+use crate::layout::{AtLeastOne, Kind as _, Layout, Name, Place, Span};
+use crate::ping::{HopsOptions, PingFormat, PingOptions, Target, Task};
+use crate::term::Format;
+use crate::term::shell::zhit;
+
+/// Default `--count` of `ping --hops`: enough for a 99th percentile, and done in about 50 ms.
+const HOPS_ROUNDS: u32 = 100;
+
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("of a pool").args(["hops", "wait_ready", "hits"]))]
+#[command(after_help = texts::after_help("ping"), after_long_help = texts::after_long_help("ping"))]
+pub(super) struct PingArgs {
+    /// HOST, HOST/wN for the slots of a worker, or HOST/wN/SLOT [default: this host, and a table of the others]
+    #[arg(value_name = "TARGET", value_parser = values::parse::<Target>)]
+    target: Option<Target>,
+    /// Number of pings [default: 1, or 100 with --hops]
+    #[arg(long, value_name = "N", value_parser = AtLeastOne::read)]
+    count: Option<u32>,
+    /// Time between two pings [default: 1s, or none with --hops]
+    #[arg(long, value_name = "TIME", value_parser = Span::read)]
+    interval: Option<Duration>,
+    /// How long to wait for each answer, and with --hops for a slot [default: 5s]
+    #[arg(long, value_name = "TIME", default_value = "5s", hide_default_value = true, value_parser = Span::read)]
+    wait: Duration,
+    /// Before the first ping, wait up to this long until a worker is ready
+    #[arg(long, value_name = "TIME", value_parser = Span::read)]
+    wait_ready: Option<Duration>,
+    /// List the Hits of all hosts or of TARGET: what each one does, for how long, and for whom
+    ///
+    /// Hits that hang come first, and then those whose request runs, or whose client is idle, longest.
+    #[arg(long, conflicts_with_all = ["count", "interval", "wait_ready", "vote", "hops"])]
+    hits: bool,
+    /// Show which workers of this host think that the broker hangs
+    #[arg(long, conflicts_with_all = ["count", "interval", "wait_ready"])]
+    vote: bool,
+    /// Reserve a slot, and measure round trips to the broker and the slot, in microseconds
+    #[arg(long, conflicts_with_all = ["target", "vote", "wait_ready"])]
+    hops: bool,
+    /// With --hops: also send this request to the slot's program in each round
+    #[arg(long, value_name = "TEXT", requires = "hops", conflicts_with_all = ["target", "vote", "wait_ready"])]
+    request: Option<OsString>,
+    /// With --hops: pool of the slot [default: the layout's, or default]. With --hits or --wait-ready: only this
+    /// pool [default: any]
+    #[arg(long, value_name = "NAME", value_parser = Name::read, requires = "of a pool")]
+    pool: Option<String>,
+    /// How to print the answers [default: text]
+    #[arg(long, value_name = "FORMAT", default_value = "text", hide_default_value = true, value_parser = choice::<PingFormat>())]
+    format: PingFormat,
+}
+
+pub(super) fn options(place: Place, args: PingArgs, timing: Timing, layout: &Layout) -> Result<Command, String> {
+    let is_single = args.count.is_none() && args.interval.is_none() && args.wait_ready.is_none();
+    let (format, task) = match args.format {
+        PingFormat::Prometheus if args.target.is_some() || args.vote || args.hops || args.hits || !is_single => {
+            let text = "--format prometheus describes this host once: the only other option for it is --wait";
+            return Err(text.to_owned());
+        }
+        PingFormat::Prometheus => (Format::Text, Task::Metrics),
+        PingFormat::Text => (Format::Text, Task::Ping),
+        PingFormat::Json => (Format::Json, Task::Ping),
+    };
+    let target = args.target.map(|target| known_target(target, &place, layout));
+    let target = target.transpose()?;
+    if let Some(there) = target.as_ref().filter(|target| args.vote && target.host != place.host) {
+        return Err(format!(
+            "cannot show the votes of {there} from {here}: run this on {there}",
+            there = there.host,
+            here = place.host
+        ));
+    }
+    if args.hops {
+        return Ok(Command::Hops(HopsOptions {
+            place,
+            timing,
+            pool: args.pool.unwrap_or_else(|| default_pool(layout)),
+            request: args.request.map(OsString::into_vec),
+            count: args.count.unwrap_or(HOPS_ROUNDS),
+            interval: args.interval.unwrap_or_default(),
+            wait: args.wait,
+            format,
+        }));
+    }
+    let defaults = defaults(place, timing, layout);
+    Ok(Command::Ping(PingOptions {
+        target,
+        count: args.count.unwrap_or(defaults.count),
+        interval: args.interval.unwrap_or(defaults.interval),
+        wait: args.wait,
+        task: match task {
+            _ if args.vote => Task::Votes,
+            _ if args.hits => Task::Hits,
+            task => task,
+        },
+        wait_ready: args.wait_ready,
+        pool: args.pool,
+        format,
+        ..defaults
+    }))
+}
+
+/// The defaults of `zhit ping`.
+pub(super) fn defaults(place: Place, timing: Timing, layout: &Layout) -> PingOptions {
+    PingOptions {
+        is_guest: is_guest(&place, layout),
+        others: other_hosts(&place, layout),
+        place,
+        timing,
+        target: None,
+        count: 1,
+        interval: limits::INTERVAL,
+        wait: limits::PATIENCE,
+        worker_command: worker_command(layout),
+        task: Task::Ping,
+        wait_ready: None,
+        pool: None,
+        format: Format::Text,
+    }
+}
+
+/// The command that starts a worker. Without `--pool`, the layout must have the pool `default`.
+fn worker_command(layout: &Layout) -> String {
+    let pool = layout.client.pool.as_ref().or_else(|| layout.pools.keys().next());
+    match pool {
+        Some(pool) if !layout.pools.is_empty() && !layout.pools.contains_key(DEFAULT) => {
+            format!("{} worker --pool {pool}", zhit())
+        }
+        _ => format!("{} worker", zhit()),
+    }
+}

@@ -1,0 +1,169 @@
+//! Tests of `zhit serve`, `zhit listen` and `zhit worker` with the keys of a pool.
+
+use std::path::Path;
+
+use zhit_core::protocol::SocketFraming;
+
+use super::*;
+use crate::layout::ServerAddress;
+use crate::worker::OnBroadcast;
+
+const POOLS: &str = "client: {wait: 7s}
+pools:
+  full:
+    handler: {server: [./app], processes: 2}
+    access_log: log/full.jsonl
+    record_failed: /var/hits
+    crashes: crashes
+    broadcast_to_server: true
+    listen: {address: full.sock, mode: 0660, group: web, wait: 1s, timeout: 2s, ttl: 3s, idle: 4s, limit: 5}
+  tls:
+    handler: {server: [./db]}
+    framing: raw
+    access_log: '-'
+    on_broadcast: cat VERSION
+    listen: {address: '127.0.0.1:7000', tls_cert: a.pem, tls_key: a.key, tls_clients: /ca.pem, server_speaks_first: true}
+  raw: {handler: {server: [./db]}, framing: raw, slots: 8}
+  sort: {handler: [sort], listen: sort.sock}";
+
+fn serve(line: &str) -> ServeOptions {
+    match read_with_layout(POOLS, &format!("serve {line}")).expect(line) {
+        Command::Serve(options) => options,
+        other => panic!("{line}: {other:?}"),
+    }
+}
+
+fn listen(line: &str) -> ListenOptions {
+    match read_with_layout(POOLS, &format!("listen {line}")).expect(line) {
+        Command::Listen(options) => options,
+        other => panic!("{line}: {other:?}"),
+    }
+}
+
+fn seconds(options: &ListenOptions) -> [Option<u64>; 4] {
+    let hit = &options.hit;
+    [hit.wait, hit.timeout, Some(hit.ttl), options.idle].map(|time| time.map(|time| time.as_secs()))
+}
+
+fn beside_layout(place: &Place, name: &str) -> PathBuf {
+    place.layout.as_ref().expect("a layout").with_file_name(name)
+}
+
+#[test]
+fn serve_has_limits_and_one_process_by_default() {
+    let Ok(Command::Serve(options)) = read("zhit serve --listen app.sock --slots 8 -- app") else {
+        panic!("no options");
+    };
+    assert_eq!(seconds(&options.listen)[..2], [Some(10), Some(30)]);
+    assert_eq!(
+        (options.worker.slots, options.worker.handler.upkeep().processes),
+        (8, Some(1))
+    );
+    assert!(options.is_private && options.worker.pool.starts_with("app.sock-"));
+    assert_eq!(options.listen.pool, Some(options.worker.pool));
+    let options = serve("--pool raw --listen s");
+    assert_eq!(seconds(&options.listen)[..2], [Some(7), Some(30)]);
+    assert_eq!(
+        (options.is_private, options.listen.framing),
+        (false, SocketFraming::Raw)
+    );
+}
+
+#[test]
+fn the_keys_of_a_pool_are_the_defaults_and_their_paths_begin_beside_the_layout() {
+    let ServeOptions {
+        worker, listen: served, ..
+    } = serve("--pool full");
+    assert_eq!(worker.access_log, Some(beside_layout(&worker.place, "log/full.jsonl")));
+    assert_eq!(worker.crashes, Some(beside_layout(&worker.place, "crashes")));
+    assert_eq!(worker.record, Some(("/var/hits".into(), true)));
+    assert_eq!((worker.slots, worker.on_broadcast), (2, OnBroadcast::Servers));
+    for options in [served, listen("--pool full")] {
+        assert_eq!(
+            options.address,
+            ServerAddress::Path(beside_layout(&options.place, "full.sock"))
+        );
+        assert_eq!(seconds(&options), [1, 2, 3, 4].map(Some));
+        assert_eq!(
+            (options.mode, options.group.as_deref(), options.limit),
+            (0o660, Some("web"), Some(5))
+        );
+    }
+    let worker = serve("--pool tls").worker;
+    assert_eq!(worker.access_log.as_deref(), Some(Path::new("-")));
+    assert_eq!(worker.on_broadcast, OnBroadcast::Command("cat VERSION".into()));
+    let options = listen("--pool tls");
+    let tls = options.tls.expect("files");
+    assert_eq!(
+        (tls.key, tls.clients),
+        (beside_layout(&options.place, "a.key"), "/ca.pem".into())
+    );
+    assert!(options.framing == SocketFraming::Raw && options.hit.server_speaks_first);
+}
+
+#[test]
+fn flags_override_the_keys_and_their_paths_begin_in_the_working_directory() {
+    let here = |name| std::env::current_dir().unwrap().join(name);
+    let flags = "--listen s --mode 600 --wait 5s --timeout 6s --ttl 7s --idle 8s --record all --access-log l --on-broadcast date";
+    let ServeOptions {
+        worker,
+        listen: options,
+        ..
+    } = serve(&format!("--pool full {flags}"));
+    assert_eq!(seconds(&options), [5, 6, 7, 8].map(Some));
+    assert_eq!((options.address, options.mode), (ServerAddress::Path(here("s")), 0o600));
+    assert_eq!(
+        (worker.record, worker.access_log),
+        (Some((here("all"), false)), Some(here("l")))
+    );
+    assert_eq!(worker.on_broadcast, OnBroadcast::Command("date".into()));
+    assert_eq!(listen("--pool tls s").tls, None);
+    assert_eq!(listen("--pool tls --insecure").tls, None);
+    assert_eq!(listen("--pool full 127.0.0.1:7000").group, None);
+}
+
+#[test]
+fn only_the_server_of_the_layout_gets_its_broadcasts() {
+    assert_eq!(serve("--pool full -- ./app").worker.on_broadcast, OnBroadcast::Servers);
+    assert_eq!(serve("--pool full -- ./other").worker.on_broadcast, OnBroadcast::Stats);
+}
+
+/// Layouts of zhit 0.2 have no such key.
+#[test]
+fn without_the_key_listen_a_listener_ignores_its_pool() {
+    let options = listen("s --pool raw");
+    assert_eq!(options.framing, SocketFraming::Zhit);
+    assert_eq!(seconds(&options)[..2], [Some(7), None]);
+}
+
+#[test]
+fn reload_watches_the_files_of_the_command() {
+    let here = |name| std::env::current_dir().unwrap().join(name);
+    assert_eq!(serve("--listen s -- cat Cargo.toml").watched, None);
+    assert_eq!(
+        serve("--listen s --reload -- cat -n Cargo.toml src").watched,
+        Some(vec![here("Cargo.toml")])
+    );
+    assert_eq!(serve("--listen s --watch src -- cat").watched, Some(vec![here("src")]));
+}
+
+#[test]
+fn errors_say_what_a_service_lacks() {
+    for (line, advice) in [
+        ("listen", "cannot choose a socket: name its path"),
+        ("listen --pool raw", "as listen under the pool raw"),
+        ("serve --pool raw", "as listen under the pool raw"),
+        ("serve -- app", "--listen <PATH>"),
+        ("serve --listen s", "<CMD>"),
+        ("serve --pool sort", "its handler is not a server"),
+        ("serve --pool srot", "has no pool srot"),
+        ("serve --listen s --reload -- app", "with --watch PATH"),
+        (
+            "serve --listen s --watch missing -- app",
+            "cannot watch missing: No such file",
+        ),
+    ] {
+        let error = read_with_layout(POOLS, line).expect_err(line).to_string();
+        assert!(error.contains(advice), "{line}: {error}");
+    }
+}

@@ -1,0 +1,45 @@
+//! The command line of `zhit top`.
+
+use std::time::Duration;
+
+use clap::Args;
+use zhit_core::protocol::Timing;
+
+use super::hosts::known_target;
+use super::{ping, texts, values};
+use crate::layout::{AtLeastOne, Kind as _, Layout, Name, Place, Span};
+use crate::ping::{PingOptions, Target, Task};
+
+#[derive(Debug, Args)]
+#[command(after_help = texts::after_help("top"), after_long_help = texts::after_long_help("top"))]
+pub(super) struct TopArgs {
+    /// Show only this HOST [default: all hosts]
+    #[arg(value_name = "TARGET", value_parser = values::parse::<Target>)]
+    target: Option<Target>,
+    /// Show only this pool [default: all pools]
+    #[arg(long, value_name = "NAME", value_parser = Name::read)]
+    pool: Option<String>,
+    /// Time between two views [default: 1s]
+    #[arg(long, value_name = "TIME", value_parser = Span::read)]
+    interval: Option<Duration>,
+    /// Without a terminal: number of views [default: no limit]
+    #[arg(long, value_name = "N", value_parser = AtLeastOne::read)]
+    count: Option<u32>,
+    /// How long to wait for each answer [default: 5s]
+    #[arg(long, value_name = "TIME", default_value = "5s", hide_default_value = true, value_parser = Span::read)]
+    wait: Duration,
+}
+
+pub(super) fn options(place: Place, args: TopArgs, timing: Timing, layout: &Layout) -> Result<PingOptions, String> {
+    let target = args.target.map(|target| known_target(target, &place, layout));
+    let defaults = ping::defaults(place, timing, layout);
+    Ok(PingOptions {
+        target: target.transpose()?,
+        count: args.count.unwrap_or(u32::MAX),
+        interval: args.interval.unwrap_or(defaults.interval),
+        wait: args.wait,
+        task: Task::Watch,
+        pool: args.pool,
+        ..defaults
+    })
+}

@@ -1,0 +1,138 @@
+//! The command line of `zhit worker`.
+
+use std::ffi::OsString;
+
+use clap::Args;
+use zhit_core::protocol::{Timing, limits};
+use zhit_core::text::choice::nearest;
+
+use super::flags::{SlotArgs, TimingArgs};
+use super::texts;
+use super::values::choice;
+use crate::layout::{
+    AnyFraming, Builtin, Count, Handler, Kind as _, Layout, Name, Place, ServerAddress, Upkeep, names,
+};
+use crate::worker::WorkerOptions;
+
+/// The flags that need a server that the worker starts.
+const OF_STARTED_SERVER: [&str; 7] = [
+    "server",
+    "processes",
+    "kill_after",
+    "max_memory",
+    "max_hits",
+    "stop_first",
+    "broadcast_to_server",
+];
+
+#[derive(Debug, Args)]
+#[command(after_help = texts::after_help("worker"), after_long_help = texts::after_long_help("worker"))]
+pub(super) struct WorkerArgs {
+    /// Pool that this worker joins [default: default]
+    #[arg(long, value_name = "NAME", default_value = "default", hide_default_value = true, value_parser = Name::read)]
+    pub(super) pool: String,
+    /// Start CMD once, as a server, and open a connection to it for each Hit
+    ///
+    /// CMD inherits a listening socket as file descriptor 3, and must serve each connection on a thread. zhit restarts
+    /// it after a crash.
+    #[arg(long, requires = "cmd")]
+    server: bool,
+    /// Use a server that already runs: the path of its Unix socket, or HOST:PORT
+    #[arg(long, value_name = "ADDRESS", value_parser = ServerAddress::read, conflicts_with_all = ["cmd", "builtin"], conflicts_with_all = OF_STARTED_SERVER)]
+    connect: Option<ServerAddress>,
+    /// Serve with a builtin instead of a program [default: the pool's handler in the layout, or hello]
+    #[arg(long, value_name = "NAME", value_parser = choice::<Builtin>(), conflicts_with_all = ["cmd", "no_deadlines"], conflicts_with_all = OF_STARTED_SERVER)]
+    builtin: Option<Builtin>,
+    /// Start CMD once for each Hit; HOW separates its requests and replies
+    ///
+    /// With --server and --connect: what their sockets carry, zhit or raw [default: zhit].
+    #[arg(long, value_name = "HOW", value_parser = choice::<AnyFraming>(), conflicts_with = "builtin")]
+    framing: Option<AnyFraming>,
+    /// With --framing: keep N processes ready for each slot, so that no Hit waits for a start
+    #[arg(hide_short_help = true, long, value_name = "N", value_parser = Count::<0, { limits::WARM_MAX }>::read, requires = "framing", conflicts_with = "builtin")]
+    warm: Option<u32>,
+    #[command(flatten)]
+    slots: SlotArgs,
+    #[command(flatten)]
+    pub(super) timing: TimingArgs,
+    /// Program that serves the requests, and its arguments
+    #[arg(last = true, value_name = "CMD")]
+    pub(super) cmd: Vec<OsString>,
+}
+
+impl WorkerArgs {
+    /// Whether the flags name a handler, so that the worker needs none from the layout.
+    pub(super) fn has_handler(&self) -> bool {
+        !self.cmd.is_empty() || self.builtin.is_some() || self.connect.is_some()
+    }
+}
+
+pub(super) fn options(
+    place: Place,
+    args: WorkerArgs,
+    timing: Timing,
+    layout: &Layout,
+) -> Result<WorkerOptions, String> {
+    if args.framing.is_some() && args.cmd.is_empty() && args.connect.is_none() {
+        return Err("--framing needs a CMD after --, or --connect".to_owned());
+    }
+    let from_flags = match (args.builtin, args.connect, program(args.cmd)?) {
+        (Some(builtin), ..) => Some(Handler::Builtin(builtin)),
+        (_, Some(address), _) => Some(Handler::connected(address)),
+        (.., Some(program)) if args.server => Some(Handler::started(program, Upkeep::default())),
+        (.., program) => program,
+    };
+    warn_if_unreachable(&place, layout);
+    let handler = match from_flags {
+        Some(handler) => handler.framed(args.framing, args.warm, None)?,
+        None if layout.pools.is_empty() => Handler::default(),
+        None => handler_of(&args.pool, layout)?,
+    };
+    args.slots.options(place, args.pool, handler, timing, layout)
+}
+
+/// The program of the words after `--`; `None`: there are none.
+pub(super) fn program(words: Vec<OsString>) -> Result<Option<Handler>, String> {
+    match words.first() {
+        None => Ok(None),
+        Some(program) if program.is_empty() => Err("CMD is empty: name a program after --".to_owned()),
+        Some(_) => Ok(Some(Handler::Command(words))),
+    }
+}
+
+/// The handler of this pool in the layout.
+pub(super) fn handler_of(pool: &str, layout: &Layout) -> Result<Handler, String> {
+    let handler = layout.pools.get(pool).map(|pool| pool.handler.clone());
+    handler.ok_or_else(|| {
+        format!(
+            "the layout of {} has no pool {pool}; there are: {}; to serve another pool, name a program: -- CMD",
+            layout.cluster,
+            names(&layout.pools)
+        )
+    })
+}
+
+/// Says that other hosts cannot reach this worker, if the layout has no entry for this host. This is allowed, but the name may be
+/// misspelt.
+pub(super) fn warn_if_unreachable(place: &Place, layout: &Layout) {
+    let entries = layout.entries();
+    // Without keys, a name server may list this host later.
+    let may_join = layout.insecure && !layout.listings.is_empty();
+    if entries.is_empty() || may_join || layout.hosts.contains_key(&place.host) {
+        return;
+    }
+    let or_key = if layout.listings.is_empty() {
+        ""
+    } else {
+        ", and no entry with its key"
+    };
+    let known: Vec<&str> = layout.hosts.keys().map(String::as_str).collect();
+    let advice = match nearest(&place.host, &known) {
+        Some(nearest) => format!("did you mean {nearest}?"),
+        None => format!("there are: {}", names(&entries)),
+    };
+    crate::term::note(&format_args!(
+        "worker: the layout of {} has no host {}{or_key}, so other hosts cannot reach this worker; {advice}",
+        layout.cluster, place.host,
+    ));
+}

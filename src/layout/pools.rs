@@ -1,0 +1,122 @@
+//! Reads the pools of a layout.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+
+use serde::Deserialize;
+use serde::de::value::MapAccessDeserializer;
+use serde::de::{Error as _, MapAccess};
+use zhit_core::protocol::limits::WARM_MAX;
+
+use super::commands::check_shell_text;
+use super::entries::{Bases, Entry, names, optional, read_keys};
+use super::kind::{Kind, Parsed, value};
+use super::scalars::{Count, FrameBytes, Name, OneOf, Span, SpanOrZero};
+use super::{AnyFraming, Handler, Journals, Listen, POOLS_MAX, Pool, SLOTS_MAX};
+
+read_keys!(PoolKeys of Pool: handler, slots, framing, warm, grace, tags, limits, listen, access_log, record, record_failed, crashes,
+    on_broadcast, broadcast_to_server);
+
+/// The keys of a pool.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct PoolKeys {
+    handler: Option<Parsed<Handler>>,
+    slots: Option<Parsed<Count<1, SLOTS_MAX>>>,
+    framing: Option<Parsed<OneOf<AnyFraming>>>,
+    warm: Option<Parsed<Count<0, WARM_MAX>>>,
+    grace: Option<Parsed<SpanOrZero>>,
+    tags: Option<Vec<Parsed<Name>>>,
+    limits: Option<Limits>,
+    listen: Option<Parsed<Listen>>,
+    access_log: Option<Parsed<PathBuf>>,
+    record: Option<Parsed<PathBuf>>,
+    record_failed: Option<Parsed<PathBuf>>,
+    crashes: Option<Parsed<PathBuf>>,
+    on_broadcast: Option<Parsed<ShellText>>,
+    broadcast_to_server: Option<Parsed<bool>>,
+    #[serde(rename = "<<", default, deserialize_with = "value::<Bases<PoolKeys>, _>")]
+    bases: Vec<Self>,
+}
+
+/// Limits for each request of a pool.
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields, expecting = "keys: timeout, frame_max")]
+struct Limits {
+    timeout: Option<Parsed<Span>>,
+    frame_max: Option<Parsed<FrameBytes>>,
+}
+
+impl Kind for Pool {
+    type Value = Self;
+    const EXPECTED: &'static str = "keys, with at least handler: [PROGRAM]";
+
+    fn of_keys<'de, A: MapAccess<'de>>(keys: A) -> Result<Self, A::Error> {
+        let pool = PoolKeys::of_keys(keys)?;
+        let limits = pool.limits.unwrap_or_default();
+        let handler = optional(pool.handler).ok_or_else(|| A::Error::missing_field("handler"))?;
+        let handler = handler.framed(optional(pool.framing), optional(pool.warm), optional(limits.frame_max));
+        let (handler, slots) = (handler.map_err(A::Error::custom)?, optional(pool.slots));
+        handler.upkeep().slots(slots).map_err(A::Error::custom)?;
+        let record = match (optional(pool.record), optional(pool.record_failed)) {
+            (Some(_), Some(_)) => {
+                return Err(A::Error::custom(
+                    "\"record\" also keeps failed Hits: remove it, or \"record_failed\"",
+                ));
+            }
+            (all, failed) => all.map(|dir| (dir, false)).or(failed.map(|dir| (dir, true))),
+        };
+        let broadcast_to_server = optional(pool.broadcast_to_server).unwrap_or_default();
+        if broadcast_to_server && pool.on_broadcast.is_some() {
+            return Err(A::Error::custom(
+                "only one can answer broadcasts: remove \"on_broadcast\" or \"broadcast_to_server\"",
+            ));
+        }
+        if broadcast_to_server && !handler.takes_broadcasts() {
+            return Err(A::Error::custom(
+                "\"broadcast_to_server\" needs handler: {server: [PROGRAM]} with the framing zhit: use \"on_broadcast\" instead",
+            ));
+        }
+        let framing = match &handler {
+            Handler::Server(server) => Some(server.framing),
+            _ => None,
+        };
+        let listen = optional(pool.listen).map(|listen| listen.of_server(framing));
+        Ok(Self {
+            listen: listen.transpose().map_err(A::Error::custom)?,
+            journals: Journals {
+                access_log: optional(pool.access_log),
+                record,
+                crashes: optional(pool.crashes),
+            },
+            on_broadcast: optional(pool.on_broadcast),
+            broadcast_to_server,
+            handler,
+            slots,
+            grace: optional(pool.grace),
+            tags: names(pool.tags),
+            timeout: optional(limits.timeout),
+        })
+    }
+}
+
+impl Entry for Pool {
+    const WHAT: &'static str = "pool";
+    const MOST: usize = POOLS_MAX;
+    const ALL: &'static str = "pools by name, such as render: {handler: [sort]}";
+}
+
+/// A command for `/bin/sh -c`.
+struct ShellText;
+
+impl Kind for ShellText {
+    type Value = OsString;
+    const EXPECTED: &'static str = "a text for /bin/sh -c, such as 'cat VERSION'";
+
+    fn read(text: &str) -> Result<OsString, String> {
+        if text.trim().is_empty() {
+            return Err("the command is empty: write for example 'cat VERSION'".to_owned());
+        }
+        check_shell_text(text).map(|()| text.into())
+    }
+}

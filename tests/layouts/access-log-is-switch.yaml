@@ -1,0 +1,5 @@
+cluster: a
+pools:
+  one:
+    handler: [cat]
+    access_log: true

@@ -1,0 +1,5 @@
+cluster: a
+pools:
+  one:
+    handler: [cat]
+    broadcast_to_server: true

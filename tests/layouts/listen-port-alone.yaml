@@ -1,0 +1,5 @@
+cluster: a
+pools:
+  one:
+    handler: [cat]
+    listen: 7000

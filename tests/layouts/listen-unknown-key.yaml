@@ -1,0 +1,5 @@
+cluster: a
+pools:
+  one:
+    handler: [cat]
+    listen: {adress: app.sock}

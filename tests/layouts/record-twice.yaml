@@ -1,0 +1,6 @@
+cluster: a
+pools:
+  one:
+    handler: [cat]
+    record: all
+    record_failed: failed
