@@ -1,4 +1,4 @@
-# The layout of all pods. After a change, run: zhit ping --check layout.yaml
+# The layout of all pods. After a change, run: zhit check layout.yaml
 cluster: shop
 hosts:
   zhit:

@@ -22,7 +22,7 @@ spec:
         - name: zhit
           image: zhit
           restartPolicy: Always      # makes it a sidecar
-          command: [zhit, client, --pool, pages, --wait, 30s, --timeout, 30s, --listen, /run/pages/pages.sock]
+          command: [zhit, listen, /run/pages/pages.sock, --pool, pages, --wait, 30s, --timeout, 30s]
           env:
             - {name: ZHIT_LAYOUT, value: /etc/zhit/layout.yaml}
             - {name: ZHIT_KEY, value: /etc/zhit-key/key}

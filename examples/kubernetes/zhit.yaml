@@ -60,7 +60,7 @@ spec:
         # liveness probe on purpose: zhit itself replaces a broker or a server that hangs, and a restart would end all Hits.
         - name: health
           image: zhit
-          command: [zhit, ping, --serve, '0.0.0.0:9420']
+          command: [zhit, metrics, '0.0.0.0:9420']
           env:
             - {name: ZHIT_LAYOUT, value: /etc/zhit/layout.yaml}
             - {name: ZHIT_KEY, value: /etc/zhit-key/key}

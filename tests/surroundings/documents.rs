@@ -117,7 +117,7 @@ fn the_page_of_the_readme_counts_to_21() {
         "cp examples/clients/zhit.py .; cat > page.py <<'END'\nfrom zhit import Hit\n{page}print(reply)\nEND
         cc -I/usr/include/tcl examples/c/tcl.c -ltcl -pthread -o tcl
         zhit worker --server -- ./tcl &
-        zhit client --listen tcl.sock --wait 20s -- python3 page.py"
+        zhit listen tcl.sock --wait 20s -- python3 page.py"
     );
     prints(&script, "b'21'\n");
 }
@@ -143,7 +143,7 @@ fn every_recipe_of_the_guide_is_tested() {
 fn the_example_for_kubernetes_has_only_known_keys() {
     let script =
         "cd \"$ROOM\" && cp -r \"$EXAMPLE\" new && cd new && for key in key web-key; do zhit keygen --out $key; done &&
-        zhit ping --check layout.yaml && kubectl kustomize . > all.yaml && kubernetes-validate --strict all.yaml";
+        zhit check layout.yaml && kubectl kustomize . > all.yaml && kubernetes-validate --strict all.yaml";
     let example = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/kubernetes");
     let ended = Host::new()
         .run_program("sh", &["-c", script])

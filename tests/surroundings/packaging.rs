@@ -34,7 +34,7 @@ fn systemd_accepts_the_units() {
         fs::write(&unit, text).expect("a copy");
         units.push(unit.to_str().expect("a path").to_owned());
     }
-    assert!(units.len() >= 5, "{units:?}");
+    assert!(units.len() >= 7, "{units:?}");
     let words = ["verify", "--man=no"]
         .into_iter()
         .chain(units.iter().map(String::as_str));
