@@ -9,10 +9,10 @@
 //! | `report`, `hosts`, `slots` | print this host, the other hosts, and the slots of a worker |
 //! | `health` | asks this host's broker for programs that watch the host |
 //! | `metrics` | describes its answer for Prometheus (`--format prometheus`) |
-//! | `serve`, `http` | give both to other programs (`--serve`) |
+//! | `serve`, `http` | give both to other programs (`zhit metrics`) |
 //! | `hits`, `end` | list the Hits of all hosts (`--hits`), and end one (`zhit client --close ID`) |
 //! | `names` | prints the names of the cluster for the completions of shells |
-//! | `watch` | shows the whole cluster, and asks again each second (`--watch`) |
+//! | `watch` | shows the whole cluster, and asks again each second (`zhit top`) |
 //! | `votes` | prints the workers' votes on the broker (`--vote`) |
 //!
 //! Exit codes: 0 if all is well; 3 if a ping was lost, a host, worker or slot is missing, hangs or is silent, or a server

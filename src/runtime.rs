@@ -61,7 +61,7 @@ pub enum RuntimeError {
     NotADirectory(PathBuf),
     #[error(
         "the runtime directory {path} belongs to uid {1}, not to you (uid {us}); to use the workers of that user, connect to a socket \
-         that the user creates: zhit client --listen PATH --mode 660 --group GROUP; for workers of your own, set ZHIT_RUNTIME_DIR to \
+         that the user creates: zhit listen PATH --mode 660 --group GROUP; for workers of your own, set ZHIT_RUNTIME_DIR to \
          a directory of yours",
         path = .0.display(), us = rustix::process::geteuid().as_raw()
     )]

@@ -24,7 +24,7 @@ pub enum Exit {
     Deadline,
     /// Ended by this signal. `main` kills the process with the same signal, because a shell ends its loop only then.
     Signal(u8),
-    /// The exit code of the command of `client --hold` or `--listen`.
+    /// The exit code of the command of `client --hold` or `listen`.
     Command(u8),
 }
 

@@ -39,12 +39,12 @@ tests:
             exp_annotations:
               summary: alpha serves no Hits
               description: >-
-                Its broker does not answer, or zhit ping --serve does not run. Run zhit ping on this host: it shows what is missing.
+                Its broker does not answer, or zhit metrics does not run. Run zhit ping on this host: it shows what is missing.
           - exp_labels: {severity: critical, job: zhit, instance: beta}
             exp_annotations:
               summary: beta serves no Hits
               description: >-
-                Its broker does not answer, or zhit ping --serve does not run. Run zhit ping on this host: it shows what is missing.
+                Its broker does not answer, or zhit metrics does not run. Run zhit ping on this host: it shows what is missing.
       - {eval_time: 8m, alertname: ZhitProblem}
 
   - name: A worker that is stopped while one of its two slots is busy

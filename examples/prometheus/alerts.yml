@@ -11,7 +11,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} serves no Hits"
           description: >-
-            Its broker does not answer, or zhit ping --serve does not run. Run zhit ping on this host: it shows what is missing.
+            Its broker does not answer, or zhit metrics does not run. Run zhit ping on this host: it shows what is missing.
 
       - alert: ZhitWorkerHangs
         expr: >-

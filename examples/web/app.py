@@ -33,7 +33,7 @@ class Page(BaseHTTPRequestHandler):
             with Hit(sys.argv[1], label=self.path.partition("?")[0]) as hit:
                 size, words, lines = int(hit.ask(STORE + text)), int(hit.ask(WORDS)), int(hit.ask(LINES))
             page = 200, f"{size} bytes, {words} words, {lines} lines\n", {}
-        except (Busy, OSError) as error:  # OSError: the listener, `zhit client --listen`, does not run.
+        except (Busy, OSError) as error:  # OSError: the listener, `zhit listen`, does not run.
             self.log_error("cannot count the text, nothing ran: %s", error)
             page = 503, "The server is busy. Please try again in a second.\n", {"Retry-After": "1"}
         except Failed as error:

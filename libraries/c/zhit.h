@@ -6,7 +6,7 @@
  *
  * A Hit is one unit of work, such as a web page. All requests of a Hit run on the same thread (docs/sockets.md).
  *
- * Client: call zhit_open, zhit_ask and zhit_close. `zhit client --wait 5s --listen page.sock` creates the socket.
+ * Client: call zhit_open, zhit_ask and zhit_close. `zhit listen page.sock --wait 5s` creates the socket.
  * Server: fill in a zhit_server, and call zhit_serve. Start it with `zhit worker --slots 16 --server -- ./server`.
  */
 #ifndef ZHIT_H
@@ -210,7 +210,7 @@ typedef struct zhit_pieces {
 /**
  * Opens a Hit. `options` and `error` may be NULL.
  *
- * `addresses` names listeners (`zhit client --listen`), with commas between them. Each is the path of a socket, or
+ * `addresses` names listeners (`zhit listen`), with commas between them. Each is the path of a socket, or
  * "tcp://HOST:PORT". The client tries them in random order, until one is reachable and not busy.
  *
  * On failure, it returns NULL, describes the reason in `error`, and sets errno: to EINVAL for an invalid address or

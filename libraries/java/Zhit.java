@@ -64,7 +64,7 @@ import jdk.net.ExtendedSocketOptions;
 /**
  * A Hit: one unit of work, such as a web page. All its requests run in order on one thread of the server.
  *
- * <p>{@code zhit client --wait 5s --listen tcl.sock} creates the socket. Then:
+ * <p>{@code zhit listen tcl.sock --wait 5s} creates the socket. Then:
  *
  * <pre>{@code
  * try (var hit = Zhit.builder("tcl.sock").label(path).timeout(Duration.ofSeconds(10)).connect()) {

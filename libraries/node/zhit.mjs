@@ -1,4 +1,4 @@
-// A client of zhit. `zhit client --wait 5s --listen tcl.sock` creates the socket. Then:
+// A client of zhit. `zhit listen tcl.sock --wait 5s` creates the socket. Then:
 //
 //     await using hit = new Hit("tcl.sock", { label: path, wait: 2000 });
 //     const reply = await hit.ask("set x 20");

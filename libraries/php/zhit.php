@@ -1,7 +1,7 @@
 <?php
 
 /**
- * A client of zhit. `zhit client --wait 5s --listen tcl.sock` creates the socket. Then:
+ * A client of zhit. `zhit listen tcl.sock --wait 5s` creates the socket. Then:
  *
  *     $hit = new Zhit\Hit('tcl.sock', label: $path, wait: 2);
  *     echo $hit->ask('set x 20');

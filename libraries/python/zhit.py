@@ -1,6 +1,6 @@
 """A client of zhit. Copy this file into your application, or install the Python package of zhit, which contains it.
 
-`zhit client --wait 5s --listen tcl.sock` creates the socket. Then:
+`zhit listen tcl.sock --wait 5s` creates the socket. Then:
 
     with Hit("tcl.sock") as hit:
         hit.ask("set x 20")
@@ -464,7 +464,7 @@ class _Connection:
 class Hit(_Connection):
     """A connection to one thread of a worker. All requests run on this thread, in order, until the Hit is closed.
 
-    `addresses` is the socket of `zhit client --listen`, or addresses such as tcp://HOST:PORT and tls://HOST:PORT with commas between them.
+    `addresses` is the socket of `zhit listen`, or addresses such as tcp://HOST:PORT and tls://HOST:PORT with commas between them.
 
     - `label` names the Hit in logs and in `zhit ping`. It may be any text, such as the path of the page.
     - `pool` chooses the pool, if the listener has no `--pool`.

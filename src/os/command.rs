@@ -1,4 +1,4 @@
-//! Runs the command of `--hold` or `--listen` beside the client.
+//! Runs the command of `client --hold` or `listen` beside zhit.
 
 use std::ffi::OsString;
 use std::io;

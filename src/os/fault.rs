@@ -27,7 +27,7 @@ pub enum Point {
     Locked,
     /// An exiting broker has removed its socket, but still has its role.
     Unlinked,
-    /// `zhit ping --watch` has drawn its screen.
+    /// `zhit top` has drawn its screen.
     Drawn,
     /// A worker has recorded that it kills the broker, but not checked again whether the broker hangs.
     Killing,

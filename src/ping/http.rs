@@ -1,4 +1,4 @@
-//! The requests and replies of `--serve`, as bytes. Pure.
+//! The requests and replies of `zhit metrics`, as bytes. Pure.
 
 use bytes::Bytes;
 

@@ -84,7 +84,7 @@ pub enum Task {
     Ping,
     /// Lists the Hits of all hosts (`--hits`).
     Hits,
-    /// Shows the whole cluster until the user quits (`--watch`).
+    /// Shows the whole cluster until the user quits (`zhit top`).
     Watch,
     /// Shows the workers' votes on the broker (`--vote`).
     Votes,

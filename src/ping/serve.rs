@@ -1,4 +1,4 @@
-//! `--serve`: gives the metrics and the health of this host to programs that watch it, over HTTP.
+//! `zhit metrics`: gives the metrics and the health of this host to programs that watch it, over HTTP.
 //!
 //! One thread serves all clients, and never waits for one of them. While it waits for the broker, the next clients wait, too,
 //! and get the same answer.

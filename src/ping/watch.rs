@@ -1,4 +1,4 @@
-//! `zhit ping --watch`: shows the whole cluster, and asks again each interval.
+//! `zhit top`: shows the whole cluster, and asks again each interval.
 //!
 //! | module | task |
 //! |---|---|

@@ -152,7 +152,7 @@ pub(super) fn how_to_join(base: &Path) -> Option<String> {
     let user = User::from_uid(Uid::from_raw(geteuid().as_raw())).ok().flatten()?;
     Some(format!(
         "sudo usermod -aG {} {}, and log in again (this makes you an operator; a web server needs only a socket that the user of \
-         the services creates: zhit client --listen PATH --mode 660 --group GROUP)",
+         the services creates: zhit listen PATH --mode 660 --group GROUP)",
         shell::quote(group.name),
         shell::quote(user.name)
     ))

@@ -148,7 +148,7 @@ class Site:
         return process
 
     def listener(self, *arguments: Word, address: str = "page.sock") -> str:
-        """Starts `zhit client --listen`, and returns the address for clients. Its process is the last one of `processes`."""
+        """Starts `zhit listen`, and returns the address for clients. Its process is the last one of `processes`."""
         address = address if ":" in address else str(self.folder / address)
         (self.folder / "listener.log").touch()
         before = self.log("listener").count("is a Hit")

@@ -73,7 +73,7 @@ typedef struct zhit_pieces {
 /**
  * Opens a Hit. `options` and `error` may be NULL.
  *
- * `addresses` names listeners (`zhit client --listen`), with commas between them. Each is the path of a socket, or
+ * `addresses` names listeners (`zhit listen`), with commas between them. Each is the path of a socket, or
  * "tcp://HOST:PORT". The client tries them in random order, until one is reachable and not busy.
  *
  * On failure, it returns NULL, describes the reason in `error`, and sets errno: to EINVAL for an invalid address or

@@ -4,7 +4,7 @@
  *
  * A Hit is one unit of work, such as a web page. All requests of a Hit run on the same thread (docs/sockets.md).
  *
- * Client: call zhit_open, zhit_ask and zhit_close. `zhit client --wait 5s --listen page.sock` creates the socket.
+ * Client: call zhit_open, zhit_ask and zhit_close. `zhit listen page.sock --wait 5s` creates the socket.
  * Server: fill in a zhit_server, and call zhit_serve. Start it with `zhit worker --slots 16 --server -- ./server`.
  */
 #ifndef ZHIT_H
