@@ -30,74 +30,71 @@ complete -c zhit -n "__fish_zhit_needs_command" -l key -d 'File with the secret 
 complete -c zhit -n "__fish_zhit_needs_command" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
 complete -c zhit -n "__fish_zhit_needs_command" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_needs_command" -s V -l version -d 'Print version'
-complete -c zhit -n "__fish_zhit_needs_command" -f -a "broker" -d 'Route requests between the clients and workers of this host'
-complete -c zhit -n "__fish_zhit_needs_command" -f -a "worker" -d 'Serve requests with a program, a server or a builtin'
+complete -c zhit -n "__fish_zhit_needs_command" -f -a "serve" -d 'Run your server, and a socket for the pages that call it'
 complete -c zhit -n "__fish_zhit_needs_command" -f -a "client" -d 'Send requests to a slot and print the replies'
 complete -c zhit -n "__fish_zhit_needs_command" -f -a "broadcast" -d 'Send a request to every worker of a pool'
-complete -c zhit -n "__fish_zhit_needs_command" -f -a "ping" -d 'Show the broker, workers and slots, and measure round trips'
+complete -c zhit -n "__fish_zhit_needs_command" -f -a "ping" -d 'Show the broker, workers and slots'
+complete -c zhit -n "__fish_zhit_needs_command" -f -a "status" -d 'Show the broker, workers and slots'
+complete -c zhit -n "__fish_zhit_needs_command" -f -a "top" -d 'Show pools, hosts, long requests and waiting clients, live'
+complete -c zhit -n "__fish_zhit_needs_command" -f -a "metrics" -d 'Serve metrics and the health of this host over HTTP'
+complete -c zhit -n "__fish_zhit_needs_command" -f -a "worker" -d 'Serve requests with a program, a server or a builtin'
+complete -c zhit -n "__fish_zhit_needs_command" -f -a "listen" -d 'Create a socket for pages, and open a Hit for each connection'
+complete -c zhit -n "__fish_zhit_needs_command" -f -a "broker" -d 'Route requests between the clients and workers of this host'
+complete -c zhit -n "__fish_zhit_needs_command" -f -a "check" -d 'Check a layout file, and show what it would change'
 complete -c zhit -n "__fish_zhit_needs_command" -f -a "keygen" -d 'Create a key for this host or user, and print its public half'
 complete -c zhit -n "__fish_zhit_needs_command" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
-complete -c zhit -n "__fish_zhit_using_subcommand broker" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand broker" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand broker" -l key -d 'File with the secret key, for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand broker" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand broker" -l grace -d 'Time for running Hits to finish after SIGTERM, if no worker can start the next broker [default: 10s]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand broker" -l interval -d 'Time between two heartbeats [default: the layout\'s, or 1s]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand broker" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand broker" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand broker" -l takeover -d 'Replace the running broker even if it was started by hand'
-complete -c zhit -n "__fish_zhit_using_subcommand broker" -l force -d 'With --takeover: kill the running broker instead of asking it to exit'
-complete -c zhit -n "__fish_zhit_using_subcommand broker" -l elected -d 'Workers start their broker with this flag'
-complete -c zhit -n "__fish_zhit_using_subcommand broker" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c zhit -n "__fish_zhit_using_subcommand broker" -s V -l version -d 'Print version'
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l key -d 'File with the secret key, for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l pool -d 'Pool that this worker joins [default: default]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l slots -d 'Number of Hits to serve at the same time, each on its own thread [default: the layout\'s, or 1]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l grace -d 'Time for running Hits to finish after SIGTERM [default: the layout\'s, or 10s]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l builtin -d 'Serve with a builtin instead of a program [default: the pool\'s handler in the layout, or hello]' -r -f -a "hello\t'replies World'
-echo\t'replies with the request'
-whoami\t'replies with the names of its slot and thread'
-sleep\t'sleeps for the time in the request, such as 100ms'
-sink\t'replies with the length and the hash of the request'
-source\t'replies with the number of bytes in the request, such as 10MiB'"
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l framing -d 'Start CMD once for each Hit; HOW separates its requests and replies' -r -f -a "lines\t'each request and each reply is one line'
-netstring\t'netstrings, such as 5:hello,'
-u32\t'the length as 4 bytes (big endian), then the bytes'
-zhit\t'for sockets: the frames of docs/sockets.md'
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l key -d 'File with the secret key, for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l listen -d 'Unix socket to create for the pages, or HOST:PORT' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l pool -d 'Join this pool, and use its keys in the layout [default: a private pool]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l watch -d 'Like --reload, and also watch this file or directory' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l framing -d 'What the sockets of the server and the pages carry [default: zhit]' -r -f -a "zhit\t'for sockets: the frames of docs/sockets.md'
 raw\t'for sockets: unchanged bytes'"
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l warm -d 'With --framing: keep N processes ready for each slot, so that no Hit waits for a start' -r
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l on-broadcast -d 'Shell command that answers zhit broadcast [default: answer with statistics]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l connect -d 'Use a server that already runs: the path of its Unix socket, or HOST:PORT' -r
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l processes -d 'With --server: keep N processes of CMD, which share the slots [default slots: N]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l kill-after -d 'With one slot in each of --processes: kill a process this long after its deadline [default: 500ms]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l max-memory -d 'With --server: replace a process that has more resident memory, such as 500MiB' -r
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l max-hits -d 'With --server: replace a process after N Hits, for example because it leaks memory' -r
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l crashes -d 'With --server: directory for reports about a server that crashes or hangs [default: crashes in the runtime directory]' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l access-log -d 'Write a line of JSON for each request to this file; - means stdout' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l record -d 'Record the requests and replies of each Hit in this directory, for zhit client --replay' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l record-failed -d 'Like --record, but keep only Hits that were lost or had a failed request' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l interval -d 'Time between two heartbeats [default: the layout\'s, or 1s]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l server -d 'Start CMD once, as a server, and open a connection to it for each Hit'
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l stop-first -d 'With --server: end the old server before a new one starts, because two cannot run at the same time'
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l broadcast-to-server -d 'With --server: let the server itself answer zhit broadcast'
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l no-deadlines -d 'With --server or --connect: wait for the server without a limit, because you debug it'
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -s V -l version -d 'Print version'
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l wait -d 'How long a page waits for a slot [default: the layout\'s, or 10s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l timeout -d 'Deadline for each request [default: the layout\'s, or 30s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l ttl -d 'Free the slot if the client is silent for this long [default: the layout\'s, or 15s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l label -d 'Name for the Hit, which zhit ping --hits and the listener\'s log show' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l mode -d 'Permissions of the socket, as for chmod [default: 600]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l group -d 'Group of the socket; with --mode 660 its members may connect' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l idle -d 'End a Hit after this long without a request [default: never]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l limit -d 'Number of Hits at the same time; further clients wait [default: no limit]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l tls-cert -d 'The listener\'s certificate, in PEM form' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l tls-key -d 'The key of the certificate' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l tls-clients -d 'The CA that signs the certificates of the clients' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l slots -d 'Number of pages to serve at the same time, each on its own thread [default: one for each process]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l grace -d 'Time for running Hits to finish after SIGTERM [default: the layout\'s, or 10s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l on-broadcast -d 'Shell command that answers zhit broadcast [default: answer with statistics]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l processes -d 'Number of processes of CMD, which share the slots [default: the layout\'s, or 1]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l max-memory -d 'Replace a process that has more resident memory, such as 500MiB' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l max-hits -d 'Replace a process after N Hits, for example because it leaks memory' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l kill-after -d 'With one slot in each of --processes: kill a process this long after its deadline [default: 500ms]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l access-log -d 'Write a line of JSON for each request to this file; - means stdout' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l record -d 'Record the requests and replies of each Hit in this directory, for zhit client --replay' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l record-failed -d 'Like --record, but keep only Hits that were lost or had a failed request' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l crashes -d 'Directory for reports about a server that crashes or hangs [default: crashes in the runtime directory]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l interval -d 'Time between two heartbeats [default: the layout\'s, or 1s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l reload -d 'Restart the server when a file in CMD changes'
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l server-speaks-first -d 'With --framing raw: reserve a slot as soon as a client connects'
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l insecure -d 'Let other machines connect without TLS'
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l broadcast-to-server -d 'Let the server itself answer zhit broadcast'
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l no-deadlines -d 'Wait for the server without a limit, because you debug it'
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l stop-first -d 'End the old server before a new one starts, because two cannot run at the same time'
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l key -d 'File with the secret key, for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l replay -d 'Repeat a Hit that zhit worker --record has recorded, and compare the replies' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l pool -d 'Pool that serves the requests [default: the layout\'s, or default]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l label -d 'Name for the Hit, which zhit ping --hits and the log of --listen show' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l wait -d 'How long to wait for a slot [default: the layout\'s, or 5s to find a worker and then no limit]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l timeout -d 'Deadline for each request [default: the layout\'s, or none]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l ttl -d 'Free the slot if the client is silent for this long [default: the layout\'s, or 15s; with --open 10m]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l ttl -d 'Free the slot if the client is silent for this long [default: the layout\'s, or 15s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l label -d 'Name for the Hit, which zhit ping --hits and the listener\'s log show' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l route -d 'Route of requests and replies [default: auto]' -r -f -a "auto\t'first through the broker, then directly to the slot'
 direct\t'only directly to the slot; fails if that takes longer than --wait'
 broker\t'always through the broker'"
@@ -115,19 +112,9 @@ source\t'replies with the number of bytes in the request, such as 10MiB'"
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l handler -d 'With --local: the shell command that serves each request' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l framing -d 'Start the --handler once for the whole Hit; HOW separates its requests and replies' -r -f -a "lines\t'each request and each reply is one line'
 netstring\t'netstrings, such as 5:hello,'
-u32\t'the length as 4 bytes (big endian), then the bytes'
-zhit\t'for sockets: the frames of docs/sockets.md'
-raw\t'for sockets: unchanged bytes'"
+u32\t'the length as 4 bytes (big endian), then the bytes'"
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l hit -d 'Use the Hit with this KEY, and leave it open [default: $ZHIT_HIT]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l close -d 'End the Hit with this KEY, or with the ID that zhit ping --hits shows' -r
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l listen -d 'Create this Unix socket, or listen on HOST:PORT, and open a Hit for each connection' -r
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l tls-cert -d 'With HOST:PORT: the listener\'s certificate, in PEM form' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l tls-key -d 'With HOST:PORT: the key of the certificate' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l tls-clients -d 'With HOST:PORT: the CA that signs the certificates of the clients' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l mode -d 'Permissions of the socket, as for chmod [default: 600]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l group -d 'Group of the socket; with --mode 660 its members may connect' -r
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l idle -d 'End a Hit after this long without a request [default: never]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l limit -d 'Number of Hits at the same time; further clients wait [default: no limit]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l interval -d 'Time between two heartbeats [default: the layout\'s, or 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
@@ -135,8 +122,6 @@ complete -c zhit -n "__fish_zhit_using_subcommand client" -l lines -d 'Send each
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l local -d 'Run a worker and a broker inside this command, for this Hit only'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l hold -d 'Run a command: zhit client --hold -- CMD. All clients that it starts use the same Hit'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l open -d 'Open a Hit for other commands, and print its KEY'
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l insecure -d 'With HOST:PORT: let other machines connect without TLS'
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l server-speaks-first -d 'With --framing raw: reserve a slot as soon as a client connects'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
@@ -172,19 +157,133 @@ complete -c zhit -n "__fish_zhit_using_subcommand ping" -l count -d 'Number of p
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l interval -d 'Time between two pings [default: 1s, or none with --hops]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l wait -d 'How long to wait for each answer, and with --hops for a slot [default: 5s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l wait-ready -d 'Before the first ping, wait up to this long until a worker is ready' -r
-complete -c zhit -n "__fish_zhit_using_subcommand ping" -l check -d 'Check a layout file, and show what it would change' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l request -d 'With --hops: also send this request to the slot\'s program in each round' -r
-complete -c zhit -n "__fish_zhit_using_subcommand ping" -l pool -d 'With --hops: pool of the slot [default: the layout\'s, or default]. With --hits, --watch or --wait-ready: only this pool [default: any]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand ping" -l serve -d 'Serve metrics for Prometheus, and the health of this host, over HTTP on this PORT, or on HOST:PORT' -r
+complete -c zhit -n "__fish_zhit_using_subcommand ping" -l pool -d 'With --hops: pool of the slot [default: the layout\'s, or default]. With --hits or --wait-ready: only this pool [default: any]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l format -d 'How to print the answers [default: text]' -r -f -a "text\t''
 json\t''
 prometheus\t'metrics of this host'"
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l hits -d 'List the Hits of all hosts or of TARGET: what each one does, for how long, and for whom'
-complete -c zhit -n "__fish_zhit_using_subcommand ping" -l watch -d 'Show pools, hosts, long requests and waiting clients on the whole screen'
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l vote -d 'Show which workers of this host think that the broker hangs'
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l hops -d 'Reserve a slot, and measure round trips to the broker and the slot, in microseconds'
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -s V -l version -d 'Print version'
+complete -c zhit -n "__fish_zhit_using_subcommand status" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand status" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand status" -l key -d 'File with the secret key, for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand status" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand status" -l count -d 'Number of pings [default: 1, or 100 with --hops]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand status" -l interval -d 'Time between two pings [default: 1s, or none with --hops]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand status" -l wait -d 'How long to wait for each answer, and with --hops for a slot [default: 5s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand status" -l wait-ready -d 'Before the first ping, wait up to this long until a worker is ready' -r
+complete -c zhit -n "__fish_zhit_using_subcommand status" -l request -d 'With --hops: also send this request to the slot\'s program in each round' -r
+complete -c zhit -n "__fish_zhit_using_subcommand status" -l pool -d 'With --hops: pool of the slot [default: the layout\'s, or default]. With --hits or --wait-ready: only this pool [default: any]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand status" -l format -d 'How to print the answers [default: text]' -r -f -a "text\t''
+json\t''
+prometheus\t'metrics of this host'"
+complete -c zhit -n "__fish_zhit_using_subcommand status" -l hits -d 'List the Hits of all hosts or of TARGET: what each one does, for how long, and for whom'
+complete -c zhit -n "__fish_zhit_using_subcommand status" -l vote -d 'Show which workers of this host think that the broker hangs'
+complete -c zhit -n "__fish_zhit_using_subcommand status" -l hops -d 'Reserve a slot, and measure round trips to the broker and the slot, in microseconds'
+complete -c zhit -n "__fish_zhit_using_subcommand status" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c zhit -n "__fish_zhit_using_subcommand status" -s V -l version -d 'Print version'
+complete -c zhit -n "__fish_zhit_using_subcommand top" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand top" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand top" -l key -d 'File with the secret key, for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand top" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand top" -l pool -d 'Show only this pool [default: all pools]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand top" -l interval -d 'Time between two views [default: 1s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand top" -l count -d 'Without a terminal: number of views [default: no limit]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand top" -l wait -d 'How long to wait for each answer [default: 5s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand top" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c zhit -n "__fish_zhit_using_subcommand top" -s V -l version -d 'Print version'
+complete -c zhit -n "__fish_zhit_using_subcommand metrics" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand metrics" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand metrics" -l key -d 'File with the secret key, for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand metrics" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand metrics" -l wait -d 'How long to wait for the broker [default: 5s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand metrics" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c zhit -n "__fish_zhit_using_subcommand metrics" -s V -l version -d 'Print version'
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l key -d 'File with the secret key, for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l pool -d 'Pool that this worker joins [default: default]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l connect -d 'Use a server that already runs: the path of its Unix socket, or HOST:PORT' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l builtin -d 'Serve with a builtin instead of a program [default: the pool\'s handler in the layout, or hello]' -r -f -a "hello\t'replies World'
+echo\t'replies with the request'
+whoami\t'replies with the names of its slot and thread'
+sleep\t'sleeps for the time in the request, such as 100ms'
+sink\t'replies with the length and the hash of the request'
+source\t'replies with the number of bytes in the request, such as 10MiB'"
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l framing -d 'Start CMD once for each Hit; HOW separates its requests and replies' -r -f -a "lines\t'each request and each reply is one line'
+netstring\t'netstrings, such as 5:hello,'
+u32\t'the length as 4 bytes (big endian), then the bytes'
+zhit\t'for sockets: the frames of docs/sockets.md'
+raw\t'for sockets: unchanged bytes'"
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l warm -d 'With --framing: keep N processes ready for each slot, so that no Hit waits for a start' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l slots -d 'Number of Hits to serve at the same time, each on its own thread [default: the layout\'s, or 1]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l grace -d 'Time for running Hits to finish after SIGTERM [default: the layout\'s, or 10s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l on-broadcast -d 'Shell command that answers zhit broadcast [default: answer with statistics]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l processes -d 'Keep N processes of CMD, which share the slots [default slots: N]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l max-memory -d 'Replace a process that has more resident memory, such as 500MiB' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l max-hits -d 'Replace a process after N Hits, for example because it leaks memory' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l kill-after -d 'With one slot in each of --processes: kill a process this long after its deadline [default: 500ms]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l access-log -d 'Write a line of JSON for each request to this file; - means stdout' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l record -d 'Record the requests and replies of each Hit in this directory, for zhit client --replay' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l record-failed -d 'Like --record, but keep only Hits that were lost or had a failed request' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l crashes -d 'Directory for reports about a server that crashes or hangs [default: crashes in the runtime directory]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l interval -d 'Time between two heartbeats [default: the layout\'s, or 1s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l server -d 'Start CMD once, as a server, and open a connection to it for each Hit'
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l broadcast-to-server -d 'Let the server itself answer zhit broadcast'
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l no-deadlines -d 'Wait for the server without a limit, because you debug it'
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l stop-first -d 'End the old server before a new one starts, because two cannot run at the same time'
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -s V -l version -d 'Print version'
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l key -d 'File with the secret key, for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l pool -d 'The only pool that pages can use [default: they can choose one]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l framing -d 'What the socket carries [default: zhit]' -r -f -a "zhit\t'for sockets: the frames of docs/sockets.md'
+raw\t'for sockets: unchanged bytes'"
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l wait -d 'How long to wait for a slot [default: the layout\'s, or 5s to find a worker and then no limit]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l timeout -d 'Deadline for each request [default: the layout\'s, or none]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l ttl -d 'Free the slot if the client is silent for this long [default: the layout\'s, or 15s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l label -d 'Name for the Hit, which zhit ping --hits and the listener\'s log show' -r
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l mode -d 'Permissions of the socket, as for chmod [default: 600]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l group -d 'Group of the socket; with --mode 660 its members may connect' -r
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l idle -d 'End a Hit after this long without a request [default: never]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l limit -d 'Number of Hits at the same time; further clients wait [default: no limit]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l tls-cert -d 'The listener\'s certificate, in PEM form' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l tls-key -d 'The key of the certificate' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l tls-clients -d 'The CA that signs the certificates of the clients' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l interval -d 'Time between two heartbeats [default: the layout\'s, or 1s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l server-speaks-first -d 'With --framing raw: reserve a slot as soon as a client connects'
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l insecure -d 'Let other machines connect without TLS'
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -s V -l version -d 'Print version'
+complete -c zhit -n "__fish_zhit_using_subcommand broker" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand broker" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand broker" -l key -d 'File with the secret key, for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand broker" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand broker" -l grace -d 'Time for running Hits to finish after SIGTERM, if no worker can start the next broker [default: 10s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand broker" -l interval -d 'Time between two heartbeats [default: the layout\'s, or 1s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand broker" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand broker" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand broker" -l takeover -d 'Replace the running broker even if it was started by hand'
+complete -c zhit -n "__fish_zhit_using_subcommand broker" -l force -d 'With --takeover: kill the running broker instead of asking it to exit'
+complete -c zhit -n "__fish_zhit_using_subcommand broker" -l elected -d 'Workers start their broker with this flag'
+complete -c zhit -n "__fish_zhit_using_subcommand broker" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c zhit -n "__fish_zhit_using_subcommand broker" -s V -l version -d 'Print version'
+complete -c zhit -n "__fish_zhit_using_subcommand check" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand check" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand check" -l key -d 'File with the secret key, for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand check" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand check" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c zhit -n "__fish_zhit_using_subcommand check" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -l key -d 'File with the secret key, for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
@@ -193,13 +292,18 @@ complete -c zhit -n "__fish_zhit_using_subcommand keygen" -l out -d 'File for th
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -s y -d 'Print the public half of the key that you already have'
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -s V -l version -d 'Print version'
-complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from broker worker client broadcast ping keygen help" -f -a "broker" -d 'Route requests between the clients and workers of this host'
-complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from broker worker client broadcast ping keygen help" -f -a "worker" -d 'Serve requests with a program, a server or a builtin'
-complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from broker worker client broadcast ping keygen help" -f -a "client" -d 'Send requests to a slot and print the replies'
-complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from broker worker client broadcast ping keygen help" -f -a "broadcast" -d 'Send a request to every worker of a pool'
-complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from broker worker client broadcast ping keygen help" -f -a "ping" -d 'Show the broker, workers and slots, and measure round trips'
-complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from broker worker client broadcast ping keygen help" -f -a "keygen" -d 'Create a key for this host or user, and print its public half'
-complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from broker worker client broadcast ping keygen help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
+complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics worker listen broker check keygen help" -f -a "serve" -d 'Run your server, and a socket for the pages that call it'
+complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics worker listen broker check keygen help" -f -a "client" -d 'Send requests to a slot and print the replies'
+complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics worker listen broker check keygen help" -f -a "broadcast" -d 'Send a request to every worker of a pool'
+complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics worker listen broker check keygen help" -f -a "ping" -d 'Show the broker, workers and slots'
+complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics worker listen broker check keygen help" -f -a "top" -d 'Show pools, hosts, long requests and waiting clients, live'
+complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics worker listen broker check keygen help" -f -a "metrics" -d 'Serve metrics and the health of this host over HTTP'
+complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics worker listen broker check keygen help" -f -a "worker" -d 'Serve requests with a program, a server or a builtin'
+complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics worker listen broker check keygen help" -f -a "listen" -d 'Create a socket for pages, and open a Hit for each connection'
+complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics worker listen broker check keygen help" -f -a "broker" -d 'Route requests between the clients and workers of this host'
+complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics worker listen broker check keygen help" -f -a "check" -d 'Check a layout file, and show what it would change'
+complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics worker listen broker check keygen help" -f -a "keygen" -d 'Create a key for this host or user, and print its public half'
+complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics worker listen broker check keygen help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
 
 # Names of the running cluster, such as pools. There are none if zhit needs too long.
 function __fish_zhit_names
@@ -208,16 +312,25 @@ function __fish_zhit_names
 end
 
 complete -c zhit -n "__fish_zhit_needs_command" -l host -r -f -a "(__fish_zhit_names)"
-complete -c zhit -n "__fish_zhit_using_subcommand broker" -l host -r -f -a "(__fish_zhit_names)"
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l host -r -f -a "(__fish_zhit_names)"
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l pool -r -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l host -r -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l pool -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l host -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l pool -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l close -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l host -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l pool -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l to -r -f -a "(__fish_zhit_names)"
-complete -c zhit -n "__fish_zhit_using_subcommand ping" -l host -r -f -a "(__fish_zhit_names)"
-complete -c zhit -n "__fish_zhit_using_subcommand ping" -f -a "(__fish_zhit_names)"
-complete -c zhit -n "__fish_zhit_using_subcommand ping" -l pool -r -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand ping status" -l host -r -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand ping status" -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand ping status" -l pool -r -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand top" -l host -r -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand top" -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand top" -l pool -r -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand metrics" -l host -r -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l host -r -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l pool -r -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l host -r -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l pool -r -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand broker" -l host -r -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand check" -l host -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -l host -r -f -a "(__fish_zhit_names)"
