@@ -18,7 +18,9 @@ fn a_hung_server_is_replaced_but_may_finish_its_other_hits() {
     let before = text(other.ask(b"i"));
     // A single one could be a slow call.
     let mut stuck = [site.connect(), site.connect()];
-    stuck.iter_mut().for_each(|page| page.send(b"h"));
+    for page in &mut stuck {
+        page.send(b"h");
+    }
     eventually("two calls that hang", || {
         let hits = site.host.zhit(&["ping", "--hits"]).run().text();
         (hits.matches("runs").count() == 2).then_some(())
