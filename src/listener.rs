@@ -31,7 +31,6 @@ use rustix::process::{Pid, Signal, kill_process};
 use tracing::{error, info, warn};
 use zhit_core::Exit;
 use zhit_core::protocol::Moment;
-use zhit_core::protocol::limits::GRACE;
 use zhit_core::text::human::count;
 
 use self::event_loop::Listener;
@@ -121,7 +120,7 @@ fn run(mut listener: Listener<'_>, options: &ListenOptions, stop: &Stop) -> Resu
                 // Ctrl-C has ended the command. The next signal is the second one.
                 stop.raise(signal.into());
             }
-            phase = exit_soon(phase, &mut listener);
+            phase = exit_soon(phase, &mut listener, options.grace);
         }
         if stop.take_reload() {
             phase = match &mut command {
@@ -148,7 +147,7 @@ fn run(mut listener: Listener<'_>, options: &ListenOptions, stop: &Stop) -> Resu
 }
 
 /// Accepts no new clients, and gives the connected ones some time.
-fn exit_soon(phase: Phase, listener: &mut Listener<'_>) -> Phase {
+fn exit_soon(phase: Phase, listener: &mut Listener<'_>, grace: Duration) -> Phase {
     if let Phase::Starting { successor, .. } = phase {
         successor.stop();
     }
@@ -159,10 +158,10 @@ fn exit_soon(phase: Phase, listener: &mut Listener<'_>) -> Phase {
         let clients = count(listener.clients() as u64, "client");
         info!(
             "exiting; {clients} may finish within {}",
-            humantime::format_duration(GRACE)
+            humantime::format_duration(grace)
         );
     }
-    Phase::Exiting(now + GRACE)
+    Phase::Exiting(now + grace)
 }
 
 /// Starts the next process after SIGHUP. If this fails, the current process goes on.

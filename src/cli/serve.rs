@@ -99,10 +99,13 @@ pub(super) fn options(
     listen.hit.wait.get_or_insert(WAIT);
     listen.hit.timeout.get_or_insert(TIMEOUT);
     let watches = args.reload || !args.watch.is_empty();
+    let handler = Handler::Server(server);
+    let worker = args
+        .slots
+        .options(place, listen.hit.pool.clone(), handler, timing, layout)?;
+    listen.grace = worker.grace;
     Ok(ServeOptions {
-        worker: args
-            .slots
-            .options(place, listen.hit.pool.clone(), Handler::Server(server), timing, layout)?,
+        worker,
         listen,
         is_private,
         watched: watches.then(|| watched(&program, &args.watch, is_reload)).transpose()?,

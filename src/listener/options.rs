@@ -51,6 +51,8 @@ pub struct ListenOptions {
     pub pool: Option<String>,
     /// End a Hit after this long without a request.
     pub idle: Option<Duration>,
+    /// How long clients that have connected may go on after SIGTERM.
+    pub grace: Duration,
     /// Most Hits at the same time.
     pub limit: Option<u32>,
     /// Addresses of the brokers of other hosts, by host.

@@ -7,7 +7,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 
 use zhit_core::frame;
-use zhit_core::protocol::limits::WINDOW_BYTES;
+use zhit_core::protocol::limits::{GRACE, WINDOW_BYTES};
 use zhit_core::protocol::message::{AckPoint, Message, Opened};
 use zhit_core::protocol::{HitKey, SocketFraming, Timing};
 use zhit_core::session::{Config, Session};
@@ -31,6 +31,7 @@ const INTERVAL: Duration = Duration::from_secs(80);
 fn options(path: PathBuf) -> ListenOptions {
     let interval = INTERVAL;
     ListenOptions {
+        grace: GRACE,
         place: Place {
             host: "alpha".to_owned(),
             dir: "alpha".to_owned(),

@@ -257,3 +257,29 @@ fn other_hosts_reach_it_only_if_it_has_a_pool() {
     }
     cluster.stop();
 }
+
+#[test]
+fn open_pages_have_the_grace_of_the_command() {
+    let host = Host::new();
+    save_version(&host, "a", 1);
+    let mut serve = command(&host, "a", &["--grace", NEVER]).env("ZHIT_LOG", "info").start();
+    serve.wait_for_stderr("ready on");
+    let mut page = connect(&host, "a");
+    page.choose("ttl=1m");
+    page.key();
+    serve.signal(Signal::TERM);
+    serve.wait_for_stderr("may finish within 1h");
+    assert_eq!(version(&mut page), 1);
+    serve.end_by(Signal::INT);
+    host.stop();
+}
+
+#[test]
+fn python_writes_no_cache_that_could_hide_an_edit() {
+    let host = Host::new();
+    save(&host, "a", "export ZHIT_PROCESS=4$PYTHONDONTWRITEBYTECODE");
+    let serve = serve(&host, "a", &["--reload"]);
+    assert_eq!(version(&mut connect(&host, "a")), 41);
+    serve.end_by(Signal::TERM).code(0);
+    host.stop();
+}

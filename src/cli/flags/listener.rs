@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use zhit_core::protocol::limits::GRACE;
 use zhit_core::protocol::{SocketFraming, Timing, limits};
 use zhit_core::session::Config;
 
@@ -111,6 +112,7 @@ impl ListenerArgs {
             hit.ttl.or(keys.ttl),
         );
         Ok(ListenOptions {
+            grace: GRACE,
             timing,
             hit: Config {
                 server_speaks_first: self.server_speaks_first

@@ -82,6 +82,14 @@ impl Process {
             .env("ZHIT_PROCESS", equipment.number.to_string())
             .env("ZHIT_SLOTS", equipment.slots.to_string())
             .env("ZHIT_SERVER_SOCKET", &equipment.path);
+        if context
+            .foreground
+            .as_ref()
+            .is_some_and(|foreground| foreground.files.is_some())
+        {
+            // Python would take its cache for current after a second edit within a second that keeps the size.
+            command.env("PYTHONDONTWRITEBYTECODE", "1");
+        }
         if let Some(memory) = &equipment.memory {
             command.env(LENDING_VARIABLE, memory.as_raw_fd().to_string());
         }
