@@ -1,4 +1,4 @@
-//! `zhit client --listen`: each connection to a Unix socket or a TCP port is a Hit.
+//! `zhit listen`: each connection to a Unix socket or a TCP port is a Hit.
 //!
 //! This file has the life of the process: it serves, is replaced by the next process after SIGHUP, and exits. `event_loop` waits for
 //! events, `clients` gives each one to its client in the `table`, and `connection` has the phases of a client.
@@ -64,7 +64,7 @@ enum Phase {
     Exiting(Moment),
 }
 
-/// Serves the clients of a socket until `stop` asks for the end, the command of `--listen` has ended, or the next process
+/// Serves the clients of a socket until `stop` asks for the end, its command has ended, or the next process
 /// has taken over. Returns the exit code of the command, if there is one.
 pub fn listen(
     options: &ListenOptions,

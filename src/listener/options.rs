@@ -22,7 +22,7 @@ pub struct TlsFiles {
     pub clients: PathBuf,
 }
 
-/// The options of `zhit client --listen`.
+/// The options of `zhit listen`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListenOptions {
     /// Host, cluster and layout.

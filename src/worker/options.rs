@@ -1,4 +1,4 @@
-//! The options of a worker. `cli/convert.rs` fills them from the flags and the layout.
+//! The options of a worker. `cli/flags/worker.rs` fills them from the flags and the layout.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
