@@ -54,7 +54,7 @@ use crate::worker::WorkerOptions;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     /// `zhit serve`.
-    Serve(ServeOptions),
+    Serve(Box<ServeOptions>),
     /// `zhit broker`.
     Broker(BrokerOptions),
     /// `zhit worker`.

@@ -64,7 +64,9 @@ fn convert(cli: Cli, stdin_is_terminal: bool, is_reload: bool) -> Result<Command
     let stdin_is_layout = place.layout.as_deref() == Some(Path::new(layout::STDIN));
     let timing = settings::timing_of(&role, &layout)?;
     let command = match role {
-        CommandArgs::Serve(args) => serve::options(place, *args, timing, &layout, is_reload).map(Command::Serve),
+        CommandArgs::Serve(args) => {
+            serve::options(place, *args, timing, &layout, is_reload).map(|options| Command::Serve(Box::new(options)))
+        }
         CommandArgs::Client(args) => client::options(place, args, stdin_is_terminal, timing, &layout),
         CommandArgs::Broadcast(args) => {
             broadcast::options(place, args, stdin_is_terminal, timing, &layout).map(Command::Broadcast)

@@ -78,7 +78,7 @@ pub fn run(command: Command) -> Result<Exit, Unfinished> {
     }
     run_role(role, hangup, move |stop| {
         let result = match command {
-            Command::Serve(options) => serve(options, &stop),
+            Command::Serve(options) => serve(*options, &stop),
             Command::Broker(options) => broker(&options, &stop),
             Command::Worker(options) => worker(&options, &stop),
             Command::Client(options) => client(options, &stop),
@@ -98,7 +98,7 @@ fn serve(options: ServeOptions, stop: &Arc<Stop>) -> Result<Exit, Failure> {
     log_quietly();
     info!("{}", layout_in_force(&options.worker.place));
     let reread = || match parse_again()? {
-        Command::Serve(options) => Ok(options),
+        Command::Serve(options) => Ok(*options),
         _ => Err("the command line does not start zhit serve".to_owned()),
     };
     let context = Context::new()?.with_key(key_of(&options.worker.place));

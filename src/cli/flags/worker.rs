@@ -52,10 +52,12 @@ pub(in crate::cli) struct SlotArgs {
 
 #[derive(Debug, Args)]
 struct UpkeepArgs {
-    /// Keep N processes of CMD, which share the slots [default slots: N]
-    ///
-    /// Each process gets its number in $ZHIT_PROCESS, and its number of slots in $ZHIT_SLOTS. A process with one slot belongs to its
-    /// Hit: a crash or a hang costs only this Hit.
+    #[arg(
+        help = "Keep N processes of CMD, which share the slots [default slots: N]",
+        long_help = "Keep N processes of CMD, which share the slots [default slots: N]\n\nEach process gets its number in $ZHIT_PROCESS, \
+                     and its number of slots in $ZHIT_SLOTS. A process with one slot belongs to its \
+                     Hit: a crash or a hang costs only this Hit."
+    )]
     #[arg(long, value_name = "N", value_parser = Count::<1, SLOTS_MAX>::read, help_heading = SERVER)]
     processes: Option<u32>,
     /// Replace a process that has more resident memory, such as 500MiB

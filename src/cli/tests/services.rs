@@ -28,7 +28,7 @@ pools:
 
 fn serve(line: &str) -> ServeOptions {
     match read_with_layout(POOLS, &format!("serve {line}")).expect(line) {
-        Command::Serve(options) => options,
+        Command::Serve(options) => *options,
         other => panic!("{line}: {other:?}"),
     }
 }
