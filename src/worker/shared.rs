@@ -13,7 +13,7 @@ use super::handler::RequestContext;
 use super::journal::Journals;
 use super::scratch::Scratch;
 use super::server::Servers;
-use super::{Foreground, WorkerOptions};
+use super::{Foreground, OnBroadcast, WorkerOptions};
 use crate::layout::Handler;
 use crate::net::Context;
 use crate::os::start_ticks;
@@ -152,7 +152,22 @@ impl Worker {
 fn changes_after_restart(now: &WorkerOptions, wanted: &WorkerOptions) -> String {
     let values = |options: &WorkerOptions| {
         let span = |span| humantime::format_duration(span).to_string();
+        let path = |path: Option<&PathBuf>| path.map_or_else(|| "none".to_owned(), |path| path.display().to_string());
+        let records = path(options.record.as_ref().map(|(dir, _)| dir));
+        let is_of_failures = options.record.as_ref().is_some_and(|(_, only_failed)| *only_failed);
+        let broadcasts = match &options.on_broadcast {
+            OnBroadcast::Stats => "statistics".to_owned(),
+            OnBroadcast::Command(command) => command.display().to_string(),
+            OnBroadcast::Servers => "the server".to_owned(),
+        };
         [
+            ("access_log", path(options.access_log.as_ref())),
+            ("crashes", path(options.crashes.as_ref())),
+            (
+                "records",
+                records + if is_of_failures { " for failed Hits" } else { "" },
+            ),
+            ("broadcasts to", broadcasts),
             ("slots", options.slots.to_string()),
             ("processes", options.processes().to_string()),
             ("cluster", options.place.cluster.clone()),
