@@ -93,7 +93,8 @@ fn a_client_starts_over_if_its_server_dies_before_it_reads_the_request() {
 
 #[test]
 fn a_page_outlives_a_worker_whose_library_has_not_started() {
-    let mut site = Site::new(1, &[], &[]);
+    // The first worker may need seconds to exit, because it reads the stacks of its server.
+    let mut site = Site::new(1, &[], &["--wait", NEVER]);
     for signal in [Signal::KILL, Signal::TERM] {
         let (mut client, _) = with_library_that_starts(&site);
         site.host.take_worker().end_by(signal);
