@@ -320,6 +320,14 @@ impl Family {
         self.found.is_empty() || self.end_all(None, &[])
     }
 
+    /// Whether one of the processes that are left cannot be killed, or waits in the kernel. The others only need some time to end.
+    pub fn is_stuck(&self) -> bool {
+        let waits = |pid| Stat::of(pid).is_some_and(|stat| stat.state == 'D' && !stat.is_exiting);
+        self.found
+            .iter()
+            .any(|((pid, _), refusal)| refusal.is_some() || waits(*pid))
+    }
+
     fn end_all(&mut self, leader: Option<u32>, pipes: &[BorrowedFd<'_>]) -> bool {
         let until = clock::now() + END_WAIT;
         self.find_orphans(leader, pipes);

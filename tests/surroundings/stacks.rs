@@ -56,7 +56,7 @@ fn the_stacks_of_a_hung_server_are_read_before_it_ends() {
     stuck.send(b"h");
     site.host.worker().wait_for_stderr(": hangs");
     drop(stuck);
-    site.host.worker().wait_for_stderr("counts as hung");
+    site.host.worker().wait_for_stderr("has not ended a Hit for 1s");
     site.host
         .worker()
         .wait_for_stderr(&format!("the server (pid {pid}) has ended"));

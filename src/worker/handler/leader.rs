@@ -231,7 +231,7 @@ impl Drop for Leader {
                 self.give_up();
             }
         }
-        if let Some(remains) = self.remains() {
+        if let Some(remains) = self.remains().filter(|_| self.family.get_mut().is_stuck()) {
             warn!("cannot kill processes that a handler or server has started: {remains}; end them yourself");
         }
     }
