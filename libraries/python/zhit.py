@@ -61,6 +61,7 @@ Duration = Union[float, timedelta, str]  # A number is in seconds. A text has a 
 Progress = Callable[[int, int, str], object]  # Gets done, total (0 if unknown) and a text.
 
 _NO_BROKER, _NO_SLOT, _SERVER_FAILED = 4, 5, 6  # Codes of X frames.
+_TIMED_OUT = 124  # A code of F frames.
 _HEAD = struct.Struct(">cI")
 _NUMBERS = {b"F": struct.Struct(">I"), b"P": struct.Struct(">QQ"), b"X": struct.Struct(">IQQ")}  # They precede the text of a frame.
 _READ, _WRITE = getattr(select, "POLLIN", 1), getattr(select, "POLLOUT", 4)
@@ -86,6 +87,10 @@ class Failed(Error):
 
     def __str__(self) -> str:
         return self.reason
+
+
+class Timeout(Failed):
+    """This request took longer than its `timeout`, and has the code 124. It may still run. If it hangs, zhit replaces its server."""
 
 
 class Busy(Error):
@@ -358,7 +363,7 @@ class _Connection:
             raise self._invalid(kind, f"it has {len(payload)} bytes, and needs at least {layout.size}")
         numbers, text = layout.unpack_from(payload), payload[layout.size :].decode(errors="replace")
         if kind == b"F":
-            return Failed(numbers[0], text)
+            return (Timeout if numbers[0] == _TIMED_OUT else Failed)(numbers[0], text)
         if kind == b"X":
             code, answered, may_have_run = numbers
             self.over = Busy(text, code) if code in (_NO_BROKER, _NO_SLOT) else Lost(text, answered, may_have_run, code)

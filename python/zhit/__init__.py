@@ -1,14 +1,49 @@
-"""zhit reserves one thread of a server for a whole unit of work, a *Hit*, such as a web page.
+"""zhit runs your class in processes of its own, and reserves one instance for a whole unit of work, such as a web page:
 
-A page opens a Hit, and all its requests run on the same thread:
+    pdfs = zhit.Pool(Pdf, processes=4)
 
-    with zhit.Hit("tcl.sock") as hit:
-        hit.ask("set x 20")
+    with pdfs.open(data) as doc:
+        png = doc.render(page=3)
 
-`zhit.AsyncHit` does the same for asyncio. `zhit.serve` is the other end: a server with a thread for each Hit. `python -m zhit` runs the
-program `zhit`."""
+Below that, `zhit.Hit` and `zhit.AsyncHit` exchange bytes with one thread of any server, and `zhit.serve` is such a server.
+`python -m zhit` runs the program `zhit`."""
 
-from zhit.client import AsyncHit, Busy, Error, Failed, Hit, Lost
+import importlib
+from typing import TYPE_CHECKING
+
+from zhit.client import AsyncHit, Busy, Error, Failed, Hit, Lost, Timeout
 from zhit.server import ask_all_servers, cancelled, program, progress, serve
 
-__all__ = ["AsyncHit", "Busy", "Error", "Failed", "Hit", "Lost", "ask_all_servers", "cancelled", "program", "progress", "serve"]
+__all__ = [
+    "Answers",
+    "AsyncHit",
+    "AsyncProxy",
+    "Busy",
+    "Error",
+    "Failed",
+    "Hit",
+    "Lost",
+    "Pool",
+    "Timeout",
+    "ask_all_servers",
+    "cancelled",
+    "program",
+    "progress",
+    "serve",
+]
+
+if TYPE_CHECKING:
+    from zhit.everywhere import Answers
+    from zhit.pool import Pool
+    from zhit.proxies import AsyncProxy
+else:
+    _LATER = {"Answers": "everywhere", "AsyncProxy": "proxies", "Pool": "pool"}  # Users of `Hit` need not wait for these imports.
+
+    def __getattr__(name):
+        if name not in _LATER:
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        value = globals()[name] = getattr(importlib.import_module(f"zhit.{_LATER[name]}"), name)
+        return value
+
+    def __dir__():
+        return sorted({*globals(), *_LATER})

@@ -1,0 +1,101 @@
+"""Names, finds and imports classes, and decides which of their methods a page may call."""
+
+from __future__ import annotations
+
+import functools
+import sys
+from typing import Any
+
+HOOKS = ("setup", "close")  # zhit calls these methods of the class, and pages cannot.
+
+_WRAPPERS = (classmethod, staticmethod, functools.partialmethod, functools.singledispatchmethod)
+
+
+def name_of(cls: type) -> str:
+    """Returns a name such as "pdf:Pdf"."""
+    return f"{cls.__module__}:{cls.__qualname__}"
+
+
+def find_class(name: str) -> type | None:
+    """Returns the class if its module has been imported. The name comes from the wire, so no `__getattr__` may run: it could import."""
+    module, _, path = name.partition(":")
+    found: Any = sys.modules.get(module)
+    for part in path.split("."):
+        try:
+            found = object.__getattribute__(found, "__dict__").get(part)
+        except AttributeError:
+            return None
+    return found if issubclass(type(found), type) else None
+
+
+def split_target(target: str) -> tuple[str, str]:
+    """Returns the module and the name of the class."""
+    module, _, path = target.rpartition(":")
+    if not module or not all(part.isidentifier() for part in path.split(".")):
+        raise ValueError(
+            f"cannot use the class {target!r}: write MODULE:CLASS, such as 'pdf:Pdf', and define the class outside of functions"
+        )
+    return module, path
+
+
+def load(target: str) -> type:
+    """Imports a class such as "pdf:Pdf". Never pass a name from the wire."""
+    import importlib
+
+    module, path = split_target(target)
+    cls = functools.reduce(getattr, path.split("."), importlib.import_module(module))
+    if not isinstance(cls, type):
+        raise TypeError(f"cannot serve {target}: it is a {type(cls).__name__}; name a class")
+    return cls
+
+
+def check(cls: type) -> None:
+    """Raises an error if `setup` or `handles` has the wrong form."""
+    setup, handles = _member(cls, "setup"), getattr(cls, "handles", ())
+    if setup is not None and not isinstance(setup, (classmethod, staticmethod)):
+        raise TypeError(f"cannot call {cls.__name__}.setup: it runs before any instance exists; add @classmethod")
+    if not isinstance(handles, (tuple, list, set, frozenset)) or not all(isinstance(kind, type) for kind in handles):
+        raise TypeError(f"cannot use {cls.__name__}.handles: write a tuple of classes, such as handles = (Page,)")
+    if defined := [name for name in HOOKS if _is_async(getattr(cls, name, None))]:
+        raise TypeError(f"cannot call {cls.__name__}.{defined[0]}: a server has no event loop; write def instead of async def")
+
+
+def set_up(cls: type) -> None:
+    if setup := getattr(cls, "setup", None):
+        setup()
+
+
+def check_method(cls: type, name: str, hooks: tuple[str, ...] = ()) -> None:
+    """Raises `AttributeError` unless a page may call this method."""
+    if name.startswith("_"):
+        problem = "it is private; pages can call only names without a leading underscore"
+    elif name in hooks:
+        problem = "zhit calls it " + ("when the with block ends" if name == "close" else "when a server starts")
+    elif (member := _member(cls, name)) is None:
+        problem = "the class has no such method"
+    elif isinstance(member, _WRAPPERS) or (callable(member) and not isinstance(member, type)):
+        return
+    else:
+        problem = "it is not a method; add a method that returns its value"
+    raise AttributeError(f"cannot call {cls.__name__}.{name[:100]}: {problem}")
+
+
+def check_classmethod(cls: type, name: str) -> None:
+    """Raises `AttributeError` unless a broadcast may call this method."""
+    check_method(cls, name, HOOKS)
+    if not isinstance(_member(cls, name), (classmethod, staticmethod)):
+        raise AttributeError(f"cannot call {cls.__name__}.{name} in all servers: it needs an instance; add @classmethod")  # noqa: TRY004
+
+
+def _member(cls: type, name: str) -> object:
+    """Unlike `getattr`, this runs no descriptor, and finds nothing of the metaclass."""
+    for base in cls.__mro__:
+        if name in base.__dict__:
+            return base.__dict__[name]
+    return None
+
+
+def _is_async(function: object) -> bool:
+    import inspect
+
+    return inspect.iscoroutinefunction(function)

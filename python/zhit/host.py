@@ -1,0 +1,69 @@
+"""Serves a class to the pages of `zhit.Pool`:
+
+zhit serve --listen pdf.sock --processes 4 -- python -m zhit.host pdf:Pdf"""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import importlib.util
+import os
+import sys
+from collections.abc import Iterator, Sequence
+from typing import NoReturn
+
+from zhit import classes
+from zhit.errors import write_failure
+from zhit.server import serve
+from zhit.session import Session, call_classmethod
+
+
+def main(arguments: Sequence[str] | None = None) -> NoReturn:
+    """Serves until SIGTERM."""
+    parser = argparse.ArgumentParser(prog="python -m zhit.host", description="Serve a class. Start this command with zhit serve.")
+    parser.add_argument("target", metavar="MODULE:CLASS", help="the class, such as pdf:Pdf or lib/pdf.py:Pdf")
+    parser.add_argument("--failure", metavar="FILE", help="write the exception to this file if the import or setup fails")
+    options = parser.parse_args(arguments)
+    try:
+        classes.split_target(options.target)
+    except ValueError as error:
+        parser.error(str(error))
+
+    with _reporting(options.failure):
+        cls = _import(options.target)
+        classes.check(cls)
+
+    def setup() -> None:
+        with _reporting(options.failure):
+            classes.set_up(cls)
+
+    def answer_broadcast(request: bytes) -> bytes:
+        return b"%d %b" % (os.getpid(), call_classmethod(cls, request))
+
+    serve(lambda: Session(cls), Session.answer, Session.close, answer_broadcast, setup=setup, stream=True)
+
+
+@contextlib.contextmanager
+def _reporting(path: str | None) -> Iterator[None]:
+    try:
+        yield
+    except BaseException as error:
+        if path:
+            with contextlib.suppress(OSError):  # The pool has ended, and the log gets the exception anyway.
+                write_failure(path, error)
+        raise
+
+
+def _import(target: str) -> type:
+    module, name = classes.split_target(target)
+    if module.endswith(".py") and os.path.isfile(module):
+        sys.path.insert(0, os.path.dirname(os.path.abspath(module)))
+        module = os.path.basename(module).removesuffix(".py")
+    if os.environ.get("DJANGO_SETTINGS_MODULE") and importlib.util.find_spec("django"):
+        if not importlib.import_module("django.apps").apps.ready:  # Models cannot be imported before that.
+            importlib.import_module("django").setup()
+    return classes.load(f"{module}:{name}")
+
+
+if __name__ == "__main__":
+    main()

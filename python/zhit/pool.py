@@ -1,0 +1,212 @@
+"""`Pool`: the servers of one class, and the pages that use them."""
+
+from __future__ import annotations
+
+import copy
+import os
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar, overload
+
+from zhit import classes
+from zhit.client import Duration, _options
+from zhit.messages import pack
+from zhit.places import Elsewhere, Here, Launched, Place
+from zhit.proxies import AsyncCaller, AsyncProxy, Caller, Proxy, method_name
+from zhit.session import to_base64
+from zhit.values import DEPTH, Encoder
+
+if TYPE_CHECKING:
+    from typing_extensions import ParamSpec, Self
+
+    from zhit.everywhere import Answers
+
+    P = ParamSpec("P")
+    Q = ParamSpec("Q")
+else:
+    import typing
+
+    P = getattr(typing, "ParamSpec", TypeVar)("P")  # Python 3.9 has no ParamSpec.
+
+T = TypeVar("T")
+R = TypeVar("R")
+
+
+class Pool(Generic[P, T]):
+    """Runs a class in other processes. Each page gets its own instance, which stays on one thread until the page ends:
+
+        pdfs = zhit.Pool(Pdf, processes=4)
+
+        with pdfs.open(data) as doc:
+            png = doc.render(page=3)
+
+    `target` is the class, or a name such as "pdf:Pdf". The pool starts at its first use, and the processes of an application share it.
+
+    - `processes` is the number of servers (1). `slots` is the number of pages that they serve at a time (one each).
+    - `wait` is how long a page waits for a slot before `Busy` (10 s). `timeout` is the deadline of each call before `Timeout` (30 s).
+    - `max_hits` and `max_memory` replace a server after so many pages, or when it has grown to this size, such as "500MiB".
+    - `address` uses the servers of `zhit serve` instead. It, `pool`, `certificate` and `ca` are those of `Hit`.
+    - `in_process=True` runs the class in the caller, for tests and debuggers, and ignores the other arguments."""
+
+    @overload
+    def __init__(
+        self,
+        target: Callable[P, T],
+        *,
+        processes: int | None = None,
+        slots: int | None = None,
+        wait: Duration | None = None,
+        timeout: Duration | None = None,
+        max_hits: int | None = None,
+        max_memory: int | str | None = None,
+        address: str | os.PathLike[str] | None = None,
+        pool: str | None = None,
+        certificate: str | os.PathLike[str] | None = None,
+        ca: str | os.PathLike[str] | None = None,
+        in_process: bool = False,
+    ) -> None: ...
+    @overload
+    def __init__(
+        self: Pool[..., Any],
+        target: str,
+        *,
+        processes: int | None = None,
+        slots: int | None = None,
+        wait: Duration | None = None,
+        timeout: Duration | None = None,
+        max_hits: int | None = None,
+        max_memory: int | str | None = None,
+        address: str | os.PathLike[str] | None = None,
+        pool: str | None = None,
+        certificate: str | os.PathLike[str] | None = None,
+        ca: str | os.PathLike[str] | None = None,
+        in_process: bool = False,
+    ) -> None: ...
+    def __init__(
+        self,
+        target: Any,
+        *,
+        processes: int | None = None,
+        slots: int | None = None,
+        wait: Duration | None = None,
+        timeout: Duration | None = None,
+        max_hits: int | None = None,
+        max_memory: int | str | None = None,
+        address: str | os.PathLike[str] | None = None,
+        pool: str | None = None,
+        certificate: str | os.PathLike[str] | None = None,
+        ca: str | os.PathLike[str] | None = None,
+        in_process: bool = False,
+    ) -> None:
+        if isinstance(target, type):
+            classes.check(target)
+        elif isinstance(target, str):
+            classes.split_target(target)
+        else:
+            raise TypeError(f"cannot make a pool of {target!r:.100}: pass a class, or a name such as 'pdf:Pdf'")
+        self._name = target if isinstance(target, str) else classes.name_of(target)
+        self._options: dict[str, Any] = {"wait": wait, "timeout": timeout}
+        self._place: Place
+        if in_process:
+            self._place = Here(target)
+        elif address is not None:
+            # `processes` and the like are ignored, so that a setting alone can switch an application to production.
+            self._place, self._options["pool"] = Elsewhere(os.fspath(address), pool, certificate, ca), pool
+        elif pool or certificate or ca:
+            raise ValueError("cannot use pool, certificate or ca without address: they describe the servers of zhit serve; add address=")
+        else:
+            from zhit.launcher import Launcher
+
+            self._place = Launched(Launcher(target, processes, slots, wait, timeout, max_hits, max_memory))
+        self._text = _options("", self._options).decode()
+
+    def __repr__(self) -> str:
+        return f"<zhit.Pool of {self._name}>"
+
+    def open(self, /, *args: P.args, **kwargs: P.kwargs) -> Page[T]:
+        """Use this with `with` or `async with`. It reserves a slot, and creates the instance there with these arguments."""
+        return Page(self._place, self._text, self._name, args, kwargs)
+
+    def options(self, *, label: str | None = None, wait: Duration | None = None, timeout: Duration | None = None) -> Self:
+        """Returns the same pool with other options for its pages: `pdfs.options(label=request.path).open(data)`.
+
+        The `label` names the page in logs and in `zhit ping --hits`. It may be any text."""
+        changes = {name: value for name, value in (("label", label), ("wait", wait), ("timeout", timeout)) if value is not None}
+        other = copy.copy(self)
+        other._options = {**self._options, **changes}
+        other._text = _options("", other._options).decode()
+        return other
+
+    def start(self) -> None:
+        """Starts the servers now, and waits until they work, so that the first page need not. Raises the error of the import or `setup`."""
+        self._place.start()
+
+    def close(self) -> None:
+        """Gives up the servers. They end unless another process uses them. A later page starts them again."""
+        self._place.close()
+
+    def __enter__(self) -> Self:
+        self.start()
+        return self
+
+    def __exit__(self, *error: object) -> None:
+        self.close()
+
+    @overload
+    def ask_all(self, method: Callable[Q, R], /, *args: Q.args, **kwargs: Q.kwargs) -> Answers[R]: ...
+    @overload
+    def ask_all(self, method: str, /, *args: Any, **kwargs: Any) -> Answers[Any]: ...
+    def ask_all(self, method: Any, /, *args: Any, **kwargs: Any) -> Answers[Any]:
+        """Runs a public classmethod in each server process of each host: `pdfs.ask_all(Pdf.clear_cache)`.
+
+        It runs on a thread of its own, beside the pages. This machine must run zhit."""
+        encoder = Encoder()
+        call = {"method": method_name(method), "args": encoder.encode(list(args), DEPTH + 1), "kwargs": encoder.encode(kwargs, DEPTH + 1)}
+        return self._place.ask_all(to_base64(pack(call, encoder.buffers)), self._options.get("timeout"))
+
+
+class Page(Generic[T]):
+    """The result of `Pool.open`. Its block has the instance."""
+
+    __slots__ = ("_args", "_caller", "_kwargs", "_name", "_options", "_place")
+
+    def __init__(self, place: Place, options: str, name: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
+        self._place, self._options, self._name, self._args, self._kwargs = place, options, name, args, kwargs
+        self._caller: Any = None
+
+    def __enter__(self) -> T:
+        self._begin()
+        caller = self._caller = Caller(self._place.connect(self._options))
+        try:
+            caller.needs_close = bool(caller.ask({"do": "open"}, self._args, self._kwargs).get("close"))
+        except BaseException:
+            caller.close()
+            raise
+        self._args, self._kwargs = (), {}  # They may be large.
+        instance: Any = Proxy(caller, None, self._name)
+        return instance  # type: ignore[no-any-return]
+
+    def __exit__(self, *error: object) -> None:
+        self._caller.close()
+
+    async def __aenter__(self) -> AsyncProxy[T]:
+        self._begin()
+        caller = self._caller = AsyncCaller(await self._place.connect_async(self._options))
+        try:
+            caller.needs_close = bool((await caller.ask({"do": "open"}, self._args, self._kwargs)).get("close"))
+        except BaseException:
+            await caller.close()
+            raise
+        self._args, self._kwargs = (), {}
+        return AsyncProxy(caller, None, self._name)
+
+    async def __aexit__(self, *error: object) -> None:
+        await self._caller.close()
+
+    def _begin(self) -> None:
+        if self._caller:
+            raise RuntimeError("cannot enter this page a second time: call open() for each with block")
+
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name: str) -> NoReturn:
+            raise AttributeError(f"cannot use {name} outside of a block: write `with pool.open(...) as instance:`")
