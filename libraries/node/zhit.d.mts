@@ -155,6 +155,114 @@ export class Hit {
     [Symbol.asyncDispose](): Promise<void>;
     #private;
 }
+/** The Python class has raised an exception. The instance goes on. */
+export class Raised extends Failed {
+    /**
+     * @param {string} message
+     * @param {string[]} classes
+     * @param {{ traceback?: string, args?: any[], attributes?: Record<string, any>, errors?: Raised[] }} [more]
+     */
+    constructor(message: string, classes: string[], { traceback, args, attributes, errors }?: {
+        traceback?: string;
+        args?: any[];
+        attributes?: Record<string, any>;
+        errors?: Raised[];
+    });
+    /** The name of the exception's class, such as "KeyError". */
+    type: string;
+    /** The class and its bases, nearest first, such as "builtins:KeyError". */
+    classes: string[];
+    traceback: string;
+    args: any[];
+    attributes: Record<string, any>;
+    /** The members of an exception group. */
+    errors: Raised[];
+    /**
+     * Returns whether Python's `except` with this class would catch it.
+     *
+     * @param {string} name Such as "LookupError" or "builtins:LookupError".
+     */
+    is(name: string): boolean;
+}
+/** A Python value for which JavaScript has no type, such as `new Value("decimal", "1.50")`. docs/calls.md lists them. */
+export class Value {
+    /**
+     * @param {string} type
+     * @param {any} content
+     * @param {Record<string, any>} [details] The other keys of its marker, such as `class`.
+     */
+    constructor(type: string, content: any, details?: Record<string, any>);
+    type: string;
+    content: any;
+    details: Record<string, any>;
+}
+/**
+ * This page's instance of a Python class.
+ *
+ *     await using doc = await Instance.open("pdf.sock", [data]);
+ *     const png = await doc.call("render", [], { page: 3 });
+ */
+export class Instance {
+    /**
+     * Creates the instance. If that fails, closes the Hit.
+     *
+     * @param {Hit | string} hit A new Hit, or the addresses for one.
+     * @param {readonly unknown[]} [args] The positional arguments of the class.
+     * @param {Record<string, unknown>} [kwargs] Its named arguments.
+     * @param {AskOptions} [options]
+     * @returns {Promise<Instance>}
+     * @throws {Raised | Failed | Busy | Lost}
+     */
+    static open(hit: Hit | string, args?: readonly unknown[], kwargs?: Record<string, unknown>, options?: AskOptions): Promise<Instance>;
+    /**
+     * @private
+     * @param {Hit} hit
+     */
+    private constructor();
+    /**
+     * Calls a public method, and returns its result.
+     *
+     * @template [T=any]
+     * @param {string} method
+     * @param {readonly unknown[]} [args]
+     * @param {Record<string, unknown>} [kwargs]
+     * @param {AskOptions} [options]
+     * @returns {Promise<T>}
+     * @throws {Raised | Failed | Lost}
+     */
+    call<T = any>(method: string, args?: readonly unknown[], kwargs?: Record<string, unknown>, options?: AskOptions): Promise<T>;
+    /**
+     * Waits for the method `close` of the class, if it has one, and closes the Hit.
+     *
+     * @returns {Promise<void>}
+     * @throws {Raised | Failed | Lost}
+     */
+    close(): Promise<void>;
+    /** Closes the instance at the end of a block with `await using`. */
+    [Symbol.asyncDispose](): Promise<void>;
+    #private;
+}
+/** An object that stays in the server until you release it or close the instance. Only calls return handles. */
+export class Handle {
+    /** The Python class, as "module:Name". */
+    class: string;
+    /**
+     * Like `call` of an instance.
+     *
+     * @template [T=any]
+     * @param {string} method
+     * @param {readonly unknown[]} [args]
+     * @param {Record<string, unknown>} [kwargs]
+     * @param {AskOptions} [options]
+     * @returns {Promise<T>}
+     * @throws {Raised | Failed | Lost}
+     */
+    call<T = any>(method: string, args?: readonly unknown[], kwargs?: Record<string, unknown>, options?: AskOptions): Promise<T>;
+    /** Lets the server drop the object at the next call. */
+    release(): void;
+    /** Releases the handle at the end of a block with `using`. */
+    [Symbol.dispose](): void;
+}
 /**
  * A duration is a number of milliseconds, or text with a unit, such as "2s".
  */

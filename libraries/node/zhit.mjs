@@ -3,6 +3,8 @@
 //     await using hit = new Hit("tcl.sock", { label: path, wait: 2000 });
 //     const reply = await hit.ask("set x 20");
 //
+// To call a Python class, use Instance.
+//
 // Copy this file into your application, with zhit.d.mts for TypeScript, or install the npm package.
 //
 // On the command line: node zhit.mjs ADDRESSES REQUEST...
@@ -16,6 +18,7 @@ import net from "node:net";
 import process from "node:process";
 import tls from "node:tls";
 import { fileURLToPath } from "node:url";
+import { types } from "node:util";
 
 const CONNECT_MS = 3000; // After that, the client tries the next address.
 const LAST_MS = 3000; // How long close() may take if it must end a session without a request.
@@ -35,6 +38,16 @@ const MIN_BYTES = { F: 4, P: 16, X: 20 };
 const NO_BROKER = 4;
 const NO_SLOT = 5;
 const CONNECTION_FAILED = 6;
+const RAISED = 70;
+
+// The limits and markers of docs/calls.md.
+const LINE_BYTES = 64 << 20;
+const MESSAGE_BYTES = 2 ** 31;
+const BUFFERS = 1_000_000;
+const DEPTH = 100;
+const BUFFER_TYPES = ["bytes", "bytearray", "str", "ndarray", "npscalar"];
+const OTHER_TYPES = ["complex", "fraction", "decimal", "date", "time", "datetime", "timedelta", "path", "enum"];
+const FLOATS = new Map(Object.entries({ nan: NaN, inf: Infinity, "-inf": -Infinity }));
 
 const LISTENER_OPTIONS = /** @type {const} */ (["label", "pool", "ttl", "hit", "wait", "timeout"]);
 const OPTIONS = [...LISTENER_OPTIONS, "deadline", "certificate", "ca"];
@@ -466,6 +479,535 @@ export class Hit {
       ? this.#lost(`${reason}: this request may have run`)
       : new Lost(`${reason}: this request did not run`, this.#answered, this.#answered);
   }
+}
+
+/** The Python class has raised an exception. The instance goes on. */
+export class Raised extends Failed {
+  name = "Raised";
+
+  /**
+   * @param {string} message
+   * @param {string[]} classes
+   * @param {{ traceback?: string, args?: any[], attributes?: Record<string, any>, errors?: Raised[] }} [more]
+   */
+  constructor(message, classes, { traceback = "", args = [], attributes = {}, errors = [] } = {}) {
+    const type = withoutModule(classes[0]);
+    super(RAISED, message ? `${type}: ${message}` : type);
+    /** The name of the exception's class, such as "KeyError". */
+    this.type = type;
+    /** The class and its bases, nearest first, such as "builtins:KeyError". */
+    this.classes = classes;
+    this.traceback = traceback;
+    this.args = args;
+    this.attributes = attributes;
+    /** The members of an exception group. */
+    this.errors = errors;
+  }
+
+  /**
+   * Returns whether Python's `except` with this class would catch it.
+   *
+   * @param {string} name Such as "LookupError" or "builtins:LookupError".
+   */
+  is(name) {
+    return this.classes.some((each) => each === name || withoutModule(each) === name);
+  }
+}
+
+/** A Python value for which JavaScript has no type, such as `new Value("decimal", "1.50")`. docs/calls.md lists them. */
+export class Value {
+  /**
+   * @param {string} type
+   * @param {any} content
+   * @param {Record<string, any>} [details] The other keys of its marker, such as `class`.
+   */
+  constructor(type, content, details = {}) {
+    this.type = type;
+    this.content = content;
+    this.details = details;
+  }
+}
+
+/**
+ * This page's instance of a Python class.
+ *
+ *     await using doc = await Instance.open("pdf.sock", [data]);
+ *     const png = await doc.call("render", [], { page: 3 });
+ */
+export class Instance {
+  /** @type {Calls} */
+  #calls;
+
+  /**
+   * @private
+   * @param {Hit} hit
+   */
+  constructor(hit) {
+    this.#calls = new Calls(hit);
+  }
+
+  /**
+   * Creates the instance. If that fails, closes the Hit.
+   *
+   * @param {Hit | string} hit A new Hit, or the addresses for one.
+   * @param {readonly unknown[]} [args] The positional arguments of the class.
+   * @param {Record<string, unknown>} [kwargs] Its named arguments.
+   * @param {AskOptions} [options]
+   * @returns {Promise<Instance>}
+   * @throws {Raised | Failed | Busy | Lost}
+   */
+  static async open(hit, args, kwargs, options) {
+    const instance = new Instance(typeof hit === "string" ? new Hit(hit) : hit);
+    await instance.#calls.open(args, kwargs, options);
+    return instance;
+  }
+
+  /**
+   * Calls a public method, and returns its result.
+   *
+   * @template [T=any]
+   * @param {string} method
+   * @param {readonly unknown[]} [args]
+   * @param {Record<string, unknown>} [kwargs]
+   * @param {AskOptions} [options]
+   * @returns {Promise<T>}
+   * @throws {Raised | Failed | Lost}
+   */
+  async call(method, args, kwargs, options) {
+    return (await this.#calls.ask({ method }, args, kwargs, options)).value;
+  }
+
+  /**
+   * Waits for the method `close` of the class, if it has one, and closes the Hit.
+   *
+   * @returns {Promise<void>}
+   * @throws {Raised | Failed | Lost}
+   */
+  close() {
+    return this.#calls.close();
+  }
+
+  /** Closes the instance at the end of a block with `await using`. */
+  [Symbol.asyncDispose]() {
+    return this.close();
+  }
+}
+
+/** @type {WeakMap<Handle, { calls: Calls, number: number }>} The handles that are not released. */
+const held = new WeakMap();
+
+/** An object that stays in the server until you release it or close the instance. Only calls return handles. */
+export class Handle {
+  /** The Python class, as "module:Name". */
+  class = "";
+
+  /**
+   * Like `call` of an instance.
+   *
+   * @template [T=any]
+   * @param {string} method
+   * @param {readonly unknown[]} [args]
+   * @param {Record<string, unknown>} [kwargs]
+   * @param {AskOptions} [options]
+   * @returns {Promise<T>}
+   * @throws {Raised | Failed | Lost}
+   */
+  async call(method, args, kwargs, options) {
+    const { calls, number } = placeOf(this);
+    return (await calls.ask({ method, object: number }, args, kwargs, options)).value;
+  }
+
+  /** Lets the server drop the object at the next call. */
+  release() {
+    const place = held.get(this);
+    place?.calls.released.push(place.number);
+    held.delete(this);
+  }
+
+  /** Releases the handle at the end of a block with `using`. */
+  [Symbol.dispose]() {
+    this.release();
+  }
+}
+
+/** The requests of docs/calls.md, on one Hit. */
+class Calls {
+  /** @type {number[]} The next request releases these handles and generators. */
+  released = [];
+  #hit;
+  #mustClose = false;
+
+  /** @param {Hit} hit */
+  constructor(hit) {
+    this.#hit = hit;
+  }
+
+  /**
+   * @param {readonly unknown[]} [args]
+   * @param {Record<string, unknown>} [kwargs]
+   * @param {AskOptions} [options]
+   */
+  async open(args, kwargs, options) {
+    try {
+      this.#mustClose = (await this.ask({ do: "open" }, args, kwargs, options)).close === true;
+    } catch (error) {
+      await this.#hit.close();
+      throw error;
+    }
+  }
+
+  async close() {
+    const mustClose = this.#mustClose && !this.#hit.over;
+    this.#mustClose = false;
+    try {
+      if (mustClose) await this.ask({ do: "close" });
+    } finally {
+      await this.#hit.close();
+    }
+  }
+
+  /**
+   * @param {number} object
+   * @returns {AsyncGenerator<unknown, unknown, void>}
+   */
+  async *items(object) {
+    try {
+      for (;;) {
+        const { value, done } = await this.ask({ do: "next", object });
+        if (done) return value;
+        yield value;
+      }
+    } finally {
+      this.released.push(object);
+    }
+  }
+
+  /**
+   * Returns the line of the reply, with a decoded `value`.
+   *
+   * @param {Record<string, unknown>} head
+   * @param {readonly unknown[]} [args]
+   * @param {Record<string, unknown>} [kwargs]
+   * @param {AskOptions} [options]
+   */
+  async ask(head, args = [], kwargs = {}, options = {}) {
+    if (!Array.isArray(args) || !isPlain(kwargs)) {
+      throw new TypeError('cannot send the arguments: write an array and an object, as in call("f", [1], { a: 2 })');
+    }
+    options.signal?.throwIfAborted();
+    const release = this.released.length > 0 ? this.released : undefined;
+    const request = new Encoder(this).request({ ...head, release }, args, kwargs);
+    this.released = [];
+    return new Decoder(this, await this.#hit.ask(request, options)).reply();
+  }
+}
+
+/** Writes one message. `JSON.stringify` alone would turn the floats -0 and 1e20 into integers. */
+class Encoder {
+  /** @type {Buffer[]} */
+  #buffers = [];
+  #calls;
+
+  /** @param {Calls} calls */
+  constructor(calls) {
+    this.#calls = calls;
+  }
+
+  /**
+   * @param {Record<string, unknown>} head
+   * @param {readonly unknown[]} args
+   * @param {Record<string, unknown>} kwargs
+   */
+  request(head, args, kwargs) {
+    const values = `"args":${this.#list(args, 0)},"kwargs":${this.#value(kwargs, -1)}`;
+    const sizes = this.#buffers.map((buffer) => buffer.length);
+    const line = Buffer.from(`${JSON.stringify({ ...head, buffers: sizes }).slice(0, -1)},${values}}\n`);
+    const total = sizes.reduce((sum, size) => sum + size, 0);
+    checkLimit(line.length - 1, LINE_BYTES, "bytes of JSON");
+    checkLimit(sizes.length, BUFFERS, "buffers");
+    checkLimit(total, MESSAGE_BYTES, "bytes");
+    return Buffer.concat([line, ...this.#buffers]);
+  }
+
+  /**
+   * @param {any} value
+   * @param {number} depth
+   * @returns {string}
+   */
+  #value(value, depth) {
+    if (depth > DEPTH) throw new RangeError(`cannot send a value that is nested more than ${DEPTH} deep`);
+    if (value == null || typeof value === "boolean" || typeof value === "string") return JSON.stringify(value ?? null);
+    if (typeof value === "number") return encodeNumber(value);
+    if (typeof value === "bigint") {
+      return Number.isSafeInteger(Number(value)) ? String(value) : marker("int", `"${value.toString(16)}"`);
+    }
+    if (Array.isArray(value)) return this.#list(value, depth + 1);
+    if (types.isUint8Array(value) || types.isAnyArrayBuffer(value)) return marker("bytes", this.#buffer(value));
+    if (types.isSet(value)) return marker("set", this.#list(value, depth + 1));
+    if (types.isMap(value)) return marker("dict", this.#pairs(value, depth + 1));
+    if (types.isDate(value)) return marker("datetime", `"${value.toISOString().replace("Z", "000+00:00")}"`);
+    if (value instanceof Handle) return marker("handle", this.#numberOf(value));
+    if (value instanceof Value) return marker(value.type, this.#content(value, depth + 1), value.details);
+    if (!isPlain(value)) {
+      const type = value.constructor?.name || typeof value;
+      throw new TypeError(`cannot send ${type}: convert it to a plain object, an array, a string or a Buffer`);
+    }
+    const entries = Object.entries(value).filter(([, item]) => item !== undefined);
+    return "$" in value ? marker("dict", this.#pairs(entries, depth + 1)) : this.#fields(entries, depth + 1);
+  }
+
+  /**
+   * @param {Iterable<unknown>} items
+   * @param {number} depth
+   */
+  #list(items, depth) {
+    return `[${Array.from(items, (item) => this.#value(item, depth))}]`;
+  }
+
+  /**
+   * @param {Iterable<unknown[]>} pairs
+   * @param {number} depth
+   */
+  #pairs(pairs, depth) {
+    return `[${Array.from(pairs, (pair) => this.#list(pair, depth))}]`;
+  }
+
+  /**
+   * @param {[string, unknown][]} entries
+   * @param {number} depth
+   */
+  #fields(entries, depth) {
+    return `{${entries.map(([name, item]) => `${JSON.stringify(name)}:${this.#value(item, depth)}`)}}`;
+  }
+
+  /**
+   * @param {Value} value
+   * @param {number} depth
+   */
+  #content({ type, content }, depth) {
+    if (BUFFER_TYPES.includes(type)) return this.#buffer(content);
+    if (type === "dict") return this.#pairs(content, depth);
+    if (type === "dataclass" || type === "namedtuple") return this.#fields(Object.entries(content), depth);
+    return this.#value(content, depth - 1);
+  }
+
+  /** @param {Bytes} bytes */
+  #buffer(bytes) {
+    return this.#buffers.push(bytesOf(bytes)) - 1;
+  }
+
+  /** @param {Handle} handle */
+  #numberOf(handle) {
+    const { calls, number } = placeOf(handle);
+    if (calls === this.#calls) return number;
+    throw new TypeError(`cannot send the handle of ${handle.class}: another instance owns it`);
+  }
+}
+
+/** Reads one message. */
+class Decoder {
+  /** @type {Map<unknown, Buffer>} The buffers that no marker has used yet. */
+  #buffers = new Map();
+  #head;
+  #calls;
+
+  /**
+   * @param {Calls} calls
+   * @param {Buffer} message
+   */
+  constructor(calls, message) {
+    let start = message.indexOf("\n") + 1;
+    checkReply(start - 1 <= LINE_BYTES, `its line is longer than ${LINE_BYTES} bytes`);
+    const head = parseJson(message.toString("utf8", 0, start));
+    const isReply = head?.value !== undefined || head?.error != null;
+    checkReply(isReply, "it is no reply to a call; start the server with `python -m zhit.host`");
+    const sizes = head.buffers ?? [];
+    checkReply(Array.isArray(sizes) && sizes.length <= BUFFERS, "its list of buffers is invalid");
+    for (const size of sizes) {
+      checkReply(Number.isSafeInteger(size) && size >= 0, "the size of a buffer is invalid");
+      this.#buffers.set(this.#buffers.size, message.subarray(start, (start += size)));
+    }
+    checkReply(start === message.length, "its buffers do not have the sizes that it lists");
+    this.#head = head;
+    this.#calls = calls;
+  }
+
+  /** @returns {{ value: any, close?: boolean, done?: boolean }} */
+  reply() {
+    if (this.#head.error != null) throw this.#error(this.#head.error, 0);
+    return { ...this.#head, value: this.#value(this.#head.value, 0) };
+  }
+
+  /**
+   * @param {any} error
+   * @param {number} depth
+   * @returns {Raised}
+   */
+  #error(error, depth) {
+    const { classes, message = "", traceback = "", args = [], attributes = {}, errors = [] } = error ?? {};
+    checkReply(Array.isArray(classes) && typeof classes[0] === "string", "its error has no class");
+    checkReply(Array.isArray(errors) && depth <= DEPTH, "its group of errors is invalid");
+    return new Raised(this.#value(message, 0), classes, {
+      traceback: this.#value(traceback, 0),
+      args: this.#list(args, 0),
+      attributes: this.#value(attributes, -1),
+      errors: errors.map((/** @type {unknown} */ member) => this.#error(member, depth + 1)),
+    });
+  }
+
+  /**
+   * @param {any} value
+   * @param {number} depth
+   * @returns {any}
+   */
+  #value(value, depth) {
+    if (depth > DEPTH) checkReply(false, `it is nested more than ${DEPTH} deep`);
+    if (!isObject(value)) return value;
+    if (Array.isArray(value)) return this.#list(value, depth + 1);
+    if (!("$" in value)) return this.#fields(value, depth + 1);
+    const { $: type, v: content, ...details } = /** @type {any} */ (value);
+    checkReply(content !== undefined, "a marker has no content");
+    return this.#marker(type, content, details, depth + 1);
+  }
+
+  /**
+   * @param {string} type
+   * @param {any} content
+   * @param {Record<string, any>} details
+   * @param {number} depth
+   */
+  #marker(type, content, details, depth) {
+    if (type === "bytes" || type === "bytearray") return this.#buffer(content);
+    if (type === "str") return this.#buffer(content).toString();
+    if (BUFFER_TYPES.includes(type)) return new Value(type, this.#buffer(content), details);
+    if (type === "int") return decodeInteger(content);
+    if (type === "float") return FLOATS.get(content) ?? checkReply(false, "a float is invalid");
+    if (type === "tuple") return this.#list(content, depth);
+    if (type === "set" || type === "frozenset") return new Set(this.#list(content, depth));
+    if (type === "dict") return this.#dict(content, depth);
+    // Without an offset, a Date would invent one.
+    if (type === "datetime" && /T[\d:.]+[+-]\d\d:\d\d$/.test(content)) return new Date(content);
+    if (type === "dataclass" || type === "namedtuple") return new Value(type, this.#fields(content, depth), details);
+    if (OTHER_TYPES.includes(type)) return new Value(type, this.#value(content, depth - 1), details);
+    checkReply(type === "handle" || type === "generator", `the type ${type} is unknown; update this client`);
+    checkReply(Number.isSafeInteger(content), `the number of a ${type} is invalid`);
+    if (type === "generator") return this.#calls.items(content);
+    const handle = Object.assign(new Handle(), { class: details.class ?? "" });
+    held.set(handle, { calls: this.#calls, number: content });
+    return handle;
+  }
+
+  /**
+   * @param {any} items
+   * @param {number} depth
+   * @returns {any[]}
+   */
+  #list(items, depth) {
+    checkReply(Array.isArray(items), "a part of it must be an array");
+    return items.map((/** @type {unknown} */ item) => this.#value(item, depth));
+  }
+
+  /**
+   * `Object.fromEntries` keeps the key "__proto__" as data, which an assignment would not.
+   *
+   * @param {any} fields
+   * @param {number} depth
+   */
+  #fields(fields, depth) {
+    checkReply(isPlain(fields), "a part of it must be an object");
+    return Object.fromEntries(Object.entries(fields).map(([name, item]) => [name, this.#value(item, depth)]));
+  }
+
+  /**
+   * @param {any} content
+   * @param {number} depth
+   */
+  #dict(content, depth) {
+    checkReply(
+      Array.isArray(content) && content.every((pair) => pair?.length === 2),
+      "a dict has something else than pairs",
+    );
+    /** @type {[any, unknown][]} */
+    const pairs = content.map((/** @type {unknown} */ pair) => this.#list(pair, depth));
+    return pairs.every(([key]) => typeof key === "string") ? Object.fromEntries(pairs) : new Map(pairs);
+  }
+
+  /** @param {unknown} index */
+  #buffer(index) {
+    const buffer = this.#buffers.get(index);
+    checkReply(this.#buffers.delete(index), `buffer ${index} is missing, or used twice`);
+    return /** @type {Buffer} */ (buffer);
+  }
+}
+
+/** @param {string} name */
+function withoutModule(name) {
+  return name.slice(name.indexOf(":") + 1);
+}
+
+/** @param {Handle} handle */
+function placeOf(handle) {
+  const place = held.get(handle);
+  if (!place) throw new TypeError(`cannot use the handle of ${handle.class}: it is released`);
+  return place;
+}
+
+/**
+ * Returns whether this is an object without a class, also from another context of `node:vm`, as in Jest.
+ *
+ * @param {unknown} value
+ */
+function isPlain(value) {
+  return isObject(value) && !Object.getPrototypeOf(Object.getPrototypeOf(value) ?? Object.prototype);
+}
+
+/**
+ * @param {string} type
+ * @param {string | number} content As JSON.
+ * @param {Record<string, unknown>} [details]
+ */
+function marker(type, content, details) {
+  return `${JSON.stringify({ ...details, $: type }).slice(0, -1)},"v":${content}}`;
+}
+
+/** @param {number} number */
+function encodeNumber(number) {
+  if (Object.is(number, -0)) return "-0.0";
+  if (Number.isFinite(number)) return Math.abs(number) > Number.MAX_SAFE_INTEGER ? number.toExponential() : `${number}`;
+  return marker("float", Number.isNaN(number) ? '"nan"' : number > 0 ? '"inf"' : '"-inf"');
+}
+
+/** @param {unknown} text */
+function decodeInteger(text) {
+  const [, minus, digits] = (typeof text === "string" && /^(-?)([0-9a-f]+)$/i.exec(text)) || [];
+  checkReply(digits !== undefined, "an integer is invalid");
+  return minus ? -BigInt(`0x${digits}`) : BigInt(`0x${digits}`);
+}
+
+/** @param {string} text */
+function parseJson(text) {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+}
+
+/**
+ * @param {number} count
+ * @param {number} limit
+ * @param {string} what
+ */
+function checkLimit(count, limit, what) {
+  if (count > limit) throw new RangeError(`cannot send ${count} ${what}: the limit is ${limit}; use several calls`);
+}
+
+/**
+ * @param {boolean} isValid
+ * @param {string} why
+ */
+function checkReply(isValid, why) {
+  if (!isValid) throw new TypeError(`cannot read the reply: ${why}`);
 }
 
 /** A socket that sends the request while it reads the reply, because a server may answer before it has read everything. */

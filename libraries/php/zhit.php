@@ -6,6 +6,8 @@
  *     $hit = new Zhit\Hit('tcl.sock', label: $path, wait: 2);
  *     echo $hit->ask('set x 20');
  *
+ * To call a Python class, use Zhit\Instance.
+ *
  * Copy this file into your application, or install the Composer package. It needs PHP 8.
  *
  * On the command line: php zhit.php ADDRESSES REQUEST...
@@ -18,11 +20,17 @@ declare(strict_types=1);
 
 namespace Zhit;
 
+use DateTimeImmutable;
+use DateTimeInterface;
 use Exception;
 use Generator;
 use InvalidArgumentException;
+use JsonException;
 use RuntimeException;
+use stdClass;
 use Throwable;
+use TypeError;
+use UnexpectedValueException;
 
 /** The base of the three errors of a Hit. */
 abstract class HitException extends Exception
@@ -442,6 +450,524 @@ class Hit
             $check();
         }
         $check();
+    }
+}
+
+/** The Python class has raised an exception. The instance goes on. */
+final class Raised extends Failed
+{
+    private const CODE = 70;
+
+    /** The name of the exception's class, such as KeyError. */
+    public string $type;
+
+    /**
+     * @param non-empty-list<string> $classes The class and its bases, nearest first, such as builtins:KeyError.
+     * @param list<mixed> $args
+     * @param array<string, mixed> $attributes
+     * @param list<Raised> $errors The members of an exception group.
+     */
+    public function __construct(
+        string $message,
+        public array $classes,
+        public string $traceback = '',
+        public array $args = [],
+        public array $attributes = [],
+        public array $errors = [],
+    ) {
+        $this->type = self::withoutModule($classes[0]);
+        parent::__construct($message === '' ? $this->type : "$this->type: $message", self::CODE);
+    }
+
+    /** Returns whether Python's `except` with this class would catch it. Write LookupError or builtins:LookupError. */
+    public function is(string $class): bool
+    {
+        $names = array_map([self::class, 'withoutModule'], $this->classes);
+        return in_array($class, [...$this->classes, ...$names], true);
+    }
+
+    private static function withoutModule(string $class): string
+    {
+        return explode(':', $class, 2)[1] ?? $class;
+    }
+}
+
+/** Sends a string as Python's bytes. Other strings arrive as text. */
+final class Bytes
+{
+    public function __construct(public string $data)
+    {
+    }
+}
+
+/** A Python value for which PHP has no type, such as `new Value('decimal', '1.50')`. docs/calls.md lists the types. */
+final class Value
+{
+    /** @param array<string, mixed> $details The other keys of its marker, such as `class`. */
+    public function __construct(public string $type, public mixed $content, public array $details = [])
+    {
+    }
+}
+
+/**
+ * This page's instance of a Python class.
+ *
+ *     $doc = Instance::open('pdf.sock', new Bytes($data));
+ *     echo $doc->call('render', page: 3);
+ *
+ * The first parameters begin with an underscore, so that Python can have arguments named `hit` and `method`.
+ */
+final class Instance
+{
+    private function __construct(private Calls $calls)
+    {
+    }
+
+    /**
+     * Creates the instance. If that fails, closes the Hit.
+     *
+     * @param Hit|string $_hit A new Hit, or the addresses for one.
+     * @param mixed ...$arguments The positional and named arguments of the class.
+     * @throws Raised|Failed|Busy|Lost
+     */
+    public static function open(Hit|string $_hit, mixed ...$arguments): self
+    {
+        $calls = new Calls(is_string($_hit) ? new Hit($_hit) : $_hit);
+        $calls->open($arguments);
+        return new self($calls);
+    }
+
+    /**
+     * Calls a public method, and returns its result.
+     *
+     * @param mixed ...$arguments Positional and named arguments.
+     * @throws Raised|Failed|Lost
+     * @throws InvalidArgumentException If an argument cannot be sent.
+     */
+    public function call(string $_method, mixed ...$arguments): mixed
+    {
+        return $this->calls->ask(['method' => $_method], $arguments)['value'];
+    }
+
+    /**
+     * Waits for the method `close` of the class, if it has one, and closes the Hit.
+     *
+     * @throws Raised|Failed|Lost
+     */
+    public function close(): void
+    {
+        $this->calls->close();
+    }
+}
+
+/** An object that stays in the server. The server drops it at the first call after its last reference here. */
+final class Handle
+{
+    /**
+     * @internal
+     * @param string $class The Python class, as module:Name.
+     */
+    public function __construct(private Calls $calls, private int $number, public string $class)
+    {
+    }
+
+    public function __destruct()
+    {
+        $this->calls->release($this->number);
+    }
+
+    /**
+     * Like Instance::call().
+     *
+     * @throws Raised|Failed|Lost
+     */
+    public function call(string $_method, mixed ...$arguments): mixed
+    {
+        return $this->calls->ask(['method' => $_method, 'object' => $this->number], $arguments)['value'];
+    }
+
+    /** @internal */
+    public function numberIn(Calls $calls): int
+    {
+        return $calls === $this->calls
+            ? $this->number
+            : throw new InvalidArgumentException("cannot send the handle of $this->class: another instance owns it");
+    }
+
+    /** A copy would release the object a second time. */
+    private function __clone()
+    {
+    }
+}
+
+/**
+ * The requests of docs/calls.md, on one Hit.
+ *
+ * @internal
+ */
+final class Calls
+{
+    public const LINE_BYTES = 64 << 20;
+    public const MESSAGE_BYTES = 2 << 30;
+    public const BUFFERS = 1000000;
+    public const DEPTH = 100;
+    public const LINE_DEPTH = 310;
+
+    private bool $mustClose = false;
+
+    /** @var list<int> The next request releases these handles and generators. */
+    private array $released = [];
+
+    public function __construct(private Hit $hit)
+    {
+    }
+
+    /** @param array<mixed> $arguments */
+    public function open(array $arguments): void
+    {
+        try {
+            $this->mustClose = ($this->ask(['do' => 'open'], $arguments)['close'] ?? false) === true;
+        } catch (Throwable $error) {
+            $this->hit->close();
+            throw $error;
+        }
+    }
+
+    public function close(): void
+    {
+        try {
+            if ($this->mustClose) {
+                $this->mustClose = false;
+                $this->ask(['do' => 'close']);
+            }
+        } finally {
+            $this->hit->close();
+        }
+    }
+
+    public function release(int $number): void
+    {
+        $this->released[] = $number;
+    }
+
+    /** @return Generator<int, mixed> It holds a handle, so that even a generator that never starts is released. */
+    public function items(Handle $generator): Generator
+    {
+        while (!(($reply = $this->ask(['do' => 'next', 'object' => $generator->numberIn($this)]))['done'] ?? false)) {
+            yield $reply['value'];
+        }
+        return $reply['value'];
+    }
+
+    /**
+     * @param array<string, mixed> $head
+     * @param array<mixed> $arguments
+     * @return array<string, mixed> The line of the reply, with a decoded `value`.
+     */
+    public function ask(array $head, array $arguments = []): array
+    {
+        $released = $this->released;
+        $request = (new Encoder($this))->request($released ? $head + ['release' => $released] : $head, $arguments);
+        array_splice($this->released, 0, count($released));
+        try {
+            return (new Decoder($this, $this->hit->ask($request)))->reply();
+        } catch (Lost $lost) {
+            $this->mustClose = false;
+            throw $lost;
+        }
+    }
+}
+
+/**
+ * Writes one message.
+ *
+ * @internal
+ */
+final class Encoder
+{
+    /** JSON keeps larger integers only in some languages. */
+    private const SAFE_INTEGER = 9007199254740991;
+    private const JSON = JSON_THROW_ON_ERROR | JSON_PRESERVE_ZERO_FRACTION | JSON_UNESCAPED_UNICODE;
+
+    /** @var list<string> */
+    private array $buffers = [];
+
+    public function __construct(private Calls $calls)
+    {
+    }
+
+    /**
+     * @param array<string, mixed> $head
+     * @param array<mixed> $arguments
+     */
+    public function request(array $head, array $arguments): string
+    {
+        $named = array_filter($arguments, 'is_string', ARRAY_FILTER_USE_KEY);
+        $head += array_filter([
+            'args' => $this->items(array_values(array_diff_key($arguments, $named)), 0),
+            'kwargs' => $this->value($named, -1),
+            'buffers' => array_map('strlen', $this->buffers),
+        ]);
+        try {
+            $line = json_encode($head, self::JSON, Calls::LINE_DEPTH);
+        } catch (JsonException $error) {
+            $isText = $error->getCode() === JSON_ERROR_UTF8;
+            $why = $isText ? 'a string is not UTF-8; write new Zhit\Bytes($string)' : $error->getMessage();
+            throw new InvalidArgumentException("cannot send the arguments: $why", 0, $error);
+        }
+        self::checkLimit(strlen($line), Calls::LINE_BYTES, 'bytes of JSON');
+        self::checkLimit(count($this->buffers), Calls::BUFFERS, 'buffers');
+        self::checkLimit(array_sum($head['buffers'] ?? []), Calls::MESSAGE_BYTES, 'bytes');
+        return implode(["$line\n", ...$this->buffers]);
+    }
+
+    private static function checkLimit(int $count, int $limit, string $what): void
+    {
+        if ($count > $limit) {
+            throw new InvalidArgumentException("cannot send $count $what: the limit is $limit; use several calls");
+        }
+    }
+
+    private function value(mixed $value, int $depth): mixed
+    {
+        if ($depth > Calls::DEPTH) {
+            throw new InvalidArgumentException('cannot send a value nested more than ' . Calls::DEPTH . ' deep');
+        }
+        return match (true) {
+            is_int($value) && abs($value) > self::SAFE_INTEGER
+                => ['$' => 'int', 'v' => ($value < 0 ? '-' : '') . dechex($value > PHP_INT_MIN ? abs($value) : $value)],
+            is_float($value) && !is_finite($value)
+                => ['$' => 'float', 'v' => is_nan($value) ? 'nan' : ($value > 0 ? 'inf' : '-inf')],
+            $value === null, is_scalar($value) => $value,
+            is_array($value) => $this->array($value, $depth + 1),
+            $value instanceof stdClass => $this->object(get_object_vars($value), $depth + 1),
+            $value instanceof Bytes => ['$' => 'bytes', 'v' => array_push($this->buffers, $value->data) - 1],
+            $value instanceof Handle => ['$' => 'handle', 'v' => $value->numberIn($this->calls)],
+            $value instanceof DateTimeInterface => ['$' => 'datetime', 'v' => $value->format('Y-m-d\TH:i:s.uP')],
+            $value instanceof Value
+                => ['$' => $value->type, 'v' => $this->content($value, $depth + 1)] + $value->details,
+            default => throw new InvalidArgumentException(
+                'cannot send ' . get_debug_type($value) . ': convert it to an array, a string or a number'
+            ),
+        };
+    }
+
+    /**
+     * @param array<mixed> $items
+     * @return array<mixed>
+     */
+    private function items(array $items, int $depth): array
+    {
+        return array_map(fn (mixed $item): mixed => $this->value($item, $depth), $items);
+    }
+
+    /**
+     * @param array<mixed> $array
+     * @return array<mixed>
+     */
+    private function array(array $array, int $depth): array
+    {
+        $keys = array_keys($array);
+        if ($keys === array_keys($keys) || (!array_key_exists('$', $array) && !array_filter($keys, 'is_int'))) {
+            return $this->items($array, $depth);
+        }
+        return ['$' => 'dict', 'v' => $this->pairs(array_map(null, $keys, $array), $depth)];
+    }
+
+    /**
+     * The names of properties are text, even if they look like numbers.
+     *
+     * @param array<mixed> $properties
+     * @return array<mixed>
+     */
+    private function object(array $properties, int $depth): array
+    {
+        $names = array_map('strval', array_keys($properties));
+        return ['$' => 'dict', 'v' => $this->pairs(array_map(null, $names, $properties), $depth)];
+    }
+
+    /**
+     * @param list<array{mixed, mixed}> $pairs
+     * @return list<array<mixed>>
+     */
+    private function pairs(array $pairs, int $depth): array
+    {
+        return array_map(fn (array $pair): array => $this->items($pair, $depth), $pairs);
+    }
+
+    private function content(Value $value, int $depth): mixed
+    {
+        $content = $value->content;
+        return match ($value->type) {
+            'bytes', 'bytearray', 'str', 'ndarray', 'npscalar' => array_push($this->buffers, (string) $content) - 1,
+            'dict' => $this->pairs($content, $depth),
+            'dataclass', 'namedtuple' => (object) $this->items($content, $depth),
+            default => is_array($content) ? $this->items($content, $depth) : $this->value($content, $depth - 1),
+        };
+    }
+}
+
+/**
+ * Reads one message.
+ *
+ * @internal
+ */
+final class Decoder
+{
+    private const FLOATS = ['nan' => NAN, 'inf' => INF, '-inf' => -INF];
+
+    /** @var array<string, mixed> */
+    private array $head;
+
+    /** @var array<int, array{int, int}> The start and the size of each buffer that no marker has used yet. */
+    private array $buffers = [];
+
+    public function __construct(private Calls $calls, private string $message)
+    {
+        $start = (int) strpos($message, "\n") + 1;
+        self::check($start - 1 <= Calls::LINE_BYTES, 'its line is longer than ' . Calls::LINE_BYTES . ' bytes');
+        $head = json_decode(substr($message, 0, $start - 1), true, Calls::LINE_DEPTH + 1);
+        self::check(json_last_error() !== JSON_ERROR_UTF16, 'PHP cannot hold text with a lone surrogate; return bytes');
+        self::check(
+            is_array($head) && (array_key_exists('value', $head) || isset($head['error'])),
+            'it is no reply to a call; start the server with `python -m zhit.host`'
+        );
+        $sizes = $head['buffers'] ?? [];
+        self::check(is_array($sizes) && count($sizes) <= Calls::BUFFERS, 'its list of buffers is invalid');
+        foreach ($sizes as $size) {
+            self::check(is_int($size) && $size >= 0, 'the size of a buffer is invalid');
+            $this->buffers[] = [$start, $size];
+            $start += $size;
+        }
+        self::check($start === strlen($message), 'its buffers do not have the sizes that it lists');
+        $this->head = $head;
+    }
+
+    /**
+     * @return array<string, mixed>
+     * @throws Raised
+     */
+    public function reply(): array
+    {
+        try {
+            if (isset($this->head['error'])) {
+                throw $this->error($this->head['error']);
+            }
+            return ['value' => $this->value($this->head['value'], 0)] + $this->head;
+        } catch (TypeError $error) {
+            throw new UnexpectedValueException('cannot read the reply: a part of it has the wrong type', 0, $error);
+        }
+    }
+
+    private static function check(bool $isValid, string $why): void
+    {
+        if (!$isValid) {
+            throw new UnexpectedValueException("cannot read the reply: $why");
+        }
+    }
+
+    /** @param array<string, mixed> $error */
+    private function error(array $error): Raised
+    {
+        self::check(is_string($error['classes'][0] ?? null), 'its error has no class');
+        return new Raised(
+            $this->value($error['message'] ?? '', 0),
+            $error['classes'],
+            $this->value($error['traceback'] ?? '', 0),
+            $this->value($error['args'] ?? [], -1),
+            $this->value($error['attributes'] ?? [], -1),
+            array_map([$this, 'error'], $error['errors'] ?? []),
+        );
+    }
+
+    private function value(mixed $value, int $depth): mixed
+    {
+        if ($depth > Calls::DEPTH) {
+            self::check(false, 'it is nested more than ' . Calls::DEPTH . ' deep');
+        }
+        if (!is_array($value)) {
+            return $value;
+        }
+        if (!array_key_exists('$', $value)) {
+            return $this->items($value, $depth + 1);
+        }
+        self::check(array_key_exists('v', $value), 'a marker has no content');
+        return $this->marker($value['$'], $value['v'], array_diff_key($value, ['$' => 0, 'v' => 0]), $depth + 1);
+    }
+
+    /**
+     * @param array<mixed> $items
+     * @return array<mixed>
+     */
+    private function items(array $items, int $depth): array
+    {
+        return array_map(fn (mixed $item): mixed => $this->value($item, $depth), $items);
+    }
+
+    /** @param array<string, mixed> $details */
+    private function marker(string $type, mixed $content, array $details, int $depth): mixed
+    {
+        return match ($type) {
+            'bytes', 'bytearray', 'str' => $this->buffer($content),
+            'int' => self::integer($content),
+            'float' => self::FLOATS[$content] ?? self::check(false, 'a float is invalid'),
+            'tuple', 'set', 'frozenset' => $this->items($content, $depth),
+            'dict' => $this->dict($content, $depth),
+            'datetime' => self::datetime($content, $details),
+            'handle' => new Handle($this->calls, $content, $details['class'] ?? ''),
+            'generator' => $this->calls->items(new Handle($this->calls, $content, '')),
+            'ndarray', 'npscalar' => new Value($type, $this->buffer($content), $details),
+            'complex', 'fraction', 'timedelta', 'dataclass', 'namedtuple'
+                => new Value($type, $this->items($content, $depth), $details),
+            'decimal', 'date', 'time', 'path', 'enum' => new Value($type, $this->value($content, $depth - 1), $details),
+            default => self::check(false, "the type $type is unknown; update this client"),
+        };
+    }
+
+    private function buffer(int $index): string
+    {
+        self::check(isset($this->buffers[$index]), "buffer $index is missing, or used twice");
+        [$start, $size] = $this->buffers[$index];
+        unset($this->buffers[$index]);
+        return substr($this->message, $start, $size);
+    }
+
+    private static function integer(string $text): int|Value
+    {
+        self::check(preg_match('/^(-?)([0-9a-f]++)$/Di', $text, $parts) === 1, 'an integer is invalid');
+        $size = hexdec($parts[2]);
+        if (is_int($size)) {
+            return $parts[1] ? -$size : $size;
+        }
+        return $text === '-' . dechex(PHP_INT_MIN) ? PHP_INT_MIN : new Value('int', $text);
+    }
+
+    /**
+     * @param array<mixed> $pairs
+     * @return array<mixed>|Value A Value if an array would lose a key.
+     */
+    private function dict(array $pairs, int $depth): array|Value
+    {
+        $dict = [];
+        foreach ($pairs as &$pair) {
+            self::check(array_keys($pair) === [0, 1], 'a dict has something else than pairs');
+            [$key, $item] = $pair = $this->items($pair, $depth);
+            if (is_int($key) || is_string($key)) {
+                $dict[$key] = $item;
+            }
+        }
+        unset($pair);
+        return count($dict) === count($pairs) ? $dict : new Value('dict', $pairs);
+    }
+
+    /**
+     * @param array<string, mixed> $details
+     * @return DateTimeImmutable|Value A Value if the time has no offset: PHP would invent one.
+     */
+    private static function datetime(string $text, array $details): DateTimeImmutable|Value
+    {
+        $time = preg_match('/T[\d:.]+[+-]\d\d:\d\d$/D', $text) ? date_create_immutable($text) : false;
+        return $time ?: new Value('datetime', $text, $details);
     }
 }
 

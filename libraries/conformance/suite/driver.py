@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from .notation import NotationError, Variant, frames
+from .notation import NotationError, Step, Variant, frames
 from .wire import Connection, Transcript
 
 START_SECONDS = 600  # A driver may have to be compiled first.
@@ -83,6 +83,9 @@ class Player(ABC):
         self.transcript = Transcript()
         self.position = variant.position or 0
         self.driver.new_output()
+
+    def play_step(self, step: Step, /) -> None:
+        self.play(step.words)
 
     def play(self, words: list[str]) -> None:
         verb, *rest = words

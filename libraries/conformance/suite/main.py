@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
+from .calls import CallsClientPlayer, CallsServerPlayer
 from .client import ClientPlayer
 from .driver import Player, SetupError
 from .notation import Conversation, NotationError, Step, Variant, load
@@ -22,9 +23,17 @@ SILENCES_MAX = 3  # Each one takes the whole patience, so the run ends after so 
 SHOWN_LINES = 24
 FOLDER_BYTES_MAX = 70  # The path of a socket has at most 103 bytes on some systems.
 
-USAGE = "%(prog)s {client,server} [OPTIONS] -- COMMAND..."
+PLAYERS: dict[str, Callable[[Sequence[str], Path, float], Player]] = {
+    "client": ClientPlayer,
+    "server": ServerPlayer,
+    "calls-client": CallsClientPlayer,
+    "calls-server": CallsServerPlayer,
+}
+
+USAGE = "%(prog)s {client,server,calls-client,calls-server} [OPTIONS] -- COMMAND..."
 DESCRIPTION = """\
-Tests whether a client or server follows the protocol of zhit (docs/sockets.md).
+Tests whether a client or server follows the protocol of zhit (docs/sockets.md),
+or the format for calls of a class (docs/calls.md).
 COMMAND starts a driver: a small program around your library, as described in the
 README.md beside this program."""
 EPILOG = """\
@@ -42,7 +51,7 @@ exit codes:
 def parse(arguments: Sequence[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(usage=USAGE, description=DESCRIPTION, epilog=EPILOG, formatter_class=argparse.RawTextHelpFormatter)
     add = parser.add_argument
-    add("role", choices=["client", "server"], help="what your library is")
+    add("role", choices=PLAYERS, metavar="ROLE", help="what your library is")
     add(
         "--only", metavar="TEXT", action="append", help="play only conversations with TEXT in their group, title\nor rules; may be repeated"
     )
@@ -113,7 +122,7 @@ class Run:
             try:
                 player.begin(variant, {each.words[0] for each in conversation.steps})
                 for step in conversation.steps:
-                    player.play(step.words)
+                    player.play_step(step)
                 step = None
                 player.finish()
             except Mismatch as mismatch:
@@ -149,7 +158,7 @@ def _report(conversation: Conversation, variant: Variant, step: Step | None, mis
 def play_all(options: argparse.Namespace, conversations: list[Conversation]) -> int:
     parent = None if len(tempfile.gettempdir().encode()) <= FOLDER_BYTES_MAX else "/tmp"
     with tempfile.TemporaryDirectory(prefix="zhit", dir=parent) as folder:
-        kind = ClientPlayer if options.role == "client" else ServerPlayer
+        kind = PLAYERS[options.role]
         run = Run(lambda: kind(options.command, Path(folder), options.patience), set(options.require))
         try:
             for name, group in itertools.groupby(conversations, lambda conversation: conversation.group):

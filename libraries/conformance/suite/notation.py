@@ -41,6 +41,7 @@ class Conversation:
     needs: list[str] = field(default_factory=list)
     addresses: list[list[str]] = field(default_factory=list)
     repeat: int = 1
+    only: str = ""  # The role, if the conversation does not test both roles of calls.
     steps: list[Step] = field(default_factory=list)
 
     @property
@@ -67,8 +68,9 @@ class Variant:
 
 
 def load(role: str) -> list[Conversation]:
-    """Returns all conversations for "client" or "server"."""
-    return [conversation for path in sorted((FOLDER / role).glob("*.txt")) for conversation in _read(path)]
+    """Returns all conversations for a role. The roles "calls-client" and "calls-server" share a folder."""
+    paths = sorted((FOLDER / role.partition("-")[0]).glob("*.txt"))
+    return [conversation for path in paths for conversation in _read(path) if conversation.only in ("", role)]
 
 
 def _read(path: Path) -> list[Conversation]:
@@ -87,6 +89,8 @@ def _read(path: Path) -> list[Conversation]:
             found[-1].needs += value.split()
         elif name == "addresses":
             found[-1].addresses += [kinds.split() for kinds in value.split(" | ")]
+        elif name == "only":
+            found[-1].only = value
         elif name == "repeat":
             found[-1].repeat = int(value)
         else:

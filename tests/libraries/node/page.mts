@@ -1,7 +1,7 @@
 // libraries/node/check compiles this page with the types of the package.
 
 import fs from "node:fs";
-import { Hit, type HitOptions, Lost } from "zhit";
+import { Hit, type HitOptions, type Handle, Instance, Lost, Raised } from "zhit";
 
 const options: HitOptions = { label: "/orders", wait: 2000, ttl: "10m" };
 try {
@@ -16,3 +16,13 @@ try {
 const length: number = await Hit.with("page.sock", {}, async (hit) => (await hit.ask("a")).length);
 // @ts-expect-error There is no such option.
 new Hit("page.sock", { lable: length });
+
+try {
+  await using doc = await Instance.open(new Hit("pdf.sock", options), [Buffer.alloc(1)]);
+  using page = await doc.call<Handle>("page", [3]);
+  (await page.call<Buffer>("render", [], { scale: 2 }, { signal: AbortSignal.timeout(1) })).readUInt8();
+  // @ts-expect-error The positional arguments are an array.
+  await doc.call("page", 3);
+} catch (error) {
+  if (error instanceof Raised && error.is("KeyError")) console.log(error.type.trim(), error.traceback.trim());
+}

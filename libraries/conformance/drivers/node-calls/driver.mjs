@@ -1,0 +1,62 @@
+// The driver of Instance. libraries/conformance/README.md describes its commands.
+
+import readline from "node:readline";
+import { isDeepStrictEqual } from "node:util";
+import { Failed, Instance, Raised } from "../../../node/zhit.mjs";
+
+const SAMPLES = {
+  plain: [null, true, false, 0, -7, 1.5, "", [], { a: [{ b: 1 }] }],
+  text: 'ä€😀 "\\\n\0',
+  integers: [2 ** 53 - 1, 2n ** 53n, -(2n ** 53n) - 1n, -(2n ** 63n)],
+  floats: [0.1, 1e20, -0, Infinity, -Infinity],
+  bytes: [Buffer.from([0, 255, 10]), Buffer.alloc(0), Buffer.from("{}\n")],
+  forged: { $: "handle", v: 1 },
+  keys: new Map().set(5, "a").set("b", 6),
+  time: new Date("2026-12-24T18:00:00.250Z"),
+};
+
+const toHex = (text) => Buffer.from(text).toString("hex") || "-";
+let instance;
+
+const commands = {
+  abilities: () => "abilities",
+  async open(hex, withArguments) {
+    instance = await Instance.open(Buffer.from(hex, "hex").toString(), ...(withArguments ? [["a"], { size: 2 }] : []));
+    return "ok";
+  },
+  send: (name) => instance.call("is_sample", [name], { value: SAMPLES[name] }),
+  fetch: async (name) => isDeepStrictEqual(await instance.call("sample", [name]), SAMPLES[name]),
+  async relay() {
+    await instance.call("echo", [await instance.call("sample", ["any"])]);
+    return "ok";
+  },
+  call: async (method) => `text ${toHex(await instance.call(method, ["b"], { size: 3 }))}`,
+  async handle() {
+    const thing = await instance.call("make", ["a"]);
+    return `text ${toHex((await thing.call("name")) + (await instance.call("name_of", [thing])))}`;
+  },
+  async items() {
+    let line = "items";
+    for await (const item of await instance.call("count", [2])) line += ` ${item}`;
+    return line;
+  },
+  async close() {
+    await instance?.close();
+    return "ok";
+  },
+};
+
+function describe(error) {
+  if (error instanceof Raised) return `raised ${error.type} ${toHex(error.traceback)}`;
+  if (error instanceof Failed) return `failed ${error.code} ${toHex(error.reason)}`;
+  return `error ${toHex(error.message)}`;
+}
+
+for await (const line of readline.createInterface({ input: process.stdin })) {
+  const [command, ...words] = line.split(" ");
+  try {
+    console.log(String(await commands[command](...words)));
+  } catch (error) {
+    console.log(describe(error));
+  }
+}

@@ -1,0 +1,70 @@
+"""The driver of zhit.Pool. libraries/conformance/README.md describes its commands."""
+
+from __future__ import annotations
+
+import contextlib
+import sys
+from typing import Any
+
+import zhit
+from sample import SAMPLES, Sample
+from zhit.errors import ServerTraceback
+
+
+def to_hex(text: str) -> str:
+    return text.encode().hex() or "-"
+
+
+class Driver:
+    def __init__(self) -> None:
+        self.stack = contextlib.ExitStack()
+        self.instance: Any = None
+
+    def abilities(self) -> str:
+        return "abilities"
+
+    def open(self, address: str, with_arguments: str = "") -> str:
+        pool = zhit.Pool(Sample, address=bytes.fromhex(address).decode())
+        self.instance = self.stack.enter_context(pool.open("a", size=2) if with_arguments else pool.open())
+        return "ok"
+
+    def send(self, name: str) -> str:
+        return str(self.instance.is_sample(name, value=SAMPLES[name])).lower()
+
+    def fetch(self, name: str) -> str:
+        return str(repr(self.instance.sample(name)) == repr(SAMPLES[name])).lower()
+
+    def relay(self) -> str:
+        self.instance.echo(self.instance.sample("any"))
+        return "ok"
+
+    def call(self, method: str) -> str:
+        return "text " + to_hex(getattr(self.instance, method)("b", size=3))
+
+    def handle(self) -> str:
+        thing = self.instance.make("a")
+        return "text " + to_hex(thing.name() + self.instance.name_of(thing))
+
+    def items(self) -> str:
+        return " ".join(["items", *map(str, self.instance.count(2))])
+
+    def close(self) -> str:
+        self.stack.close()
+        return "ok"
+
+
+def describe(error: Exception) -> str:
+    if isinstance(error.__cause__, ServerTraceback):
+        return f"raised {type(error).__name__} {to_hex(str(error.__cause__))}"
+    if isinstance(error, zhit.Failed):
+        return f"failed {error.code} {to_hex(error.reason)}"
+    return "error " + to_hex(repr(error))
+
+
+driver = Driver()
+for line in sys.stdin:
+    command, *words = line.split()
+    try:
+        print(getattr(driver, command)(*words), flush=True)
+    except Exception as error:  # noqa: BLE001
+        print(describe(error), flush=True)

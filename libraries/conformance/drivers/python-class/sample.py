@@ -1,0 +1,72 @@
+"""The class of the conformance tests for calls. libraries/conformance/README.md describes its methods."""
+
+from __future__ import annotations
+
+import enum
+import math
+from collections.abc import Iterator
+from dataclasses import dataclass
+from datetime import datetime, timezone
+
+SAMPLES: dict[str, object] = {
+    "plain": [None, True, False, 0, -7, 1.5, "", [], {"a": [{"b": 1}]}],
+    "text": 'ä€😀 "\\\n\0',
+    "integers": [2**53 - 1, 2**53, -(2**53) - 1, -(2**63)],
+    "floats": [0.1, 1e20, -0.0, math.inf, -math.inf],
+    "bytes": [b"\0\xff\n", b"", b"{}\n"],
+    "forged": {"$": "handle", "v": 1},
+    "keys": {5: "a", "b": 6},
+    "time": datetime(2026, 12, 24, 18, 0, 0, 250_000, timezone.utc),
+}
+
+
+class Colour(enum.Enum):
+    RED = 1
+
+
+@dataclass
+class Point:
+    x: object
+    y: object
+
+
+class Thing:
+    def __init__(self, name: str) -> None:
+        self._name = name
+
+    def name(self) -> str:
+        return self._name
+
+
+class Sample:
+    handles = (Thing,)
+
+    def __init__(self, text: str = "", *, size: int = 0) -> None:
+        self._arguments = f"{text} {size}"
+
+    def describe(self, text: str, *, size: int) -> str:
+        return f"{self._arguments} {text} {size}"
+
+    def fail(self, text: str, *, size: int) -> None:
+        raise IndexError(f"no {text}")
+
+    def echo(self, value: object) -> object:
+        return value
+
+    def sample(self, name: str) -> object:
+        return SAMPLES[name]
+
+    def is_sample(self, name: str, *, value: object) -> bool:
+        return repr(value) == repr(SAMPLES[name])
+
+    def make(self, name: str) -> Thing:
+        return Thing(name)
+
+    def name_of(self, thing: Thing) -> str:
+        return thing.name()
+
+    def count(self, end: int) -> Iterator[int]:
+        yield from range(end)
+
+    def _secret(self) -> None:
+        pass

@@ -1,0 +1,200 @@
+"""Tests the format of calls (docs/calls.md). Each conversation has both sides: `run` plays one, and expects the other."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+from typing import Any
+
+from .client import ClientPlayer
+from .driver import START_SECONDS
+from .notation import WORD, NotationError, Step, Variant, body, show
+from .server import ServerPlayer
+from .wire import Connection, Mismatch
+
+WITH_BUFFER = ("bytes", "bytearray", "str", "ndarray", "npscalar")
+NUMBERED = ("handle", "generator")
+DEFAULTS = {"do": "call", "args": [], "kwargs": {}, "close": False, "done": False}
+DECISIVE = ("do", "method", "object", "args", "kwargs", "value", "error", "close", "done")  # Other keys may be added freely.
+SHOWN_BYTES = 400
+
+# The steps that stand for several others, for a client and for a server. VALUE is JSON, and BUFFERS are the words behind it.
+OPEN = ["start", 'page {"do":"open"}', 'server {"value":null}', "< ok"]
+SAMPLE = [
+    *("> send NAME", 'page {"method":"is_sample","args":["NAME"],"kwargs":{"value":VALUE}} BUFFERS', 'server {"value":true}', "< true"),
+    *("> fetch NAME", 'page {"method":"sample","args":["NAME"]}', 'server {"value":VALUE} BUFFERS', "< true"),
+]
+ECHO = ['page {"method":"echo","args":[VALUE]} BUFFERS', 'server {"value":VALUE} BUFFERS']
+FETCH = ["> relay", 'page {"method":"sample","args":["any"]}']
+CLIENT_STEPS = {
+    "open": OPEN,
+    "sample": SAMPLE,
+    "relay": [*FETCH, ECHO[1], *ECHO, "< ok"],
+    "refuse": [*FETCH, ECHO[1], "< error *"],
+}
+SERVER_STEPS = {
+    "open": OPEN,
+    "sample": SAMPLE,
+    "relay": ECHO,
+    "refuse": [ECHO[0], 'server {"error":{}}'],
+}
+
+
+def expand(step: Step, table: dict[str, list[str]]) -> list[Step]:
+    verb, _, rest = step.text.partition(" ")
+    if verb not in table:
+        return [step]
+    name, _, rest = rest.partition(" ") if verb == "sample" else ("", "", rest)
+    value, buffers = _split(rest) if rest else ("", "")
+    return [Step(step.line, text.replace("NAME", name).replace("BUFFERS", buffers).replace("VALUE", value)) for text in table[verb]]
+
+
+def _split(text: str) -> tuple[str, str]:
+    """Returns the JSON at the start of a text, and the rest."""
+    try:
+        end = json.JSONDecoder().raw_decode(text)[1]
+    except ValueError as error:
+        raise NotationError(f"cannot read the JSON in `{text}`: {error}") from None
+    return text[:end], text[end:]
+
+
+def message(text: str) -> bytes:
+    """Returns the bytes of `JSON BYTES...` or `raw BYTES`."""
+    if text.startswith("raw "):
+        return body(text[4:])
+    line, rest = _split(text)
+    buffers = [body(word) for word in WORD.findall(rest)]
+    if buffers:
+        line = f'{line[:-1]},"buffers":{[len(buffer) for buffer in buffers]}}}'
+    return b"".join([line.encode(), b"\n", *buffers])
+
+
+def meaning(data: bytes) -> dict[str, Any]:
+    """Returns a message in one form for all ways to write it. Raises `Mismatch` if it is invalid."""
+
+    def refuse(constant: str) -> None:
+        raise ValueError(f"JSON has no {constant}")
+
+    try:
+        line, rest = data.split(b"\n", 1)
+        head = json.loads(line.decode(), parse_constant=refuse)
+        buffers, start = {}, 0
+        for index, size in enumerate(head.get("buffers", [])):
+            buffers[index] = rest[start : (start := start + size)]
+        if start != len(rest):
+            raise ValueError("the buffers have other sizes")
+        return {**DEFAULTS, **{key: _value(head[key], buffers) for key in DECISIVE if key in head}}
+    except (ValueError, LookupError, TypeError, AttributeError) as error:
+        raise Mismatch(f"the invalid message {show(data, SHOWN_BYTES)}: {error!r}") from None
+
+
+def _value(value: Any, buffers: dict[int, bytes]) -> Any:
+    """Turns a marker into a tuple of its type, its content and its other keys."""
+    if isinstance(value, list):
+        return [_value(item, buffers) for item in value]
+    if not isinstance(value, dict):
+        return value
+    if "$" not in value:
+        return {key: _value(item, buffers) for key, item in value.items()}
+    kind, details = value["$"], {key: item for key, item in value.items() if key not in ("$", "v")}
+    content: Any = buffers.pop(value["v"]) if kind in WITH_BUFFER else _value(value["v"], buffers)
+    if kind == "str":
+        return content.decode()
+    if kind == "dict" and all(isinstance(key, str) for key, _ in content):
+        return dict(content)
+    return kind, content, {} if kind in NUMBERED else details
+
+
+class Side:
+    """Sends and compares the messages of one conversation."""
+
+    def __init__(self, may_number: bool) -> None:
+        self.may_number = may_number  # Whether the tested library chooses the numbers of handles.
+        self.numbers: dict[int, int] = {}  # Its number for each one of the conversation.
+        self.frame_bytes = 0
+
+    def send(self, connection: Connection, text: str) -> None:
+        if self.numbers and not text.startswith("raw "):
+            line, rest = _split(text)
+            text = json.dumps(json.loads(line, object_hook=self._renumber)) + rest
+        data = message(text)
+        size = self.frame_bytes or max(1, len(data))
+        *pieces, last = [data[start : start + size] for start in range(0, len(data), size)] or [b""]
+        frames = [*((b"D", piece) for piece in pieces), (b"E", last)]
+        connection.send(b"".join(kind + len(piece).to_bytes(4, "big") + piece for kind, piece in frames))
+
+    def expect(self, text: str, data: bytes) -> None:
+        expected, got = meaning(message(text)), meaning(data)
+        if isinstance(expected.get("error"), dict) and isinstance(got.get("error"), dict):
+            got["error"] = {key: item for key, item in got["error"].items() if key in expected["error"]}
+        if not self._matches(expected, got):
+            raise Mismatch(show(data, SHOWN_BYTES))
+
+    def _renumber(self, part: dict[str, Any]) -> dict[str, Any]:
+        key = "v" if part.get("$") in NUMBERED else "object"
+        if key in part:
+            part[key] = self.numbers.get(part[key], part[key])
+        if "release" in part:
+            part["release"] = [self.numbers.get(number, number) for number in part["release"]]
+        return part
+
+    def _matches(self, expected: Any, got: Any) -> bool:
+        if type(expected) is not type(got):
+            return False
+        if isinstance(expected, tuple) and expected[0] in NUMBERED and self.may_number:
+            return bool(expected[0] == got[0] and self.numbers.setdefault(expected[1], got[1]) == got[1])
+        if isinstance(expected, (list, tuple)):
+            return len(expected) == len(got) and all(map(self._matches, expected, got))
+        if isinstance(expected, dict):
+            return expected.keys() == got.keys() and all(self._matches(item, got[key]) for key, item in expected.items())
+        if isinstance(expected, str) and expected.startswith("~"):
+            return expected[1:] in got
+        return repr(expected) == repr(got)  # This tells -0.0 from 0.0.
+
+
+class CallsClientPlayer(ClientPlayer):
+    def begin(self, variant: Variant, verbs: set[str]) -> None:
+        super().begin(variant, verbs)
+        self.side = Side(may_number=False)
+
+    def play_step(self, whole: Step) -> None:
+        for step in expand(whole, CLIENT_STEPS):
+            verb, _, rest = step.text.partition(" ")
+            self.transcript.note("step", step.text)
+            if verb == "start":
+                self._write(f"open {self.addresses[0].text.encode().hex()} {rest}".strip())
+            elif verb == "frames":
+                self.side.frame_bytes = int(rest)
+            elif verb == "page":
+                self.side.expect(rest, self.connection().request())
+            elif verb == "server":
+                self.side.send(self.connection(), rest)
+            else:
+                self.play(step.words)
+
+
+class CallsServerPlayer(ServerPlayer):
+    def greet(self) -> None:
+        with contextlib.closing(self._connect(START_SECONDS)) as server:
+            server.shut_down()
+            server.end()
+
+    def begin(self, variant: Variant, verbs: set[str]) -> None:
+        super().begin(variant, verbs)
+        self.side = Side(may_number=True)
+
+    def play_step(self, whole: Step) -> None:
+        for step in expand(whole, SERVER_STEPS):
+            verb, _, rest = step.text.partition(" ")
+            self.transcript.note("step", step.text)
+            if verb == "frames":
+                self.side.frame_bytes = int(rest)
+            elif verb == "page":
+                self.side.send(self.connection(), rest)
+            elif verb == "server":
+                frame = self.connection().until("EFX")
+                if frame.kind != "E":
+                    raise Mismatch(str(frame))
+                self.side.expect(rest, frame.data)
+            elif verb not in ("start", ">", "<"):
+                self.play(step.words)

@@ -1,0 +1,5 @@
+"""zhit.Pool passes the conformance tests for calls."""
+
+from support import conformance
+
+conformance("calls-client", "python-calls")

@@ -1,0 +1,67 @@
+// Calls the class Shop of tests/libraries/conformance/classes: calls.mjs ADDRESS
+
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import vm from "node:vm";
+import { Failed, Hit, Instance, Lost, Value } from "../../../libraries/node/zhit.mjs";
+
+const address = process.argv[2];
+const shop = await Instance.open(address);
+
+// Values.
+const show = (...args) => shop.call("show", args);
+assert.equal(await show(5n, 2 ** 53, 1e21, 1e-7), "((5, 9007199254740992.0, 1e+21, 1e-07), {})");
+assert.equal(await show(undefined, { a: undefined }, new Array(1)), "((None, {}, [None]), {})");
+assert.equal(await show(new Uint8Array([1, 97, 2]).subarray(1, 2), new ArrayBuffer(1)), "((b'a', b'\\x00'), {})");
+assert.equal(await show(new Value("tuple", [new Set([1])]), Object.create(null)), "((({1},), {}), {})");
+assert.equal(await show(vm.runInNewContext("({ a: [new Map([[1, 2]])] })")), "(({'a': [{1: 2}]},), {})");
+assert.equal(await shop.call("show", [], { $: "handle", v: 1 }), "((), {'$': 'handle', 'v': 1})");
+assert.deepEqual(await shop.call("collections"), [[1, new Set([2])], Buffer.from("a")]);
+const large = randomBytes(3_000_000);
+assert.ok(large.equals(await shop.call("echo", [large])));
+assert.deepEqual(await Promise.all([1, 2, 3].map((number) => shop.call("echo", [number]))), [1, 2, 3]);
+
+// A value that cannot be sent leaves the instance usable.
+const circle = [];
+circle.push(circle);
+await assert.rejects(show(circle), /nested more than 100/);
+await assert.rejects(show(new URL("a:b")), /cannot send URL/);
+await assert.rejects(show(new Float64Array(1)), /cannot send Float64Array/);
+await assert.rejects(show(show), /cannot send Function/);
+await assert.rejects(shop.call("echo", 1), /write an array and an object/);
+
+// Exceptions.
+const error = await shop.call("buy", ["fig"]).catch((error) => error);
+assert.ok(error instanceof Failed);
+assert.deepEqual([error.message, error.args, error.attributes], ["SoldOut: no fig", ["no fig"], { item: "fig" }]);
+assert.deepEqual([error.is("LookupError"), error.is("shop:SoldOut"), error.is("KeyError")], [true, true, false]);
+assert.match(error.traceback, /raise SoldOut\(item\)/);
+
+// The next call does not get the reply of a cancelled one.
+const abort = new AbortController();
+await assert.rejects(shop.call("work", [], {}, { signal: abort.signal, onProgress: () => abort.abort() }), /abort/);
+assert.equal(await shop.call("echo", ["next"]), "next");
+
+// The server drops a released handle, and the generator of a loop that has ended.
+const thing = await shop.call("make", ["a"]);
+const other = await Instance.open(address, [], { close_fails: true });
+await assert.rejects(other.call("name_of", [thing]), /another instance/);
+for await (const item of await shop.call("count", [9])) {
+  assert.deepEqual([thing.class, item, await shop.call("alive")], ["sample:Thing", 0, [1, 1]]);
+  break;
+}
+thing.release();
+await assert.rejects(thing.call("name"), /it is released/);
+await assert.rejects(show(show), /cannot send/);
+assert.deepEqual(await shop.call("alive"), [0, 0]);
+
+// Each end frees its slot, of which there are two.
+await assert.rejects(other.close(), { name: "Raised", type: "OSError" });
+await other.close();
+await assert.rejects(other.call("alive"), Lost);
+await assert.rejects(Instance.open(new Hit(address), [], { unknown: 1 }), { type: "TypeError" });
+const crashing = await Instance.open(address);
+await assert.rejects(crashing.call("crash"), Lost);
+await crashing.close();
+await shop.close();
+console.log("passed");

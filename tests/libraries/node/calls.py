@@ -1,0 +1,23 @@
+"""A page in Node calls a real Python class. calls.mjs has the cases that the conformance tests cannot show."""
+# needs: node
+
+import sys
+from pathlib import Path
+
+from support import LIBRARIES, ROOT, Site, equal
+
+FOLDERS = [ROOT / "python", LIBRARIES / "conformance/drivers/python-class", ROOT / "tests/libraries/conformance/classes"]
+
+with Site() as site:
+    site.worker(
+        "--processes",
+        "2",
+        "--server",
+        "--",
+        sys.executable,
+        "-m",
+        "zhit.host",
+        "shop:Shop",
+        env={"PYTHONPATH": ":".join(map(str, FOLDERS))},
+    )
+    equal(site.run("node", Path(__file__).with_suffix(".mjs"), site.listener("--wait", "30s")).strip(), "passed")

@@ -1,0 +1,82 @@
+<?php
+
+/** Calls the class Shop of tests/libraries/conformance/classes: calls.php ADDRESS */
+
+declare(strict_types=1);
+
+use Zhit\Bytes;
+use Zhit\Hit;
+use Zhit\Instance;
+use Zhit\Lost;
+use Zhit\Raised;
+use Zhit\Value;
+
+require __DIR__ . '/../../../libraries/php/zhit.php';
+
+function same(mixed $got, mixed $expected): void
+{
+    if ($got !== $expected) {
+        throw new LogicException('expected ' . var_export($expected, true) . ', got ' . var_export($got, true));
+    }
+}
+
+function thrown(string $class, string $text, callable $work): Exception
+{
+    try {
+        $work();
+    } catch (Exception $error) {
+        $message = $error->getMessage();
+        same([$error::class, str_contains($message, $text) ? $text : $message], [$class, $text]);
+        return $error;
+    }
+    throw new LogicException("expected $class");
+}
+
+set_error_handler(fn (int $level, string $message) => throw new Error($message));
+$address = $argv[1];
+$shop = Instance::open($address, hit: 'a name that Python may use');
+
+// Values.
+same($shop->call('show', 2.0, [], new stdClass(), method: 'GET'), "((2.0, [], {}), {'method': 'GET'})");
+same($shop->call('show', (object) ['1' => 2], [1 => 2]), "(({'1': 2}, {1: 2}), {})");
+same($shop->call('show', new Value('tuple', [new Bytes('a')])), "(((b'a',),), {})");
+same($shop->call('show', ...['$' => 'handle', 'v' => 1]), "((), {'$': 'handle', 'v': 1})");
+same($shop->call('collections'), [[1, [2]], 'a']);
+$large = random_bytes(3000000);
+same($shop->call('echo', new Bytes($large)) === $large, true);
+
+// A value that cannot be sent leaves the instance usable.
+$circle = new stdClass();
+$circle->self = $circle;
+thrown(InvalidArgumentException::class, 'new Zhit\Bytes', fn () => $shop->call('echo', "\xff"));
+thrown(InvalidArgumentException::class, 'cannot send Closure', fn () => $shop->call('echo', fn () => 1));
+thrown(InvalidArgumentException::class, 'nested more than 100', fn () => $shop->call('echo', $circle));
+
+// Exceptions.
+$error = thrown(Raised::class, 'SoldOut: no fig', fn () => $shop->call('buy', 'fig'));
+same([$error->type, $error->args, $error->attributes], ['SoldOut', ['no fig'], ['item' => 'fig']]);
+same([$error->is('LookupError'), $error->is('shop:SoldOut'), $error->is('KeyError')], [true, true, false]);
+same(str_contains($error->traceback, 'raise SoldOut(item)'), true);
+
+// The server drops handles and generators after their last reference.
+$thing = $shop->call('make', 'a');
+$unstarted = $shop->call('count', 9);
+$started = $shop->call('count', 9);
+same([$thing->class, $started->current(), $shop->call('alive')], ['sample:Thing', 0, [1, 2]]);
+$other = Instance::open($address, close_fails: true);
+thrown(InvalidArgumentException::class, 'another instance', fn () => $other->call('name_of', $thing));
+unset($thing, $unstarted, $started);
+thrown(InvalidArgumentException::class, 'cannot send', fn () => $shop->call('echo', STDIN));
+same($shop->call('alive'), [0, 0]);
+
+// Each end frees its slot, of which there are two.
+thrown(Raised::class, 'OSError: cannot flush', fn () => $other->close());
+$other->close();
+thrown(Lost::class, 'closed', fn () => $other->call('alive'));
+$hit = new Hit($address);
+thrown(Raised::class, 'TypeError', fn () => Instance::open($hit, unknown: 1));
+$other = Instance::open($address);
+thrown(Lost::class, '', fn () => $other->call('crash'));
+$other->close();
+$shop->close();
+echo 'passed';
