@@ -1,0 +1,104 @@
+"""The class that all peers serve, and a document for it."""
+
+from __future__ import annotations
+
+import os
+import signal
+import threading
+from collections.abc import Sequence
+from typing import Any
+
+import pypdfium2
+
+Calls = Sequence[tuple[str, Any]]  # The name of a method, and its argument.
+
+
+class Library:
+    """Only one thread of a process may use it at a time, because of pdfium."""
+
+    def __init__(self, data: bytes) -> None:
+        self.document: Any = pypdfium2.PdfDocument(data) if data else None
+
+    def echo(self, value: Any) -> Any:
+        return value
+
+    def render(self, scale: float) -> bytes:
+        page = self.document[0]
+        bitmap = page.render(scale=scale, grayscale=True)
+        pixels = bytes(bitmap.buffer)
+        bitmap.close()
+        page.close()
+        return pixels
+
+    def crash(self, _: None) -> None:
+        os.kill(os.getpid(), signal.SIGKILL)
+
+    def hang(self, _: None) -> None:
+        threading.Event().wait()
+
+    def close(self) -> None:
+        if self.document is not None:
+            self.document.close()
+
+
+class Locked:
+    """`Library` for peers that serve all pages in one process. A page calls `open` first."""
+
+    lock = threading.Lock()
+
+    def open(self, data: bytes) -> None:
+        with self.lock:
+            self.library = Library(data)
+
+    def echo(self, value: Any) -> Any:
+        with self.lock:
+            return self.library.echo(value)
+
+    def render(self, scale: float) -> bytes:
+        with self.lock:
+            return self.library.render(scale)
+
+    def crash(self, nothing: None) -> None:
+        with self.lock:
+            self.library.crash(nothing)
+
+    def hang(self, nothing: None) -> None:
+        with self.lock:
+            self.library.hang(nothing)
+
+    def close(self) -> None:
+        with self.lock:
+            self.library.close()
+
+
+def echo(value: Any) -> Any:
+    """A call, for pools that keep no state between calls."""
+    return value
+
+
+def job(data: bytes, calls: Calls) -> list[Any]:
+    """A whole page, for these pools."""
+    library = Library(data)
+    try:
+        return [getattr(library, method)(argument) for method, argument in calls]
+    finally:
+        library.close()
+
+
+def document() -> bytes:
+    """Returns a PDF file with one sheet of text and curves."""
+    text = "".join(f"(Line {line}: {'The quick brown fox jumps over the lazy dog. ' * 2}) ' " for line in range(60))
+    curves = "".join(f"50 {50 + 7 * n} m 200 {700 - 5 * n} 400 {3 * n} 560 {740 - 7 * n} c S " for n in range(100))
+    content = f"BT /F 10 Tf 12 TL 50 760 Td {text} ET 0.5 G {curves}"
+    objects = [
+        "<< /Type /Catalog /Pages 2 0 R >>",
+        "<< /Type /Pages /Kids [3 0 R] /Count 1 >>",
+        "<< /Type /Page /Parent 2 0 R /MediaBox [0 0 612 792] /Contents 4 0 R /Resources << /Font << /F 5 0 R >> >> >>",
+        f"<< /Length {len(content)} >>\nstream\n{content}\nendstream",
+        "<< /Type /Font /Subtype /Type1 /BaseFont /Helvetica >>",
+    ]
+    file, index = "%PDF-1.4\n", "xref\n0 6\n0000000000 65535 f \n"
+    for number, body in enumerate(objects, 1):
+        index += f"{len(file):010} 00000 n \n"
+        file += f"{number} 0 obj\n{body}\nendobj\n"
+    return f"{file}{index}trailer\n<< /Size 6 /Root 1 0 R >>\nstartxref\n{len(file)}\n%%EOF\n".encode()

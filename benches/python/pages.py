@@ -1,0 +1,142 @@
+"""The web application of one peer: pages.py PEER TIMEOUT. Each line of stdin names a function of this file, and stdout gets its result."""
+
+from __future__ import annotations
+
+import json
+import os
+import sys
+import threading
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from statistics import median
+from typing import Any
+
+from library import document, job
+from peers import PEERS, PROCESSES, Peer
+from processes import Peaks
+
+SMALL = "x" * 64
+SMALL_CALLS = [("echo", SMALL)] * 3
+RENDER_CALLS = [("render", 1.0)] * 3
+THREADS = 2 * PROCESSES
+POLL_SECONDS = 0.05
+
+
+def check(got: object, expected: object) -> None:
+    if got != expected:
+        raise SystemExit("cannot measure: the peer has returned a wrong result")
+
+
+def time_of(work: Callable[[], object], expected: object, seconds: float) -> float:
+    """Repeats the work for so long, and returns its median time."""
+    times: list[float] = []
+    end = time.perf_counter() + seconds
+    while not times or time.perf_counter() < end:
+        start = time.perf_counter()
+        got = work()
+        times.append(time.perf_counter() - start)
+        check(got, expected)
+        del got
+    return median(times)
+
+
+def call(peer: Peer, seconds: float, value: object = SMALL) -> float:
+    with peer.open(b"") as library:
+        echo = library.echo
+        return time_of(lambda: echo(value), value, seconds)
+
+
+def page(peer: Peer, seconds: float) -> float:
+    return time_of(lambda: peer.page(b"", SMALL_CALLS), [SMALL] * len(SMALL_CALLS), seconds)
+
+
+def large(peer: Peer, seconds: float, size: int) -> float:
+    return call(peer, seconds, os.urandom(size))
+
+
+def memory(peer: Peer, size: int) -> dict[str, int]:
+    """Returns by how many bytes one large call raises the peak of each process. The page's peak includes its argument."""
+    with peer.open(b"") as library:
+        library.echo(SMALL)
+        peaks = Peaks()
+        value = os.urandom(size)
+        check(library.echo(value), value)
+        return peaks.growth()
+
+
+def pdfium(peer: Peer, seconds: float) -> float:
+    """Returns the pages a second of several threads."""
+    data = document()
+    expected = job(data, RENDER_CALLS)
+    start = time.perf_counter()
+
+    def work(_: int) -> int:
+        count = 0
+        while time.perf_counter() < start + seconds:
+            check(peer.page(data, RENDER_CALLS), expected)
+            count += 1
+        return count
+
+    with ThreadPoolExecutor(THREADS) as threads:
+        return sum(threads.map(work, range(THREADS))) / (time.perf_counter() - start)
+
+
+class Attempt(threading.Thread):
+    """A page that may never end."""
+
+    def __init__(self, peer: Peer, method: str) -> None:
+        super().__init__(daemon=True)
+        self.peer, self.method = peer, method
+        self.outcome = "waits"
+        self.start()
+
+    def run(self) -> None:
+        try:
+            self.peer.page(b"", [(self.method, None)])
+            self.outcome = "works"
+        except Exception as error:  # noqa: BLE001
+            self.outcome = f"gets {type(error).__name__}"
+
+    def outcome_at(self, end: float) -> str:
+        self.join(max(0, end - time.monotonic()))
+        return self.outcome
+
+
+def fault(peer: Peer, method: str, seconds: float) -> str:
+    """Lets a page crash the library, or as many pages hang as a pool has processes. Describes them, and the pages after them."""
+    end = time.monotonic() + seconds
+    attempts = [Attempt(peer, method) for _ in range(PROCESSES if method == "hang" else 1)]
+    first = attempts[0].outcome_at(time.monotonic() + seconds / 2)
+    start = time.monotonic()
+    outcomes = [Attempt(peer, "echo").outcome_at(end)]
+    while outcomes[-1] != "works" and time.monotonic() < end:
+        time.sleep(POLL_SECONDS)
+        outcomes.append(Attempt(peer, "echo").outcome_at(end))
+    if outcomes[-1] != "works":
+        return f"the page {first}; each later one {outcomes[0]}"
+    return f"the page {first}; pages work {time.monotonic() - start:.1f} s later"
+
+
+def main() -> None:
+    results = os.fdopen(os.dup(1), "w")
+    os.dup2(2, 1)
+    peer = PEERS[sys.argv[1]](json.loads(sys.argv[2]))
+    peer.page(b"", SMALL_CALLS)
+    functions: dict[str, Callable[..., Any]] = {
+        "call": call,
+        "page": page,
+        "large": large,
+        "memory": memory,
+        "pdfium": pdfium,
+        "fault": fault,
+    }
+    print("null", file=results, flush=True)
+    # A fork of multiprocessing closes sys.stdin, and would wait for the lock of a thread that reads it.
+    for line in os.fdopen(os.dup(0)):
+        name, *arguments = json.loads(line)
+        print(json.dumps(functions[name](peer, *arguments)), file=results, flush=True)
+
+
+if __name__ == "__main__":
+    main()

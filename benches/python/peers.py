@@ -1,0 +1,160 @@
+"""Each way to call `Library`, behind one interface. All sockets are Unix sockets in the current directory."""
+
+from __future__ import annotations
+
+import contextlib
+import multiprocessing
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterator
+from concurrent.futures import ProcessPoolExecutor
+from contextlib import AbstractContextManager
+from multiprocessing.managers import BaseManager
+from multiprocessing.synchronize import Event
+from types import SimpleNamespace
+from typing import Any
+
+import pebble
+import Pyro5.api
+import rpyc
+import zhit
+from library import Calls, Library, Locked, echo, job
+from rpyc.utils.factory import unix_connect
+from rpyc.utils.server import ForkingServer
+
+PROCESSES = 2
+PATIENCE_SECONDS = 60
+SOCKET = "peer.sock"
+
+
+class Peer(ABC):
+    def __init__(self, timeout: float | None) -> None:
+        """`timeout` limits each call, if the peer can do that."""
+        self.timeout = timeout
+        self.start()
+
+    def start(self) -> None:
+        """Starts the processes. They run until the benchmark kills them."""
+
+    @abstractmethod
+    def open(self, data: bytes) -> AbstractContextManager[Any]:
+        """Returns an object with the methods of `Library`."""
+
+    def page(self, data: bytes, calls: Calls) -> list[Any]:
+        with self.open(data) as library:
+            return [getattr(library, method)(argument) for method, argument in calls]
+
+
+class Zhit(Peer):
+    def start(self) -> None:
+        self.pool = zhit.Pool(Library, processes=PROCESSES, wait=PATIENCE_SECONDS, timeout=self.timeout)
+        self.pool.start()
+
+    def open(self, data: bytes) -> AbstractContextManager[Any]:
+        return self.pool.open(data)
+
+
+class JobPool(Peer):
+    """It keeps no state between calls, so a page is one job."""
+
+    @abstractmethod
+    def run(self, function: Callable[..., Any], *arguments: Any) -> Any: ...
+
+    def open(self, data: bytes) -> AbstractContextManager[Any]:
+        return contextlib.nullcontext(SimpleNamespace(echo=lambda value: self.run(echo, value)))
+
+    def page(self, data: bytes, calls: Calls) -> list[Any]:
+        results: list[Any] = self.run(job, data, calls)
+        return results
+
+
+class Pebble(JobPool):
+    def start(self) -> None:
+        self.pool = pebble.ProcessPool(PROCESSES)
+
+    def run(self, function: Callable[..., Any], *arguments: Any) -> Any:
+        return self.pool.schedule(function, arguments, timeout=self.timeout).result()
+
+
+class Executor(JobPool):
+    def start(self) -> None:
+        self.pool = ProcessPoolExecutor(PROCESSES)
+
+    def run(self, function: Callable[..., Any], *arguments: Any) -> Any:
+        return self.pool.submit(function, *arguments).result(self.timeout)
+
+
+@contextlib.contextmanager
+def opened(library: Any, data: bytes) -> Iterator[Any]:
+    library.open(data)
+    yield library
+    library.close()
+
+
+class Managers(Peer):
+    def start(self) -> None:
+        BaseManager.register("Locked", Locked)
+        self.manager: Any = BaseManager(SOCKET)
+        self.manager.start()
+
+    def open(self, data: bytes) -> AbstractContextManager[Any]:
+        return opened(self.manager.Locked(), data)
+
+
+def start_server(serve: Callable[[Event], None]) -> None:
+    listens = multiprocessing.Event()
+    multiprocessing.Process(target=serve, args=[listens]).start()
+    if not listens.wait(PATIENCE_SECONDS):
+        raise SystemExit(f"cannot start {serve.__name__}: it does not listen after {PATIENCE_SECONDS} s")
+
+
+def serve_pyro(listens: Event) -> None:
+    daemon = Pyro5.api.Daemon(unixsocket=SOCKET)
+    daemon.register(Pyro5.api.expose(Locked), "library")  # Each connection gets its own instance.
+    listens.set()
+    daemon.requestLoop()
+
+
+class Pyro(Peer):
+    def start(self) -> None:
+        start_server(serve_pyro)
+        Pyro5.api.config.SERIALIZER = "marshal"
+        Pyro5.api.config.COMMTIMEOUT = self.timeout or 0
+
+    @contextlib.contextmanager
+    def open(self, data: bytes) -> Iterator[Any]:
+        with Pyro5.api.Proxy(f"PYRO:library@./u:{SOCKET}") as proxy, opened(proxy, data):
+            yield proxy
+
+
+def serve_rpyc(listens: Event) -> None:
+    service = type("LibraryService", (rpyc.Service, Locked), {})
+    server = ForkingServer(service, socket_path=SOCKET, protocol_config={"allow_public_attrs": True})
+    server.listener.listen()
+    listens.set()
+    server.start()
+
+
+class Rpyc(Peer):
+    def start(self) -> None:
+        start_server(serve_rpyc)
+
+    @contextlib.contextmanager
+    def open(self, data: bytes) -> Iterator[Any]:
+        with unix_connect(SOCKET, config={"sync_request_timeout": self.timeout}) as connection, opened(connection.root, data) as library:
+            yield library
+
+
+class Lock(Peer):
+    def open(self, data: bytes) -> AbstractContextManager[Any]:
+        return opened(Locked(), data)
+
+
+PEERS: dict[str, Callable[[float | None], Peer]] = {
+    "zhit": Zhit,
+    "pebble": Pebble,
+    "ProcessPoolExecutor": Executor,
+    "managers": Managers,
+    "Pyro5": Pyro,
+    "RPyC": Rpyc,
+    "lock": Lock,
+}

@@ -1,0 +1,56 @@
+"""Finds the processes of a peer, also those that have left their parent: all of them inherit a variable."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import signal
+from pathlib import Path
+
+MARK = "BENCHMARK_FOLDER"
+
+
+def marked(folder: str) -> list[Path]:
+    """Returns the directories in /proc of the processes whose variable `MARK` names this folder."""
+    found = []
+    for process in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):
+            if f"{MARK}={folder}".encode() in (process / "environ").read_bytes().split(b"\0"):
+                found.append(process)
+    return found
+
+
+def kill(folder: str) -> None:
+    while processes := marked(folder):
+        for process in processes:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(int(process.name), signal.SIGKILL)
+
+
+def peak(process: Path) -> int:
+    """Returns the most bytes that the process has had in memory, or 0 if it has exited."""
+    with contextlib.suppress(OSError):
+        if found := re.search(r"VmHWM:\s*(\d+) kB", (process / "status").read_text()):
+            return int(found[1]) * 1024
+    return 0
+
+
+class Peaks:
+    """Watches the memory of the processes of this peer, from now on."""
+
+    def __init__(self) -> None:
+        self.before = {}
+        for process in marked(os.environ[MARK]):
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+                (process / "clear_refs").write_text("5")  # Resets the peak.
+                is_python = (process / "exe").resolve().name.startswith("python")
+                role = "page" if int(process.name) == os.getpid() else "server" if is_python else "zhit"
+                self.before[process] = role, peak(process)
+
+    def growth(self) -> dict[str, int]:
+        """Returns the largest growth in bytes for each kind of process."""
+        most: dict[str, int] = {}
+        for process, (role, before) in self.before.items():
+            most[role] = max(most.get(role, 0), peak(process) - before)
+        return most
