@@ -1,0 +1,39 @@
+"""Renders a page of an uploaded PDF file. pdfium allows one job in a process, and a bad file can crash it.
+
+pip install flask gunicorn pypdfium2 pillow
+gunicorn -w 4 app:app
+curl --data-binary @some.pdf -o first.png http://127.0.0.1:8000/render/0
+"""
+
+import io
+
+import pypdfium2 as pdfium
+import zhit
+from flask import Flask, request
+
+
+class Pdf:
+    def __init__(self, data: bytes):
+        self.doc = pdfium.PdfDocument(data)
+
+    def render(self, page: int) -> bytes:
+        png = io.BytesIO()
+        self.doc[page].render().to_pil().save(png, "PNG")
+        return png.getvalue()
+
+    def close(self):
+        self.doc.close()
+
+
+pdfs = zhit.Pool(Pdf, processes=2, timeout=10)  # All processes of gunicorn share these two.
+app = Flask(__name__)
+app.register_error_handler(pdfium.PdfiumError, lambda error: (f"{error}\n", 400))
+app.register_error_handler(zhit.Lost, lambda _: ("pdfium has crashed.\n", 502))
+app.register_error_handler(zhit.Busy, lambda _: ("Please try again later.\n", 503))
+app.register_error_handler(zhit.Timeout, lambda _: ("This page takes too long.\n", 504))
+
+
+@app.post("/render/<int:page>")
+def render(page: int):
+    with pdfs.open(request.get_data()) as doc:
+        return doc.render(page), {"Content-Type": "image/png"}

@@ -1,0 +1,59 @@
+"""examples/pdf: the processes of gunicorn share two servers, each page gets its own picture, and a crash costs one page."""
+
+# .ci/run installs requirements.txt there.
+# needs: ${XDG_CACHE_HOME:-$HOME/.cache}/zhit/examples/bin/gunicorn
+
+import contextlib
+import http.client
+import socket
+import struct
+from concurrent.futures import ThreadPoolExecutor
+
+from support import PATIENCE, ROOT, Site, cache, equal
+
+FAULTS = """
+import os
+
+def render_or_crash(self, page, render=Pdf.render):
+    if page == 666:
+        os.kill(os.getpid(), 9)
+    with open("servers", "a") as servers:
+        print(os.getpid(), file=servers)
+    return render(self, page)
+
+Pdf.render = render_or_crash
+"""
+PDF = """%%PDF-1.4
+1 0 obj << /Type /Catalog /Pages 2 0 R >> endobj
+2 0 obj << /Type /Pages /Kids [3 0 R] /Count 1 >> endobj
+3 0 obj << /Type /Page /Parent 2 0 R /MediaBox [0 0 %d 50] >> endobj
+trailer << /Root 1 0 R >>
+"""
+WIDTHS = range(100, 124)
+
+
+def post(page, body):
+    with contextlib.closing(http.client.HTTPConnection(*listener.getsockname(), timeout=PATIENCE)) as web:
+        web.request("POST", f"/render/{page}", body)
+        response = web.getresponse()
+        return response.status, response.read()
+
+
+def width_of_picture(width):
+    status, png = post(0, PDF % width)
+    equal((status, png[1:4]), (200, b"PNG"))
+    return struct.unpack(">I", png[16:20])[0]
+
+
+for flags in ([], ["--preload"]):
+    with Site() as site, socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor(4) as threads:
+        site.write(
+            "app.py", (ROOT / "examples/pdf/app.py").read_text().replace("timeout=10", f"timeout={PATIENCE}, wait={PATIENCE}") + FAULTS
+        )
+        command = [cache("examples") / "bin/gunicorn", "-w", "4", *flags, "--bind", f"fd://{listener.fileno()}", "app:app"]
+        site.start(*command, env={"PYTHONPATH": str(ROOT / "python"), "HOME": str(site.folder)}, pass_fds=[listener.fileno()])
+        equal(list(threads.map(width_of_picture, WIDTHS)), list(WIDTHS))
+        assert len(set((site.folder / "servers").read_text().split())) <= 2
+        equal(post(0, "no PDF")[0], 400)
+        equal(post(666, PDF % 1)[0], 502)
+        equal(list(threads.map(width_of_picture, WIDTHS)), list(WIDTHS))
