@@ -16,7 +16,7 @@ REQUEST_BYTES = 1 << 20  # The longest request of a broadcast. The replies of on
 T = TypeVar("T")
 
 _SERVER = re.compile(r"(?:^|; |: )(?=the server \(pid \d+\))")  # A worker joins its notes about several processes.
-_IS_LATE = re.compile(r"the server \(pid \d+\) (is held by a debugger|(has not|does not|still) [^;]* for [\w ]+)$")
+_IS_LATE = re.compile(r"the server \(pid \d+\) (is held by a debugger|(has not|has taken no) [^;]* for [\w ]+)$")
 _SILENT = ("hung", "held", "outstanding")  # Verdicts about a worker that may still answer.
 
 

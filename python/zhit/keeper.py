@@ -74,10 +74,10 @@ class User:
         greeting, self.files, _, _ = socket.recv_fds(connection, 1, 1)  # Its stderr, if it has one.
         if not greeting:
             raise ConnectionError("the user has disconnected")
-        self.exit: int | None = None  # A child can keep the connection open, so the keeper also watches the process.
+        self.watched = [connection.fileno()]  # A child can keep the connection open, so the keeper also watches the process.
         pid = struct.unpack("3i", connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i")))[0]
         with contextlib.suppress(OSError, AttributeError):  # Linux before 5.3.
-            self.exit = os.pidfd_open(pid)
+            self.watched.append(os.pidfd_open(pid))
 
     def tell(self, answer: dict[str, Any]) -> None:
         with contextlib.suppress(OSError):
@@ -94,7 +94,7 @@ class User:
         with contextlib.suppress(OSError):
             self.connection.shutdown(socket.SHUT_RDWR)
         self.connection.close()
-        for file in self.files if self.exit is None else [*self.files, self.exit]:
+        for file in self.files + self.watched[1:]:
             os.close(file)
 
 
@@ -204,7 +204,7 @@ class Keeper:
 
     def _add(self, user: User) -> None:
         self._users.append(user)
-        for file in filter(None, (user.connection, user.exit)):
+        for file in user.watched:
             self._events.register(file, selectors.EVENT_READ, lambda: self._remove(user))
         self._direct_output()
         if self._answer:
@@ -212,7 +212,7 @@ class Keeper:
 
     def _remove(self, user: User) -> None:
         self._users.remove(user)
-        for file in filter(None, (user.connection, user.exit)):
+        for file in user.watched:
             self._events.unregister(file)
         self._is_awaited = user.has_said_goodbye()
         if self._users:

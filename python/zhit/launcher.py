@@ -35,13 +35,18 @@ class Launcher:
         max_hits: int | None = None,
         max_memory: int | str | None = None,
     ) -> None:
+        self._reset()
         self._target = target if isinstance(target, str) else f"{target.__module__}:{target.__qualname__}"
         self._flags = _flags(1 if processes is None else processes, slots, wait, timeout, max_hits, max_memory)
-        self._reset()
         _launchers.add(self)
 
+    def __del__(self) -> None:
+        """A view may create a `Pool` for each page. One of their connections keeps the pool, and the others must not pile up."""
+        if self._keeper and self._pid == os.getpid() and _abandoned.setdefault(self._address, self._keeper) is not self._keeper:
+            self._leave()
+
     def _reset(self) -> None:
-        self._lock, self._pid = threading.Lock(), os.getpid()
+        self._lock, self._pid = threading.RLock(), os.getpid()
         self._keeper: socket.socket | None = None
         self._address = self._pool = ""
         self._is_checked = False
@@ -86,11 +91,11 @@ class Launcher:
         self._is_checked = False
 
     def close(self) -> None:
-        """Gives up the pool. If it has no other user, waits until it has ended."""
+        """Gives up the pool. If it has no other user, waits until it has ended, except after Ctrl-C."""
         self._notice_fork()
         with self._lock:
             try:
-                if self._keeper:
+                if self._keeper and not isinstance(sys.exc_info()[1], KeyboardInterrupt):
                     self._is_checked = False
                     with contextlib.suppress(OSError):
                         self._keeper.settimeout(END_SECONDS)
@@ -261,14 +266,17 @@ def _count(name: str, value: object, kind: str) -> int:
 
 
 _launchers: weakref.WeakSet[Launcher] = weakref.WeakSet()
-_held: set[socket.socket] = set()  # A pool outlives its Launcher, because `Pool(Pdf).open()` drops that while the page still runs.
+_held: set[socket.socket] = set()  # All connections of this process to keepers.
+_abandoned: dict[str, socket.socket] = {}  # For each address, the connection of a Launcher that was deleted without `close`.
 
 
 def _after_fork() -> None:
     for launcher in list(_launchers):
         launcher._notice_fork()
+    _abandoned.clear()
     while _held:
-        _held.pop().close()
+        with contextlib.suppress(OSError):
+            _held.pop().close()
 
 
 if hasattr(os, "register_at_fork"):  # Windows has no fork.

@@ -32,7 +32,7 @@ def make(target: str, flags: list[str]) -> tuple[str, dict[str, Any]]:
         )
     main = script.describe(name) if module == "__main__" else None
     python = interpreter()
-    options = getattr(subprocess, "_args_from_interpreter_flags", list)()  # Such as -O. multiprocessing passes them on, too.
+    options: list[str] = getattr(subprocess, "_args_from_interpreter_flags", list)()  # Such as -O.
     plan = {
         "target": target,
         "script": main,

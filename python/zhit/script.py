@@ -59,8 +59,8 @@ def load(name: str, path: str, module: str | None, line: int, text: str) -> None
     with open(path, "rb") as file:
         tree = ast.parse(file.read(), path)
     _disarm_guards(tree)
-    if linecache.getline(path, line) != text:  # The script has been edited.
-        line = 0
+    same = [number for number, other in enumerate(linecache.getlines(path), 1) if other == text]  # An edit may have moved the line.
+    line = min(same, key=lambda number: abs(number - line), default=0)
     _loader = threading.get_ident()
     try:
         _run(tree, main, path, line)

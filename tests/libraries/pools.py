@@ -1,0 +1,85 @@
+"""What the tests of Python's self-running pools share."""
+
+from __future__ import annotations
+
+import ast
+import contextlib
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+from support import ROOT, Site, eventually
+
+PROBE = """
+import os, sys, threading
+
+class Probe:
+    def pool(self):
+        return os.getppid()
+    def run(self, code):
+        return eval(code)
+    @classmethod
+    def ask(cls, code):
+        return eval(code)
+"""
+
+# Evaluates each line of stdin, and prints the result.
+CONSOLE = """
+import os, sys, zhit
+
+def call(pool, method="pool", *arguments):
+    with pool.open() as instance:
+        return getattr(instance, method)(*arguments)
+
+for line in iter(sys.stdin.readline, ""):
+    try:
+        result = eval(line)
+    except Exception as error:
+        result = f"{type(error).__name__}: {error}"
+    print(repr(result if isinstance(result, (int, str, list, dict, tuple)) else None), flush=True)
+"""
+
+
+def prepare(site: Site) -> None:
+    site.env["PYTHONPATH"] = str(ROOT / "python")
+    del site.env["ZHIT_LOG"]
+    site.write("probe.py", PROBE)
+    site.write("console.py", CONSOLE)
+
+
+class User:
+    """A process with the variable `pool`. Calling it evaluates an expression there."""
+
+    def __init__(self, site: Site, arguments: str = "'probe:Probe'", log: str = "user", **more: Any) -> None:
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True, "bufsize": 1}
+        self.process = site.start(sys.executable, site.folder / "console.py", log=log, **pipes, **more)
+        self.send(f"(pool := zhit.Pool({arguments}))")
+        assert self.receive() is None
+
+    def __call__(self, code: str = "call(pool)") -> Any:
+        self.send(code)
+        return self.receive()
+
+    def send(self, code: str = "call(pool)") -> None:
+        print(code, file=self.process.stdin)
+
+    def receive(self) -> Any:
+        return ast.literal_eval(self.process.stdout.readline())
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait()
+
+
+def status(pid: int) -> list[str]:
+    """Returns the fields of /proc/PID/stat from the state on, or none if the process has ended."""
+    with contextlib.suppress(OSError):
+        fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+        return [] if (fields[0], fields[17]) == ("Z", "1") else fields  # A zombie's other threads may still have its sockets.
+    return []
+
+
+def wait_for_end(pid: int) -> None:
+    assert isinstance(pid, int), pid
+    eventually(f"process {pid} has ended", lambda: not status(pid))
