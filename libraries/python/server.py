@@ -37,7 +37,8 @@ if sys.platform != "win32":  # The package imports this file on Windows, too.
 if TYPE_CHECKING:
     from typing_extensions import Buffer
 
-PIECE = 1 << 16  # Large requests and replies are read and sent in pieces of so many bytes.
+PIECE = 1 << 16  # Large requests are read in pieces of so many bytes, and small pieces of a reply are sent together up to this size.
+FRAME_BYTES = 1 << 22  # The longest frame that this server sends.
 PAYLOAD_BYTES = 1 << 16  # The longest payload of a frame that is not part of a body.
 BODY_FRAME_BYTES = (1 << 31) - 1  # The longest payload of a D or E frame.
 TEXT_MAX = 16_000  # Characters of an error or of a report of progress. The rest is cut off.
@@ -80,6 +81,7 @@ class Disconnected(ConnectionError):
 
 class _Thread(threading.local):
     is_broadcast = False  # Whether this thread answers a broadcast, and belongs to no Hit.
+    is_in_caller = False  # Whether `Pool` runs a class with in_process=True. Then nothing reads progress or cancels.
     connection: _Connection | None = None
     owner: int | None = None  # The process in which this thread serves.
     blocks_sigterm = False  # Whether `_before_fork` has blocked the signal.
@@ -181,6 +183,8 @@ def progress(done: int, total: int = 0, text: str = "") -> None:
     """Reports the progress of the running request to the page. A `total` of 0 means unknown. Use this on the thread of `call`."""
     if not (0 <= done < 1 << 64 and 0 <= total < 1 << 64):
         raise ValueError(f"cannot report the progress {done} of {total}: both numbers must be from 0 to 2**64 - 1")
+    if thread.is_in_caller:
+        return
     connection = _connection_of("progress")
     if connection.is_answering and connection.owner == _process:
         connection.write(frame(b"P", struct.pack(">QQ", int(done), int(total)) + _encode(text)))
@@ -190,6 +194,8 @@ def progress(done: int, total: int = 0, text: str = "") -> None:
 def cancelled() -> bool:
     """Returns whether the page has cancelled the running request or has disconnected, or the deadline has passed. Then return from `call`
     soon: any reply becomes an error with code 125. Use this on the thread of `call`. With `stream=True`, read the request first."""
+    if thread.is_in_caller:
+        return False
     connection = _connection_of("cancelled")
     connection.may_be_cut = connection.may_be_cut or connection.is_cancelled()
     return connection.may_be_cut
@@ -602,6 +608,11 @@ class _Connection:
 
     def read(self, size: int) -> bytes:
         """Returns fewer bytes only if the stream has ended."""
+        if not self._input and not self._output and self._scanned >= size == PIECE:  # The middle of a long frame needs no buffer.
+            if len(piece := self._recv(socket.MSG_WAITALL)) == size:
+                self._scanned -= size
+                return piece
+            self._add(piece)
         while (len(self._input) < size or self._scanned < size) and not self._has_ended:
             if self._output:  # The client may wait for the reply before it sends more.
                 self.flush()
@@ -611,20 +622,37 @@ class _Connection:
         self._scanned -= len(result)
         return result
 
-    def write(self, data: bytes) -> None:
+    def read_short(self) -> bytes | None:
+        """Returns the payload of the next frame if it is an E frame that arrives alone and in one piece. Otherwise `read` gets it."""
+        if self._input or self._output or self._has_ended:
+            return None
+        received = self._recv()
+        if len(received) >= HEAD.size and HEAD.unpack_from(received) == (b"E", len(received) - HEAD.size):
+            return received[HEAD.size :]
+        self._add(received)
+        return None
+
+    def write(self, data: bytes | memoryview) -> None:
+        if len(data) > PIECE:
+            self.flush()
+            self._send(data)
+            return
         self._output += data
         if len(self._output) >= PIECE:
             self.flush()
 
     def flush(self) -> None:
         if self._output:
-            if self.owner != _process:
-                _exit_if_child()
-            try:
-                self.socket.sendall(self._output, NO_SIGPIPE)
-            except OSError:
-                self._has_left = True
+            self._send(self._output)
             self._output.clear()
+
+    def _send(self, data: bytes | bytearray | memoryview) -> None:
+        if self.owner != _process:
+            _exit_if_child()
+        try:
+            self.socket.sendall(data, NO_SIGPIPE)
+        except OSError:
+            self._has_left = True
 
     def should_stop(self) -> bool:
         """Call this after each piece of a reply. From time to time, it sends the pieces, and returns whether the request is cancelled."""
@@ -663,11 +691,17 @@ class _Connection:
         self.socket.close()
 
     def _receive(self) -> None:
+        self._add(self._recv())
+
+    def _recv(self, flags: int = 0) -> bytes:
         try:
-            received = self.socket.recv(PIECE)
+            received = self.socket.recv(PIECE, flags)
         except OSError:
             received, self._has_left = b"", True
         self._has_ended = not received
+        return received
+
+    def _add(self, received: bytes) -> None:
         self._input += received
         while len(self._input) >= (start := self._scanned + HEAD.size):
             kind, size = HEAD.unpack_from(self._input, self._scanned)
@@ -997,7 +1031,7 @@ def answer_requests(file: _Connection | io.BufferedRWPair, answer: Callable[[Ite
             begun += 1
             if connection:
                 connection.begin_request()
-            request = read_request(kind, payload, frames)
+            request = iter((payload,)) if kind == b"E" else read_request(kind, payload, frames)
             for frame in reply_frames(answer, request):
                 file.write(frame)
             answered += 1
@@ -1022,7 +1056,12 @@ class _InvalidFrame(Disconnected):
 
 def read_frames(file: _Connection | io.BufferedRWPair) -> Iterator[tuple[bytes, bytes]]:
     """Yields the type and the payload of each frame. A long D or E frame comes in pieces."""
-    while len(head := file.read(HEAD.size)) == HEAD.size:
+    while True:
+        if isinstance(file, _Connection) and (short := file.read_short()) is not None:
+            yield b"E", short
+            continue
+        if len(head := file.read(HEAD.size)) < HEAD.size:
+            return
         kind, size = HEAD.unpack(head)
         if (size > PAYLOAD_BYTES or kind == b"C") and (problem := _problem_of(kind, size)):
             raise _InvalidFrame(problem)
@@ -1059,7 +1098,7 @@ def read_request(kind: bytes, piece: bytes, frames: Iterator[tuple[bytes, bytes]
     yield piece
 
 
-def reply_frames(answer: Callable[[Iterator[bytes]], Reply], request: Iterator[bytes]) -> Iterator[bytes]:
+def reply_frames(answer: Callable[[Iterator[bytes]], Reply], request: Iterator[bytes]) -> Iterator[bytes | memoryview]:
     """Yields the frames of the reply, or of the error if the function raises an exception."""
     try:
         reply: Any = answer(request)
@@ -1068,12 +1107,12 @@ def reply_frames(answer: Callable[[Iterator[bytes]], Reply], request: Iterator[b
         if isinstance(reply, str):
             reply = reply.encode()
         if isinstance(reply, bytes) and 0 < len(reply) <= PIECE:
-            yield frame(b"D", reply)
+            yield frame(b"D", reply) + END
         else:
             whole = bytes_of(reply)
             yield from _frames_of_pieces(reply) if whole is None else _data_frames(whole)
             _fail_if_cut()
-        yield END
+            yield END
     except Disconnected:
         raise
     except (Exception, SystemExit) as error:  # noqa: BLE001 - it ends only this request
@@ -1086,7 +1125,7 @@ def _fail_if_cut() -> None:
         raise Failed(CANCELLED, "cancelled")
 
 
-def _frames_of_pieces(reply: Any) -> Iterator[bytes]:
+def _frames_of_pieces(reply: Any) -> Iterator[bytes | memoryview]:
     """Yields the frames of a reply in pieces, until its request is cancelled."""
     if not isinstance(reply, Iterable) and not hasattr(reply, "__getitem__"):
         name = "None" if reply is None else type(reply).__name__
@@ -1105,9 +1144,12 @@ def _frames_of_pieces(reply: Any) -> Iterator[bytes]:
             reply.close()
 
 
-def _data_frames(view: memoryview) -> Iterator[bytes]:
-    for start in range(0, len(view), PIECE):
-        yield frame(b"D", view[start : start + PIECE])
+def _data_frames(view: memoryview) -> Iterator[bytes | memoryview]:
+    """Yields the head and the payload of each frame separately, so that a large payload is not copied."""
+    for start in range(0, len(view), FRAME_BYTES):
+        payload = view[start : start + FRAME_BYTES]
+        yield HEAD.pack(b"D", len(payload))
+        yield payload
 
 
 def _failure_frame(error: BaseException) -> bytes:

@@ -102,7 +102,7 @@ def rebuild(description: Any) -> Exception:
     if not _is_valid(description):
         return ValueError("cannot read the server's exception: it lacks classes, message or traceback")
     names = description["classes"]
-    error = None
+    error: Exception | None = None
     for name in names:
         cls = find_class(name)
         if cls in (Busy, Lost):  # They describe another Hit, which the server has used.
@@ -134,7 +134,7 @@ def _create(cls: type[Exception], description: Message, is_exact: bool) -> Excep
                 slots[name].__set__(error, value)
         elif _is_attribute(name):
             vars(error)[name] = value
-    if isinstance(error, _GROUP):
+    if issubclass(cls, _GROUP):
         return error
     set_args = vars(BaseException)["args"].__set__  # A frozen dataclass refuses `error.args = ...`.
     set_args(error, description.get("args", [message]))

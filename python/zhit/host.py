@@ -40,7 +40,7 @@ def main(arguments: Sequence[str] | None = None) -> NoReturn:
     def answer_broadcast(request: bytes) -> bytes:
         return b"%d %b" % (os.getpid(), call_classmethod(cls, request))
 
-    serve(lambda: Session(cls), Session.answer, Session.close, answer_broadcast, setup=setup, stream=True)
+    serve(lambda: Session(cls), Session.answer_pieces, Session.close, answer_broadcast, setup=setup, stream=True)
 
 
 @contextlib.contextmanager
@@ -59,9 +59,9 @@ def _import(target: str) -> type:
     if module.endswith(".py") and os.path.isfile(module):
         sys.path.insert(0, os.path.dirname(os.path.abspath(module)))
         module = os.path.basename(module).removesuffix(".py")
-    if os.environ.get("DJANGO_SETTINGS_MODULE") and importlib.util.find_spec("django"):
-        if not importlib.import_module("django.apps").apps.ready:  # Models cannot be imported before that.
-            importlib.import_module("django").setup()
+    uses_django = os.environ.get("DJANGO_SETTINGS_MODULE") and importlib.util.find_spec("django")
+    if uses_django and not importlib.import_module("django.apps").apps.ready:  # Models cannot be imported before that.
+        importlib.import_module("django").setup()
     return classes.load(f"{module}:{name}")
 
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 import io
 import itertools
 import json
-from collections.abc import Iterable, Sequence
-from typing import Any, NoReturn, Union
+import re
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any, NoReturn, Union, cast
 
 from zhit.values import DEPTH, Decoder, Resolve
 
@@ -20,6 +21,7 @@ Message = dict[str, Any]
 Packed = Union[bytes, list[Union[bytes, memoryview]]]  # A short message, or the parts of a long one.
 
 _NOT_STRUCTURE = bytes(set(range(256)) - set(b'"[]{}'))
+_has_extras = re.compile(rb'"\$"|"buffers"|\\u00').search
 _STEPS = {ord("["): 1, ord("{"): 1, ord("]"): -1, ord("}"): -1}
 
 
@@ -27,8 +29,19 @@ def _refuse_constant(name: str) -> NoReturn:
     raise ValueError(f"{name} is not JSON")
 
 
-_write_json = json.JSONEncoder(ensure_ascii=False, check_circular=False, separators=(",", ":")).encode
-_read_json = json.JSONDecoder(parse_constant=_refuse_constant).decode
+def _json_writer() -> Callable[[Message, int], Iterable[str]]:
+    """`JSONEncoder` creates a new encoder in C for each message, which takes longer than to write a short one. So this creates it once."""
+    encoder = json.JSONEncoder(ensure_ascii=False, check_circular=False, separators=(",", ":"))
+    internals: Any = json.encoder
+    try:
+        writer = internals.c_make_encoder(None, encoder.default, internals.encode_basestring, None, ":", ",", False, False, False)
+    except (AttributeError, TypeError):  # Another implementation of Python.
+        return lambda message, _: [encoder.encode(message)]
+    return cast("Callable[[Message, int], Iterable[str]]", writer)
+
+
+_write_json = _json_writer()
+_read_json = json.JSONDecoder(parse_constant=_refuse_constant).raw_decode
 
 
 def pack(message: Message, buffers: Sequence[bytes | memoryview] = ()) -> Packed:
@@ -37,18 +50,44 @@ def pack(message: Message, buffers: Sequence[bytes | memoryview] = ()) -> Packed
     if buffers:
         message["buffers"] = sizes = [len(buffer) for buffer in buffers]
         total = _total("send", sizes)
-    line = (_write_json(message) + "\n").encode("utf-8", "surrogatepass")
+    line = "".join(_write_json(message, 0)).encode("utf-8", "surrogatepass") + b"\n"
     if len(line) + total <= JOIN_BYTES:
         return b"".join([line, *buffers]) if buffers else line
     _check_line("send", len(line) - 1)
     return [line, *buffers]
 
 
-def unpack(pieces: Packed | Iterable[bytes], resolve: Resolve | None = None) -> Message:
+def unpack(source: bytes | Reader, resolve: Resolve | None = None) -> Message:
+    """Returns a message with its values."""
+    if isinstance(source, bytes):
+        if source.find(b"\n") == len(source) - 1 > 0 and not _has_extras(source):  # Most calls need no more than this.
+            return _parse(source[:-1])[1]
+        source = collect([source])
+    return source.finish(resolve)
+
+
+def collect(pieces: Iterable[bytes | memoryview]) -> Reader:
     reader = Reader()
-    for piece in [pieces] if isinstance(pieces, bytes) else pieces:
+    for piece in pieces:
         reader.feed(piece)
-    return reader.finish(resolve)
+    return reader
+
+
+def _parse(line: bytes) -> tuple[str, Message]:
+    """Returns the text of the line, and the message with markers that are not decoded yet."""
+    if len(line) > LINE_DEPTH:
+        _check_line("read", len(line))
+        _check_depth(line)
+    try:
+        text = line.decode("utf-8", "surrogatepass").strip(" \t\r")
+        message, end = _read_json(text)
+        if end < len(text):
+            raise ValueError("the line goes on after its JSON")
+    except ValueError as error:
+        raise ValueError(f"cannot read the message: {error}; send one line of JSON, as docs/calls.md describes") from None
+    if type(message) is not dict or "$" in message:
+        raise ValueError("cannot read the message: its line must be a JSON object without the key $")
+    return text, message
 
 
 class Reader:
@@ -99,16 +138,7 @@ class Reader:
 
     def _read_line(self, line: bytes) -> None:
         self._start.clear()
-        if len(line) > LINE_DEPTH:
-            _check_line("read", len(line))
-            _check_depth(line)
-        try:
-            self._line = line.decode("utf-8", "surrogatepass")
-            message = _read_json(self._line)
-        except ValueError as error:
-            raise ValueError(f"cannot read the message: {error}; send one line of JSON, as docs/calls.md describes") from None
-        if type(message) is not dict or "$" in message:
-            raise ValueError("cannot read the message: its line must be a JSON object without the key $")
+        self._line, message = _parse(line)
         if "buffers" in message:
             sizes = message["buffers"]
             if type(sizes) is not list or not all(type(size) is int and size >= 0 for size in sizes):

@@ -8,7 +8,7 @@ import threading
 from typing import TYPE_CHECKING, Any, Protocol
 
 from zhit import classes
-from zhit.client import Busy, Duration, _addresses, _raise_if_foreign
+from zhit.client import Busy, _addresses, _raise_if_foreign
 from zhit.links import AsyncHitLink, AsyncLink, AsyncLocalLink, HitLink, Link, LocalLink
 from zhit.messages import unpack
 from zhit.proxies import checked
@@ -26,7 +26,7 @@ class Place(Protocol):
     def close(self) -> None: ...
     def connect(self, options: str) -> Link: ...
     async def connect_async(self, options: str) -> AsyncLink: ...
-    def ask_all(self, request: bytes, timeout: Duration | None) -> Answers[Any]: ...
+    def ask_all(self, request: bytes) -> Answers[Any]: ...
 
 
 class Launched:
@@ -59,10 +59,10 @@ class Launched:
             self._launcher.on_unreachable()
         return await _connect_async(await asyncio.to_thread(self._launcher.address), options)
 
-    def ask_all(self, request: bytes, timeout: Duration | None) -> Answers[Any]:
+    def ask_all(self, request: bytes) -> Answers[Any]:
         from zhit import everywhere
 
-        return everywhere.ask_all(self._launcher.pool_name(), request, _decode, timeout=timeout)
+        return everywhere.ask_all(self._launcher.pool_name(), request, _decode)
 
 
 class Elsewhere:
@@ -90,14 +90,14 @@ class Elsewhere:
     async def connect_async(self, options: str) -> AsyncLink:
         return await _connect_async(self._address, options, *self._files)
 
-    def ask_all(self, request: bytes, timeout: Duration | None) -> Answers[Any]:
+    def ask_all(self, request: bytes) -> Answers[Any]:
         from zhit import everywhere
 
         if not self._pool:
             raise ValueError(
                 "cannot ask all servers: an address does not name their pool; add pool=NAME here, and --pool NAME to zhit serve"
             )
-        return everywhere.ask_all(self._pool, request, _decode, timeout=timeout)
+        return everywhere.ask_all(self._pool, request, _decode)
 
 
 class Here:
@@ -118,7 +118,7 @@ class Here:
     async def connect_async(self, options: str) -> AsyncLink:
         return AsyncLocalLink(self._class())
 
-    def ask_all(self, request: bytes, timeout: Duration | None) -> Answers[Any]:
+    def ask_all(self, request: bytes) -> Answers[Any]:
         from zhit.everywhere import Answers
 
         reply, name = call_classmethod(self._class(), request), f"in_process/{os.getpid()}"

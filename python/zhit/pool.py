@@ -104,13 +104,14 @@ class Pool(Generic[P, T]):
         else:
             raise TypeError(f"cannot make a pool of {target!r:.100}: pass a class, or a name such as 'pdf:Pdf'")
         self._name = target if isinstance(target, str) else classes.name_of(target)
-        self._options: dict[str, Any] = {"wait": wait, "timeout": timeout}
+        self._options: dict[str, Any] = {}  # Of each Hit. A pool that runs by itself has its own defaults.
         self._place: Place
         if in_process:
             self._place = Here(target)
         elif address is not None:
             # `processes` and the like are ignored, so that a setting alone can switch an application to production.
-            self._place, self._options["pool"] = Elsewhere(os.fspath(address), pool, certificate, ca), pool
+            self._place = Elsewhere(os.fspath(address), pool, certificate, ca)
+            self._options = {"pool": pool, "wait": wait, "timeout": timeout}
         elif pool or certificate or ca:
             raise ValueError("cannot use pool, certificate or ca without address: they describe the servers of zhit serve; add address=")
         else:
@@ -161,7 +162,7 @@ class Pool(Generic[P, T]):
         It runs on a thread of its own, beside the pages. This machine must run zhit."""
         encoder = Encoder()
         call = {"method": method_name(method), "args": encoder.encode(list(args), DEPTH + 1), "kwargs": encoder.encode(kwargs, DEPTH + 1)}
-        return self._place.ask_all(to_base64(pack(call, encoder.buffers)), self._options.get("timeout"))
+        return self._place.ask_all(to_base64(pack(call, encoder.buffers)))
 
 
 class Page(Generic[T]):

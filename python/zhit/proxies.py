@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import functools
+import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar, overload
 
 from zhit.client import Lost
 from zhit.errors import rebuild
 from zhit.links import AsyncLink, Link
-from zhit.messages import Message, Packed, Reader, pack
+from zhit.messages import Message, Packed, Reader, pack, unpack
 from zhit.values import DEPTH, Encoder, Marker
 
 if TYPE_CHECKING:
@@ -26,6 +27,7 @@ class _Caller:
 
     def __init__(self) -> None:
         self.released: list[int] = []  # Handles that the page has dropped. The next request tells the server.
+        self._owner = os.getpid()
         self.needs_close = False  # Whether the class has a method `close`.
         self.is_stuck = False  # Whether the last request has no reply. Then the end of the page must not wait for the server.
 
@@ -39,8 +41,12 @@ class _Caller:
             message["release"], self.released = self.released, []
         return pack(message, encoder.buffers)
 
-    def reply(self, reader: Reader) -> Message:
-        return checked(reader.finish(self._resolve))
+    def reply(self, reader: bytes | Reader) -> Message:
+        return checked(unpack(reader, self._resolve))
+
+    def _waits_for_close(self) -> bool:
+        """A forked child that leaves the block must not close the instance of its parent."""
+        return self.needs_close and not self.is_stuck and self._owner == os.getpid()
 
     def _refer(self, value: object) -> Marker | None:
         if not isinstance(value, _Remote):
@@ -77,6 +83,7 @@ class Caller(_Caller):
             self.is_stuck = True
             raise
         self.is_stuck = False
+        del request  # It may have a copy of a long text.
         return self.reply(reader)
 
     def call(self, remote: _Remote, method: str, /, *args: Any, **kwargs: Any) -> Any:
@@ -85,7 +92,7 @@ class Caller(_Caller):
     def close(self) -> None:
         if link := self.link:
             try:
-                if self.needs_close and not self.is_stuck:
+                if self._waits_for_close():
                     self.ask({"do": "close"})
             finally:
                 self.link = None
@@ -108,6 +115,7 @@ class AsyncCaller(_Caller):
             self.is_stuck = True
             raise
         self.is_stuck = False
+        del request  # It may have a copy of a long text.
         return self.reply(reader)
 
     async def call(self, remote: _Remote, method: str, /, *args: Any, **kwargs: Any) -> Any:
@@ -116,7 +124,7 @@ class AsyncCaller(_Caller):
     async def close(self) -> None:
         if link := self.link:
             try:
-                if self.needs_close and not self.is_stuck:
+                if self._waits_for_close():
                     await self.ask({"do": "close"})
             finally:
                 self.link = None

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import binascii
 import contextlib
-from collections.abc import Iterable
+import itertools
+from collections.abc import Iterator
 from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import Any
 
 from zhit.classes import HOOKS, check_classmethod, check_method
 from zhit.errors import pack_error
-from zhit.messages import Message, Packed, pack, unpack
+from zhit.messages import Message, Packed, Reader, collect, pack, unpack
 from zhit.server import _exit_if_child
 from zhit.values import Encoder, Marker
 
@@ -31,7 +32,7 @@ class Session:
         self._objects: dict[int, Any] = {}
         self._last = 0  # The highest number of a handle so far.
 
-    def answer(self, request: Packed | Iterable[bytes]) -> Packed:
+    def answer(self, request: bytes | Reader) -> Packed:
         """Returns the reply, which may be an exception."""
         try:
             return self._run(_checked(unpack(request, self._resolve)))
@@ -39,12 +40,20 @@ class Session:
             _exit_if_child(error)
             return pack_error(error)
 
+    def answer_pieces(self, pieces: Iterator[bytes]) -> Packed:
+        first, second = next(pieces, b""), next(pieces, None)
+        return self.answer(first if second is None else collect(itertools.chain((first, second), pieces)))
+
     def close(self) -> None:
         """Closes the generators, the newest first, and then the instance. Each runs even if another one fails."""
         if self._is_closed or self._instance is None:
             return
         self._is_closed = True
         generators = [item for item in self._objects.values() if type(item) is GeneratorType]
+        if not generators:
+            if hasattr(self._cls, "close"):
+                self._instance.close()
+            return
         with contextlib.ExitStack() as stack:
             if hasattr(self._cls, "close"):
                 stack.callback(self._instance.close)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import datetime
 import enum
+import functools
 import io
 import math
 import pathlib
@@ -61,9 +62,9 @@ class Encoder:
             return [self.encode(item, room) for item in value]
         if kind is not dict:
             return self._marker(value, kind, room)
-        plain = {key: None for key in value if type(key) is str}
-        if len(plain) < len(value) or "$" in plain:
-            return {"$": "dict", "v": [[self.encode(key, room), self.encode(item, room)] for key, item in value.items()]}
+        for key in value:
+            if type(key) is not str or key == "$":
+                return {"$": "dict", "v": [[self.encode(key, room), self.encode(item, room)] for key, item in value.items()]}
         return {key: self.encode(item, room) for key, item in value.items()}
 
     def _buffer(self, name: str, buffer: bytes | memoryview) -> Marker:
@@ -97,7 +98,8 @@ class Encoder:
         if dataclasses.is_dataclass(kind):
             names = [field.name for field in dataclasses.fields(kind) if hasattr(value, field.name)]
             fields = {name: self.encode(getattr(value, name), room) for name in names}
-            return {"$": "dataclass", "v": fields, "class": _findable_name(kind)}
+            others = {name: self.encode(item, room) for name, item in _other_attributes(value, names).items()}
+            return {"$": "dataclass", "v": fields, "class": _findable_name(kind), **({"attributes": others} if others else {})}
         if isinstance(value, tuple) and hasattr(kind, "_fields"):
             fields = {name: self.encode(item, room) for name, item in zip(kind._fields, value)}
             return {"$": "namedtuple", "v": fields, "class": _findable_name(kind)}
@@ -117,6 +119,19 @@ class Encoder:
 def _imported(module: str, name: str) -> Any:
     """A value cannot have a class that has not been imported, so the sender never needs to import one."""
     return getattr(sys.modules.get(module), name, None)
+
+
+def _other_attributes(value: object, fields: list[str]) -> dict[str, Any]:
+    """Returns what `__post_init__` and other methods have added to a dataclass. The receiver can compute a cached property again."""
+    return {
+        name: item
+        for name, item in getattr(value, "__dict__", {}).items()
+        if name not in fields and _is_attribute(name) and not isinstance(getattr(type(value), name, None), functools.cached_property)
+    }
+
+
+def _is_attribute(name: str) -> bool:
+    return name.isidentifier() and not name.startswith("__")
 
 
 def _full_name(kind: type) -> str:
@@ -190,7 +205,7 @@ class Decoder:
             _expect(content, int)
             return self._resolve(marker)
         if name in ("enum", "dataclass", "namedtuple"):
-            return _instance(name, content, _expect(marker["class"], str))
+            return _instance(name, content, _expect(marker["class"], str), marker.get("attributes", {}))
         if name in _TIMES:
             return _with_zone(_TIMES[name].fromisoformat(content), marker)
         return _simple(name, content, marker)
@@ -259,7 +274,7 @@ def _array(buffer: io.BytesIO, marker: Marker) -> Any:
     return numpy.ndarray(shape, dtype, items)
 
 
-def _instance(name: str, content: Any, class_name: str) -> Any:
+def _instance(name: str, content: Any, class_name: str, attributes: object) -> Any:
     """Returns an enum, a dataclass or a named tuple. No constructor of the class runs."""
     cls: Any = find_class(class_name)
     if cls is None:
@@ -275,6 +290,10 @@ def _instance(name: str, content: Any, class_name: str) -> Any:
         instance = object.__new__(cls)
         for field, value in content.items():
             object.__setattr__(instance, field, value)
+        for key, value in _expect(attributes, dict).items():
+            if not _is_attribute(key) or callable(getattr(cls, key, None)):
+                raise ValueError(f"it may not set the attribute {key}")
+            vars(instance)[key] = value
         return instance
     raise ValueError(f"{class_name} is not a {name}")
 

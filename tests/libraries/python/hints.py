@@ -1,0 +1,69 @@
+"""mypy checks the arguments of `open` and of each call, and knows the results."""
+
+# needs: python3 venv
+
+import re
+import sys
+
+from support import LIBRARIES, ROOT, Site, cache, equal
+
+# Exactly the lines with a comment must fail.
+PAGE = """
+from collections.abc import AsyncIterator, Iterator
+from typing import Any
+from typing_extensions import assert_type
+import zhit
+
+class Sheet:
+    def text(self, line: int) -> str: return ""
+
+class Pdf:
+    handles = (Sheet,)
+    def __init__(self, data: bytes, password: str = "") -> None: ...
+    def render(self, page: int) -> bytes: return b""
+    def sheet(self) -> Sheet: return Sheet()
+    def words(self) -> Iterator[str]: yield ""
+    @classmethod
+    def count(cls, kind: str) -> int: return 0
+
+pdfs = zhit.Pool(Pdf, processes=4)
+with pdfs.open(b"", password="") as doc:
+    assert_type(doc.render(page=3), bytes)
+    assert_type(doc.sheet().text(1), str)
+    doc.render(page="3")  # error
+    doc.rendre(3)  # error
+pdfs.open("text")  # error
+pdfs.options(label="/").open()  # error
+pdfs.open(b"").render(3)  # error
+zhit.Pool(Pdf, processes="4")  # error
+assert_type(pdfs.ask_all(Pdf.count, "fonts"), zhit.Answers[int])
+pdfs.ask_all(Pdf.count, 1)  # error
+
+with zhit.Pool(Pdf) as started, started.open(b"") as doc:
+    assert_type(doc, Pdf)
+with zhit.Pool("pdf:Pdf").open(1, any=2) as unknown:
+    assert_type(unknown, Any)
+
+async def page() -> None:
+    async with pdfs.open(b"") as doc:
+        await doc.render(page=3)
+        assert_type(await doc(Pdf.render, page=3), bytes)
+        assert_type(await doc(Pdf.words), AsyncIterator[str])
+        sheet = await doc(Pdf.sheet)
+        assert_type(await doc(sheet.text, 1), str)
+        await doc(Pdf.render, page="3")  # error
+        await doc(Pdf.render)  # error
+        await doc(sheet.text, "1")  # error
+"""
+
+with Site() as site:
+    tools = cache("python-types")
+    if not (tools / "bin/pip").exists():
+        site.run(sys.executable, "-m", "venv", tools, seconds=300)
+    version = re.search(r"mypy==\S+", (LIBRARIES / "python/check").read_text())[0]
+    site.run(tools / "bin/pip", "install", "--quiet", "--disable-pip-version-check", version, seconds=300)
+    command = (tools / "bin/mypy", "--strict", "--follow-imports=silent", "--cache-dir", tools / "cache", site.write("page.py", PAGE))
+    output = site.run(*command, code=1, env={"MYPYPATH": str(ROOT / "python")}, seconds=300)
+    print(output)
+    expected = {number for number, line in enumerate(PAGE.split("\n"), 1) if "  # " in line}
+    equal({int(number) for number in re.findall(r"page.py:(\d+): error", output)}, expected)

@@ -1,0 +1,266 @@
+"""Values arrive as they left, wherever frames cut them. Other values and hostile messages get a clear error, and import nothing."""
+
+# needs: python3
+# The cases with arrays run only if numpy is installed.
+
+import collections
+import dataclasses
+import datetime
+import decimal
+import enum
+import fractions
+import importlib.util
+import json
+import math
+import pathlib
+import random
+import sys
+import tracemalloc
+import types
+import zoneinfo
+from typing import NamedTuple
+
+from support import ROOT, equal
+
+sys.path.insert(0, str(ROOT / "python"))
+import zhit
+from zhit import errors, messages, session, values
+
+SEEDS = 400
+
+
+class Colour(enum.IntEnum):
+    RED = 1
+
+
+class Right(enum.Flag):
+    READ, WRITE = 1, 2
+
+
+class Point(NamedTuple):
+    x: object
+
+
+@dataclasses.dataclass(frozen=True)
+class Box:
+    content: object
+    made = []  # noqa: RUF012
+
+    def __post_init__(self):
+        self.made.append(None)
+        vars(self)["serial"] = len(self.made)
+
+
+class Echo:
+    handles = (collections.deque,)
+    limit = 3
+
+    def echo(self, value):
+        return value
+
+    def queues(self, count):
+        return [collections.deque() for _ in range(count)]
+
+    def rows(self):
+        yield 1
+
+    def _secret(self):
+        raise SystemError("a private method has run")
+
+    @property
+    def size(self):
+        raise SystemError("a property has run")
+
+    @classmethod
+    def setup(cls):
+        pass
+
+    def close(self):
+        pass
+
+
+MOMENT = datetime.datetime(2026, 10, 25, 2, 30, 0, 17)
+ZONES = [None, datetime.timezone.utc, datetime.timezone(datetime.timedelta(hours=-3, seconds=1), "odd")]
+ZONES += [zoneinfo.ZoneInfo(key) for key in {"Europe/Berlin"} & zoneinfo.available_timezones()]
+KEYS = [
+    *(None, True, False, 0, -1, 2**53, -(2**200), 1.0, -0.0, 1e300, math.inf, math.nan, 1 - 2j, fractions.Fraction(2**70, 3)),
+    *(
+        "",
+        "$",
+        "v",
+        "buffers",
+        "error",
+        '"$"',
+        "\\u0024",
+        "\\",
+        "[{" * 400,
+        "\n\0ä😀",
+        "\ud83d" + chr(0xDE00),
+        "ä\udc80" * values.LONG_TEXT,
+    ),
+    *(b"", b"\n", bytes(range(256)) * 200, decimal.Decimal("1.50"), decimal.Decimal("-Infinity"), Colour.RED, Right.READ | Right.WRITE),
+    *(Right(0), MOMENT.date(), MOMENT.time(), datetime.timedelta(-1, 2, 3), pathlib.Path("/a/b"), pathlib.PureWindowsPath("c:/a")),
+    *(MOMENT.replace(tzinfo=zone, fold=fold) for zone in ZONES for fold in (0, 1)),
+]
+FORGED = [{"$": "bytes", "v": 0}, {"$": "handle", "v": 1}, {"$": "dict", "v": [["$", 1]]}, {"error": {}, "buffers": [1]}, bytearray(b"a")]
+
+
+def random_value(rng, depth, is_key=False):
+    if not depth or rng.random() < 0.2:
+        return rng.choice(KEYS if is_key else KEYS + FORGED)
+    kind = rng.choice([tuple, frozenset, Box, Point] + ([] if is_key else [list, set, dict, dict]))
+    items = [random_value(rng, depth - 1, is_key or kind in (set, frozenset)) for _ in range(rng.randrange(4))]
+    if kind is dict:
+        return {random_value(rng, rng.randrange(2), True): item for item in items}
+    return kind(tuple(items)) if kind in (Box, Point) else kind(items)
+
+
+def shape(value):
+    """Unlike ==, this tells 1 from 1.0 and True, and accepts NaN."""
+    if isinstance(value, (set, frozenset)):
+        return type(value), sorted(repr(shape(item)) for item in value)
+    if isinstance(value, (list, tuple, dict)):
+        return type(value), [shape(item) for item in (value.items() if isinstance(value, dict) else value)]
+    return (Box, value.serial, shape(value.content)) if isinstance(value, Box) else (type(value), repr(value))
+
+
+def wire(value):
+    encoder = values.Encoder()
+    packed = messages.pack({"value": encoder.encode(value)}, encoder.buffers)
+    return packed if isinstance(packed, bytes) else b"".join(packed)
+
+
+def fails(kind, text, function, *arguments):
+    try:
+        function(*arguments)
+    except kind as error:
+        assert text in str(error), f"expected {text!r} in {error!r}"
+    else:
+        raise AssertionError(f"expected {kind.__name__}: {text}")
+
+
+def nested(depth, wrap):
+    value = None
+    for _ in range(depth):
+        value = wrap(value)
+    return value
+
+
+for seed in range(SEEDS):
+    rng = random.Random(seed)
+    value = KEYS + FORGED if seed == 0 else random_value(rng, 4)
+    data, made = wire(value), len(Box.made)
+    cuts = sorted([0, len(data), *(rng.randrange(len(data)) for _ in range(rng.randrange(6)))])
+    for source in data, messages.collect(data[start:end] for start, end in zip(cuts, cuts[1:])):
+        assert shape(messages.unpack(source)["value"]) == shape(value), f"seed {seed}"
+    equal(len(Box.made), made)
+    if len(data) < 5000:  # A damaged message is another message, or an error that says so.
+        damaged = bytearray(data)
+        damaged[rng.randrange(len(data))] = rng.choice(b'"$[]{},:0-9ae\\\n')
+        try:
+            messages.unpack(bytes(damaged))
+        except (ValueError, TypeError) as error:
+            assert str(error).startswith("cannot "), f"seed {seed}: {error!r}"
+
+with zhit.Pool(Echo, in_process=True).open() as page:
+    mine = [[1]]
+    assert page.echo(mine) == mine and page.echo(mine)[0] is not mine[0]
+    assert page.echo(10**5000) == 10**5000
+    for wrap in (lambda item: [item]), (lambda item: {1: item}):
+        equal(page.echo(value=nested(values.DEPTH, wrap)), nested(values.DEPTH, wrap))
+        fails(ValueError, "(DEPTH)", page.echo, nested(values.DEPTH + 1, wrap))
+    mine.append(mine)
+    fails(ValueError, "contains itself", page.echo, mine)
+    fails(TypeError, "type object: convert it to plain data", page.echo, {"a": [object()]})
+    fails(TypeError, "collections.OrderedDict: convert it to a plain dict", page.echo, collections.OrderedDict())
+    fails(TypeError, "type generator: convert it to a list", page.echo, (item for item in ()))
+    fails(TypeError, "top of a module", page.echo, dataclasses.make_dataclass("Local", [])())
+    fails(ValueError, "(LINE_BYTES)", page.echo, ["x" * values.LONG_TEXT] * (messages.LINE_BYTES // values.LONG_TEXT))
+    fails(ValueError, "(MESSAGE_BYTES)", page.echo, [bytes(1 << 20)] * 2049)
+
+    fails(ValueError, "(HANDLES)", page.queues, session.HANDLES + 1)
+    for _ in range(2):  # Neither the failed call nor dropped handles keep their places.
+        equal(len(page.queues(session.HANDLES)), session.HANDLES)
+
+    large = bytes(20_000_000)
+    tracemalloc.start()
+    arrived = messages.unpack(messages.collect(messages.pack({"value": (encoder := values.Encoder()).encode(large)}, encoder.buffers)))
+    assert arrived["value"] == large and tracemalloc.get_traced_memory()[1] < 1.1 * len(large)
+    tracemalloc.stop()
+
+    if importlib.util.find_spec("numpy"):
+        import numpy as np
+
+        grid = np.arange(12.0).reshape(3, 4)
+        records = np.array([(1, "ä", [2, 3])], [("a", ">i2"), ("b", "U3"), ("c", "f4", (2,))])
+        dates = np.array(["2026-12-24"], "M8[D]")
+        for array in grid, grid.T, grid[::2, 1], grid[:0], np.array(5), np.frombuffer(b"ab", "S1"), records, dates, np.ones(99_999, bool):
+            got = page.echo(array)
+            equal((got.dtype, got.shape), (array.dtype, array.shape))
+            assert got.tobytes() == array.tobytes() and got.flags.writeable and not np.shares_memory(got, array)
+        equal(shape(page.echo([np.float32(1.5), np.float64(2), np.bool_(True)])), shape([np.float32(1.5), np.float64(2), np.bool_(True)]))
+        fails(TypeError, "tolist", page.echo, np.array([None]))
+        pointers = b'{"value":{"$":"ndarray","v":0,"dtype":"|O","shape":[1]},"buffers":[8]}\nAAAAAAAA'
+        fails(ValueError, "holds references", messages.unpack, pointers)
+        fails(ValueError, "does not match", messages.unpack, pointers.replace(b"|O", b"<f4"))
+
+
+def call(*arguments, **keys):
+    return json.dumps({"method": "echo", "args": arguments, **keys}).encode() + b"\n"
+
+
+def lazy_attribute(name):
+    raise SystemError("a module has been asked to import something")
+
+
+sys.modules["lazy"] = types.ModuleType("lazy")
+sys.modules["lazy"].__getattr__ = lazy_attribute
+HOSTILE = [
+    (b"", "no line feed"),
+    (b"hello\n", "one line of JSON"),
+    (b"\xff\n", "one line of JSON"),
+    (b"{}{}\n", "goes on"),
+    (b"[]\n", "JSON object"),
+    (b"{}\n", "needs the key method"),
+    (b'{"args":[NaN]}\n', "not JSON"),
+    (b'{"args":' + b'["]\\"]",' * 100_000 + b"\n", "(LINE_DEPTH)"),
+    (b" " * (messages.LINE_BYTES + 1), "(LINE_BYTES)"),
+    (call(buffers=[1 << 40]), "(MESSAGE_BYTES)"),
+    (call(buffers=[0] * (messages.BUFFERS + 1)), "(BUFFERS)"),
+    (call(buffers=[-1]), "array of sizes"),
+    (call(buffers=[2]) + b"a", "shorter"),
+    (call(1) + b"a", "longer"),
+    (call([{"$": "bytes", "v": 0}] * 2, buffers=[1]) + b"a", "another marker has used it"),
+    (call({"$": "pickle", "v": ""}), "unknown"),
+    (call({"$": "pickle", "v": ""}, error=1), "only a reply"),
+    (call({"$": "pickle", "v": ""}).replace(b"$", b"\\u0024"), "unknown"),
+    (call({"$": "set", "v": [[]]}), "unhashable"),
+    (call({"$": "handle", "v": 7}), "no such handle"),
+    (call({"$": "datetime", "v": "2026-01-01T00:00:00", "zone": "../x"}), "time zone"),
+    (call({"$": "dataclass", "v": {}, "class": "this:Zen"}), "has not imported it"),
+    (call({"$": "dataclass", "v": {}, "class": "lazy:Thing"}), "has not imported it"),
+    (call({"$": "dataclass", "v": {}, "class": "subprocess:Popen"}), "is not a dataclass"),
+    (call({"$": "enum", "v": "true", "class": "os:system"}), "has not imported it"),
+    (call({"$": "dataclass", "v": {"content": 1, "__class__": 1}, "class": "__main__:Box"}), "only one side has the field"),
+    (call({"$": "dataclass", "v": {"content": 1}, "attributes": {"__class__": 1}, "class": "__main__:Box"}), "may not set"),
+    (call(release=[[]]), "array of numbers"),
+    (call(kwargs=[]), "kwargs must be dict"),
+    (call(do="eval"), "write open, call"),
+    (call(do="open"), "already has one"),
+    (call(method="throw", object=1), "use next or close"),
+    *((call(method=name), "private") for name in ("_secret", "__init__", "__class__")),
+    *((call(method=name), "zhit calls it") for name in ("setup", "close")),
+    *((call(method=name), "not a method") for name in ("size", "limit", "handles")),
+    *((call(method=name), "no such method") for name in ("mro", "echo.__globals__", "")),
+]
+server, modules = session.Session(Echo), set(sys.modules)
+server.answer(call(method="rows"))
+for request, text in HOSTILE:
+    reply = server.answer(request)
+    error = errors.rebuild(messages.unpack(reply if isinstance(reply, bytes) else b"".join(reply))["error"])
+    assert type(error) in (ValueError, TypeError, AttributeError) and text in str(error), f"{request[:80]}: {error!r}"
+    equal(server.answer(call(1)), b'{"value":1}\n')
+
+for names in ["os:system"], ["this:Zen"], ["lazy:Error"], ["builtins:SystemExit"], ["subprocess:Popen"], ["zhit.client:Busy"], []:
+    equal(type(errors.rebuild({"classes": names, "message": "true", "traceback": "", "args": ["true"]})), zhit.Failed)
+assert "this" not in set(sys.modules) - modules
