@@ -8,10 +8,11 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
 
-from zhit.client import Busy, Duration, Error, Lost, _milliseconds
+from zhit.client import Busy, Error, Lost
 from zhit.server import program
 
 REQUEST_BYTES = 1 << 20  # The longest request of a broadcast. The replies of one worker have the same limit together.
+ASK_SECONDS = 600  # A silent server counts as hung after five seconds. This limits servers that go on reporting progress.
 
 T = TypeVar("T")
 
@@ -30,7 +31,7 @@ class Answers(Generic[T]):
     hung: list[str] = field(default_factory=list)  # These have not answered in time, and may still run the method.
 
 
-def ask_all(pool_name: str, request: bytes, decode: Callable[[bytes], T], timeout: Duration | None = None) -> Answers[T]:
+def ask_all(pool_name: str, request: bytes, decode: Callable[[bytes], T]) -> Answers[T]:
     """Sends the request to all servers. Each replies with a line: its process ID, a space, and the argument of `decode`."""
     import subprocess
 
@@ -40,11 +41,9 @@ def ask_all(pool_name: str, request: bytes, decode: Callable[[bytes], T], timeou
             "pass the name of a file instead"
         )
     try:
-        command = [program(), "broadcast", f"--pool={pool_name}", "--format=json", "--progress=never"]
+        command = [program(), "broadcast", f"--pool={pool_name}", "--format=json", "--progress=never", f"--timeout={ASK_SECONDS}s"]
     except FileNotFoundError as error:
         raise Busy(f"cannot ask all servers: this works only on a machine that runs zhit; {error}") from None
-    if timeout is not None:
-        command.append(f"--timeout={timeout}" if isinstance(timeout, str) else f"--timeout={_milliseconds('timeout', timeout)}ms")
     done = subprocess.run(command, input=request, capture_output=True, check=False)
     problem = done.stderr.decode(errors="replace").strip().rpartition("\n")[2] or f"zhit broadcast has exited with {done.returncode}"
     try:
