@@ -747,7 +747,7 @@ class Encoder {
     if (types.isMap(value)) return marker("dict", this.#pairs(value, depth + 1));
     if (types.isDate(value)) return marker("datetime", `"${value.toISOString().replace("Z", "000+00:00")}"`);
     if (value instanceof Handle) return marker("handle", this.#numberOf(value));
-    if (value instanceof Value) return marker(value.type, this.#content(value, depth + 1), value.details);
+    if (value instanceof Value) return this.#marker(value, depth + 1);
     if (!isPlain(value)) {
       const type = value.constructor?.name || typeof value;
       throw new TypeError(`cannot send ${type}: convert it to a plain object, an array, a string or a Buffer`);
@@ -778,6 +778,16 @@ class Encoder {
    */
   #fields(entries, depth) {
     return `{${entries.map(([name, item]) => `${JSON.stringify(name)}:${this.#value(item, depth)}`)}}`;
+  }
+
+  /**
+   * @param {Value} value
+   * @param {number} depth
+   */
+  #marker(value, depth) {
+    const { attributes, ...details } = value.details;
+    const more = attributes ? `,"attributes":${this.#fields(Object.entries(attributes), depth)}` : "";
+    return marker(value.type, this.#content(value, depth) + more, details);
   }
 
   /**
@@ -818,7 +828,7 @@ class Decoder {
   constructor(calls, message) {
     let start = message.indexOf("\n") + 1;
     checkReply(start - 1 <= LINE_BYTES, `its line is longer than ${LINE_BYTES} bytes`);
-    const head = parseJson(message.toString("utf8", 0, start));
+    const head = parseJson(decodeText(message.subarray(0, start)));
     const isReply = head?.value !== undefined || head?.error != null;
     checkReply(isReply, "it is no reply to a call; start the server with `python -m zhit.host`");
     const sizes = head.buffers ?? [];
@@ -877,8 +887,9 @@ class Decoder {
    * @param {number} depth
    */
   #marker(type, content, details, depth) {
+    if (details.attributes) details.attributes = this.#fields(details.attributes, depth);
     if (type === "bytes" || type === "bytearray") return this.#buffer(content);
-    if (type === "str") return this.#buffer(content).toString();
+    if (type === "str") return decodeText(this.#buffer(content));
     if (BUFFER_TYPES.includes(type)) return new Value(type, this.#buffer(content), details);
     if (type === "int") return decodeInteger(content);
     if (type === "float") return FLOATS.get(content) ?? checkReply(false, "a float is invalid");
@@ -963,7 +974,7 @@ function isPlain(value) {
 
 /**
  * @param {string} type
- * @param {string | number} content As JSON.
+ * @param {string | number} content As JSON. Further keys may follow it.
  * @param {Record<string, unknown>} [details]
  */
 function marker(type, content, details) {
@@ -982,6 +993,22 @@ function decodeInteger(text) {
   const [, minus, digits] = (typeof text === "string" && /^(-?)([0-9a-f]+)$/i.exec(text)) || [];
   checkReply(digits !== undefined, "an integer is invalid");
   return minus ? -BigInt(`0x${digits}`) : BigInt(`0x${digits}`);
+}
+
+/**
+ * Decodes UTF-8, and keeps lone surrogates. Python has them in the names of files that are not UTF-8.
+ *
+ * @param {Buffer} bytes
+ */
+function decodeText(bytes) {
+  const text = bytes.toString();
+  if (!text.includes("\ufffd")) return text;
+  const parts = bytes.toString("latin1").split(/(\xed[\xa0-\xbf][\x80-\xbf])/);
+  const decode = (/** @type {string} */ part, /** @type {number} */ index) =>
+    index % 2 === 0
+      ? Buffer.from(part, "latin1").toString()
+      : String.fromCharCode(0xd000 | ((part.charCodeAt(1) & 63) << 6) | (part.charCodeAt(2) & 63));
+  return parts.map(decode).join("");
 }
 
 /** @param {string} text */

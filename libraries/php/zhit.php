@@ -744,8 +744,7 @@ final class Encoder
             $value instanceof Bytes => ['$' => 'bytes', 'v' => array_push($this->buffers, $value->data) - 1],
             $value instanceof Handle => ['$' => 'handle', 'v' => $value->numberIn($this->calls)],
             $value instanceof DateTimeInterface => ['$' => 'datetime', 'v' => $value->format('Y-m-d\TH:i:s.uP')],
-            $value instanceof Value
-                => ['$' => $value->type, 'v' => $this->content($value, $depth + 1)] + $value->details,
+            $value instanceof Value => $this->marker($value, $depth + 1),
             default => throw new InvalidArgumentException(
                 'cannot send ' . get_debug_type($value) . ': convert it to an array, a string or a number'
             ),
@@ -795,6 +794,16 @@ final class Encoder
         return array_map(fn (array $pair): array => $this->items($pair, $depth), $pairs);
     }
 
+    /** @return array<string, mixed> */
+    private function marker(Value $value, int $depth): array
+    {
+        $marker = ['$' => $value->type, 'v' => $this->content($value, $depth)] + $value->details;
+        if (isset($marker['attributes'])) {
+            $marker['attributes'] = (object) $this->items($marker['attributes'], $depth);
+        }
+        return $marker;
+    }
+
     private function content(Value $value, int $depth): mixed
     {
         $content = $value->content;
@@ -827,7 +836,8 @@ final class Decoder
         $start = (int) strpos($message, "\n") + 1;
         self::check($start - 1 <= Calls::LINE_BYTES, 'its line is longer than ' . Calls::LINE_BYTES . ' bytes');
         $head = json_decode(substr($message, 0, $start - 1), true, Calls::LINE_DEPTH + 1);
-        self::check(json_last_error() !== JSON_ERROR_UTF16, 'PHP cannot hold text with a lone surrogate; return bytes');
+        $isUnicode = !in_array(json_last_error(), [JSON_ERROR_UTF8, JSON_ERROR_UTF16], true);
+        self::check($isUnicode, 'it has text that is not valid Unicode; return bytes instead');
         self::check(
             is_array($head) && (array_key_exists('value', $head) || isset($head['error'])),
             'it is no reply to a call; start the server with `python -m zhit.host`'
@@ -907,6 +917,9 @@ final class Decoder
     /** @param array<string, mixed> $details */
     private function marker(string $type, mixed $content, array $details, int $depth): mixed
     {
+        if (isset($details['attributes'])) {
+            $details['attributes'] = $this->items($details['attributes'], $depth);
+        }
         return match ($type) {
             'bytes', 'bytearray', 'str' => $this->buffer($content),
             'int' => self::integer($content),

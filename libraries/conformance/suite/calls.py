@@ -96,7 +96,7 @@ def _value(value: Any, buffers: dict[int, bytes]) -> Any:
         return value
     if "$" not in value:
         return {key: _value(item, buffers) for key, item in value.items()}
-    kind, details = value["$"], {key: item for key, item in value.items() if key not in ("$", "v")}
+    kind, details = value["$"], {key: _value(item, buffers) for key, item in value.items() if key not in ("$", "v")}
     content: Any = buffers.pop(value["v"]) if kind in WITH_BUFFER else _value(value["v"], buffers)
     if kind == "str":
         return content.decode()

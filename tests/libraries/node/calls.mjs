@@ -17,6 +17,7 @@ assert.equal(await show(new Value("tuple", [new Set([1])]), Object.create(null))
 assert.equal(await show(vm.runInNewContext("({ a: [new Map([[1, 2]])] })")), "(({'a': [{1: 2}]},), {})");
 assert.equal(await shop.call("show", [], { $: "handle", v: 1 }), "((), {'$': 'handle', 'v': 1})");
 assert.deepEqual(await shop.call("collections"), [[1, new Set([2])], Buffer.from("a")]);
+for (const text of ["ä\udc80\ufffd", "ä\udc80".repeat(20_000)]) assert.ok(text === (await shop.call("echo", [text])));
 const large = randomBytes(3_000_000);
 assert.ok(large.equals(await shop.call("echo", [large])));
 assert.deepEqual(await Promise.all([1, 2, 3].map((number) => shop.call("echo", [number]))), [1, 2, 3]);

@@ -52,6 +52,9 @@ thrown(InvalidArgumentException::class, 'new Zhit\Bytes', fn () => $shop->call('
 thrown(InvalidArgumentException::class, 'cannot send Closure', fn () => $shop->call('echo', fn () => 1));
 thrown(InvalidArgumentException::class, 'nested more than 100', fn () => $shop->call('echo', $circle));
 
+$surrogate = new Value('str', "\xed\xb2\x80");
+thrown(UnexpectedValueException::class, 'not valid Unicode', fn () => $shop->call('echo', $surrogate));
+
 // Exceptions.
 $error = thrown(Raised::class, 'SoldOut: no fig', fn () => $shop->call('buy', 'fig'));
 same([$error->type, $error->args, $error->attributes], ['SoldOut', ['no fig'], ['item' => 'fig']]);
