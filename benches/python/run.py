@@ -94,7 +94,8 @@ def started(peer: str, python: Path, program: str, timeout: float | None = None)
     with tempfile.TemporaryDirectory(prefix="zhit") as folder, Path(folder, "log").open("w") as log:
         Path(folder, "zhit").symlink_to(program)
         env = {name: value for name, value in os.environ.items() if not name.startswith("ZHIT_")}
-        env.update({processes.MARK: folder, "TMPDIR": folder, "ZHIT_RUNTIME_DIR": f"{folder}/run", "PATH": f"{folder}:{os.environ['PATH']}"})
+        env[processes.MARK] = folder
+        env.update(TMPDIR=folder, ZHIT_RUNTIME_DIR=f"{folder}/run", PATH=f"{folder}:{os.environ['PATH']}")
         env.update(PYTHONPATH=str(HERE.parents[1] / "python"), PYTHONDONTWRITEBYTECODE="1")
         command = [str(python), str(HERE / "pages.py"), peer, json.dumps(timeout)]
         with subprocess.Popen(
