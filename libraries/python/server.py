@@ -865,6 +865,8 @@ def _free(states: list[Any], resource: object = None) -> None:
 def _leaves_garbage(root: list[Any], resource: object) -> bool:
     """Returns whether a reference cycle remains if `root` is cleared. This search is much faster than a run of the garbage collector."""
     objects, parts = _graph(root, resource)
+    if sum(map(len, parts.values())) < len(objects):  # Each object has one reference in the graph, so it is a tree.
+        return False
     inner = Counter(part for keys in parts.values() for part in keys)
     # An object stays in use if it has more references than those in the graph, in `objects` and in the argument. So do its parts.
     pending = [key for key in inner if sys.getrefcount(objects[key]) > inner[key] + 2]
