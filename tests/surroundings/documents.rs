@@ -13,6 +13,7 @@ const README: &str = include_str!("../../README.md");
 const GUIDE: &str = include_str!("../../docs/guide.md");
 const OTHER_MACHINES: &str = include_str!("../../docs/other-machines.md");
 const PYTHON: &str = include_str!("../../docs/python.md");
+const PYTHON_BYTES: &str = include_str!("../../docs/python-bytes.md");
 const RUNNING: &str = include_str!("../../docs/running.md");
 const SERVE: &str = include_str!("../../docs/serve.md");
 const SOCKETS: &str = include_str!("../../docs/sockets.md");
@@ -31,6 +32,7 @@ pub(crate) fn trials() -> Vec<Test> {
         ("guide", GUIDE),
         ("other_machines", OTHER_MACHINES),
         ("python", PYTHON),
+        ("python_bytes", PYTHON_BYTES),
         ("readme", README),
         ("running", RUNNING),
         ("serve", SERVE),
