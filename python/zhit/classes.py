@@ -12,8 +12,9 @@ _WRAPPERS = (classmethod, staticmethod, functools.partialmethod, functools.singl
 
 
 def name_of(cls: type) -> str:
-    """Returns a name such as "pdf:Pdf"."""
-    return f"{cls.__module__}:{cls.__qualname__}"
+    """Returns a name such as "pdf:Pdf". A child of multiprocessing has another name for the same script."""
+    module = "__main__" if cls.__module__ == "__mp_main__" else cls.__module__
+    return f"{module}:{cls.__qualname__}"
 
 
 def find_class(name: str) -> type | None:

@@ -13,6 +13,7 @@ import time
 import weakref
 from typing import Any
 
+from zhit.classes import name_of
 from zhit.client import Busy, Duration, _milliseconds
 
 START_SECONDS = 600  # The servers must import the class and run `setup` within this time.
@@ -36,7 +37,7 @@ class Launcher:
         max_memory: int | str | None = None,
     ) -> None:
         self._reset()
-        self._target = target if isinstance(target, str) else f"{target.__module__}:{target.__qualname__}"
+        self._target = target if isinstance(target, str) else name_of(target)
         self._flags = _flags(1 if processes is None else processes, slots, wait, timeout, max_hits, max_memory)
         _launchers.add(self)
 

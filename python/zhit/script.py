@@ -27,6 +27,8 @@ class _Stop(BaseException):
 def describe(name: str) -> dict[str, Any]:
     """Returns the argument of `load` for the script of this process, which has the class with this name."""
     main = sys.modules["__main__"]
+    if not hasattr(main, "__file__"):  # A child of multiprocessing may still be importing the script.
+        main = sys.modules.get(GUARD_NAME, main)
     path = getattr(main, "__file__", None)
     if not path or not os.path.isfile(path) or path.endswith(".pyc"):
         raise TypeError(

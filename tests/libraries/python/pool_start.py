@@ -80,6 +80,14 @@ with Site() as site:
     for command in (["guarded.py"], ["bare.py"], ["-m", "package.tool"]):
         equal(site.run(sys.executable, *command, "100"), "True\n")
     equal((site.folder / "runs").read_text(), "...")
+    SPAWN = """
+if __name__ == "__main__":
+    child = __import__("multiprocessing").get_context("spawn").Process(target=main)
+    child.start()
+    child.join()
+"""
+    for early in "", "pool.start()":
+        equal(site.run(sys.executable, site.write("spawns.py", SCRIPT + early + SPAWN), "100"), "True\n")
     site.write("hidden.py", "import zhit\nif __name__ == '__main__':\n    class Hidden: pass\n    zhit.Pool(Hidden).start()")
     site.write("local.py", "import zhit\ndef main():\n    class Local: pass\n    zhit.Pool(Local).start()\nmain()")
     for command, advice in ((["hidden.py"], "at the top level"), (["local.py"], "function"), (["-c", SCRIPT + "main()"], "REPL")):
