@@ -186,8 +186,8 @@ class Page(Generic[T]):
         instance: Any = Proxy(caller, None, self._name)
         return instance  # type: ignore[no-any-return]
 
-    def __exit__(self, *error: object) -> None:
-        self._caller.close()
+    def __exit__(self, kind: object, *error: object) -> None:
+        self._caller.close(has_failed=kind is not None)
 
     async def __aenter__(self) -> AsyncProxy[T]:
         self._begin()
@@ -200,8 +200,8 @@ class Page(Generic[T]):
         self._args, self._kwargs = (), {}
         return AsyncProxy(caller, None, self._name)
 
-    async def __aexit__(self, *error: object) -> None:
-        await self._caller.close()
+    async def __aexit__(self, kind: object, *error: object) -> None:
+        await self._caller.close(has_failed=kind is not None)
 
     def _begin(self) -> None:
         if self._caller:

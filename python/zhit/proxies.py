@@ -89,11 +89,15 @@ class Caller(_Caller):
     def call(self, remote: _Remote, method: str, /, *args: Any, **kwargs: Any) -> Any:
         return self.ask(remote._message(method), args, kwargs)["value"]
 
-    def close(self) -> None:
+    def close(self, has_failed: bool = False) -> None:
+        """If the block `has_failed`, the loss of the server does not replace its exception."""
         if link := self.link:
             try:
                 if self._waits_for_close():
-                    self.ask({"do": "close"})
+                    self.reply(link.exchange(self.request({"do": "close"}, (), {})))
+            except Lost:
+                if not (has_failed or self.is_stuck):
+                    raise
             finally:
                 self.link = None
                 link.close()
@@ -121,11 +125,14 @@ class AsyncCaller(_Caller):
     async def call(self, remote: _Remote, method: str, /, *args: Any, **kwargs: Any) -> Any:
         return (await self.ask(remote._message(method), args, kwargs))["value"]
 
-    async def close(self) -> None:
+    async def close(self, has_failed: bool = False) -> None:
         if link := self.link:
             try:
                 if self._waits_for_close():
-                    await self.ask({"do": "close"})
+                    self.reply(await link.exchange(self.request({"do": "close"}, (), {})))
+            except Lost:
+                if not (has_failed or self.is_stuck):  # The call of another task may have been cancelled meanwhile.
+                    raise
             finally:
                 self.link = None
                 await link.close()

@@ -56,6 +56,8 @@ class Book:
 
     def close(self):
         assert self.thread == threading.get_ident()
+        if self.name == "fatal":
+            os._exit(1)
         if self.name == "dirty":
             raise OSError(28, "disk full")
         if self.name.startswith("/"):
@@ -208,6 +210,23 @@ async def check_cancelled_task(books):
             await book.echo(1)
 
 
+async def check_lost_close(books):
+    """The loss of the server at the end of a block hides neither an exception nor a cancellation."""
+    with raises(zhit.Lost), books.open("fatal"):
+        pass
+    with raises(KeyError), books.open("fatal"):
+        raise KeyError
+    with raises(asyncio.CancelledError):
+        async with books.open("fatal"):
+            raise asyncio.CancelledError
+    release = site.folder / "abandoned"
+    async with books.open() as book:
+        task = asyncio.ensure_future(book.hold(str(release)))
+        await asyncio.to_thread(eventually, "the call runs", release.with_suffix(".held").exists)
+        task.cancel()
+    release.touch()
+
+
 def check_interruption(books):
     release, main = site.folder / "signal", threading.get_ident()
 
@@ -317,6 +336,7 @@ with Site() as site:
     check_interruption(books)
     check_fork(books)
     check_faults(books)
+    asyncio.run(check_lost_close(books))
     check_threads(serve("threads.sock", "--slots", "2"))
     check_failed_start()
 
