@@ -36,7 +36,9 @@ class Session:
         """Returns the reply, which may be an exception."""
         try:
             return self._run(_checked(unpack(request, self._resolve)))
-        except (Exception, SystemExit) as error:  # noqa: BLE001 - the page gets it
+        except KeyboardInterrupt:
+            raise
+        except BaseException as error:  # noqa: BLE001 - the page gets it
             _exit_if_child(error)
             return pack_error(error)
 
@@ -142,7 +144,9 @@ def call_classmethod(cls: type, request: bytes) -> bytes:
         encoder = Encoder(_refuse_async)
         value = encoder.encode(getattr(cls, name)(*message.get("args", ()), **message.get("kwargs", {})))
         return to_base64(pack({"value": value}, encoder.buffers))
-    except (Exception, SystemExit) as error:  # noqa: BLE001 - the page gets it
+    except KeyboardInterrupt:
+        raise
+    except BaseException as error:  # noqa: BLE001 - the page gets it
         _exit_if_child(error)
         return to_base64(pack_error(error))
 

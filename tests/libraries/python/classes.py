@@ -178,6 +178,8 @@ def check_exceptions(books):
         equal((isinstance(error, library.Unprintable), str(error)), (True, "lock is False"))
         error = error_of(book, "sys.exit(3)")
         equal((type(error), str(error)), (zhit.Failed, "SystemExit: 3"))
+        error = error_of(book, "import asyncio; raise asyncio.CancelledError('late')")
+        equal((type(error), str(error)), (zhit.Failed, "CancelledError: late"))
         equal(error_of(book, "import zhit; raise zhit.Failed(9, 'mine')").code, 9)
         if sys.version_info >= (3, 11):
             error = error_of(book, "raise ExceptionGroup('both', [KeyError(1), Refused(status=2)])")
