@@ -95,12 +95,12 @@ class Encoder:
         if isinstance(value, enum.Enum):
             member = value.name if value.name in type(value).__members__ else self.encode(value.value, room)
             return {"$": "enum", "v": member, "class": _findable_name(kind)}
-        if dataclasses.is_dataclass(kind):
+        if dataclasses.is_dataclass(kind) and _is_data(kind):
             names = [field.name for field in dataclasses.fields(kind) if hasattr(value, field.name)]
             fields = {name: self.encode(getattr(value, name), room) for name in names}
             others = {name: self.encode(item, room) for name, item in _other_attributes(value, names).items()}
             return {"$": "dataclass", "v": fields, "class": _findable_name(kind), **({"attributes": others} if others else {})}
-        if isinstance(value, tuple) and hasattr(kind, "_fields"):
+        if isinstance(value, tuple) and hasattr(kind, "_fields") and not hasattr(kind, "__del__"):
             fields = {name: self.encode(item, room) for name, item in zip(kind._fields, value)}
             return {"$": "namedtuple", "v": fields, "class": _findable_name(kind)}
         if kind is _imported("numpy", "ndarray") or isinstance(value, _imported("numpy", "generic") or ()):
@@ -119,6 +119,11 @@ class Encoder:
 def _imported(module: str, name: str) -> Any:
     """A value cannot have a class that has not been imported, so the sender never needs to import one."""
     return getattr(sys.modules.get(module), name, None)
+
+
+def _is_data(kind: type) -> bool:
+    """Returns whether the attributes are all that this dataclass has. With `__del__`, a copy would run code, and free what is in use."""
+    return not hasattr(kind, "__del__") and not issubclass(kind, (dict, list, tuple, set, frozenset, str, bytes, int, float, BaseException))
 
 
 def _other_attributes(value: object, fields: list[str]) -> dict[str, Any]:
@@ -162,6 +167,8 @@ def _advice(value: object) -> str:
     for base in (dict, list, tuple, set, frozenset, str, bytes, int, float):
         if isinstance(value, base):
             return f"convert it to a plain {base.__name__}"
+    if dataclasses.is_dataclass(type(value)):
+        return "a dataclass must not have __del__ or be an exception; send its fields, or add its type to `handles` of your class"
     if isinstance(value, (memoryview, io.IOBase)):
         return "send its content as bytes"
     if isinstance(value, (Iterator, range, type({}.keys()), type({}.values()), type({}.items()))):
@@ -281,6 +288,8 @@ def _instance(name: str, content: Any, class_name: str, attributes: object) -> A
         raise UnknownClass(f"cannot receive the {name} {class_name:.200}: the receiver has not imported it; import its module there")
     if name == "enum" and issubclass(cls, enum.Enum):
         return cls(content) if issubclass(cls, enum.Flag) and type(content) is int else cls.__members__[content]
+    if hasattr(cls, "__del__"):
+        raise ValueError(f"{class_name} is not a {name} of plain data: it has __del__")
     if name == "namedtuple" and issubclass(cls, tuple) and hasattr(cls, "_fields"):
         _match_fields(class_name, content, set(cls._fields), set(cls._fields))
         return tuple.__new__(cls, [content[field] for field in cls._fields])

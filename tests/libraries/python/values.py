@@ -51,6 +51,17 @@ class Box:
         vars(self)["serial"] = len(self.made)
 
 
+@dataclasses.dataclass
+class Temporary:
+    def __del__(self):
+        pass
+
+
+@dataclasses.dataclass
+class Output(dict):
+    pass
+
+
 class Echo:
     handles = (collections.deque,)
     limit = 3
@@ -174,6 +185,8 @@ with zhit.Pool(Echo, in_process=True).open() as page:
     fails(TypeError, "type object: convert it to plain data", page.echo, {"a": [object()]})
     fails(TypeError, "collections.OrderedDict: convert it to a plain dict", page.echo, collections.OrderedDict())
     fails(TypeError, "type generator: convert it to a list", page.echo, (item for item in ()))
+    fails(TypeError, "must not have __del__", page.echo, Temporary())
+    fails(TypeError, "Output: convert it to a plain dict", page.echo, Output())
     fails(TypeError, "top of a module", page.echo, dataclasses.make_dataclass("Local", [])())
     fails(ValueError, "(LINE_BYTES)", page.echo, ["x" * values.LONG_TEXT] * (messages.LINE_BYTES // values.LONG_TEXT))
     fails(ValueError, "(MESSAGE_BYTES)", page.echo, [bytes(1 << 20)] * 2049)
@@ -243,6 +256,7 @@ HOSTILE = [
     (call({"$": "enum", "v": "true", "class": "os:system"}), "has not imported it"),
     (call({"$": "dataclass", "v": {"content": 1, "__class__": 1}, "class": "__main__:Box"}), "only one side has the field"),
     (call({"$": "dataclass", "v": {"content": 1}, "attributes": {"__class__": 1}, "class": "__main__:Box"}), "may not set"),
+    (call({"$": "dataclass", "v": {}, "class": "__main__:Temporary"}), "has __del__"),
     (call(release=[[]]), "array of numbers"),
     (call(kwargs=[]), "kwargs must be dict"),
     (call(do="eval"), "write open, call"),
