@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import os
 import sys
 from typing import Any
 
@@ -37,6 +38,16 @@ def split_target(target: str) -> tuple[str, str]:
             f"cannot use the class {target!r}: write MODULE:CLASS, such as 'pdf:Pdf', and define the class outside of functions"
         )
     return module, path
+
+
+def add_to_path(target: str) -> str:
+    """Makes a target such as "lib/pdf.py:Pdf" importable, and returns its name for `load`."""
+    module, name = split_target(target)
+    if not (module.endswith(".py") and os.path.isfile(module)):
+        return target
+    if sys.path[:1] != [folder := os.path.dirname(os.path.abspath(module))]:
+        sys.path.insert(0, folder)
+    return f"{os.path.basename(module).removesuffix('.py')}:{name}"
 
 
 def load(target: str) -> type:

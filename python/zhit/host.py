@@ -8,7 +8,6 @@ import argparse
 import contextlib
 import importlib.util
 import os
-import sys
 from collections.abc import Iterator, Sequence
 from typing import NoReturn
 
@@ -55,14 +54,11 @@ def _reporting(path: str | None) -> Iterator[None]:
 
 
 def _import(target: str) -> type:
-    module, name = classes.split_target(target)
-    if module.endswith(".py") and os.path.isfile(module):
-        sys.path.insert(0, os.path.dirname(os.path.abspath(module)))
-        module = os.path.basename(module).removesuffix(".py")
+    target = classes.add_to_path(target)
     uses_django = os.environ.get("DJANGO_SETTINGS_MODULE") and importlib.util.find_spec("django")
     if uses_django and not importlib.import_module("django.apps").apps.ready:  # Models cannot be imported before that.
         importlib.import_module("django").setup()
-    return classes.load(f"{module}:{name}")
+    return classes.load(target)
 
 
 if __name__ == "__main__":

@@ -130,7 +130,7 @@ class Here:
     def _class(self) -> type:
         cls: type | None = getattr(self._thread, "cls", None)
         if cls is None:
-            cls = classes.load(self._target) if isinstance(self._target, str) else self._target
+            cls = classes.load(classes.add_to_path(self._target)) if isinstance(self._target, str) else self._target
             classes.check(cls)
             classes.set_up(cls)
             self._thread.cls = cls

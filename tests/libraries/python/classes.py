@@ -342,6 +342,9 @@ with Site() as site:
     check_threads(serve("threads.sock", "--slots", "2"))
     check_failed_start()
 
+    path = site.write("shelf/single.py", "class Single:\n    def one(self): return 1")
+    with zhit.Pool(f"{path}:Single", in_process=True).open() as single:
+        equal(single.one(), 1)
     with raises(TypeError, "add @classmethod"):
         zhit.Pool(type("Wrong", (), {"setup": lambda self: None}))
     with raises(ValueError, "MODULE:CLASS"):
