@@ -56,6 +56,8 @@ class Book:
 
     def close(self):
         assert self.thread == threading.get_ident()
+        if self.name == "fatal":
+            os._exit(1)
         if self.name == "dirty":
             raise OSError(28, "disk full")
         if self.name.startswith("/"):
@@ -176,6 +178,8 @@ def check_exceptions(books):
         equal((isinstance(error, library.Unprintable), str(error)), (True, "lock is False"))
         error = error_of(book, "sys.exit(3)")
         equal((type(error), str(error)), (zhit.Failed, "SystemExit: 3"))
+        error = error_of(book, "import asyncio; raise asyncio.CancelledError('late')")
+        equal((type(error), str(error)), (zhit.Failed, "CancelledError: late"))
         equal(error_of(book, "import zhit; raise zhit.Failed(9, 'mine')").code, 9)
         if sys.version_info >= (3, 11):
             error = error_of(book, "raise ExceptionGroup('both', [KeyError(1), Refused(status=2)])")
@@ -206,6 +210,23 @@ async def check_cancelled_task(books):
         release.touch()
         with raises(zhit.Lost, "interrupted"):
             await book.echo(1)
+
+
+async def check_lost_close(books):
+    """The loss of the server at the end of a block hides neither an exception nor a cancellation."""
+    with raises(zhit.Lost), books.open("fatal"):
+        pass
+    with raises(KeyError), books.open("fatal"):
+        raise KeyError
+    with raises(asyncio.CancelledError):
+        async with books.open("fatal"):
+            raise asyncio.CancelledError
+    release = site.folder / "abandoned"
+    async with books.open() as book:
+        task = asyncio.ensure_future(book.hold(str(release)))
+        await asyncio.to_thread(eventually, "the call runs", release.with_suffix(".held").exists)
+        task.cancel()
+    release.touch()
 
 
 def check_interruption(books):
@@ -317,9 +338,13 @@ with Site() as site:
     check_interruption(books)
     check_fork(books)
     check_faults(books)
+    asyncio.run(check_lost_close(books))
     check_threads(serve("threads.sock", "--slots", "2"))
     check_failed_start()
 
+    path = site.write("shelf/single.py", "class Single:\n    def one(self): return 1")
+    with zhit.Pool(f"{path}:Single", in_process=True).open() as single:
+        equal(single.one(), 1)
     with raises(TypeError, "add @classmethod"):
         zhit.Pool(type("Wrong", (), {"setup": lambda self: None}))
     with raises(ValueError, "MODULE:CLASS"):
