@@ -194,6 +194,7 @@ impl Machine {
             queued: self.leasing.counts().1 as u32,
             workers_total: workers_total as u32,
             workers,
+            pools: Vec::new(),
         };
         self.shared.send(from, Message::Pong(pong));
     }

@@ -180,6 +180,8 @@ mod tests {
                 bytes_out: 80,
                 micros: 2_500_000,
                 times,
+                lost: 3,
+                deadlines: 4,
             }),
             ..PongWorker::default()
         };

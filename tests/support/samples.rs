@@ -555,6 +555,12 @@ fn pong() -> Pong {
         queued: 2,
         workers_total: 2,
         workers: vec![],
+        pools: vec![PoolTotals {
+            pool: "cad".into(),
+            turned_away: 3,
+            micros: 150,
+            waits: vec![0, 1],
+        }],
     }
 }
 
@@ -591,6 +597,16 @@ fn processes() -> Processes {
     Processes {
         list: vec![process],
         unstarted: 1,
+        history: Some(Box::new(ServerHistory {
+            starts: 9,
+            crashes: 2,
+            hangs: 1,
+            last: Some(Crash {
+                ago_ms: 61_000,
+                how: "SIGSEGV".into(),
+                report: "/var/lib/zhit/crashes/w1-7.zhit.txt".into(),
+            }),
+        })),
     }
 }
 
@@ -603,6 +619,8 @@ fn work() -> Work {
         bytes_out: 70_000_000_000,
         micros: 90_000,
         times: vec![40, 20],
+        lost: 2,
+        deadlines: 3,
     }
 }
 

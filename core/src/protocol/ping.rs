@@ -8,8 +8,8 @@ use super::fields::{self, wire_enum};
 use super::hit::{Progress, WorkState};
 use super::ids::{HitId, ReturnPath, SlotId, Term, WorkerId};
 use super::limits::{
-    BUSY_LISTED_MAX, LABEL_BYTES_MAX, NAME_BYTES_MAX, PONG_WORKERS_MAX, POOLS_LISTED_MAX, REQUEST_MICROS,
-    REQUEST_TIMES, WAITING_LISTED_MAX,
+    BUSY_LISTED_MAX, LABEL_BYTES_MAX, NAME_BYTES_MAX, PONG_WORKERS_MAX, POOLS_COUNTED_MAX, POOLS_LISTED_MAX,
+    REQUEST_MICROS, REQUEST_TIMES, WAITING_LISTED_MAX,
 };
 use super::registration::{Processes, ServerState};
 
@@ -54,6 +54,30 @@ pub struct Pong {
     /// The workers, sorted by id.
     #[cbor(n(9), decode_with = "fields::list::<PONG_WORKERS_MAX, _, _>")]
     pub workers: Vec<PongWorker>,
+    /// How clients have fared that asked this broker for a slot, sorted by pool; none if it has an older release.
+    #[cbor(
+        n(10),
+        skip_if = "fields::is_default",
+        decode_with = "fields::list::<POOLS_COUNTED_MAX, _, _>"
+    )]
+    pub pools: Vec<PoolTotals>,
+}
+
+/// Totals of a pool since the broker's start.
+#[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
+pub struct PoolTotals {
+    /// The pool; empty: all pools beyond [`POOLS_COUNTED_MAX`].
+    #[cbor(n(0), decode_with = "fields::text::<NAME_BYTES_MAX, _>")]
+    pub pool: String,
+    /// Number of clients that have got no slot.
+    #[n(1)]
+    pub turned_away: u64,
+    /// The time that the clients in `waits` have waited together, in microseconds.
+    #[n(2)]
+    pub micros: u64,
+    /// Number of clients that have got a slot after waiting for it, in the steps of [`Work::times`].
+    #[cbor(n(3), decode_with = "fields::list::<REQUEST_TIMES, _, _>")]
+    pub waits: Vec<u64>,
 }
 
 /// One worker in a PONG.
@@ -131,6 +155,12 @@ pub struct Work {
     /// longer requests. Workers of release 0.2.0 miss the times of many requests over lent connections.
     #[cbor(n(6), decode_with = "fields::list::<REQUEST_TIMES, _, _>")]
     pub times: Vec<u64>,
+    /// Number of Hits that were lost, because their server or handler ended or hung.
+    #[cbor(n(7), skip_if = "fields::is_default")]
+    pub lost: u64,
+    /// Number of Hits that have ended at a time limit.
+    #[cbor(n(8), skip_if = "fields::is_default")]
+    pub deadlines: u64,
 }
 
 impl Work {

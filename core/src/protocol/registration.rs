@@ -76,6 +76,40 @@ pub struct Processes {
     /// How many of `--processes` have not worked since the worker started.
     #[n(1)]
     pub unstarted: u32,
+    /// What has happened to the processes since the worker started; `None`: an older release does not count.
+    #[n(2)]
+    pub history: Option<Box<ServerHistory>>,
+}
+
+/// Totals of a worker's servers, and their last crash or hang.
+#[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
+pub struct ServerHistory {
+    /// Number of processes that have started.
+    #[n(0)]
+    pub starts: u64,
+    /// Number of processes that have crashed, or have ended although zhit did not ask for it.
+    #[n(1)]
+    pub crashes: u64,
+    /// Number of servers that have hung.
+    #[n(2)]
+    pub hangs: u64,
+    /// The last crash or hang.
+    #[n(3)]
+    pub last: Option<Crash>,
+}
+
+/// A crash or a hang of a server.
+#[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
+pub struct Crash {
+    /// Milliseconds between it and the worker's last heartbeat.
+    #[n(0)]
+    pub ago_ms: u64,
+    /// How the server has ended, such as `SIGSEGV` or `exit 1`; or `hang`.
+    #[cbor(n(1), decode_with = "fields::text::<NAME_BYTES_MAX, _>")]
+    pub how: String,
+    /// Path of the report on the worker's host; empty: none.
+    #[cbor(n(2), with = "fields::note")]
+    pub report: String,
 }
 
 /// One of them.

@@ -142,6 +142,7 @@ impl Supervisor {
         Processes {
             list: all.take(LISTED_PROCESSES_MAX).collect(),
             unstarted: state.unstarted(),
+            history: None,
         }
     }
 
