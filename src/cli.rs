@@ -190,7 +190,7 @@ enum CommandArgs {
     /// Serve metrics and the health of this host over HTTP
     ///
     /// /metrics is the page for Prometheus. /healthz is for load balancers and Kubernetes: its status is 200 if a worker of
-    /// this host is ready, and otherwise 503, with the reason.
+    /// this host is ready, and otherwise 503, with the reason. /healthz?pool=NAME asks for a worker of that pool.
     Metrics(metrics::MetricsArgs),
     /// Serve requests with a program, a server or a builtin
     ///

@@ -48,6 +48,8 @@ pub(crate) struct Driver {
     /// The direct connection to the slot, with its address.
     slot: Option<(SlotAddress, Link)>,
     spin: Spin,
+    /// Whether the broker was told if the client has ended without a slot.
+    has_reported: bool,
 }
 
 impl Driver {
@@ -57,6 +59,7 @@ impl Driver {
             outbox: Outbox::new(),
             slot: None,
             spin: Spin::default(),
+            has_reported: false,
         }
     }
 
@@ -108,11 +111,23 @@ impl Driver {
                 None => self.session.on_direct_impossible(&mut self.outbox),
             }
         }
+        if self.session.outcome().is_some() {
+            self.report_turned_away();
+        }
         self.send(brokers)
+    }
+
+    /// Lets the broker count a client that ends without a slot, once.
+    fn report_turned_away(&mut self) {
+        if !std::mem::replace(&mut self.has_reported, true) {
+            self.outbox
+                .extend(self.session.turned_away().map(|message| (Route::Broker, message)));
+        }
     }
 
     /// Gives up the Hit, and informs the broker and the slot.
     pub(crate) fn abandon(&mut self, brokers: &mut impl Brokers) -> Result<(), NetError> {
+        self.report_turned_away();
         self.session.abandon(&mut self.outbox);
         self.send(brokers)
     }

@@ -8,6 +8,7 @@
 //! | `registry` | lists registered workers, their slots, and which slots are idle |
 //! | `members` | lists workers that have not registered yet, and workers that have died or left |
 //! | `leasing` | leases slots to Hits, and keeps the queue |
+//! | `totals` | counts clients without a slot, and waits |
 //! | `mesh` | knows the brokers of other hosts |
 //! | `guests` | checks the permissions of guests |
 
@@ -26,6 +27,7 @@ mod shared;
 mod testing;
 #[cfg(test)]
 mod tests;
+mod totals;
 
 use std::collections::BTreeSet;
 
@@ -34,6 +36,7 @@ use members::Members;
 use mesh::{Mesh, Offers};
 use registry::Registry;
 use shared::Shared;
+use totals::Totals;
 
 use crate::key::PublicKey;
 use crate::permissions::{Access, AccessRole, Principal};
@@ -42,7 +45,9 @@ use crate::protocol::limits::{
     BUSY_LISTED_MAX, PONG_WORKERS_MAX, POOLS_LISTED_MAX, UNUSED_BROKER_LIFETIME, WAITING_LISTED_MAX,
 };
 use crate::protocol::mesh::{LayoutDigest, Relay};
-use crate::protocol::message::{Direction, Disconnect, Message, Open, Ping, Pong, Probe, RefusalReason, Usage};
+use crate::protocol::message::{
+    Direction, Disconnect, Message, Open, Ping, Pong, Probe, RefusalReason, Usage, Withdraw,
+};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::{Attach, HitKey, Member, Moment, Peer, SlotId, Term};
 use crate::state::WorkerState;
@@ -84,6 +89,7 @@ impl Machine {
                 config,
                 registry: Registry::default(),
                 offers: Offers::default(),
+                totals: Totals::default(),
                 actions: Vec::new(),
             },
         }
@@ -140,6 +146,15 @@ impl Machine {
                 }
             }
             Message::Open(open) => self.on_open(from, String::new(), open),
+            Message::Withdraw(Withdraw {
+                turned_away: Some(pool),
+                ..
+            }) => {
+                if !shared.registry.hides(&pool, from) {
+                    let (slots, _) = shared.registry.count(&pool);
+                    shared.totals.add_turned_away(&pool, slots > 0);
+                }
+            }
             Message::Withdraw(withdraw) => self.leasing.on_withdraw(shared, from, &withdraw),
             Message::Declined(declined) => self.leasing.on_declined(shared, from, &declined),
             Message::Ping(Ping { nonce }) => self.on_ping(from, nonce),
@@ -179,6 +194,8 @@ impl Machine {
         let (mut workers_total, mut workers) = self.members.describe(&self.shared, PONG_WORKERS_MAX);
         let hidden = workers.extract_if(.., |worker| self.shared.registry.hides(&worker.pool, from));
         workers_total -= hidden.count();
+        let pools = self.shared.totals.iter();
+        let pools = pools.filter(|totals| !self.shared.registry.hides(&totals.pool, from));
         let config = &self.shared.config;
         let trouble = self.trouble.clone().or_else(|| self.mesh.trouble());
         let pong = Pong {
@@ -194,7 +211,7 @@ impl Machine {
             queued: self.leasing.counts().1 as u32,
             workers_total: workers_total as u32,
             workers,
-            pools: Vec::new(),
+            pools: pools.cloned().collect(),
         };
         self.shared.send(from, Message::Pong(pong));
     }
@@ -284,6 +301,9 @@ impl Machine {
             }
             if !guests::may_send(&machine.access, guest, &message) {
                 return shared.send(from, Message::Disconnect(Disconnect::Forbidden));
+            }
+            if matches!(&message, Message::Withdraw(Withdraw { turned_away: Some(pool), .. }) if !guest.may_use(pool)) {
+                return;
             }
             if guest.role < AccessRole::Host {
                 guests::sign(guest, &mut message);

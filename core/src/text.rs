@@ -277,6 +277,8 @@ fn is_key_data(word: &str) -> bool {
         // These are not random: long words, numbers and lines of one character.
         && data.contains(|c: char| c.is_ascii_digit())
         && distinct > KEY_PART_CHARS_MIN / 3
+        // Ids of traces and commits are hexadecimal. Of the shortest parts of keys, one in ten million is.
+        && !data.chars().all(|c| c.is_ascii_hexdigit())
 }
 
 #[cfg(test)]
@@ -371,6 +373,7 @@ mod tests {
             "keys begin with zhit-secret-1…; zhit-secret-1 is no key",
             PUBLIC,
             "99999999999999999999s",
+            "trace=4af92f3577e34da6a3ce929d0e0e4736 1AF92F3577E34DA6A3CE929D0E0E4736",
             "a…b c",
             "ö",
         ] {

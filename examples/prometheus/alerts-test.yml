@@ -96,3 +96,99 @@ tests:
             exp_annotations:
               summary: zhit reports a problem on alpha
               description: Run zhit ping on this host, or open its page /healthz.
+
+  - name: Old failures, short waits and a large server cause no alert
+    interval: 30s
+    input_series:
+      - {series: 'zhit_up{job="zhit", instance="alpha"}', values: 1x160}
+      - {series: 'zhit_turned_away_total{job="zhit", instance="alpha", pool="pages"}', values: 3x160}
+      - {series: 'zhit_server_crashes_total{job="zhit", instance="alpha", pool="pages", worker="w1"}', values: 3x160}
+      - {series: 'zhit_server_hangs_total{job="zhit", instance="alpha", pool="pages", worker="w1"}', values: 3x160}
+      - {series: 'zhit_hits_lost_total{job="zhit", instance="alpha", pool="pages", worker="w1"}', values: 3x160}
+      - {series: 'zhit_requests_total{job="zhit", instance="alpha", pool="pages", worker="w1"}', values: 0+1000x160}
+      - {series: 'zhit_deadlines_total{job="zhit", instance="alpha", pool="pages", worker="w1"}', values: 0+1x160}
+      - {series: 'zhit_wait_duration_seconds_bucket{job="zhit", instance="alpha", pool="pages", le="1"}', values: 0+9x160}
+      - {series: 'zhit_wait_duration_seconds_bucket{job="zhit", instance="alpha", pool="pages", le="2"}', values: 0+9x160}
+      - {series: 'zhit_wait_duration_seconds_bucket{job="zhit", instance="alpha", pool="pages", le="+Inf"}', values: 0+9x160}
+      - {series: 'zhit_server_memory_bytes{job="zhit", instance="alpha", pool="pages", worker="w1"}', values: 2000000000x160}
+    alert_rule_test:
+      # Prometheus has just started.
+      - {eval_time: 1m, alertname: ZhitClientsTurnedAway}
+      - {eval_time: 72m, alertname: ZhitClientsTurnedAway}
+      - {eval_time: 72m, alertname: ZhitServerCrashes}
+      - {eval_time: 72m, alertname: ZhitServerHangs}
+      - {eval_time: 72m, alertname: ZhitHitsLost}
+      - {eval_time: 72m, alertname: ZhitDeadlinesPass}
+      - {eval_time: 72m, alertname: ZhitWaitsAreLong}
+      - {eval_time: 72m, alertname: ZhitServerGrows}
+
+  - name: One client without a slot, one crash, one hang, and a pool that is slow and grows
+    interval: 30s
+    input_series:
+      - {series: 'zhit_up{job="zhit", instance="alpha"}', values: 1x160}
+      - {series: 'zhit_turned_away_total{job="zhit", instance="alpha", pool="pages"}', values: 0x140 1x20}
+      - {series: 'zhit_server_crashes_total{job="zhit", instance="alpha", pool="pages", worker="w1"}', values: 0x140 1x20}
+      - {series: 'zhit_server_hangs_total{job="zhit", instance="alpha", pool="pages", worker="w1"}', values: 0x140 1x20}
+      - {series: 'zhit_hits_lost_total{job="zhit", instance="alpha", pool="pages", worker="w1"}', values: 0x140 1x20}
+      - {series: 'zhit_requests_total{job="zhit", instance="alpha", pool="pages", worker="w1"}', values: 0+1000x160}
+      - {series: 'zhit_deadlines_total{job="zhit", instance="alpha", pool="pages", worker="w1"}', values: 0+20x160}
+      - {series: 'zhit_wait_duration_seconds_bucket{job="zhit", instance="alpha", pool="pages", le="1"}', values: 0x160}
+      - {series: 'zhit_wait_duration_seconds_bucket{job="zhit", instance="alpha", pool="pages", le="2"}', values: 0+9x160}
+      - {series: 'zhit_wait_duration_seconds_bucket{job="zhit", instance="alpha", pool="pages", le="+Inf"}', values: 0+9x160}
+      - {series: 'zhit_server_memory_bytes{job="zhit", instance="alpha", pool="pages", worker="w1"}', values: 500000000x60 2000000000x100}
+      # The first client of a pool that has no worker.
+      - {series: 'zhit_turned_away_total{job="zhit", instance="alpha", pool="typo"}', values: _x140 1x20}
+    alert_rule_test:
+      - eval_time: 72m
+        alertname: ZhitClientsTurnedAway
+        exp_alerts:
+          - exp_labels: {severity: critical, job: zhit, pool: pages}
+            exp_annotations:
+              summary: Clients get no slot of pool pages
+              description: Its slots are busy, it has no worker, or a listener has reached its limit. zhit top shows who uses the slots.
+          - exp_labels: {severity: critical, job: zhit, pool: typo}
+            exp_annotations:
+              summary: Clients get no slot of pool typo
+              description: Its slots are busy, it has no worker, or a listener has reached its limit. zhit top shows who uses the slots.
+      - eval_time: 72m
+        alertname: ZhitServerCrashes
+        exp_alerts:
+          - exp_labels: {severity: critical, job: zhit, instance: alpha, pool: pages}
+            exp_annotations:
+              summary: A server of pool pages has crashed on alpha
+              description: Run zhit ping on this host. It names the report.
+      - eval_time: 72m
+        alertname: ZhitServerHangs
+        exp_alerts:
+          - exp_labels: {severity: critical, job: zhit, instance: alpha, pool: pages}
+            exp_annotations:
+              summary: A server of pool pages has hung on alpha
+              description: Run zhit ping on this host. It names the report.
+      - eval_time: 72m
+        alertname: ZhitHitsLost
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zhit, pool: pages}
+            exp_annotations:
+              summary: Hits of pool pages were lost
+              description: Their server, handler or worker has ended. The logs of the workers have the reasons.
+      - eval_time: 72m
+        alertname: ZhitDeadlinesPass
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zhit, pool: pages}
+            exp_annotations:
+              summary: Requests to pool pages pass their deadline
+              description: More than 1% of them do. zhit top shows the longest requests.
+      - eval_time: 72m
+        alertname: ZhitWaitsAreLong
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zhit, pool: pages}
+            exp_annotations:
+              summary: Clients wait long for pool pages
+              description: Half of the clients in its queue wait for more than a second. Add slots or workers.
+      - eval_time: 72m
+        alertname: ZhitServerGrows
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zhit, instance: alpha, pool: pages, worker: w1}
+            exp_annotations:
+              summary: The servers of w1 grow on alpha
+              description: Their memory has doubled within an hour, to more than 1 GB. --max-memory replaces such servers.

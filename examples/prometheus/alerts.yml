@@ -43,6 +43,65 @@ groups:
           summary: "{{ $value | humanizePercentage }} of the requests to pool {{ $labels.pool }} fail"
           description: The logs of the workers have the reasons.
 
+      # A pool without a worker gets its series with the first client, and increase() misses that one.
+      - alert: ZhitClientsTurnedAway
+        expr: >-
+          sum by (job, pool) (increase(zhit_turned_away_total[5m])) > 0
+          or sum by (job, pool) (zhit_turned_away_total unless zhit_turned_away_total offset 5m) > 0
+          and on (job) zhit_up offset 5m == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "Clients get no slot of pool {{ $labels.pool }}"
+          description: Its slots are busy, it has no worker, or a listener has reached its limit. zhit top shows who uses the slots.
+
+      - alert: ZhitServerCrashes
+        expr: sum by (job, instance, pool) (increase(zhit_server_crashes_total[10m])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A server of pool {{ $labels.pool }} has crashed on {{ $labels.instance }}"
+          description: Run zhit ping on this host. It names the report.
+
+      - alert: ZhitServerHangs
+        expr: sum by (job, instance, pool) (increase(zhit_server_hangs_total[10m])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A server of pool {{ $labels.pool }} has hung on {{ $labels.instance }}"
+          description: Run zhit ping on this host. It names the report.
+
+      - alert: ZhitHitsLost
+        expr: sum by (job, pool) (increase(zhit_hits_lost_total[10m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Hits of pool {{ $labels.pool }} were lost"
+          description: Their server, handler or worker has ended. The logs of the workers have the reasons.
+
+      - alert: ZhitDeadlinesPass
+        expr: >-
+          sum by (job, pool) (rate(zhit_deadlines_total[10m]))
+          / sum by (job, pool) (rate(zhit_requests_total[10m])) > 0.01
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Requests to pool {{ $labels.pool }} pass their deadline"
+          description: More than 1% of them do. zhit top shows the longest requests.
+
+      - alert: ZhitWaitsAreLong
+        expr: histogram_quantile(0.5, sum by (job, pool, le) (rate(zhit_wait_duration_seconds_bucket[5m]))) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Clients wait long for pool {{ $labels.pool }}"
+          description: Half of the clients in its queue wait for more than a second. Add slots or workers.
+
+      - alert: ZhitServerGrows
+        expr: >-
+          min_over_time(zhit_server_memory_bytes[10m]) > 1e9
+          and min_over_time(zhit_server_memory_bytes[10m]) > 2 * max_over_time(zhit_server_memory_bytes[10m] offset 1h)
+        labels: {severity: warning}
+        annotations:
+          summary: "The servers of {{ $labels.worker }} grow on {{ $labels.instance }}"
+          description: Their memory has doubled within an hour, to more than 1 GB. --max-memory replaces such servers.
+
       # Everything else that zhit ping reports: a server that does not start, a port that other hosts cannot reach, and so on.
       - alert: ZhitProblem
         expr: >-

@@ -4,14 +4,15 @@ use std::fmt::Display;
 use std::path::PathBuf;
 
 use tracing::warn;
-use zhit_core::protocol::message::{AckPoint, KeepAlive};
-use zhit_core::protocol::{Attach, HitKey, Message};
+use zhit_core::protocol::message::{AckPoint, KeepAlive, Withdraw};
+use zhit_core::protocol::{Attach, Attempt, HitKey, Message};
 use zhit_core::session::{Hosts, Outbox, Session};
 
 use super::options::ListenOptions;
 use crate::driver::{Brokers, Driver};
 use crate::net::broker_client::{BrokerClient, hosts_in_turn};
 use crate::net::{Context, Dealer, NetError, Others, Sent};
+use crate::os::random_key;
 use crate::runtime::{RuntimeDir, other_brokers};
 
 pub(super) struct SharedBrokers<'a> {
@@ -114,6 +115,21 @@ impl<'a> SharedBrokers<'a> {
         });
         let sent = self.of(host).and_then(|broker| broker.say(&question));
         sent.is_ok_and(|sent| sent == Sent::Done)
+    }
+
+    /// Lets one broker count a client that has got no slot because of a limit of this listener: that of this host, if it runs.
+    pub(super) fn report_turned_away(&mut self, pool: &str) {
+        let Ok(hit) = random_key() else { return };
+        let message = Message::Withdraw(Withdraw {
+            hit,
+            attempt: Attempt(0),
+            turned_away: Some(pool.to_owned()),
+        });
+        for broker in &mut self.clients {
+            if broker.say(&message).is_ok_and(|sent| sent == Sent::Done) {
+                return;
+            }
+        }
     }
 
     /// Ends a Hit because of an error of this process.

@@ -195,7 +195,10 @@ impl Connection {
         };
         match self {
             _ if stays => self.turn(now, shared),
-            Self::New(client) => Self::close(client.fd),
+            Self::New(client) => {
+                client.give_up(shared);
+                Self::close(client.fd)
+            }
             Self::Waiting(waiting) => Self::close(waiting.give_up(shared)),
             Self::Relayed(mut relayed) => {
                 let Relayed { caller, driver, .. } = &mut *relayed;
@@ -219,7 +222,10 @@ impl Connection {
     pub(super) fn cut(self, now: Moment, shared: &mut Shared<'_>) -> Self {
         let exiting = Over::new(Exit::NoSlot, EXITING);
         match self {
-            Self::New(client) => Self::refuse(now, client.fd, Some(&exiting), shared),
+            Self::New(client) => {
+                client.give_up(shared);
+                Self::refuse(now, client.fd, Some(&exiting), shared)
+            }
             Self::Waiting(waiting) => {
                 log_loss(now, &waiting.driver.session, EXITING);
                 Self::refuse(now, waiting.give_up(shared), Some(&exiting), shared)

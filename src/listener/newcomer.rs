@@ -144,6 +144,21 @@ impl Newcomer {
         }
     }
 
+    /// The client leaves without a Hit. It counts as turned away if it has waited for a new one because of a limit.
+    pub(super) fn give_up(&self, shared: &mut Shared<'_>) {
+        if let Phase::Postponed {
+            requested: Options { hit: None, pool, .. },
+            ..
+        } = &self.phase
+        {
+            let options = shared.options;
+            let pool = options.pool.as_ref().or(pool.as_ref()).unwrap_or(&options.hit.pool);
+            if self.guest.may_use(pool).is_ok() {
+                shared.brokers.report_turned_away(pool);
+            }
+        }
+    }
+
     fn refuse(&self, now: Moment, exit: Exit, why: &str) -> Verdict {
         log_failure(now, None, &self.guest.origin, why);
         Verdict::Refused(Over::new(exit, why))
@@ -174,10 +189,11 @@ impl Newcomer {
                 Err((exit, why)) => self.refuse(now, exit, &why),
             };
         };
+        self.phase = Phase::Postponed { requested, until };
         if until <= now {
+            self.give_up(shared);
             return self.refuse(now, Exit::NoSlot, &format!("{why}; nothing ran"));
         }
-        self.phase = Phase::Postponed { requested, until };
         Verdict::Stays
     }
 

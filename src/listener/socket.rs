@@ -18,8 +18,18 @@ const OTHERS_MAY_CONNECT: u32 = 0o002;
 
 /// Creates the socket of a listener, or uses one that another process has passed to this one.
 pub(super) fn open_socket(options: &ListenOptions, inherited: Vec<InheritedSocket>) -> Result<Listening, Failure> {
+    let check_address = |path, port| {
+        if Listening::has_moved(&inherited, path, port) {
+            let address = &options.address;
+            return Err(format!(
+                "cannot listen on {address}: the running listener has another address, and SIGHUP keeps its socket; restart the listener"
+            ));
+        }
+        Ok(())
+    };
     let address = match &options.address {
         ServerAddress::Path(path) => {
+            check_address(Some(path), 0)?;
             let socket = Listening::new(path, options.mode, options.group.as_deref(), inherited)?;
             if let Some(group) = options.group.as_ref().filter(|_| options.mode & GROUP_MAY_CONNECT == 0) {
                 warn!("the members of group {group} cannot connect to the socket; add --mode 660");
@@ -38,6 +48,7 @@ pub(super) fn open_socket(options: &ListenOptions, inherited: Vec<InheritedSocke
         }
         ServerAddress::Tcp(address) => own_address(address)?,
     };
+    check_address(None, address.port())?;
     if options.tls.is_some() || options.insecure {
         return Ok(Listening::on_port(address, inherited)?);
     }

@@ -41,11 +41,14 @@ impl Health {
         }
     }
 
-    /// Why this host cannot serve a Hit. `None`: a worker is ready, whatever other problems there are.
-    pub(super) fn obstacle(&self) -> Option<String> {
+    /// Why this host cannot serve a Hit, of this pool or of any. `None`: a worker is ready, whatever other problems there are.
+    pub(super) fn obstacle(&self, pool: Option<&str>) -> Option<String> {
         match &self.pong {
-            Some(pong) if has_slot(pong, None) => None,
-            Some(pong) => Some(format!("no worker is ready; see zhit ping {}", pong.host)),
+            Some(pong) if has_slot(pong, pool) => None,
+            Some(pong) => {
+                let of_pool = pool.map(|pool| format!(" of pool {pool}")).unwrap_or_default();
+                Some(format!("no worker{of_pool} is ready; see zhit ping {}", pong.host))
+            }
             // The whole reason has paths, which HTTP clients must not see.
             None => self.problem.as_ref().map(|(exit, _)| {
                 let what = match exit {

@@ -1,6 +1,7 @@
 //! The requests and replies of `zhit metrics`, as bytes. Pure.
 
 use bytes::Bytes;
+use zhit_core::protocol::ids::is_name;
 
 /// Most bytes in the head of a request.
 pub(super) const HEAD_BYTES_MAX: usize = 8 * 1024;
@@ -15,16 +16,16 @@ pub(super) const METRICS: &str = "text/plain; version=0.0.4; charset=utf-8";
 const TEXT: &str = "text/plain; charset=utf-8";
 
 /// A page.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Page {
     /// `/metrics`.
     Metrics,
-    /// `/healthz`.
-    Health,
+    /// `/healthz`, or `/healthz?pool=NAME`.
+    Health(Option<String>),
 }
 
 /// A request for a page.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Request {
     pub(super) page: Page,
     /// Whether the client wants the head of the reply only.
@@ -52,9 +53,16 @@ pub(super) fn read(bytes: &[u8]) -> Option<Result<Request, Bytes>> {
         }
     }
     let path = request.path.unwrap_or_default();
-    let page = match path.split('?').next() {
-        Some("/metrics") => Page::Metrics,
-        Some("/healthz") => Page::Health,
+    let (path, query) = path.split_once('?').unwrap_or((path, ""));
+    let pools: Vec<&str> = query.split('&').filter_map(|part| part.strip_prefix("pool=")).collect();
+    let page = match (path, &pools[..]) {
+        ("/metrics", _) => Page::Metrics,
+        ("/healthz", []) => Page::Health(None),
+        ("/healthz", [pool]) if is_name(pool) => Page::Health(Some((*pool).to_owned())),
+        ("/healthz", _) => {
+            let text = "cannot check this pool: it is not the name of one pool; ask for /healthz?pool=NAME";
+            return Some(Err(refusal("400 Bad Request", "", text)));
+        }
         _ => {
             let text = "there is no such page; there are: /metrics, /healthz";
             return Some(Err(refusal("404 Not Found", "", text)));
@@ -83,12 +91,12 @@ fn reply(status: &str, format: &str, headers: &str, body: &str, is_head: bool) -
 
 impl Request {
     /// The reply with the metrics.
-    pub(super) fn metrics(self, text: &str) -> Bytes {
+    pub(super) fn metrics(&self, text: &str) -> Bytes {
         reply("200 OK", METRICS, "", text, self.is_head)
     }
 
     /// The reply that says whether the host is healthy. `problem`: why not.
-    pub(super) fn health(self, problem: Option<&str>) -> Bytes {
+    pub(super) fn health(&self, problem: Option<&str>) -> Bytes {
         let status = if problem.is_none() {
             "200 OK"
         } else {
@@ -127,7 +135,13 @@ mod tests {
             page("GET /metrics?x=1 HTTP/1.1\r\nHost: a\r\n\r\n"),
             Some(Ok(Page::Metrics))
         );
-        assert_eq!(page("HEAD /healthz HTTP/1.0\r\n\r\n"), Some(Ok(Page::Health)));
+        assert_eq!(page("HEAD /healthz HTTP/1.0\r\n\r\n"), Some(Ok(Page::Health(None))));
+        let web = Page::Health(Some("web".to_owned()));
+        assert_eq!(page("GET /healthz?x=1&pool=web HTTP/1.0\r\n\r\n"), Some(Ok(web)));
+        for query in ["pool=", "pool=a&pool=b", "pool=a%0A"] {
+            let (status, _) = refused(&format!("GET /healthz?{query} HTTP/1.1\r\n\r\n"));
+            assert_eq!(status, "HTTP/1.1 400 Bad Request", "{query}");
+        }
         for path in ["/", "/metrics/", "/../metrics", "//metrics", "http://a/metrics"] {
             let (status, _) = refused(&format!("GET {path} HTTP/1.1\r\n\r\n"));
             assert_eq!(status, "HTTP/1.1 404 Not Found", "{path}");

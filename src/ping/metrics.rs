@@ -1,22 +1,23 @@
 //! Describes a host in the text format of Prometheus. Pure.
 //!
-//! Workers count their requests, so the numbers go on when the host gets a new broker. The labels are pool and worker. More
-//! labels, such as the client, would need too many time series.
+//! Workers count their requests, so the numbers go on when the host gets a new broker. Only the broker's totals of pools begin
+//! again. The labels are pool and worker. More labels, such as the client, would need too many time series.
 
+use std::collections::BTreeMap;
 use std::fmt::{Display, Write as _};
 use std::slice;
 
 use zhit_core::protocol::limits::REQUEST_MICROS;
-use zhit_core::protocol::message::{Pong, PongWorker, Work};
+use zhit_core::protocol::message::{Pong, PongWorker, PoolTotals, ServerHistory, Work};
 
 use super::hosts::SlotCounts;
 
 const MICROS_PER_SECOND: f64 = 1e6;
 
 /// A total of a worker: its name, its help, and its value.
-type Counter = (&'static str, &'static str, fn(&Work) -> u64);
+type Counter<T> = (&'static str, &'static str, fn(&T) -> u64);
 
-const COUNTERS: [Counter; 5] = [
+const COUNTERS: [Counter<Work>; 6] = [
     ("zhit_hits_total", "Hits that have ended.", |work| work.hits),
     ("zhit_requests_total", "Requests that have ended.", |work| work.requests),
     (
@@ -28,7 +29,29 @@ const COUNTERS: [Counter; 5] = [
         work.bytes_in
     }),
     ("zhit_reply_bytes_total", "Size of all replies.", |work| work.bytes_out),
+    (
+        "zhit_deadlines_total",
+        "Requests that have passed their deadline.",
+        |work| work.deadlines,
+    ),
 ];
+
+const SERVER_COUNTERS: [Counter<ServerHistory>; 3] = [
+    (
+        "zhit_server_starts_total",
+        "Processes of servers that have started.",
+        |all| all.starts,
+    ),
+    (
+        "zhit_server_crashes_total",
+        "Processes of servers that have crashed, or have failed by themselves.",
+        |all| all.crashes,
+    ),
+    ("zhit_server_hangs_total", "Servers that have hung.", |all| all.hangs),
+];
+
+/// The label of the pools for which the broker has no totals of their own. No pool can have this name.
+const OTHER_POOLS: &str = "(other)";
 
 /// Name of the histogram with the times of requests.
 const DURATION: &str = "zhit_request_duration_seconds";
@@ -64,6 +87,8 @@ pub(super) fn describe(pong: Option<&Pong>, is_healthy: bool) -> String {
         page.family("zhit_broker_info", "gauge", "The version of the broker.");
         page.sample("zhit_broker_info", &[("version", &pong.version)], 1);
         workers(&mut page, &pong.workers);
+        servers(&mut page, &pong.workers);
+        pools(&mut page, pong);
     }
     page.0
 }
@@ -105,7 +130,67 @@ fn workers(page: &mut Page, workers: &[PongWorker]) {
         "Time from the start of a request to the end of its reply.",
     );
     for (labels, work) in counting() {
-        page.histogram(DURATION, labels.each_ref().map(as_str), work);
+        page.histogram(DURATION, &labels.each_ref().map(as_str), &work.times, work.micros);
+    }
+}
+
+fn servers(page: &mut Page, workers: &[PongWorker]) {
+    for (name, help, value) in SERVER_COUNTERS {
+        page.family(name, "counter", help);
+        for worker in workers {
+            if let Some(history) = &worker.processes.history {
+                page.sample(name, &labels(worker).each_ref().map(as_str), value(history));
+            }
+        }
+    }
+    let name = "zhit_server_memory_bytes";
+    page.family(
+        name,
+        "gauge",
+        "Resident memory of the servers, with the processes that they have started.",
+    );
+    for worker in workers.iter().filter(|worker| !worker.processes.list.is_empty()) {
+        let sizes = worker.processes.list.iter().map(|process| process.memory_bytes);
+        page.sample(
+            name,
+            &labels(worker).each_ref().map(as_str),
+            sizes.fold(0, u64::saturating_add),
+        );
+    }
+}
+
+/// The totals of the broker. Each pool with a worker begins with 0, because Prometheus sees no increase in the first value of a series.
+fn pools(page: &mut Page, pong: &Pong) {
+    let zero = PoolTotals::default();
+    let served = pong.workers.iter().map(|worker| (&*worker.pool, &zero));
+    let counted = pong.pools.iter().map(|totals| match &*totals.pool {
+        "" => (OTHER_POOLS, totals),
+        pool => (pool, totals),
+    });
+    let pools: BTreeMap<&str, &PoolTotals> = served.chain(counted).collect();
+    let name = "zhit_turned_away_total";
+    page.family(name, "counter", "Clients that have got no slot.");
+    for (pool, totals) in &pools {
+        page.sample(name, &[("pool", pool)], totals.turned_away);
+    }
+    let name = "zhit_wait_duration_seconds";
+    page.family(name, "histogram", "Time until a client in the queue has got its slot.");
+    for (pool, totals) in &pools {
+        page.histogram(name, &[("pool", pool)], &totals.waits, totals.micros);
+    }
+    let name = "zhit_hits_lost_total";
+    page.family(
+        name,
+        "counter",
+        "Hits that have ended with their server, handler or worker.",
+    );
+    for worker in &pong.workers {
+        if let Some(work) = &worker.work {
+            page.sample(name, &labels(worker).each_ref().map(as_str), work.lost);
+        }
+    }
+    for (pool, totals) in &pools {
+        page.sample(name, &[("pool", pool), ("worker", "ended")], totals.lost);
     }
 }
 
@@ -140,124 +225,21 @@ impl Page {
         let _ = writeln!(self.0, "{end} {value}");
     }
 
-    /// The times of a worker's requests. Each bucket also counts the requests of the buckets before it.
-    fn histogram(&mut self, name: &str, [pool, worker]: [Label<&str>; 2], work: &Work) {
+    /// Times, counted in the steps of [`REQUEST_MICROS`], and their sum. Each bucket also counts those of the buckets before it.
+    fn histogram(&mut self, name: &str, labels: &[Label<&str>], times: &[u64], micros: u64) {
         let limits = REQUEST_MICROS
             .iter()
             .map(|micros| (*micros as f64 / MICROS_PER_SECOND).to_string());
         let mut count = 0;
         for (index, limit) in limits.chain(["+Inf".to_owned()]).enumerate() {
-            count += work.times.get(index).copied().unwrap_or_default();
-            self.sample(&format!("{name}_bucket"), &[pool, worker, ("le", &limit)], count);
+            count += times.get(index).copied().unwrap_or_default();
+            self.sample(&format!("{name}_bucket"), &[labels, &[("le", &limit)]].concat(), count);
         }
-        let seconds = work.micros as f64 / MICROS_PER_SECOND;
-        self.sample(&format!("{name}_sum"), &[pool, worker], seconds);
-        self.sample(&format!("{name}_count"), &[pool, worker], count);
+        let seconds = micros as f64 / MICROS_PER_SECOND;
+        self.sample(&format!("{name}_sum"), labels, seconds);
+        self.sample(&format!("{name}_count"), labels, count);
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use zhit_core::protocol::limits::REQUEST_TIMES;
-    use zhit_core::protocol::{Term, WorkerId};
-
-    use super::*;
-
-    #[test]
-    fn each_metric_has_its_help_before_all_its_samples() {
-        let mut times = vec![0; REQUEST_TIMES];
-        (times[0], times[4], times[REQUEST_TIMES - 1]) = (2, 3, 1);
-        let counting = PongWorker {
-            worker: WorkerId(1),
-            pool: "pages".to_owned(),
-            slots: 4,
-            busy: 1,
-            work: Some(Work {
-                hits: 5,
-                requests: 6,
-                failed: 1,
-                bytes_in: 70,
-                bytes_out: 80,
-                micros: 2_500_000,
-                times,
-                lost: 3,
-                deadlines: 4,
-            }),
-            ..PongWorker::default()
-        };
-        let older = PongWorker {
-            worker: WorkerId(2),
-            slots: 2,
-            hung: 1,
-            silent: true,
-            work: None,
-            ..counting.clone()
-        };
-        let pong = Pong {
-            term: Term(3),
-            version: "1\"\\\n".to_owned(),
-            queued: 7,
-            workers: vec![counting, older],
-            ..Pong::default()
-        };
-        let text = describe(Some(&pong), false);
-        for line in [
-            "zhit_up 1",
-            "zhit_healthy 0",
-            "zhit_broker_term 3",
-            "zhit_clients_waiting 7",
-            r#"zhit_broker_info{version="1\"\\\n"} 1"#,
-            r#"zhit_slots{pool="pages",worker="w1",state="idle"} 3"#,
-            r#"zhit_slots{pool="pages",worker="w2",state="silent"} 1"#,
-            r#"zhit_slots_hung{pool="pages",worker="w2"} 1"#,
-            r#"zhit_requests_failed_total{pool="pages",worker="w1"} 1"#,
-            r#"zhit_request_duration_seconds_bucket{pool="pages",worker="w1",le="0.0001"} 2"#,
-            r#"zhit_request_duration_seconds_bucket{pool="pages",worker="w1",le="0.002"} 5"#,
-            r#"zhit_request_duration_seconds_bucket{pool="pages",worker="w1",le="1000"} 5"#,
-            r#"zhit_request_duration_seconds_bucket{pool="pages",worker="w1",le="+Inf"} 6"#,
-            r#"zhit_request_duration_seconds_sum{pool="pages",worker="w1"} 2.5"#,
-            r#"zhit_request_duration_seconds_count{pool="pages",worker="w1"} 6"#,
-        ] {
-            assert!(text.lines().any(|found| found == line), "{line} is missing in:\n{text}");
-        }
-        assert!(
-            !text.contains("zhit_hits_total{pool=\"pages\",worker=\"w2\"}"),
-            "{text}"
-        );
-        let mut family = "";
-        for line in text.lines() {
-            match line.strip_prefix("# HELP ") {
-                Some(help) => family = help.split(' ').next().unwrap_or_default(),
-                None => assert!(line.trim_start_matches("# TYPE ").starts_with(family), "{line}"),
-            }
-        }
-    }
-
-    #[test]
-    fn the_examples_use_only_metrics_that_exist() {
-        let text = describe(Some(&Pong::default()), true);
-        let known: Vec<&str> = text
-            .lines()
-            .filter_map(|line| line.strip_prefix("# HELP ")?.split(' ').next())
-            .collect();
-        for example in [
-            include_str!("../../examples/prometheus/alerts.yml"),
-            include_str!("../../examples/prometheus/dashboard.json"),
-        ] {
-            let words = example.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
-            for name in words.filter(|word| word.starts_with("zhit_")) {
-                assert!(
-                    known.contains(&name.trim_end_matches("_bucket")),
-                    "there is no metric {name}"
-                );
-            }
-        }
-    }
-
-    #[test]
-    fn without_an_answer_no_metric_claims_to_know_the_workers() {
-        let text = describe(None, false);
-        let samples: Vec<&str> = text.lines().filter(|line| !line.starts_with('#')).collect();
-        assert_eq!(samples, ["zhit_up 0", "zhit_healthy 0"]);
-    }
-}
+mod tests;

@@ -126,7 +126,7 @@ impl HttpServer<'_> {
                     head.extend_from_slice(&bytes);
                 }
                 let reply = match http::read(&head) {
-                    Some(Ok(request)) => self.reply(request)?,
+                    Some(Ok(request)) => self.reply(&request)?,
                     Some(Err(refusal)) => refusal,
                     None if stream.has_ended() || until <= clock::now() => return None,
                     None => {
@@ -152,7 +152,7 @@ impl HttpServer<'_> {
     }
 
     /// The reply to a request. `None`: this process exits, and does not know the answer.
-    fn reply(&mut self, request: Request) -> Option<Bytes> {
+    fn reply(&mut self, request: &Request) -> Option<Bytes> {
         let now = clock::now();
         let last = self.last.take().filter(|(_, at)| now.since(*at) < ANSWER_USED_FOR);
         let (health, _) = self.last.insert(match last {
@@ -162,9 +162,9 @@ impl HttpServer<'_> {
         if self.prober.signal().is_some() {
             return None;
         }
-        Some(match request.page {
+        Some(match &request.page {
             Page::Metrics => request.metrics(&health.metrics()),
-            Page::Health => request.health(health.obstacle().as_deref()),
+            Page::Health(pool) => request.health(health.obstacle(pool.as_deref()).as_deref()),
         })
     }
 

@@ -133,6 +133,24 @@ impl Listening {
         }
     }
 
+    /// Whether an earlier process of this program has passed on a socket that is neither at this path nor, without one, at this port.
+    /// Port 0 is any port.
+    pub fn has_moved(inherited: &[InheritedSocket], path: Option<&Path>, port: u16) -> bool {
+        inherited.iter().any(|InheritedSocket { name, socket }| {
+            let address = getsockname(socket);
+            let is_there = match path {
+                Some(path) if name.starts_with(CREATED) => {
+                    created_file(path, name).is_some_and(|file| file.is_in_place())
+                }
+                Some(path) => address.and_then(SocketAddrUnix::try_from) == SocketAddrUnix::new(path),
+                None => address
+                    .and_then(SocketAddr::try_from)
+                    .is_ok_and(|at| port == 0 || port == at.port()),
+            };
+            (name.starts_with(CREATED) || name == OF_SERVICE_MANAGER) && !is_there
+        })
+    }
+
     /// The address of a TCP port; `None`: this is a Unix socket.
     pub fn port(&self) -> Option<SocketAddr> {
         getsockname(&self.socket).ok()?.try_into().ok()

@@ -24,6 +24,7 @@ pub(super) mod crashes;
 mod debugger;
 mod dial;
 mod entry;
+mod history;
 pub mod lend;
 mod lent;
 mod probe;

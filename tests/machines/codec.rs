@@ -349,7 +349,12 @@ fn encoding_panics_if_a_chunk_is_too_long() {
 #[should_panic(expected = "the Hit has no key")]
 fn encoding_panics_if_the_hit_has_no_key() {
     let (hit, attempt) = (HitKey::default(), Attempt(1));
-    Message::Withdraw(Withdraw { hit, attempt }).encode();
+    Message::Withdraw(Withdraw {
+        hit,
+        attempt,
+        turned_away: None,
+    })
+    .encode();
 }
 
 #[test]

@@ -7,6 +7,8 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support::cluster::addresses;
 use crate::support::host::{Host, NEVER, Process, eventually};
+use crate::support::reports;
+use crate::support::site::{Client, Reply, Site, listen, text};
 
 /// More than the server has at a time.
 const SILENT_CLIENTS: usize = 200;
@@ -51,6 +53,9 @@ fn a_host_gets_pages_while_one_of_its_workers_is_ready() {
     let (_, text) = ask(&address, "GET /metrics");
     let idle = "zhit_slots{pool=\"pages\",worker=\"w1\",state=\"idle\"} 2\n";
     assert!(text.contains("\nzhit_up 1\n") && text.contains(idle), "{text}");
+    assert_eq!(ask(&address, "GET /healthz?pool=pages").0, 200);
+    let missing = "no worker of pool page is ready; see zhit ping alpha\n";
+    assert_eq!(ask(&address, "GET /healthz?pool=page"), (503, missing.to_owned()));
     assert_eq!(ask(&address, "GET /").0, 404);
     assert_eq!(ask(&address, "POST /metrics").0, 405);
 
@@ -137,4 +142,112 @@ fn metrics_can_be_printed_once() {
         .text();
     assert!(text.contains("\nzhit_healthy 1\n"), "{text}");
     host.stop();
+}
+
+/// Waits until the metrics have all these lines.
+fn wait_for_metrics(host: &Host, lines: &[&str]) {
+    eventually(&format!("the metrics {lines:?}"), || {
+        let text = host.zhit(&["ping", "--format", "prometheus"]).run().text();
+        lines
+            .iter()
+            .all(|line| text.lines().any(|found| found == *line))
+            .then_some(())
+    });
+}
+
+#[test]
+fn each_client_without_a_slot_counts_once() {
+    let site = Site::new(1, &[], &["--limit", "1", "--wait", "200ms"]);
+    let host = &site.host;
+    let count = |count| wait_for_metrics(host, &[&format!("zhit_turned_away_total{{pool=\"default\"}} {count}")]);
+    count(0);
+    let mut holder = eventually("a page with the only slot", || {
+        let mut page = site.connect();
+        matches!(page.ask(b"t"), Reply::Answer(_)).then_some(page)
+    });
+    let text = host.zhit(&["ping", "--format", "prometheus"]).run().text();
+    let before = text
+        .lines()
+        .find_map(|line| line.strip_prefix("zhit_turned_away_total{pool=\"default\"} "));
+    let before: u32 = before.and_then(|count| count.parse().ok()).expect("a number");
+
+    // At the limit of the listener.
+    let mut page = site.connect();
+    page.send(b"t");
+    assert!(page.over().text.contains("--limit"));
+    count(before + 1);
+    // In the queue: a client whose time is over, and a page that gives up.
+    host.client(&["--wait", "200ms", "t"]).run().code(5);
+    count(before + 2);
+    let patient = listen(host, "patient", &["--wait", NEVER]);
+    let wait = || {
+        let mut page = Client::connect(&host.room().join("patient"));
+        page.send(b"t");
+        wait_for_metrics(host, &["zhit_clients_waiting 1"]);
+        page
+    };
+    drop(wait());
+    count(before + 3);
+    host.client(&["--pool", "typo", "--wait", "200ms", "t"]).run().code(5);
+    wait_for_metrics(
+        host,
+        &["zhit_turned_away_total{pool=\"typo\"} 1", "zhit_clients_waiting 0"],
+    );
+
+    let mut served = wait();
+    holder.ask(b"t");
+    drop(holder);
+    assert!(matches!(served.reply(), Reply::Answer(_)));
+    drop(served);
+    wait_for_metrics(host, &["zhit_wait_duration_seconds_count{pool=\"default\"} 1"]);
+    patient.end_by(Signal::TERM).code(0);
+    count(before + 3);
+    site.stop();
+}
+
+#[test]
+fn a_crash_counts_with_its_lost_hits() {
+    let site = reports::site("2", "ulimit -S -c 0;");
+    let (mut other, mut crashing) = (site.connect(), site.connect());
+    text(other.ask(b"t"));
+    crashing.send(b"k");
+    let report = reports::report_in(&crashing.over().text);
+    other.over();
+    text(site.connect().ask(b"t"));
+    let totals = [
+        ("server_starts", 2),
+        ("server_crashes", 1),
+        ("server_hangs", 0),
+        ("hits_lost", 2),
+    ];
+    let lines = totals.map(|(name, count)| format!("zhit_{name}_total{{pool=\"default\",worker=\"w1\"}} {count}"));
+    wait_for_metrics(&site.host, &lines.each_ref().map(String::as_str));
+    let last = eventually("the last crash", || {
+        site.host.pong_now()?.workers.pop()?.processes.history?.last
+    });
+    assert_eq!((&*last.how, last.report.as_ref()), ("SIGABRT", &*report));
+    let report = reports::wait_for_text(&report, "Stacks are missing");
+    assert!(report.contains("(signal 6): SIGABRT\n"), "{report}");
+    let (above, _) = report.split_once("\n    ^ probably crashed here").expect("a mark");
+    assert!(
+        above
+            .lines()
+            .last()
+            .is_some_and(|line| line.contains(" runs request 1 ")),
+        "{report}"
+    );
+    reports::stop(site);
+}
+
+#[test]
+fn the_hit_of_a_killed_worker_counts_as_lost() {
+    let mut host = Host::serving(2, &["--builtin", "sleep"]);
+    let client = host.client(&[NEVER]).start();
+    eventually("a running request", || {
+        let slots = host.zhit(&["ping", "--format", "json", "--hits"]).run().text();
+        slots.contains("\"seq\":1").then_some(())
+    });
+    host.worker().signal(Signal::KILL);
+    wait_for_metrics(&host, &["zhit_hits_lost_total{pool=\"default\",worker=\"ended\"} 1"]);
+    drop(client);
 }

@@ -306,7 +306,22 @@ fn answers() -> Vec<Sample> {
                 ..placement.clone()
             }),
         ),
-        sample("WITHDRAW", Message::Withdraw(Withdraw { hit: HIT, attempt })),
+        sample(
+            "WITHDRAW",
+            Message::Withdraw(Withdraw {
+                hit: HIT,
+                attempt,
+                turned_away: None,
+            }),
+        ),
+        sample(
+            "WITHDRAW.turned-away",
+            Message::Withdraw(Withdraw {
+                hit: HIT,
+                attempt,
+                turned_away: Some("cad".into()),
+            }),
+        ),
         sample("PLACEMENT.has-its-slot", Message::Placement(placement.clone())),
         sample("DECLINED.busy", declined(DeclineReason::Busy, Some(OTHER))),
         sample("DECLINED.draining", declined(DeclineReason::Draining, None)),
@@ -560,6 +575,7 @@ fn pong() -> Pong {
             turned_away: 3,
             micros: 150,
             waits: vec![0, 1],
+            lost: 4,
         }],
     }
 }

@@ -27,7 +27,16 @@ fn a_crashed_server_leaves_a_report_about_its_threads_and_hits() {
     assert!(over.text.contains("has ended (signal 6)"), "{over:?}");
     let report = report_in(&over.text);
     assert_eq!(report_in(&other.over().text), report);
-    let text = wait_for_text(&report, "in call (");
+    let text = wait_for_text(&report, "\n    ^ crashed here");
+    let (above, _) = text.split_once("\n    ^ crashed here").expect("a mark");
+    assert!(
+        above
+            .lines()
+            .last()
+            .is_some_and(|line| line.contains(" runs request 1 ")),
+        "{text}"
+    );
+    assert!(text.contains("in call ("), "{text}");
     let does = |what: &str| {
         text.lines()
             .any(|line| line.starts_with("Slot w1/") && line.contains(what))

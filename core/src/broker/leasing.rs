@@ -317,7 +317,7 @@ impl Leasing {
     }
 
     pub(super) fn on_withdraw(&mut self, shared: &mut Shared, from: Peer, withdraw: &Withdraw) {
-        let Withdraw { hit, attempt } = *withdraw;
+        let Withdraw { hit, attempt, .. } = *withdraw;
         if let Some(lease) = self.leases.get_mut(hit) {
             lease.withdraw(from, attempt);
             self.recheck(shared, hit);
@@ -446,6 +446,7 @@ impl Leasing {
             && let Some(slot) = shared.take_idle(pool)
             && let Some(pending) = self.queue.dequeue(pool)
         {
+            shared.totals.add_wait(pool, pending.waited(shared.now));
             self.lease(shared, slot, pending.client, pending.open);
         }
     }
@@ -687,6 +688,12 @@ impl Leasing {
                 ..last.clone()
             });
             self.resolve_slot(shared, (member, number), last.as_ref());
+        }
+        if let Some(state) = state {
+            let hits = state.slots.iter().filter_map(|slot| slot.last.as_ref());
+            for _ in hits.filter(|last| last.over.is_none() && last.started > 0) {
+                shared.totals.add_lost(&state.pool);
+            }
         }
         // These Hits are not in the file.
         self.end_unconfirmed(shared, member);

@@ -76,6 +76,11 @@ impl PendingOpen {
         (self.client, Open { waited_ms, ..self.open })
     }
 
+    /// How long the client has waited, also at other brokers.
+    pub(super) fn waited(&self, now: Moment) -> Duration {
+        Duration::from_millis(self.open.waited_ms.into()) + now.since(self.received_at)
+    }
+
     fn describe(&self, now: Moment) -> Waiting {
         Waiting {
             pool: self.open.pool.clone(),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::mesh::{Notice, Offers};
 use super::registry::{Registry, SlotKey, Worker};
+use super::totals::Totals;
 use crate::protocol::message::{AckPoint, Ask, Close, CloseReason, Message, Open, Placement, Probe, RefusalReason};
 use crate::protocol::{Attach, DirId, HitKey, Member, Moment, Peer, Term};
 use crate::state::LeaseRecord;
@@ -66,6 +67,7 @@ pub(super) struct Shared {
     pub(super) config: Config,
     pub(super) registry: Registry,
     pub(super) offers: Offers,
+    pub(super) totals: Totals,
     pub(super) actions: Vec<Action>,
 }
 

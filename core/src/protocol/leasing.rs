@@ -200,6 +200,10 @@ pub struct Withdraw {
     /// The newest attempt.
     #[cbor(skip)]
     pub attempt: Attempt,
+    /// The client has got no slot of this pool, and asks no other host. It says so once, and the broker only counts it. To a broker of
+    /// release 0.2.0, this is one more WITHDRAW.
+    #[cbor(n(0), decode_with = "fields::optional_name")]
+    pub turned_away: Option<String>,
 }
 
 /// DECLINED: the slot refuses a lease.

@@ -192,7 +192,7 @@ pub const MEMBERS_LISTED_MAX: usize = 8192;
 /// silent longest.
 pub const CALLERS_MAX: usize = 32_768;
 
-/// Most pools for which a broker counts clients. Clients can name any pool, and each needs 26 time series.
+/// Most pools for which a broker counts clients. Clients can name any pool, and each needs 27 time series.
 pub const POOLS_COUNTED_MAX: usize = 256;
 
 /// Most pools in one NEWS, and in a layout.

@@ -78,6 +78,24 @@ pub struct PoolTotals {
     /// Number of clients that have got a slot after waiting for it, in the steps of [`Work::times`].
     #[cbor(n(3), decode_with = "fields::list::<REQUEST_TIMES, _, _>")]
     pub waits: Vec<u64>,
+    /// Number of Hits that have ended with their worker.
+    #[n(4)]
+    pub lost: u64,
+}
+
+impl PoolTotals {
+    /// Counts the time of a client in the queue.
+    pub fn add_wait(&mut self, waited: Duration) {
+        let micros = waited.as_micros() as u64;
+        self.micros = self.micros.saturating_add(micros);
+        self.waits.resize(REQUEST_TIMES, 0);
+        self.waits[step_of(micros)] += 1;
+    }
+}
+
+/// The step of a histogram that counts this time.
+fn step_of(micros: u64) -> usize {
+    REQUEST_MICROS.partition_point(|most| *most < micros)
 }
 
 /// One worker in a PONG.
@@ -158,7 +176,7 @@ pub struct Work {
     /// Number of Hits that were lost, because their server or handler ended or hung.
     #[cbor(n(7), skip_if = "fields::is_default")]
     pub lost: u64,
-    /// Number of Hits that have ended at a time limit.
+    /// Number of requests that have passed their deadline.
     #[cbor(n(8), skip_if = "fields::is_default")]
     pub deadlines: u64,
 }
@@ -175,7 +193,7 @@ impl Work {
     /// Counts the time of a request.
     pub fn add_time(&mut self, took: Duration) {
         let micros = took.as_micros() as u64;
-        let step = REQUEST_MICROS.partition_point(|most| *most < micros);
+        let step = step_of(micros);
         self.add_times(&std::array::from_fn(|index| u64::from(index == step)), micros);
     }
 

@@ -1,8 +1,10 @@
 //! The messages that a client sends for its Hit.
 
 use super::phase::{Phase, Sent, Step};
-use super::{Leave, Lost, Outbox, Outcome, Session};
-use crate::protocol::message::{CloseReason, Direction, KeepAlive, Message, Open, Packet, Reattach, Withdraw};
+use super::{Leave, Lost, NoSlot, Outbox, Outcome, Session};
+use crate::protocol::message::{
+    CloseReason, Direction, KeepAlive, Message, Open, Packet, Reattach, RefusalReason, Withdraw,
+};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::route::Route;
 use crate::protocol::stream::next_data;
@@ -161,7 +163,34 @@ impl Session {
 
     pub(super) fn withdrawal(&self) -> (Route, Message) {
         let (hit, attempt) = (self.key, self.attempt);
-        (Route::Broker, Message::Withdraw(Withdraw { hit, attempt }))
+        (
+            Route::Broker,
+            Message::Withdraw(Withdraw {
+                hit,
+                attempt,
+                turned_away: None,
+            }),
+        )
+    }
+
+    /// The message by which a broker counts this client, if it has got no slot, or gives up now after a broker had none for it. Only the
+    /// client knows this, because it may ask several hosts.
+    pub fn turned_away(&self) -> Option<Message> {
+        let why = match &self.phase {
+            Phase::Asking(asking) if asking.why != NoSlot::Unknown => &asking.why,
+            Phase::Ended {
+                outcome: Outcome::NoSlot(why),
+                ..
+            } => why,
+            _ => return None,
+        };
+        (self.is_opener() && *why != NoSlot::Refused(RefusalReason::Forbidden)).then(|| {
+            Message::Withdraw(Withdraw {
+                hit: self.key,
+                attempt: self.attempt,
+                turned_away: Some(self.config.pool.clone()),
+            })
+        })
     }
 
     /// Whether the route of an open Hit may carry DATA.

@@ -358,6 +358,7 @@ fn broker_events() -> Vec<(&'static str, Event)> {
         }),
         ("any other command", |b| {
             b.receive(Message::Withdraw(Withdraw {
+                turned_away: None,
                 hit: key(1),
                 attempt: Attempt(1),
             }));

@@ -153,6 +153,9 @@ impl Journal {
         if let Next::NotBegun(_) = end.next {
             return self.on_moved();
         }
+        if matches!(&end.next, Next::Nothing(why) if !why.is_empty()) && !hit.is_over() {
+            self.journals.work().lost += 1;
+        }
         let Some((seq, started_at, bytes)) = hit.running() else {
             return;
         };
@@ -161,6 +164,7 @@ impl Journal {
         let mut work = self.journals.work();
         work.add(1, u64::from(!is_ok), bytes);
         work.add_time(took);
+        work.deadlines += u64::from(status == Some(Status::Deadline));
         drop(work);
         if is_ok {
             self.stderr.clear();
@@ -228,7 +232,8 @@ impl Journal {
         {
             let status = if code == 0 { Status::Ok } else { Status::of_code(code) };
             if code != 0 {
-                self.warn(now, seq, &status.to_string());
+                // Nothing has exited, and the server has sent its text directly to the client.
+                self.warn(now, seq, &format!("code {code}; only its client has the text"));
             }
             let status = Some(status);
             self.add(

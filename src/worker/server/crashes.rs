@@ -4,17 +4,19 @@
 //! | module | task |
 //! |---|---|
 //! | `core_file` | allows core files, and finds the one of a crashed process |
+//! | `culprit` | marks the Hit that has crashed the server |
 //! | `stacks` | reads the stacks of a process or a core file with gdb or eu-stack |
 //!
 //! A thread writes each report, so no loop waits for a debugger or a disk. A new server can start meanwhile.
 
 mod core_file;
+mod culprit;
 mod stacks;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::fs::{self, File};
-use std::io::Write as _;
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -22,6 +24,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use humantime::format_rfc3339_seconds;
+use nix::sys::signal::Signal;
 use tracing::warn;
 use zhit_core::protocol::{Moment, SlotId, Status, WorkerId};
 use zhit_core::text::one_line;
@@ -169,7 +172,7 @@ impl CrashReports {
     /// path.
     pub fn on_end(self: &Arc<Self>, pid: u32, exit: Exit, program: &Program, ending: Ending) -> Option<PathBuf> {
         self.hung().remove(&pid);
-        let is_crash = matches!(exit.status, Status::Signal(number) if CRASHES.contains(&number));
+        let is_crash = is_crash(exit.status);
         let mut hits = self.hits_of(pid);
         let asked = matches!(ending, Ending::Asked | Ending::Killed);
         if !exit.status.is_ok() {
@@ -305,14 +308,15 @@ impl CrashReports {
         let write = move || {
             let written = reports.archive.append(&name).and_then(|mut report| {
                 // The file can have earlier reports about this process.
-                let longest = report.metadata()?.len() + REPORT_BYTES_MAX;
+                let start = report.metadata()?.len();
                 report.write_all(head.as_bytes())?;
                 if let Err(why) = add_stacks(&report) {
                     warn!("stacks of the server (pid {pid}) are missing: {why}");
                     writeln!(report, "Stacks are missing: {why}")?;
                 }
                 let length = report.metadata()?.len();
-                report.set_len(length.min(longest))
+                report.set_len(length.min(start + REPORT_BYTES_MAX))?;
+                mark_culprit(&report, &reports.archive.path_of(&name), start, &head)
             });
             if let Err(error) = written {
                 let path = reports.archive.path_of(&name);
@@ -337,6 +341,28 @@ impl CrashReports {
     }
 }
 
+/// Writes the report that begins at `start` again, if its stacks show which Hit has crashed. Its head must not wait for the debugger.
+fn mark_culprit(mut report: &File, path: &Path, start: u64, head: &str) -> io::Result<()> {
+    // Someone may have moved the file.
+    let all = fs::read(path).unwrap_or_default();
+    let stacks = all.get(start as usize + head.len()..).unwrap_or_default();
+    let Some(head) = culprit::mark(head, &String::from_utf8_lossy(stacks)) else {
+        return Ok(());
+    };
+    report.set_len(start)?;
+    report.write_all(&[head.as_bytes(), stacks].concat())
+}
+
+fn is_crash(status: Status) -> bool {
+    matches!(status, Status::Signal(number) if CRASHES.contains(&number))
+}
+
+/// The name of the signal that has ended a process, such as `SIGSEGV`.
+pub(super) fn signal_name(status: Status) -> Option<&'static str> {
+    let Status::Signal(number) = status else { return None };
+    Signal::try_from(i32::from(number)).ok().map(Signal::as_str)
+}
+
 /// Whether the stacks of this hung server must be read now. Then they count as being read.
 fn begin_reading(hung: &mut BTreeMap<u32, Moment>, pid: u32, now: Moment) -> bool {
     let must_read = hung.get(&pid).is_none_or(|read_at| now.since(*read_at) >= REPORT_EVERY);
@@ -350,7 +376,9 @@ fn begin_reading(hung: &mut BTreeMap<u32, Moment>, pid: u32, now: Moment) -> boo
 fn describe(pid: u32, end: Option<Status>, hits: &[(SlotId, ServedHit)], records: Option<&Archive>) -> String {
     let now = format_rfc3339_seconds(clock::system_time());
     let what = end.map_or_else(|| "hangs".to_owned(), |status| format!("has ended ({status})"));
-    let mut text = format!("{now}: the server (pid {pid}) {what}\n");
+    let signal = end.and_then(signal_name).map(|name| format!(": {name}"));
+    let mut text = format!("{now}: the server (pid {pid}) {what}{}\n", signal.unwrap_or_default());
+    let running = hits.iter().filter(|(_, hit)| hit.stage == HitStage::Runs).count();
     for (slot, hit) in hits {
         let does = match hit.stage {
             HitStage::Runs => "runs",
@@ -369,6 +397,9 @@ fn describe(pid: u32, end: Option<Status>, hits: &[(SlotId, ServedHit)], records
             let _ = write!(text, ": {}", one_line(&hit.label));
         }
         text.push('\n');
+        if end.is_some_and(is_crash) && (running, hit.stage) == (1, HitStage::Runs) {
+            text += culprit::SUSPECT;
+        }
         // With --record-failed, a Hit that has ended in time has no record.
         let is_recorded = match hit.stage {
             HitStage::Runs | HitStage::Waits => true,

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rustix::net::Shutdown;
 use tracing::{info, warn};
-use zhit_core::diagnosis::{Facts, Level, Symptom, diagnose};
+use zhit_core::diagnosis::{Event, Facts, Level, Symptom, diagnose};
 use zhit_core::fleet::{Action, Fleet, ServerId};
 use zhit_core::protocol::message::ServerState;
 use zhit_core::protocol::{Moment, Status, Timing, WorkerId};
@@ -17,6 +17,7 @@ use super::attempt::Attempt;
 use super::crashes::{CrashReports, with_report};
 use super::dial;
 use super::entry::Entry;
+use super::history::History;
 use super::socket::Refusal;
 use crate::layout::{Server, ServerAddress};
 use crate::os::{Waker, clock, flood};
@@ -74,6 +75,7 @@ pub(super) struct State {
     /// By the number of their position.
     pub(super) troubles: BTreeMap<u32, Trouble>,
     pub(super) attempt: Attempt,
+    pub(super) history: History,
     /// Whether no new Hit comes.
     pub(super) is_draining: bool,
 }
@@ -98,6 +100,7 @@ impl State {
             ends: VecDeque::new(),
             troubles: BTreeMap::new(),
             attempt: Attempt::default(),
+            history: History::default(),
             is_draining: false,
         }
     }
@@ -220,6 +223,8 @@ impl Registry {
             timing: self.context.timing,
             has_no_deadlines: self.context.has_no_deadlines,
         };
+        // These also need another server, but nothing has waited for this one.
+        let is_refusal = matches!(symptom, Symptom::Unreachable(_) | Symptom::Closes);
         let verdict = diagnose(&state.fleet, &facts, symptom);
         if let Some(socket) = entry
             .and_then(|entry| entry.socket.as_ref())
@@ -236,6 +241,13 @@ impl Registry {
         let is_news = verdict
             .event
             .is_some_and(|event| self.tell(self.lock(), |fleet, now, out| event.report(fleet, now, id, out)));
+        let is_hang = matches!(
+            verdict.event,
+            Some(Event::Hung | Event::Silent | Event::StuckHit | Event::Overdue)
+        );
+        if is_news && is_hang && !is_refusal {
+            self.lock().history.on_hang(clock::now(), pid, report.as_deref());
+        }
         if let Some((level, text)) = if is_news { verdict.if_news } else { verdict.otherwise } {
             let text = with_report(text, report.as_deref());
             match level {

@@ -142,7 +142,7 @@ impl Supervisor {
         Processes {
             list: all.take(LISTED_PROCESSES_MAX).collect(),
             unstarted: state.unstarted(),
-            history: None,
+            history: Some(Box::new(state.history.describe(clock::now()))),
         }
     }
 
@@ -288,6 +288,7 @@ impl Supervisor {
             let mut state = self.servers.lock();
             process.start_lines = state.fleet.is_only_attempt(id).then_some(0);
             state.attempt.on_start();
+            state.history.on_start();
         }
         let pid = process.leader.pid();
         info!("server {} started (pid {pid})", handler::name_of(program));
@@ -353,6 +354,7 @@ impl Supervisor {
             });
             if let Some(exit) = exit {
                 let report = servers.reports.on_end(pid, exit, program, process.ending);
+                (servers.lock().history).on_end(clock::now(), pid, exit.status, process.ending, report.as_deref());
                 let how = match process.ending {
                     Ending::Aborted => {
                         format!("the server (pid {pid}) was killed, because it did not end its Hit in time")

@@ -229,3 +229,35 @@ fn no_client_is_lost_while_listeners_are_restarted() {
     });
     host.stop();
 }
+
+#[test]
+fn the_next_process_refuses_another_address_than_that_of_its_socket() {
+    let host = Host::serving(1, &["--grace", "1s", "--server", "--", server()]);
+    let layout = host.room().join("moved.yaml");
+    let write = |name: &str| {
+        let address = host.room().join(name);
+        let text = format!(
+            "pools:\n  default:\n    builtin: echo\n    listen:\n      address: {}\n",
+            address.display()
+        );
+        fs::write(&layout, text).expect("a layout");
+    };
+    write("old");
+    let listen = [
+        "listen",
+        "--pool",
+        "default",
+        "--layout",
+        layout.to_str().expect("a path"),
+    ];
+    let mut listener = host.zhit(&listen).start();
+    listener.wait_for_stderr("is a Hit");
+    write("new");
+    listener.signal(Signal::HUP);
+    listener.wait_for_stderr("/new: the running listener has another address");
+    listener.wait_for_stderr("this one goes on");
+    assert!(text(Client::connect(&host.room().join("old")).ask(b"t")).ends_with("request 1"));
+    listener.end_by(Signal::TERM).code(0);
+    assert!(!host.room().join("old").exists() && !host.room().join("new").exists());
+    host.stop();
+}

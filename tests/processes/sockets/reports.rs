@@ -53,6 +53,12 @@ fn a_hung_request_is_named_although_the_page_has_gone_on() {
     let over = page.over();
     let report = wait_for_text(&report_in(&over.text), "hangs\n");
     assert!(report.contains("Slot w1/1 runs request 2 of Hit"), "{report}");
+    assert!(!report.contains("crashed here"), "{report}");
+    eventually("two deadlines and a hang", || {
+        let worker = site.host.pong_now()?.workers.pop()?;
+        let history = worker.processes.history?;
+        ((worker.work?.deadlines, history.hangs, history.crashes) == (2, 1, 0)).then_some(())
+    });
     stop(site);
 }
 

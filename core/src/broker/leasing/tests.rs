@@ -253,7 +253,11 @@ fn declined(attempt: u32, reason: DeclineReason, serving: Option<HitKey>) -> Mes
 
 fn withdraw(attempt: u32) -> Message {
     let (hit, attempt) = (key(1), Attempt(attempt));
-    Message::Withdraw(Withdraw { hit, attempt })
+    Message::Withdraw(Withdraw {
+        hit,
+        attempt,
+        turned_away: None,
+    })
 }
 
 const STATES: [&str; 9] = [

@@ -1,0 +1,68 @@
+//! Counts for each pool what no worker can count: clients without a slot, waits in the queue, and Hits of workers that have ended.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::protocol::limits::POOLS_COUNTED_MAX;
+use crate::protocol::message::PoolTotals;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Totals(BTreeMap<String, PoolTotals>);
+
+impl Totals {
+    /// A client has got no slot. `is_served`: the pool has slots on this host.
+    pub(super) fn add_turned_away(&mut self, pool: &str, is_served: bool) {
+        self.of(pool, is_served).turned_away += 1;
+    }
+
+    /// A client gets a slot after this time in the queue.
+    pub(super) fn add_wait(&mut self, pool: &str, waited: Duration) {
+        self.of(pool, true).add_wait(waited);
+    }
+
+    /// A Hit has ended with its worker.
+    pub(super) fn add_lost(&mut self, pool: &str) {
+        self.of(pool, true).lost += 1;
+    }
+
+    /// The totals, sorted by pool.
+    pub(super) fn iter(&self) -> impl Iterator<Item = &PoolTotals> {
+        self.0.values()
+    }
+
+    /// The totals of a pool, or those of all pools beyond the limit. Clients can invent names, so pools without slots get only half of
+    /// the places.
+    fn of(&mut self, pool: &str, is_served: bool) -> &mut PoolTotals {
+        let places = if is_served {
+            POOLS_COUNTED_MAX - 1
+        } else {
+            POOLS_COUNTED_MAX / 2
+        };
+        let has_place = self.0.len() < places || self.0.contains_key(pool);
+        let pool = if has_place { pool } else { "" };
+        self.0.entry(pool.to_owned()).or_insert_with(|| PoolTotals {
+            pool: pool.to_owned(),
+            ..PoolTotals::default()
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn invented_pools_leave_room_for_real_ones_and_no_client_is_missed() {
+        let mut totals = Totals::default();
+        for is_served in [false, true] {
+            for number in 0..1000 {
+                totals.add_turned_away(&format!("{is_served}{number}"), is_served);
+            }
+        }
+        totals.add_turned_away("false0", false);
+        let count = |pool: &str| totals.iter().find(|one| one.pool == pool).map(|one| one.turned_away);
+        assert_eq!(["false0", "true0", "false999"].map(count), [Some(2), Some(1), None]);
+        assert!(totals.iter().count() <= POOLS_COUNTED_MAX);
+        assert_eq!(totals.iter().map(|one| one.turned_away).sum::<u64>(), 2001);
+    }
+}

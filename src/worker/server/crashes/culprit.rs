@@ -1,0 +1,43 @@
+//! Marks the Hit that has crashed its server in a report. Pure.
+
+/// The line below a Hit whose request was the only running one. Another thread may still have crashed.
+pub(super) const SUSPECT: &str = "    ^ probably crashed here: no other request was running\n";
+
+/// The line below the Hit whose thread has crashed.
+const CULPRIT: &str = "    ^ crashed here: this thread got the signal\n";
+
+/// The head of a report with a mark at the Hit whose thread has crashed. `None`: the `stacks` do not name the thread of a Hit.
+pub(super) fn mark(head: &str, stacks: &str) -> Option<String> {
+    // In a core file, gdb gives the number 1 to the thread that has got the signal.
+    let (_, threads) = stacks.split_once("\nProgram terminated with signal ")?;
+    let (thread, _) = threads.split_once("\nThread 1 (Thread ")?.1.split_once(' ')?;
+    let is_its_hit = |line: &&str| {
+        // The client's label follows the colon.
+        let facts = line.split([':', ',', '\n']).next().unwrap_or_default();
+        facts.starts_with("Slot ") && facts.ends_with(&format!(" on thread {thread}"))
+    };
+    let mut hits = head.split_inclusive('\n').take_while(|line| *line != "\n");
+    let hit = hits.find(is_its_hit)?;
+    Some(
+        head.replacen(SUSPECT, "", 1)
+            .replacen(hit, &format!("{hit}{CULPRIT}"), 1),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_hit_of_the_crashed_thread_is_marked() {
+        let first = "Slot w1/1 runs request 1 of Hit a on thread 0x7f10: on thread 0x7f1\n";
+        let second = "Slot w1/2 ends after request 1 of Hit b on thread 0x7f1, client pid 5\n";
+        let head = format!("ended\n{first}{SUSPECT}{second}\n");
+        let core =
+            |thread| format!("\nProgram terminated with signal SIGSEGV\n\nThread 1 (Thread {thread} (LWP 9)):\n");
+        let marked = format!("ended\n{first}{second}{CULPRIT}\n");
+        assert_eq!(mark(&head, &core("0x7f1")), Some(marked));
+        assert_eq!(mark(&head, &core("0x7f2")), None, "a thread of the library");
+        assert_eq!(mark(&head, "\nThread 1 (Thread 0x7f1 (LWP 9)):\n"), None, "a hang");
+    }
+}
