@@ -160,16 +160,13 @@ fn each_client_without_a_slot_counts_once() {
     let site = Site::new(1, &[], &["--limit", "1", "--wait", "200ms"]);
     let host = &site.host;
     let count = |count| wait_for_metrics(host, &[&format!("zhit_turned_away_total{{pool=\"default\"}} {count}")]);
-    count(0);
     let mut holder = eventually("a page with the only slot", || {
         let mut page = site.connect();
         matches!(page.ask(b"t"), Reply::Answer(_)).then_some(page)
     });
-    let text = host.zhit(&["ping", "--format", "prometheus"]).run().text();
-    let before = text
-        .lines()
-        .find_map(|line| line.strip_prefix("zhit_turned_away_total{pool=\"default\"} "));
-    let before: u32 = before.and_then(|count| count.parse().ok()).expect("a number");
+    // The first pages may have waited for the start of the server.
+    let totals = eventually("the totals", || Some(host.pong_now()?.pools.pop().unwrap_or_default()));
+    let (before, waits) = (totals.turned_away, totals.waits.iter().sum::<u64>());
 
     // At the limit of the listener.
     let mut page = site.connect();
@@ -199,7 +196,13 @@ fn each_client_without_a_slot_counts_once() {
     drop(holder);
     assert!(matches!(served.reply(), Reply::Answer(_)));
     drop(served);
-    wait_for_metrics(host, &["zhit_wait_duration_seconds_count{pool=\"default\"} 1"]);
+    wait_for_metrics(
+        host,
+        &[&format!(
+            "zhit_wait_duration_seconds_count{{pool=\"default\"}} {}",
+            waits + 1
+        )],
+    );
     patient.end_by(Signal::TERM).code(0);
     count(before + 3);
     site.stop();

@@ -28,6 +28,7 @@ use crate::protocol::message::{
     RefusalReason, Waiting, Withdraw,
 };
 use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::time::milliseconds;
 use crate::protocol::{Attach, Attempt, DirId, HitKey, Member, Moment, Peer, SlotId};
 use crate::state::{LeaseRecord, WorkerState};
 
@@ -446,8 +447,19 @@ impl Leasing {
             && let Some(slot) = shared.take_idle(pool)
             && let Some(pending) = self.queue.dequeue(pool)
         {
-            shared.totals.add_wait(pool, pending.waited(shared.now));
-            self.lease(shared, slot, pending.client, pending.open);
+            let waited = pending.waited(shared.now);
+            shared.totals.add_wait(pool, waited);
+            // The slot logs this time.
+            let waited_ms = milliseconds(waited);
+            self.lease(
+                shared,
+                slot,
+                pending.client,
+                Open {
+                    waited_ms,
+                    ..pending.open
+                },
+            );
         }
     }
 

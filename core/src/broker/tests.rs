@@ -96,3 +96,32 @@ fn a_private_pool_is_not_in_the_news() {
     let revealed = [true, false].map(|is_private| reveals(is_private, peer("beta").public(), greeting.clone()));
     assert_eq!(revealed, [false, true]);
 }
+
+/// The client repeats OPEN only once an interval.
+#[test]
+fn the_wait_of_a_client_lasts_until_it_gets_its_slot() {
+    let mut machine = broker(false);
+    let open = Open {
+        hit: HitKey::from_bytes([1; 16]),
+        attach: Attach(1),
+        pool: "late".to_owned(),
+        queue: true,
+        waited_ms: 50,
+        ..Open::default()
+    };
+    receive(&mut machine, NOW, peer("client"), Message::Open(open));
+    let later = NOW + std::time::Duration::from_millis(700);
+    let out = [(0, "control 2"), (1, "slot 2")].map(|(number, name)| {
+        let register = Register {
+            pool: "late".to_owned(),
+            ..register(2, number)
+        };
+        receive(&mut machine, later, peer(name), Message::Register(register))
+    });
+    let leases = out.iter().flatten().filter_map(|action| match action {
+        Action::Send(_, Message::Open(open)) => Some(open.waited_ms),
+        _ => None,
+    });
+    assert_eq!(leases.collect::<Vec<_>>(), [750]);
+    assert!(machine.shared.totals.iter().map(|pool| pool.micros).eq([750_000]));
+}

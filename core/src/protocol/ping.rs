@@ -89,7 +89,9 @@ impl PoolTotals {
         let micros = waited.as_micros() as u64;
         self.micros = self.micros.saturating_add(micros);
         self.waits.resize(REQUEST_TIMES, 0);
-        self.waits[step_of(micros)] += 1;
+        if let Some(count) = self.waits.get_mut(step_of(micros)) {
+            *count += 1;
+        }
     }
 }
 

@@ -383,6 +383,8 @@ impl Runner {
         if let Next::Nothing(why) = &end.next
             && end.reply.is_none()
             && !hit.is_over()
+            // In `zhit serve`, the listener writes the loss of its page into the same log.
+            && !(self.worker.foreground.is_some() && hit.lease().tell)
         {
             warn!(slot = %self.slot, hit = %hit.key().id(), "the Hit has ended: {why}");
         }
