@@ -237,7 +237,7 @@ fn the_next_process_refuses_another_address_than_that_of_its_socket() {
     let write = |name: &str| {
         let address = host.room().join(name);
         let text = format!(
-            "pools:\n  default:\n    handler: {{builtin: echo}}\n    listen:\n      address: {}\n",
+            "cluster: default\npools:\n  default:\n    handler: {{builtin: echo}}\n    listen:\n      address: {}\n",
             address.display()
         );
         fs::write(&layout, text).expect("a layout");
