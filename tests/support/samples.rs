@@ -306,7 +306,22 @@ fn answers() -> Vec<Sample> {
                 ..placement.clone()
             }),
         ),
-        sample("WITHDRAW", Message::Withdraw(Withdraw { hit: HIT, attempt })),
+        sample(
+            "WITHDRAW",
+            Message::Withdraw(Withdraw {
+                hit: HIT,
+                attempt,
+                turned_away: None,
+            }),
+        ),
+        sample(
+            "WITHDRAW.turned-away",
+            Message::Withdraw(Withdraw {
+                hit: HIT,
+                attempt,
+                turned_away: Some("cad".into()),
+            }),
+        ),
         sample("PLACEMENT.has-its-slot", Message::Placement(placement.clone())),
         sample("DECLINED.busy", declined(DeclineReason::Busy, Some(OTHER))),
         sample("DECLINED.draining", declined(DeclineReason::Draining, None)),
@@ -555,6 +570,13 @@ fn pong() -> Pong {
         queued: 2,
         workers_total: 2,
         workers: vec![],
+        pools: vec![PoolTotals {
+            pool: "cad".into(),
+            turned_away: 3,
+            micros: 150,
+            waits: vec![0, 1],
+            lost: 4,
+        }],
     }
 }
 
@@ -591,6 +613,16 @@ fn processes() -> Processes {
     Processes {
         list: vec![process],
         unstarted: 1,
+        history: Some(Box::new(ServerHistory {
+            starts: 9,
+            crashes: 2,
+            hangs: 1,
+            last: Some(Crash {
+                ago_ms: 61_000,
+                how: "SIGSEGV".into(),
+                report: "/var/lib/zhit/crashes/w1-7.zhit.txt".into(),
+            }),
+        })),
     }
 }
 
@@ -603,6 +635,8 @@ fn work() -> Work {
         bytes_out: 70_000_000_000,
         micros: 90_000,
         times: vec![40, 20],
+        lost: 2,
+        deadlines: 3,
     }
 }
 

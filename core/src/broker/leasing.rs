@@ -28,6 +28,7 @@ use crate::protocol::message::{
     RefusalReason, Waiting, Withdraw,
 };
 use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::time::milliseconds;
 use crate::protocol::{Attach, Attempt, DirId, HitKey, Member, Moment, Peer, SlotId};
 use crate::state::{LeaseRecord, WorkerState};
 
@@ -317,7 +318,7 @@ impl Leasing {
     }
 
     pub(super) fn on_withdraw(&mut self, shared: &mut Shared, from: Peer, withdraw: &Withdraw) {
-        let Withdraw { hit, attempt } = *withdraw;
+        let Withdraw { hit, attempt, .. } = *withdraw;
         if let Some(lease) = self.leases.get_mut(hit) {
             lease.withdraw(from, attempt);
             self.recheck(shared, hit);
@@ -446,7 +447,19 @@ impl Leasing {
             && let Some(slot) = shared.take_idle(pool)
             && let Some(pending) = self.queue.dequeue(pool)
         {
-            self.lease(shared, slot, pending.client, pending.open);
+            let waited = pending.waited(shared.now);
+            shared.totals.add_wait(pool, waited);
+            // The slot logs this time.
+            let waited_ms = milliseconds(waited);
+            self.lease(
+                shared,
+                slot,
+                pending.client,
+                Open {
+                    waited_ms,
+                    ..pending.open
+                },
+            );
         }
     }
 
@@ -687,6 +700,12 @@ impl Leasing {
                 ..last.clone()
             });
             self.resolve_slot(shared, (member, number), last.as_ref());
+        }
+        if let Some(state) = state {
+            let hits = state.slots.iter().filter_map(|slot| slot.last.as_ref());
+            for _ in hits.filter(|last| last.over.is_none() && last.started > 0) {
+                shared.totals.add_lost(&state.pool);
+            }
         }
         // These Hits are not in the file.
         self.end_unconfirmed(shared, member);
