@@ -25,6 +25,9 @@ fn systemd_accepts_the_units() {
             let command = command.replace("%i", "pages") + " --help";
             host.zhit(&command.split(' ').collect::<Vec<_>>()).run().code(0);
         }
+        // The program `kill` is in procps, which a minimal Debian lacks.
+        let mut reloads = text.lines().filter_map(|line| line.strip_prefix("ExecReload="));
+        assert!(reloads.all(|command| command.starts_with("/bin/sh ")), "{name}");
         // systemd looks for zhit where packages install it.
         let unit = host.room().join(name);
         let text = text.replace(
