@@ -13,6 +13,7 @@ pub mod family;
 pub mod fault;
 pub mod flood;
 pub mod kernel;
+mod limited;
 #[expect(unsafe_code, reason = "mapping a file and reading it as numbers needs unsafe code")]
 pub(crate) mod mapped;
 mod memory;
@@ -30,6 +31,7 @@ pub mod watched;
 pub use archive::{Archive, ArchiveLimits};
 pub use debugger::{Debugged, thread_named};
 pub use descriptors::{descriptors_max, raise_descriptor_limit};
+pub use limited::read_limited;
 pub use mapped::Words;
 pub use memory::{is_dumping_core, resident_bytes};
 pub use names::{program_name, user_name, user_of};

@@ -9,6 +9,12 @@ use zhit_core::frame::{BODY, CUT, FAILED, Frame, HEAD_BYTES, LAST, OPTIONS, OVER
 /// Most bytes of a request or reply in a record. A slot keeps both in memory until the reply is complete.
 pub const BODY_BYTES_MAX: usize = 1024 * 1024;
 
+/// Most bytes of one Hit. Further requests are not recorded.
+pub const HIT_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// Most MiB of a file to read. Beside the bytes of its Hit, a record has only some facts.
+pub const FILE_MIB_MAX: usize = 2 * HIT_BYTES_MAX / (1024 * 1024);
+
 /// A recorded request or reply.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Body {

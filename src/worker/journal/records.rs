@@ -22,7 +22,7 @@ use zhit_core::{Exit, frame};
 use super::background::{Background, Queue};
 use crate::os::{Archive, ArchiveLimits, clock, flood};
 use crate::runtime::state::ServedHit;
-use crate::sockets::record::Body;
+use crate::sockets::record::{Body, HIT_BYTES_MAX};
 use crate::worker::WorkerOptions;
 
 /// Records of a busy site reach the limit of files after minutes, and of a quiet one the limit of age.
@@ -31,9 +31,6 @@ const LIMITS: ArchiveLimits = ArchiveLimits {
     bytes: 1024 * 1024 * 1024,
     age: Duration::from_secs(7 * 24 * 3600),
 };
-
-/// Most bytes of one Hit. Further requests are not recorded.
-const HIT_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// How much the thread writes before it checks the limits again: 1% of them. Each file counts as so many more bytes that the limit
 /// of files holds, too.
