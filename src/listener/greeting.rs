@@ -16,6 +16,17 @@ use zhit_core::text::quoted;
 
 use crate::layout::{Kind as _, Name, Span, SpanOrZero};
 
+/// The first bytes of a header of the PROXY protocol, in its two versions. No valid frame begins like this.
+const PROXY_HEADERS: [&[u8; HEAD_BYTES]; 2] = [b"PROXY", b"\r\n\r\n\0"];
+
+/// The error for a connection with such a header.
+pub(super) const PROXY_REFUSAL: &str = "cannot read the connection: it begins with a header of the PROXY protocol; turn this protocol off in the load balancer";
+
+/// Whether a load balancer has put its header before the client's first bytes.
+pub(super) fn is_proxy_header(first: &[u8]) -> bool {
+    PROXY_HEADERS.iter().any(|header| first.starts_with(*header))
+}
+
 /// Options of a Hit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Options {
@@ -84,10 +95,11 @@ impl Greeting {
 
     /// Reads the options and no further byte, because the slot reads the rest of the connection.
     pub(super) fn read(&mut self, connection: &OwnedFd) -> Greeted {
-        let mut first = [0];
+        let mut first = [0; HEAD_BYTES];
         if self.bytes.is_empty() {
             match receive(connection, &mut first, RecvFlags::PEEK) {
-                Ok(_) if first == [OPTIONS] => {}
+                Ok(_) if first[0] == OPTIONS => {}
+                Ok(count) if is_proxy_header(&first[..count]) => return Greeted::Wrong(PROXY_REFUSAL.to_owned()),
                 Ok(_) => return Greeted::Begins(Options::default()),
                 Err(greeted) => return greeted,
             }
@@ -178,6 +190,19 @@ mod tests {
         let (client, ours) = UnixStream::pair().unwrap();
         drop(client);
         assert_eq!(Greeting::default().read(&ours.into()), Greeted::Gone);
+    }
+
+    #[test]
+    fn the_header_of_a_load_balancer_is_named() {
+        for header in [
+            &b"PROXY TCP4 10.0.0.1 10.0.0.2 5000 7000\r\n"[..],
+            b"\r\n\r\n\0\r\nQUIT\n",
+        ] {
+            let (mut client, ours) = UnixStream::pair().unwrap();
+            client.write_all(header).unwrap();
+            let greeted = Greeting::default().read(&ours.into());
+            assert_eq!(greeted, Greeted::Wrong(PROXY_REFUSAL.to_owned()));
+        }
     }
 
     #[test]

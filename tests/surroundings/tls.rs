@@ -20,6 +20,7 @@ pub(crate) fn trials() -> Vec<Test> {
         test(&["openssl"], a_certificate_with_many_names_gets_a_slot),
         test(&["openssl"], a_refused_client_reads_why),
         test(&["openssl"], changed_certificates_are_read_again),
+        test(&["openssl"], a_listener_names_the_file_that_it_cannot_use),
         test(&["openssl"], a_listener_warns_if_its_own_certificate_has_expired),
     ]
 }
@@ -170,11 +171,13 @@ openssl x509 -req -CA ca.pem -CAkey ca.key -copy_extensions copy -out web.pem",
 
 fn a_refused_client_reads_why() {
     let host = Host::serving(1, &["--builtin", "whoami"]);
-    make_certificates(&host, &["lib", "web", "old", "strange", "first"]);
+    make_certificates(&host, &["lib", "web", "old", "strange", "first", "sha512"]);
     let script = "cd $ROOM
 set -e
 openssl x509 -req -in old.csr -CA ca.pem -CAkey ca.key -copy_extensions copy -days -1 -out old.pem
 openssl x509 -req -in strange.csr -CA other-ca.pem -CAkey other-ca.key -copy_extensions copy -out strange.pem
+openssl x509 -req -in sha512.csr -CA ca.pem -CAkey ca.key -copy_extensions copy -sha512 -out sha512.pem
+openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-521 -nodes -subj /CN=p521 -CA ca.pem -CAkey ca.key -keyout p521.key -out p521.pem
 openssl x509 -req -in first.csr -CA ca.pem -CAkey ca.key -out first.pem";
     host.run_program("sh", &["-c", script]).run().code(0);
     let (listener, address) = listener(&host, &[]);
@@ -184,6 +187,8 @@ openssl x509 -req -in first.csr -CA ca.pem -CAkey ca.key -out first.pem";
         ("old", "has expired"),
         ("strange", "another CA"),
         ("first", "version 1"),
+        ("sha512", "unsupported signature: sign it with SHA-256"),
+        ("p521", "its key has an unsupported type"),
     ] {
         match ask(&host, &address, name) {
             Reply::Over(over) => assert!(over.code == 7 && over.text.contains(why), "{name}: {over:?}"),
@@ -194,6 +199,9 @@ openssl x509 -req -in first.csr -CA ca.pem -CAkey ca.key -out first.pem";
         Reply::Over(over) => assert!(over.text.contains("needs TLS"), "{over:?}"),
         other => panic!("without TLS, a client gets {other:?}"),
     }
+    let mut balanced = Client::connect_to(&address);
+    balanced.write_raw(b"PROXY TCP4 10.0.0.1 10.0.0.2 5000 7000\r\n");
+    assert!(balanced.over().text.contains("PROXY protocol"));
     assert!(text(ask(&host, &address, "web")).ends_with("request 1"));
     listener.end_by(Signal::TERM).code(0);
     host.stop();
@@ -204,7 +212,18 @@ fn changed_certificates_are_read_again() {
     make_certificates(&host, &["lib", "web"]);
     let (mut listener, address) = listener(&host, &[]);
     assert!(text(ask(&host, &address, "web")).ends_with("request 1"));
-    fs::copy(host.room().join("other-ca.pem"), host.room().join("ca.pem")).expect("another CA");
+    // At first the new file is unusable. Its repair keeps the time of the last write, as `chown` does.
+    let run = |script: &str| {
+        host.run_program("sh", &["-c", &format!("cd $ROOM && {script}")])
+            .run()
+            .code(0)
+    };
+    run("echo damaged > new.pem && touch -r other-ca.pem new.pem && mv new.pem ca.pem");
+    eventually("a warning", || {
+        assert!(text(ask(&host, &address, "web")).ends_with("request 1"));
+        listener.has_said("keeps the old certificates").then_some(())
+    });
+    run("cp -p other-ca.pem ca.pem");
     eventually("a refusal", || {
         let reply = ask(&host, &address, "web");
         matches!(reply, Reply::Over(over) if over.text.contains("another CA")).then_some(())
@@ -212,6 +231,24 @@ fn changed_certificates_are_read_again() {
     listener.wait_for_stderr("read the certificates again");
     listener.end_by(Signal::TERM).code(0);
     host.stop();
+}
+
+fn a_listener_names_the_file_that_it_cannot_use() {
+    let host = Host::new();
+    make_certificates(&host, &["lib"]);
+    let script = "cd $ROOM && truncate -s 5M huge.key && openssl ecparam -genkey -noout -name secp521r1 -out p521.key";
+    host.run_program("sh", &["-c", script]).run().code(0);
+    let address = addresses(&["listener"]).remove(0);
+    for (key, why) in [
+        ("huge.key", "huge.key: it has more than 4 MiB"),
+        ("p521.key", "p521.key: zhit does not support its type"),
+        ("ca.key", "the certificate is for another key"),
+    ] {
+        let [certificate, key, ca] = ["lib.pem", key, "ca.pem"].map(|name| file(&host, name));
+        let files = ["--tls-cert", &certificate, "--tls-key", &key, "--tls-clients", &ca];
+        let words = [&["listen", &address], &files[..]].concat();
+        host.zhit(&words).run().code(2).says(why);
+    }
 }
 
 fn a_listener_warns_if_its_own_certificate_has_expired() {

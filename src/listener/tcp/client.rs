@@ -14,7 +14,8 @@ use zhit_core::protocol::limits::{CALLER_BYTES_MAX, CHUNK_BYTES_MAX};
 use zhit_core::protocol::{Moment, SocketFraming};
 use zhit_core::{Exit, frame};
 
-use super::tls::Encryption;
+use super::tls::{Encryption, explain};
+use crate::listener::greeting::{PROXY_REFUSAL, is_proxy_header};
 use crate::listener::guest::Guest;
 use crate::listener::table::{Descriptor, Watched, events};
 use crate::os::flood;
@@ -148,8 +149,16 @@ impl Greeting {
         let mut early = Vec::new();
         while let Some(bytes) = self.stream.read(CHUNK_BYTES_MAX) {
             if self.is_first && bytes[0] != TLS_HANDSHAKE {
-                let why = "this address needs TLS, and you have sent something else; nothing ran";
-                log(now, &format!("refused {}: it does not use TLS", self.from));
+                let (logged, why) = if is_proxy_header(&bytes) {
+                    (PROXY_REFUSAL, PROXY_REFUSAL)
+                } else {
+                    (
+                        "it does not use TLS",
+                        "this address needs TLS, and you have sent something else",
+                    )
+                };
+                log(now, &format!("refused {}: {logged}", self.from));
+                let why = format!("{why}; nothing ran");
                 return refuse(now, self.stream, None, framing, &Over::new(Exit::Refused, why));
             }
             self.is_first = false;
@@ -158,7 +167,10 @@ impl Greeting {
             match plain {
                 Ok(plain) => early.extend_from_slice(&plain),
                 Err(error) => {
-                    log(now, &format!("{}: the TLS handshake has failed: {error}", self.from));
+                    log(
+                        now,
+                        &format!("{}: the TLS handshake has failed: {}", self.from, explain(&error)),
+                    );
                     return (leave(now, self.stream, None), None);
                 }
             }

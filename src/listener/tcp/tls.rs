@@ -4,30 +4,26 @@
 //! it, the client would only notice that the connection has ended, as if work had been lost. So the handshake takes any
 //! certificate, or none. The listener then checks it, and tells the client why it is refused.
 
+mod any_certificate;
+mod current;
+
 use std::collections::BTreeMap;
-use std::fs;
-use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use bytes::Bytes;
-use rustls::client::danger::HandshakeSignatureValid;
-use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
-use rustls::server::WebPkiClientVerifier;
-use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, ServerConfig, ServerConnection,
-    SignatureScheme,
-};
+use rustls::{Error, ServerConnection};
 use tracing::{info, warn};
-use webpki::{EndEntityCert, KeyUsage};
 use zhit_core::protocol::Moment;
-use zhit_core::text::decode;
 
+use self::current::Current;
+pub(super) use self::current::explain;
 use crate::listener::guest::Known;
 use crate::listener::options::TlsFiles;
+use crate::os::watched::WatchedFiles;
+
+/// How often to repeat the warning that the changed files cannot be used.
+const WARN_EVERY: Duration = Duration::from_secs(60);
 
 /// How often to look whether the files have changed.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -42,16 +38,10 @@ pub(super) struct Certificates {
     /// `None`: there is no layout, so every certificate of the CA may use the listener.
     guests: Option<Arc<Guests>>,
     current: Arc<Current>,
-    /// When the files were written that `current` comes from.
-    written: [Option<SystemTime>; 3],
+    watched: WatchedFiles,
+    /// Why the changed files cannot be used, and when to warn about it again.
+    failure: Option<(String, Moment)>,
     look_at: Moment,
-}
-
-/// The content of the files.
-#[derive(Debug)]
-struct Current {
-    config: Arc<ServerConfig>,
-    clients: Arc<dyn ClientCertVerifier>,
 }
 
 /// One encrypted connection.
@@ -70,8 +60,10 @@ impl Certificates {
     /// # Errors
     /// Which file cannot be used, and why.
     pub(super) fn new(files: TlsFiles, guests: Option<Guests>) -> Result<Self, String> {
+        let paths = [&files.certificate, &files.key, &files.clients].map(Clone::clone);
         Ok(Self {
-            written: written(&files),
+            watched: WatchedFiles::new(paths.into(), Vec::new())?,
+            failure: None,
             current: Arc::new(Current::read(&files)?),
             files,
             guests: guests.map(Arc::new),
@@ -79,21 +71,31 @@ impl Certificates {
         })
     }
 
+    /// Reads the files if they have changed. After a failure it always does, because the cause may be outside of them.
+    fn look(&mut self, now: Moment) {
+        if self.watched.take_change().is_none() && self.failure.is_none() {
+            return;
+        }
+        match Current::read(&self.files) {
+            Ok(current) => {
+                (self.current, self.failure) = (Arc::new(current), None);
+                info!("read the certificates again");
+            }
+            Err(why) => {
+                let is_news = |(last, warn_at): &(String, Moment)| *last != why || *warn_at <= now;
+                if self.failure.as_ref().is_none_or(is_news) {
+                    warn!("{why}; the listener keeps the old certificates, and tries again");
+                    self.failure = Some((why, now + WARN_EVERY));
+                }
+            }
+        }
+    }
+
     /// Begins the handshake with a client. Reads the files again if they have changed.
     pub(super) fn begin(&mut self, now: Moment) -> Result<Encryption, Error> {
         if now >= self.look_at {
             self.look_at = now + LOOK_EVERY;
-            let written = written(&self.files);
-            if written != self.written {
-                self.written = written;
-                match Current::read(&self.files) {
-                    Ok(current) => {
-                        self.current = Arc::new(current);
-                        info!("read the certificates again");
-                    }
-                    Err(why) => warn!("{why}; using the old certificates"),
-                }
-            }
+            self.look(now);
         }
         let mut connection = ServerConnection::new(Arc::clone(&self.current.config))?;
         // The bridge limits what it takes from the server.
@@ -105,126 +107,6 @@ impl Certificates {
             current: Arc::clone(&self.current),
         })
     }
-}
-
-fn written(files: &TlsFiles) -> [Option<SystemTime>; 3] {
-    [&files.certificate, &files.key, &files.clients].map(|path| fs::metadata(path).ok()?.modified().ok())
-}
-
-impl Current {
-    #[expect(
-        deprecated,
-        reason = "its successor needs a minute to compile, for key exchanges that few clients know yet"
-    )]
-    fn read(files: &TlsFiles) -> Result<Self, String> {
-        let provider = Arc::new(ring::default_provider());
-        let key = PrivateKeyDer::from_pem_slice(text_of(&files.key)?.as_bytes()).map_err(|error| {
-            let path = files.key.display();
-            format!("cannot read a private key from {path}: {error}; write it in PEM form, without a password")
-        })?;
-        let mut clients = RootCertStore::empty();
-        for certificate in certificates(&files.clients)? {
-            let unusable = |error| format!("cannot use a certificate in {}: {error}", files.clients.display());
-            clients.add(certificate).map_err(unusable)?;
-        }
-        let clients = WebPkiClientVerifier::builder_with_provider(Arc::new(clients), Arc::clone(&provider));
-        let clients = clients.build().map_err(|error| error.to_string())?;
-        let own = certificates(&files.certificate)?;
-        if let Some(Err(webpki::Error::UnsupportedCertVersion)) = own.first().map(EndEntityCert::try_from) {
-            let path = files.certificate.display();
-            return Err(format!(
-                "the certificate {path} has version 1: sign it again with openssl x509 -req -copy_extensions copy"
-            ));
-        }
-        if let Some(trouble) = own.iter().find_map(trouble_with_time) {
-            warn!("the certificate {} {trouble}", files.certificate.display());
-        }
-        let config = ServerConfig::builder_with_provider(Arc::clone(&provider))
-            .with_safe_default_protocol_versions()
-            .map_err(|error| error.to_string())?
-            .with_client_cert_verifier(Arc::new(AnyCertificate(provider)))
-            .with_single_cert(own, key)
-            .map_err(|error| {
-                let [certificate, key] = [&files.certificate, &files.key].map(|path| path.display());
-                format!("cannot use the certificate {certificate} with the key {key}: {error}")
-            })?;
-        Ok(Self {
-            config: Arc::new(config),
-            clients,
-        })
-    }
-
-    /// Checks the certificate of a client, and returns its names.
-    ///
-    /// # Errors
-    /// Why the client is refused.
-    fn names_of(&self, chain: &[CertificateDer<'_>]) -> Result<Vec<String>, String> {
-        let (own, others) = chain
-            .split_first()
-            .ok_or("you have sent no certificate: connect with one that this listener's CA has signed")?;
-        let certificate = EndEntityCert::try_from(own).map_err(|error| match error {
-            webpki::Error::UnsupportedCertVersion => {
-                "your certificate has version 1: make one of version 3, for example with openssl x509 -req -copy_extensions copy"
-                    .to_owned()
-            }
-            error => format!("cannot read your certificate: {error}"),
-        })?;
-        let checked = self.clients.verify_client_cert(own, others, UnixTime::now());
-        checked.map_err(|error| match error {
-            // The bad signature is of a CA with the same name.
-            Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
-                "your certificate was signed by another CA than this listener's".to_owned()
-            }
-            Error::InvalidCertificate(CertificateError::Expired | CertificateError::ExpiredContext { .. }) => {
-                "your certificate has expired: use a new one".to_owned()
-            }
-            Error::InvalidCertificate(CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. }) => {
-                "your certificate is not valid yet: check the clocks of both machines".to_owned()
-            }
-            error => format!("your certificate is refused: {error}"),
-        })?;
-        Ok(certificate.valid_dns_names().map(str::to_owned).collect())
-    }
-}
-
-/// Why clients refuse this certificate of a listener today, and what to do.
-fn trouble_with_time(certificate: &CertificateDer<'_>) -> Option<&'static str> {
-    let certificate = EndEntityCert::try_from(certificate).ok()?;
-    // This looks at the time first. Without a CA it fails in any case.
-    let checked = certificate.verify_for_usage(&[], &[], &[], UnixTime::now(), KeyUsage::server_auth(), None, None);
-    match checked.err()? {
-        webpki::Error::CertExpired { .. } | webpki::Error::InvalidCertValidity => {
-            Some("has expired, so clients refuse this listener; replace the file, and new connections use it at once")
-        }
-        webpki::Error::CertNotValidYet { .. } => {
-            Some("is not valid yet, so clients refuse this listener; check the clock of this machine")
-        }
-        _ => None,
-    }
-}
-
-/// The text of a file in PEM form.
-fn text_of(path: &Path) -> Result<String, String> {
-    let bytes = fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-    decode(bytes).map_err(|_| {
-        let path = path.display();
-        format!("{path} is not a text: convert it to PEM form, with openssl x509 or openssl pkey, and -inform DER")
-    })
-}
-
-/// All certificates of a file: at least one.
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let unreadable = |error| format!("cannot read a certificate from {}: {error}", path.display());
-    let text = text_of(path)?;
-    let all = CertificateDer::pem_slice_iter(text.as_bytes()).collect::<Result<Vec<_>, _>>();
-    let all = all.map_err(unreadable)?;
-    if all.is_empty() {
-        let path = path.display();
-        return Err(format!(
-            "there is no certificate in {path}: it begins with -----BEGIN CERTIFICATE-----"
-        ));
-    }
-    Ok(all)
 }
 
 impl Encryption {
@@ -295,68 +177,5 @@ impl Encryption {
             });
         };
         Ok((guest.name().to_owned(), Some(Arc::clone(guest))))
-    }
-}
-
-/// Takes any certificate in the handshake, and only checks that the client has its key.
-#[derive(Debug)]
-struct AnyCertificate(Arc<CryptoProvider>);
-
-impl ClientCertVerifier for AnyCertificate {
-    fn client_auth_mandatory(&self) -> bool {
-        false
-    }
-
-    /// Clients may choose any of their certificates.
-    fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        &[]
-    }
-
-    fn verify_client_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: UnixTime,
-    ) -> Result<ClientCertVerified, Error> {
-        Ok(ClientCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        if EndEntityCert::try_from(certificate).is_err() {
-            return Ok(HandshakeSignatureValid::assertion());
-        }
-        verify_tls12_signature(
-            message,
-            certificate,
-            signature,
-            &self.0.signature_verification_algorithms,
-        )
-    }
-
-    /// A certificate that cannot be read is refused after the handshake, with an explanation.
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        if EndEntityCert::try_from(certificate).is_err() {
-            return Ok(HandshakeSignatureValid::assertion());
-        }
-        verify_tls13_signature(
-            message,
-            certificate,
-            signature,
-            &self.0.signature_verification_algorithms,
-        )
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
     }
 }

@@ -292,6 +292,10 @@ impl Process {
         self.stderr.output().count > 0
     }
 
+    pub(crate) fn has_said(&self, text: &str) -> bool {
+        self.stderr.text().contains(text)
+    }
+
     /// Waits until stderr contains this text.
     #[track_caller]
     pub(crate) fn wait_for_stderr(&mut self, text: &str) {

@@ -1,0 +1,180 @@
+//! Reads the certificates of a listener, and checks those of its clients.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use rustls::crypto::ring;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::ClientCertVerifier;
+use rustls::{CertificateError, Error, RootCertStore, ServerConfig};
+use tracing::warn;
+use webpki::{EndEntityCert, KeyUsage};
+use zhit_core::text::decode;
+
+use super::any_certificate::AnyCertificate;
+use crate::listener::options::TlsFiles;
+use crate::os::read_limited;
+
+/// Most MiB of a file in PEM form. A file with all public CAs has less than one.
+const PEM_MIB_MAX: usize = 4;
+
+/// The keys that ring supports.
+const KEY_TYPES: &str = "P-256, P-384, Ed25519, or RSA with 2048 to 4096 bits";
+
+/// The content of the files.
+#[derive(Debug)]
+pub(super) struct Current {
+    pub(super) config: Arc<ServerConfig>,
+    clients: Arc<dyn ClientCertVerifier>,
+}
+
+impl Current {
+    #[expect(
+        deprecated,
+        reason = "its successor needs a minute to compile, for key exchanges that few clients know yet"
+    )]
+    pub(super) fn read(files: &TlsFiles) -> Result<Self, String> {
+        let provider = Arc::new(ring::default_provider());
+        let key = PrivateKeyDer::from_pem_slice(text_of(&files.key)?.as_bytes()).map_err(|error| {
+            let path = files.key.display();
+            format!("cannot read a private key from {path}: {error}; write it in PEM form, without a password")
+        })?;
+        if provider.key_provider.load_private_key(key.clone_key()).is_err() {
+            return Err(format!(
+                "cannot use the key {}: zhit does not support its type or form; use {KEY_TYPES}. An EC key from Java's keytool lacks its \
+                public part: add it with openssl ec -in OLD -out NEW",
+                files.key.display()
+            ));
+        }
+        let mut clients = RootCertStore::empty();
+        for certificate in certificates(&files.clients)? {
+            let unusable = |error| format!("cannot use a certificate in {}: {error}", files.clients.display());
+            clients.add(certificate).map_err(unusable)?;
+        }
+        let clients = WebPkiClientVerifier::builder_with_provider(Arc::new(clients), Arc::clone(&provider));
+        let clients = clients.build().map_err(|error| error.to_string())?;
+        let own = certificates(&files.certificate)?;
+        if let Some(Err(webpki::Error::UnsupportedCertVersion)) = own.first().map(EndEntityCert::try_from) {
+            let path = files.certificate.display();
+            return Err(format!(
+                "the certificate {path} has version 1: sign it again with openssl x509 -req -copy_extensions copy"
+            ));
+        }
+        let trouble = own.iter().find_map(trouble_with_time);
+        let config = ServerConfig::builder_with_provider(Arc::clone(&provider))
+            .with_safe_default_protocol_versions()
+            .map_err(|error| error.to_string())?
+            .with_client_cert_verifier(Arc::new(AnyCertificate(provider)))
+            .with_single_cert(own, key)
+            .map_err(|error| {
+                let [certificate, key] = [&files.certificate, &files.key].map(|path| path.display());
+                let why = match error {
+                    Error::InconsistentKeys(_) => "the certificate is for another key; replace both files".to_owned(),
+                    error => error.to_string(),
+                };
+                format!("cannot use the certificate {certificate} with the key {key}: {why}")
+            })?;
+        if let Some(trouble) = trouble {
+            warn!("the certificate {} {trouble}", files.certificate.display());
+        }
+        Ok(Self {
+            config: Arc::new(config),
+            clients,
+        })
+    }
+
+    /// Checks the certificate of a client, and returns its names.
+    ///
+    /// # Errors
+    /// Why the client is refused.
+    pub(super) fn names_of(&self, chain: &[CertificateDer<'_>]) -> Result<Vec<String>, String> {
+        // In the handshake, the listener names the types that it supports. A client with another type sends nothing.
+        let (own, others) = chain.split_first().ok_or_else(|| {
+            format!(
+                "you have sent no certificate, or its key has an unsupported type: connect with one that this listener's CA has signed, \
+                and whose key is {KEY_TYPES}"
+            )
+        })?;
+        let certificate = EndEntityCert::try_from(own).map_err(|error| match error {
+            webpki::Error::UnsupportedCertVersion => {
+                "your certificate has version 1: make one of version 3, for example with openssl x509 -req -copy_extensions copy"
+                    .to_owned()
+            }
+            error => format!("cannot read your certificate: {error}"),
+        })?;
+        let checked = self.clients.verify_client_cert(own, others, UnixTime::now());
+        checked.map_err(|error| match error {
+            // The bad signature is of a CA with the same name.
+            Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
+                "your certificate was signed by another CA than this listener's".to_owned()
+            }
+            Error::InvalidCertificate(CertificateError::Expired | CertificateError::ExpiredContext { .. }) => {
+                "your certificate has expired: use a new one".to_owned()
+            }
+            Error::InvalidCertificate(CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. }) => {
+                "your certificate is not valid yet: check the clocks of both machines".to_owned()
+            }
+            Error::InvalidCertificate(
+                CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+                | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
+            ) => format!(
+                "your certificate has an unsupported signature: sign it with SHA-256 or SHA-384, by a CA whose key is {KEY_TYPES}"
+            ),
+            error => format!("your certificate is refused: {error}"),
+        })?;
+        Ok(certificate.valid_dns_names().map(str::to_owned).collect())
+    }
+}
+
+/// Why a handshake has failed. It checks only the key of a client's certificate.
+pub(in crate::listener::tcp) fn explain(error: &Error) -> String {
+    match error {
+        Error::InvalidCertificate(_) => {
+            format!("the client's key has an unsupported type, or does not belong to its certificate; use {KEY_TYPES}")
+        }
+        error => error.to_string(),
+    }
+}
+
+/// Why clients refuse this certificate of a listener today, and what to do.
+fn trouble_with_time(certificate: &CertificateDer<'_>) -> Option<&'static str> {
+    let certificate = EndEntityCert::try_from(certificate).ok()?;
+    // This looks at the time first. Without a CA it fails in any case.
+    let checked = certificate.verify_for_usage(&[], &[], &[], UnixTime::now(), KeyUsage::server_auth(), None, None);
+    match checked.err()? {
+        webpki::Error::CertExpired { .. } | webpki::Error::InvalidCertValidity => {
+            Some("has expired, so clients refuse this listener; replace the file, and new connections use it at once")
+        }
+        webpki::Error::CertNotValidYet { .. } => {
+            Some("is not valid yet, so clients refuse this listener; check the clock of this machine")
+        }
+        _ => None,
+    }
+}
+
+/// The text of a file in PEM form.
+fn text_of(path: &Path) -> Result<String, String> {
+    let bytes = read_limited(path, PEM_MIB_MAX, "certificates or a key")
+        .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+    decode(bytes).map_err(|_| {
+        let path = path.display();
+        format!("{path} is not a text: convert it to PEM form, with openssl x509 or openssl pkey, and -inform DER")
+    })
+}
+
+/// All certificates of a file: at least one.
+fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+    let unreadable = |error| format!("cannot read a certificate from {}: {error}", path.display());
+    let text = text_of(path)?;
+    let all = CertificateDer::pem_slice_iter(text.as_bytes()).collect::<Result<Vec<_>, _>>();
+    let all = all.map_err(unreadable)?;
+    if all.is_empty() {
+        let path = path.display();
+        return Err(format!(
+            "there is no certificate in {path}: it begins with -----BEGIN CERTIFICATE-----"
+        ));
+    }
+    Ok(all)
+}
