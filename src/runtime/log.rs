@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::process::Stdio;
 
-use rustix::fs::{OFlags, renameat};
+use rustix::fs::{AtFlags, OFlags, fstat, renameat, statat};
 
 use super::dir::RuntimeDir;
 use super::{RuntimeError, files};
@@ -22,6 +22,8 @@ const LOG_BYTES_MAX: u64 = 1024 * 1024;
 pub struct HostLog {
     dir: RuntimeDir,
     file: File,
+    /// Whether `file` has the warning that the next file cannot be opened.
+    has_warned: bool,
 }
 
 impl HostLog {
@@ -29,7 +31,28 @@ impl HostLog {
     pub fn open(dir: &RuntimeDir) -> Result<Self, RuntimeError> {
         let file = open(dir).map_err(RuntimeError::io("open", dir.path().join(LOG)))?;
         let dir = dir.clone();
-        Ok(Self { dir, file })
+        Ok(Self {
+            dir,
+            file,
+            has_warned: false,
+        })
+    }
+
+    fn is_full(&self) -> bool {
+        self.file.metadata().is_ok_and(|found| found.len() >= LOG_BYTES_MAX)
+    }
+
+    /// Opens the next file if this one is full, or if another process has renamed or removed it.
+    fn renew(&mut self) -> io::Result<()> {
+        let (own, found) = (fstat(&self.file)?, statat(&self.dir, LOG, AtFlags::SYMLINK_NOFOLLOW));
+        if found.is_ok_and(|found| (found.st_dev, found.st_ino) == (own.st_dev, own.st_ino)) {
+            if !self.is_full() {
+                return Ok(());
+            }
+            renameat(&self.dir, LOG, &self.dir, OLD_LOG)?;
+        }
+        (self.file, self.has_warned) = (open(&self.dir)?, false);
+        Ok(())
     }
 }
 
@@ -42,10 +65,17 @@ impl From<HostLog> for Stdio {
 
 impl Write for HostLog {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        if self.file.metadata().is_ok_and(|found| found.len() >= LOG_BYTES_MAX) {
-            // If the rename fails, the line is lost. The broker continues.
-            renameat(&self.dir, LOG, &self.dir, OLD_LOG)?;
-            self.file = open(&self.dir)?;
+        if let Err(error) = self.renew() {
+            if !std::mem::replace(&mut self.has_warned, true) {
+                writeln!(
+                    self.file,
+                    "cannot open a new {LOG}: {error}; lines go to this file until it is full"
+                )?;
+            }
+            if self.is_full() {
+                // The line is lost. The broker continues.
+                return Err(error);
+            }
         }
         self.file.write_all(line)?;
         Ok(line.len())
@@ -59,4 +89,33 @@ impl Write for HostLog {
 fn open(dir: &RuntimeDir) -> io::Result<File> {
     let file = files::open(dir, LOG, OFlags::WRONLY | OFlags::CREATE | OFlags::APPEND)?;
     file.ok_or_else(|| io::ErrorKind::NotFound.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+    use crate::runtime::RuntimePath;
+
+    #[test]
+    fn a_log_that_was_renamed_is_opened_again() {
+        let base = tempfile::tempdir().unwrap();
+        let place = RuntimePath::new(Some(&base.path().join("rt")), "shop", "vm").unwrap();
+        let dir = RuntimeDir::open(&place).unwrap();
+        let [path, old] = [LOG, OLD_LOG].map(|name| dir.path().join(name));
+        let mut log = HostLog::open(&dir).unwrap();
+        fs::rename(&path, &old).unwrap();
+        fs::create_dir(&path).unwrap();
+        log.write_all(b"1\n").unwrap();
+        log.write_all(b"2\n").unwrap();
+        let text = fs::read_to_string(&old).unwrap();
+        assert!(
+            text.starts_with("cannot open a new broker.log") && text.ends_with("full\n1\n2\n"),
+            "{text}"
+        );
+        fs::remove_dir(&path).unwrap();
+        log.write_all(b"3\n").unwrap();
+        assert_eq!(fs::read_to_string(&path).unwrap(), "3\n");
+    }
 }

@@ -2,11 +2,13 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{FileTypeExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FallocateFlags, OFlags, fallocate};
 use rustix::io::Errno;
+use tracing::warn;
+use zhit_core::text::one_line;
 
 use crate::runtime::PlacedFile;
 use crate::term::Output;
@@ -21,6 +23,8 @@ pub(super) struct Target {
     file: Option<(File, PlacedFile)>,
     /// Whether the last line has no end, because the disk was full.
     is_torn: bool,
+    /// Whether the open file was renamed, and the new one cannot be opened.
+    is_outdated: bool,
 }
 
 impl Target {
@@ -29,6 +33,7 @@ impl Target {
             path: path.to_owned(),
             file: None,
             is_torn: false,
+            is_outdated: false,
         }
     }
 
@@ -63,7 +68,23 @@ impl Target {
         // Only this thread waits for a slow reader.
         rustix::io::ioctl_fionbio(&file, false)?;
         let place = PlacedFile::new(self.path.clone(), &file.metadata()?);
-        (self.file, self.is_torn) = (Some((file, place)), false);
+        (self.file, self.is_torn, self.is_outdated) = (Some((file, place)), false, false);
+        Ok(())
+    }
+
+    /// The path cannot be opened, because of this error. The old file gets the lines until it is deleted.
+    fn keep_old_file(&mut self, error: io::Error) -> io::Result<()> {
+        let is_deleted = |file: &File| file.metadata().is_ok_and(|found| found.is_file() && found.nlink() == 0);
+        self.file.take_if(|(file, _)| is_deleted(file));
+        if self.file.is_none() {
+            return Err(error);
+        }
+        if !std::mem::replace(&mut self.is_outdated, true) {
+            warn!(
+                "cannot open the new access log {}: {error}; lines go to the old file until this user may write the new one",
+                one_line(&self.path.to_string_lossy())
+            );
+        }
         Ok(())
     }
 
@@ -72,11 +93,7 @@ impl Target {
         if rest.is_empty() {
             return Ok(());
         }
-        if let Err(error) = self.open()
-            && self.file.is_none()
-        {
-            return Err(error);
-        }
+        self.open().or_else(|error| self.keep_old_file(error))?;
         if let Some((file, _)) = &self.file {
             // Otherwise a full disk could take half a line. Not all file systems can reserve space, and pipes need none.
             let end = file.metadata()?.len();
@@ -107,5 +124,29 @@ impl Target {
         } else {
             Ok(count)
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn after_a_rotation_no_line_goes_to_a_deleted_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let [path, old] = ["log", "log.1"].map(|name| dir.path().join(name));
+        let mut target = Target::new(&path);
+        let mut write = |line: &str| target.write(&mut line.as_bytes());
+        write("1\n").unwrap();
+        fs::rename(&path, &old).unwrap();
+        // Even root cannot open this.
+        fs::create_dir(&path).unwrap();
+        write("2\n").unwrap();
+        assert_eq!(fs::read_to_string(&old).unwrap(), "1\n2\n");
+        fs::remove_file(&old).unwrap();
+        assert_eq!(write("3\n").unwrap_err().kind(), io::ErrorKind::IsADirectory);
+        fs::remove_dir(&path).unwrap();
+        write("4\n").unwrap();
+        assert_eq!(fs::read_to_string(&path).unwrap(), "4\n");
     }
 }
