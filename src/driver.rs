@@ -22,6 +22,9 @@ pub(crate) const WAIT_MIN: Duration = Duration::from_millis(250);
 pub(crate) trait Brokers {
     /// The connection to the broker of this host; `None`: this client's own host.
     fn of(&mut self, host: Option<&str>) -> Result<&mut BrokerClient, NetError>;
+
+    /// The other hosts, after a look for hosts that have joined or left. Never waits.
+    fn listed(&mut self) -> impl Iterator<Item = &String>;
 }
 
 /// A connection for one session only. It follows the session to another host.
@@ -29,6 +32,10 @@ impl Brokers for BrokerClient {
     fn of(&mut self, host: Option<&str>) -> Result<&mut BrokerClient, NetError> {
         self.connect_to_host(host)?;
         Ok(self)
+    }
+
+    fn listed(&mut self) -> impl Iterator<Item = &String> {
+        self.current_others().keys()
     }
 }
 
@@ -93,6 +100,9 @@ impl Driver {
 
     /// Gives the session the time, connects to its slot if it wants that, and sends its messages.
     pub(crate) fn turn(&mut self, brokers: &mut impl Brokers) -> Result<(), NetError> {
+        if self.session.wants_hosts() {
+            self.session.on_hosts(brokers.listed());
+        }
         self.session.on_tick(clock::now(), &mut self.outbox);
         if let Some(endpoint) = self.session.direct_endpoint() {
             // If the Hit has got another slot, this closes the connection to the old one.

@@ -27,7 +27,7 @@ pub use here::{Places, is_own};
 pub use keys::KeyPair;
 pub use monitor::Refusal;
 pub use names::Unresolved;
-pub use others::{Listing, Others, listed, publish};
+pub use others::{HostsFile, Listing, Others, listed};
 pub use poll::{AnySocket, Interest, Key, Poll, Ready};
 pub use records::Listed;
 pub use remote::{Address, Remote};

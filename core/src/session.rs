@@ -390,6 +390,24 @@ impl Session {
         self.send_at = now;
     }
 
+    /// Whether the client could use hosts that have joined since it began. It cannot while a broker may have its OPEN (rule O6).
+    pub fn wants_hosts(&self) -> bool {
+        self.config.hosts.may_join && self.wait_reason().is_some() && self.sent().is_none()
+    }
+
+    /// These hosts are listed now. Only new ones count, so the client does not return to a host that forbids its key.
+    pub fn on_hosts<'a>(&mut self, listed: impl IntoIterator<Item = &'a String>) {
+        if !self.wants_hosts() {
+            return;
+        }
+        for host in listed {
+            if !self.config.hosts.others.contains(host) {
+                self.config.hosts.others.push(host.clone());
+                self.selector.add(host);
+            }
+        }
+    }
+
     /// Restarts the clocks if this process was stopped, before it judges others (rule A3). A running client calls this
     /// at least every interval, so a gap of two intervals shows a stop. The user's `--wait` and `--timeout` go on.
     fn check_clock(&mut self, now: Moment) {

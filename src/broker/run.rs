@@ -20,7 +20,7 @@ use super::groups::has_groups;
 use super::sockets::{From, Sockets};
 use super::worker_exits::WorkerExits;
 use crate::layout::Layout;
-use crate::net::{self, Context, Incoming, Interest, Listed, Poll, Received, Sent};
+use crate::net::{self, Context, Incoming, Interest, Poll, Received, Sent};
 use crate::os::{Life, Waker, clock, descriptors_max, fault, flood};
 use crate::runtime::state::{BrokerFile, WorkerFile};
 use crate::runtime::{RuntimeDir, Workers};
@@ -91,7 +91,7 @@ pub(super) struct Loop {
     /// When to warn that the name server does not list this host.
     warn_unlisted_at: Option<Moment>,
     /// The hosts in SRV records that other processes of this host can read.
-    published: BTreeMap<String, Listed>,
+    published: net::HostsFile,
 }
 
 impl Loop {
@@ -115,7 +115,7 @@ impl Loop {
             has_room: true,
             layout: Layout::default(),
             warn_unlisted_at: Some(clock::now() + LISTED_WITHIN),
-            published: BTreeMap::new(),
+            published: net::HostsFile::default(),
             actions: Vec::new(),
         })
     }
@@ -177,7 +177,7 @@ impl Loop {
         for (entry, listing) in &self.layout.listings {
             let records = listing.srv.as_deref().unwrap_or_default();
             // If the hosts are unknown, the broker keeps those that it has.
-            if let Ok(listed) = net::listed(records) {
+            if let Ok(listed) = net::listed(records, Duration::ZERO) {
                 next.set_listed(entry, &listed, |host| host == me || !self.machine.is_unreachable(host));
                 known.insert(records.to_owned(), next.listed_in(records));
             }
@@ -198,12 +198,7 @@ impl Loop {
                 names.join(", ")
             );
         }
-        if known != self.published {
-            if let Err(error) = net::publish(&self.dir, &known) {
-                warn!(%error, "cannot write the list of hosts, so commands on this host ask the name server");
-            }
-            self.published = known;
-        }
+        self.published.update(&self.dir, known);
         if next.hosts == self.layout.hosts {
             return Ok(());
         }

@@ -155,6 +155,7 @@ fn place_in(cluster: String, args: &PlaceArgs, layout: &Layout, serves: bool) ->
     let mut place = Place {
         is_given: args.host.is_some(),
         possible_hosts: BTreeMap::new(),
+        possible_records: Vec::new(),
         host,
         dir,
         cluster,

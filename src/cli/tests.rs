@@ -183,6 +183,7 @@ fn common_flags_work_before_and_after_the_command() {
                 host: "a".into(),
                 dir: "a".into(),
                 possible_hosts: BTreeMap::new(),
+                possible_records: Vec::new(),
                 cluster: "b".into(),
                 layout: None,
                 key: None,

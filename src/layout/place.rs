@@ -8,7 +8,8 @@ use std::time::Duration;
 use zhit_core::protocol::ids::is_name;
 
 use super::{Layout, files};
-use crate::net::{Address, KeyPair, is_own};
+use crate::net::{self, Address, KeyPair, is_own};
+use crate::os::clock;
 use crate::runtime;
 use crate::runtime::Identity;
 
@@ -39,6 +40,8 @@ pub struct Place {
     /// The hosts of the layout that this machine may turn out to be when its address comes. Only brokers and workers look
     /// for it.
     pub possible_hosts: BTreeMap<String, Address>,
+    /// The SRV records that may list this machine's hostname later. Then it becomes the host of that record.
+    pub possible_records: Vec<String>,
     /// The cluster.
     pub cluster: String,
     /// The whole path of the layout, or `-` for stdin. `None`: there is no layout.
@@ -77,7 +80,7 @@ impl Place {
 /// layout clearly says something else. The first process takes the host of the layout with this machine's address or
 /// hostname, and without one, the hostname.
 pub fn identify(cluster: &str, given: Option<String>, layout: &Layout, serves: bool) -> Identity {
-    let hostname = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    let hostname = hostname();
     let fallback = if is_name(&hostname) { &hostname } else { "localhost" };
     // If this fails, opening the directory returns the error.
     let name = given.as_deref().unwrap_or(fallback);
@@ -99,7 +102,8 @@ pub fn identify(cluster: &str, given: Option<String>, layout: &Layout, serves: b
         return recorded.clone();
     }
     let listed = by_address.map(str::to_owned).or_else(|| host_named(&hostname, layout));
-    let listed = listed.or_else(|| if serves { host_by_lookup(layout) } else { None });
+    let ask = || host_by_lookup(layout).or_else(|| host_in_records(&hostname, &records(layout), LOOKUP_MAX));
+    let listed = listed.or_else(|| if serves { ask() } else { None });
     match (listed, recorded) {
         (Some(host), Some(recorded)) => {
             // The processes keep their directory, unless others already use the one with the right name.
@@ -122,6 +126,11 @@ impl Place {
         let hosts = layout.hosts.iter();
         let with_address = hosts.filter_map(|(name, host)| Some((name.clone(), host.address.clone()?)));
         self.possible_hosts = with_address.take(LOOKUPS_MAX).collect();
+        let hostname = hostname();
+        let first_part = hostname.split('.').next().unwrap_or_default();
+        if !self.host.eq_ignore_ascii_case(first_part) {
+            self.possible_records = records(layout);
+        }
     }
 
     /// Records the host for other processes, unless the user has chosen it. Brokers and workers call this when they have
@@ -146,7 +155,33 @@ impl Place {
         }
         (&recorded.host, &recorded.dir) != (&self.host, &self.dir)
             || host_with_own_address(&self.possible_hosts).is_some()
+            || host_in_records(&hostname(), &self.possible_records, Duration::ZERO).is_some()
     }
+}
+
+fn hostname() -> String {
+    rustix::system::uname().nodename().to_string_lossy().into_owned()
+}
+
+/// The names of the layout's SRV records.
+fn records(layout: &Layout) -> Vec<String> {
+    layout.listings.values().filter_map(|host| host.srv.clone()).collect()
+}
+
+/// The host whose whole domain name in these SRV records is the hostname. Waits up to `timeout` for the name server.
+fn host_in_records(hostname: &str, records: &[String], timeout: Duration) -> Option<String> {
+    // A hostname without a domain is the name of its host already.
+    if !hostname.contains('.') {
+        return None;
+    }
+    let until = clock::now() + timeout;
+    let ask = |name: &String| net::listed(name, until.since(clock::now())).unwrap_or_default();
+    let mut listed = records.iter().flat_map(ask);
+    listed.find_map(|(name, address)| has_name(&address, hostname).then_some(name))
+}
+
+fn has_name(address: &Address, hostname: &str) -> bool {
+    matches!(address, Address::Name { host, .. } if host.eq_ignore_ascii_case(hostname))
 }
 
 /// The first of these hosts whose address this machine has now. Never waits.
@@ -165,10 +200,8 @@ fn is_external(ip: IpAddr) -> bool {
 
 /// The host of the layout that has this hostname, as its name or in its address.
 fn host_named(hostname: &str, layout: &Layout) -> Option<String> {
-    let has_name =
-        |address: &Address| matches!(address, Address::Name { host, .. } if host.eq_ignore_ascii_case(hostname));
     let mut hosts = layout.hosts.iter();
-    let by_address = hosts.find(|(_, host)| host.address.as_ref().is_some_and(has_name));
+    let by_address = hosts.find(|(_, host)| host.address.as_ref().is_some_and(|address| has_name(address, hostname)));
     let by_address = by_address.map(|(name, _)| name.clone());
     if layout.hosts.contains_key(hostname) {
         Some(hostname.to_owned())
@@ -190,11 +223,9 @@ fn host_by_lookup(layout: &Layout) -> Option<String> {
     for (_, address) in &named {
         drop(address.addresses());
     }
-    let until = crate::os::clock::now() + LOOKUP_MAX;
+    let until = clock::now() + LOOKUP_MAX;
     let mut here = named.into_iter().filter(|(_, address)| {
-        let found = address
-            .addresses_within(until.since(crate::os::clock::now()))
-            .unwrap_or_default();
+        let found = address.addresses_within(until.since(clock::now())).unwrap_or_default();
         found.iter().any(|found| is_external(found.ip()))
     });
     here.next().map(|(name, _)| name.clone())

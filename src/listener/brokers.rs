@@ -35,6 +35,11 @@ impl Brokers for SharedBrokers<'_> {
         broker.connect_to_host(host)?;
         Ok(broker)
     }
+
+    fn listed(&mut self) -> impl Iterator<Item = &String> {
+        self.others.update(self.dir.place());
+        self.others.keys()
+    }
 }
 
 impl<'a> SharedBrokers<'a> {

@@ -36,6 +36,7 @@ fn options(path: PathBuf) -> ListenOptions {
             host: "alpha".to_owned(),
             dir: "alpha".to_owned(),
             possible_hosts: std::collections::BTreeMap::new(),
+            possible_records: Vec::new(),
             cluster: "c".to_owned(),
             layout: None,
             key: None,

@@ -11,6 +11,7 @@ use std::os::unix::fs::{PermissionsExt as _, chown};
 use std::path::Path;
 use std::time::Duration;
 
+use tracing::warn;
 use zhit_core::key::PublicKey;
 use zhit_core::protocol::Moment;
 
@@ -27,6 +28,9 @@ const FILE: &str = "hosts";
 /// Shortest pause between two looks at that file or at the results of the name server.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
 
+/// The same while some hosts are unknown. A page may be waiting for them.
+const UNKNOWN_LOOK_PAUSE: Duration = Duration::from_millis(100);
+
 /// An entry of the layout that stands for all hosts in some SRV records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listing {
@@ -36,12 +40,12 @@ pub struct Listing {
     pub keys: Vec<PublicKey>,
 }
 
-/// The hosts that a name server lists. Never waits.
+/// The hosts that a name server lists. Waits up to `timeout` for its first answer.
 ///
 /// # Errors
 /// Why they are unknown. After the first answer, this returns the last one that was not empty.
-pub fn listed(records: &str) -> Result<Listed, Unresolved> {
-    HOSTS.get(records)
+pub fn listed(records: &str, timeout: Duration) -> Result<Listed, Unresolved> {
+    HOSTS.get_within(records, timeout)
 }
 
 impl Listing {
@@ -64,8 +68,30 @@ fn known_by_broker(home: &RuntimePath) -> Option<BTreeMap<String, Listed>> {
     serde_json::from_slice(&bytes).ok()
 }
 
-/// Writes the file for the other processes of this host. Only its broker may do this.
-pub fn publish(dir: &RuntimeDir, all: &BTreeMap<String, Listed>) -> io::Result<()> {
+/// The file for the other processes of this host. Only its broker may write it.
+#[derive(Debug, Default)]
+pub struct HostsFile {
+    written: BTreeMap<String, Listed>,
+    has_failed: bool,
+}
+
+impl HostsFile {
+    /// Writes the file if the hosts have changed, it was removed, or the last attempt has failed.
+    pub fn update(&mut self, dir: &RuntimeDir, all: BTreeMap<String, Listed>) {
+        if all == self.written && !self.has_failed && (all.is_empty() || dir.path().join(FILE).exists()) {
+            return;
+        }
+        let result = publish(dir, &all);
+        if let (Err(error), false) = (&result, self.has_failed) {
+            warn!(
+                "cannot write the list of hosts: {error}; commands on this host may miss new hosts until the broker can write it"
+            );
+        }
+        (self.written, self.has_failed) = (all, result.is_err());
+    }
+}
+
+fn publish(dir: &RuntimeDir, all: &BTreeMap<String, Listed>) -> io::Result<()> {
     let bytes = serde_json::to_vec(all)?;
     replace(&dir.path().join(FILE), &bytes, None)?;
     match dir.place().group_socket() {
@@ -125,11 +151,11 @@ impl Others {
             return;
         }
         self.look_at = now + LOOK_PAUSE;
-        let mut all = BTreeMap::new();
+        let (mut all, mut is_complete) = (BTreeMap::new(), true);
         for listing in &self.listings {
-            // If some hosts are unknown, keep all.
             let Ok(listed) = listing.hosts(home, Duration::ZERO) else {
-                return;
+                is_complete = false;
+                continue;
             };
             let keys = &listing.keys;
             all.extend(listed.into_iter().map(|(host, address)| {
@@ -139,7 +165,13 @@ impl Others {
         }
         all.remove(&self.own_host);
         all.extend(self.fixed.clone());
-        self.all = all;
+        if is_complete {
+            self.all = all;
+        } else {
+            // Missing hosts may be among the unknown ones, so they stay.
+            self.all.extend(all);
+            self.look_at = now + UNKNOWN_LOOK_PAUSE;
+        }
     }
 }
 
@@ -147,5 +179,29 @@ impl Deref for Others {
     type Target = BTreeMap<String, Remote>;
     fn deref(&self) -> &Self::Target {
         &self.all
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_list_of_hosts_is_written_again_after_a_failure_or_a_removal() {
+        let base = tempfile::tempdir().unwrap();
+        let place = RuntimePath::new(Some(&base.path().join("rt")), "shop", "vm").unwrap();
+        let dir = RuntimeDir::open(&place).unwrap();
+        let (path, mut file) = (dir.path().join(FILE), HostsFile::default());
+        let mut update = |records: &str| {
+            file.update(&dir, [(records.to_owned(), Listed::new())].into());
+            fs::read_to_string(&path).unwrap()
+        };
+        update("old");
+        fs::create_dir(path.with_extension("new")).unwrap();
+        assert!(update("next").contains("old"));
+        fs::remove_dir(path.with_extension("new")).unwrap();
+        assert!(update("next").contains("next"));
+        fs::remove_file(&path).unwrap();
+        assert!(update("next").contains("next"));
     }
 }

@@ -18,6 +18,7 @@ use simple_dns::{CLASS, Name, Packet, QTYPE, RCODE, ResourceRecord, TYPE};
 use crate::namespaces::{Network, inside, with_file};
 use crate::support::cluster::broker_log;
 use crate::support::host::{Host, Process, Start, eventually};
+use crate::support::site::{Client, text};
 use crate::test;
 
 const NAMES: [&str; 3] = ["shop-0", "shop-1", "shop-2"];
@@ -27,7 +28,13 @@ const SERVER: &str = "10.77.0.53";
 
 pub(crate) fn trials() -> Vec<Test> {
     let needs = ["root", "nsenter", "bridges"];
-    vec![test(&needs, hosts_join_and_leave_as_the_name_server_lists_them)]
+    vec![
+        test(&needs, hosts_join_and_leave_as_the_name_server_lists_them),
+        test(
+            &needs,
+            waiting_clients_find_a_host_that_is_listed_later_by_its_whole_hostname,
+        ),
+    ]
 }
 
 /// The hosts that the name server lists, by name.
@@ -124,8 +131,8 @@ fn zhit(host: &Host, arguments: &[&str]) -> Start {
     with_file(host, "/etc/resolv.conf", &text, arguments)
 }
 
-fn hosts_join_and_leave_as_the_name_server_lists_them() {
-    let network = Network::new(&NAMES, "");
+/// Starts a name server, and writes a layout with its records. Also returns the file with the key of all hosts.
+fn list_by_name_server(network: &Network) -> (NameServer, String) {
     inside(network.switch.pid(), &format!("ip addr add {SERVER}/24 dev br0"));
     let (server, layout) = (NameServer::start(network.switch.pid()), network.layout());
     let key = layout.with_file_name("key");
@@ -137,7 +144,42 @@ fn hosts_join_and_leave_as_the_name_server_lists_them() {
         public.trim_end()
     );
     fs::write(&layout, text).expect("a layout");
-    let zhit = |host: usize, arguments: &[&str]| zhit(&network.hosts[host], arguments).env("ZHIT_KEY", key);
+    (server, key.to_owned())
+}
+
+/// As after `kubectl apply`, everything starts before the name server lists a host.
+fn waiting_clients_find_a_host_that_is_listed_later_by_its_whole_hostname() {
+    let network = Network::new(&NAMES[..2], "");
+    let (server, key) = list_by_name_server(&network);
+    server.list(&[]);
+    let (web, pod) = (&network.hosts[0], &network.hosts[1]);
+    let script = format!(
+        "hostname shop-1.shop.test && printf 'nameserver {SERVER}\\nsearch test\\n' > $ROOM/file &&
+        mount --bind $ROOM/file /etc/resolv.conf && exec zhit worker --builtin echo"
+    );
+    let worker = pod.run_program("unshare", &["-mu", "sh", "-c", &script]);
+    let mut worker = worker.env("ZHIT_HOST", "").env("ZHIT_KEY", &key).start();
+    worker.wait_for_stderr("slot");
+    let socket = web.room().join("pages.sock");
+    let words = ["listen", socket.to_str().expect("a path"), "--wait", "60s"];
+    let mut listener = zhit(web, &words).env("ZHIT_KEY", &key).start();
+    listener.wait_for_stderr("is a Hit");
+    let client = zhit(web, &["client", "--wait", "60s", "hi"]);
+    let client = client.env("ZHIT_KEY", &key).start();
+    let mut page = Client::connect(&socket);
+    page.send(b"first");
+    server.list(&[1]);
+    assert_eq!(text(page.reply()), "first");
+    drop(page);
+    client.wait().code(0).wrote("hi\n");
+    listener.end_by(Signal::TERM).code(0);
+    worker.end_by(Signal::TERM).code(0);
+}
+
+fn hosts_join_and_leave_as_the_name_server_lists_them() {
+    let network = Network::new(&NAMES, "");
+    let (server, key) = list_by_name_server(&network);
+    let zhit = |host: usize, arguments: &[&str]| zhit(&network.hosts[host], arguments).env("ZHIT_KEY", &key);
     let ask = |pool: usize| {
         zhit(0, &["client", "--pool", NAMES[pool], "--wait", "20s", "hi"])
             .run()

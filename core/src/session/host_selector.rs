@@ -65,6 +65,15 @@ impl HostSelector {
         !self.hosts.others.is_empty()
     }
 
+    /// A host has joined the cluster.
+    pub(super) fn add(&mut self, host: &String) {
+        if self.hosts.only.is_none() && *host != self.hosts.here && !self.hosts.others.contains(host) {
+            // Without other hosts, the client would have joined the queue at once.
+            self.joins_queue &= self.has_others();
+            self.hosts.others.push(host.clone());
+        }
+    }
+
     /// Whether the client has chosen another host, and there is a third one.
     pub(super) fn has_alternative(&self) -> bool {
         self.other_host().is_some() && self.hosts.others.len() > 1

@@ -302,3 +302,23 @@ fn a_host_that_forbids_the_pool_is_not_asked_again() {
     assert!(open(&mut bench).queue);
     assert!(bench.hit.wait_reason().is_some());
 }
+
+#[test]
+fn a_waiting_client_asks_a_host_that_is_listed_later() {
+    let hosts = Hosts {
+        here: "alpha".to_owned(),
+        may_join: true,
+        ..Hosts::default()
+    };
+    let mut bench = Bench::new(|now| Session::open(now, key(), Config { hosts, ..config() }));
+    let listed = ["beta".to_owned()];
+    // The broker of alpha may have the OPEN.
+    bench.hit.on_hosts(&listed);
+    assert!(!bench.hit.selector.has_others());
+    bench.receive(refused(1, RefusalReason::NoWorker, &[]));
+    bench.hit.on_hosts(&listed);
+    bench.hit.on_unreachable(bench.now, &mut bench.out);
+    assert_eq!(bench.hit.host(), Some("beta"));
+    let asked = open(&mut bench);
+    assert_eq!((asked.wanted_host.as_str(), asked.queue), ("beta", false));
+}
