@@ -23,7 +23,7 @@ pub mod spin;
 
 pub use context::Context;
 pub use gate::KeyChecker;
-pub use here::{Places, is_own};
+pub use here::{Places, is_own, usable};
 pub use keys::KeyPair;
 pub use monitor::Refusal;
 pub use names::Unresolved;

@@ -57,7 +57,7 @@ pub(super) fn served_address(typed: &str) -> Result<Address, String> {
         (Some(port), _) => Ok(Address::Ip((Ipv4Addr::LOCALHOST, port).into())),
         (None, Ok(ServerAddress::Tcp(address))) => Ok(address),
         _ => Err(format!(
-            "invalid address {}: write a port, such as 9420, or HOST:PORT, such as 0.0.0.0:9420 for all addresses of this machine",
+            "invalid address {}: write a port, such as 9420, or HOST:PORT, such as [::]:9420 for all addresses of this machine",
             text::quoted(typed)
         )),
     }

@@ -5,7 +5,10 @@
 //! every address. Without keys that would let more machines in than the layout says.
 
 use std::io;
-use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+
+use rustix::io::Errno;
+use rustix::net::{AddressFamily, SocketType, socket};
 
 use super::{Address, Remote, Unresolved};
 
@@ -47,9 +50,19 @@ pub fn is_own(address: IpAddr) -> io::Result<bool> {
     }
 }
 
+/// The address at which to listen. `[::]` means all addresses, also if the kernel has no IPv6.
+pub fn usable(address: SocketAddr) -> SocketAddr {
+    let lacks_ipv6 =
+        || socket(AddressFamily::INET6, SocketType::DGRAM, None).is_err_and(|errno| errno == Errno::AFNOSUPPORT);
+    if address.ip() == Ipv6Addr::UNSPECIFIED && lacks_ipv6() {
+        (Ipv4Addr::UNSPECIFIED, address.port()).into()
+    } else {
+        address
+    }
+}
+
 /// Whether this error says nothing about the address.
 fn is_exhausted(errno: i32) -> bool {
-    use rustix::io::Errno;
     [Errno::MFILE, Errno::NFILE, Errno::NOBUFS, Errno::NOMEM].contains(&Errno::from_raw_os_error(errno))
 }
 

@@ -18,7 +18,7 @@ use super::PingOptions;
 use super::health::Health;
 use super::http::{self, HEAD_BYTES_MAX, Page, Request};
 use super::prober::Prober;
-use crate::net::{Address, Context, Interest, NetError, Poll};
+use crate::net::{self, Address, Context, Interest, NetError, Poll};
 use crate::os::signals::Stop;
 use crate::os::{Waker, clock, notify};
 use crate::runtime::RuntimePath;
@@ -74,7 +74,7 @@ pub(super) fn run(
 ) -> Result<Exit, Failure> {
     let waker = Waker::new()?;
     stop.register(&waker);
-    let socket = Listening::on_port(own_address(address)?, Vec::new())?;
+    let socket = Listening::on_port(net::usable(own_address(address)?), Vec::new())?;
     let mut server = HttpServer {
         acceptor: Acceptor::new(socket),
         clients: VecDeque::new(),
