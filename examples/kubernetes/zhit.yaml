@@ -60,7 +60,7 @@ spec:
         # liveness probe on purpose: zhit itself replaces a broker or a server that hangs, and a restart would end all Hits.
         - name: health
           image: zhit
-          command: [zhit, metrics, '0.0.0.0:9420']
+          command: [zhit, metrics, '[::]:9420']   # IPv4 and IPv6
           env:
             - {name: ZHIT_LAYOUT, value: /etc/zhit/layout.yaml}
             - {name: ZHIT_KEY, value: /etc/zhit-key/key}
@@ -69,6 +69,9 @@ spec:
             - {name: health, containerPort: 9420}
           readinessProbe:
             httpGet: {path: /healthz, port: health}
+            # Longer than the name server caches an address (30 s), so pages find this pod before the next one stops.
+            # The pod gets Hits in this time, too.
+            initialDelaySeconds: 40
             periodSeconds: 5
             timeoutSeconds: 6
           securityContext:

@@ -6,6 +6,7 @@ use std::fs;
 use harness::Test;
 use rustix::process::Signal;
 
+use crate::namespaces::Network;
 use crate::support::host::Host;
 use crate::test;
 
@@ -13,6 +14,10 @@ pub(crate) fn trials() -> Vec<Test> {
     vec![
         test(&["python3"], a_host_serves_without_the_system_calls_after_linux_4_18),
         test(&["python3"], a_host_serves_if_a_container_forbids_pidfds),
+        test(
+            &["python3", "curl", "root", "nsenter", "bridges"],
+            the_probe_of_a_pod_answers_with_and_without_ipv6,
+        ),
     ]
 }
 
@@ -70,4 +75,36 @@ fn a_host_serves_without_the_system_calls_after_linux_4_18() {
 /// `pidfd_open` has the number 434.
 fn a_host_serves_if_a_container_forbids_pidfds() {
     serve_without(["434", "434", "1"]);
+}
+
+/// Runs a command as on a kernel without IPv6: `socket(AF_INET6, …)` fails with EAFNOSUPPORT.
+const WITHOUT_IPV6: &str = r#"
+import ctypes, os, struct, sys
+LOAD, EQUAL, RETURN, ALLOW, FAIL, SOCKET = 0x20, 0x15, 0x06, 0x7fff0000, 0x00050000, 41 if os.uname().machine == "x86_64" else 198
+steps = [(LOAD, 0, 0, 0), (EQUAL, 0, 3, SOCKET), (LOAD, 0, 0, 16), (EQUAL, 0, 1, 10), (RETURN, 0, 0, FAIL | 97), (RETURN, 0, 0, ALLOW)]
+code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps))
+program = ctypes.create_string_buffer(struct.pack("HxxxxxxP", len(steps), ctypes.addressof(code)))
+prctl = ctypes.CDLL(None).prctl
+assert prctl(38, 1, 0, 0, 0) == 0 and prctl(22, 2, program, 0, 0) == 0, "cannot filter system calls"
+os.execvp(sys.argv[1], sys.argv[1:])
+"#;
+
+fn the_probe_of_a_pod_answers_with_and_without_ipv6() {
+    let example = include_str!("../../examples/kubernetes/zhit.yaml");
+    let (_, rest) = example.split_once("[zhit, metrics, '").expect("the command");
+    let (address, _) = rest.split_once('\'').expect("its address");
+    let network = Network::new(&["pod"], "");
+    let pod = &network.hosts[0];
+    let with_ipv6 = pod.zhit(&["metrics", address]);
+    let without = pod.run_program("python3", &["-c", WITHOUT_IPV6, "zhit", "metrics", address]);
+    for (start, own) in [(with_ipv6, &["10.77.0.1", "[::1]"][..]), (without, &["10.77.0.1"])] {
+        let mut server = start.start();
+        server.wait_for_stderr("serving http://");
+        for ip in own {
+            let words = ["-sg", "--noproxy", "*", &format!("http://{ip}:9420/healthz")];
+            let answer = pod.run_program("curl", &words).run().code(0).text();
+            assert!(answer.contains("no broker"), "{answer}");
+        }
+        server.end_by(Signal::TERM).code(0);
+    }
 }
