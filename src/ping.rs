@@ -7,6 +7,7 @@
 //! | `inquiry` | records which question has which answer |
 //! | `failure` | explains why no broker has answered |
 //! | `report`, `hosts`, `slots` | print this host, the other hosts, and the slots of a worker |
+//! | `troubles` | describes what is wrong with workers and pools |
 //! | `health` | asks this host's broker for programs that watch the host |
 //! | `metrics` | describes its answer for Prometheus (`--format prometheus`) |
 //! | `serve`, `http` | give both to other programs (`zhit metrics`) |
@@ -42,6 +43,7 @@ mod report;
 mod series;
 mod serve;
 mod slots;
+mod troubles;
 mod votes;
 mod watch;
 

@@ -11,6 +11,7 @@ pub mod statistics;
 pub mod stdio;
 pub mod style;
 pub mod table;
+pub mod wrap;
 
 pub use exit::{Ended, Failure, print};
 pub use json::Format;
@@ -19,3 +20,4 @@ pub use statistics::Statistics;
 pub use stdio::{Output, Stdin};
 pub use style::{Paint, Screen, error, note};
 pub use table::{Cell, Piece, Table, fit, pad, share};
+pub use wrap::{paragraph, wrap};

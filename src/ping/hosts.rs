@@ -1,15 +1,18 @@
 //! Formats the answers of brokers: as JSON objects, and as the table of other hosts. Pure.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::Serialize;
 use serde_json::{Value, json};
-use zhit_core::protocol::message::{Pong, PongWorker, ServerProcess, ServerState};
+use zhit_core::protocol::limits::LISTED_PROCESSES_MAX;
+use zhit_core::protocol::message::{Pong, PongWorker, ProcessState, ServerProcess, ServerState};
 use zhit_core::text::human::{count, millis, span};
 use zhit_core::text::one_line;
 
 use super::inquiry::{Answer, Inquiry};
-use crate::term::{Cell, Format, Paint, Screen, Table, json, shell};
+use super::troubles::{self, LastCrash};
+use crate::term::{Cell, Format, Paint, Screen, Table, json, paragraph, shell};
 
 /// The JSON object for ping number `seq` to this host. Programs read it: add keys, but never change one.
 pub(super) fn object(seq: u32, host: &str, answer: &Answer) -> Value {
@@ -43,6 +46,7 @@ pub(super) fn object(seq: u32, host: &str, answer: &Answer) -> Value {
 }
 
 fn worker_object(worker: &PongWorker) -> Value {
+    let crash = LastCrash::of(worker);
     json!({
         "worker": worker.worker.to_string(),
         "pool": worker.pool,
@@ -61,6 +65,9 @@ fn worker_object(worker: &PongWorker) -> Value {
             ServerState::Failed => "failed",
         },
         "trouble": Some(&worker.trouble).filter(|trouble| !trouble.is_empty()),
+        "last_crash": crash.as_ref().map(|crash| &crash.how),
+        "last_crash_ago_ms": crash.as_ref().map(|crash| crash.ago.as_millis() as u64),
+        "last_crash_report": crash.as_ref().map(|crash| &crash.report).filter(|path| !path.is_empty()),
         "processes": worker.processes.list.iter().map(process_object).collect::<Vec<_>>(),
     })
 }
@@ -81,8 +88,25 @@ pub(super) fn idle_slots(worker: &PongWorker) -> u32 {
     if worker.draining || worker.silent || worker.server != ServerState::Working {
         0
     } else {
-        worker.slots.saturating_sub(worker.busy)
+        slots_with_server(worker).saturating_sub(worker.busy)
     }
+}
+
+/// Number of the worker's slots, without the share of each process that cannot start. An ordinary restart takes less time than
+/// a heartbeat, so it does not count.
+fn slots_with_server(worker: &PongWorker) -> u32 {
+    let list = &worker.processes.list;
+    let may_lack_one = worker.processes.unstarted > 0 || !worker.trouble.is_empty();
+    if !may_lack_one || list.is_empty() || list.len() >= LISTED_PROCESSES_MAX {
+        return worker.slots;
+    }
+    let numbers = |is_counted: fn(ProcessState) -> bool| {
+        let counted = list.iter().filter(|process| is_counted(process.state));
+        counted.map(|process| process.number).collect::<BTreeSet<_>>().len() as u32
+    };
+    let serving = numbers(|state| matches!(state, ProcessState::Serving | ProcessState::OnTrial));
+    let share = worker.slots.div_ceil(numbers(|_| true));
+    share.saturating_mul(serving).min(worker.slots)
 }
 
 /// The slots of all workers in a PONG, counted by their state. The fields are keys of the JSON object.
@@ -107,13 +131,14 @@ impl SlotCounts {
     pub(super) fn of_workers(workers: &[PongWorker]) -> Self {
         let mut all = Self::default();
         for worker in workers {
-            let free = match worker {
+            let idle = idle_slots(worker);
+            let unusable = match worker {
                 worker if worker.silent => &mut all.silent,
                 worker if worker.draining => &mut all.draining,
-                worker if worker.server != ServerState::Working => &mut all.without_server,
-                _ => &mut all.idle,
+                _ => &mut all.without_server,
             };
-            *free += u64::from(worker.slots.saturating_sub(worker.busy));
+            *unusable += u64::from(worker.slots.saturating_sub(worker.busy) - idle);
+            all.idle += u64::from(idle);
             all.busy += u64::from(worker.busy);
             all.slots += u64::from(worker.slots);
         }
@@ -136,11 +161,13 @@ pub(super) fn problem(pong: &Pong) -> Option<Cell> {
 pub(super) fn short_problem(pong: &Pong) -> Option<Cell> {
     let hung: u32 = pong.workers.iter().map(|worker| worker.hung).sum();
     let silent = pong.workers.iter().filter(|worker| worker.silent).count() as u64;
-    let in_trouble = pong.workers.iter().filter(|worker| !worker.trouble.is_empty()).count() as u64;
-    let text = match (hung, silent, in_trouble) {
+    let in_trouble = pong.workers.iter().filter(|worker| !worker.trouble.is_empty());
+    let pools: BTreeSet<&str> = in_trouble.map(|worker| worker.pool.as_str()).collect();
+    let text = match (hung, silent, pools.len()) {
         (0, 0, 0) if pong.trouble.is_empty() => return None,
         (0, 0, 0) => return Some(Cell::painted(one_line(&pong.trouble), Paint::Warn)),
-        (0, 0, workers) => format!("{} in trouble", count(workers, "worker")),
+        (0, 0, 1) => format!("trouble in pool {}", pools.first()?),
+        (0, 0, pools) => format!("trouble in {pools} pools"),
         (0, silent, _) => format!("{} silent", count(silent, "worker")),
         (hung, ..) => format!("{} hung", count(hung.into(), "slot")),
     };
@@ -159,7 +186,14 @@ pub(super) fn report(hosts: &Inquiry, seq: u32, format: Format, screen: Screen) 
         "HOST", ">BROKER", ">TERM", ">UP", ">WORKERS", ">IDLE", ">BUSY", ">WAITING", ">RTT MS", "STATE",
     ]);
     answers.for_each(|(host, answer)| table.row(row(host, answer)));
-    format!("\n{}", table.render(screen))
+    let workers = hosts
+        .pongs()
+        .flat_map(|pong| pong.workers.iter().map(|worker| (pong.host.as_str(), worker)));
+    let troubles: String = troubles::lines(workers)
+        .iter()
+        .map(|line| paragraph(line, screen))
+        .collect();
+    format!("\n{troubles}{}", table.render_with_reasons(screen))
 }
 
 fn row(host: &str, answer: &Answer) -> Vec<Cell> {

@@ -4,19 +4,23 @@
 //! at the end, as in ping(8). In JSON, each ping is an object (`"kind":"probe"`), and another one follows at the end
 //! (`"kind":"summary"`). Times are in milliseconds.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::json;
 use zhit_core::protocol::Term;
-use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
 use zhit_core::protocol::message::{Pong, PongWorker, ProcessState, ServerState};
 use zhit_core::text::human::{count, millis, size, span};
 use zhit_core::text::one_line;
 
 use super::hosts::{SlotCounts, idle_slots, object, problem};
 use super::inquiry::Answer;
+use super::troubles::{self, PoolState, trouble};
 use crate::leadership::incident::Incident;
-use crate::term::{Cell, Format, Paint, Screen, Statistics, Table, json};
+use crate::term::{Cell, Format, Paint, Screen, Statistics, Table, json, paragraph};
+
+/// Most rows in the table of server processes, so that the whole answer fits on a screen.
+const PROCESSES_SHOWN_MAX: usize = 8;
 
 /// Formats the answers as they arrive, and counts them.
 #[derive(Clone, Debug)]
@@ -133,14 +137,20 @@ impl Report {
             "{host}  broker pid {}  term {}  up {up}  zhit {version}  rtt {rtt} ms\n",
             pong.pid, pong.term
         );
+        let mut troubles = troubles::lines(pong.workers.iter().map(|worker| (pong.host.as_str(), worker)));
         if !pong.trouble.is_empty() {
-            text += &self.screen.paint(Paint::Warn, &one_line(&pong.trouble));
-            text += "\n";
+            troubles.insert(0, Cell::painted(&pong.trouble, Paint::Warn));
         }
+        text.extend(troubles.iter().map(|line| paragraph(line, self.screen)));
         if !pong.workers.is_empty() {
+            text += &pools(pong, self.screen);
             text += &table(pong).render(self.screen);
         }
-        if pong.workers.iter().any(|worker| worker.processes.list.len() > 1) {
+        if pong
+            .workers
+            .iter()
+            .any(|worker| worker.processes.list.iter().any(|process| process.number > 1))
+        {
             text += &process_table(pong).render(self.screen);
         }
         // The broker of a very large host lists only some of its workers.
@@ -183,6 +193,33 @@ impl Report {
     }
 }
 
+/// The pools, each in a row, and the reports of their last crashes. Pools with a problem come first.
+fn pools(pong: &Pong, screen: Screen) -> String {
+    let mut pools: BTreeMap<&str, PoolState> = BTreeMap::new();
+    for worker in &pong.workers {
+        pools.entry(&worker.pool).or_default().add(&PoolState::of(worker));
+    }
+    let mut pools: Vec<_> = pools.into_iter().collect();
+    pools.sort_by_key(|(_, pool)| (pool.trouble.is_none(), pool.idle > 0));
+    let mut table = Table::new(&["POOL", ">SLOTS", ">IDLE", ">BUSY", "STATE", "LAST CRASH"]);
+    let mut reports = String::new();
+    for (name, pool) in pools {
+        let numbers = [pool.slots, pool.idle, pool.busy].map(|number| number.to_string().into());
+        table.row([name.into()].into_iter().chain(numbers).chain(pool.cells()).collect());
+        if let Some(crash) = pool.crash.filter(|crash| !crash.report.is_empty()) {
+            // The terminal breaks this line itself, so that users can copy the path.
+            reports.extend([
+                "crash report of ",
+                &one_line(name),
+                ": ",
+                &one_line(&crash.report),
+                "\n",
+            ]);
+        }
+    }
+    table.render_with_reasons(screen) + &reports
+}
+
 /// The workers, each in a row. The column STATE exists only if a worker has something to show there.
 fn table(pong: &Pong) -> Table {
     let mut headings = vec!["WORKER", "POOL", ">PID", ">SLOTS", ">IDLE", ">BUSY", ">HEARTBEAT"];
@@ -210,50 +247,42 @@ fn table(pong: &Pong) -> Table {
     table
 }
 
-/// The server processes of all workers, each in a row.
+/// The server processes of all workers, each in a row. Processes that do not serve come first.
 fn process_table(pong: &Pong) -> Table {
     let mut table = Table::new(&["SERVER", ">PID", ">BUSY", ">HITS", ">MEMORY", "STATE"]);
-    for worker in &pong.workers {
-        for process in &worker.processes.list {
-            let if_running = |text: String| Cell::from(if process.pid == 0 { "-".to_owned() } else { text });
-            let paint = if process.state == ProcessState::Serving {
-                Paint::Plain
-            } else {
-                Paint::Warn
-            };
-            table.row(vec![
-                format!("{} #{}", worker.worker, process.number).into(),
-                if_running(process.pid.to_string()),
-                process.busy.to_string().into(),
-                if_running(process.hits.to_string()),
-                if_running(size(process.memory_bytes)),
-                Cell::painted(process.state.name(), paint),
-            ]);
-        }
+    let workers = pong.workers.iter();
+    let all = workers.flat_map(|worker| worker.processes.list.iter().map(|process| (worker.worker, process)));
+    let mut all: Vec<_> = all.collect();
+    all.sort_by_key(|(_, process)| process.state == ProcessState::Serving);
+    for (worker, process) in all.iter().take(PROCESSES_SHOWN_MAX) {
+        let if_running = |text: String| Cell::from(if process.pid == 0 { "-".to_owned() } else { text });
+        let paint = if process.state == ProcessState::Serving {
+            Paint::Plain
+        } else {
+            Paint::Warn
+        };
+        table.row(vec![
+            format!("{worker} #{}", process.number).into(),
+            if_running(process.pid.to_string()),
+            process.busy.to_string().into(),
+            if_running(process.hits.to_string()),
+            if_running(size(process.memory_bytes)),
+            Cell::painted(process.state.name(), paint),
+        ]);
+    }
+    if let hidden @ 1.. = all.len().saturating_sub(PROCESSES_SHOWN_MAX) {
+        table.row(vec![format!("and {hidden} more; --format json lists all").into()]);
     }
     table
 }
 
-/// Whether the worker hangs, is silent or is about to leave, or a problem with its server. `None`: it works normally.
+/// A word for the worker's state. `None`: it works normally.
 fn state(worker: &PongWorker) -> Option<Cell> {
-    let stopped = Duration::from_millis(worker.loop_stopped_ms.into());
-    let text = if worker.hung > 0 && stopped >= INTERVAL * LIVENESS {
-        let (span, pid) = (span(stopped), worker.pid);
-        format!("hung: its loop has stopped for {span}; if a signal has stopped it: kill -CONT {pid}")
-    } else if worker.hung > 0 {
-        let slots = count(worker.hung.into(), "slot");
-        format!("{slots} hung: thread or handler stopped, or no more progress")
-    } else if worker.silent {
-        format!("silent: no heartbeat for {}, so it gets no new Hits", silence(worker))
-    } else if !worker.trouble.is_empty() && !worker.draining {
-        one_line(&worker.trouble).into_owned()
-    } else {
-        let is_starting = worker.server != ServerState::Working;
-        let text = worker.draining.then_some("draining");
-        let text = text.or_else(|| is_starting.then_some("its server is starting"));
-        return text.map(|text| Cell::painted(text, Paint::Warn));
-    };
-    Some(Cell::painted(text, Paint::Bad))
+    match trouble(worker) {
+        Some((word, _)) => Some(Cell::painted(word, Paint::Bad)),
+        None if worker.draining => Some(Cell::painted("draining", Paint::Warn)),
+        None => (worker.server != ServerState::Working).then(|| Cell::painted("starting", Paint::Warn)),
+    }
 }
 
 /// The time since the worker's last heartbeat.

@@ -50,7 +50,7 @@ pub(super) fn run(options: &PingOptions, home: &RuntimePath) -> Result<Exit, Fai
         })),
         Format::Text => format!(
             "{}{sentence}{unknown}\n",
-            table(&voters, is_silent).render(Screen::stdout())
+            table(&voters, is_silent).render_with_reasons(Screen::stdout())
         ),
     };
     print(&mut Output::Stdout, text)?;

@@ -6,9 +6,11 @@
 //! | `requests` | chooses which busy slots to ask, and remembers their answers |
 //! | `facts` | all that the screen shows |
 //! | `sections` | the four tables |
+//! | `filter` | chooses their rows |
 //! | `view` | places them on the screen, and handles keys |
 
 mod facts;
+mod filter;
 mod rates;
 mod requests;
 mod sections;
@@ -54,7 +56,7 @@ pub(super) fn run(options: &PingOptions, prober: Prober<'_>, stop: &Stop) -> Res
         requests: Requests::default(),
         has_answer: false,
     };
-    let (screen, choices) = (Screen::stdout(), Choices::new(options.pool.as_deref()));
+    let (screen, choices) = (Screen::stdout(), Choices::default());
     if !screen.is_terminal() {
         return poller.run(|facts| print(&mut Output::Stdout, view::text(facts, &choices)));
     }
@@ -128,9 +130,10 @@ impl Poller<'_> {
         }
         let asked_at = clock::now();
         self.rates.record(asked_at, hosts.pongs());
+        let pool = self.options.pool.as_deref();
         let refusal = self.prober.refusal(&hosts);
         if refusal.is_none() {
-            let busy = busy_slots(&hosts, self.options.target.as_ref(), None);
+            let busy = busy_slots(&hosts, self.options.target.as_ref(), pool);
             let mut slots = Inquiry::new(self.requests.choose(asked_at, busy));
             self.prober.ask(&mut slots, wait, true)?;
             self.requests.record(asked_at, &slots);
@@ -139,7 +142,7 @@ impl Poller<'_> {
         let cluster = &self.options.place.cluster;
         Ok(Some(Facts {
             refusal,
-            ..Facts::new(cluster, &hosts, &self.rates, requests)
+            ..Facts::new(cluster, pool, &hosts, &self.rates, requests)
         }))
     }
 }

@@ -6,6 +6,7 @@ use console::{Alignment, measure_text_width};
 use zhit_core::text::one_line;
 
 use super::style::{Paint, Screen};
+use super::wrap::{INDENT, paragraph};
 
 /// A cell. Newlines and control characters in its text are escaped.
 #[derive(Clone, Debug, Default)]
@@ -98,7 +99,7 @@ fn cut(text: &str, columns: usize) -> Cow<'_, str> {
 
 /// The start of a text that fits into so many columns. Each start is measured as a whole, because characters can be wider
 /// together than the sum of their widths, as in ❤️.
-fn start_within(text: &str, columns: usize) -> &str {
+pub(super) fn start_within(text: &str, columns: usize) -> &str {
     if measure_text_width(text) <= columns {
         return text;
     }
@@ -204,6 +205,28 @@ impl Table {
         });
         lines.collect()
     }
+
+    /// The same for a table whose last column has reasons. If the terminal is too narrow for one, it stands below its row.
+    pub fn render_with_reasons(mut self, screen: Screen) -> String {
+        let (widths, last) = (self.widths(), self.alignments.len() - 1);
+        let before: usize = widths[..last].iter().map(|width| width + GAP).sum();
+        let room = screen.columns().unwrap_or(usize::MAX).saturating_sub(before);
+        let mut reasons = vec![None];
+        for row in &mut self.rows[1..] {
+            let is_cut = row
+                .get(last)
+                .is_some_and(|cell| measure_text_width(&one_line(&cell.text)) > room);
+            reasons.push(row.pop_if(|_| is_cut));
+        }
+        let mut text = String::new();
+        for (line, reason) in self.render(screen).split_inclusive('\n').zip(reasons) {
+            text += line;
+            text.extend(
+                reason.map(|cell| paragraph(&Cell::painted([INDENT, &cell.text].concat(), cell.paint), screen)),
+            );
+        }
+        text
+    }
 }
 
 #[cfg(test)]
@@ -307,6 +330,14 @@ w12     世界     12345  draining
                 }
             }
         }
+    }
+
+    #[test]
+    fn a_reason_that_does_not_fit_stands_below_its_row() {
+        let wanted = "WORKER  POOL       PID  STATE\nw1      default    815\nw12     世界     12345\n  draining\n";
+        assert_eq!(sample().render_with_reasons(Screen::terminal(31, false)), wanted);
+        let wide = Screen::terminal(32, false);
+        assert_eq!(sample().render_with_reasons(wide), sample().render(wide));
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! The exact text and JSON of a series of pings.
 
 use zhit_core::protocol::WorkerId;
+use zhit_core::protocol::message::{Crash, ServerHistory, ServerProcess};
 
 use super::*;
 
@@ -51,6 +52,8 @@ fn json() -> Report {
 fn a_single_ping_shows_the_broker_the_workers_and_the_number_of_slots() {
     let wanted = "\
 alpha  broker pid 812  term 1795843200  up 2m 3s  zhit 0.1.0  rtt 0.183 ms
+POOL     SLOTS  IDLE  BUSY  STATE  LAST CRASH
+default      4     3     1  ok     -
 WORKER  POOL     PID  SLOTS  IDLE  BUSY  HEARTBEAT
 w1      default  815      4     3     1   0.4s ago
 1 worker, 4 slots: 3 idle, 1 busy; 0 waiting
@@ -80,10 +83,14 @@ fn draining_silent_and_unlisted_workers_are_shown() {
     pong.workers_total = 5;
     let wanted = "\
 alpha  broker pid 812  term 1795843200  up 2m 3s  zhit 0.1.0  rtt 0.183 ms
+pool cad, alpha/w3: silent: no heartbeat for 4.0s, so it gets no new Hits
+POOL     SLOTS  IDLE  BUSY  STATE   LAST CRASH
+cad         17     0     3  silent  -
+default      4     3     1  ok      -
 WORKER  POOL       PID  SLOTS  IDLE  BUSY  HEARTBEAT  STATE
 w1      default    815      4     3     1   0.4s ago
 w2      cad      20815     16     0     3   0.4s ago  draining
-w3      cad          -      1     0     0   4.0s ago  silent: no heartbeat for 4.0s, so it gets no new Hits
+w3      cad          -      1     0     0   4.0s ago  silent
 and 2 more workers
 5 workers, 21 slots: 3 idle, 4 busy, 13 draining, 1 silent; 2 waiting
 ";
@@ -106,11 +113,11 @@ fn a_hung_worker_is_shown_with_the_reason_and_makes_the_series_incomplete() {
     let mut report = text();
     let shown = answered(&mut report, 1, &pong(vec![stopped, one_slot]), RTT);
     assert!(
-        shown.contains("0.4s ago  hung: its loop has stopped for 6.2s; if a signal has stopped it: kill -CONT 815\n"),
+        shown.contains("alpha/w1: hung: its loop has stopped for 6.2s; if a signal has stopped it: kill -CONT 815\n"),
         "{shown}"
     );
     assert!(
-        shown.contains("0.4s ago  1 slot hung: thread or handler stopped, or no more progress\n"),
+        shown.contains("alpha/w2: 1 slot hung: thread or handler stopped, or no more progress\n"),
         "{shown}"
     );
     assert!(report.is_incomplete());
@@ -126,10 +133,7 @@ fn a_worker_whose_server_does_not_work_is_shown_with_the_reason() {
     };
     let mut report = text();
     let shown = answered(&mut report, 1, &pong(vec![starting.clone()]), RTT);
-    assert!(
-        shown.contains("     0     0   0.4s ago  its server is starting\n"),
-        "{shown}"
-    );
+    assert!(shown.contains("     0     0   0.4s ago  starting\n"), "{shown}");
     assert!(!report.is_incomplete(), "a start is no problem");
     let failed = PongWorker {
         server: ServerState::Failed,
@@ -146,9 +150,78 @@ fn a_worker_whose_server_does_not_work_is_shown_with_the_reason() {
     ] {
         let mut report = text();
         let shown = answered(&mut report, 1, &pong(vec![worker]), RTT);
-        assert!(shown.contains(&format!("0.4s ago  {state}\n")), "{shown}");
+        assert!(shown.contains(&format!(": {state}\n")), "{shown}");
         assert!(shown.contains(&format!("4 slots: {idle} idle")), "{shown}");
         assert!(report.is_incomplete());
+    }
+}
+
+fn with_processes(mut worker: PongWorker, all: impl IntoIterator<Item = (u32, ProcessState)>) -> PongWorker {
+    let all = (900..).zip(all).map(|(pid, (number, state))| ServerProcess {
+        number,
+        pid,
+        state,
+        busy: 1,
+        ..ServerProcess::default()
+    });
+    worker.processes.list = all.collect();
+    worker
+}
+
+#[test]
+fn a_narrow_terminal_shows_reasons_the_last_crash_and_old_servers() {
+    let broken = |id, ago_ms, how: &str| {
+        let mut worker = worker(id, "cad", 815, 1, 0);
+        worker.server = ServerState::Failed;
+        worker.trouble = "the server exited soon after its start (exit 127); read the worker's log".into();
+        let (how, report) = (how.to_owned(), format!("/crashes/{id}"));
+        worker.processes.history = Some(Box::new(ServerHistory {
+            last: Some(Crash { ago_ms, how, report }),
+            ..ServerHistory::default()
+        }));
+        worker
+    };
+    let full = with_processes(
+        worker(3, "app", 817, 2, 2),
+        [(1, ProcessState::Finishing), (1, ProcessState::Serving)],
+    );
+    let pong = pong(vec![broken(1, 90_000, "hang"), broken(2, 62_000, "SIGSEGV"), full]);
+    let mut report = Report::new(Format::Text, Screen::terminal(80, false), "alpha", "");
+    let wanted = " ms
+pool cad, alpha/w1, alpha/w2: the server exited soon after its start (exit 127);
+  read the worker's log
+pool app, alpha/w3: an old server still runs: pid 900 with 1 Hit
+POOL  SLOTS  IDLE  BUSY  STATE   LAST CRASH
+cad       2     0     0  broken  SIGSEGV 1m 2s ago
+app       2     0     2  full    -
+crash report of cad: /crashes/2
+WORKER ";
+    let shown = answered(&mut report, 1, &pong, RTT);
+    assert!(shown.contains(wanted) && !shown.contains("SERVER"), "{shown}");
+}
+
+#[test]
+fn a_process_that_cannot_start_is_listed_first_and_its_slots_are_not_idle() {
+    let state = |number| {
+        if number < 10 {
+            ProcessState::Serving
+        } else {
+            ProcessState::Waiting
+        }
+    };
+    let mut worker = with_processes(
+        worker(1, "cad", 815, 20, 3),
+        (1..=10).map(|number| (number, state(number))),
+    );
+    assert_eq!(idle_slots(&worker), 17, "an ordinary restart");
+    worker.processes.unstarted = 1;
+    let shown = answered(&mut text(), 1, &pong(vec![worker]), RTT);
+    for part in [
+        "STATE\nw1 #10 ",
+        "\nand 2 more; ",
+        "20 slots: 15 idle, 3 busy, 2 without a server;",
+    ] {
+        assert!(shown.contains(part), "{part}: {shown}");
     }
 }
 
@@ -210,7 +283,7 @@ fn control_characters_in_answers_do_not_reach_the_terminal() {
     pong.version = "\u{202e}1".into();
     let shown = answered(&mut text(), 1, &pong, RTT);
     assert!(!shown.contains(['\x1b', '\x07', '\u{202e}']), "{shown:?}");
-    assert_eq!(shown.lines().count(), 4);
+    assert_eq!(shown.lines().count(), 6);
 }
 
 /// Checks that `line` is a single line, and has the same JSON object as `wanted`.
@@ -229,7 +302,8 @@ fn json_has_one_object_in_each_line() {
         r#""broker":{"pid":812,"term":1795843200,"uptime_ms":123456,"version":"0.1.0","trouble":null},"#,
         r#""queued":0,"workers_total":1,"slots":{"slots":4,"idle":3,"busy":1,"draining":0,"silent":0,"without_server":0},"#,
         r#""workers":[{"worker":"w1","pool":"default","pid":815,"slots":4,"idle":3,"busy":1,"silent_ms":412,"#,
-        r#""draining":false,"hung":0,"still_ms":0,"silent":false,"server":"working","trouble":null,"processes":[]}]}"#,
+        r#""draining":false,"hung":0,"still_ms":0,"silent":false,"server":"working","trouble":null,"processes":[],"#,
+        r#""last_crash":null,"last_crash_ago_ms":null,"last_crash_report":null}]}"#,
         "\n"
     );
     assert_same(

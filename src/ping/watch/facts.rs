@@ -9,8 +9,9 @@ use zhit_core::protocol::message::{Pong, Waiting};
 use super::rates::{Rates, Recent};
 use super::requests::Request;
 use crate::ping::cluster::pool_of;
-use crate::ping::hosts::{idle_slots, short_problem};
+use crate::ping::hosts::short_problem;
 use crate::ping::inquiry::{Answer, Inquiry, Question};
+use crate::ping::troubles::{self, PoolState};
 use crate::term::{Cell, Paint};
 
 /// Shorter requests would come and go on each screen.
@@ -19,9 +20,7 @@ const SHOWN_AFTER: Duration = Duration::from_secs(1);
 /// Slots, waiting clients and requests of a pool on a host, or of several.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Load {
-    pub(super) slots: u32,
-    pub(super) idle: u32,
-    pub(super) busy: u32,
+    pub(super) state: PoolState,
     pub(super) waiting: u32,
     /// `None`: unknown.
     pub(super) recent: Option<Recent>,
@@ -42,7 +41,10 @@ pub(super) struct Host {
 /// All facts.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Facts {
-    pub(super) cluster: String,
+    /// The cluster, and the pool if the facts are about one.
+    pub(super) title: String,
+    /// What is wrong, in full; the worst comes first.
+    pub(super) troubles: Vec<Cell>,
     pub(super) hosts: BTreeMap<String, Host>,
     /// The requests that have run for a second, and idle Hits in pools for whose slots clients wait. The longest come first.
     pub(super) requests: Vec<Request>,
@@ -54,9 +56,7 @@ pub(super) struct Facts {
 
 impl Load {
     pub(super) fn add(&mut self, other: &Self) {
-        self.slots += other.slots;
-        self.idle += other.idle;
-        self.busy += other.busy;
+        self.state.add(&other.state);
         self.waiting += other.waiting;
         if let Some(recent) = &other.recent {
             self.recent = Some(self.recent.take().unwrap_or_default().add(recent));
@@ -65,30 +65,49 @@ impl Load {
 }
 
 impl Facts {
-    /// Describes the cluster according to these answers of its brokers.
-    pub(super) fn new(cluster: &str, answers: &Inquiry, rates: &Rates, requests: Vec<Request>) -> Self {
+    /// Describes the cluster according to these answers of its brokers. `pool`: describe only this one.
+    pub(super) fn new(
+        cluster: &str,
+        pool: Option<&str>,
+        answers: &Inquiry,
+        rates: &Rates,
+        requests: Vec<Request>,
+    ) -> Self {
+        let is_wanted = |name: &str| pool.is_none_or(|pool| pool == name);
+        let mut pongs = Vec::new();
         let mut facts = Self {
-            cluster: cluster.to_owned(),
+            title: pool.map_or_else(|| cluster.to_owned(), |pool| format!("{cluster}, pool {pool}")),
             requests,
             ..Self::default()
         };
         for ((name, question), answer) in answers.answers() {
             let host = facts.hosts.entry(name.clone()).or_default();
             match (question, answer) {
-                (Question::Broker, Answer::Pong(pong, _)) => host.describe(pong, rates),
+                (Question::Broker, Answer::Pong(pong, _)) => {
+                    let mut pong = (**pong).clone();
+                    pong.workers.retain(|worker| is_wanted(&worker.pool));
+                    host.describe(&pong, rates);
+                    pongs.push(pong);
+                }
                 (Question::Broker, answer) => {
                     let reason = answer.silence_reason().unwrap_or_default();
                     host.problem = Some(Cell::painted(format!("not reached: {reason}"), Paint::Bad));
                 }
                 (_, Answer::Usage(usage)) => {
-                    for queue in &usage.queues {
+                    for queue in usage.queues.iter().filter(|queue| is_wanted(&queue.pool)) {
                         host.pools.entry(queue.pool.clone()).or_default().waiting += queue.waiting;
                     }
-                    let waiting = usage.waiting.iter().map(|client| (name.clone(), client.clone()));
-                    facts.waiting.extend(waiting);
+                    let waiting = usage.waiting.iter().filter(|client| is_wanted(&client.pool));
+                    facts
+                        .waiting
+                        .extend(waiting.map(|client| (name.clone(), client.clone())));
                 }
                 _ => {}
             }
+        }
+        facts.troubles = troubles_of(&pongs);
+        for host in facts.hosts.values_mut().filter(|_| pool.is_some()) {
+            host.queued = host.pools.values().map(|load| load.waiting).sum();
         }
         facts.waiting.sort_by_key(|(_, client)| Reverse(client.waited_ms));
         for request in &mut facts.requests {
@@ -100,6 +119,7 @@ impl Facts {
             .filter(|(_, load)| load.waiting > 0)
             .map(|(pool, _)| pool)
             .collect();
+        facts.requests.retain(|request| is_wanted(&request.pool));
         facts.requests.retain(|request| {
             if request.is_idle() {
                 queues.contains(&request.pool)
@@ -111,14 +131,25 @@ impl Facts {
     }
 }
 
+/// The problems of workers, and then those that brokers report.
+fn troubles_of(pongs: &[Pong]) -> Vec<Cell> {
+    let workers = pongs
+        .iter()
+        .flat_map(|pong| pong.workers.iter().map(|worker| (pong.host.as_str(), worker)));
+    let mut lines = troubles::lines(workers);
+    let brokers = pongs.iter().filter(|pong| !pong.trouble.is_empty());
+    let brokers = brokers.map(|pong| Cell::painted(format!("{}: {}", pong.host, pong.trouble), Paint::Warn));
+    let at = lines.partition_point(|line| line.paint() == Paint::Bad);
+    lines.splice(at..at, brokers);
+    lines
+}
+
 impl Host {
     fn describe(&mut self, pong: &Pong, rates: &Rates) {
         (self.is_reached, self.queued, self.problem) = (true, pong.queued, short_problem(pong));
         for worker in &pong.workers {
             self.pools.entry(worker.pool.clone()).or_default().add(&Load {
-                slots: worker.slots,
-                idle: idle_slots(worker),
-                busy: worker.busy,
+                state: PoolState::of(worker),
                 waiting: 0,
                 recent: rates.of(&pong.host, worker),
             });

@@ -8,11 +8,19 @@ use zhit_core::protocol::message::Waiting;
 use zhit_core::text::human::span;
 
 use super::facts::{Facts, Host, Load};
+use super::filter::Filter;
 use super::rates::{Recent, limit};
 use super::requests::Request;
 use crate::ping::hits::activity;
 use crate::ping::slots::{client, progress};
 use crate::term::{Cell, Paint, Table};
+
+/// A narrow screen omits these columns of pools and hosts, in this order, before it cuts a state. SLOTS is about the sum of the
+/// next two columns.
+const SPARE_COLUMNS: [&str; 3] = [">SLOTS", ">MEDIAN", ">P99"];
+
+/// Where the tables of requests and waiting clients have the pool.
+const POOL_COLUMN: usize = 1;
 
 /// The order of the rows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -37,40 +45,49 @@ struct Row {
 
 /// A table.
 pub(super) struct Section {
-    headings: &'static [&'static str],
+    headings: Vec<&'static str>,
     rows: Vec<Row>,
     /// The line to show if there are no rows.
     empty: String,
 }
 
-/// All tables, with the rows that contain the text of `filter`, in any case. If this is the name of a pool or host, the numbers are
+/// All tables, with the rows that contain the `text`, in any case. If this is the name of a pool or host, the numbers are
 /// about this pool or host alone.
-pub(super) fn sections(facts: &Facts, order: Order, filter: &str) -> [Section; 4] {
-    let filter = Filter(filter.to_lowercase());
+pub(super) fn sections(facts: &Facts, order: Order, text: &str) -> [Section; 4] {
+    let filter = Filter::new(text, facts);
     let unknown = |empty: &str| facts.refusal.clone().unwrap_or_else(|| empty.to_owned());
     let mut all = [
         Section {
-            headings: &[
-                "POOL", ">SLOTS", ">IDLE", ">BUSY", ">WAITING", ">REQ/S", ">MEDIAN", ">P99",
+            headings: vec![
+                "POOL",
+                ">SLOTS",
+                ">IDLE",
+                ">BUSY",
+                ">WAITING",
+                ">REQ/S",
+                ">MEDIAN",
+                ">P99",
+                "STATE",
+                "LAST CRASH",
             ],
             rows: pools(facts, &filter),
             empty: "no pools".to_owned(),
         },
         Section {
-            headings: &[
+            headings: vec![
                 "HOST", ">SLOTS", ">IDLE", ">BUSY", ">WAITING", ">REQ/S", ">MEDIAN", ">P99", "STATE",
             ],
             rows: hosts(facts, &filter),
             empty: "no hosts".to_owned(),
         },
         Section {
-            headings: &[">RUNS FOR", "POOL", "SLOT", "CLIENT", "PROGRESS", "HIT"],
-            rows: filter.rows(requests(facts)),
+            headings: vec![">RUNS FOR", "POOL", "SLOT", "CLIENT", "PROGRESS", "HIT"],
+            rows: matching(requests(facts), &filter),
             empty: unknown("no request has run for a second"),
         },
         Section {
-            headings: &[">WAITS FOR", "POOL", "HOST", "CLIENT"],
-            rows: filter.rows(waiting(facts)),
+            headings: vec![">WAITS FOR", "POOL", "HOST", "CLIENT"],
+            rows: matching(waiting(facts), &filter),
             empty: unknown("no client waits"),
         },
     ];
@@ -80,33 +97,28 @@ pub(super) fn sections(facts: &Facts, order: Order, filter: &str) -> [Section; 4
             Order::Time => section.rows.sort_by_key(|row| Reverse(row.times)),
             Order::Name => section.rows.sort_by(|one, other| one.name.cmp(&other.name)),
         }
-        if !filter.0.is_empty() {
-            section.empty = format!("nothing here matches {}", filter.0);
+        if !text.is_empty() {
+            section.empty = format!("nothing here matches {text}");
         }
     }
     all
 }
 
-/// A text in lower case.
-struct Filter(String);
-
-impl Filter {
-    fn has(&self, text: &str) -> bool {
-        text.to_lowercase().contains(&self.0)
-    }
-
-    fn rows(&self, mut rows: Vec<Row>) -> Vec<Row> {
-        rows.retain(|row| row.cells.iter().any(|cell| self.has(cell.text())));
-        rows
-    }
+/// The rows of requests or waiting clients that match.
+fn matching(mut rows: Vec<Row>, filter: &Filter) -> Vec<Row> {
+    rows.retain(|row| {
+        row.cells.iter().enumerate().any(|(column, cell)| match column {
+            POOL_COLUMN => filter.has_name(cell.text()),
+            _ => filter.has(cell.text()),
+        })
+    });
+    rows
 }
 
 /// Full pools with a long queue come first.
 fn by_load(load: &Load) -> (Reverse<u32>, u64) {
-    (
-        Reverse(load.waiting),
-        u64::from(load.idle) * 1000 / u64::from(load.slots.max(1)),
-    )
+    let free = u64::from(load.state.idle) * 1000 / u64::from(load.state.slots.max(1));
+    (Reverse(load.waiting), free)
 }
 
 fn pools(facts: &Facts, filter: &Filter) -> Vec<Row> {
@@ -115,23 +127,30 @@ fn pools(facts: &Facts, filter: &Filter) -> Vec<Row> {
         let wanted = host
             .pools
             .iter()
-            .filter(|(pool, _)| filter.has(pool) || filter.has(name));
+            .filter(|(pool, _)| filter.has_name(pool) || filter.has_name(name));
         wanted.for_each(|(pool, load)| pools.entry(pool).or_default().add(load));
     }
     let mut pools: Vec<_> = pools.into_iter().collect();
-    pools.sort_by_key(|(_, load)| by_load(load));
-    pools.into_iter().map(|(name, load)| Row::new(name, &load)).collect()
+    pools.sort_by_key(|(_, load)| (load.state.trouble.is_none(), by_load(load)));
+    let row = |(name, load): (&str, Load)| {
+        let mut row = Row::new(name, &load);
+        row.cells.extend(load.state.cells());
+        row
+    };
+    pools.into_iter().map(row).collect()
 }
 
 fn hosts(facts: &Facts, filter: &Filter) -> Vec<Row> {
     let mut hosts = Vec::new();
     for (name, host) in &facts.hosts {
         let has_text = |cell: &Cell| filter.has(cell.text());
-        let is_wanted = filter.has(name) || host.problem.as_ref().is_some_and(has_text);
+        // A problem can name a pool, but the numbers must then be about that pool alone.
+        let has_pool = host.pools.keys().any(|pool| filter.has(pool));
+        let is_wanted = filter.has_name(name) || (!has_pool && host.problem.as_ref().is_some_and(has_text));
         let wanted: Vec<_> = host
             .pools
             .iter()
-            .filter(|(pool, _)| is_wanted || filter.has(pool))
+            .filter(|(pool, _)| is_wanted || filter.has_name(pool))
             .collect();
         if is_wanted || !wanted.is_empty() {
             let mut load = Load::default();
@@ -223,9 +242,12 @@ impl Row {
         let [median, p99] = times.map(|step| step.map_or_else(dash, limit));
         let cells = vec![
             name.into(),
-            load.slots.to_string().into(),
-            Cell::painted(load.idle.to_string(), paint(load.idle == 0 && load.waiting > 0)),
-            load.busy.to_string().into(),
+            load.state.slots.to_string().into(),
+            Cell::painted(
+                load.state.idle.to_string(),
+                paint(load.state.idle == 0 && load.waiting > 0),
+            ),
+            load.state.busy.to_string().into(),
             Cell::painted(load.waiting.to_string(), paint(load.waiting > 0)),
             load.recent.as_ref().map_or_else(dash, rate).into(),
             median.into(),
@@ -251,12 +273,24 @@ fn rate(recent: &Recent) -> String {
 }
 
 impl Section {
-    /// Removes the last column.
-    pub(super) fn narrow(&mut self) {
-        self.headings = &self.headings[..self.headings.len() - 1];
-        self.rows
-            .iter_mut()
-            .for_each(|row| row.cells.truncate(self.headings.len()));
+    /// Removes the column with this heading, if there is one.
+    pub(super) fn remove(&mut self, heading: &str) {
+        if let Some(at) = self.headings.iter().position(|known| *known == heading) {
+            self.headings.remove(at);
+            for row in self.rows.iter_mut().filter(|row| at < row.cells.len()) {
+                row.cells.remove(at);
+            }
+        }
+    }
+
+    /// Removes [`SPARE_COLUMNS`] until the table fits into this width.
+    pub(super) fn narrow(&mut self, width: usize) {
+        for heading in SPARE_COLUMNS {
+            if self.table(usize::MAX).width() <= width {
+                return;
+            }
+            self.remove(heading);
+        }
     }
 
     /// Number of lines that show the whole table.
@@ -265,12 +299,12 @@ impl Section {
     }
 
     /// The table in at most so many lines.
-    pub(super) fn into_table(self, height: usize) -> Table {
+    pub(super) fn table(&self, height: usize) -> Table {
         let hidden = self.height().saturating_sub(height);
         if self.rows.is_empty() {
             return Table::new(&[&self.empty]);
         }
-        let mut table = Table::new(self.headings);
+        let mut table = Table::new(&self.headings);
         // If rows are missing, the last line says so.
         let shown = if hidden > 0 {
             height.saturating_sub(2)
@@ -278,7 +312,10 @@ impl Section {
             self.rows.len()
         };
         let missing = self.rows.len() - shown;
-        self.rows.into_iter().take(shown).for_each(|row| table.row(row.cells));
+        self.rows
+            .iter()
+            .take(shown)
+            .for_each(|row| table.row(row.cells.clone()));
         if missing > 0 {
             table.row(vec![Cell::painted(format!("and {missing} more"), Paint::Faint)]);
         }

@@ -4,17 +4,21 @@ use crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 use zhit_core::text::human::count;
 
 use super::facts::Facts;
+use super::filter::Filter;
 use super::sections::{Order, Section, sections};
-use crate::term::{Paint, Piece, Screen, Table, fit, pad, share};
-
-/// From this width on, requests and waiting clients stand beside pools and hosts.
-const WIDE: usize = 160;
+use crate::term::{Cell, Paint, Piece, Screen, Table, fit, pad, paragraph, share, shell, wrap};
 
 /// From this width on, there is room for the ids of Hits.
 const WITH_IDS: usize = 110;
 
 /// Space between both halves of a wide screen.
 const GAP: usize = 5;
+
+/// From this width on, requests and waiting clients stand beside pools and hosts. Neither half is narrower than a usual terminal.
+const WIDE: usize = 80 + GAP + WITH_IDS;
+
+/// Troubles get at most one of so many lines of the screen.
+const LINES_FOR_EACH_TROUBLE: usize = 3;
 
 /// Longest filter.
 const FILTER_MAX: usize = 40;
@@ -38,14 +42,6 @@ pub(super) enum Quit {
 }
 
 impl Choices {
-    /// The first screen shows this pool; `None`: all.
-    pub(super) fn new(pool: Option<&str>) -> Self {
-        Self {
-            filter: pool.unwrap_or_default().to_owned(),
-            ..Self::default()
-        }
-    }
-
     /// Handles a key. Returns how the user ends the command, if the key does that.
     pub(super) fn on_key(&mut self, key: KeyEvent) -> Option<Quit> {
         if key.kind == KeyEventKind::Release {
@@ -97,43 +93,77 @@ impl Choices {
 fn summary(facts: &Facts) -> String {
     let loads = facts.hosts.values().flat_map(|host| host.pools.values());
     let [slots, idle, busy] = loads.fold([0_u64; 3], |sum, load| {
-        let all = [load.slots, load.idle, load.busy].map(u64::from);
+        let all = [load.state.slots, load.state.idle, load.state.busy].map(u64::from);
         [0, 1, 2].map(|at| sum[at] + all[at])
     });
     let waiting: u64 = facts.hosts.values().map(|host| u64::from(host.queued)).sum();
     let (hosts, slots) = (count(facts.hosts.len() as u64, "host"), count(slots, "slot"));
     format!(
         "{}: {hosts}, {slots}: {idle} idle, {busy} busy; {waiting} waiting",
-        facts.cluster
+        facts.title
     )
+}
+
+/// The troubles that the filter finds.
+fn troubles<'a>(facts: &'a Facts, choices: &Choices) -> impl Iterator<Item = &'a Cell> + use<'a> {
+    let filter = Filter::new(&choices.filter, facts);
+    facts.troubles.iter().filter(move |line| filter.has(line.text()))
 }
 
 /// All facts as text, for files and pipes.
 pub(super) fn text(facts: &Facts, choices: &Choices) -> String {
+    let troubles: String = troubles(facts, choices)
+        .map(|line| paragraph(line, Screen::PLAIN))
+        .collect();
     let sections = sections(facts, choices.order, &choices.filter);
-    let tables = sections.map(|section| section.into_table(usize::MAX).render(Screen::PLAIN));
-    format!("{}\n\n{}\n", summary(facts), tables.join("\n"))
+    let tables = sections.map(|section| section.table(usize::MAX).render(Screen::PLAIN));
+    format!("{}\n{troubles}\n{}\n", summary(facts), tables.join("\n"))
+}
+
+/// The lines above the tables: the summary, and as many troubles as fit.
+fn head(facts: &Facts, choices: &Choices, width: usize, height: usize) -> Vec<Piece> {
+    let room = height / LINES_FOR_EACH_TROUBLE;
+    let mut lines: Vec<Piece> = troubles(facts, choices).flat_map(|line| wrap(line, width)).collect();
+    if lines.len() > room {
+        let hidden = lines.drain(room.saturating_sub(1)..).count();
+        let more = format!("and {}; see {} ping", count(hidden as u64, "more line"), shell::zhit());
+        lines.extend((room > 0).then_some((more, Paint::Faint)));
+    }
+    lines.insert(0, (summary(facts), Paint::Strong));
+    lines
 }
 
 /// The lines of a screen of this size.
 pub(super) fn lines(facts: &Facts, choices: &Choices, width: usize, height: usize) -> Vec<Vec<Piece>> {
-    let [pools, hosts, mut requests, waiting] = sections(facts, choices.order, &choices.filter);
+    let head = head(facts, choices, width, height);
+    let [mut pools, mut hosts, mut requests, waiting] = sections(facts, choices.order, &choices.filter);
     if width < WITH_IDS {
-        requests.narrow();
+        requests.remove("HIT");
     }
+    let left_max = if width < WIDE { width } else { width - GAP - WITH_IDS };
+    pools.narrow(left_max);
+    hosts.narrow(left_max);
     let columns = if width < WIDE {
         vec![vec![pools, hosts, requests, waiting]]
     } else {
         vec![vec![pools, hosts], vec![requests, waiting]]
     };
     // Empty lines between the tables, if there is room for all rows.
-    let room = height.saturating_sub(2);
+    let room = height.saturating_sub(head.len() + 1);
     let wanted = |sections: &Vec<Section>| sections.iter().map(|section| section.height() + 1).sum::<usize>();
     let has_gaps = columns.iter().all(|sections| wanted(sections) <= room);
     let columns: Vec<Vec<Table>> = columns.into_iter().map(|sections| tables(sections, room)).collect();
-    let wanted = |tables: &Vec<Table>| tables.iter().map(Table::width).max().unwrap_or_default();
-    let wanted: Vec<usize> = columns.iter().map(wanted).collect();
-    let widths = share(&wanted, width - GAP * (columns.len() - 1));
+    let widths = if width < WIDE {
+        vec![width]
+    } else {
+        let left = columns[0]
+            .iter()
+            .map(Table::width)
+            .max()
+            .unwrap_or_default()
+            .min(left_max);
+        vec![left, width - GAP - left]
+    };
 
     let mut middle = vec![Vec::new(); room];
     let mut x = 0;
@@ -144,9 +174,12 @@ pub(super) fn lines(facts: &Facts, choices: &Choices, width: usize, height: usiz
         }
         x += width + GAP;
     }
-    let ends = [(summary(facts), Paint::Strong), (choices.help(), Paint::Faint)];
-    let [first, last] = ends.map(|end| fit(vec![end], width));
-    let all = [first].into_iter().chain(middle).chain([last]);
+    let line = |piece| fit(vec![piece], width);
+    let all = head
+        .into_iter()
+        .map(line)
+        .chain(middle)
+        .chain([line((choices.help(), Paint::Faint))]);
     all.take(height).collect()
 }
 
@@ -154,7 +187,7 @@ pub(super) fn lines(facts: &Facts, choices: &Choices, width: usize, height: usiz
 fn tables(sections: Vec<Section>, room: usize) -> Vec<Table> {
     let wanted: Vec<usize> = sections.iter().map(Section::height).collect();
     let sections = sections.into_iter().zip(share(&wanted, room));
-    sections.map(|(section, height)| section.into_table(height)).collect()
+    sections.map(|(section, height)| section.table(height)).collect()
 }
 
 /// The lines of these tables.

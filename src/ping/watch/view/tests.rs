@@ -110,7 +110,7 @@ fn with_requests(count: u32, requests: Vec<Request>) -> Facts {
         }
     }
     hosts.give_up(Duration::from_secs(1));
-    Facts::new("shop", &hosts, &rates, requests)
+    Facts::new("shop", None, &hosts, &rates, requests)
 }
 /// The text on a screen of this size.
 fn screen(facts: &Facts, choices: &Choices, width: usize, height: usize) -> String {
@@ -144,9 +144,9 @@ fn three_hosts_fit_the_smallest_screen() {
     let wanted = "\
 shop: 3 hosts, 36 slots: 29 idle, 7 busy; 1 waiting
 
-POOL   SLOTS  IDLE  BUSY  WAITING  REQ/S   MEDIAN    P99
-tcl        4     0     4        1      -        -      -
-pages     32    29     3        0    120  ≤0.5 ms  ≤1 ms
+POOL   SLOTS  IDLE  BUSY  WAITING  REQ/S   MEDIAN    P99  STATE  LAST CRASH
+tcl        4     0     4        1      -        -      -  full   -
+pages     32    29     3        0    120  ≤0.5 ms  ≤1 ms  ok     -
 
 HOST   SLOTS  IDLE  BUSY  WAITING  REQ/S   MEDIAN    P99  STATE
 host3  not reached: no answer within 1.0s
@@ -262,7 +262,7 @@ fn keys_sort_filter_and_quit() {
 /// Otherwise, a long job in another pool would make the host look slow.
 #[test]
 fn with_the_name_of_a_pool_the_numbers_of_hosts_are_about_this_pool() {
-    let shown = screen(&facts(3), &Choices::new(Some("tcl")), 80, 24);
+    let shown = screen(&facts(3), &typed("/tcl\n"), 80, 24);
     assert!(
         shown.contains("\nhost2      2     0     2        1      -") && !shown.contains("\npages "),
         "{shown}"
@@ -306,4 +306,58 @@ fn a_guest_learns_why_it_does_not_see_requests() {
     };
     let shown = screen(&facts, &Choices::default(), 80, 24);
     assert_eq!(shown.matches("does not allow your key").count(), 2, "{shown}");
+}
+
+/// One host with the pools `pages`, `tcl`, and so many pools `tcl1`, `tcl2` … whose servers do not start.
+fn with_broken_pools(broken: u32, pool: Option<&str>) -> Facts {
+    let mut pong = pong("host1", 1, 0);
+    pong.workers.extend((1..=broken).map(|number| PongWorker {
+        worker: WorkerId(2 + number),
+        pool: format!("tcl{number}"),
+        slots: 7,
+        server: zhit_core::protocol::message::ServerState::Failed,
+        trouble: "the server exited soon after its start (exit 127); the worker starts it again".to_owned(),
+        ..PongWorker::default()
+    }));
+    let mut hosts = Inquiry::of_hosts(&["host1".to_owned()], &[]);
+    hosts.record("host1".to_owned(), Ok(Message::Pong(pong)), |_| Some(Duration::ZERO));
+    Facts::new("shop", pool, &hosts, &Rates::default(), vec![request(1)])
+}
+
+#[test]
+fn trouble_comes_first_and_no_wider_screen_cuts_more() {
+    let facts = with_broken_pools(1, None);
+    let narrow = screen(&facts, &Choices::default(), 80, 24);
+    let head = " waiting
+pool tcl1, host1/w3: the server exited soon after its start (exit 127); the
+  worker starts it again
+
+POOL ";
+    assert!(
+        narrow.contains(head) && narrow.contains("  trouble in pool tcl1\n"),
+        "{narrow}"
+    );
+    for width in 110..260 {
+        let shown = screen(&facts, &Choices::default(), width, 24);
+        assert!(
+            shown.contains("/orders/1") && shown.contains("php-fpm 4001)  100 B in, 0 B out"),
+            "{shown}"
+        );
+    }
+    let many = screen(&with_broken_pools(9, None), &Choices::default(), 80, 24);
+    assert!(many.contains("\nand 11 more lines; see zhit ping\nPOOL "), "{many}");
+}
+
+#[test]
+fn the_name_of_a_pool_does_not_find_longer_names() {
+    let text = text(&with_broken_pools(1, Some("tcl")), &Choices::default());
+    assert!(
+        text.starts_with("shop, pool tcl: 1 host, 2 slots: ") && !text.contains("tcl1"),
+        "{text}"
+    );
+    let shown = screen(&with_broken_pools(1, None), &typed("/tcl\n"), 100, 24);
+    assert!(
+        shown.contains("\nhost1      2 ") && !shown.contains("\ntcl1 "),
+        "{shown}"
+    );
 }

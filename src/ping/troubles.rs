@@ -1,0 +1,155 @@
+//! What is wrong with workers and pools. `zhit ping` and `zhit top` show it before their tables. Pure.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
+use zhit_core::protocol::message::{PongWorker, ProcessState, ServerState};
+use zhit_core::text::human::{count, span};
+
+use super::hosts::idle_slots;
+use crate::term::{Cell, Paint};
+
+/// A line names at most so many workers or processes, and counts the others.
+const NAMED_MAX: usize = 3;
+
+/// The problem of a worker: a word for tables, and the reason. `None`: it has none.
+pub(super) fn trouble(worker: &PongWorker) -> Option<(&'static str, String)> {
+    let stopped = Duration::from_millis(worker.loop_stopped_ms.into());
+    Some(if worker.hung > 0 && stopped >= INTERVAL * LIVENESS {
+        let (span, pid) = (span(stopped), worker.pid);
+        let text = format!("hung: its loop has stopped for {span}; if a signal has stopped it: kill -CONT {pid}");
+        ("hung", text)
+    } else if worker.hung > 0 {
+        let slots = count(worker.hung.into(), "slot");
+        (
+            "hung",
+            format!("{slots} hung: thread or handler stopped, or no more progress"),
+        )
+    } else if worker.silent {
+        let silence = span(Duration::from_millis(worker.silent_ms.into()));
+        (
+            "silent",
+            format!("silent: no heartbeat for {silence}, so it gets no new Hits"),
+        )
+    } else if !worker.trouble.is_empty() && !worker.draining {
+        let has_server = worker.server == ServerState::Working;
+        (if has_server { "trouble" } else { "broken" }, worker.trouble.clone())
+    } else {
+        return None;
+    })
+}
+
+/// The servers of a worker that get no new Hits, but have not exited. `None`: there are none.
+fn old_servers(worker: &PongWorker) -> Option<String> {
+    let all = worker.processes.list.iter().filter(|process| process.pid != 0);
+    let old = all.filter(|process| matches!(process.state, ProcessState::Finishing | ProcessState::Stopping));
+    let old = old.map(|process| format!("pid {} with {}", process.pid, count(process.busy.into(), "Hit")));
+    let old: Vec<String> = old.collect();
+    match old.len() {
+        0 => None,
+        1 => Some(format!("an old server still runs: {}", some_of(&old))),
+        _ => Some(format!("old servers still run: {}", some_of(&old))),
+    }
+}
+
+fn some_of(names: &[String]) -> String {
+    match names.split_at_checked(NAMED_MAX) {
+        Some((named, others @ [_, ..])) => format!("{} and {} more", named.join(", "), others.len()),
+        _ => names.join(", "),
+    }
+}
+
+/// A line for each problem of these workers, and then for their old servers. Workers of a pool share a line if they have the
+/// same text. Each worker comes with the name of its host.
+pub(super) fn lines<'a>(workers: impl Iterator<Item = (&'a str, &'a PongWorker)>) -> Vec<Cell> {
+    let mut groups: BTreeMap<(bool, &str, String), Vec<String>> = BTreeMap::new();
+    for (host, worker) in workers {
+        let texts = [
+            (false, trouble(worker).map(|(_, text)| text)),
+            (true, old_servers(worker)),
+        ];
+        for (is_harmless, text) in texts {
+            if let Some(text) = text {
+                let names = groups.entry((is_harmless, &worker.pool, text)).or_default();
+                names.push(format!("{host}/{}", worker.worker));
+            }
+        }
+    }
+    let lines = groups.into_iter().map(|((is_harmless, pool, text), names)| {
+        let paint = if is_harmless { Paint::Warn } else { Paint::Bad };
+        Cell::painted(format!("pool {pool}, {}: {text}", some_of(&names)), paint)
+    });
+    lines.collect()
+}
+
+/// The last crash or hang of a server.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct LastCrash {
+    pub(super) ago: Duration,
+    /// Such as `SIGSEGV`.
+    pub(super) how: String,
+    /// Path of the report; empty: none.
+    pub(super) report: String,
+}
+
+impl LastCrash {
+    pub(super) fn of(worker: &PongWorker) -> Option<Self> {
+        let crash = worker.processes.history.as_ref()?.last.as_ref()?;
+        Some(Self {
+            ago: Duration::from_millis(crash.ago_ms.saturating_add(worker.silent_ms.into())),
+            how: crash.how.clone(),
+            report: crash.report.clone(),
+        })
+    }
+}
+
+/// The slots and the condition of some workers.
+#[derive(Clone, Debug, Default)]
+pub(super) struct PoolState {
+    pub(super) slots: u32,
+    pub(super) idle: u32,
+    pub(super) busy: u32,
+    /// The word for the problem of one of them.
+    pub(super) trouble: Option<&'static str>,
+    /// Whether one of them has a working server and takes new Hits, now or after its current ones.
+    serves: bool,
+    pub(super) crash: Option<LastCrash>,
+}
+
+impl PoolState {
+    pub(super) fn of(worker: &PongWorker) -> Self {
+        Self {
+            slots: worker.slots,
+            idle: idle_slots(worker),
+            busy: worker.busy,
+            trouble: trouble(worker).map(|(word, _)| word),
+            serves: worker.server == ServerState::Working && !worker.draining && !worker.silent,
+            crash: LastCrash::of(worker),
+        }
+    }
+
+    pub(super) fn add(&mut self, other: &Self) {
+        self.slots = self.slots.saturating_add(other.slots);
+        self.idle = self.idle.saturating_add(other.idle);
+        self.busy = self.busy.saturating_add(other.busy);
+        self.trouble = self.trouble.or(other.trouble);
+        self.serves |= other.serves;
+        self.crash = self.crash.iter().chain(&other.crash).min().cloned();
+    }
+
+    /// The columns STATE and LAST CRASH of a pool.
+    pub(super) fn cells(&self) -> [Cell; 2] {
+        let state = match self.trouble {
+            Some("broken") if self.serves => Cell::painted("trouble", Paint::Bad),
+            Some(word) => Cell::painted(word, Paint::Bad),
+            None if self.slots == 0 => Cell::painted("no worker", Paint::Bad),
+            None if !self.serves => Cell::painted("not ready", Paint::Warn),
+            None if self.idle == 0 => Cell::painted("full", Paint::Warn),
+            None => "ok".into(),
+        };
+        let crash = self.crash.as_ref();
+        let crash = crash.map(|crash| Cell::painted(format!("{} {} ago", crash.how, span(crash.ago)), Paint::Warn));
+        [state, crash.unwrap_or_else(|| "-".into())]
+    }
+}
