@@ -169,7 +169,8 @@ enum CommandArgs {
     /// Send a request to every worker of a pool
     ///
     /// Each worker runs its --on-broadcast command once, with the request on stdin, even if all its slots are busy. With
-    /// --broadcast-to-server, its server answers instead. A worker without these flags answers with statistics.
+    /// --broadcast-to-server, its server answers instead. A worker without these flags answers with statistics, and
+    /// with a warning unless the request is stats. The end of each command's stderr appears on stderr.
     ///
     /// zhit waits until each worker has answered, has exited, hangs or is unreachable. It prints the reason for each
     /// worker that did not answer. The last line counts all workers.

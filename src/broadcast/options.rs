@@ -45,6 +45,8 @@ pub struct BroadcastOptions {
     pub others: Others,
     /// Succeed even if no worker matches.
     pub allow_none: bool,
+    /// If the layout does not list the pool: the error for the case that no worker serves it.
+    pub unlisted_pool: Option<String>,
     /// Exit with the largest exit code of a handler.
     pub largest_code: bool,
     /// Print identical replies once.

@@ -42,6 +42,7 @@ impl Report {
             ReportFormat::Jsonl => text.out.extend(json::line(&object(now, member)).into_bytes()),
             ReportFormat::Text if !self.folded => {
                 self.reply(&format!("{}: ", member.name()), &member.reply, &mut text.out);
+                text.err += &warning(&member.name(), &member.warning);
                 text.err += &self.verdict(member);
             }
             ReportFormat::Json | ReportFormat::Text => {}
@@ -67,6 +68,9 @@ impl Report {
                 text.err.extend(members.iter().map(|member| self.verdict(member)));
             }
             ReportFormat::Text | ReportFormat::Jsonl => {}
+        }
+        if self.folded || self.format != ReportFormat::Text {
+            text.err += &folded_warnings(members);
         }
         let waiting = members.iter().filter(|member| member.verdict.is_none());
         let waiting: Vec<String> = waiting.map(Member::name).collect();
@@ -144,6 +148,21 @@ impl Report {
         }
         line
     }
+}
+
+/// The lines of a warning, each after the names of its workers.
+fn warning(names: &str, text: &str) -> String {
+    let lines = text.lines().map(|line| [names, ": ", &one_line(line), "\n"].concat());
+    lines.collect()
+}
+
+/// Each distinct warning once.
+fn folded_warnings(members: &[Member]) -> String {
+    let mut groups: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for member in members.iter().filter(|member| !member.warning.is_empty()) {
+        groups.entry(&member.warning).or_default().push(member.name());
+    }
+    groups.iter().map(|(text, names)| warning(&fold(names), text)).collect()
 }
 
 /// The name of a result, and the reason for it.
@@ -243,6 +262,7 @@ fn object(now: Moment, member: &Member) -> Value {
         // JSON needs text, so invalid UTF-8 is replaced.
         "reply": String::from_utf8_lossy(&member.reply),
         "bytes": member.reply.len(),
+        "warning": Some(&member.warning).filter(|warning| !warning.is_empty()),
     })
 }
 

@@ -11,7 +11,8 @@ use zhit_core::broadcast::coordinator::{Action, Coordinator, Phase};
 use zhit_core::broadcast::member::Member;
 use zhit_core::protocol::Moment;
 use zhit_core::protocol::limits::{
-    BROADCAST_BYTES_MAX, BROKER_ABSENCE_MAX, CONNECT_TIMEOUT, MEMBERS_LISTED_MAX, MESSAGES_PER_TURN_MAX,
+    BROADCAST_BYTES_MAX, BROKER_ABSENCE_MAX, CHUNK_BYTES_MAX, CONNECT_TIMEOUT, MEMBERS_LISTED_MAX,
+    MESSAGES_PER_TURN_MAX,
 };
 
 use super::BroadcastOptions;
@@ -49,19 +50,32 @@ pub fn run(options: &BroadcastOptions, context: &Context, home: &RuntimePath, st
     ended
 }
 
-/// The request: the argument, or all of stdin.
-fn request(options: &BroadcastOptions) -> Result<Bytes, String> {
+/// The request: the argument, or all of stdin. A signal ends the wait for stdin.
+fn request(options: &BroadcastOptions, stop: &Stop, waker: &Waker) -> Result<Bytes, Failure> {
     let mut bytes = options.request.clone().unwrap_or_default();
-    if options.request.is_none() {
-        let mut stdin = Stdin.take(BROADCAST_BYTES_MAX as u64 + 1);
-        let read = stdin.read_to_end(&mut bytes);
-        read.map_err(|error| format!("cannot read the request from stdin: {error}"))?;
+    let (stdin, mut block) = (rustix::stdio::stdin(), vec![0; CHUNK_BYTES_MAX]);
+    while options.request.is_none() && bytes.len() <= BROADCAST_BYTES_MAX {
+        if stop.stage() > 0 {
+            return Err(Ended::with(Exit::of_signal(stop.signal()), String::new()));
+        }
+        let mut poll = Poll::new();
+        let input = poll.fd(&stdin, Interest::READ);
+        poll.fd(waker, Interest::READ);
+        let ready = poll.wait(None)?;
+        waker.drain();
+        if ready.readable(input) {
+            let read = Stdin.read(&mut block);
+            match read.map_err(|error| format!("cannot read the request from stdin: {error}"))? {
+                0 => break,
+                length => bytes.extend_from_slice(&block[..length]),
+            }
+        }
     }
     if bytes.len() > BROADCAST_BYTES_MAX {
         return Err(format!(
             "cannot send the request: it is longer than {BROADCAST_BYTES_MAX} bytes; send the name of a file instead, or ask \
              the workers one by one (zhit client)"
-        ));
+        ).into());
     }
     Ok(bytes.into())
 }
@@ -94,14 +108,14 @@ impl<'a> Runner<'a> {
         home: &'a RuntimePath,
         stop: &'a Stop,
     ) -> Result<Self, Failure> {
+        let waker = Waker::new()?;
+        stop.register(&waker);
         let mut config = options.config.clone();
-        config.body = request(options)?;
+        config.body = request(options, stop, &waker)?;
         getrandom::fill(&mut config.id.0).map_err(|error| format!("cannot get random bytes: {error}"))?;
         let (dealer, here) = (Dealer::new(context)?, &options.place.host);
         let silence_max = options.timing.silence_max();
         let brokers = BrokerClient::new(dealer, home, here, &options.others, silence_max)?;
-        let waker = Waker::new()?;
-        stop.register(&waker);
         let now = clock::now();
         Ok(Self {
             options,
@@ -316,6 +330,9 @@ impl<'a> Runner<'a> {
         }
         if all.books().expected == 0 && all.timed_out() {
             note(&"no worker was asked: the timeout has passed before all hosts had listed their workers");
+        } else if let (0, Some(why)) = (all.books().expected, &self.options.unlisted_pool) {
+            error(&format_args!("broadcast: {why}"));
+            return Exit::Usage;
         } else if all.books().expected == 0 && !self.options.allow_none {
             let pool = self.options.config.targets.pool.as_ref();
             let pool = pool.map_or_else(String::new, |pool| {

@@ -91,6 +91,11 @@ pub(super) fn options(
         return Err(text.to_owned());
     }
     let pool = args.pool.unwrap_or_else(|| default_pool(layout));
+    let is_listed = args.all || layout.pools.is_empty() || layout.pools.contains_key(&pool);
+    let unlisted_pool = (!is_listed).then(|| {
+        let listed = names(&layout.pools);
+        format!("the layout has no pool {pool}, and no worker of this pool matches; there are: {listed}")
+    });
     let targets = targets((!args.all).then_some(pool), &args.to, &place.host, layout)?;
     let others = layout.hosts.keys().filter(|host| **host != place.host);
     // A guest's machine has no workers of the cluster.
@@ -114,6 +119,7 @@ pub(super) fn options(
         request: args.request.map(OsString::into_vec),
         place,
         allow_none: args.allow_none,
+        unlisted_pool,
         largest_code: args.largest,
         fold: args.fold,
         format: args.format,
@@ -122,17 +128,8 @@ pub(super) fn options(
     })
 }
 
-/// The workers that a broadcast asks. Pools, hosts and tags must be in the layout.
+/// The workers that a broadcast asks. Hosts and tags must be in the layout.
 fn targets(pool: Option<String>, to: &[String], here: &str, layout: &Layout) -> Result<Targets, String> {
-    if let Some(pool) = &pool
-        && !layout.pools.is_empty()
-        && !layout.pools.contains_key(pool)
-    {
-        return Err(format!(
-            "the layout has no pool {pool}; there are: {}",
-            names(&layout.pools)
-        ));
-    }
     let mut targets = Targets {
         pool,
         ..Targets::default()

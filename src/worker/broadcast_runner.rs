@@ -22,8 +22,12 @@ use crate::os::fault::Point;
 use crate::os::{clock, fault};
 use crate::sockets::keep_tail;
 
-/// How much of a failed handler's standard error the answer contains, from the end.
+/// How much of a handler's standard error the answer contains, from the end.
 const STDERR_SHOWN_BYTES: usize = 1000;
+
+/// The warning of a worker that answers another request than `stats` with statistics.
+const NOT_HANDLED: &str =
+    "did not run the request, and sent statistics: the worker has neither --on-broadcast nor --broadcast-to-server";
 
 /// Runs the worker's program for broadcasts (`--on-broadcast`), or asks its servers. Otherwise the answer is the builtin
 /// `stats`.
@@ -59,9 +63,11 @@ impl BroadcastRunner {
         let (worker, id) = (&self.worker, ask.id);
         let file = worker.presence.file();
         if worker.options.on_broadcast == OnBroadcast::Stats {
+            let is_wanted = matches!(ask.body.trim_ascii(), b"" | b"stats");
             return Some(Answer {
                 id,
                 status: Some(Status::Ok),
+                note: if is_wanted { "" } else { NOT_HANDLED }.to_owned(),
                 body: stats::stats(worker, now.since(self.started_at)).into(),
                 ..Answer::default()
             });
@@ -100,7 +106,8 @@ impl BroadcastRunner {
     pub(super) fn turn(&mut self, now: Moment) -> Option<Answer> {
         let ended = self.running.as_mut()?.turn(now, self.worker.options.grace)?;
         let running = self.running.take()?;
-        let stderr = String::from_utf8_lossy(&running.stderr);
+        let is_cut = running.stderr.len() >= STDERR_SHOWN_BYTES;
+        let stderr = if is_cut { "…" } else { "" }.to_owned() + &String::from_utf8_lossy(&running.stderr);
         // If a server has not answered in time, this says that it hangs.
         let state = running.handler.state();
         // Rule O9: the answer may leave only when all processes of the handler have ended.
@@ -171,9 +178,8 @@ fn conclude((status, note): Reply, (reply, reply_max): (Vec<u8>, usize), stderr:
         return (Status::Refused, note, Bytes::new());
     }
     let note = match status {
-        Status::Ok => String::new(),
         // `exit 3` is in the status already.
-        Status::Exit(_) | Status::Signal(_) => stderr.to_owned(),
+        Status::Ok | Status::Exit(_) | Status::Signal(_) => stderr.to_owned(),
         _ if stderr.is_empty() => note,
         _ if note.is_empty() => stderr.to_owned(),
         _ => format!("{note}; {stderr}"),
@@ -200,9 +206,10 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_broadcast_shows_the_handlers_standard_error() {
+    fn a_broadcast_shows_the_handlers_standard_error() {
         let note = |status, stderr| concluded(status, b"", stderr).1;
-        assert_eq!(note(Status::Ok, "said"), "");
+        assert_eq!(note(Status::Ok, "said"), "said");
+        assert_eq!(note(Status::Ok, ""), "");
         assert_eq!(note(Status::Exit(1), "said"), "said");
         assert_eq!(note(Status::Deadline, ""), "why");
         assert_eq!(note(Status::Deadline, "said"), "why; said");

@@ -23,6 +23,7 @@ mod support {
 
 mod binary;
 mod broadcast;
+mod broadcast_warnings;
 mod bytes;
 mod clients;
 mod codes;

@@ -208,7 +208,10 @@ impl Coordinator {
         if let Some(place) = place {
             self.members[place].reply = answer.body;
             let verdict = match (status, answer.state) {
-                (Status::Ok, _) => Verdict::Ok,
+                (Status::Ok, _) => {
+                    self.members[place].warning = answer.note;
+                    Verdict::Ok
+                }
                 (_, WorkState::Stalled) => Verdict::Hung(answer.note),
                 (_, WorkState::Held) => Verdict::Held(answer.note),
                 _ => Verdict::Failed(status, answer.note),

@@ -53,6 +53,8 @@ pub struct Member {
     pub verdict: Option<Verdict>,
     /// Its reply.
     pub reply: Bytes,
+    /// What it reports although it has succeeded, such as the stderr of its command; empty: nothing.
+    pub warning: String,
     /// When it was asked last.
     pub last_asked_at: Moment,
     /// When its last message arrived; `None`: it has not confirmed the request yet.

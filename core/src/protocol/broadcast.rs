@@ -96,7 +96,7 @@ pub struct Answer {
     /// [`Held`](WorkState::Held) that a debugger holds one.
     #[n(4)]
     pub state: WorkState,
-    /// Why the request failed, for people.
+    /// Why the request failed, or a warning if it succeeded; for people.
     #[cbor(n(5), with = "fields::note")]
     pub note: String,
     /// The reply.

@@ -1,0 +1,52 @@
+//! `zhit broadcast` reports what its exit code does not show.
+
+use rustix::process::Signal;
+
+use crate::support::host::{Host, wait_until_asleep};
+
+#[test]
+fn the_stderr_of_a_command_that_succeeds_is_shown() {
+    let host = Host::serving(1, &["--on-broadcast", "echo done; printf 'disk\\nfull\\033' >&2"]);
+    let ask = |flags: &[&str]| {
+        let ended = host.zhit(&[&["broadcast", "x"], flags].concat()).run().code(0);
+        ended.says("alpha/w1: disk\nalpha/w1: full\\x1b\nexpected 1 = 1 ok")
+    };
+    ask(&[]).wrote("alpha/w1: done\n");
+    ask(&["--fold"]);
+    let json = ask(&["--format", "jsonl"]).text();
+    assert!(json.contains(r#""warning":"disk\nfull\u001b""#), "{json}");
+    host.stop();
+}
+
+#[test]
+fn a_worker_without_a_command_says_that_it_has_not_run_the_request() {
+    let host = Host::serving(1, &[]);
+    let reload = host.zhit(&["broadcast", "reload"]).run().code(0);
+    reload.says("alpha/w1: did not run the request");
+    let stats = host.zhit(&["broadcast", "--format", "jsonl"]).stdin("stats\n");
+    let json = stats.run().code(0).text();
+    assert!(json.contains(r#""warning":null"#), "{json}");
+    host.stop();
+}
+
+#[test]
+fn a_pool_need_not_be_in_the_layout_if_it_runs() {
+    let host = Host::serving(1, &["--pool", "ann"]);
+    let ask = |pool| {
+        let start = host.zhit(&["--layout", "-", "broadcast", "--pool", pool, "stats"]);
+        start
+            .stdin("cluster: default\npools: {pages: {handler: [cat]}}\n")
+            .run()
+    };
+    ask("ann").code(0).says("expected 1 = 1 ok");
+    ask("anne").code(2).says("the layout has no pool anne");
+    host.stop();
+}
+
+#[test]
+fn a_signal_ends_the_wait_for_stdin() {
+    let host = Host::new();
+    let reading = host.zhit(&["broadcast"]).hold_stdin().start();
+    wait_until_asleep(&[reading.pid()]);
+    reading.end_by(Signal::TERM).died_by(Signal::TERM).quiet();
+}
