@@ -258,7 +258,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__check)
-            opts="-h -V --cluster --host --key --layout --help --version"
+            opts="-h -V --cluster --host --key --layout --format --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -278,6 +278,10 @@ _zhit() {
                     ;;
                 --layout)
                     COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --format)
+                    COMPREPLY=($(compgen -W "text json" -- "${cur}"))
                     return 0
                     ;;
                 *)

@@ -282,6 +282,8 @@ complete -c zhit -n "__fish_zhit_using_subcommand check" -l cluster -d 'Name of 
 complete -c zhit -n "__fish_zhit_using_subcommand check" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand check" -l key -d 'File with the secret key, for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand check" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand check" -l format -d 'How to print the result [default: text]' -r -f -a "text\t''
+json\t''"
 complete -c zhit -n "__fish_zhit_using_subcommand check" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand check" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r

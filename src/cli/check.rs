@@ -3,10 +3,13 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use serde_json::json;
+use zhit_core::text::human::count;
 
 use super::roles::CheckOptions;
 use super::{settings, shell, texts, values};
 use crate::layout::{self, Layout, Place};
+use crate::term::Format;
 
 #[derive(Debug, Args)]
 #[command(after_help = texts::after_help("check"), after_long_help = texts::after_long_help("check"))]
@@ -14,12 +17,20 @@ pub(super) struct CheckArgs {
     /// The new layout; - means stdin
     #[arg(value_name = "FILE", value_parser = values::file())]
     file: PathBuf,
+    #[arg(
+        help = "How to print the result [default: text]",
+        long_help = "How to print the result [default: text]\n\nThe JSON object has the keys kind (check), file, hosts, pools and guests \
+                     (their numbers), current (the file of the current layout), changes (a list of texts) and broker_outdated. Without \
+                     a current layout, current and changes are null. If FILE is invalid, there is only the error on stderr."
+    )]
+    #[arg(long, value_name = "FORMAT", default_value = "text", hide_default_value = true, value_parser = values::choice::<Format>())]
+    format: Format,
 }
 
 /// `now`: the current layout. `cluster`: the value of `--cluster`.
 pub(super) fn options(
     place: Place,
-    CheckArgs { file }: &CheckArgs,
+    CheckArgs { file, format }: &CheckArgs,
     now: Layout,
     cluster: Option<String>,
 ) -> Result<CheckOptions, String> {
@@ -39,7 +50,45 @@ pub(super) fn options(
     Ok(CheckOptions {
         next: layout::choose(&name, layouts, cluster.as_deref())?,
         file: name,
+        format: *format,
         place,
         now,
     })
+}
+
+/// The result for a valid file. `is_outdated`: whether this host's broker uses another layout than the current one.
+pub(super) fn report(options: &CheckOptions, is_outdated: bool) -> String {
+    let CheckOptions {
+        place,
+        now,
+        file,
+        next,
+        format,
+    } = options;
+    let [hosts, pools, guests] = [next.entries().len(), next.pools.len(), next.access.len()].map(|all| all as u64);
+    let current = place.layout.as_deref().map(layout::name_of);
+    let changes = layout::changes(now, next);
+    if *format == Format::Json {
+        let object = json!({
+            "kind": "check", "file": file, "hosts": hosts, "pools": pools, "guests": guests, "current": current,
+            "changes": current.is_some().then_some(changes),
+            "broker_outdated": current.is_some() && is_outdated,
+        });
+        return crate::term::json::line(&object).trim_end().to_owned();
+    }
+    let contents = [count(hosts, "host"), count(pools, "pool"), count(guests, "guest")];
+    let mut lines = vec![format!("{file} is right: {}", contents.join(", "))];
+    match &current {
+        None => lines.push("there is no current layout to compare it with".to_owned()),
+        Some(current) if changes.is_empty() => lines.push(format!("it says the same as {current}")),
+        Some(current) => {
+            lines.push(format!("changes to {current}:"));
+            lines.extend(changes.iter().map(|change| format!("  {change}")));
+        }
+    }
+    if current.is_some() && is_outdated {
+        let text = "this host's broker still uses an earlier version of the current layout: send SIGHUP to the broker";
+        lines.push(text.to_owned());
+    }
+    lines.join("\n")
 }

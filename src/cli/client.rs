@@ -114,6 +114,11 @@ struct HitUseArgs {
 }
 
 impl ClientArgs {
+    /// Whether `--local` answers with its default builtin.
+    pub(super) const fn lacks_local_handler(&self) -> bool {
+        self.local && self.builtin.is_none() && self.handler.is_none()
+    }
+
     /// Whether the command ends a Hit by its ID, which needs no Hit of its own.
     pub(super) const fn ends_a_hit(&self) -> bool {
         matches!(self.hit_use.close, Some(HitToClose::Shown(..)))

@@ -14,6 +14,7 @@ use super::{
 use crate::client::Input;
 use crate::layout;
 use crate::runtime::announce_start;
+use crate::term::shell::join;
 
 /// Parses a command line, which begins with the program's name. `is_reload`: the process runs already, and reads its
 /// layout again.
@@ -45,6 +46,13 @@ fn parse_words(words: Vec<OsString>, stdin_is_terminal: bool, is_reload: bool) -
     };
     if ends_in_dashes && lacks_program {
         return Err(usage_error("there is no CMD after --: name a program, or omit --"));
+    }
+    let after_dashes = words.splitn(2, |word| word == "--").nth(1).unwrap_or_default();
+    if matches!(&cli.role, CommandArgs::Client(args) if args.lacks_local_handler()) && !after_dashes.is_empty() {
+        let command = join(&[OsString::from(join(after_dashes))]);
+        crate::term::note(&format_args!(
+            "client: the words after -- are requests for the builtin hello; to run them as a program, use --handler {command}"
+        ));
     }
     convert(cli, stdin_is_terminal, is_reload).map_err(|text| usage_error(&text))
 }

@@ -5,7 +5,6 @@ use std::sync::{Arc, Mutex};
 
 use tracing::info;
 use zhit_core::Exit;
-use zhit_core::text::human::count;
 use zhit_core::text::without_secrets;
 
 use super::log::{log, log_quietly, log_to};
@@ -49,6 +48,8 @@ pub struct CheckOptions {
     pub file: String,
     /// The valid layout in this file.
     pub next: Layout,
+    /// Format of the output.
+    pub format: Format,
 }
 
 /// Runs a command on its own thread, prints its error, and returns its exit code. The main thread handles signals.
@@ -198,33 +199,11 @@ fn keygen(options: &KeygenOptions) -> Result<Exit, Failure> {
 }
 
 fn check(options: &CheckOptions) -> Result<Exit, Failure> {
-    let CheckOptions { place, now, file, next } = options;
-    let contents = [
-        count(next.entries().len() as u64, "host"),
-        count(next.pools.len() as u64, "pool"),
-        count(next.access.len() as u64, "guest"),
-    ];
-    let mut lines = vec![format!("{file} is right: {}", contents.join(", "))];
-    if let Some(file) = place.layout.as_deref().map(layout::name_of) {
-        let changes = layout::changes(now, next);
-        if changes.is_empty() {
-            lines.push(format!("it says the same as {file}"));
-        } else {
-            lines.push(format!("changes to {file}:"));
-            lines.extend(changes.iter().map(|change| format!("  {change}")));
-        }
-        let dir = runtime_path(place).and_then(|place| RuntimeDir::open_existing(&place));
-        let running = dir.and_then(|dir| dir.map(|dir| BrokerState::read(&dir)).transpose());
-        if matches!(running, Ok(Some(Some(broker))) if broker.serves && broker.layout != now.digest()) {
-            lines.push(
-                "this host's broker still uses an earlier version of the current layout: send SIGHUP to the broker"
-                    .to_owned(),
-            );
-        }
-    } else {
-        lines.push("there is no current layout to compare it with".to_owned());
-    }
-    print(&lines.join("\n"))
+    let dir = runtime_path(&options.place).and_then(|place| RuntimeDir::open_existing(&place));
+    let running = dir.and_then(|dir| dir.map(|dir| BrokerState::read(&dir)).transpose());
+    let is_outdated =
+        matches!(running, Ok(Some(Some(broker))) if broker.serves && broker.layout != options.now.digest());
+    print(&super::check::report(options, is_outdated))
 }
 
 fn print(text: &str) -> Result<Exit, Failure> {

@@ -16,7 +16,7 @@ struct Spelling {
     value: Option<&'static str>,
     /// Whether the arguments of the old command are a program, which now needs `--`.
     runs_arguments: bool,
-    /// Flags that the old command accepted without any effect.
+    /// Flags that the old command accepted without any effect; with `=`, only this value.
     ignored: &'static [&'static str],
 }
 
@@ -43,7 +43,7 @@ const SPELLINGS: [Spelling; 4] = [
         new: "check",
         value: Some("FILE"),
         runs_arguments: false,
-        ignored: &["--interval", "--wait", "--format"],
+        ignored: &["--interval", "--wait", "--format=prometheus"],
     },
     Spelling {
         old: "ping",
@@ -115,7 +115,7 @@ impl Spelling {
         for (index, part) in after.iter().enumerate() {
             match part {
                 Part::Flag(flag) if index == at => words.extend(self.argument(flag)?),
-                Part::Flag(flag) if value_of(flag).is_some() && self.ignored.iter().any(|one| part.is(one)) => {}
+                Part::Flag(flag) if self.ignores(flag) => {}
                 Part::Flag(flag) => words.extend_from_slice(flag),
                 Part::Argument(word) if self.runs_arguments => arguments.push((*word).clone()),
                 Part::Argument(word) => words.push((*word).clone()),
@@ -127,6 +127,14 @@ impl Spelling {
         }
         words.append(&mut arguments);
         Ok(Some(words))
+    }
+
+    fn ignores(&self, flag: &[OsString]) -> bool {
+        let (Some(word), Some(value)) = (flag.first(), value_of(flag)) else {
+            return false;
+        };
+        let mut ignored = self.ignored.iter().map(|one| split(one.as_ref()));
+        ignored.any(|(name, only)| name == split(word).0 && only.is_none_or(|only| only == value))
     }
 
     /// Splits these words as clap does: the value of a flag is the next word, unless that is a flag, too.
@@ -213,9 +221,10 @@ mod tests {
             ("ping alpha --watch --count 2", "top alpha --count 2"),
             ("ping --watch -- alpha", "top -- alpha"),
             ("ping --check -", "check -"),
+            ("ping --check b --format prometheus", "check b"),
             (
                 "--layout a ping --format json --check b --wait=1s",
-                "--layout a check b",
+                "--layout a check --format json b",
             ),
             ("ping --wait 1s --serve 9420", "metrics --wait 1s 9420"),
         ] {

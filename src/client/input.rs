@@ -16,6 +16,9 @@ use crate::client::Input;
 /// With less room, stdin is not read. The room often grows soon after, and small reads would make small packets.
 const READ_ROOM_MIN: usize = 16 * 1024;
 
+/// So many bytes at the start of stdin show its encoding.
+const START_BYTES: usize = 4;
+
 /// How the rest of stdin is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stdin {
@@ -35,6 +38,8 @@ pub(super) struct Source {
     stdin: Stdin,
     /// Whether the last request in `parts` is incomplete.
     is_mid_request: bool,
+    /// The first bytes of stdin, up to [`START_BYTES`].
+    start: Vec<u8>,
 }
 
 impl Source {
@@ -53,6 +58,7 @@ impl Source {
             parts: arguments.into_iter().map(|request| (request.into(), true)).collect(),
             stdin,
             is_mid_request: stdin == Stdin::Whole,
+            start: Vec::new(),
         }
     }
 
@@ -85,12 +91,12 @@ impl Source {
         self.stdin != Stdin::Done && self.parts.is_empty() && has_room()
     }
 
-    /// Reads from stdin once. Call this when stdin is readable.
-    pub(super) fn read_stdin(&mut self, session: &Session) -> io::Result<()> {
+    /// Reads from stdin once. Call this when stdin is readable. Returns a warning about the encoding of lines, at most once.
+    pub(super) fn read_stdin(&mut self, session: &Session) -> io::Result<Option<&'static str>> {
         let room = session.room().unwrap_or(0).min(CHUNK_BYTES_MAX);
         let mut buffer = Vec::with_capacity(room);
         match retry_on_intr(|| rustix::io::read(rustix::stdio::stdin(), spare_capacity(&mut buffer))) {
-            Err(rustix::io::Errno::AGAIN) => return Ok(()),
+            Err(rustix::io::Errno::AGAIN) => return Ok(None),
             result => result?,
         };
         // Copy a small result, so that it does not keep the large buffer in memory.
@@ -102,8 +108,10 @@ impl Source {
         if block.is_empty() {
             self.stdin = Stdin::Done;
             self.parts.extend(self.is_mid_request.then(|| (Bytes::new(), true)));
-            return Ok(());
+            return Ok(None);
         }
+        let is_new = self.stdin == Stdin::Lines && encoding_warning(&self.start).is_none();
+        self.start.extend(block.iter().take(START_BYTES - self.start.len()));
         while self.stdin == Stdin::Lines
             && let Some(length) = block.iter().position(|byte| *byte == b'\n')
         {
@@ -114,6 +122,20 @@ impl Source {
         if !block.is_empty() {
             self.parts.push_back((block, false));
         }
-        Ok(())
+        Ok(encoding_warning(&self.start).filter(|_| is_new))
+    }
+}
+
+/// The warning for lines that begin with these bytes. zhit sends lines unchanged, because they need not be text.
+const fn encoding_warning(start: &[u8]) -> Option<&'static str> {
+    match start {
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [1..=255, 0, 1..=255, 0] | [0, 1..=255, 0, 1..=255] => Some(
+            "stdin seems to be UTF-16, but --lines splits it at each byte 10, which garbles the requests; \
+             convert it first: iconv -f UTF-16 -t UTF-8",
+        ),
+        [0xef, 0xbb, 0xbf, ..] => Some(
+            "stdin begins with a byte order mark, which --lines sends as part of the first request; to remove it: tail -c +4",
+        ),
+        _ => None,
     }
 }

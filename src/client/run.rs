@@ -315,11 +315,14 @@ impl Client {
             waker.drain();
         }
         if reads_stdin && ready.readable(readable) {
-            self.source.read_stdin(&self.driver.session).map_err(|error| {
+            let warning = self.source.read_stdin(&self.driver.session).map_err(|error| {
                 format!(
                     "cannot read stdin: {error}; give requests as arguments, or redirect stdin from a readable file"
                 )
             })?;
+            if let Some(warning) = warning {
+                self.say(warning);
+            }
         }
         Ok(())
     }

@@ -395,3 +395,18 @@ pools:
     worker.wait().code(0);
     host.stop();
 }
+
+#[test]
+fn check_prints_json() {
+    let host = Host::new();
+    for command in [&["check", "-"][..], &["ping", "--check", "-"]] {
+        let check = host.zhit(&[command, &["--format", "json"]].concat());
+        let text = check
+            .stdin("cluster: default\npools: {a: {handler: [cat]}}\n")
+            .run()
+            .code(0)
+            .text();
+        let object: serde_json::Value = serde_json::from_str(&text).expect("JSON");
+        assert!(object["kind"] == "check" && object["pools"] == 1, "{text}");
+    }
+}

@@ -74,3 +74,23 @@ fn it_works_with_any_umask() {
     let ended = host.run_program("sh", &["-c", &script]).run();
     ended.code(0).quiet().wrote("x\n");
 }
+
+#[test]
+fn a_program_after_the_dashes_gets_a_hint() {
+    let host = Host::new();
+    let ended = host.client(&["--local", "--", "sort", "-r"]).run().code(0);
+    ended.says("use --handler 'sort -r'\n").wrote("World\nWorld\n");
+    let meant = host.client(&["--local", "--builtin", "echo", "--", "-r"]).run();
+    meant.code(0).quiet().wrote("-r\n");
+}
+
+#[test]
+fn lines_in_another_encoding_get_a_warning() {
+    let host = Host::new();
+    let lines = |input: &[u8]| host.client(&["--local", "--lines"]).stdin(input).run().code(0);
+    for utf16 in [b"\xff\xfea\0\n\0", b"\xfe\xff\0a\0\n", b"a\0b\0\n\0"] {
+        lines(utf16).says("iconv -f UTF-16");
+    }
+    lines(b"\xef\xbb\xbfa\n").says("byte order mark");
+    lines(b"a\n\xff\xfe\n").quiet().wrote("World\nWorld\n");
+}
