@@ -135,6 +135,9 @@ fn add_keys_of_incident(keys: &mut Keys) {
         host.incident().filter(|incident| incident.contains("; killed; pid"))
     });
     host.wait_for_slots(1);
+    host.wait_for("the worker's heartbeat", |pong| {
+        pong.workers.iter().any(|worker| !worker.processes.list.is_empty())
+    });
     keys.add("ping", &host.zhit(&["ping", "--format", "json"]).run().code(0));
     host.stop();
 }
