@@ -55,7 +55,7 @@ fn old_servers(worker: &PongWorker) -> Option<String> {
 
 fn some_of(names: &[String]) -> String {
     match names.split_at_checked(NAMED_MAX) {
-        Some((named, others @ [_, ..])) => format!("{} and {} more", named.join(", "), others.len()),
+        Some((first, others @ [_, ..])) => format!("{} and {} more", first.join(", "), others.len()),
         _ => names.join(", "),
     }
 }
