@@ -1285,6 +1285,7 @@ static inline int zhit_begin_(zhit_hit *hit) {
 #define zhit_complete_(hit) (void)0
 #define zhit_send_lent_(hit, is_last) (void)0
 #define zhit_share_progress_(hit, done, total, text) (void)0
+#define zhit_share_failure_(hit, text) (void)0
 #define zhit_watch_loan_(hit) 0
 #define zhit_share_end_(hit) (void)0
 #define zhit_share_request_(hit, code) (void)(code)
@@ -1507,6 +1508,10 @@ struct zhit_slot_ {
     /* All requests of the slot again: their number in each step of the histogram, and the sum of their times. */
     uint64_t times[23];
     uint64_t micros;
+
+    /* The last failure, for the log: the word during its request, 0 while this changes, and the start of its text. */
+    uint64_t failure;
+    uint64_t reason[63];
 };
 
 /**
@@ -1847,16 +1852,33 @@ static inline void zhit_complete_(zhit_hit *hit) {
     }
 }
 
+/** Copies the start of a text into `count` words of the memory. At least one 0 byte ends it. */
+static inline void zhit_share_text_(uint64_t *to, size_t count, const char *text) {
+    size_t length = zhit_min_(strlen(text), count * 8 - 1);
+    for (size_t i = 0; i < count; i++) {
+        uint64_t word = 0;
+        if (i * 8 < length) {
+            memcpy(&word, text + i * 8, zhit_min_(length - i * 8, 8));
+        }
+        ZHIT_STORE_(&to[i], word);
+    }
+}
+
+/** Shows the worker why the request fails. */
+static inline void zhit_share_failure_(zhit_hit *hit, const char *text) {
+    if (hit->slot) {
+        ZHIT_STORE_(&hit->slot->failure, (uint64_t)0);
+        zhit_share_text_(hit->slot->reason, sizeof hit->slot->reason / 8, text);
+        ZHIT_STORE_(&hit->slot->failure, hit->word);
+    }
+}
+
 /** Shows the worker the progress of the request. */
 static inline void zhit_share_progress_(zhit_hit *hit, uint64_t done, uint64_t total, const char *text) {
     if (!hit->slot) {
         return;
     }
-    uint64_t words[sizeof hit->slot->text / 8] = {0};
-    memcpy(words, text, zhit_min_(strlen(text), sizeof words - 1));
-    for (size_t i = 0; i < sizeof words / 8; i++) {
-        ZHIT_STORE_(&hit->slot->text[i], words[i]);
-    }
+    zhit_share_text_(hit->slot->text, sizeof hit->slot->text / 8, text);
     ZHIT_STORE_(&hit->slot->done, done);
     ZHIT_STORE_(&hit->slot->total, total);
     ZHIT_ADD_(&hit->slot->reports, 1);
@@ -2195,7 +2217,9 @@ static inline void zhit_fail(zhit_hit *hit, uint32_t code, const char *text) {
     }
     hit->has_failed = 1;
     zhit_put_number_(hit->out + ZHIT_HEAD_, code ? code : 1, 4);
-    zhit_add_text_(hit, 4, text && *text ? text : "the request has failed", ZHIT_FAILURE_MAX_);
+    text = text && *text ? text : "the request has failed";
+    zhit_add_text_(hit, 4, text, ZHIT_FAILURE_MAX_);
+    zhit_share_failure_(hit, text);
 }
 
 static inline void zhit_progress(zhit_hit *hit, uint64_t done, uint64_t total, const char *text) {

@@ -50,6 +50,10 @@ struct zhit_slot_ {
     /* All requests of the slot again: their number in each step of the histogram, and the sum of their times. */
     uint64_t times[23];
     uint64_t micros;
+
+    /* The last failure, for the log: the word during its request, 0 while this changes, and the start of its text. */
+    uint64_t failure;
+    uint64_t reason[63];
 };
 
 /**
@@ -390,16 +394,33 @@ static inline void zhit_complete_(zhit_hit *hit) {
     }
 }
 
+/** Copies the start of a text into `count` words of the memory. At least one 0 byte ends it. */
+static inline void zhit_share_text_(uint64_t *to, size_t count, const char *text) {
+    size_t length = zhit_min_(strlen(text), count * 8 - 1);
+    for (size_t i = 0; i < count; i++) {
+        uint64_t word = 0;
+        if (i * 8 < length) {
+            memcpy(&word, text + i * 8, zhit_min_(length - i * 8, 8));
+        }
+        ZHIT_STORE_(&to[i], word);
+    }
+}
+
+/** Shows the worker why the request fails. */
+static inline void zhit_share_failure_(zhit_hit *hit, const char *text) {
+    if (hit->slot) {
+        ZHIT_STORE_(&hit->slot->failure, (uint64_t)0);
+        zhit_share_text_(hit->slot->reason, sizeof hit->slot->reason / 8, text);
+        ZHIT_STORE_(&hit->slot->failure, hit->word);
+    }
+}
+
 /** Shows the worker the progress of the request. */
 static inline void zhit_share_progress_(zhit_hit *hit, uint64_t done, uint64_t total, const char *text) {
     if (!hit->slot) {
         return;
     }
-    uint64_t words[sizeof hit->slot->text / 8] = {0};
-    memcpy(words, text, zhit_min_(strlen(text), sizeof words - 1));
-    for (size_t i = 0; i < sizeof words / 8; i++) {
-        ZHIT_STORE_(&hit->slot->text[i], words[i]);
-    }
+    zhit_share_text_(hit->slot->text, sizeof hit->slot->text / 8, text);
     ZHIT_STORE_(&hit->slot->done, done);
     ZHIT_STORE_(&hit->slot->total, total);
     ZHIT_ADD_(&hit->slot->reports, 1);

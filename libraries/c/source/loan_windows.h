@@ -16,6 +16,7 @@ static inline int zhit_begin_(zhit_hit *hit) {
 #define zhit_complete_(hit) (void)0
 #define zhit_send_lent_(hit, is_last) (void)0
 #define zhit_share_progress_(hit, done, total, text) (void)0
+#define zhit_share_failure_(hit, text) (void)0
 #define zhit_watch_loan_(hit) 0
 #define zhit_share_end_(hit) (void)0
 #define zhit_share_request_(hit, code) (void)(code)

@@ -208,7 +208,9 @@ static inline void zhit_fail(zhit_hit *hit, uint32_t code, const char *text) {
     }
     hit->has_failed = 1;
     zhit_put_number_(hit->out + ZHIT_HEAD_, code ? code : 1, 4);
-    zhit_add_text_(hit, 4, text && *text ? text : "the request has failed", ZHIT_FAILURE_MAX_);
+    text = text && *text ? text : "the request has failed";
+    zhit_add_text_(hit, 4, text, ZHIT_FAILURE_MAX_);
+    zhit_share_failure_(hit, text);
 }
 
 static inline void zhit_progress(zhit_hit *hit, uint64_t done, uint64_t total, const char *text) {

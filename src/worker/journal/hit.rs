@@ -228,12 +228,13 @@ impl Journal {
             took,
             bytes,
             code,
+            reason,
         } in lines
         {
             let status = if code == 0 { Status::Ok } else { Status::of_code(code) };
             if code != 0 {
-                // Nothing has exited, and the server has sent its text directly to the client.
-                self.warn(now, seq, &format!("code {code}; only its client has the text"));
+                let reason = reason.as_deref().unwrap_or("only its client has the text");
+                self.warn(now, seq, &format!("code {code}: {reason}"));
             }
             let status = Some(status);
             self.add(
@@ -243,6 +244,9 @@ impl Journal {
                     bytes,
                     took,
                     status,
+                    note: reason
+                        .map(|reason| Status::of_failure(code, &reason).1)
+                        .unwrap_or_default(),
                     ..Request::default()
                 }),
             );

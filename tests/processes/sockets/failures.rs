@@ -79,3 +79,16 @@ fn the_log_names_each_client_of_a_server_that_dies() {
     site.host.wait_for_slots(3);
     site.stop();
 }
+
+#[test]
+fn the_log_has_the_text_of_a_failure_that_did_not_pass_the_worker() {
+    let mut site = Site::new(1, &[], &[]);
+    let mut page = site.connect();
+    assert!(text(page.ask(b"n")).contains("0 failed"), "the connection is lent");
+    assert!(matches!(page.ask(b"f"), Reply::Failed(70000, _)));
+    site.host
+        .worker()
+        .wait_for_stderr("request 2 has failed: code 70000: as you asked");
+    drop(page);
+    site.stop();
+}

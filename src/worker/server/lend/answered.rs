@@ -20,7 +20,7 @@ const BYTES_PER_MICRO_MAX: u64 = 100_000;
 const LOOK_MAX: Duration = Duration::from_secs(10);
 
 /// A request that the server has answered itself.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AnsweredRequest {
     /// Number of the request in its Hit.
     pub seq: u64,
@@ -32,6 +32,8 @@ pub struct AnsweredRequest {
     pub bytes: [u64; 2],
     /// The code with which it failed; 0: it did not.
     pub code: u32,
+    /// The start of the text with which it failed; `None`: it did not, or the memory has only the text of a later failure.
+    pub reason: Option<String>,
 }
 
 /// The requests that a server has answered itself since the last look.
@@ -128,6 +130,7 @@ impl Reader {
                     took,
                     bytes: [bytes_in, bytes_out].map(|bytes| possible(bytes, took.as_micros() as u64 + 1)),
                     code: u32::try_from(code).unwrap_or(u32::MAX),
+                    reason: (code != 0).then(|| page.failure(word)).flatten(),
                 }
             })
             .collect();

@@ -3,6 +3,7 @@
 
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::os::fd::OwnedFd;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -14,7 +15,7 @@ use zhit_core::protocol::message::Progress;
 
 use crate::os::Words;
 
-const PAGE_WORDS: usize = TIMES + TIME_WORDS;
+const PAGE_WORDS: usize = FAILURE + 64;
 
 /// The first page: a mark by which the server knows the memory, and the version of loans that the server takes.
 const MARK: u64 = 0x3464_6e65_6c74_697a;
@@ -47,6 +48,8 @@ const THREAD: usize = 511;
 /// The times of all requests of the slot: their number in each step of the histogram, and then their sum in microseconds.
 const TIMES: usize = 512;
 pub(super) const TIME_WORDS: usize = REQUEST_TIMES + 1;
+/// The last failure: the word during its request, and then the start of its text.
+const FAILURE: usize = TIMES + TIME_WORDS;
 
 /// The lowest descriptor for the server: 3 is its socket.
 const FD_MIN: i32 = 4;
@@ -180,10 +183,21 @@ impl SlotMemory {
         if word.phase <= Phase::Idle || (done, total) == (0, 0) {
             return None;
         }
-        let text = (TEXT..REPORTS).flat_map(|index| self.0.load(index).to_ne_bytes());
-        let text: Vec<u8> = text.take_while(|byte| *byte > 0).collect();
-        let note = String::from_utf8_lossy(&text).into_owned();
+        let note = self.text(TEXT..REPORTS);
         Some(Progress { done, total, note })
+    }
+
+    /// The start of the text with which the request of this word has failed; `None`: a later failure has replaced it.
+    pub(super) fn failure(&self, word: Word) -> Option<String> {
+        let stored = self.0.load(FAILURE);
+        let Word { loan, request, .. } = stored.into();
+        let text = ((loan, request) == (word.loan, word.request)).then(|| self.text(FAILURE + 1..PAGE_WORDS));
+        text.filter(|_| self.0.load(FAILURE) == stored)
+    }
+
+    fn text(&self, words: Range<usize>) -> String {
+        let bytes = words.flat_map(|index| self.0.load(index).to_ne_bytes());
+        String::from_utf8_lossy(&bytes.take_while(|byte| *byte > 0).collect::<Vec<_>>()).into_owned()
     }
 }
 
