@@ -53,6 +53,18 @@ fn old_servers(worker: &PongWorker) -> Option<String> {
     }
 }
 
+/// The servers of a worker that must still prove that they work. `None`: there are none.
+fn trials(worker: &PongWorker) -> Option<String> {
+    let all = worker.processes.list.iter();
+    let tried = all.filter(|process| process.state == ProcessState::OnTrial);
+    let tried: Vec<String> = tried.map(|process| format!("pid {}", process.pid)).collect();
+    let text = format!(
+        "a new server is on trial until a page succeeds there: {}",
+        some_of(&tried)
+    );
+    (!tried.is_empty()).then_some(text)
+}
+
 fn some_of(names: &[String]) -> String {
     match names.split_at_checked(NAMED_MAX) {
         Some((first, others @ [_, ..])) => format!("{} and {} more", first.join(", "), others.len()),
@@ -60,7 +72,7 @@ fn some_of(names: &[String]) -> String {
     }
 }
 
-/// A line for each problem of these workers, and then for their old servers. Workers of a pool share a line if they have the
+/// A line for each problem of these workers, and then for their old and new servers. Workers of a pool share a line if they have the
 /// same text. Each worker comes with the name of its host.
 pub(super) fn lines<'a>(workers: impl Iterator<Item = (&'a str, &'a PongWorker)>) -> Vec<Cell> {
     let mut groups: BTreeMap<(bool, &str, String), Vec<String>> = BTreeMap::new();
@@ -68,6 +80,7 @@ pub(super) fn lines<'a>(workers: impl Iterator<Item = (&'a str, &'a PongWorker)>
         let texts = [
             (false, trouble(worker).map(|(_, text)| text)),
             (true, old_servers(worker)),
+            (true, trials(worker)),
         ];
         for (is_harmless, text) in texts {
             if let Some(text) = text {

@@ -131,7 +131,9 @@ impl Worker {
         self.servers.set(&new_options.handler, new_options.grace);
         let (before, pool) = (self.latest_options(), &self.options.pool);
         let is_same = (before.grace, before.timeout_max) == (new_options.grace, new_options.timeout_max);
-        if is_same && before.handler == new_options.handler {
+        if new_options.place.layout.is_none() {
+            info!("reloading pool {pool}; there is no layout to read again");
+        } else if is_same && before.handler == new_options.handler {
             info!("the layout was read again: nothing new for pool {pool}");
         } else {
             info!("the layout was read again: new Hits of pool {pool} get its handler");

@@ -186,6 +186,8 @@ fn a_new_version_is_proven_only_by_a_request_that_succeeds() {
             is_tried.then_some(())
         });
         assert_eq!(page(&site).1, old);
+        let screen = site.host.zhit(&["ping"]).run().text();
+        assert!(screen.contains("a new server is on trial"), "{screen}");
         site.stop();
     }
 }

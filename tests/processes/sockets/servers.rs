@@ -102,7 +102,7 @@ fn replacing_servers_under_load_loses_no_hit() {
         let clients: Vec<_> = (0..4).map(|_| scope.spawn(ask_all_servers)).collect();
         for _ in 0..3 {
             site.host.worker().signal(Signal::HUP);
-            site.host.worker().wait_for_stderr("the layout was read again");
+            site.host.worker().wait_for_stderr("read again");
         }
         for client in clients {
             client.join().expect("no Hit is lost");
