@@ -179,8 +179,9 @@ enum CommandArgs {
     ///
     /// Without TARGET, zhit ping shows this host in detail, and the other hosts of the layout in a table.
     ///
-    /// The exit code is 0 if all is well, and 3 if a slot hangs, a server does not work, a worker is silent or a host does
-    /// not answer.
+    /// The exit code is 0 if all is well. It is 3 if a slot hangs, a server does not work, a worker is silent, a broker
+    /// or host does not answer, or a broker reports a problem, such as a limit that leaves slots unused or clients that
+    /// wait for a pool without workers. With --hops, it is 3 if an answer is lost.
     #[command(visible_alias = "status")]
     Ping(ping::PingArgs),
     /// Show pools, hosts, long requests and waiting clients, live
@@ -203,8 +204,8 @@ enum CommandArgs {
     Worker(Box<worker::WorkerArgs>),
     /// Create a socket for pages, and open a Hit for each connection
     ///
-    /// Workers serve the Hits, on this host or on others. The guide (docs/guide.md) has clients for Python, PHP, Node, Java,
-    /// .NET and C.
+    /// Workers serve the Hits, on this host or on others. docs/pages.md shows clients for Python, PHP, Node, Java, .NET
+    /// and C.
     ///
     /// Outside of a terminal, SIGHUP replaces the listener by a new process, without a gap. With a CMD, the signal is for CMD.
     Listen(Box<listen::ListenArgs>),

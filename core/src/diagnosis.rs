@@ -1,6 +1,6 @@
 //! Decides what a worker does about a server that fails, hangs or is held by a debugger.
 //!
-//! [`diagnose`] is the table "the server / the worker" of docs/sockets.md. The caller observes the server, and looks for
+//! [`diagnose`] is the table "the server / the worker" of docs/how-it-works.md. The caller observes the server, and looks for
 //! debuggers. The [`Fleet`] starts and ends servers.
 
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The exit codes. Help, man pages and docs/running.md show the same table.
+//! The exit codes. Help, man pages and docs/troubleshoot.md show the same table.
 
 /// How a zhit process ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
@@ -10,7 +10,7 @@ pub enum Exit {
     HandlerFailed,
     /// The command line, the layout or the runtime directory cannot be used.
     Usage,
-    /// A worker or host did not answer a broadcast or ping, or hangs.
+    /// A check found a problem (`zhit ping --help` lists them), a broadcast matched no worker, or a worker or host did not answer.
     Incomplete,
     /// The client found no broker.
     NoBroker,
@@ -32,7 +32,7 @@ pub enum Exit {
 const SIGNAL_BASE: u8 = 128;
 
 impl Exit {
-    /// All codes with their meaning, for help, man pages and docs/running.md. Lines of `zhit --help` must fit 80 columns.
+    /// All codes with their meaning, for help, man pages and docs/troubleshoot.md. Lines of `zhit --help` must fit 80 columns.
     pub const TABLE: [(&'static str, &'static str); 10] = [
         ("0", "success"),
         ("1", "a request failed"),
@@ -40,7 +40,7 @@ impl Exit {
             "2",
             "wrong usage; or zhit cannot use its layout, runtime directory or output",
         ),
-        ("3", "broadcast or ping: a worker or host hangs or does not answer"),
+        ("3", "a check found a problem, or a worker or host did not answer"),
         ("4", "no broker found"),
         ("5", "no slot was free within --wait, or no worker serves the pool"),
         ("6", "the Hit was lost; stderr says which requests ran or may have run"),

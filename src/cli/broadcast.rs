@@ -34,7 +34,8 @@ pub(super) struct BroadcastArgs {
     all: bool,
     /// Ask only these workers, such as 'alpha/*', 'alpha/w[1-8,12],beta' or @TAG
     ///
-    /// @TAG means the hosts and pools that have this tag in the layout. You can use --to several times.
+    /// @TAG means the hosts and pools that have this tag in the layout. You can use --to several times. Several names
+    /// add up, and so do several tags. If you give names and tags, a worker must match both a name and a tag.
     #[arg(long, value_name = "WORKERS")]
     to: Vec<String>,
     /// Ask this many workers at a time, such as 4 or 25%

@@ -1,4 +1,4 @@
-//! The rows of the table "the server / the worker" of docs/sockets.md, in their order.
+//! The rows of the table "the server / the worker" of docs/how-it-works.md, in their order.
 
 use super::*;
 use crate::fleet::Policy;

@@ -89,7 +89,7 @@ pub const TTL_MAX: Duration = Duration::from_secs(24 * 3600);
 /// slot without a limit.
 pub const WAIT: Duration = Duration::from_secs(5);
 
-/// How long running requests may continue after their process was asked to exit (`--grace`).
+/// The default of `--grace`: the time for running Hits after SIGTERM, from SIGTERM to SIGKILL for a handler, and for a server to end a Hit.
 pub const GRACE: Duration = Duration::from_secs(10);
 
 /// How long an exiting process waits until its sockets have sent their last bytes.

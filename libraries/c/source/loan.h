@@ -463,7 +463,7 @@ static inline void zhit_count_time_(zhit_slot_ *slot, uint64_t micros) {
 }
 
 /**
- * After the reply, the memory gets a line for the log of requests, unless the worker has carried the reply, and so
+ * After the reply, the memory gets a line for the access log, unless the worker has carried the reply, and so
  * knows it.
  */
 static inline void zhit_share_request_(zhit_hit *hit, uint64_t code) {

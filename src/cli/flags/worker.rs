@@ -27,7 +27,9 @@ pub(in crate::cli) struct SlotArgs {
     slots: Option<u32>,
     /// Time for running Hits to finish after SIGTERM [default: the layout's, or 10s]
     ///
-    /// A program that exceeds the deadline of its request also gets SIGTERM, and SIGKILL after this time.
+    /// This time has two more uses. A program that zhit stops, for example at a deadline, gets SIGKILL this long after
+    /// SIGTERM. A server counts as hung if it has not ended a Hit this long after a deadline passed or the client
+    /// disconnected.
     #[arg(hide_short_help = true, long, value_name = "TIME", value_parser = SpanOrZero::read)]
     grace: Option<Duration>,
     /// Shell command that answers zhit broadcast [default: answer with statistics]

@@ -95,7 +95,7 @@ fn the_manual_lists_each_metric_and_the_examples_use_no_others() {
         .lines()
         .filter_map(|line| line.strip_prefix("# HELP ")?.split(' ').next())
         .collect();
-    let manual = include_str!("../../../docs/running.md");
+    let manual = include_str!("../../../docs/monitor.md");
     let listed = manual
         .lines()
         .filter_map(|line| line.strip_prefix("| `zhit_")?.split('`').next());

@@ -1,4 +1,4 @@
-//! The log of requests (`--access-log`): a JSON object for each request, for each Hit that was lost or had no request, and for each client
+//! The access log (`--access-log`): a JSON object for each request, for each Hit that was lost or had no request, and for each client
 //! that got no slot.
 //!
 //! Slots only put their entries into a queue, and one thread writes them. If that is impossible, the next line says how many are missing.
