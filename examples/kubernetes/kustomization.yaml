@@ -1,6 +1,6 @@
 # kubectl apply -k examples/kubernetes
 #
-# docs/kubernetes.md explains each step. Before the first start, make the keys:
+# docs/hosts.md explains each step. Before the first start, make the keys:
 #
 #   zhit keygen --out key            write the public key into layout.yaml, under hosts
 #   zhit keygen --out web-key        write the public key into layout.yaml, under access

@@ -1,6 +1,6 @@
 # Alerts for Prometheus. Add this file to rule_files in prometheus.yml.
 #
-# The job of the hosts must be zhit, as in docs/running.md. To test a change: promtool test rules alerts-test.yml
+# The job of the hosts must be zhit, as in docs/monitor.md. To test a change: promtool test rules alerts-test.yml
 groups:
   - name: zhit
     rules:
