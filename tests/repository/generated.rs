@@ -1,4 +1,4 @@
-//! Tests that completions, man pages and docs/running.md fit the program. `ZHIT_GENERATE=1 cargo test --test repository`
+//! Tests that completions, man pages and docs/troubleshoot.md fit the program. `ZHIT_GENERATE=1 cargo test --test repository`
 //! writes completions and man pages.
 
 use std::collections::BTreeSet;
@@ -49,9 +49,9 @@ fn every_generated_file_belongs_to_a_command() {
 
 #[test]
 fn docs_list_all_exit_codes() {
-    let page = include_str!("../../docs/running.md").replace('`', "");
+    let page = include_str!("../../docs/troubleshoot.md").replace('`', "");
     for (code, meaning) in zhit_core::Exit::TABLE {
         let row = format!("| {code} | {meaning} |");
-        assert!(page.contains(&row), "docs/running.md lacks the row {row}");
+        assert!(page.contains(&row), "docs/troubleshoot.md lacks the row {row}");
     }
 }

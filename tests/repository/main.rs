@@ -1,6 +1,7 @@
-//! Tests that files of the repository agree: man pages, completions, the README, and the order of modules.
+//! Tests that files of the repository agree: man pages, completions, links, and the order of modules.
 
 mod generated;
+mod links;
 #[path = "../support/manual.rs"]
 mod manual;
 mod modules;

@@ -169,6 +169,7 @@ fn page(command: &Command, zhit: &Command) -> Vec<u8> {
             cli::pairs(include_str!("../../man/source/handler-control.txt")),
         );
     }
+    notes(&mut page, name);
     examples(&mut page, name);
     // Unit tests compare these with the real output.
     let outputs = match name {
@@ -243,8 +244,16 @@ fn end(mut page: Roff, name: &str, zhit: &Command) -> Vec<u8> {
     }
     page.control("SH", ["SEE ALSO"]).text(line);
     page.control("PP", [])
-        .text([roman("The guide is in docs/guide.md of the source code.")]);
+        .text([roman("The manual begins at docs/start.md in the source code.")]);
     page.render().into_bytes()
+}
+
+/// The rare cases of a command, if it has a file in `man/source/notes/`.
+fn notes(page: &mut Roff, name: &str) {
+    let path = format!("{}/man/source/notes/{name}.txt", env!("CARGO_MANIFEST_DIR"));
+    if let Ok(text) = std::fs::read_to_string(path) {
+        section(page, "NOTES", cli::pairs(text.leak()));
+    }
 }
 
 /// The visible options, in the order of `--help`.

@@ -1,22 +1,19 @@
 //! Runs the scripts in the documentation, and compares their output. A script is a block `sh`, and its output is the next block `text`.
 //! The words after `sh` name what the script needs.
 
+use std::fs;
 use std::path::Path;
 
 use harness::Test;
 
-use crate::clients::TCL;
 use crate::support::host::{Ended, Host};
 use crate::{name_of, named, test};
 
 const README: &str = include_str!("../../README.md");
-const GUIDE: &str = include_str!("../../docs/guide.md");
-const OTHER_MACHINES: &str = include_str!("../../docs/other-machines.md");
-const PYTHON: &str = include_str!("../../docs/python.md");
-const PYTHON_BYTES: &str = include_str!("../../docs/python-bytes.md");
-const RUNNING: &str = include_str!("../../docs/running.md");
-const SERVE: &str = include_str!("../../docs/serve.md");
-const SOCKETS: &str = include_str!("../../docs/sockets.md");
+const PYTHON_LIBRARY: &str = include_str!("../../libraries/python/README.md");
+const DEPLOY: &str = include_str!("../../docs/deploy.md");
+const SHELL: &str = include_str!("../../docs/shell.md");
+const RECIPES: &str = include_str!("recipes.md");
 
 /// A fenced block of a document.
 struct Block {
@@ -28,20 +25,13 @@ struct Block {
 }
 
 pub(crate) fn trials() -> Vec<Test> {
-    let documents = [
-        ("guide", GUIDE),
-        ("other_machines", OTHER_MACHINES),
-        ("python", PYTHON),
-        ("python_bytes", PYTHON_BYTES),
-        ("readme", README),
-        ("running", RUNNING),
-        ("serve", SERVE),
-        ("sockets", SOCKETS),
-    ];
-    let scripts = documents.into_iter().flat_map(|(name, text)| scripts(name, text));
+    let mut documents = manual();
+    documents.push(("readme".to_owned(), README));
+    documents.push(("python_library".to_owned(), PYTHON_LIBRARY));
+    documents.push(("recipes".to_owned(), RECIPES));
+    let scripts = documents.into_iter().flat_map(|(name, text)| scripts(&name, text));
     let others = [
-        test(&[], every_recipe_of_the_guide_is_tested),
-        test(&["python3", TCL], the_page_of_the_readme_counts_to_21),
+        test(&[], every_recipe_is_tested),
         test(&["php"], the_page_in_php_answers_503_if_no_listener_runs),
         test(
             &["kubectl", "kubernetes-validate"],
@@ -49,6 +39,21 @@ pub(crate) fn trials() -> Vec<Test> {
         ),
     ];
     others.into_iter().chain(scripts).collect()
+}
+
+/// The name and the text of each page in `docs/`, so that a new page needs no entry here.
+fn manual() -> Vec<(String, &'static str)> {
+    let mut pages = Vec::new();
+    for entry in fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/docs")).expect("the manual") {
+        let entry = entry.expect("a file");
+        let file = entry.file_name().to_string_lossy().into_owned();
+        if let Some(name) = file.strip_suffix(".md") {
+            let text: &'static str = fs::read_to_string(entry.path()).expect("a page").leak();
+            pages.push((name_of(name), text));
+        }
+    }
+    pages.sort();
+    pages
 }
 
 /// A test for each script of a document, named after the heading above it.
@@ -89,9 +94,9 @@ fn blocks(text: &'static str) -> Vec<Block> {
     blocks
 }
 
-/// Runs a script in a directory that looks like a checkout, after the lines that the guide puts before each of its scripts.
+/// Runs a script in a directory that looks like a checkout, after the preamble of `docs/shell.md`.
 fn prints(script: &str, wanted: &str) {
-    let preamble = blocks(GUIDE)
+    let preamble = blocks(SHELL)
         .into_iter()
         .find(|block| block.kind == "sh preamble")
         .expect("a preamble");
@@ -114,20 +119,8 @@ pub(crate) fn bash(host: &Host, script: &str) -> Ended {
     host.run_program("bash", &["-c", &script]).run()
 }
 
-fn the_page_of_the_readme_counts_to_21() {
-    let page = blocks(README).into_iter().find(|block| block.kind == "python");
-    let page = page.expect("a page").text.replace("hit.ask", "reply = hit.ask");
-    let script = format!(
-        "cp examples/clients/zhit.py .; cat > page.py <<'END'\nfrom zhit import Hit\n{page}print(reply)\nEND
-        cc -I/usr/include/tcl examples/c/tcl.c -ltcl -pthread -o tcl
-        zhit worker --server -- ./tcl &
-        zhit listen tcl.sock --wait 20s -- python3 page.py"
-    );
-    prints(&script, "b'21'\n");
-}
-
 fn the_page_in_php_answers_503_if_no_listener_runs() {
-    let page = blocks(RUNNING).into_iter().find(|block| block.kind == "php");
+    let page = blocks(DEPLOY).into_iter().find(|block| block.kind == "php");
     let page = page.expect("a page").text.replace("/run/zhit-pages.sock", "none.sock");
     let script = format!(
         "cp examples/clients/zhit.php .; cat > page.php <<'END'\n{page}echo http_response_code();\nEND\nphp page.php"
@@ -137,13 +130,12 @@ fn the_page_in_php_answers_503_if_no_listener_runs() {
     host.stop();
 }
 
-fn every_recipe_of_the_guide_is_tested() {
-    let (_, recipes) = GUIDE.split_once("\n## Recipes\n").expect("the recipes");
-    let headings = recipes.lines().filter(|line| line.starts_with("### ")).count();
-    assert_eq!(scripts("recipes", recipes).len(), headings);
+fn every_recipe_is_tested() {
+    let headings = RECIPES.lines().filter(|line| line.starts_with("## ")).count();
+    assert_eq!(scripts("recipes", RECIPES).len(), headings);
 }
 
-/// The example needs keys, as `docs/kubernetes.md` says.
+/// The example needs keys, as `docs/hosts.md` says.
 fn the_example_for_kubernetes_has_only_known_keys() {
     let script =
         "cd \"$ROOM\" && cp -r \"$EXAMPLE\" new && cd new && for key in key web-key; do zhit keygen --out $key; done &&

@@ -7,7 +7,8 @@ use std::process::Command;
 use crate::clients::TCL;
 
 /// A need, what the tests use of it, and a script that fails without that. The script runs in an empty directory.
-const PROBES: [(&str, &str, &str); 14] = [
+const PROBES: [(&str, &str, &str); 15] = [
+    ("parallel", "GNU parallel", "HOME=$PWD parallel --version | grep GNU"),
     (
         "java",
         "Java with its compiler and Unix sockets",

@@ -1,0 +1,135 @@
+//! Tests that each relative link in a Markdown file has its target, and that each page of the manual that a source names exists.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// Folders that tools write. Hidden folders are skipped, too.
+const GENERATED: [&str; 5] = ["target", "__pycache__", "node_modules", "corpus", "artifacts"];
+
+fn root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+}
+
+/// All text files below a folder, with their content. Symbolic links, virtual environments and caches are skipped.
+fn texts(folder: &Path) -> Vec<(PathBuf, String)> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(folder).expect("a folder") {
+        let entry = entry.expect("an entry");
+        let (path, kind) = (entry.path(), entry.file_type().expect("a type"));
+        let name = entry.file_name().to_string_lossy().into_owned();
+        let is_foreign = path.join("pyvenv.cfg").exists() || path.join("CACHEDIR.TAG").exists();
+        if name.starts_with('.') || GENERATED.contains(&name.as_str()) || is_foreign {
+            continue;
+        }
+        if kind.is_dir() {
+            found.extend(texts(&path));
+        } else if kind.is_file()
+            && let Ok(text) = fs::read_to_string(&path)
+        {
+            found.push((path, text));
+        }
+    }
+    found
+}
+
+fn is_markdown(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "md")
+}
+
+/// The lines outside of fenced blocks.
+fn prose(text: &str) -> Vec<&str> {
+    let (mut lines, mut is_code) = (Vec::new(), false);
+    for line in text.lines() {
+        if line.trim_start().starts_with("```") {
+            is_code = !is_code;
+        } else if !is_code {
+            lines.push(line);
+        }
+    }
+    lines
+}
+
+/// The anchors of the headings, as GitHub makes them.
+fn anchors(text: &str) -> Vec<String> {
+    let mut anchors = Vec::new();
+    for line in prose(text) {
+        if line.starts_with('#') {
+            let mut anchor = line.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+            anchor.retain(|letter| letter.is_alphanumeric() || letter == '-' || letter == '_');
+            anchors.push(anchor);
+        }
+    }
+    anchors
+}
+
+/// The targets of all relative links and pictures.
+fn links(text: &str) -> Vec<String> {
+    let lines = prose(text).join("\n");
+    let without_code: String = lines.split('`').step_by(2).collect();
+    let mut links = Vec::new();
+    for rest in without_code.split("](").skip(1) {
+        if let Some((target, _)) = rest.split_once(')')
+            && !target.contains(':')
+        {
+            links.push(target.to_owned());
+        }
+    }
+    links
+}
+
+/// Whether the file and the anchor of a link on this page exist.
+fn has_target(page: &Path, link: &str) -> bool {
+    let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+    let target = if file.is_empty() {
+        page.to_path_buf()
+    } else {
+        page.parent().expect("a folder").join(file)
+    };
+    if anchor.is_empty() || !is_markdown(&target) {
+        return target.exists();
+    }
+    fs::read_to_string(target).is_ok_and(|text| anchors(&text).contains(&anchor.to_owned()))
+}
+
+#[test]
+fn each_link_has_its_target() {
+    let mut broken = Vec::new();
+    for (page, text) in texts(root()) {
+        // rustdoc includes the pages in the sources, and checks their links.
+        if !is_markdown(&page) || page.starts_with(root().join("core/src")) {
+            continue;
+        }
+        for link in links(&text) {
+            if !has_target(&page, &link) {
+                broken.push(format!("{}: {link}", page.display()));
+            }
+        }
+    }
+    assert!(broken.is_empty(), "these links have no target: {broken:#?}");
+}
+
+#[test]
+fn each_page_that_a_source_names_exists() {
+    let mut missing = Vec::new();
+    for (path, text) in texts(root()) {
+        for rest in text.split("docs/").skip(1) {
+            let end = rest.find(|letter: char| !letter.is_ascii_lowercase() && letter != '-');
+            let (name, behind) = rest.split_at(end.unwrap_or(rest.len()));
+            if behind.starts_with(".md") && !root().join(format!("docs/{name}.md")).exists() {
+                missing.push(format!("{}: {name}.md", path.display()));
+            }
+        }
+    }
+    assert!(missing.is_empty(), "the manual lacks these pages: {missing:#?}");
+}
+
+#[test]
+fn links_and_anchors_are_found_only_outside_of_code() {
+    let text = "# Run `zhit serve`, twice\n[a\nb](a.md#b) `[c](d)` [`e`](#f) [g](https://example.org)\n```sh\n# h\n[i](j)\n```\n";
+    assert_eq!(anchors(text), ["run-zhit-serve-twice"]);
+    assert_eq!(links(text), ["a.md#b", "#f"]);
+    let page = root().join("CONTRIBUTING.md");
+    assert!(has_target(&page, "#rules"));
+    assert!(!has_target(&page, "README.md#no-such-heading"));
+    assert!(!has_target(&page, "no-such-file"));
+}
