@@ -49,7 +49,7 @@ class Cluster:
             for pool in ("echo", "sink"):
                 stack.enter_context(running(self.program, "worker", "--pool", pool, "--slots", "2", "--builtin", pool, env=self.env("beta")))
             self.run("alpha", "client", "--pool", "echo", "--wait", "20s", "x")
-            stack.enter_context(running(self.program, "client", "--listen", str(socket), "--pool", "echo", env=self.env("alpha")))
+            stack.enter_context(running(self.program, "listen", str(socket), "--pool", "echo", env=self.env("alpha")))
             wait_for(socket.exists, "the socket")
             self.pages = pages
             yield self

@@ -2,10 +2,10 @@
 """Compares zhit with other programs on this machine. In each round, all programs take turns.
 
     benches/compare/run.py                      runs all comparisons, and prints a table of each; takes a quarter of an hour
-    benches/compare/run.py --gib 8 --write docs also writes docs/benchmarks.md, its charts and benchmarks.json
+    benches/compare/run.py --gib 8 --write      also writes the tables of README.md, and the charts and figures in results/
     benches/compare/run.py roundtrip oneshot    runs two comparisons; --write keeps the figures of the others
     benches/compare/run.py --quick              runs everything twice, with small sizes, to test whether it works here
-    benches/compare/run.py --from docs/benchmarks.json --write docs    writes tables and charts again, and measures nothing
+    benches/compare/run.py --from benches/compare/results/figures.json --write    writes tables and charts again, and measures nothing
 
 It needs a Rust toolchain, a C and a C++ compiler. The other programs are NATS, gearman, HAProxy, and C programs (raw/) that use the same
 static libzmq as zhit. For them, install Debian's gearman-job-server, gearman-tools, libgearman-dev, nats-server, haproxy, redis-server,
@@ -38,15 +38,14 @@ def arguments():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     names = [case.name for case in CASES]
     parser.add_argument("what", nargs="*", metavar="CASE", help=f"{', '.join(names)}; default: all")
-    parser.add_argument("--write", type=Path, metavar="DIR",
-                        help="write benchmarks.md, benchmarks.json and bench-*.svg into this directory")
+    parser.add_argument("--write", action="store_true", help="write README.md and results/ beside this script")
     parser.add_argument("--json", type=Path, metavar="FILE", help="write all figures to this file after each comparison")
     parser.add_argument("--from", type=Path, metavar="FILE", dest="source", help="read the figures of an earlier run")
     parser.add_argument("--quick", action="store_true", help="use small sizes and two rounds by default")
     parser.add_argument("--profile", default="release", choices=["release", "dev"])
     sizes = parser.add_argument_group("sizes")
     sizes.add_argument("--rounds", type=int, default=5)
-    sizes.add_argument("--requests", type=int, default=10_000, help="requests in each round of roundtrip, sockets and forwarded")
+    sizes.add_argument("--requests", type=int, default=10_000, help="requests in each round of roundtrip, remote and forwarded")
     sizes.add_argument("--pipelined", type=int, default=500_000, help="requests in each round of pipelined")
     sizes.add_argument("--lines", type=int, default=1_000_000)
     sizes.add_argument("--runs", type=int, default=50, help="runs of each command in a round of oneshot")
@@ -86,7 +85,7 @@ def measure(args):
         for name, path in (("async-nats", bench.nats_load), ("zhit-load", bench.zhit_load)):
             if needs_loads and not path:
                 bench.missing.append(f"{name}; cargo could not build it")
-        description = describe(args, bench)
+        description = describe(args, bench, chosen)
         for case in chosen:
             results[case.name] = bench.run(case)
             print_case(case, results[case.name])
@@ -114,11 +113,11 @@ def main():
             return 1
         description, results = measured
         if args.write and args.what:
-            description, results = merged(args.write / "benchmarks.json", description, results)
+            description, results = merged(description, results)
             results = {name: Results(values) if isinstance(values, dict) else values for name, values in results.items()}
     print_goals(CASES, results)
     if args.write:
-        for path in write_docs(args.write, description, results):
+        for path in write_docs(description, results):
             print(f"wrote {path}")
     return 0
 

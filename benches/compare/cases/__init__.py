@@ -1,4 +1,4 @@
-"""All comparisons, in the order of the run and of docs/benchmarks.md."""
+"""All comparisons, in the order of the run and of README.md."""
 
 from .beside import BESIDE
 from .bulk import BULK
@@ -9,6 +9,5 @@ from .pipelined import PIPELINED
 from .remote import REMOTE
 from .roundtrip import ROUNDTRIP
 from .slots import SLOTS
-from .sockets import SOCKETS
 
-CASES = (ROUNDTRIP, PIPELINED, LINES, ONESHOT, BULK, BESIDE, SLOTS, SOCKETS, FORWARDED, REMOTE)
+CASES = (ROUNDTRIP, PIPELINED, LINES, ONESHOT, BULK, BESIDE, SLOTS, FORWARDED, REMOTE)

@@ -11,7 +11,7 @@ from harness.processes import LIMIT_SECONDS, running, wait_for
 from harness.rows import Case, Goal, Row
 from harness.servers import zhit_fleet
 
-from .sockets import BODY_BYTES, BODY_PAGES, compiled, haproxy, median
+from .pages import BODY_BYTES, BODY_PAGES, compiled, haproxy, median
 
 CLIENTS = 50
 SLOTS = CLIENTS + 2  # redis-benchmark first asks for the settings of the server.
@@ -76,10 +76,10 @@ def serving(bench):
         for name, path in servers.items():
             paths["HAProxy", name], _ = stack.enter_context(haproxy(bench, name, path))
             paths["zhit", name] = bench.scratch / f"{name}.zhit"
-            listener = ("client", "--pool", name, "--framing", "raw", "--listen", paths["zhit", name])
+            listener = ("listen", "--pool", name, "--framing", "raw", paths["zhit", name])
             stack.enter_context(running(bench.zhit, *listener, env=zhit.env))
         frames = bench.scratch / "frames.zhit"
-        stack.enter_context(running(bench.zhit, "client", "--pool", "frames", "--listen", frames, env=zhit.env))
+        stack.enter_context(running(bench.zhit, "listen", "--pool", "frames", frames, env=zhit.env))
         bare = compiled(bench, RAW / "handover.c", "handover")
         for way in BARE:
             paths[way, "web"] = bench.scratch / f"{way}.bare"

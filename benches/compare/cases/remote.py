@@ -10,7 +10,7 @@ from harness.processes import running, wait_for
 from harness.rows import Case, Goal, Row
 from harness.servers import zhit_fleet
 
-from .sockets import compiled, median
+from .pages import compiled, median
 
 SLOTS = 4
 HOST = "127.0.0.1"
@@ -67,7 +67,7 @@ def serving(bench):
         zhit = stack.enter_context(zhit_fleet(bench.zhit, bench.directory("z"), [worker], SLOTS))
         files = ("--tls-cert", certificate, "--tls-key", key, "--tls-clients", certificate)
         for metric, options in (("call", ()), ("tls", files)):
-            listener = ("client", "--listen", f"{HOST}:{ports['zhit', metric]}", *options)
+            listener = ("listen", f"{HOST}:{ports['zhit', metric]}", *options)
             stack.enter_context(running(bench.zhit, *listener, env=zhit.env))
         for subject, port in ports.items():
             wait_for(lambda port=port: answers(port), f"the port of {subject}")

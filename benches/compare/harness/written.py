@@ -1,4 +1,4 @@
-"""Writes the results: figures as JSON, charts, and the generated part of docs/benchmarks.md."""
+"""Writes the results: figures as JSON, charts, and the generated part of README.md."""
 
 import json
 import os
@@ -12,11 +12,14 @@ from pathlib import Path
 
 from cases import CASES
 
+from .build import HERE
 from .charts import chart
 from .table import markdown_case
 
-BEGIN = "<!-- written by benches/compare/run.py --write docs: begin -->"
-END = "<!-- written by benches/compare/run.py --write docs: end -->"
+BEGIN = "<!-- written by benches/compare/run.py --write: begin -->"
+END = "<!-- written by benches/compare/run.py --write: end -->"
+PAGE, RESULTS = HERE / "README.md", HERE / "results"
+FIGURES = RESULTS / "figures.json"
 SIZES = ("rounds", "requests", "pipelined", "lines", "runs", "gib", "flow_gib", "slots", "idle_seconds", "counted")
 
 
@@ -41,15 +44,17 @@ def processor():
     return platform.machine()
 
 
-def describe(args, bench):
+def describe(args, bench, cases):
     """Describes a run: date, machine, versions of the programs, and sizes."""
     memory = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
+    date, system = time.strftime("%Y-%m-%d", time.gmtime()), f"{platform.system()} {platform.release().split('-')[0]}"
+    commit = subprocess.run(["git", "rev-parse", "--short", "HEAD"], cwd=HERE, capture_output=True, text=True).stdout.strip()
+    zhit = version(bench.zhit, "--version")
     return {
-        "date": time.strftime("%Y-%m-%d", time.gmtime()),
+        "date": date,
         "machine": {"processor": processor(), "processors": os.cpu_count(), "memory_gib": round(memory / (1 << 30)),
-                    "system": f"{platform.system()} {platform.release().split('-')[0]}",
-                    "load_before": round(os.getloadavg()[0], 2)},
-        "programs": {"zhit": version(bench.zhit, "--version"), "libzmq": "4.3.5",
+                    "system": system, "load_before": round(os.getloadavg()[0], 2)},
+        "programs": {"zhit": zhit, "libzmq": "4.3.5",
                      "rustc": version("rustc", "--version"), "cc": version("cc", "--version"),
                      "nats-server": version("nats-server", "--version"),
                      "gearmand": version("gearmand", "--version"), "hyperfine": version("hyperfine", "--version")},
@@ -57,16 +62,16 @@ def describe(args, bench):
         "sizes": {name: getattr(args, name) for name in SIZES},
         "missing": bench.missing,
         "left_out": bench.left_out,
+        "runs": {case.name: {"date": date, "zhit": f"{zhit}, commit {commit or 'unknown'}", "system": system} for case in cases},
     }
 
 
-def merged(path, description, results):
-    """Replaces some comparisons of an earlier run by new results, and notes the date of each new one."""
-    if not path.exists():
+def merged(description, results):
+    """Replaces some comparisons of the published run by new results. Each comparison keeps the date, version and kernel of its run."""
+    if not FIGURES.exists():
         return description, results
-    before, figures = read_back(path)
-    again = {name: description["date"] for name in results}
-    return {**before, "again": {**before.get("again", {}), **again}}, {**figures, **results}
+    before, figures = read_back(FIGURES)
+    return {**before, "runs": {**before["runs"], **description["runs"]}}, {**figures, **results}
 
 
 def rounded(value):
@@ -99,11 +104,11 @@ def wrapped(text):
 
 def page(description, results, charts):
     machine, programs, sizes = description["machine"], description["programs"], description["sizes"]
-    others = ", ".join(f"{name} {number}" for name, number in programs.items() if number)
-    yield (f"- Machine: {machine['processor']} with {machine['processors']} processors, {machine['memory_gib']} GiB of memory, "
-           f"{machine['system']}")
+    others = ", ".join(f"{name} {number}" for name, number in programs.items() if number and name != "zhit")
+    yield f"The last complete run, on {description['date']}, had this setting. Each comparison below names its own run.\n"
+    yield f"- Machine: {machine['processor']} with {machine['processors']} processors, {machine['memory_gib']} GiB of memory"
     yield f"- Programs: {others}; {description['profile']} build"
-    yield (f"- Sizes: {sizes['rounds']} rounds; a body of {sizes['gib']:g} GiB, or four of {sizes['flow_gib']:g} GiB; ten workers with "
+    yield (f"- Sizes: a body of {sizes['gib']:g} GiB, or four of {sizes['flow_gib']:g} GiB; ten workers with "
            f"{sizes['slots']:,} slots each, idle for {sizes['idle_seconds']:g} s")
     for text in description["missing"]:
         yield f"- Missing: {text}"
@@ -112,33 +117,32 @@ def page(description, results, charts):
     for case in CASES:
         if case.name not in results:
             continue
-        date = description.get("again", {}).get(case.name, description["date"])
-        yield f"\n## {case.title}\n\n{wrapped(case.how)}\n\nMeasured by `benches/compare/run.py {case.name}` on {date}.\n"
+        run = description["runs"][case.name]
+        source = (f"Measured by `benches/compare/run.py {case.name}` on {run['date']}, in {results[case.name].rounds} rounds: "
+                  f"zhit {run['zhit']}; {run['system'] or 'kernel not recorded'}.")
+        yield f"\n## {case.title}\n\n{wrapped(case.how)}\n\n{wrapped(source)}\n"
         yield from markdown_case(case, results[case.name])
         for spec in case.charts:
             if spec.name in charts:
-                yield f"\n![{spec.title}](bench-{spec.name}.svg)"
+                yield f"\n![{spec.title}](results/{spec.name}.svg)"
 
 
-def write_docs(where, description, results):
-    """Writes JSON, charts and benchmarks.md into a directory. On an existing page, it replaces only the part between the two marks.
-    Returns the paths of the files."""
-    where.mkdir(parents=True, exist_ok=True)
-    save(where / "benchmarks.json", description, results)
-    written, charts = [where / "benchmarks.json"], set()
+def write_docs(description, results):
+    """Writes JSON, charts, and the part of the page between the two marks. Returns the paths of the files."""
+    RESULTS.mkdir(exist_ok=True)
+    save(FIGURES, description, results)
+    written, charts = [FIGURES], set()
     for case in CASES:
         for spec in case.charts if case.name in results else ():
             text = chart(spec, case, results[case.name])
             if text:
-                path = where / f"bench-{spec.name}.svg"
+                path = RESULTS / f"{spec.name}.svg"
                 path.write_text(text)
                 written.append(path)
                 charts.add(spec.name)
-    path = where / "benchmarks.md"
-    before = path.read_text() if path.exists() else f"# Benchmarks\n\n{BEGIN}\n{END}\n"
-    head, begin, rest = before.partition(BEGIN)
+    head, begin, rest = PAGE.read_text().partition(BEGIN)
     _, end, tail = rest.partition(END)
     if not begin or not end:
-        raise SystemExit(f"error: cannot write the figures into {path}: it needs a line {BEGIN} and a line {END}")
-    path.write_text(f"{head}{BEGIN}\n\n" + "\n".join(page(description, results, charts)) + f"\n\n{END}{tail}")
-    return [path, *written]
+        raise SystemExit(f"error: cannot write the figures into {PAGE}: it needs a line {BEGIN} and a line {END}")
+    PAGE.write_text(f"{head}{BEGIN}\n\n" + "\n".join(page(description, results, charts)) + f"\n\n{END}{tail}")
+    return [PAGE, *written]

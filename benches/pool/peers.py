@@ -17,12 +17,13 @@ import pebble
 import Pyro5.api
 import rpyc
 import zhit
-from library import Calls, Library, Locked, echo, job
+from rounds import PATIENCE_SECONDS
 from rpyc.utils.factory import unix_connect
 from rpyc.utils.server import ForkingServer
 
-PROCESSES = 2
-PATIENCE_SECONDS = 60
+from . import PROCESSES
+from .library import Calls, Library, Locked, echo, job
+
 SOCKET = "peer.sock"
 
 

@@ -1,4 +1,4 @@
-"""Finds the processes of a peer, also those that have left their parent: all of them inherit a variable."""
+"""Finds the processes of a subject, also those that have left their parent: all of them inherit a variable."""
 
 from __future__ import annotations
 
@@ -9,6 +9,12 @@ import signal
 from pathlib import Path
 
 MARK = "BENCHMARK_FOLDER"
+
+
+def environment(folder: str) -> dict[str, str]:
+    """Returns variables that mark a process, and keep it away from the user's own layout and brokers."""
+    env = {name: value for name, value in os.environ.items() if not name.startswith("ZHIT_")}
+    return {**env, MARK: folder, "TMPDIR": folder, "ZHIT_RUNTIME_DIR": f"{folder}/run", "ZHIT_ETC": folder, "XDG_CONFIG_HOME": folder}
 
 
 def marked(folder: str) -> list[Path]:
@@ -28,10 +34,24 @@ def kill(folder: str) -> None:
                 os.kill(int(process.name), signal.SIGKILL)
 
 
-def peak(process: Path) -> int:
-    """Returns the most bytes that the process has had in memory, or 0 if it has exited."""
+def program(process: Path) -> str:
+    """Returns the file name of the process's program, or nothing if it has exited."""
     with contextlib.suppress(OSError):
-        if found := re.search(r"VmHWM:\s*(\d+) kB", (process / "status").read_text()):
+        return (process / "exe").readlink().name
+    return ""
+
+
+def confine(process: Path, cores: list[int]) -> None:
+    with contextlib.suppress(FileNotFoundError):
+        for thread in (process / "task").iterdir():
+            with contextlib.suppress(ProcessLookupError):
+                os.sched_setaffinity(int(thread.name), cores)
+
+
+def memory(process: Path, field: str) -> int:
+    """Returns the resident bytes of the process, now ("VmRSS") or at their peak ("VmHWM"), or 0 if it has exited."""
+    with contextlib.suppress(OSError):
+        if found := re.search(rf"{field}:\s*(\d+) kB", (process / "status").read_text()):
             return int(found[1]) * 1024
     return 0
 
@@ -44,13 +64,13 @@ class Peaks:
         for process in marked(os.environ[MARK]):
             with contextlib.suppress(FileNotFoundError, ProcessLookupError):
                 (process / "clear_refs").write_text("5")  # Resets the peak.
-                is_python = (process / "exe").resolve().name.startswith("python")
+                is_python = program(process).startswith("python")
                 role = "page" if int(process.name) == os.getpid() else "server" if is_python else "zhit"
-                self.before[process] = role, peak(process)
+                self.before[process] = role, memory(process, "VmHWM")
 
     def growth(self) -> dict[str, int]:
         """Returns the largest growth in bytes for each kind of process."""
         most: dict[str, int] = {}
         for process, (role, before) in self.before.items():
-            most[role] = max(most.get(role, 0), peak(process) - before)
+            most[role] = max(most.get(role, 0), memory(process, "VmHWM") - before)
         return most

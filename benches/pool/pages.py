@@ -12,15 +12,17 @@ from concurrent.futures import ThreadPoolExecutor
 from statistics import median
 from typing import Any
 
-from library import document, job
-from peers import PEERS, PROCESSES, Peer
 from processes import Peaks
+from rounds import LARGE_BYTES, SMALL_BYTES
 
-SMALL = "x" * 64
-SMALL_CALLS = [("echo", SMALL)] * 3
-RENDER_CALLS = [("render", 1.0)] * 3
-THREADS = 2 * PROCESSES
-POLL_SECONDS = 0.05
+from . import CALLS, PROCESSES, THREADS
+from .library import document, job
+from .peers import PEERS, Peer
+
+SMALL = "x" * SMALL_BYTES
+SMALL_CALLS = [("echo", SMALL)] * CALLS
+RENDER_CALLS = [("render", 1.0)] * CALLS
+POLL_SECONDS = 0.01
 
 
 def check(got: object, expected: object) -> None:
@@ -51,16 +53,16 @@ def page(peer: Peer, seconds: float) -> float:
     return time_of(lambda: peer.page(b"", SMALL_CALLS), [SMALL] * len(SMALL_CALLS), seconds)
 
 
-def large(peer: Peer, seconds: float, size: int) -> float:
-    return call(peer, seconds, os.urandom(size))
+def large(peer: Peer, seconds: float) -> float:
+    return call(peer, seconds, os.urandom(LARGE_BYTES))
 
 
-def memory(peer: Peer, size: int) -> dict[str, int]:
+def memory(peer: Peer) -> dict[str, int]:
     """Returns by how many bytes one large call raises the peak of each process. The page's peak includes its argument."""
     with peer.open(b"") as library:
         library.echo(SMALL)
         peaks = Peaks()
-        value = os.urandom(size)
+        value = os.urandom(LARGE_BYTES)
         check(library.echo(value), value)
         return peaks.growth()
 
@@ -88,34 +90,35 @@ class Attempt(threading.Thread):
     def __init__(self, peer: Peer, method: str) -> None:
         super().__init__(daemon=True)
         self.peer, self.method = peer, method
-        self.outcome = "waits"
+        self.outcome = "wait"
         self.start()
 
     def run(self) -> None:
         try:
             self.peer.page(b"", [(self.method, None)])
-            self.outcome = "works"
-        except Exception as error:  # noqa: BLE001
-            self.outcome = f"gets {type(error).__name__}"
+            self.outcome = "work"
+        except Exception:  # noqa: BLE001
+            self.outcome = "fail"
 
     def outcome_at(self, end: float) -> str:
         self.join(max(0, end - time.monotonic()))
         return self.outcome
 
 
-def fault(peer: Peer, method: str, seconds: float) -> str:
-    """Lets a page crash the library, or as many pages hang as a pool has processes. Describes them, and the pages after them."""
-    end = time.monotonic() + seconds
-    attempts = [Attempt(peer, method) for _ in range(PROCESSES if method == "hang" else 1)]
-    first = attempts[0].outcome_at(time.monotonic() + seconds / 2)
+def fault(peer: Peer, method: str, seconds: float) -> float | str:
+    """Lets a page crash the library, or as many pages hang as a pool has processes.
+
+    Returns the time from then until a later page works, or what happens to later pages instead.
+    """
     start = time.monotonic()
-    outcomes = [Attempt(peer, "echo").outcome_at(end)]
-    while outcomes[-1] != "works" and time.monotonic() < end:
+    end = start + seconds
+    attempts = [Attempt(peer, method) for _ in range(PROCESSES if method == "hang" else 1)]
+    attempts[0].outcome_at(start + seconds / 2)
+    first = outcome = Attempt(peer, "echo").outcome_at(end)
+    while outcome != "work" and time.monotonic() < end:
         time.sleep(POLL_SECONDS)
-        outcomes.append(Attempt(peer, "echo").outcome_at(end))
-    if outcomes[-1] != "works":
-        return f"the page {first}; each later one {outcomes[0]}"
-    return f"the page {first}; pages work {time.monotonic() - start:.1f} s later"
+        outcome = Attempt(peer, "echo").outcome_at(end)
+    return time.monotonic() - start if outcome == "work" else f"pages {first}"
 
 
 def main() -> None:

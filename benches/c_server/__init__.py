@@ -1,0 +1,1 @@
+"""A server in C: on a plain socket, behind HAProxy, and behind `zhit serve`."""

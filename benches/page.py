@@ -1,0 +1,162 @@
+"""The text of docs/benchmarks.md. Each sentence either comes from the figures, or holds whatever they are."""
+
+from __future__ import annotations
+
+import textwrap
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+
+from c_server import measure as c
+from pool import CALLS, PROCESSES, THREADS
+from pool import measure as pool
+from rounds import FAULTS, LARGE_BYTES, SMALL_BYTES, TIMEOUT_SECONDS, Figures
+
+NOISE = 1.1  # Smaller ratios do not count as slower.
+LARGE = f"{LARGE_BYTES / 1e6:.0f} MB"
+NAMES = {c.THREADS: f"zhit `{c.THREADS}`", c.PROCESSES: f"zhit `{c.PROCESSES}`", "zhit": "`zhit.Pool`", "lock": "a lock"}
+
+
+@dataclass(frozen=True)
+class Run:
+    date: str
+    zhit: str
+    machine: str
+    kernel: str
+    peers: list[str]
+    rounds: int
+    is_quick: bool
+
+
+def duration(seconds: float) -> str:
+    value, unit = (seconds, "s") if seconds >= 1 else (seconds * 1e3, "ms") if seconds >= 1e-3 else (seconds * 1e6, "µs")
+    return f"{value:.{1 if value < 10 else 0}f} {unit}"
+
+
+def megabytes(size: float) -> str:
+    return f"{size / 1e6:.0f} MB"
+
+
+def paragraph(words: str, indent: str = "") -> str:
+    return textwrap.fill(words, 140, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False)
+
+
+def row(cells: list[str]) -> str:
+    return f"| {' | '.join(cells)} |"
+
+
+def table(head: Iterable[str], lines: Iterable[list[str]]) -> str:
+    titles = ["", *head]
+    return "\n".join([row(titles), "|---" * len(titles) + "|", *map(row, lines)])
+
+
+def rivals(figures: Figures) -> Figures:
+    """Returns the figures of the Python peers that call another process."""
+    return {peer: value for peer, value in figures.items() if peer not in ("zhit", "lock")}
+
+
+def c_section(results: c.Results) -> Iterator[str]:
+    def line(title: str, figures: Figures, show: Callable[[float], str]) -> list[str]:
+        return [title, *(show(figures[subject]) if subject in figures else "–" for subject in c.SUBJECTS)]
+
+    yield "## A server in C"
+    yield paragraph(
+        f"The pages and the server use `zhit.h`. They talk directly over a Unix socket, through HAProxy (`mode tcp`), or through "
+        f"`zhit serve` with threads or with processes. A page connects, makes {c.CALLS} calls and closes. The pages and the server have "
+        "a core each, or share one core with everything else. Clients in other languages add their own time."
+    )
+    lines = [line(name, figures, duration) for name, figures in results.times.items()]
+    lines += [line("memory, idle", results.idle, megabytes), line("memory, peak with large bodies", results.peak, megabytes)]
+    for fault, recoveries in results.recoveries.items():
+        lines.append(line(f"recovery from a {fault}", {name: one.seconds for name, one in recoveries.items()}, duration))
+        lost: Figures = {name: one.lost for name, one in recoveries.items()}
+        lines.append(line(f"other pages lost in a {fault}", lost, lambda count: f"{count} of {c.SLOTS - 1}"))
+    yield table((NAMES.get(subject, subject) for subject in c.SUBJECTS), lines)
+    yield paragraph(
+        "Memory is the resident memory of all processes of HAProxy or zhit, without your server. Idle slots need memory, too: "
+        f"with `--slots {c.MANY_SLOTS}`, zhit has {megabytes(results.idle_with_many_slots)}."
+    )
+    yield paragraph(
+        "During a recovery, open pages hold all other slots, so the next page needs the slot of the faulty call. A plain socket and "
+        "HAProxy neither restart a server nor end a call that hangs. While one of the processes hangs, a page on the others takes "
+        f"{results.beside_hang['beside'] / results.beside_hang['without']:.2f} times its usual time."
+    )
+
+
+def python_section(results: pool.Results) -> Iterator[str]:
+    def speed(peer: str) -> list[str]:
+        times = (duration(results.speed[name][peer]) for name in ("call", "page", "large"))
+        return [NAMES.get(peer, peer), *times, f"{results.speed['pdfium'][peer]:.0f}"]
+
+    def robustness(peer: str) -> list[str]:
+        outcomes = (results.recoveries[fault][peer] for fault in FAULTS)
+        recoveries = (outcome if isinstance(outcome, str) else duration(outcome) for outcome in outcomes)
+        return [NAMES.get(peer, peer), megabytes(max(results.memory[peer].values())), *recoveries]
+
+    yield "## A class in Python"
+    yield paragraph(
+        f"A page creates an object, makes {CALLS} calls and closes it. `zhit.Pool`, pebble and ProcessPoolExecutor have {PROCESSES} "
+        "processes. The last two keep no object between calls, so their page is a single job. `multiprocessing.managers` and Pyro5 (with "
+        "marshal) have one process with a lock, and RPyC forks for each page. A plain lock runs the class in the web server itself."
+    )
+    yield table(("call", "page", "large body", "PDF pages a second"), map(speed, pool.PEERS))
+    yield paragraph(f"For the last column, {THREADS} threads play pages. Each opens a file with pypdfium2, and renders it {CALLS} times.")
+    yield table(("memory for a large body", *(f"recovery from a {fault}" for fault in FAULTS)), map(robustness, pool.PEERS))
+    yield paragraph(
+        "Memory is the largest growth of any process, including the web server with its argument and result. After a crash, a pool's other "
+        f"process may serve the next page. For a hang, {PROCESSES} calls never return; RPyC leaves their processes running. A cell without "
+        f"a time describes the first {pool.FAULT_SECONDS} s."
+    )
+
+
+def slower(what: str, ours: float, theirs: Figures) -> Iterator[str]:
+    """Yields a point of a list if zhit needs more time than some of the others."""
+    ratios = sorted(((ours / time, NAMES.get(name, name)) for name, time in theirs.items() if ours / time >= NOISE), reverse=True)
+    if ratios:
+        yield paragraph(f"- {what}: " + ", ".join(f"{ratio:,.{1 if ratio < 10 else 0}f} × {name}" for ratio, name in ratios), "  ")
+
+
+def slower_section(in_c: c.Results, in_python: pool.Results) -> Iterator[str]:
+    points: list[str] = []
+    for name, times in in_c.times.items():
+        points += slower(f"C, {name}", max(times[c.THREADS], times[c.PROCESSES]), {peer: times[peer] for peer in (c.PLAIN, c.HAPROXY)})
+    for key, name in (("call", "call"), ("page", "page"), ("large", "large body")):
+        points += slower(f"Python, {name}", in_python.speed[key]["zhit"], rivals(in_python.speed[key]))
+    pdf_times = {peer: 1 / rate for peer, rate in in_python.speed["pdfium"].items()}
+    points += slower("Python, PDF page", pdf_times.pop("zhit"), pdf_times)
+    for fault, outcomes in in_python.recoveries.items():
+        times = {peer: outcome for peer, outcome in outcomes.items() if not isinstance(outcome, str)}
+        if "zhit" in times:
+            points += slower(f"Python, recovery from a {fault}", times["zhit"], rivals(times))
+    yield "## Where zhit is slower"
+    if points:
+        yield paragraph(f"In these cases, zhit takes at least {NOISE} times as long as another way. For C, its slower column counts.")
+        yield "\n".join(points)
+    yield paragraph(
+        "A lock counts only for PDF pages; its other calls copy nothing, and always win. zhit reserves a slot for each page, which "
+        "matters most if the calls do almost no work."
+    )
+
+
+def blocks(run: Run, in_c: c.Results, in_python: pool.Results) -> Iterator[str]:
+    yield "<!-- benches/run.py writes this page. Edit benches/page.py instead. -->\n# Benchmarks"
+    if run.is_quick:
+        yield "**This was a trial with `--quick`. Do not rely on its figures.**"
+    yield paragraph(
+        f"All figures come from one run of `benches/run.py target/release/zhit` on {run.date}. The programs take turns, and each time is "
+        "the median of the rounds. Memory is measured once."
+    )
+    facts = (f"Version: {run.zhit}", f"Machine: {run.machine}, {run.kernel}", f"Peers: {', '.join(run.peers)}", f"Rounds: {run.rounds}")
+    yield "\n".join(paragraph(f"- {fact}", "  ") for fact in facts)
+    yield paragraph(
+        f"A *page* is one HTTP request of a web application; only its use of the server is measured. A *call* sends {SMALL_BYTES} bytes "
+        f"and gets them back, and a *large body* does this with {LARGE}. *Recovery* is the time from the start of a call that crashes or "
+        f"hangs until a new page has its reply. For a hang, this includes the call's deadline of {TIMEOUT_SECONDS} s."
+    )
+    yield from c_section(in_c)
+    yield from python_section(in_python)
+    yield from slower_section(in_c, in_python)
+    yield "[Other comparisons](../benches/compare/README.md) cover libzmq, NATS, gearman, unchanged servers, TLS and slow links."
+
+
+def text(run: Run, in_c: c.Results, in_python: pool.Results) -> str:
+    return "\n\n".join(blocks(run, in_c, in_python)) + "\n"

@@ -1,0 +1,137 @@
+"""Measures each peer in its own process of pages.py. All times are seconds, and all sizes are bytes."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import select
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from statistics import median
+from typing import Any
+
+import processes
+from rounds import FAULTS, PATIENCE_SECONDS, TIMEOUT_SECONDS, Figures, Plan
+
+HERE = Path(__file__).resolve().parent
+REQUIREMENTS = HERE / "requirements.txt"
+PEERS = ("zhit", "pebble", "ProcessPoolExecutor", "managers", "Pyro5", "RPyC", "lock")
+TURN_SECONDS = {"call": 0.15, "page": 0.2, "large": 0.2, "pdfium": 0.8}
+FAULT_SECONDS = 8  # A peer that does not work again after so long counts as broken.
+POLL_SECONDS = 0.1
+
+
+@dataclass(frozen=True)
+class Results:
+    speed: dict[str, Figures]  # For each of `TURN_SECONDS`; "pdfium" has pages a second.
+    memory: dict[str, dict[str, int]]  # For each peer, for each kind of process.
+    recoveries: dict[str, dict[str, float | str]]  # For each fault: the time until pages work again, or what happens instead.
+
+
+class Exited(Exception):
+    """The process of the pages has exited."""
+
+
+def install() -> Path:
+    """Returns a Python that has the peers."""
+    folder = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "zhit", "benches-python")
+    installed = folder / "installed.txt"
+    if not installed.exists() or installed.read_bytes() != REQUIREMENTS.read_bytes():
+        subprocess.run([sys.executable, "-m", "venv", "--clear", folder], check=True)
+        subprocess.run([folder / "bin/pip", "install", "--quiet", "--disable-pip-version-check", "-r", REQUIREMENTS], check=True)
+        shutil.copy(REQUIREMENTS, installed)
+    return folder / "bin/python"
+
+
+class Pages:
+    """The process of pages.py."""
+
+    def __init__(self, process: subprocess.Popen[str], log: Path) -> None:
+        self.process, self.log = process, log
+
+    def ask(self, *command: object) -> Any:
+        print(json.dumps(command), file=self.process.stdin, flush=True)
+        return self.result()
+
+    def result(self) -> Any:
+        assert self.process.stdout
+        end = time.monotonic() + PATIENCE_SECONDS
+        # Its children may hold the pipe open after it has exited.
+        while self.process.poll() is None and not select.select([self.process.stdout], [], [], POLL_SECONDS)[0]:
+            if time.monotonic() > end:
+                raise SystemExit(f"cannot measure: a peer has not answered for {PATIENCE_SECONDS} s\n{self.log.read_text()}")
+        if self.process.poll() is not None or not (line := self.process.stdout.readline()):
+            raise Exited(f"cannot measure: the pages of a peer have exited\n{self.log.read_text()}")
+        return json.loads(line)
+
+    def recover(self, fault: str) -> float | str:
+        try:
+            outcome: float | str = self.ask("fault", fault, FAULT_SECONDS)
+        except Exited:
+            if self.process.wait() != -signal.SIGKILL:
+                raise
+            return "the web server dies"
+        return outcome
+
+
+@contextlib.contextmanager
+def started(peer: str, python: Path, program: str, timeout: float | None = None) -> Iterator[Pages]:
+    with tempfile.TemporaryDirectory(prefix="zhit") as folder, Path(folder, "log").open("w") as log:
+        Path(folder, "zhit").symlink_to(program)
+        env = processes.environment(folder)
+        env.update(PATH=f"{folder}:{os.environ['PATH']}", PYTHONPATH=f"{HERE.parents[1] / 'python'}:{HERE.parent}")
+        command = [str(python), "-m", "pool.pages", peer, json.dumps(timeout)]
+        with subprocess.Popen(
+            command, cwd=folder, env=env, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True
+        ) as process:
+            try:
+                pages = Pages(process, Path(log.name))
+                pages.result()
+                yield pages
+            finally:
+                processes.kill(folder)
+
+
+def measure_recovery(plan: Plan, python: Path, fault: str) -> dict[str, float | str]:
+    """First, all peers get the fault at the same time, because the broken ones only wait. Those with a recovery then take turns."""
+    with ThreadPoolExecutor(len(PEERS)) as threads, contextlib.ExitStack() as stack:
+        everyone = [stack.enter_context(started(peer, python, plan.program, TIMEOUT_SECONDS)) for peer in PEERS]
+        outcomes = dict(zip(PEERS, threads.map(lambda pages: pages.recover(fault), everyone)))
+
+    def turn(peer: str) -> float:
+        with started(peer, python, plan.program, TIMEOUT_SECONDS) as pages:
+            outcome = pages.recover(fault)
+        return float("inf") if isinstance(outcome, str) else outcome
+
+    recovering = [peer for peer, outcome in outcomes.items() if not isinstance(outcome, str)]
+    for peer, times in plan.in_turns(f"a {fault} in Python", recovering, turn).items():
+        failures = times.count(float("inf"))
+        outcomes[peer] = f"no recovery in {failures} of the rounds" if failures else median(times)
+    return outcomes
+
+
+def measure(plan: Plan, python: Path) -> Results:
+    with contextlib.ExitStack() as stack:
+        everyone = {peer: stack.enter_context(started(peer, python, plan.program)) for peer in PEERS}
+        # This comes first, because a process reuses the memory of earlier calls.
+        memory = {peer: pages.ask("memory") for peer, pages in everyone.items()}
+
+        def turn(row: str, scale: float, peer: str) -> float:
+            return float(everyone[peer].ask(row, TURN_SECONDS[row] * scale))
+
+        speed = {}
+        for row in TURN_SECONDS:
+            for peer in PEERS:
+                turn(row, plan.scale / 4, peer)  # Warms up.
+            speed[row] = plan.medians(f"{row} in Python", PEERS, partial(turn, row, plan.scale))
+    return Results(speed, memory, {fault: measure_recovery(plan, python, fault) for fault in FAULTS})
