@@ -1,13 +1,21 @@
 //! Counts for each pool what no worker can count: clients without a slot, waits in the queue, and Hits of workers that have ended.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::time::Duration;
 
 use crate::protocol::limits::POOLS_COUNTED_MAX;
 use crate::protocol::message::PoolTotals;
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub(super) struct Totals(BTreeMap<String, PoolTotals>);
+
+/// The search through all states of a host tells them apart by this text. No decision reads the totals, so they are no part of a state.
+impl fmt::Debug for Totals {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Totals").finish_non_exhaustive()
+    }
+}
 
 impl Totals {
     /// A client has got no slot. `is_served`: the pool has slots on this host.
