@@ -64,8 +64,8 @@ fn anchors(text: &str) -> Vec<String> {
 
 /// The targets of all relative links and pictures.
 fn links(text: &str) -> Vec<String> {
-    let lines = prose(text).join("\n");
-    let without_code: String = lines.split('`').step_by(2).collect();
+    let whole = prose(text).join("\n");
+    let without_code: String = whole.split('`').step_by(2).collect();
     let mut links = Vec::new();
     for rest in without_code.split("](").skip(1) {
         if let Some((target, _)) = rest.split_once(')')
