@@ -359,7 +359,7 @@ impl Fleet {
         self.position(id).has_hung()
     }
 
-    /// Whether this process only takes the place of one that has belonged to its Hit, and has worked.
+    /// Whether this process belongs to its Hit, and its program has already worked in this position.
     pub fn is_trusted(&self, id: ServerId) -> bool {
         self.policy.belongs_to_hit && self.position(id).is_trusted()
     }

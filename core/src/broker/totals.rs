@@ -10,7 +10,7 @@ use crate::protocol::message::PoolTotals;
 #[derive(Clone, Default)]
 pub(super) struct Totals(BTreeMap<String, PoolTotals>);
 
-/// The search through all states of a host tells them apart by this text. No decision reads the totals, so they are no part of a state.
+/// The search through all states of a host tells them apart by this text. No decision reads the totals, so this text leaves them out.
 impl fmt::Debug for Totals {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Totals").finish_non_exhaustive()

@@ -386,7 +386,7 @@ impl Position {
 
     /// A server has had its last Hit, or has grown too large. Returns whether that is new.
     pub(super) fn on_worn_out(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
-        // The next process would be as large as one that has had no Hit.
+        // If a process is too large before its first Hit, its successor would be, too.
         let is_used = self.servers.get(&id).is_some_and(|server| server.begun > 0);
         if !(is_used && self.is_wanted && self.is_in_use(id)) {
             return false;
@@ -588,7 +588,7 @@ impl Position {
         }
     }
 
-    /// Whether the next server has the same program as one that has worked without a doubt.
+    /// Whether the program of the next server has worked here, and has not failed or changed since.
     pub(super) const fn is_trusted(&self) -> bool {
         self.served.is_some() && self.doubt.is_none() && self.failures == 0
     }
