@@ -83,13 +83,14 @@ fn main() {
 
 /// Copies libzmq's source to `OUT_DIR/source`, and tells cargo to link the library.
 ///
-/// `zeromq-src` does both, but only after it has compiled each file by itself. So its compiler prints a version instead.
+/// `zeromq-src` does both, but only after it has compiled each file by itself. So it gets the program `true` as its
+/// compiler and archiver.
 fn copy_source() {
     let target = env::var("TARGET").expect("cargo sets TARGET");
-    let replaced = [("CXXFLAGS", "--version"), ("AR", "true"), ("RANLIB", "true")].map(|(name, value)| {
+    let replaced = ["CC", "CXX", "AR", "RANLIB"].map(|name| {
         let name = format!("{name}_{target}");
         let old = env::var_os(&name);
-        env::set_var(&name, value);
+        env::set_var(&name, "true");
         (name, old)
     });
     Build::new()
