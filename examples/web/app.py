@@ -3,7 +3,7 @@ import sys
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).parent.parent / "clients"))
+sys.path.append(str(Path(__file__).parents[2] / "libraries/python"))
 from zhit import Busy, Failed, Hit, Lost
 
 FORM = """<!doctype html><meta name="viewport" content="width=device-width"><title>How long is it?</title>

@@ -111,10 +111,12 @@ fn prints(script: &str, wanted: &str) {
     host.stop();
 }
 
-/// Runs a script of bash in the room of a host. `examples` links to the examples of the repository.
+/// Runs a script of bash in the room of a host. `examples` and `libraries` link to these folders of the repository.
 pub(crate) fn bash(host: &Host, script: &str) -> Ended {
-    let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples");
-    std::os::unix::fs::symlink(examples, host.room().join("examples")).expect("a link");
+    for name in ["examples", "libraries"] {
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(name);
+        std::os::unix::fs::symlink(folder, host.room().join(name)).expect("a link");
+    }
     let script = format!("cd \"$ROOM\"\n{script}");
     host.run_program("bash", &["-c", &script]).run()
 }
@@ -123,7 +125,7 @@ fn the_page_in_php_answers_503_if_no_listener_runs() {
     let page = blocks(DEPLOY).into_iter().find(|block| block.kind == "php");
     let page = page.expect("a page").text.replace("/run/zhit-pages.sock", "none.sock");
     let script = format!(
-        "cp examples/clients/zhit.php .; cat > page.php <<'END'\n{page}echo http_response_code();\nEND\nphp page.php"
+        "cp libraries/php/zhit.php .; cat > page.php <<'END'\n{page}echo http_response_code();\nEND\nphp page.php"
     );
     let host = Host::new();
     bash(&host, &script).code(0).wrote("503").says("No such file");
