@@ -2,29 +2,21 @@
 
 from __future__ import annotations
 
+import re
 import textwrap
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass
 
 from c_server import measure as c
+from forwarded import measure as forwarded
 from pool import CALLS, PROCESSES, THREADS
 from pool import measure as pool
 from rounds import FAULTS, LARGE_BYTES, SMALL_BYTES, TIMEOUT_SECONDS, Figures
+from roundtrip import measure as roundtrip
 
 NOISE = 1.1  # Smaller ratios do not count as slower.
 LARGE = f"{LARGE_BYTES / 1e6:.0f} MB"
 NAMES = {c.THREADS: f"zhit `{c.THREADS}`", c.PROCESSES: f"zhit `{c.PROCESSES}`", "zhit": "`zhit.Pool`", "lock": "a lock"}
-
-
-@dataclass(frozen=True)
-class Run:
-    date: str
-    zhit: str
-    machine: str
-    kernel: str
-    peers: list[str]
-    rounds: int
-    is_quick: bool
+SLOWER = "Where zhit is slower"
 
 
 def duration(seconds: float) -> str:
@@ -50,7 +42,7 @@ def table(head: Iterable[str], lines: Iterable[list[str]]) -> str:
 
 
 def rivals(figures: Figures) -> Figures:
-    """Returns the figures of the Python peers that call another process."""
+    """Returns the figures of the peers that call another process."""
     return {peer: value for peer, value in figures.items() if peer not in ("zhit", "lock")}
 
 
@@ -58,7 +50,6 @@ def c_section(results: c.Results) -> Iterator[str]:
     def line(title: str, figures: Figures, show: Callable[[float], str]) -> list[str]:
         return [title, *(show(figures[subject]) if subject in figures else "–" for subject in c.SUBJECTS)]
 
-    yield "## A server in C"
     yield paragraph(
         f"The pages and the server use `zhit.h`. They talk directly over a Unix socket, through HAProxy (`mode tcp`), or through "
         f"`zhit serve` with threads or with processes. A page connects, makes {c.CALLS} calls and closes. The pages and the server have "
@@ -92,7 +83,6 @@ def python_section(results: pool.Results) -> Iterator[str]:
         recoveries = (outcome if isinstance(outcome, str) else duration(outcome) for outcome in outcomes)
         return [NAMES.get(peer, peer), megabytes(max(results.memory[peer].values())), *recoveries]
 
-    yield "## A class in Python"
     yield paragraph(
         f"A page creates an object, makes {CALLS} calls and closes it. `zhit.Pool`, pebble and ProcessPoolExecutor have {PROCESSES} "
         "processes. The last two keep no object between calls, so their page is a single job. `multiprocessing.managers` and Pyro5 (with "
@@ -108,55 +98,90 @@ def python_section(results: pool.Results) -> Iterator[str]:
     )
 
 
+def times_table(subjects: tuple[str, ...], rows: dict[str, Figures]) -> str:
+    return table(subjects, ([name, *(duration(times[one]) if one in times else "–" for one in subjects)] for name, times in rows.items()))
+
+
+def roundtrip_section(rows: dict[str, Figures]) -> Iterator[str]:
+    yield paragraph(
+        "`zhit ping --hops` calls the builtin `echo` on both routes of `zhit client`. The peers are minimal C programs that reserve "
+        "nothing; NATS uses loopback TCP. Only zhit polls before it sleeps."
+    )
+    yield times_table(roundtrip.SUBJECTS, rows)
+
+
+def forwarded_section(rows: dict[str, Figures]) -> Iterator[str]:
+    yield paragraph(
+        f"With `--framing raw --connect`, zhit forwards to Redis, or large bodies to the C server. `redis-benchmark` runs "
+        f"{forwarded.CLIENTS} clients, which keep their connections or open one for each request; its times are 1 / throughput. Calls "
+        "reach `zhit serve` over loopback, and TLS checks both certificates."
+    )
+    yield times_table(forwarded.SUBJECTS, rows)
+    yield "Each connection passes two processes of zhit and reserves a slot, so keep connections open."
+
+
 def slower(what: str, ours: float, theirs: Figures) -> Iterator[str]:
-    """Yields a point of a list if zhit needs more time than some of the others."""
+    """Yields a point for the last section if zhit needs more time than some of the others."""
     ratios = sorted(((ours / time, NAMES.get(name, name)) for name, time in theirs.items() if ours / time >= NOISE), reverse=True)
     if ratios:
-        yield paragraph(f"- {what}: " + ", ".join(f"{ratio:,.{1 if ratio < 10 else 0}f} × {name}" for ratio, name in ratios), "  ")
+        yield f"{what}: " + ", ".join(f"{ratio:,.{1 if ratio < 10 else 0}f} × {name}" for ratio, name in ratios)
 
 
-def slower_section(in_c: c.Results, in_python: pool.Results) -> Iterator[str]:
-    points: list[str] = []
-    for name, times in in_c.times.items():
-        points += slower(f"C, {name}", max(times[c.THREADS], times[c.PROCESSES]), {peer: times[peer] for peer in (c.PLAIN, c.HAPROXY)})
+def slower_in_c(results: c.Results) -> Iterator[str]:
+    for name, times in results.times.items():
+        yield from slower(name, max(times[c.THREADS], times[c.PROCESSES]), {peer: times[peer] for peer in (c.PLAIN, c.HAPROXY)})
+
+
+def slower_in_python(results: pool.Results) -> Iterator[str]:
     for key, name in (("call", "call"), ("page", "page"), ("large", "large body")):
-        points += slower(f"Python, {name}", in_python.speed[key]["zhit"], rivals(in_python.speed[key]))
-    pdf_times = {peer: 1 / rate for peer, rate in in_python.speed["pdfium"].items()}
-    points += slower("Python, PDF page", pdf_times.pop("zhit"), pdf_times)
-    for fault, outcomes in in_python.recoveries.items():
+        yield from slower(name, results.speed[key]["zhit"], rivals(results.speed[key]))
+    pdf_times = {peer: 1 / rate for peer, rate in results.speed["pdfium"].items()}
+    yield from slower("PDF page", pdf_times.pop("zhit"), pdf_times)
+    for fault, outcomes in results.recoveries.items():
         times = {peer: outcome for peer, outcome in outcomes.items() if not isinstance(outcome, str)}
         if "zhit" in times:
-            points += slower(f"Python, recovery from a {fault}", times["zhit"], rivals(times))
-    yield "## Where zhit is slower"
-    if points:
-        yield paragraph(f"In these cases, zhit takes at least {NOISE} times as long as another way. For C, its slower column counts.")
-        yield "\n".join(points)
-    yield paragraph(
-        "A lock counts only for PDF pages; its other calls copy nothing, and always win. zhit reserves a slot for each page, which "
-        "matters most if the calls do almost no work."
-    )
+            yield from slower(f"recovery from a {fault}", times["zhit"], rivals(times))
 
 
-def blocks(run: Run, in_c: c.Results, in_python: pool.Results) -> Iterator[str]:
-    yield "<!-- benches/run.py writes this page. Edit benches/page.py instead. -->\n# Benchmarks"
-    if run.is_quick:
-        yield "**This was a trial with `--quick`. Do not rely on its figures.**"
-    yield paragraph(
-        f"All figures come from one run of `benches/run.py target/release/zhit` on {run.date}. The programs take turns, and each time is "
-        "the median of the rounds. Memory is measured once."
-    )
-    facts = (f"Version: {run.zhit}", f"Machine: {run.machine}, {run.kernel}", f"Peers: {', '.join(run.peers)}", f"Rounds: {run.rounds}")
-    yield "\n".join(paragraph(f"- {fact}", "  ") for fact in facts)
-    yield paragraph(
-        f"A *page* is one HTTP request of a web application; only its use of the server is measured. A *call* sends {SMALL_BYTES} bytes "
-        f"and gets them back, and a *large body* does this with {LARGE}. *Recovery* is the time from the start of a call that crashes or "
-        f"hangs until a new page has its reply. For a hang, this includes the call's deadline of {TIMEOUT_SECONDS} s."
-    )
-    yield from c_section(in_c)
-    yield from python_section(in_python)
-    yield from slower_section(in_c, in_python)
-    yield "[Other comparisons](../benches/compare/README.md) cover libzmq, NATS, gearman, unchanged servers, TLS and slow links."
+def slower_in_rows(rows: dict[str, Figures]) -> Iterator[str]:
+    for name, times in rows.items():
+        yield from slower(name, times["zhit"], rivals(times))
 
 
-def text(run: Run, in_c: c.Results, in_python: pool.Results) -> str:
-    return "\n\n".join(blocks(run, in_c, in_python)) + "\n"
+class Page:
+    """The sections of an existing page, and its points under `SLOWER`. A run replaces some of them, and keeps the others."""
+
+    def __init__(self, text: str, labels: dict[str, str]) -> None:
+        """`labels` has for each heading, in the order of the page, the words that begin its points."""
+        self.labels = labels
+        self.bodies = {heading: body.strip() for heading, body in re.findall(r"^## (.*)\n((?:(?!## ).*\n)*)", text, re.MULTILINE)}
+        points = re.findall(r"^- .*(?:\n  .*)*", self.bodies.get(SLOWER, ""), re.MULTILINE)
+        self.points = {heading: [point for point in points if point.startswith(f"- {label}, ")] for heading, label in labels.items()}
+
+    def replace(self, heading: str, blocks: Iterable[str], points: Iterable[str]) -> None:
+        self.bodies[heading] = "\n\n".join(blocks)
+        self.points[heading] = [paragraph(f"- {self.labels[heading]}, {point}", "  ") for point in points]
+
+    def blocks(self) -> Iterator[str]:
+        yield "<!-- benches/run.py writes this page. Edit benches/page.py instead. -->\n# Benchmarks"
+        yield paragraph(
+            "All figures come from `benches/run.py target/release/zhit`. The programs take turns, and each time is the median of the "
+            "rounds. Memory is measured once."
+        )
+        yield paragraph(
+            f"A *page* is one HTTP request of a web application; only its use of the server is measured. A *call* sends {SMALL_BYTES} "
+            f"bytes and gets them back, and a *large body* does this with {LARGE}. *Recovery* is the time from the start of a call that "
+            f"crashes or hangs until a new page has its reply. For a hang, this includes the call's deadline of {TIMEOUT_SECONDS} s."
+        )
+        yield from (f"## {heading}\n\n{self.bodies[heading]}" for heading in self.labels if heading in self.bodies)
+        yield f"## {SLOWER}"
+        if points := [point for points in self.points.values() for point in points]:
+            yield paragraph(f"In these cases, zhit takes at least {NOISE} times as long as another way. For C, its slower column counts.")
+            yield "\n".join(points)
+        yield paragraph(
+            "A lock counts only for PDF pages; its other calls copy nothing, and always win. zhit reserves a slot for each page, which "
+            "matters most if the calls do almost no work."
+        )
+
+    def text(self) -> str:
+        return "\n\n".join(self.blocks()) + "\n"

@@ -14,8 +14,10 @@ TIMEOUT_SECONDS = 1  # The deadline of a call that hangs.
 PATIENCE_SECONDS = 60
 FAULTS = ("crash", "hang")
 
+S = TypeVar("S")
 T = TypeVar("T")
 Figures = dict[str, float]  # For each subject.
+Turns = dict[tuple[str, str], Callable[[], float]]  # For each row and subject of a table.
 
 
 @dataclass(frozen=True)
@@ -24,10 +26,10 @@ class Plan:
     rounds: int
     scale: float  # The factor for the length of a turn.
 
-    def in_turns(self, title: str, subjects: Iterable[str], turn: Callable[[str], T]) -> dict[str, list[T]]:
+    def in_turns(self, title: str, subjects: Iterable[S], turn: Callable[[S], T]) -> dict[S, list[T]]:
         """Returns the result of each round for each subject. Every second round has the reverse order."""
         print(f"measuring {title}", file=sys.stderr)
-        results: dict[str, list[T]] = {subject: [] for subject in subjects}
+        results: dict[S, list[T]] = {subject: [] for subject in subjects}
         for number in range(self.rounds):
             for subject in list(results)[:: -1 if number % 2 else 1]:
                 results[subject].append(turn(subject))
@@ -35,3 +37,10 @@ class Plan:
 
     def medians(self, title: str, subjects: Iterable[str], turn: Callable[[str], float]) -> Figures:
         return {subject: median(values) for subject, values in self.in_turns(title, subjects, turn).items()}
+
+    def table(self, title: str, turns: Turns) -> dict[str, Figures]:
+        """Returns the medians for each row. All cells take turns."""
+        rows: dict[str, Figures] = {}
+        for (row, subject), values in self.in_turns(title, turns, lambda cell: turns[cell]()).items():
+            rows.setdefault(row, {})[subject] = median(values)
+        return rows

@@ -33,7 +33,7 @@ defaults
   timeout client 60s
   timeout server 60s
 listen pages
-  bind unix@{front}
+  bind {front}
   server one unix@{back}
 """
 
@@ -157,7 +157,7 @@ def started(zhit: str, programs: Path, subject: str) -> Iterator[Site]:
     if subject == PLAIN:
         commands = {front: [*server, str(front)]}
     elif subject == HAPROXY:
-        settings.write_text(HAPROXY_SETTINGS.format(connections=MANY_SLOTS, front=front, back=back))
+        settings.write_text(HAPROXY_SETTINGS.format(connections=MANY_SLOTS, front=f"unix@{front}", back=back))
         commands = {back: [*server, str(back)], front: ["haproxy", "-db", "-f", str(settings)]}
     else:
         commands = {front: [zhit, "serve", "--listen", str(front), "--wait", f"{PATIENCE_SECONDS}s", *subject.split(), "--", *server]}

@@ -1,0 +1,112 @@
+"""The sections of docs/benchmarks.md: what each one needs and measures, and its aims. To add one, add an entry to `SECTIONS`."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from pathlib import Path
+
+import page
+from c_server import measure as c
+from forwarded import measure as forwarded
+from pool import measure as pool
+from rounds import LARGE_BYTES, TIMEOUT_SECONDS, Plan
+from roundtrip import measure as roundtrip
+
+
+@dataclass(frozen=True)
+class Report:
+    peers: list[str]  # With their versions.
+    blocks: Iterable[str]  # Paragraphs and tables.
+    slower: Iterable[str]  # Points for "Where zhit is slower".
+    aims: list[str]  # Lines for the terminal.
+
+
+@dataclass(frozen=True)
+class Section:
+    heading: str
+    label: str  # Begins its points under "Where zhit is slower".
+    programs: tuple[str, ...]
+    libraries: tuple[str, ...]  # Their names for pkg-config.
+    measure: Callable[[Plan], Report]
+
+
+def version(*words: str | Path) -> str:
+    found = re.search(r"\d+(\.\d+)+", subprocess.run(words, stdout=subprocess.PIPE, text=True, check=False).stdout)
+    return found[0] if found else "of an unknown version"
+
+
+def aim(name: str, result: float, relation: str, limit: float) -> str:
+    is_met = {"below": result < limit, "at most": result <= limit, "at least": result >= limit}[relation]
+    return f"{name:52} {result:5.2f}  {'met' if is_met else 'missed':6}  (aim: {relation} {limit:g})"
+
+
+def report_c(plan: Plan) -> Report:
+    results = c.measure(plan)
+    times, longest = results.times, results.longest_beside_hang
+    aims = [
+        *(
+            aim(f"{row}, processes / threads", times[row][c.PROCESSES] / times[row][c.THREADS], "at most", 1.1)
+            for row in ("page", "page on one core")
+        ),
+        aim(
+            "seconds from a hang's deadline to the next reply",
+            results.recoveries["hang"][c.PROCESSES].seconds - TIMEOUT_SECONDS,
+            "at most",
+            1,
+        ),
+        aim("page beside a hang / without", results.beside_hang["beside"] / results.beside_hang["without"], "at most", 1.1),
+        f"the longest page took {page.duration(longest['beside'])} beside a hang, and {page.duration(longest['without'])} without",
+    ]
+    return Report([f"HAProxy {version('haproxy', '-v')}"], page.c_section(results), page.slower_in_c(results), aims)
+
+
+def report_python(plan: Plan) -> Report:
+    python = pool.install()
+    results = pool.measure(plan, python)
+    speed = results.speed
+    aims = [
+        aim(f"{row}, zhit / {peer}", speed[row]["zhit"] / speed[row][peer], relation, limit)
+        for row, peer, relation, limit in [
+            ("page", "Pyro5", "below", 1),
+            ("call", "Pyro5", "at most", 1.2),
+            ("large", min(page.rivals(speed["large"]), key=speed["large"].__getitem__), "at most", 0.5),
+            ("pdfium", "pebble", "at least", 1),
+            ("pdfium", "lock", "at least", 1.6),
+        ]
+    ]
+    # In whole MB, because the kernel counts memory only roughly.
+    aims.append(aim("largest peak of a process / body", round(max(results.memory["zhit"].values()), -6) / LARGE_BYTES, "at most", 2))
+    peers = [line.replace("==", " ") for line in pool.REQUIREMENTS.read_text().split() if not line.startswith(("plumbum", "serpent"))]
+    return Report([f"Python {version(python, '--version')}", *peers], page.python_section(results), page.slower_in_python(results), aims)
+
+
+def report_roundtrip(plan: Plan) -> Report:
+    rows = roundtrip.measure(plan)
+    aims = [aim(f"{row}, zhit / libzmq", times["zhit"] / times["libzmq"], "at most", 1.15) for row, times in rows.items()]
+    aims.append(aim("NATS / zhit's direct route", rows[roundtrip.BROKER]["NATS"] / rows[roundtrip.DIRECT]["zhit"], "at least", 2))
+    peers = [f"libzmq {version('pkg-config', '--modversion', 'libzmq')}", f"NATS {version('nats-server', '--version')}"]
+    return Report(peers, page.roundtrip_section(rows), page.slower_in_rows(rows), aims)
+
+
+def report_forwarded(plan: Plan) -> Report:
+    rows = forwarded.measure(plan)
+    aims = [aim(f"{row}, zhit / HAProxy", times["zhit"] / times[c.HAPROXY], "at most", 1.3) for row, times in rows.items()]
+    peers = [f"HAProxy {version('haproxy', '-v')}", f"Redis {version('redis-server', '--version')}"]
+    return Report(peers, page.forwarded_section(rows), page.slower_in_rows(rows), aims)
+
+
+SECTIONS = {
+    "c": Section("A server in C", "C", ("cc", "haproxy", "taskset"), (), report_c),
+    "python": Section("A class in Python", "Python", (), (), report_python),
+    "roundtrip": Section("Round trips", "Round trip", ("cc", "nats-server", "pkg-config"), ("libzmq",), report_roundtrip),
+    "forwarded": Section(
+        "Forwarded bytes",
+        "Forwarded",
+        ("cc", "haproxy", "openssl", "pkg-config", "redis-benchmark", "redis-server"),
+        ("openssl",),
+        report_forwarded,
+    ),
+}
