@@ -2,6 +2,9 @@
 """Sends a large body between two hosts over a slow link, as a request and as a reply, by each route. Then interrupts a client.
 
 Each host is a network namespace, and tc limits the link. So this needs root and iproute2. It takes five minutes.
+
+Each cell has the time as a multiple of the link's ideal, and the TCP payload as a multiple of the body. The headers of TCP alone add 5 % to
+the time. The last row is the time from Ctrl-C until the handler gets its signal.
 """
 
 from __future__ import annotations
