@@ -10,11 +10,14 @@ use zhit_fuzz::seed;
 
 fn seeds() -> Vec<Vec<u8>> {
     let top = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let tests = fs::read_dir(top.join("tests/layouts")).expect("cannot read tests/layouts");
-    let tests = tests.filter_map(|entry| Some(entry.ok()?.path()));
-    let layouts = tests.filter(|path| path.extension().is_some_and(|kind| kind == "yaml"));
-    let all = layouts.chain([top.join("examples.yaml")]);
-    all.map(|path| fs::read(path).expect("cannot read a layout")).collect()
+    let mut seeds = vec![fs::read(top.join("examples.yaml")).expect("cannot read examples.yaml")];
+    for entry in fs::read_dir(top.join("tests/layouts")).expect("cannot read tests/layouts") {
+        let file = fs::read_to_string(entry.expect("a file").path()).expect("cannot read the wrong layouts");
+        // Each layout stands between the line with its name and its message.
+        let cases = file.split("\n== ").skip(1);
+        seeds.extend(cases.filter_map(|case| Some(case.split_once('\n')?.1.split_once("=> ")?.0.into())));
+    }
+    seeds
 }
 
 fuzz_target!(

@@ -8,40 +8,47 @@ use zhit_core::protocol::SocketFraming;
 use super::*;
 use crate::layout::{ServerAddress, ServerSource};
 
-/// Wrong layouts. Beside each is a file with its message.
-fn wrong() -> Vec<PathBuf> {
+/// The files with wrong layouts, one for each topic.
+fn topics() -> impl Iterator<Item = PathBuf> {
     let room = Path::new(env!("CARGO_MANIFEST_DIR"))
         .ancestors()
         .map(|top| top.join("tests/layouts"))
         .find(|room| room.exists())
         .expect("the folder tests/layouts");
-    let files = fs::read_dir(room).unwrap().map(|entry| entry.unwrap().path());
-    let mut yaml: Vec<PathBuf> = files
-        .filter(|path| path.extension().is_some_and(|kind| kind == "yaml"))
-        .collect();
-    yaml.sort();
-    yaml
+    fs::read_dir(room).unwrap().map(|entry| entry.unwrap().path())
 }
 
+/// A case is a line `== NAME`, the layout, and `=> MESSAGE`. The layout has exactly the bytes between them, so if it has no last line
+/// break, the arrow stands in its last line.
+///
 /// `ZHIT_LAYOUTS_WRITE=1 cargo test --lib wrong_layouts` writes the current messages.
 #[test]
 fn wrong_layouts_have_messages_that_say_what_to_do() {
+    let writes = std::env::var_os("ZHIT_LAYOUTS_WRITE").is_some();
     let mut count = 0;
-    for path in wrong() {
-        let text = fs::read_to_string(&path).unwrap();
-        let said = match parse("layout.yaml", &text, None) {
-            Ok(layout) => panic!("{}: {layout:?}", path.display()),
-            Err(error) => format!("{error}\n"),
-        };
-        let expected = path.with_extension("txt");
-        if std::env::var_os("ZHIT_LAYOUTS_WRITE").is_some() {
-            fs::write(&expected, &said).unwrap();
+    for path in topics() {
+        let file = fs::read_to_string(&path).unwrap();
+        let mut parts = file.split("\n== ");
+        let mut current = parts.next().unwrap().to_owned();
+        assert!(!current.contains("== "), "{} must begin with a comment", path.display());
+        for case in parts {
+            let (name, rest) = case.split_once('\n').unwrap_or((case, ""));
+            let (text, expected) = rest.split_once("=> ").unwrap_or((rest, ""));
+            let said = match parse("layout.yaml", text, None) {
+                Ok(layout) => panic!("{}, {name}: {layout:?}", path.display()),
+                Err(error) => error,
+            };
+            if !writes {
+                assert_eq!(said, expected.trim_end_matches('\n'), "{}, {name}", path.display());
+            }
+            current.extend(["\n== ", name, "\n", text, "=> ", &said, "\n"]);
+            count += 1;
         }
-        let expected = fs::read_to_string(&expected).unwrap_or_default();
-        assert_eq!(said, expected, "{}", path.display());
-        count += 1;
+        if writes {
+            fs::write(&path, current).unwrap();
+        }
     }
-    assert!(count >= 30, "{count}");
+    assert!(count >= 160, "{count}");
 }
 
 /// The examples at the top of the repository.

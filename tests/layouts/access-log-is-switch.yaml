@@ -1,5 +1,0 @@
-cluster: a
-pools:
-  one:
-    handler: [cat]
-    access_log: true

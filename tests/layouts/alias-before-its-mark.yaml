@@ -1,4 +1,0 @@
-cluster: studio
-pools:
-  a: *b
-  b: &b {handler: [sort]}

@@ -1,3 +1,0 @@
-cluster: studio
-hosts:
-  alpha: 0.0.0.0:7420

@@ -1,4 +1,0 @@
-cluster: desk
-pools:
-  a:
-    handler: "grep \d+"

@@ -1,3 +1,0 @@
-cluster: a
-hosts:
-  alpha: "db example.com:7420"

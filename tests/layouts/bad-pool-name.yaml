@@ -1,3 +1,0 @@
-cluster: studio
-pools:
-  render farm: {handler: [sort]}

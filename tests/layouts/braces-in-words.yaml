@@ -1,4 +1,0 @@
-cluster: studio
-pools:
-  render:
-    handler: [awk, {print $1}]

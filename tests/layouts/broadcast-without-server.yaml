@@ -1,5 +1,0 @@
-cluster: a
-pools:
-  one:
-    handler: [cat]
-    broadcast_to_server: true

@@ -1,4 +1,0 @@
-cluster: studio
-pools:
-  render:
-    handler: curl -H "Accept: text/plain" localhost:8080

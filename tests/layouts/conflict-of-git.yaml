@@ -1,8 +1,0 @@
-cluster: desk
-pools:
-  a:
-<<<<<<< HEAD
-    handler: [sort]
-=======
-    handler: [cat]
->>>>>>> other

@@ -1,4 +1,0 @@
-cluster: studio
-pools:
-  render:
-    handler: {connect: "http://localhost:7999"}

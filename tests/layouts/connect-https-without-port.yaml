@@ -1,4 +1,0 @@
-cluster: studio
-pools:
-  render:
-    handler: {connect: "https://app.example.com/api"}

@@ -1,4 +1,0 @@
-cluster: studio
-pools:
-  render:
-    handler: {connect: "my server:5432"}

@@ -1,5 +1,0 @@
-cluster: desk
-pools:
-  a:
-    handler: [sort]
-

@@ -1,4 +1,0 @@
-cluster: studio
-pools:
-  render:
-    handler: tr “a-z” “A-Z”

@@ -1,1 +1,0 @@
-сluster: studio

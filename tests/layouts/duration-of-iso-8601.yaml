@@ -1,2 +1,0 @@
-cluster: studio
-client: {wait: PT5M}

@@ -1,5 +1,0 @@
-cluster: studio
-pools:
-  render:
-    slots = 4
-    handler: [sort]

@@ -1,3 +1,0 @@
-cluster: a
-access:
-  web: {key: [], pools: [render]}

@@ -1,3 +1,0 @@
-cluster: a
-access:
-  web: {key: zhit1jh42dunvxt0ttzdwx4ldktmpfdcd4g8g0fyaeqwdec2g4ejlspcqs4d9la}

@@ -1,3 +1,0 @@
-cluster: studio
-hosts:
-  alpha: "fd00::4:7420"

@@ -1,3 +1,0 @@
-cluster: farm
-hosts:
-  alpha: fd00::1

@@ -1,4 +1,0 @@
-cluster: farm
-hosts:
-  alpha:
-    address: [fd00::1]:7420

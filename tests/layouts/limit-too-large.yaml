@@ -1,7 +1,0 @@
-cluster: studio
-pools:
-  render:
-    handler: [bc]
-    framing: lines
-    limits:
-      frame_max: 1GiB

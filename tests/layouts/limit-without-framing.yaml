@@ -1,5 +1,0 @@
-cluster: studio
-pools:
-  render:
-    handler: [sort]
-    limits: {frame_max: 4MiB}

@@ -1,3 +1,0 @@
-cluster: desk
-pools:
-  a: {handler: '[sort, -n]'}

@@ -1,6 +1,0 @@
-cluster: studio
-pools:
-  render:
-    handler:
-      -sort
-      -n

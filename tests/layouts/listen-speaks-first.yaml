@@ -1,5 +1,0 @@
-cluster: a
-pools:
-  one:
-    handler: [cat]
-    listen: {server_speaks_first: true}

@@ -1,5 +1,0 @@
-cluster: a
-pools:
-  one:
-    handler: [cat]
-    listen: {adress: app.sock}

@@ -1,4 +1,0 @@
-cluster: studio
-pools:
-  render: &r {handler: [sort]}
-  thumbs: {<<: {slots: 2}}

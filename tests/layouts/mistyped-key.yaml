@@ -1,3 +1,0 @@
-cluster: a
-hosts:
-  alpha: {address: 10.0.0.1:7420, key: zhit1jh42dunvxt0ttzdwx4ldktmpfdcd4g8g0fyaepwdec2g4ejlspcps4d9la}

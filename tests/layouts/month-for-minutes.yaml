@@ -1,3 +1,0 @@
-cluster: studio
-client:
-  wait: 5M

@@ -1,6 +1,0 @@
-cluster: studio
-pools:
-  render:
-    handler: [sort]
-    limits:
-      timeout: 1h 30M

@@ -1,5 +1,0 @@
-cluster: studio
-pools:
-  render:
-    handler: [sort]
-    slots: 4

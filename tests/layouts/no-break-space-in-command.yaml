@@ -1,4 +1,0 @@
-cluster: studio
-pools:
-  render:
-    handler: sort -n

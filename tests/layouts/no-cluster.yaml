@@ -1,2 +1,0 @@
-pools:
-  render: {handler: [sort]}

@@ -1,3 +1,0 @@
-cluster: studio
-hosts:
-  alpha: 127.0.0.1

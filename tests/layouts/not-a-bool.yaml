@@ -1,2 +1,0 @@
-cluster: studio
-insecure: maybe

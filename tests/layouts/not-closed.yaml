@@ -1,2 +1,0 @@
-cluster: studio
-pools: {render: {handler: [sort]

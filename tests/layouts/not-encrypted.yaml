@@ -1,3 +1,0 @@
-cluster: studio
-hosts:
-  alpha: 10.0.0.1:7420

@@ -1,4 +1,0 @@
-cluster: studio
-timing:
-  interval: 5s
-  patience: 1s

@@ -1,4 +1,0 @@
-cluster: desk
-pools:
-render:
-  handler: [sort]

@@ -1,5 +1,0 @@
-cluster: studio
-hosts:
-  alpha:
-    address: 127.0.0.1:7420
-    direct_ports: 7499-7430

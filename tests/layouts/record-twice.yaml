@@ -1,6 +1,0 @@
-cluster: a
-pools:
-  one:
-    handler: [cat]
-    record: all
-    record_failed: failed

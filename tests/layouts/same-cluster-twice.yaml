@@ -1,3 +1,0 @@
-cluster: studio
----
-cluster: studio

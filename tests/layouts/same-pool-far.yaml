@@ -1,8 +1,0 @@
-cluster: studio
-pools:
-  render:
-    handler: [sort]
-  count:
-    handler: [wc]
-  render:
-    handler: [cat]

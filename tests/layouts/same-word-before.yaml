@@ -1,5 +1,0 @@
-cluster: studio
-client:
-  pool: rendr   # not rendr
-pools:
-  render: {handler: [echo, rendr]}

@@ -1,4 +1,0 @@
-cluster: c
-insecure: true
-hosts:
-  web: {srv: _zhit._tcp..web}

@@ -1,3 +1,0 @@
-cluster: c
-hosts:
-  web: {srv: _zhit._tcp.web}

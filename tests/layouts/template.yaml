@@ -1,5 +1,0 @@
-cluster: studio
-x-base: &base
-  slots: 4
-pools:
-  render: {<<: *base, handler: [sort]}

@@ -1,2 +1,0 @@
-cluster: studio
-timing: 5s

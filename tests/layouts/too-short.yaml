@@ -1,3 +1,0 @@
-cluster: studio
-timing:
-  interval: 1ms

@@ -1,3 +1,0 @@
-cluster: studio
-client:
-  ttl: 1year

@@ -1,4 +1,0 @@
-cluster: studio
-pools:
-  render:
-    handler: {connect: 'localhost:5432', max_hits: 3}

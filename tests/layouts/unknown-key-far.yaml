@@ -1,2 +1,0 @@
-cluster: studio
-colour: red

@@ -1,3 +1,0 @@
-cluster: studio
-pool:
-  render: {handler: [sort]}

@@ -1,3 +1,0 @@
-cluster: desk
-pools:
-  a: {handler: [LC_ALL=C, sort]}

@@ -1,3 +1,0 @@
-cluster: desk
-pools:
-  a: {handler: {connect: $HOME/app.sock}}

@@ -1,3 +1,0 @@
-cluster: desk
-pools:
-  a: {handler: [$HOME/bin/x]}

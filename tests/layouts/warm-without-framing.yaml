@@ -1,5 +1,0 @@
-cluster: studio
-pools:
-  render:
-    handler: [bc]
-    warm: 2

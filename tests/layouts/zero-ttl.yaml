@@ -1,2 +1,0 @@
-cluster: studio
-client: {ttl: 0s}
