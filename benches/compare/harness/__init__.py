@@ -1,1 +1,0 @@
-"""Shared by all comparisons: building the programs, processes, servers, statistics, tables and charts."""
