@@ -1,6 +1,7 @@
 //! The libraries in libraries/. Each script `tests/libraries/FOLDER/NAME.py` is the test `libraries::FOLDER::NAME`.
 //!
-//! A line `# needs: NEED...` in a script names what it needs besides Python: see [`crate::needs::check`].
+//! A line `# needs: NEED...` in a script names what it needs besides Python: see [`crate::needs::check`]. With a line
+//! `# alone`, no other test runs at the same time.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -33,12 +34,13 @@ fn entries(directory: &Path) -> Vec<PathBuf> {
 fn trial(script: PathBuf) -> Test {
     let path = script.strip_prefix(SCRIPTS).expect("a script").with_extension("");
     let name = format!("libraries::{}", path.to_string_lossy().replace('/', "::"));
-    let prepare = move || check_needs(&script).map(|()| script);
-    prepared(name, prepare, |script: PathBuf| run(&script))
+    let text = fs::read_to_string(&script).expect("cannot read the script");
+    let is_alone = text.lines().any(|line| line == "# alone");
+    let test = prepared(name, move || check_needs(&text), move |()| run(&script));
+    if is_alone { test.alone() } else { test }
 }
 
-fn check_needs(script: &Path) -> Result<(), String> {
-    let text = fs::read_to_string(script).expect("cannot read the script");
+fn check_needs(text: &str) -> Result<(), String> {
     let line = text.lines().find_map(|line| line.strip_prefix("# needs:"));
     needs::check("python3")?;
     line.unwrap_or_default().split_whitespace().try_for_each(needs::check)

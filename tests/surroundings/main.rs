@@ -10,7 +10,6 @@ mod support {
     pub(crate) mod site;
 }
 
-mod clients;
 mod completions;
 mod containers;
 mod debuggers;
@@ -25,7 +24,6 @@ mod needs;
 mod packaging;
 mod postgres;
 mod prometheus;
-mod python;
 mod remote;
 mod stacks;
 mod tls;
@@ -42,7 +40,6 @@ fn main() -> ExitCode {
     let trials = [
         // The first one compiles the previous release, which takes the longest.
         vec![upgrades.remove(0)],
-        clients::trials(),
         completions::trials(),
         containers::trials(),
         debuggers::trials(),
@@ -56,7 +53,6 @@ fn main() -> ExitCode {
         packaging::trials(),
         postgres::trials(),
         prometheus::trials(),
-        python::trials(),
         remote::trials(),
         stacks::trials(),
         tls::trials(),

@@ -4,10 +4,10 @@
 
 use std::process::Command;
 
-use crate::clients::TCL;
+pub(crate) const TCL: &str = "/usr/include/tcl/tcl.h";
 
 /// A need, what the tests use of it, and a script that fails without that. The script runs in an empty directory.
-const PROBES: [(&str, &str, &str); 15] = [
+const PROBES: [(&str, &str, &str); 17] = [
     ("parallel", "GNU parallel", "HOME=$PWD parallel --version | grep GNU"),
     (
         "java",
@@ -54,6 +54,16 @@ const PROBES: [(&str, &str, &str); 15] = [
         "venv",
         "Python with the module venv",
         "python3 -m venv --without-pip env",
+    ),
+    (
+        "gevent",
+        "the Python module gevent",
+        "python3 -c 'import gevent' || /usr/bin/python3 -c 'import gevent'",
+    ),
+    (
+        "eventlet",
+        "the Python module eventlet",
+        "python3 -c 'import eventlet' || /usr/bin/python3 -c 'import eventlet'",
     ),
     (
         "curl",

@@ -1,6 +1,8 @@
 //! The clients in examples/ at listeners on other machines: TCP, TLS, and listeners that are dead, busy or false. Here, all of them are on
 //! this machine.
 
+mod programs;
+
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, TcpListener};
 use std::os::fd::OwnedFd;
@@ -8,10 +10,12 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use harness::Test;
-use rustix::net::{AddressFamily, SocketType, bind, getsockname, socket};
+use rustix::net::sockopt::set_socket_reuseaddr;
+use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, getsockname, socket, socket_with};
 use rustix::process::Signal;
 
-use crate::clients::{CLIENTS, TCL, assert_reports, command, example, reserve_port};
+use self::programs::{CLIENTS, assert_reports, command, example};
+use crate::needs::TCL;
 use crate::support::host::{Ended, Host, Process, Start};
 use crate::support::site::{compile, server};
 use crate::{named, test};
@@ -41,8 +45,8 @@ sign web2 DNS:web2 other
 "#;
 
 pub(crate) fn trials() -> Vec<Test> {
-    let remote = CLIENTS.into_iter().filter(|(language, ..)| *language != "c");
-    remote
+    CLIENTS
+        .into_iter()
         .map(|(language, program, source)| {
             let name = format!("remote::the_{language}_client_finds_a_listener_that_works");
             let tls = (program == "php").then_some("php-openssl");
@@ -110,6 +114,17 @@ impl Remote {
         }
         self.host.stop();
     }
+}
+
+/// Reserves a port of 127.0.0.1 until this process exits. The kernel gives it to no other program, but a server that names it can
+/// listen there with `SO_REUSEADDR`.
+fn reserve_port() -> u16 {
+    let socket = socket_with(AddressFamily::INET, SocketType::STREAM, SocketFlags::CLOEXEC, None).expect("a socket");
+    set_socket_reuseaddr(&socket, true).expect("an option");
+    bind(&socket, &SocketAddrV4::new(Ipv4Addr::LOCALHOST, 0)).expect("a port");
+    let address = getsockname(&socket).expect("an address");
+    std::mem::forget(socket);
+    SocketAddrV4::try_from(address).expect("an IP address").port()
 }
 
 /// An address that refuses connections, as long as the socket exists.

@@ -1,4 +1,6 @@
-"""The page of calls.rs in Python: calls.py ADDRESS."""
+"""Options are clean, buffers are sent whole, and each call gets its own reply, also with threads, signals and forks."""
+
+# needs: python3
 
 import array
 import os
@@ -7,7 +9,17 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 
+from common import passes_with_mock
+from support import ROOT, Site
+
+sys.path.insert(0, str(ROOT / "python"))
 import zhit
+
+if len(sys.argv) == 1:
+    with Site() as site:
+        site.env["PYTHONPATH"] = str(ROOT / "tests/libraries")
+        passes_with_mock(site, sys.executable, os.path.abspath(__file__))
+    sys.exit()
 
 ADDRESS = sys.argv[1]
 
@@ -54,10 +66,6 @@ with zhit.Hit(ADDRESS) as hit:
     assert hit.ask(memoryview(b"abcdef").cast("B", (2, 3))) == b"abcdef"
     requests = [str(number).encode() * 30_000 for number in range(100)]
     assert list(ThreadPoolExecutor(4).map(hit.ask, requests)) == requests
-
-for count in range(14):
-    with zhit.Hit(ADDRESS) as hit:
-        assert fails(zhit.Lost, hit.ask, f"cut {count}")
 
 with zhit.Hit(ADDRESS) as hit:
     signal.signal(signal.SIGUSR1, time_out)

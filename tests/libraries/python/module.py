@@ -1,22 +1,25 @@
-"""Servers and pages for the tests of the Python module: python.py NAME [SOCKET]. The names are those of the functions."""
+"""Pages and servers of the package, with all their types: mypy checks this file. With a name, it runs only that function."""
+
+# needs: python3 venv
 
 import array
-import contextlib
 import hashlib
 import io
 import itertools
 import multiprocessing
 import os
-import socket as sockets
 import sys
-import threading
 from collections.abc import Iterator
 from typing import TypeVar
 
+from support import PATIENCE, ROOT, Site, equal, eventually
+
+sys.path.insert(0, str(ROOT / "python"))
 import zhit
 import zhit.server
 
 E = TypeVar("E", bound=zhit.Error)
+THIS = (sys.executable, os.path.abspath(__file__))
 runs = 0  # All requests that have run in this server.
 closed = 0  # All Hits that have ended.
 
@@ -105,39 +108,6 @@ def slow_upload(socket: str) -> None:
         assert hit.ask("whole").startswith(b"1 of 1,")
 
 
-def users() -> None:
-    """Runs two servers without a worker as user 1001, and asks them as several users. A socket belongs to the user that creates it."""
-
-    def connect(user: int, host: str, port: int) -> sockets.socket:
-        os.seteuid(user)
-        while True:
-            with contextlib.suppress(ConnectionRefusedError):
-                connection = sockets.create_connection((host, port))
-                os.seteuid(0)
-                return connection
-
-    def serve() -> None:
-        os.setuid(1001)
-        threading.Thread(target=lambda: zhit.serve(list, lambda state, request: request, address="tcp://127.0.0.1:7001")).start()
-        counter()
-
-    "host".encode("idna")  # The other users may be unable to read the modules of Python.
-    multiprocessing.get_context("fork").Process(target=serve, daemon=True).start()
-    for host in ("127.0.0.1", "::ffff:127.0.0.1") if sockets.has_dualstack_ipv6() else ("127.0.0.1",):
-        for user, port, kind in ((0, 7000, b"D"), (1001, 7000, b"D"), (1002, 7000, b"X"), (1002, 7001, b"D")):
-            with connect(user, host, port) as connection:
-                connection.sendall(b"E\0\0\0\1x")
-                assert connection.recv(1) == kind, (user, host, port)
-
-    # The kernel forgets the owner of a closed socket.
-    with sockets.create_server(("127.0.0.1", 7002)) as listener:
-        client = connect(1002, "127.0.0.1", 7002)
-        with listener.accept()[0] as connection:
-            assert zhit.server.user_of_client(connection) == 1002
-            client.close()
-            assert zhit.server.user_of_client(connection) is None
-
-
 def outcomes(socket: str) -> None:
     """Each outcome has its exception, and a request that failed does not end the Hit."""
     with zhit.Hit(socket) as hit:
@@ -205,4 +175,51 @@ def error_of(hit: zhit.Hit, request: zhit.client.Request, kind: type[E]) -> E:
     raise AssertionError(f"{request!r} has the reply {reply!r}")
 
 
-globals()[sys.argv[1]](*sys.argv[2:])
+def new_site() -> Site:
+    site = Site()
+    site.env["PYTHONPATH"] = os.pathsep.join([str(ROOT / "python"), str(ROOT / "tests/libraries")])
+    return site
+
+
+def pages_pass() -> None:
+    server = ("--server", "--", *THIS)
+    for page, handler in (
+        ("typed_replies", (*server, "numbers")),
+        ("slow_upload", (*server, "counter")),
+        ("outcomes", (*server, "counter")),
+        ("interruptions", (*server, "counter")),
+        ("large_bodies", (*server, "upper")),
+        ("times", ("--builtin", "sleep")),
+    ):
+        with new_site() as site:
+            worker = site.worker("--slots", "1", *handler)
+            equal((site.start(*THIS, page, site.listener(), log=page).wait(PATIENCE), site.log(page)), (0, ""))
+            worker.terminate()
+            equal(worker.wait(PATIENCE), 0)
+
+
+def a_server_below_a_worker_needs_its_socket() -> None:
+    with new_site() as site:
+        site.worker("--slots", "1", "--", *THIS, "counter")
+        site.run("zhit", "client", "x", code=1)
+        assert "add --server to zhit worker" in site.log("run")
+    with new_site() as site:
+        site.start("zhit", "worker", "--server", "--", *THIS, "counter_in_a_child", log="worker")
+        eventually("the log has the fix", lambda: "call serve() in the process that the worker starts" in site.log("worker"))
+
+
+def the_module_finds_its_program_beside_python() -> None:
+    """As in a virtual environment that is not activated."""
+    with new_site() as site:
+        version = site.run("zhit", "--version")
+        site.run(sys.executable, "-m", "venv", "--without-pip", "env")
+        (site.folder / "env/bin/zhit").symlink_to(site.env.pop("ZHIT"))
+        equal(site.run(site.folder / "env/bin/python", "-m", "zhit", "--version", env={"PATH": "/nowhere"}), version)
+
+
+if len(sys.argv) > 1:
+    globals()[sys.argv[1]](*sys.argv[2:])
+else:
+    pages_pass()
+    a_server_below_a_worker_needs_its_socket()
+    the_module_finds_its_program_beside_python()

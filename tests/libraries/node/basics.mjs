@@ -1,0 +1,44 @@
+// Options are clean, and each call gets its own reply: basics.mjs ADDRESS_OF_THE_MOCK.
+
+import assert from "node:assert/strict";
+import { Hit, Lost } from "../../../libraries/node/zhit.mjs";
+
+const address = process.argv[2];
+
+async function options(...all) {
+  const hit = new Hit(address, ...all);
+  try {
+    return String(await hit.ask("options"));
+  } finally {
+    hit.socket.destroy();
+  }
+}
+assert.equal(await options({ label: "/x\nttl=1h\r\0\x85" }), "label=/x ttl=1h   ");
+assert.equal(await options({ label: "ab" + "€".repeat(100000) }), "label=ab" + "€".repeat(84));
+assert.equal(await options({ label: "\udcff" }), "label=\ufffd");
+assert.equal(
+  await options({ pool: "p", ttl: 60000, hit: "k", wait: 0, timeout: "2s" }),
+  "pool=p\nttl=60000ms\nhit=k\nwait=0ms\ntimeout=2s",
+);
+assert.equal(await options("pool=p\nttl=1m", { wait: 250 }), "pool=p\nttl=1m\nwait=250ms");
+assert.equal(await options(null), "");
+for (const name of ["pool", "ttl", "hit", "wait", "timeout"])
+  await assert.rejects(options({ [name]: "1s\nttl=1h" }), /line break/);
+await assert.rejects(options({ lable: "x" }), /the options are/);
+
+const hit = new Hit(address),
+  numbers = new Float64Array([1.5, 2.5, 3.5]),
+  bytes = Buffer.from(numbers.buffer);
+for (const whole of [numbers, numbers.buffer, new DataView(numbers.buffer), [...bytes]])
+  assert.deepEqual(await hit.ask(whole), bytes);
+assert.deepEqual(await hit.ask(numbers.subarray(1, 2)), bytes.subarray(8, 16));
+await assert.rejects(hit.ask([bytes, bytes]), TypeError);
+const requests = ["a", "b", "c"].map((letter) => letter.repeat(100000));
+assert.deepEqual((await Promise.all(requests.map((request) => hit.ask(request)))).map(String), requests);
+hit.socket.destroy();
+
+for (let count = 0; count < 14; count++) {
+  const cut = new Hit(address);
+  await Promise.all([`cut ${count}`, "next"].map((request) => assert.rejects(cut.ask(request), Lost)));
+}
+console.log("done");
