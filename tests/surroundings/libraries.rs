@@ -34,9 +34,9 @@ fn entries(directory: &Path) -> Vec<PathBuf> {
 fn trial(script: PathBuf) -> Test {
     let path = script.strip_prefix(SCRIPTS).expect("a script").with_extension("");
     let name = format!("libraries::{}", path.to_string_lossy().replace('/', "::"));
-    let text = fs::read_to_string(&script).expect("cannot read the script");
-    let is_alone = text.lines().any(|line| line == "# alone");
-    let test = prepared(name, move || check_needs(&text), move |()| run(&script));
+    let source = fs::read_to_string(&script).expect("cannot read the script");
+    let is_alone = source.lines().any(|line| line == "# alone");
+    let test = prepared(name, move || check_needs(&source), move |()| run(&script));
     if is_alone { test.alone() } else { test }
 }
 
