@@ -7,6 +7,7 @@ use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, TcpListener};
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::OnceLock;
 
 use harness::Test;
@@ -20,15 +21,19 @@ use crate::support::host::{Ended, Host, Process, Start};
 use crate::support::site::{compile, server};
 use crate::{named, test};
 
+/// Makes the keys. All tests share them, because this takes seconds.
+const KEYS: &str =
+    "for name in ca impostor other host beta false web1 web2; do openssl genrsa -out $name.key 2048 || exit; done";
+
 /// Makes CAs, two of which differ only in their keys, and certificates of version 3. Each `.pem` file has a certificate and its key. The
 /// `.pfx` files have an old encryption, because mono and old versions of Windows know no other.
 const CERTIFICATES: &str = r#"
 set -e
 ca() {
-  openssl req -x509 -newkey rsa:2048 -nodes -keyout "$1.key" -out "$1.pem" -days 2 -set_serial 1 -subj "/CN=$2"
+  openssl req -x509 -key "$1.key" -out "$1.pem" -days 2 -set_serial 1 -subj "/CN=$2"
 }
 sign() {
-  openssl req -newkey rsa:2048 -nodes -keyout "$1.key" -out "$1.csr" -subj "/CN=$1"
+  openssl req -new -key "$1.key" -out "$1.csr" -subj "/CN=$1"
   printf 'subjectAltName=%s\n' "$2" > "$1.ext"
   openssl x509 -req -in "$1.csr" -CA "$3.pem" -CAkey "$3.key" -set_serial 2 -days 2 -extfile "$1.ext" -out "$1.crt"
   cat "$1.crt" "$1.key" > "$1.pem"
@@ -71,7 +76,11 @@ fn certificate(name: &str) -> String {
     let make = || {
         let directory = format!("{}/certificates", std::env::temp_dir().display());
         fs::create_dir(&directory).expect("a directory");
-        let script = format!("cd '{directory}'\n{CERTIFICATES}");
+        let keys = harness::build_once(env!("CARGO_TARGET_TMPDIR"), "keys", KEYS, |keys| {
+            let made = Command::new("sh").args(["-c", KEYS]).current_dir(keys).status();
+            assert!(made.expect("sh starts").success(), "cannot make the keys");
+        });
+        let script = format!("cd '{directory}'\ncp '{}'/*.key .\n{CERTIFICATES}", keys.display());
         Start::new("sh", &["-c", &script]).run().code(0);
         directory
     };

@@ -5,7 +5,7 @@ from contextlib import closing
 from pathlib import Path
 
 from common import Page, command_reports_each_outcome, passes_with_mock, stop
-from support import LIBRARIES, Site, equal
+from support import LIBRARIES, ROOT, Site, equal
 
 CLIENT = LIBRARIES / "java/Zhit.java"
 ECHO = """
@@ -28,7 +28,9 @@ with Site() as site:
     )
     equal(site.log("run"), "")
     passes_with_mock(site, "java", "-ea", "-cp", ".", "Basics")
-    command_reports_each_outcome(site, "java", "-cp", ".", "Zhit")
+    address = command_reports_each_outcome(site, "java", "-cp", ".", "Zhit")
+    # Java also starts the source itself, here at its old path.
+    assert site.run("java", ROOT / "examples/clients/Zhit.java", address, "t").endswith(" request 1\n")
 
     site.worker("--pool", "echo", "--slots", "1", "--server", "--", "java", "-cp", ".", "Echo")
     address = site.listener("--pool", "echo", "--wait", "30s", address="echo.sock")

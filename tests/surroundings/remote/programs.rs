@@ -11,7 +11,7 @@ pub(super) const CLIENTS: [(&str, &str, &str); 6] = [
     ("python", "python3", "clients/zhit.py"),
     ("php", "php", "clients/zhit.php"),
     ("node", "node", "clients/zhit.mjs"),
-    ("java", "java", "clients/Zhit.java"),
+    ("java", "javac", "clients/Zhit.java"),
     ("dotnet", "dotnet", "clients/Zhit.cs"),
     ("mono", "mono", "clients/Zhit.cs"),
 ];
@@ -24,6 +24,12 @@ pub(super) fn example(name: &str) -> String {
 pub(super) fn command(program: &str, source: &str) -> Vec<String> {
     match program {
         "dotnet" => vec![program.to_owned(), dotnet(source)],
+        "javac" => {
+            // `java Zhit.java` would compile the client at each start.
+            let classes = std::env::temp_dir().display().to_string();
+            Start::new(program, &["-d", &classes, &example(source)]).run().code(0);
+            ["java", "-cp", &classes, "Zhit"].map(str::to_owned).into()
+        }
         "mono" => {
             let compiled = format!("{}/client.exe", std::env::temp_dir().display());
             // The C# of .NET Framework.
