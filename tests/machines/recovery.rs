@@ -10,7 +10,7 @@ use std::fmt::{self, Debug, Formatter, Write};
 use std::ops::{Deref, DerefMut};
 use std::rc::Rc;
 
-use xxhash_rust::xxh3::{Xxh3, xxh3_64};
+use xxhash_rust::xxh3::xxh3_64;
 use zhit::runtime::state::WorkerFile;
 use zhit_core::broker::{Action, Config, EarlierState, Machine};
 use zhit_core::protocol::ids::Member;
@@ -114,19 +114,10 @@ impl<T: Debug> Debug for Part<T> {
 
 /// Returns a hash that identifies a state.
 fn hash_of(state: &impl Debug) -> u64 {
-    let mut hash = TextHash(Xxh3::new());
-    write!(hash, "{state:?}").expect("a hash takes any text");
-    hash.0.digest()
-}
-
-/// The hash of a text, without the text itself.
-struct TextHash(Xxh3);
-
-impl Write for TextHash {
-    fn write_str(&mut self, text: &str) -> fmt::Result {
-        self.0.update(text.as_bytes());
-        Ok(())
-    }
+    // Hashing each of the many short pieces would take longer than copying them.
+    let mut text = String::with_capacity(1000);
+    write!(text, "{state:?}").expect("a string takes any text");
+    xxh3_64(text.as_bytes())
 }
 
 /// A worker with one slot.
