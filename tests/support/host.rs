@@ -409,19 +409,13 @@ impl Host {
     /// Returns pid and command line of all processes of this host, including handlers and the processes that they have
     /// left behind. They all have the host's runtime directory in their environment.
     fn processes(&self) -> Vec<(u32, String)> {
-        let wanted = format!("ZHIT_RUNTIME_DIR={}", self.runtime_base().display());
-        let processes = fs::read_dir("/proc").expect("cannot read /proc").filter_map(Result::ok);
-        let pids = processes.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-        let is_ours = |pid: &u32| {
-            // If the process has ended, or belongs to another user, its environment cannot be read.
-            let environment = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
-            environment.split(|byte| *byte == 0).any(|one| one == wanted.as_bytes())
-        };
+        let pids = harness::processes_with("ZHIT_RUNTIME_DIR", &self.runtime_base());
         let command = |pid: u32| {
             let words = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
             (pid, String::from_utf8_lossy(&words).replace('\0', " "))
         };
-        pids.filter(is_ours).map(command).collect()
+        let numbers = pids.into_iter().map(|pid| pid.as_raw_pid().cast_unsigned());
+        numbers.map(command).collect()
     }
 }
 

@@ -17,6 +17,7 @@ pub use inventory::submit;
 use libtest_mimic::{Arguments, Trial};
 
 pub use self::once::build_once;
+pub use self::process::processes_with;
 pub use self::room::{log_for_timeout, run_after_timeout, without_time_limit};
 
 /// Runs one test directly, for example in a debugger.

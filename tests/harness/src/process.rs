@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 use std::fs::{self, File};
+use std::io::Read as _;
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
@@ -22,6 +24,9 @@ const SECONDS_WITH_BUILDS_MAX: u32 = 1800;
 
 /// How often to kill the processes of a test, which may start others meanwhile.
 const KILLS_MAX: usize = 100;
+
+/// Most environments are shorter than this.
+const ENVIRONMENT_BYTES: usize = 64 * 1024;
 
 /// Variables that begin like this change what zhit or the test server does.
 const FOREIGN: [&str; 9] = [
@@ -135,11 +140,20 @@ fn kill_all(room: &Room) {
 
 /// The processes that have the path of this room in their environment.
 fn processes_of(room: &Room) -> Vec<Pid> {
-    let wanted = format!("{}={}", room::VARIABLE, room.path().display());
+    processes_with(room::VARIABLE, room.path())
+}
+
+/// The processes that have this variable with this path in their environment. Tests poll this, so this crate is optimised.
+pub fn processes_with(variable: &str, path: &Path) -> Vec<Pid> {
+    let wanted = format!("{variable}={}", path.display());
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let pids = entries.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?));
+    // With a large buffer, an environment needs few calls of the kernel.
+    let mut environment = Vec::with_capacity(ENVIRONMENT_BYTES);
     let has_variable = |pid: &Pid| {
-        let environment = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
+        environment.clear();
+        // If the process has ended, or belongs to another user, its environment cannot be read.
+        let _ = File::open(format!("/proc/{pid}/environ")).and_then(|mut file| file.read_to_end(&mut environment));
         environment.split(|byte| *byte == 0).any(|one| one == wanted.as_bytes())
     };
     pids.filter(has_variable).collect()

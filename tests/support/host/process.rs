@@ -25,8 +25,11 @@ pub(crate) const NEVER: &str = "1h";
 /// A timeout for flags that passes in a test, but that healthy processes must meet, also on a busy machine.
 pub(crate) const AMPLE: &str = "2s";
 
-/// Pause between two checks of a condition.
-const CHECK_PAUSE: Duration = Duration::from_millis(4);
+/// The pause between two checks of a condition is this part of the time waited so far, within these limits. So a long wait leaves the
+/// processors to other tests.
+const CHECK_PAUSE_DIVISOR: u32 = 16;
+const CHECK_PAUSE_MIN: Duration = Duration::from_millis(4);
+const CHECK_PAUSE_MAX: Duration = Duration::from_millis(40);
 
 /// Sends a signal to a process that must exist.
 #[track_caller]
@@ -61,21 +64,24 @@ pub(crate) fn stop_process(process: Pid) {
 ///
 /// After [`LIMIT`].
 #[track_caller]
+pub(crate) fn eventually<T>(what: &str, check: impl FnMut() -> Option<T>) -> T {
+    poll(what, CHECK_PAUSE_MAX, check)
+}
+
+#[track_caller]
 #[expect(
     clippy::disallowed_methods,
     reason = "the only place where tests sleep: between two checks of a condition"
 )]
-pub(crate) fn eventually<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
+fn poll<T>(what: &str, pause_max: Duration, mut check: impl FnMut() -> Option<T>) -> T {
     let began = clock::now();
     loop {
         if let Some(value) = check() {
             return value;
         }
-        assert!(
-            clock::now().since(began) < LIMIT,
-            "timeout after {LIMIT:?}: no sign of {what}"
-        );
-        std::thread::sleep(CHECK_PAUSE);
+        let waited = clock::now().since(began);
+        assert!(waited < LIMIT, "timeout after {LIMIT:?}: no sign of {what}");
+        std::thread::sleep((waited / CHECK_PAUSE_DIVISOR).clamp(CHECK_PAUSE_MIN, pause_max));
     }
 }
 
@@ -418,7 +424,8 @@ pub(crate) fn assert_sleeping(pids: &[u32]) {
 #[track_caller]
 fn wait_for_quiet_pauses(pids: &[u32], count: u32) {
     let (mut before, mut quiet) = (None, 0);
-    eventually("sleeping processes", || {
+    // Longer pauses would more often include a timer of the processes.
+    poll("sleeping processes", CHECK_PAUSE_MIN, || {
         let switches = switches_if_asleep(pids);
         quiet += u32::from(switches.is_some() && switches == before);
         before = switches;
