@@ -27,7 +27,7 @@ def main(folder: str) -> None:
         except BaseException as error:
             errors.write_failure(failure, error)
             raise
-    host.main(["--failure", failure, plan["target"]])
+    host.serve_class(plan["target"], plan["key"], failure)
 
 
 if __name__ == "__main__":

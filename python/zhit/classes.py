@@ -8,6 +8,7 @@ import sys
 from typing import Any
 
 HOOKS = ("setup", "close")  # zhit calls these methods of the class, and pages cannot.
+SPECIAL = ("__bool__", "__len__", "__iter__", "__getitem__", "__setitem__", "__delitem__", "__contains__", "__eq__", "__call__")
 
 _WRAPPERS = (classmethod, staticmethod, functools.partialmethod, functools.singledispatchmethod)
 
@@ -77,19 +78,39 @@ def set_up(cls: type) -> None:
         setup()
 
 
-def check_method(cls: type, name: str, hooks: tuple[str, ...] = ()) -> None:
-    """Raises `AttributeError` unless a page may call this method."""
+def check_public(cls: type, name: str, hooks: tuple[str, ...] = ()) -> None:
+    """Raises `AttributeError` unless a page may use this name."""
     if name.startswith("_"):
-        problem = "it is private; pages can call only names without a leading underscore"
-    elif name in hooks:
-        problem = "zhit calls it " + ("when the with block ends" if name == "close" else "when a server starts")
-    elif (member := _member(cls, name)) is None:
-        problem = "the class has no such method"
-    elif isinstance(member, _WRAPPERS) or (callable(member) and not isinstance(member, type)):
-        return
-    else:
-        problem = "it is not a method; add a method that returns its value"
-    raise AttributeError(f"cannot call {cls.__name__}.{name[:100]}: {problem}")
+        raise AttributeError(
+            f"cannot use {cls.__name__}.{name[:100]}: it is private; pages can use only names without a leading underscore"
+        )
+    if name in hooks:
+        moment = "when the with block ends" if name == "close" else "when a server starts"
+        raise AttributeError(f"cannot call {cls.__name__}.{name}: zhit calls it {moment}")
+
+
+def is_method(cls: type, name: str) -> bool:
+    member = _member(cls, name)
+    return isinstance(member, _WRAPPERS) or (callable(member) and not isinstance(member, type))
+
+
+def check_method(cls: type, name: str, hooks: tuple[str, ...] = ()) -> None:
+    """Raises `AttributeError` unless a page without pickle may call this method."""
+    check_public(cls, name, hooks)
+    if not is_method(cls, name):
+        is_missing = _member(cls, name) is None
+        problem = "the class has no such method" if is_missing else "it is not a method; add a method that returns its value"
+        raise AttributeError(f"cannot call {cls.__name__}.{name[:100]}: {problem}")
+
+
+def special_methods(cls: type) -> list[str]:
+    """Returns the methods of SPECIAL that the class defines."""
+    return [name for name in SPECIAL if _member(cls, name) not in (None, vars(object).get(name))]
+
+
+def is_context_manager(cls: type) -> bool:
+    """Returns whether zhit calls `__enter__` and `__exit__`."""
+    return not hasattr(cls, "close") and hasattr(cls, "__enter__") and hasattr(cls, "__exit__")
 
 
 def check_classmethod(cls: type, name: str) -> None:

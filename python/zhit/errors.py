@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import builtins
 import contextlib
+import io
 import os
 import traceback
 import types
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, NoReturn
 
+from zhit import pickles
 from zhit.classes import find_class, name_of
 from zhit.client import Busy, Failed, Lost
+from zhit.markers import Load
 from zhit.messages import Message, Packed, pack, unpack
-from zhit.values import Encoder
+from zhit.values import Encoder, imported
 
 TEXT_CHARACTERS = 100_000  # Of a message or a traceback. The middle of a longer one is left out.
 GROUP_DEPTH = 10  # Exception groups that are nested deeper arrive as plain exceptions.
@@ -22,22 +25,22 @@ BAD_SERVER = 70  # The code of `Failed` for an exception that the page must not 
 
 _GROUP: Any = getattr(builtins, "BaseExceptionGroup", ())  # Since Python 3.11.
 _NOT_SENT = {AttributeError: "obj", _GROUP: "exceptions"}  # `obj` is the whole object that lacks the attribute.
-_HEAP_TYPE = 1 << 9  # In `__flags__`.
+_ARGS, _WHOLE = "__args__", "__self__"  # Keys of parts. No attribute that is sent has such a name.
 
 
 class ServerTraceback(Exception):
     """The `__cause__` of an exception from a server. Its text is the traceback there."""
 
 
-def pack_error(error: BaseException) -> Packed:
-    encoder = Encoder()
+def pack_error(error: BaseException, encoder: Encoder | None = None, may_pickle: bool = False) -> Packed:
+    encoder = encoder or Encoder()
     try:
-        return pack({"error": _describe(error, encoder, GROUP_DEPTH)}, encoder.buffers)
+        return pack({"error": describe(error, encoder, may_pickle)}, encoder.buffers)
     except ValueError:  # Its arguments or attributes are too large.
-        return pack({"error": _outline(error)})
+        return pack({"error": outline(error)})
 
 
-def _outline(error: BaseException) -> Message:
+def outline(error: BaseException) -> Message:
     start = error.__traceback__
     while start and start.tb_frame.f_globals.get("__package__") in ("zhit", "importlib"):  # The user's code begins below these frames.
         start = start.tb_next
@@ -49,19 +52,31 @@ def _outline(error: BaseException) -> Message:
     }
 
 
-def _describe(error: BaseException, encoder: Encoder, room: int) -> Message:
-    description = _outline(error)
-    if isinstance(error, _GROUP):
-        if room:
-            description["errors"] = [_describe(member, encoder, room - 1) for member in error.exceptions]
-    else:
-        with contextlib.suppress(TypeError, ValueError):
-            description["args"] = encoder.encode(list(error.args), PART_DEPTH)
-    attributes = description["attributes"] = {}
-    for name, value in _attributes(error):
-        with contextlib.suppress(TypeError, ValueError):
-            attributes[name] = encoder.encode(value, PART_DEPTH)
-    return description
+def describe(error: BaseException, encoder: Encoder, may_pickle: bool, room: int = GROUP_DEPTH) -> Message:
+    """The parts travel as JSON. Only those that it refuses are pickled, each by itself, so that one failure loses no other part."""
+    description = outline(error)
+    parts: dict[str, object] = dict(_attributes(error))
+    if not isinstance(error, _GROUP):
+        parts[_ARGS] = list(error.args)
+    elif room:
+        description["errors"] = [describe(member, encoder, may_pickle, room - 1) for member in error.exceptions]
+    encoded, pickled = {}, {}
+    for name, value in parts.items():
+        with encoder.optional():
+            encoded[name] = encoder.encode(value, PART_DEPTH)
+    if may_pickle:
+        if not _is_builtin(type(error), "__reduce__"):  # It may have a state in C, as pydantic's errors do.
+            parts[_WHOLE] = error
+        for name in parts.keys() - encoded.keys():
+            with encoder.optional():
+                pickled[name] = pickles.dump(parts[name], encoder)
+    if _ARGS in encoded:
+        description["args"] = encoded.pop(_ARGS)
+    return {**description, "attributes": encoded, **({"pickles": pickled} if pickled else {})}
+
+
+def _is_builtin(cls: type, method: str) -> bool:
+    return next(base for base in cls.__mro__ if method in vars(base)).__module__ == "builtins"
 
 
 def _attributes(error: BaseException) -> Iterator[tuple[str, object]]:
@@ -97,8 +112,8 @@ def _shorten(text: str) -> str:
     return text if len(text) <= TEXT_CHARACTERS else f"{text[:half]} [...] {text[-half:]}"
 
 
-def rebuild(description: Any) -> Exception:
-    """Returns the exception, with the nearest class that this process has imported. No constructor in Python runs."""
+def rebuild(description: Any, load: Load | None = None) -> Exception:
+    """Returns the exception, with the nearest class that this process has imported. Without `load`, no constructor in Python runs."""
     if not _is_valid(description):
         return ValueError("cannot read the server's exception: it lacks classes, message or traceback")
     names = description["classes"]
@@ -109,12 +124,23 @@ def rebuild(description: Any) -> Exception:
             break
         if cls and issubclass(cls, Exception):  # SystemExit of the server must not end the page.
             with contextlib.suppress(TypeError, ValueError):  # A class in C may refuse this.
-                error = _create(cls, description, is_exact=name == names[0])
+                error = _create(cls, description, load, is_exact=name == names[0])
+            if load and name == names[0] and type(error) is not cls:
+                error = _unpickled(cls, description, load) or error
+            if error is not None:
                 break
     if error is None:
         error = Failed(BAD_SERVER, f"{names[0].partition(':')[2] if names else 'BaseException'}: {description['message']}")
-    error.__cause__ = ServerTraceback("\n" + description["traceback"].rstrip())
+    vars(BaseException)["__cause__"].__set__(error, ServerTraceback("\n" + description["traceback"].rstrip()))
     return error
+
+
+def only_builtin(description: Any) -> Message | None:
+    """Returns the description without its parts, and without classes that could run code of the application."""
+    if not _is_valid(description):
+        return None
+    names = [name for name in description["classes"] if name.startswith("builtins:")]
+    return {"classes": names, "message": description["message"], "traceback": description["traceback"]}
 
 
 def _is_valid(description: Any) -> bool:
@@ -124,39 +150,80 @@ def _is_valid(description: Any) -> bool:
     return all(type(name) is str for name in description["classes"])
 
 
-def _create(cls: type[Exception], description: Message, is_exact: bool) -> Exception:
-    message, attributes = description["message"], dict(description.get("attributes", {}))
-    error = _blank(cls, description)
-    slots = _slots(cls)
+def _unpickled(cls: type[Exception], description: Message, load: Load) -> Exception | None:
+    """Returns the copy that pickle makes, if it is right. Many classes get wrong arguments from it."""
+    with contextlib.suppress(KeyError, TypeError):
+        error = load(description["pickles"][_WHOLE])
+        if type(error) is cls and (_has_text(error, description["message"]) or list(error.args) == description.get("args")):
+            return error
+    return None
+
+
+def _create(cls: type[Exception], description: Message, load: Load | None, is_exact: bool) -> Exception:
+    message, parts = description["message"], dict(description.get("attributes", {}))
+    for name, pickled in dict(description.get("pickles", {})).items():
+        if load and name != _WHOLE:
+            with contextlib.suppress(TypeError):
+                parts[name] = load(pickled)
+    if issubclass(cls, _GROUP):
+        members = [rebuild(member, load) for member in description.get("errors", ())]
+        return _filled(_GROUP.__new__(cls, parts.get("message", ""), members), parts)
+    args = parts.get(_ARGS, description.get("args"))
+    error = _filled(_blank(cls), parts, [message] if args is None else args)
+    # The text of a pickled argument may have its address.
+    is_right = _has_text(error, message) or (is_exact and _ARGS in parts and _is_builtin(cls, "__str__"))
+    if not is_right and _has_text(other := _filled(_blank(cls), parts, [message]), message):
+        return other
+    if _text_of(error) is None or not _can_be_inspected(error) or (not is_right and is_exact and args is not None):
+        # Its `__str__` or `__getattr__` needs an attribute that could not be sent.
+        overrides = {"__str__": lambda _: message, "__getattr__": _missing, "__module__": cls.__module__, "__qualname__": cls.__qualname__}
+        return _filled(_blank(type(cls.__name__, (cls,), overrides)), parts, error.args)
+    return error
+
+
+def _has_text(error: BaseException, message: str) -> bool:
+    """A set prints its items in another order in each process. A message that was shortened cannot be compared."""
+    text = _text_of(error)
+    return text is not None and (text == message or len(message) > TEXT_CHARACTERS or ("{" in text and sorted(text) == sorted(message)))
+
+
+def _can_be_inspected(error: Exception) -> bool:
+    try:
+        hasattr(error, "an_attribute_that_it_lacks")
+    except Exception:  # noqa: BLE001 - this is the test
+        return False
+    return True
+
+
+def _missing(error: Exception, name: str) -> NoReturn:
+    raise AttributeError(f"this {type(error).__name__} from a server has no attribute {name!r}")
+
+
+def _blank(cls: type[Exception]) -> Exception:
+    """Returns an instance without running Python code. With several bases in C, only one of them can create it."""
+    for base in cls.__mro__:
+        if isinstance(new := vars(base).get("__new__"), types.BuiltinFunctionType):
+            with contextlib.suppress(TypeError):
+                error: Exception = new(cls)
+                return error
+    raise TypeError(f"cannot create {cls.__name__} without arguments")
+
+
+def _filled(error: Exception, attributes: dict[str, object], args: object = None) -> Exception:
+    slots = _slots(type(error))
     for name, value in attributes.items():
         if name in slots:
             with contextlib.suppress(AttributeError, TypeError):  # It is read-only.
                 slots[name].__set__(error, value)
         elif _is_attribute(name):
             vars(error)[name] = value
-    if issubclass(cls, _GROUP):
-        return error
-    set_args = vars(BaseException)["args"].__set__  # A frozen dataclass refuses `error.args = ...`.
-    set_args(error, description.get("args", [message]))
-    if _text_of(error) != message and len(message) <= TEXT_CHARACTERS:
-        set_args(error, [message])
-    text = _text_of(error)
-    if text is None or (is_exact and text != message and len(message) <= TEXT_CHARACTERS and "args" in description):
-        # Its `__str__` needs an attribute that could not be sent.
-        members = {"__str__": lambda _: message, "__module__": cls.__module__, "__qualname__": cls.__qualname__}
-        state, error = vars(error), _blank(type(cls.__name__, (cls,), members), description)
-        vars(error).update(state)
-        set_args(error, description.get("args", [message]))
-    return error
-
-
-def _blank(cls: type[Exception], description: Message) -> Exception:
-    base: Any = next(base for base in cls.__mro__ if issubclass(base, BaseException) and not base.__flags__ & _HEAP_TYPE)
-    arguments = []
-    if issubclass(cls, _GROUP):
-        title = dict(description.get("attributes", {})).get("message", "")
-        base, arguments = _GROUP, [title, [rebuild(member) for member in description.get("errors", ())]]
-    error: Exception = base.__new__(cls, *arguments)
+    if args is not None:
+        vars(BaseException)["args"].__set__(error, args)  # A frozen dataclass refuses `error.args = ...`.
+    response = imported("urllib.response", "addbase")
+    if response and isinstance(error, response):  # An HTTPError is also a file, and needs one. A connection cannot be sent.
+        if (body := vars(error).get("fp")) is None:
+            (body := io.BytesIO()).close()
+        response.__init__(error, body)
     return error
 
 
@@ -164,16 +231,16 @@ def write_failure(path: str, error: BaseException) -> None:
     """Leaves the reason why a server cannot start. Several servers may do so at the same time."""
     import tempfile
 
-    packed = pack_error(error)
+    packed = pack_error(error, may_pickle=True)
     with tempfile.NamedTemporaryFile(dir=os.path.dirname(path) or ".", delete=False) as file:
         file.writelines([packed] if isinstance(packed, bytes) else packed)
     os.replace(file.name, path)
 
 
-def read_failure(path: str | os.PathLike[str]) -> Exception | None:
+def read_failure(path: str | os.PathLike[str], load: Load | None = None) -> Exception | None:
     """Returns the exception of `write_failure`, or None if there is none."""
     try:
         with open(path, "rb") as file:
-            return rebuild(unpack(file.read()).get("error"))
+            return rebuild(unpack(file.read()).get("error"), load)
     except FileNotFoundError:
         return None

@@ -14,32 +14,37 @@ from typing import NoReturn
 from zhit import classes
 from zhit.errors import write_failure
 from zhit.server import serve
-from zhit.session import Session, call_classmethod
+from zhit.session import ANY_KEY, Session, call_classmethod
 
 
 def main(arguments: Sequence[str] | None = None) -> NoReturn:
     """Serves until SIGTERM."""
     parser = argparse.ArgumentParser(prog="python -m zhit.host", description="Serve a class. Start this command with zhit serve.")
     parser.add_argument("target", metavar="MODULE:CLASS", help="the class, such as pdf:Pdf or lib/pdf.py:Pdf")
+    parser.add_argument("--pickle", action="store_true", help="let pages use pickle. Everyone who reaches this pool can then run code here")
     parser.add_argument("--failure", metavar="FILE", help="write the exception to this file if the import or setup fails")
     options = parser.parse_args(arguments)
     try:
         classes.split_target(options.target)
     except ValueError as error:
         parser.error(str(error))
+    serve_class(options.target, ANY_KEY if options.pickle else None, options.failure)
 
-    with _reporting(options.failure):
-        cls = _import(options.target)
+
+def serve_class(target: str, key: str | None, failure: str | None) -> NoReturn:
+    """`key` is that of `Session`. The file `failure` gets the exception of a failed start."""
+    with _reporting(failure):
+        cls = _import(target)
         classes.check(cls)
 
     def setup() -> None:
-        with _reporting(options.failure):
+        with _reporting(failure):
             classes.set_up(cls)
 
     def answer_broadcast(request: bytes) -> bytes:
-        return b"%d %b" % (os.getpid(), call_classmethod(cls, request))
+        return b"%d %b" % (os.getpid(), call_classmethod(cls, request, key))
 
-    serve(lambda: Session(cls), Session.answer_pieces, Session.close, answer_broadcast, setup=setup, stream=True)
+    serve(lambda: Session(cls, key), Session.answer_pieces, Session.close, answer_broadcast, setup=setup, stream=True)
 
 
 @contextlib.contextmanager

@@ -160,7 +160,7 @@ class Keeper:
     def _on_notice(self) -> None:
         if b"READY=1" in self._notices.recv(LINE_BYTES) and not self._answer:
             with open(self._file("name"), encoding="ascii") as file:
-                self._answer = {"address": self._address, "pool": file.readline().strip()}
+                self._answer = {"address": self._address, "pool": file.readline().strip(), "key": self._plan["key"]}
             for user in self._users:
                 user.tell(self._answer)
 

@@ -49,7 +49,7 @@ class Launcher:
     def _reset(self) -> None:
         self._lock, self._pid = threading.RLock(), os.getpid()
         self._keeper: socket.socket | None = None
-        self._address = self._pool = ""
+        self._address = self._pool = self.key = ""
         self._is_checked = False
 
     def running_address(self) -> str | None:
@@ -133,11 +133,12 @@ class Launcher:
                 raise Busy(f"cannot join the pool of {self._target}: {door} does not answer within {JOIN_SECONDS} s (JOIN_SECONDS)")
             time.sleep(RETRY_SECONDS)
         if "address" not in answer:
+            from zhit import pickles
             from zhit.errors import read_failure
 
-            error = read_failure(answer["failure"]) if "failure" in answer else None
+            error = read_failure(answer["failure"], lambda parts: pickles.load(parts, self._target)) if "failure" in answer else None
             raise error or RuntimeError(f"cannot start the pool of {self._target}:\n{answer['output']}")
-        self._address, self._pool = answer["address"], answer["pool"]
+        self._address, self._pool, self.key = answer["address"], answer["pool"], answer["key"]
 
     def _knock(self, door: str) -> dict[str, str] | None:
         """Returns the answer of the keeper that runs, or None if there is none that takes users."""

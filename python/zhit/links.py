@@ -8,7 +8,7 @@ from typing import Protocol
 from zhit.client import _HEAD, _NO_SIGPIPE, BODY_FRAME_BYTES, PAYLOAD_BYTES, PIECE, AsyncHit, Hit, Lost, _frame, _raise_if_foreign
 from zhit.messages import Packed, Reader, collect
 from zhit.server import thread
-from zhit.session import Session
+from zhit.session import ANY_KEY, Session
 
 LONG_PIECE = 1 << 18  # So many bytes of a long reply are read at a time.
 
@@ -134,7 +134,7 @@ class LocalLink:
     """For `in_process`. The values pass through the same messages, so they are copied and refused as with a server."""
 
     def __init__(self, cls: type) -> None:
-        self._session = Session(cls)
+        self._session = Session(cls, ANY_KEY)
 
     def exchange(self, request: Packed) -> bytes | Reader:
         before, thread.is_in_caller = thread.is_in_caller, True

@@ -7,21 +7,20 @@ import itertools
 import json
 import re
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any, NoReturn, Union, cast
+from typing import Any, NoReturn, Optional, Union, cast
 
-from zhit.values import DEPTH, Decoder, Resolve
+from zhit.markers import Decoder, Load, Resolve
+from zhit.values import DEPTH, check_buffers, check_line
 
-LINE_BYTES = 64 << 20  # The longest line. Long text and bytes are not part of it.
-MESSAGE_BYTES = 2 << 30  # The buffers of a message together.
-BUFFERS = 1_000_000  # The number of buffers of a message.
 LINE_DEPTH = 3 * DEPTH + 10  # A marker needs up to three levels of brackets.
 JOIN_BYTES = 1 << 15  # A message up to this size is sent as one piece.
 
 Message = dict[str, Any]
 Packed = Union[bytes, list[Union[bytes, memoryview]]]  # A short message, or the parts of a long one.
+Buffers = Optional[list[io.BytesIO]]  # None if the message has no markers.
 
 _NOT_STRUCTURE = bytes(set(range(256)) - set(b'"[]{}'))
-_has_extras = re.compile(rb'"\$"|"buffers"|\\u00').search
+_has_markers = re.compile(rb'"\$"|\\u0024').search
 _STEPS = {ord("["): 1, ord("{"): 1, ord("]"): -1, ord("}"): -1}
 
 
@@ -49,21 +48,50 @@ def pack(message: Message, buffers: Sequence[bytes | memoryview] = ()) -> Packed
     total = 0
     if buffers:
         message["buffers"] = sizes = [len(buffer) for buffer in buffers]
-        total = _total("send", sizes)
+        total = sum(sizes)
     line = "".join(_write_json(message, 0)).encode("utf-8", "surrogatepass") + b"\n"
     if len(line) + total <= JOIN_BYTES:
         return b"".join([line, *buffers]) if buffers else line
-    _check_line("send", len(line) - 1)
+    check_line("send", len(line) - 1)
     return [line, *buffers]
 
 
-def unpack(source: bytes | Reader, resolve: Resolve | None = None) -> Message:
+def unpack(source: bytes | Reader, resolve: Resolve | None = None, load: Load | None = None) -> Message:
     """Returns a message with its values."""
-    if isinstance(source, bytes):
-        if source.find(b"\n") == len(source) - 1 > 0 and not _has_extras(source):  # Most calls need no more than this.
-            return _parse(source[:-1])[1]
-        source = collect([source])
-    return source.finish(resolve)
+    return decode(*read(source), resolve, load)
+
+
+def read(source: bytes | Reader) -> tuple[Message, Buffers]:
+    """Returns a message whose markers are not decoded yet, and its buffers."""
+    if not isinstance(source, bytes):
+        return source.finish()
+    end = source.find(b"\n")
+    if end < 0:
+        return collect([source]).finish()
+    line = source[:end]
+    message, buffers = _parse(line), []
+    for size in _sizes(message) if "buffers" in message else ():
+        buffers.append(io.BytesIO(source[end + 1 : end + 1 + size]))
+        end += size
+    if end + 1 != len(source):
+        raise ValueError(f"cannot read the message: it is {'longer' if end < len(source) else 'shorter'} than its buffers")
+    return message, buffers if _has_markers(line) else None
+
+
+def decode(message: Message, buffers: Buffers, resolve: Resolve | None = None, load: Load | None = None) -> Message:
+    """Replaces the markers by their values. An exception arrives without the parts that fail."""
+    if buffers is not None:
+        decoder = Decoder(buffers, resolve, load)
+        buffers.clear()  # So the decoder can free each buffer that it has used.
+        try:
+            decoder.decode(message)
+        except RecursionError:
+            raise ValueError("cannot read the message: it is nested too deep for the stack of this thread") from None
+        if decoder.problem and "error" not in message:
+            raise decoder.problem
+        if load and "pickled" in message:
+            message.update(message.pop("pickled"))
+    return message
 
 
 def collect(pieces: Iterable[bytes | memoryview]) -> Reader:
@@ -73,10 +101,9 @@ def collect(pieces: Iterable[bytes | memoryview]) -> Reader:
     return reader
 
 
-def _parse(line: bytes) -> tuple[str, Message]:
-    """Returns the text of the line, and the message with markers that are not decoded yet."""
+def _parse(line: bytes) -> Message:
     if len(line) > LINE_DEPTH:
-        _check_line("read", len(line))
+        check_line("read", len(line))
         _check_depth(line)
     try:
         text = line.decode("utf-8", "surrogatepass").strip(" \t\r")
@@ -87,7 +114,7 @@ def _parse(line: bytes) -> tuple[str, Message]:
         raise ValueError(f"cannot read the message: {error}; send one line of JSON, as docs/calls.md describes") from None
     if type(message) is not dict or "$" in message:
         raise ValueError("cannot read the message: its line must be a JSON object without the key $")
-    return text, message
+    return message
 
 
 class Reader:
@@ -95,7 +122,7 @@ class Reader:
 
     def __init__(self) -> None:
         self._start = bytearray()  # Of a line whose end has not arrived.
-        self._line = ""
+        self._has_markers = False
         self._message: Message | None = None  # With markers that are not decoded yet.
         self._sizes: list[int] = []  # Of the buffers that have not begun, the next one last.
         self._buffers: list[io.BytesIO] = []
@@ -110,7 +137,7 @@ class Reader:
             if self._message is not None:
                 self._fill(memoryview(piece))
             elif (end := (piece := bytes(piece)).find(b"\n")) < 0:
-                _check_line("read", len(self._start) + len(piece))
+                check_line("read", len(self._start) + len(piece))
                 self._start += piece
             else:
                 self._read_line(bytes(self._start) + piece[:end])
@@ -118,34 +145,20 @@ class Reader:
         except ValueError as error:
             self._problem = error
 
-    def finish(self, resolve: Resolve | None = None) -> Message:
-        """Returns the message with its values."""
+    def finish(self) -> tuple[Message, Buffers]:
         if self._problem:
             raise self._problem
         if self._message is None:
             raise ValueError("cannot read the message: it has no line feed; send one line of JSON, as docs/calls.md describes")
         if self._missing or self._sizes:
             raise ValueError("cannot read the message: it is shorter than its buffers")
-        if '"$"' not in self._line and "\\u0024" not in self._line:
-            return self._message
-        self._message = None
-        decoder = Decoder(self._buffers, resolve)
-        self._buffers = []
-        message: Message = json.loads(self._line, object_hook=decoder.decode)
-        if decoder.problem and "error" not in message:
-            raise decoder.problem
-        return message
+        return self._message, self._buffers if self._has_markers else None
 
     def _read_line(self, line: bytes) -> None:
         self._start.clear()
-        self._line, message = _parse(line)
-        if "buffers" in message:
-            sizes = message["buffers"]
-            if type(sizes) is not list or not all(type(size) is int and size >= 0 for size in sizes):
-                raise ValueError("cannot read the message: buffers must be an array of sizes")
-            _total("read", sizes)
-            self._sizes = sizes[::-1]
-        self._message = message
+        message = _parse(line)
+        self._sizes = _sizes(message)[::-1]
+        self._message, self._has_markers = message, bool(_has_markers(line))
 
     def _fill(self, piece: memoryview) -> None:
         while True:
@@ -161,17 +174,12 @@ class Reader:
             piece = piece[written:]
 
 
-def _total(verb: str, sizes: list[int]) -> int:
-    if len(sizes) > BUFFERS:
-        raise ValueError(f"cannot {verb} a message with {len(sizes)} buffers: the limit is {BUFFERS} (BUFFERS); join them")
-    if (total := sum(sizes)) > MESSAGE_BYTES:
-        raise ValueError(f"cannot {verb} a message with {total} bytes: the limit is {MESSAGE_BYTES} (MESSAGE_BYTES); use several calls")
-    return total
-
-
-def _check_line(verb: str, size: int) -> None:
-    if size > LINE_BYTES:
-        raise ValueError(f"cannot {verb} more than {LINE_BYTES} bytes of JSON (LINE_BYTES): use bytes, an array, or several calls")
+def _sizes(message: Message) -> list[int]:
+    sizes = message.get("buffers", [])
+    if type(sizes) is not list or not all(type(size) is int and size >= 0 for size in sizes):
+        raise ValueError("cannot read the message: buffers must be an array of sizes")
+    check_buffers("read", len(sizes), sum(sizes))
+    return sizes
 
 
 def _check_depth(line: bytes) -> None:

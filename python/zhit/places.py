@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-import binascii
 import os
 import threading
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Protocol
 
 from zhit import classes
 from zhit.client import Busy, _addresses, _raise_if_foreign
 from zhit.links import AsyncHitLink, AsyncLink, AsyncLocalLink, HitLink, Link, LocalLink
-from zhit.messages import unpack
-from zhit.proxies import checked
-from zhit.session import call_classmethod
+from zhit.session import ANY_KEY, call_classmethod
 
 if TYPE_CHECKING:
     from zhit.everywhere import Answers
@@ -20,13 +18,20 @@ if TYPE_CHECKING:
 
 NO_LISTENER = 4  # The code of `Busy` if no address answers. A listener that finds no broker has the same one.
 
+Request = Callable[[str], bytes]  # Returns a broadcast with this key.
+Decode = Callable[[bytes], Any]
+
 
 class Place(Protocol):
+    @property
+    def key(self) -> str:
+        """What a page sends to use pickle. It is valid after `connect`."""
+
     def start(self) -> None: ...
     def close(self) -> None: ...
     def connect(self, options: str) -> Link: ...
     async def connect_async(self, options: str) -> AsyncLink: ...
-    def ask_all(self, request: bytes) -> Answers[Any]: ...
+    def ask_all(self, request: Request, decode: Decode) -> Answers[Any]: ...
 
 
 class Launched:
@@ -34,6 +39,10 @@ class Launched:
 
     def __init__(self, launcher: Launcher) -> None:
         self._launcher = launcher
+
+    @property
+    def key(self) -> str:
+        return self._launcher.key
 
     def start(self) -> None:
         self._launcher.start()
@@ -59,14 +68,17 @@ class Launched:
             self._launcher.on_unreachable()
         return await _connect_async(await asyncio.to_thread(self._launcher.address), options)
 
-    def ask_all(self, request: bytes) -> Answers[Any]:
+    def ask_all(self, request: Request, decode: Decode) -> Answers[Any]:
         from zhit import everywhere
 
-        return everywhere.ask_all(self._launcher.pool_name(), request, _decode)
+        name = self._launcher.pool_name()
+        return everywhere.ask_all(name, request(self.key), decode)
 
 
 class Elsewhere:
     """Others start and stop these servers."""
+
+    key = ANY_KEY
 
     def __init__(
         self, address: str, pool: str | None, certificate: str | os.PathLike[str] | None, ca: str | os.PathLike[str] | None
@@ -90,18 +102,20 @@ class Elsewhere:
     async def connect_async(self, options: str) -> AsyncLink:
         return await _connect_async(self._address, options, *self._files)
 
-    def ask_all(self, request: bytes) -> Answers[Any]:
+    def ask_all(self, request: Request, decode: Decode) -> Answers[Any]:
         from zhit import everywhere
 
         if not self._pool:
             raise ValueError(
                 "cannot ask all servers: an address does not name their pool; add pool=NAME here, and --pool NAME to zhit serve"
             )
-        return everywhere.ask_all(self._pool, request, _decode)
+        return everywhere.ask_all(self._pool, request(self.key), decode)
 
 
 class Here:
     """As in a server, `setup` runs once on each thread that serves pages."""
+
+    key = ANY_KEY
 
     def __init__(self, target: type | str) -> None:
         self._target, self._thread = target, threading.local()
@@ -118,12 +132,12 @@ class Here:
     async def connect_async(self, options: str) -> AsyncLink:
         return AsyncLocalLink(self._class())
 
-    def ask_all(self, request: bytes) -> Answers[Any]:
+    def ask_all(self, request: Request, decode: Decode) -> Answers[Any]:
         from zhit.everywhere import Answers
 
-        reply, name = call_classmethod(self._class(), request), f"in_process/{os.getpid()}"
+        reply, name = call_classmethod(self._class(), request(self.key), ANY_KEY), f"in_process/{os.getpid()}"
         try:
-            return Answers(results={name: _decode(reply)}, failed={}, hung=[])
+            return Answers(results={name: decode(reply)}, failed={}, hung=[])
         except Exception as error:  # noqa: BLE001 - the caller finds it in `failed`
             return Answers(results={}, failed={name: error}, hung=[])
 
@@ -156,7 +170,3 @@ def _busy(error: OSError) -> Busy:
     if not isinstance(error, ConnectionError):
         _raise_if_foreign(error)
     return Busy(f"cannot reach the pool: {error}", NO_LISTENER)
-
-
-def _decode(reply: bytes) -> Any:
-    return checked(unpack(binascii.a2b_base64(reply)))["value"]

@@ -16,6 +16,7 @@ from zhit import script
 from zhit.server import program
 
 KEY_CHARS = 16  # Hexadecimal digits of the hash that names a pool's files.
+SECRET_BYTES = 16  # Of the key that a page needs for pickle.
 NAME_CHARS = 27  # So many characters of the class's name are in the name of the socket.
 FOLDER_BYTES = 48  # With a longer folder, the path of a socket could exceed its 107 bytes.
 HOST_VARIABLES = ("ZHIT_RUNTIME_DIR", "ZHIT_CLUSTER", "ZHIT_HOST", "ZHIT_LAYOUT")  # They choose the broker.
@@ -36,6 +37,7 @@ def make(target: str, flags: list[str]) -> tuple[str, dict[str, Any]]:
     plan = {
         "target": target,
         "script": main,
+        "key": os.urandom(SECRET_BYTES).hex(),
         "path": [os.path.abspath(entry) for entry in sys.path if isinstance(entry, str)],
         "argv": getattr(sys, "argv", [""]),
         "socket": re.sub(r"[^A-Za-z0-9]", "_", name.rpartition(".")[2])[:NAME_CHARS] + ".sock",

@@ -2,21 +2,23 @@
 
 from __future__ import annotations
 
+import binascii
 import copy
 import os
-from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar, overload
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypedDict, TypeVar, overload
 
-from zhit import classes
+from zhit import classes, pickles
+from zhit.callers import AsyncCaller, Caller, Served
 from zhit.client import Duration, _options
-from zhit.messages import pack
+from zhit.messages import unpack
 from zhit.places import Elsewhere, Here, Launched, Place
-from zhit.proxies import AsyncCaller, AsyncProxy, Caller, Proxy, method_name
+from zhit.proxies import AsyncProxy, method_name
 from zhit.session import to_base64
-from zhit.values import DEPTH, Encoder
+from zhit.values import Encoder
 
 if TYPE_CHECKING:
-    from typing_extensions import ParamSpec, Self
+    from typing_extensions import ParamSpec, Self, Unpack
 
     from zhit.everywhere import Answers
 
@@ -29,6 +31,22 @@ else:
 
 T = TypeVar("T")
 R = TypeVar("R")
+
+
+class _Arguments(TypedDict, total=False):
+    processes: int | None
+    slots: int | None
+    wait: Duration | None
+    timeout: Duration | None
+    max_hits: int | None
+    max_memory: int | str | None
+    handles: Iterable[type | str]
+    address: str | os.PathLike[str] | None
+    pool: str | None
+    certificate: str | os.PathLike[str] | None
+    ca: str | os.PathLike[str] | None
+    pickle: bool | None
+    in_process: bool
 
 
 class Pool(Generic[P, T]):
@@ -44,43 +62,15 @@ class Pool(Generic[P, T]):
     - `processes` is the number of servers (1). `slots` is the number of pages that they serve at a time (one each).
     - `wait` is how long a page waits for a slot before `Busy` (10 s). `timeout` is the deadline of each call before `Timeout` (30 s).
     - `max_hits` and `max_memory` replace a server after so many pages, or when it has grown to this size, such as "500MiB".
+    - `handles` lists the types of results that stay in the server, in addition to `handles` of the class.
     - `address` uses the servers of `zhit serve` instead. It, `pool`, `certificate` and `ca` are those of `Hit`.
+    - `pickle` chooses between pickle and JSON. With `address`, the default is JSON, and pickle needs `--pickle` in `zhit.host`.
     - `in_process=True` runs the class in the caller, for tests and debuggers, and ignores the other arguments."""
 
     @overload
-    def __init__(
-        self,
-        target: Callable[P, T],
-        *,
-        processes: int | None = None,
-        slots: int | None = None,
-        wait: Duration | None = None,
-        timeout: Duration | None = None,
-        max_hits: int | None = None,
-        max_memory: int | str | None = None,
-        address: str | os.PathLike[str] | None = None,
-        pool: str | None = None,
-        certificate: str | os.PathLike[str] | None = None,
-        ca: str | os.PathLike[str] | None = None,
-        in_process: bool = False,
-    ) -> None: ...
+    def __init__(self, target: Callable[P, T], **arguments: Unpack[_Arguments]) -> None: ...
     @overload
-    def __init__(
-        self: Pool[..., Any],
-        target: str,
-        *,
-        processes: int | None = None,
-        slots: int | None = None,
-        wait: Duration | None = None,
-        timeout: Duration | None = None,
-        max_hits: int | None = None,
-        max_memory: int | str | None = None,
-        address: str | os.PathLike[str] | None = None,
-        pool: str | None = None,
-        certificate: str | os.PathLike[str] | None = None,
-        ca: str | os.PathLike[str] | None = None,
-        in_process: bool = False,
-    ) -> None: ...
+    def __init__(self: Pool[..., Any], target: str, **arguments: Unpack[_Arguments]) -> None: ...
     def __init__(
         self,
         target: Any,
@@ -91,10 +81,12 @@ class Pool(Generic[P, T]):
         timeout: Duration | None = None,
         max_hits: int | None = None,
         max_memory: int | str | None = None,
+        handles: Iterable[type | str] = (),
         address: str | os.PathLike[str] | None = None,
         pool: str | None = None,
         certificate: str | os.PathLike[str] | None = None,
         ca: str | os.PathLike[str] | None = None,
+        pickle: bool | None = None,
         in_process: bool = False,
     ) -> None:
         if isinstance(target, type):
@@ -103,7 +95,10 @@ class Pool(Generic[P, T]):
             classes.split_target(target)
         else:
             raise TypeError(f"cannot make a pool of {target!r:.100}: pass a class, or a name such as 'pdf:Pdf'")
-        self._name = target if isinstance(target, str) else classes.name_of(target)
+        uses_pickle = in_process or address is None if pickle is None else pickle
+        self._served = Served(target if isinstance(target, str) else classes.name_of(target), uses_pickle, _names_of(handles))
+        if self._served.handles and not uses_pickle:
+            raise ValueError("cannot use handles= without pickle: pass pickle=True, or list the types in `handles` of the class")
         self._options: dict[str, Any] = {}  # Of each Hit. A pool that runs by itself has its own defaults.
         self._place: Place
         if in_process:
@@ -121,11 +116,11 @@ class Pool(Generic[P, T]):
         self._text = _options("", self._options).decode()
 
     def __repr__(self) -> str:
-        return f"<zhit.Pool of {self._name}>"
+        return f"<zhit.Pool of {self._served.name}>"
 
     def open(self, /, *args: P.args, **kwargs: P.kwargs) -> Page[T]:
         """Use this with `with` or `async with`. It reserves a slot, and creates the instance there with these arguments."""
-        return Page(self._place, self._text, self._name, args, kwargs)
+        return Page(self._place, self._text, self._served, args, kwargs)
 
     def options(self, *, label: str | None = None, wait: Duration | None = None, timeout: Duration | None = None) -> Self:
         """Returns the same pool with other options for its pages: `pdfs.options(label=request.path).open(data)`.
@@ -160,48 +155,59 @@ class Pool(Generic[P, T]):
         """Runs a public classmethod in each server process of each host: `pdfs.ask_all(Pdf.clear_cache)`.
 
         It runs on a thread of its own, beside the pages. This machine must run zhit."""
-        encoder = Encoder()
-        call = {"method": method_name(method), "args": encoder.encode(list(args), DEPTH + 1), "kwargs": encoder.encode(kwargs, DEPTH + 1)}
-        return self._place.ask_all(to_base64(pack(call, encoder.buffers)))
+        served, name = self._served, method_name(method)
+
+        def request(key: str) -> bytes:
+            message = {"method": name, "key": key} if served.uses_pickle else {"method": name}
+            return to_base64(pickles.pack_call(message, args, kwargs, Encoder(), served.uses_pickle))
+
+        return self._place.ask_all(request, lambda reply: served.checked(unpack(binascii.a2b_base64(reply), load=served.load))["value"])
+
+
+def _names_of(handles: Iterable[type | str]) -> list[str]:
+    kinds = list(handles) if isinstance(handles, Iterable) and not isinstance(handles, (str, type)) else [None]
+    names = [classes.name_of(kind) if isinstance(kind, type) else kind for kind in kinds]
+    if not all(isinstance(name, str) and ":" in name for name in names):
+        raise TypeError(f"cannot use handles={handles!r:.100}: write a list of classes, or of names such as 'pymupdf:Page'")
+    return names  # type: ignore[return-value]
 
 
 class Page(Generic[T]):
     """The result of `Pool.open`. Its block has the instance."""
 
-    __slots__ = ("_args", "_caller", "_kwargs", "_name", "_options", "_place")
+    __slots__ = ("_args", "_caller", "_kwargs", "_options", "_place", "_served")
 
-    def __init__(self, place: Place, options: str, name: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
-        self._place, self._options, self._name, self._args, self._kwargs = place, options, name, args, kwargs
+    def __init__(self, place: Place, options: str, served: Served, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
+        self._place, self._options, self._served, self._args, self._kwargs = place, options, served, args, kwargs
         self._caller: Any = None
 
     def __enter__(self) -> T:
         self._begin()
-        caller = self._caller = Caller(self._place.connect(self._options))
+        caller = self._caller = Caller(self._served, self._place.connect(self._options))
         try:
-            caller.needs_close = bool(caller.ask({"do": "open"}, self._args, self._kwargs).get("close"))
+            instance: T = caller.open(self._place.key, self._args, self._kwargs)
         except BaseException:
             caller.close()
             raise
         self._args, self._kwargs = (), {}  # They may be large.
-        instance: Any = Proxy(caller, None, self._name)
-        return instance  # type: ignore[no-any-return]
+        return instance
 
-    def __exit__(self, kind: object, *error: object) -> None:
-        self._caller.close(has_failed=kind is not None)
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        self._caller.close(error)
 
     async def __aenter__(self) -> AsyncProxy[T]:
         self._begin()
-        caller = self._caller = AsyncCaller(await self._place.connect_async(self._options))
+        caller = self._caller = AsyncCaller(self._served, await self._place.connect_async(self._options))
         try:
-            caller.needs_close = bool((await caller.ask({"do": "open"}, self._args, self._kwargs)).get("close"))
+            instance: AsyncProxy[T] = await caller.open(self._place.key, self._args, self._kwargs)
         except BaseException:
             await caller.close()
             raise
         self._args, self._kwargs = (), {}
-        return AsyncProxy(caller, None, self._name)
+        return instance
 
-    async def __aexit__(self, kind: object, *error: object) -> None:
-        await self._caller.close(has_failed=kind is not None)
+    async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        await self._caller.close(error)
 
     def _begin(self) -> None:
         if self._caller:

@@ -3,15 +3,11 @@
 from __future__ import annotations
 
 import functools
-import os
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterator
 from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar, overload
 
-from zhit.client import Lost
-from zhit.errors import rebuild
-from zhit.links import AsyncLink, Link
-from zhit.messages import Message, Packed, Reader, pack, unpack
-from zhit.values import DEPTH, Encoder, Marker
+from zhit.classes import SPECIAL
+from zhit.messages import Message
 
 if TYPE_CHECKING:
     from typing_extensions import Concatenate, ParamSpec
@@ -22,136 +18,14 @@ T = TypeVar("T")
 R = TypeVar("R")
 
 
-class _Caller:
-    """What blocking and asynchronous pages share: they write requests, and read replies."""
-
-    def __init__(self) -> None:
-        self.released: list[int] = []  # Handles that the page has dropped. The next request tells the server.
-        self._owner = os.getpid()
-        self.needs_close = False  # Whether the class has a method `close`.
-        self.is_stuck = False  # Whether the last request has no reply. Then the end of the page must not wait for the server.
-
-    def request(self, message: Message, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Packed:
-        encoder = Encoder(self._refer)
-        if args:
-            message["args"] = encoder.encode(list(args), DEPTH + 1)
-        if kwargs:
-            message["kwargs"] = encoder.encode(kwargs, DEPTH + 1)
-        if self.released:
-            message["release"], self.released = self.released, []
-        return pack(message, encoder.buffers)
-
-    def reply(self, reader: bytes | Reader) -> Message:
-        return checked(unpack(reader, self._resolve))
-
-    def _waits_for_close(self) -> bool:
-        """A forked child that leaves the block must not close the instance of its parent."""
-        return self.needs_close and not self.is_stuck and self._owner == os.getpid()
-
-    def _refer(self, value: object) -> Marker | None:
-        if not isinstance(value, _Remote):
-            return None
-        if value._caller is not self:
-            raise TypeError(f"cannot send {value!r}: it belongs to another page; a handle works only in the with block that has created it")
-        if value._number is None:
-            raise TypeError(f"cannot send {value!r} to itself: its methods have it as self")
-        return {"$": "handle", "v": value._number}
-
-    def _resolve(self, marker: Marker) -> object:
-        raise NotImplementedError
-
-
-def checked(reply: Message) -> Message:
-    """Raises the exception of a reply."""
-    if "error" in reply:
-        raise rebuild(reply["error"])
-    if "value" not in reply:
-        raise ValueError("cannot read the reply: it has neither value nor error; serve the class with python -m zhit.host")
-    return reply
-
-
-class Caller(_Caller):
-    def __init__(self, link: Link) -> None:
-        super().__init__()
-        self.link: Link | None = link
-
-    def ask(self, message: Message, args: tuple[Any, ...] = (), kwargs: dict[str, Any] = {}) -> Message:  # noqa: B006 - never changed
-        link, request = self.link or _ended(), self.request(message, args, kwargs)
-        try:
-            reader = link.exchange(request)
-        except BaseException:
-            self.is_stuck = True
-            raise
-        self.is_stuck = False
-        del request  # It may have a copy of a long text.
-        return self.reply(reader)
-
-    def call(self, remote: _Remote, method: str, /, *args: Any, **kwargs: Any) -> Any:
-        return self.ask(remote._message(method), args, kwargs)["value"]
-
-    def close(self, has_failed: bool = False) -> None:
-        """If the block `has_failed`, the loss of the server does not replace its exception."""
-        if link := self.link:
-            try:
-                if self._waits_for_close():
-                    self.reply(link.exchange(self.request({"do": "close"}, (), {})))
-            except Lost:
-                if not (has_failed or self.is_stuck):
-                    raise
-            finally:
-                self.link = None
-                link.close()
-
-    def _resolve(self, marker: Marker) -> object:
-        return (RemoteGenerator if marker["$"] == "generator" else Proxy)(self, marker["v"], marker.get("class", "generator"))
-
-
-class AsyncCaller(_Caller):
-    def __init__(self, link: AsyncLink) -> None:
-        super().__init__()
-        self.link: AsyncLink | None = link
-
-    async def ask(self, message: Message, args: tuple[Any, ...] = (), kwargs: dict[str, Any] = {}) -> Message:  # noqa: B006
-        link, request = self.link or _ended(), self.request(message, args, kwargs)
-        try:
-            reader = await link.exchange(request)
-        except BaseException:
-            self.is_stuck = True
-            raise
-        self.is_stuck = False
-        del request  # It may have a copy of a long text.
-        return self.reply(reader)
-
-    async def call(self, remote: _Remote, method: str, /, *args: Any, **kwargs: Any) -> Any:
-        return (await self.ask(remote._message(method), args, kwargs))["value"]
-
-    async def close(self, has_failed: bool = False) -> None:
-        if link := self.link:
-            try:
-                if self._waits_for_close():
-                    self.reply(await link.exchange(self.request({"do": "close"}, (), {})))
-            except Lost:
-                if not (has_failed or self.is_stuck):  # The call of another task may have been cancelled meanwhile.
-                    raise
-            finally:
-                self.link = None
-                await link.close()
-
-    def _resolve(self, marker: Marker) -> object:
-        return (AsyncRemoteGenerator if marker["$"] == "generator" else AsyncProxy)(self, marker["v"], marker.get("class", "generator"))
-
-
-def _ended() -> NoReturn:
-    raise Lost("cannot call the server: the page has ended; use its objects and generators inside of the with block")
-
-
-class _Remote:
+class Remote:
     """An object in the server. The instance of the page has no number."""
 
-    __slots__ = ("_caller", "_name", "_number")
+    __slots__ = ("_caller", "_id", "_name", "_number")
 
-    def __init__(self, caller: Any, number: int | None, name: str) -> None:
+    def __init__(self, caller: Any, number: int | None, name: str, identity: int | None = None) -> None:
         self._caller, self._number, self._name = caller, number, name
+        self._id = identity or id(self)  # With pickle, two handles of one object have the same.
 
     def __repr__(self) -> str:
         return f"<{self._name} in a server>"
@@ -163,26 +37,111 @@ class _Remote:
     def __reduce__(self) -> NoReturn:
         raise TypeError(f"cannot copy or pickle {self!r}: it works only in its page")
 
-    def _message(self, method: str) -> Message:
-        return {"method": method} if self._number is None else {"method": method, "object": self._number}
+    def __eq__(self, other: object) -> bool:
+        return (other._caller is self._caller and other._id == self._id) if isinstance(other, Remote) else NotImplemented
+
+    def __hash__(self) -> int:
+        return self._id
+
+    def _message(self, message: Message) -> Message:
+        if self._number is not None:
+            message["object"] = self._number
+        return message
 
 
-class Proxy(_Remote):
-    """Each public attribute is a method that runs in the server."""
+class Proxy(Remote):
+    """Its methods run in the server. With pickle, its other attributes are read there."""
 
     __slots__ = ()
 
-    def __getattr__(self, name: str) -> Callable[..., Any]:
+    def __getattr__(self, name: str) -> Any:
         if name.startswith("_"):
-            raise AttributeError(f"cannot call {name}: it is private; pages can call only names without a leading underscore")
-        return _Method(self._caller.call, self, name)
+            raise AttributeError(f"cannot use {name}: it is private; pages can use only names without a leading underscore")
+        caller = self._caller
+        if caller.is_async or (self._name, name) not in caller.served.methods:
+            if caller.is_async or not caller.served.uses_pickle:
+                return (_Awaitable if caller.is_async else _Unknown)(caller.call, self, name)
+            reply = caller.ask(self._message({"do": "get", "name": name}))
+            if "callable" not in reply:
+                return reply["value"]
+            if reply["callable"] == "method":
+                caller.served.methods.add((self._name, name))
+        return _Method(caller.call, self, name)
 
 
 class _Method(functools.partial):  # type: ignore[type-arg]
     __slots__ = ()
 
     def __repr__(self) -> str:
-        return f"<method {self.args[1]} of {self.args[0]!r}; a page can call methods, but cannot read attributes>"
+        return f"<method {self.args[1]} of {self.args[0]!r}>"
+
+
+class _Unknown(_Method):
+    """A method or another attribute. The page has not asked which, so each answer about its value could be wrong."""
+
+    __slots__ = ()
+    _ADVICE = "without pickle, a page can only call methods; add a method that returns it, or pass pickle=True"
+
+    def _refuse(self, *_: object) -> NoReturn:
+        raise TypeError(f"cannot use the value of {self.args[1]}: {self._ADVICE}")
+
+    __bool__ = __eq__ = __ne__ = __lt__ = __le__ = __gt__ = __ge__ = _refuse
+    __hash__ = _Method.__hash__
+
+
+class _Awaitable(_Unknown):
+    __slots__ = ()
+    _ADVICE = "it is in the server; write await before it"
+
+    def __await__(self) -> Generator[Any, None, Any]:
+        proxy, name = self.args
+        reply = yield from proxy._caller.ask(proxy._message({"do": "get", "name": name})).__await__()
+        if "callable" in reply:
+            raise TypeError(f"cannot await {name}: it is a method; write await {name}()")
+        return reply["value"]
+
+
+def make(caller: Any, number: int | None, name: str, description: Message) -> Proxy:
+    """Returns a proxy that has the special methods of the object. For the others, Python's defaults apply."""
+    cls = _proxy_class(caller.is_async, tuple(description.get("special", ())))
+    return cls(caller, number, name, description.get("id"))
+
+
+@functools.cache
+def _proxy_class(is_async: bool, special: tuple[str, ...]) -> type[Proxy]:
+    base = AsyncProxy if is_async else Proxy
+    members: dict[str, Any] = {name: _forwarded(name) for name in special if name in SPECIAL}
+    if is_async:
+        members = {name: method if name == "__getitem__" else _refused(name) for name, method in members.items()}
+        members.pop("__eq__", None)
+        members.pop("__call__", None)
+        if "__getitem__" in members:
+            members["__iter__"] = _refused("__iter__")  # Python would call `__getitem__` without an end.
+    elif "__eq__" in members:
+        members.update(__eq__=_equals, __hash__=Remote.__hash__)
+    return type(base.__name__, (base,), {"__slots__": (), **members}) if members else base
+
+
+def _forwarded(name: str) -> Callable[..., Any]:
+    return lambda self, /, *args, **kwargs: self._caller.call(self, name, *args, **kwargs)
+
+
+def _refused(name: str) -> Callable[..., NoReturn]:
+    def refuse(self: Proxy, *_: object) -> NoReturn:
+        raise TypeError(f"cannot use {name} of {self!r} with asyncio: it would block; add a method, or test `is not None`")
+
+    return refuse
+
+
+def _equals(self: Proxy, other: object) -> Any:
+    if not self._caller.link or (isinstance(other, Remote) and other._caller is not self._caller):
+        return Remote.__eq__(self, other)
+    try:
+        return self._caller.call(self, "__eq__", other)
+    except TypeError as error:
+        if str(error).startswith(("cannot send", "cannot receive")):  # The server cannot know such an object.
+            return NotImplemented
+        raise
 
 
 class AsyncProxy(Proxy, Generic[T]):
@@ -211,7 +170,7 @@ def method_name(method: object) -> str:
     return name
 
 
-class RemoteGenerator(_Remote):
+class RemoteGenerator(Remote):
     """The generator in the server runs only while the page waits for an item, so the page can make other calls between two items."""
 
     __slots__ = ()
@@ -230,7 +189,7 @@ class RemoteGenerator(_Remote):
             self._caller.call(self, "close")
 
 
-class AsyncRemoteGenerator(_Remote):
+class AsyncRemoteGenerator(Remote):
     __slots__ = ()
 
     def __aiter__(self) -> AsyncRemoteGenerator:

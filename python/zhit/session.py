@@ -4,96 +4,158 @@ from __future__ import annotations
 
 import binascii
 import contextlib
+import hmac
 import itertools
 from collections.abc import Iterator
-from types import AsyncGeneratorType, CoroutineType, GeneratorType
+from types import GeneratorType
 from typing import Any
 
-from zhit.classes import HOOKS, check_classmethod, check_method
-from zhit.errors import pack_error
-from zhit.messages import Message, Packed, Reader, collect, pack, unpack
+from zhit import classes, pickles
+from zhit.classes import HOOKS
+from zhit.client import Lost
+from zhit.errors import only_builtin, pack_error, rebuild
+from zhit.handles import Handles, refuse_async
+from zhit.messages import Message, Packed, Reader, collect, decode, pack, read
 from zhit.server import _exit_if_child
-from zhit.values import Encoder, Marker
+from zhit.values import Encoder, LimitError, Refer
 
-HANDLES = 10_000  # So many handles and generators can a page hold at a time.
+ANY_KEY = ""  # The key of a server that loads pickles for every page that asks.
 
-_REQUEST = {"do": str, "method": str, "object": int, "args": list, "kwargs": dict, "release": list}
+_REQUEST = {"do": str, "method": str, "name": str, "object": int, "args": list, "kwargs": dict, "key": str, "handles": list}
+_NEEDS_PICKLE = "pass pickle=True to the Pool, and --pickle to zhit.host"
 
 
 class Session:
-    """The instance of one page, and the objects to which the page has handles."""
+    """The instance of one page. `key` is what a page must send to use pickle, or None if no page may."""
 
-    __slots__ = ("_cls", "_instance", "_is_closed", "_last", "_objects")
+    __slots__ = ("_cls", "_handles", "_instance", "_is_closed", "_key", "_pickles")
 
-    def __init__(self, cls: type) -> None:
-        self._cls = cls
+    def __init__(self, cls: type, key: str | None = None) -> None:
+        self._cls, self._key = cls, key
         self._instance: Any = None
         self._is_closed = False
-        self._objects: dict[int, Any] = {}
-        self._last = 0  # The highest number of a handle so far.
+        self._pickles = False  # Whether the page has sent the key.
+        self._handles = Handles(cls)
 
-    def answer(self, request: bytes | Reader) -> Packed:
+    def answer(self, source: bytes | Reader) -> Packed:
         """Returns the reply, which may be an exception."""
         try:
-            return self._run(_checked(unpack(request, self._resolve)))
+            request, buffers = read(source)
+            if "release" in request:
+                self._handles.release(request["release"])
+            if "key" in request:
+                _check_key(request.pop("key"), self._key)
+                self._pickles = self._handles.is_trusted = True
+            return self._run(_checked(decode(request, buffers, self._handles.resolve, pickles.load if self._pickles else None)))
         except KeyboardInterrupt:
             raise
         except BaseException as error:  # noqa: BLE001 - the page gets it
             _exit_if_child(error)
-            return pack_error(error)
+            return pack_error(error, Encoder(self._handles.refuse), self._pickles)
 
     def answer_pieces(self, pieces: Iterator[bytes]) -> Packed:
         first, second = next(pieces, b""), next(pieces, None)
         return self.answer(first if second is None else collect(itertools.chain((first, second), pieces)))
 
     def close(self) -> None:
+        """Call this when the page has disconnected."""
+        if not self._is_closed:
+            self._close(Lost("the page has disconnected before the end of its block") if classes.is_context_manager(self._cls) else None)
+
+    def _close(self, failure: Exception | None) -> None:
         """Closes the generators, the newest first, and then the instance. Each runs even if another one fails."""
-        if self._is_closed or self._instance is None:
+        if self._instance is None:
             return
         self._is_closed = True
-        generators = [item for item in self._objects.values() if type(item) is GeneratorType]
-        if not generators:
-            if hasattr(self._cls, "close"):
-                self._instance.close()
+        if not (generators := self._handles.generators()):
+            self._close_instance(failure)
             return
         with contextlib.ExitStack() as stack:
-            if hasattr(self._cls, "close"):
-                stack.callback(self._instance.close)
+            stack.callback(self._close_instance, failure)
             for generator in generators:
                 stack.callback(generator.close)
 
+    def _close_instance(self, failure: Exception | None) -> None:
+        if hasattr(self._cls, "close"):
+            self._instance.close()
+        elif classes.is_context_manager(self._cls):
+            try:
+                self._instance.__exit__(*((None, None, None) if failure is None else (type(failure), failure, None)))
+            except Exception as error:
+                if error is not failure:  # The page has the original.
+                    raise
+
     def _run(self, request: Message) -> Packed:
-        for number in request.get("release", ()):
-            self._objects.pop(number, None)
         action = request.get("do", "call")
         if self._is_closed:
             raise ValueError("cannot run the request: the page has closed its instance")
         if action == "call":
             return self._reply({}, self._method(request)(*request.get("args", ()), **request.get("kwargs", {})))
-        if action == "next":
-            return self._next(self._object(request.get("object")))
         if action == "open":
-            if self._instance is not None:
-                raise ValueError("cannot open an instance: this page already has one")
-            self._instance = self._cls(*request.get("args", ()), **request.get("kwargs", {}))
-            return b'{"value":null,"close":true}\n' if hasattr(self._cls, "close") else b'{"value":null}\n'
+            return self._open(request)
+        if action == "next":
+            return self._next(self._handles.find(request.get("object")))
+        if action == "get":
+            return self._get(self._target(request), _required(request, "name"))
         if action == "close":
-            self.close()
+            self._close(self._failure(request["raised"]) if "raised" in request else None)
             return b'{"value":null}\n'
-        raise ValueError(f"cannot do {action!r:.50}: write open, call, next or close")
+        raise ValueError(f"cannot do {action!r:.50}: write open, call, get, next or close")
+
+    def _open(self, request: Message) -> Packed:
+        if self._instance is not None:
+            raise ValueError("cannot open an instance: this page already has one")
+        if self._pickles:
+            self._handles.names = request.get("handles", ())
+        self._create(request.get("args", ()), request.get("kwargs", {}))
+        reply: Message = {"value": None, **self._handles.describe(self._instance)}
+        if hasattr(self._cls, "close"):
+            reply["close"] = True
+        elif classes.is_context_manager(self._cls):
+            reply["close"] = reply["exit"] = True
+        return pack({**reply, "pickle": True} if self._pickles else reply)
+
+    def _create(self, args: Any = (), kwargs: Any = None) -> None:
+        instance = self._cls(*args, **(kwargs or {}))
+        if classes.is_context_manager(self._cls):
+            instance.__enter__()
+        self._instance = self._handles.instance = instance
+
+    def _failure(self, raised: Any) -> Exception:
+        """Returns the exception of the page's block. A page without the key can name only Python's own classes."""
+        return rebuild(raised, pickles.load) if self._pickles else rebuild(only_builtin(raised))
+
+    def _target(self, request: Message) -> Any:
+        if "object" in request:
+            return self._handles.find(request["object"])
+        if self._instance is None:
+            self._create()
+        return self._instance
 
     def _method(self, request: Message) -> Any:
-        name = _method_name(request)
-        if "object" in request:
-            target = self._object(request["object"])
-            if type(target) is GeneratorType and name != "close":
-                raise AttributeError(f"cannot call {name:.100} of a generator: use next or close")
-            check_method(type(target), name, HOOKS if target is self._instance else ())
-            return getattr(target, name)
-        check_method(self._cls, name, HOOKS)
-        if self._instance is None:
-            self._instance = self._cls()
-        return getattr(self._instance, name)
+        name = _required(request, "method")
+        if self._instance is None and not self._pickles:
+            classes.check_method(self._cls, name, HOOKS)  # A wrong request creates no instance.
+        target = self._target(request)
+        if type(target) is GeneratorType and name != "close":
+            raise AttributeError(f"cannot call {name:.100} of a generator: use next or close")
+        if name == "__bool__":
+            return lambda: bool(target)
+        if self._pickles and name in classes.SPECIAL:
+            return (lambda: (item for item in target)) if name == "__iter__" else getattr(target, name)
+        check = classes.check_public if self._pickles else classes.check_method
+        check(type(target), name, HOOKS if target is self._instance else ())
+        return getattr(target, name)
+
+    def _get(self, target: object, name: str) -> Packed:
+        """A callable attribute stays here. The page may remember that it is a method of the class."""
+        if not self._pickles:
+            raise AttributeError(f"cannot read the attribute {name:.100}: add a method that returns it; or {_NEEDS_PICKLE}")
+        classes.check_public(type(target), name, HOOKS if target is self._instance else ())
+        value = getattr(target, name)
+        if callable(value) and not self._handles.keeps(value):
+            return pack({"value": None, "callable": "method" if classes.is_method(type(target), name) else "attribute"})
+        return self._reply({}, value, note="")
 
     def _next(self, generator: object) -> Packed:
         if not isinstance(generator, GeneratorType):
@@ -104,51 +166,48 @@ class Session:
             return self._reply({"done": True}, end.value)
         return self._reply({}, item)
 
-    def _reply(self, reply: Message, value: object) -> Packed:
-        encoder, before = Encoder(self._refer), self._last
+    def _reply(self, reply: Message, value: object, note: str = ". The method has run") -> Packed:
+        before = self._handles.last
         try:
-            reply["value"] = encoder.encode(value)
-            return pack(reply, encoder.buffers)
+            return _pack_result(reply, value, self._handles.refer, self._pickles, note)
         except BaseException:
-            for number in range(before, self._last):  # The page never learns of these handles.
-                del self._objects[number + 1]
+            self._handles.release(list(range(before + 1, self._handles.last + 1)))  # The page never learns of these handles.
             raise
 
-    def _refer(self, value: object) -> Marker | None:
-        if isinstance(value, GeneratorType):
-            marker: Marker = {"$": "generator"}
-        elif isinstance(value, tuple(getattr(self._cls, "handles", ()))):
-            marker = {"$": "handle", "class": f"{type(value).__module__}:{type(value).__qualname__}"}
-        else:
-            return _refuse_async(value)
-        if len(self._objects) >= HANDLES:
-            raise ValueError(f"cannot keep more than {HANDLES} handles and generators for a page (HANDLES): drop those that you have used")
-        marker["v"] = self._last = self._last + 1
-        self._objects[self._last] = value
-        return marker
 
-    def _resolve(self, marker: Marker) -> object:
-        return self._object(marker["v"])
-
-    def _object(self, number: int | None) -> object:
-        if number not in self._objects:
-            raise ValueError(f"cannot find the object {number}: this page has no such handle")
-        return self._objects[number]
-
-
-def call_classmethod(cls: type, request: bytes) -> bytes:
-    """Answers a broadcast. The request and the reply are in Base64."""
+def _pack_result(reply: Message, value: object, refer: Refer, may_pickle: bool, note: str = ". The method has run") -> Packed:
+    refuse_async(value)
     try:
-        message = _checked(unpack(_from_base64(request)))
-        check_classmethod(cls, name := _method_name(message))
-        encoder = Encoder(_refuse_async)
-        value = encoder.encode(getattr(cls, name)(*message.get("args", ()), **message.get("kwargs", {})))
-        return to_base64(pack({"value": value}, encoder.buffers))
+        return pickles.pack_result(reply, value, refer, may_pickle)
+    except (TypeError, ValueError) as error:
+        advice = "" if may_pickle or isinstance(error, LimitError) else f". To send such values, {_NEEDS_PICKLE}"
+        raise (TypeError if isinstance(error, TypeError) else ValueError)(f"{error}{note}{advice}") from error.__cause__
+
+
+def call_classmethod(cls: type, source: bytes, key: str | None = None) -> bytes:
+    """Answers a broadcast. The request and the reply are in Base64."""
+    may_pickle = False
+    try:
+        request, buffers = read(_from_base64(source))
+        if "key" in request:
+            _check_key(request.pop("key"), key)
+            may_pickle = True
+        request = _checked(decode(request, buffers, load=pickles.load if may_pickle else None))
+        classes.check_classmethod(cls, name := _required(request, "method"))
+        value = getattr(cls, name)(*request.get("args", ()), **request.get("kwargs", {}))
+        return to_base64(_pack_result({}, value, refuse_async, may_pickle))
     except KeyboardInterrupt:
         raise
     except BaseException as error:  # noqa: BLE001 - the page gets it
         _exit_if_child(error)
-        return to_base64(pack_error(error))
+        return to_base64(pack_error(error, may_pickle=may_pickle))
+
+
+def _check_key(sent: object, key: str | None) -> None:
+    if key is None:
+        raise ValueError("cannot use pickle: the server does not allow it; add --pickle to zhit.host, or remove pickle=True from the Pool")
+    if key != ANY_KEY and not (type(sent) is str and sent.isascii() and hmac.compare_digest(sent, key)):
+        raise ValueError("cannot use pickle: this pool allows it only for the processes that have started it")
 
 
 def to_base64(packed: Packed) -> bytes:
@@ -163,26 +222,16 @@ def _from_base64(request: bytes) -> bytes:
 
 
 def _checked(request: Message) -> Message:
+    if "error" in request:  # Invalid markers in such a message have become None.
+        raise ValueError("cannot read the request: only a reply may have the key error")
     for key, value in request.items():
         if key in _REQUEST and type(value) is not _REQUEST[key]:
             raise ValueError(f"cannot read the request: {key} must be {_REQUEST[key].__name__}, not {type(value).__name__}")
-    if "error" in request:  # Invalid markers in such a message would have become None.
-        raise ValueError("cannot read the request: only a reply may have the key error")
-    if "release" in request and not all(type(number) is int for number in request["release"]):
-        raise ValueError("cannot read the request: release must be an array of numbers")
     return request
 
 
-def _method_name(request: Message) -> str:
-    if "method" not in request:
-        raise ValueError("cannot read the request: a call needs the key method")
-    name: str = request["method"]
+def _required(request: Message, key: str) -> str:
+    if key not in request:
+        raise ValueError(f"cannot read the request: it needs the key {key}")
+    name: str = request[key]
     return name
-
-
-def _refuse_async(value: object) -> Marker | None:
-    if isinstance(value, (CoroutineType, AsyncGeneratorType)):
-        if isinstance(value, CoroutineType):
-            value.close()
-        raise TypeError(f"cannot run {value.__qualname__}: a server has no event loop; write def instead of async def, and use asyncio.run")
-    return None

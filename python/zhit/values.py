@@ -1,153 +1,255 @@
-"""Converts values to JSON with markers and raw buffers, and back (docs/calls.md)."""
+"""Converts values to JSON with markers and raw buffers (docs/calls.md). It copies a value exactly, or refuses it."""
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import datetime
 import enum
 import functools
 import io
+import json
 import math
 import pathlib
-import re
 import sys
-from collections.abc import Callable, Iterator
+import types
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Optional
 
+from zhit import arrays
 from zhit.classes import find_class, name_of
 
+LINE_BYTES = 64 << 20  # The longest line of a message. Long text and bytes are not part of it.
+MESSAGE_BYTES = 2 << 30  # The buffers of a message together.
+BUFFERS = 1_000_000  # The number of buffers of a message.
 DEPTH = 100  # How deep values may be nested.
+FRACTION_BITS = 1 << 17  # Of the shorter part. The time to reduce a fraction grows with the square of its length.
 EXACT_INTEGER = (1 << 53) - 1  # JavaScript would round larger ones.
 LONG_TEXT = 1 << 14  # Longer text travels as a buffer, which needs no escaping.
 
 Marker = dict[str, Any]
 Refer = Callable[[Any], Optional[Marker]]  # Returns the marker of an object that stays in the server, or None for other objects.
-Resolve = Callable[[Marker], Any]  # The opposite.
 
-_COLLECTIONS: dict[str, Any] = {"tuple": tuple, "set": set, "frozenset": frozenset}
-_TIMES: dict[str, Any] = {"date": datetime.date, "time": datetime.time, "datetime": datetime.datetime}
-_PURE_PATHS = {"posix": pathlib.PurePosixPath, "windows": pathlib.PureWindowsPath}
-_NAMES = {kind: name for table in (_COLLECTIONS, _TIMES, _PURE_PATHS) for name, kind in table.items()}
+COLLECTIONS: dict[str, Any] = {"tuple": tuple, "set": set, "frozenset": frozenset}
+TIMES: dict[str, Any] = {"date": datetime.date, "time": datetime.time, "datetime": datetime.datetime}
+PURE_PATHS = {"posix": pathlib.PurePosixPath, "windows": pathlib.PureWindowsPath}
+_NAMES = {kind: name for table in (COLLECTIONS, TIMES, PURE_PATHS) for name, kind in table.items()}
+_quoted: Callable[[str], str] = json.encoder.encode_basestring
 
 
-class UnknownClass(TypeError):
-    """A marker is valid, but this process lacks its class."""
+class LimitError(ValueError):
+    """A message is too large."""
+
+
+def check_line(verb: str, size: int) -> None:
+    if size > LINE_BYTES:
+        raise LimitError(f"cannot {verb} more than {LINE_BYTES} bytes of JSON (LINE_BYTES): use bytes, an array, or several calls")
+
+
+def check_buffers(verb: str, count: int, size: int) -> None:
+    if count > BUFFERS:
+        raise LimitError(f"cannot {verb} a message with more than {BUFFERS} buffers (BUFFERS): join them")
+    if size > MESSAGE_BYTES:
+        raise LimitError(f"cannot {verb} a message with more than {MESSAGE_BYTES} bytes (MESSAGE_BYTES): use several calls")
 
 
 class Encoder:
-    """Converts the values of one message, and collects their buffers without copying them."""
+    """Converts the values of one message, and collects their buffers without copying them. It stops as soon as it exceeds a limit."""
 
-    __slots__ = ("_refer", "buffers")
+    __slots__ = ("_buffer_bytes", "_known", "_line_bytes", "buffers", "refer")
 
     def __init__(self, refer: Refer | None = None) -> None:
         self.buffers: list[bytes | memoryview] = []
-        self._refer = refer
+        self.refer = refer
+        self._line_bytes = self._buffer_bytes = 0  # The line has at least so many.
+        # By the id of a value: the value, its JSON, the bytes of that, and its `room`. The entry is None while the value is converted.
+        self._known: dict[int, tuple[object, Any, int, int] | None] = {}
 
     def encode(self, value: Any, room: int = DEPTH) -> Any:
         kind = type(value)
         if kind is str:
-            return value if len(value) <= LONG_TEXT else self._buffer("str", value.encode(errors="surrogatepass"))
+            return self._text(value) if len(value) <= LONG_TEXT else self.add_buffer("str", value.encode(errors="surrogatepass"))
         if kind is int:
-            return value if -EXACT_INTEGER <= value <= EXACT_INTEGER else {"$": "int", "v": f"{value:x}"}
+            return value if -EXACT_INTEGER <= value <= EXACT_INTEGER else {"$": "int", "v": self._text(f"{value:x}")}
         if value is None or kind is bool:
             return value
         if kind is float:
+            self._line_bytes += 2
             return value if math.isfinite(value) else {"$": "float", "v": repr(value)}
         if kind is bytes:
-            return self._buffer("bytes", value)
-        if not room:
-            raise ValueError(f"cannot send a value that contains itself or is nested more than {DEPTH} deep (DEPTH)")
-        room -= 1
-        if kind is list:
-            return [self.encode(item, room) for item in value]
-        if kind is not dict:
-            return self._marker(value, kind, room)
-        for key in value:
-            if type(key) is not str or key == "$":
-                return {"$": "dict", "v": [[self.encode(key, room), self.encode(item, room)] for key, item in value.items()]}
-        return {key: self.encode(item, room) for key, item in value.items()}
+            return self.add_buffer("bytes", value)
+        return self._compound(value, room)
 
-    def _buffer(self, name: str, buffer: bytes | memoryview) -> Marker:
+    def add_buffer(self, name: str, buffer: bytes | memoryview) -> Marker:
         self.buffers.append(buffer)
+        self._buffer_bytes += len(buffer)
+        check_buffers("send", len(self.buffers), self._buffer_bytes)
         return {"$": name, "v": len(self.buffers) - 1}
 
-    def _marker(self, value: Any, kind: type, room: int) -> Marker:
+    @contextlib.contextmanager
+    def optional(self) -> Iterator[None]:
+        """If the block cannot convert a value, this drops the error, and everything that the block has added."""
+        count, sizes = len(self.buffers), (self._line_bytes, self._buffer_bytes)
+        try:
+            yield
+        except (TypeError, ValueError):
+            del self.buffers[count:]
+            self._line_bytes, self._buffer_bytes = sizes
+
+    def _count(self, size: int) -> None:
+        self._line_bytes += size
+        if self._line_bytes > LINE_BYTES:
+            check_line("send", self._line_bytes)
+
+    def _text(self, text: str) -> str:
+        self._count(len(text) if text.isascii() and text.isprintable() else len(_quoted(text).encode(errors="surrogatepass")))
+        return text
+
+    def _compound(self, value: Any, room: int) -> Any:
+        """A value that occurs many times is converted once, so a small value with a huge JSON fills no memory."""
+        key = id(value)
+        known = self._known.get(key, ())
+        if known is None or not room:
+            raise ValueError(f"cannot send a value that contains itself or is nested more than {DEPTH} deep (DEPTH)")
+        if known and room >= known[3]:
+            self._count(known[2])
+            return known[1]
+        self._known[key], start, buffers = None, self._line_bytes, len(self.buffers)
+        try:
+            result = self._convert(value, type(value), room - 1)
+        finally:
+            del self._known[key]
+        if len(self.buffers) == buffers:  # Each buffer and each handle serves one marker.
+            self._known[key] = (value, result, self._line_bytes - start, room)
+        return result
+
+    def _items(self, items: Any, room: int) -> list[Any]:
+        self._count(2 * len(items) + 1)
+        return [self.encode(item, room) for item in items]
+
+    def _fields(self, pairs: Iterable[tuple[str, object]], room: int) -> dict[str, Any]:
+        fields = {self._text(name): self.encode(item, room) for name, item in pairs}
+        self._count(3 * len(fields) + 1)
+        return fields
+
+    def _convert(self, value: Any, kind: type, room: int) -> Any:
+        if kind is list:
+            return self._items(value, room)
+        if kind is dict:
+            if all(type(key) is str for key in value) and "$" not in value:
+                return self._fields(value.items(), room)
+            return {"$": "dict", "v": [self._items(pair, room) for pair in value.items()]}
         if kind in (tuple, set, frozenset):
-            return {"$": _NAMES[kind], "v": [self.encode(item, room) for item in value]}
-        if self._refer and (marker := self._refer(value)):
+            return {"$": _NAMES[kind], "v": self._items(value, room)}
+        if self.refer and (marker := self.refer(value)):
             return marker
         if kind is bytearray:
-            return self._buffer("bytearray", memoryview(value))
+            return self.add_buffer("bytearray", memoryview(value))
+        if marker := self._simple(value, kind):
+            return marker
+        if isinstance(value, enum.Enum):
+            return {"$": "enum", "v": _member(value), "class": self._text(_findable_name(kind))}
+        if is_dataclass(kind):
+            names = [field.name for field in dataclasses.fields(kind) if hasattr(value, field.name)]
+            return self._instance("dataclass", value, {name: getattr(value, name) for name in names}, room)
+        if is_named_tuple(kind):
+            return self._instance("namedtuple", value, dict(zip(value._fields, value)), room)
+        if kind is imported("numpy", "ndarray") or isinstance(value, imported("numpy", "generic") or ()):
+            dtype = self.encode(arrays.describe(value.dtype))
+            marker = self.add_buffer(
+                "ndarray" if kind is imported("numpy", "ndarray") else "npscalar", memoryview(arrays.flat_bytes(value))
+            )
+            return {**marker, "dtype": dtype, "shape": list(value.shape)}
+        raise TypeError(f"cannot send a value of the type {full_name(kind)}: {_advice(value)}")
+
+    def _simple(self, value: Any, kind: type) -> Marker | None:
         if kind in (datetime.date, datetime.time, datetime.datetime):
-            return {"$": _NAMES[kind], "v": value.isoformat(), **_zone_of(value)}
+            return {"$": _NAMES[kind], "v": self._text(value.isoformat()), **_zone_of(value)}
         if kind is datetime.timedelta:
             return {"$": "timedelta", "v": [value.days, value.seconds, value.microseconds]}
         if kind is complex:
-            return {"$": "complex", "v": [self.encode(value.real), self.encode(value.imag)]}
+            return {"$": "complex", "v": self._items((value.real, value.imag), 0)}
         if kind in (pathlib.PosixPath, pathlib.WindowsPath):
-            return {"$": "path", "v": str(value)}
+            return {"$": "path", "v": self._text(str(value))}
         if kind in (pathlib.PurePosixPath, pathlib.PureWindowsPath):
-            return {"$": "path", "v": str(value), "pure": _NAMES[kind]}
-        if kind is _imported("decimal", "Decimal"):
-            return {"$": "decimal", "v": str(value)}
-        if kind is _imported("fractions", "Fraction"):
-            return {"$": "fraction", "v": [self.encode(value.numerator), self.encode(value.denominator)]}
-        if isinstance(value, enum.Enum):
-            member = value.name if value.name in type(value).__members__ else self.encode(value.value, room)
-            return {"$": "enum", "v": member, "class": _findable_name(kind)}
-        if dataclasses.is_dataclass(kind) and _is_data(kind):
-            names = [field.name for field in dataclasses.fields(kind) if hasattr(value, field.name)]
-            fields = {name: self.encode(getattr(value, name), room) for name in names}
-            others = {name: self.encode(item, room) for name, item in _other_attributes(value, names).items()}
-            return {"$": "dataclass", "v": fields, "class": _findable_name(kind), **({"attributes": others} if others else {})}
-        if isinstance(value, tuple) and hasattr(kind, "_fields") and not hasattr(kind, "__del__"):
-            fields = {name: self.encode(item, room) for name, item in zip(kind._fields, value)}
-            return {"$": "namedtuple", "v": fields, "class": _findable_name(kind)}
-        if kind is _imported("numpy", "ndarray") or isinstance(value, _imported("numpy", "generic") or ()):
-            return self._array(value)
-        raise TypeError(f"cannot send a value of the type {_full_name(kind)}: {_advice(value)}")
+            return {"$": "path", "v": self._text(str(value)), "pure": _NAMES[kind]}
+        if kind is imported("decimal", "Decimal"):
+            return {"$": "decimal", "v": self._text(str(value))}
+        if kind is imported("uuid", "UUID"):
+            return {"$": "uuid", "v": self._text(str(value))}
+        if kind is imported("fractions", "Fraction"):
+            if min(value.numerator.bit_length(), value.denominator.bit_length()) > FRACTION_BITS:
+                raise LimitError(f"cannot send a fraction whose parts have more than {FRACTION_BITS} bits (FRACTION_BITS): send its parts")
+            return {"$": "fraction", "v": self._items((value.numerator, value.denominator), 0)}
+        return None
 
-    def _array(self, value: Any) -> Marker:
-        numpy = sys.modules["numpy"]
-        if value.dtype.hasobject:
-            raise TypeError(f"cannot send a numpy array with the dtype {value.dtype}: it holds references; send array.tolist()")
-        items = memoryview(numpy.ascontiguousarray(value).reshape(-1).view("u1")) if value.nbytes else b""
-        marker = self._buffer("ndarray" if type(value) is numpy.ndarray else "npscalar", items)
-        return {**marker, "dtype": self.encode(numpy.lib.format.dtype_to_descr(value.dtype)), "shape": list(value.shape)}
+    def _instance(self, name: str, value: object, fields: dict[str, object], room: int) -> Marker:
+        kind = type(value)
+        marker: Marker = {"$": name, "v": self._fields(fields.items(), room), "class": self._text(_findable_name(kind))}
+        if others := set(slots_of(value)) - set(fields):
+            raise TypeError(f"cannot send a value of the type {full_name(kind)}: its slot {min(others)} is not a field; make it one")
+        attributes = {}
+        for key, item in vars(value).items() if hasattr(value, "__dict__") else ():
+            if key not in fields and is_attribute(key):
+                with self.optional() if is_cached(kind, key) else contextlib.nullcontext():  # The receiver can compute it again.
+                    attributes.update(self._fields([(key, item)], room))
+        return {**marker, "attributes": attributes} if attributes else marker
 
 
-def _imported(module: str, name: str) -> Any:
+def imported(module: str, name: str) -> Any:
     """A value cannot have a class that has not been imported, so the sender never needs to import one."""
     return getattr(sys.modules.get(module), name, None)
 
 
-def _is_data(kind: type) -> bool:
+def is_dataclass(kind: type) -> bool:
     """Returns whether the attributes are all that this dataclass has. With `__del__`, a copy would run code, and free what is in use."""
-    return not hasattr(kind, "__del__") and not issubclass(kind, (dict, list, tuple, set, frozenset, str, bytes, int, float, BaseException))
+    bases = (dict, list, tuple, set, frozenset, str, bytes, int, float, BaseException)
+    return dataclasses.is_dataclass(kind) and not hasattr(kind, "__del__") and not issubclass(kind, bases)
 
 
-def _other_attributes(value: object, fields: list[str]) -> dict[str, Any]:
-    """Returns what `__post_init__` and other methods have added to a dataclass. The receiver can compute a cached property again."""
-    return {
-        name: item
-        for name, item in getattr(value, "__dict__", {}).items()
-        if name not in fields and _is_attribute(name) and not isinstance(getattr(type(value), name, None), functools.cached_property)
-    }
+def is_named_tuple(kind: type) -> bool:
+    return issubclass(kind, tuple) and hasattr(kind, "_fields") and not hasattr(kind, "__del__")
 
 
-def _is_attribute(name: str) -> bool:
+def is_cached(kind: type, name: str) -> bool:
+    return isinstance(getattr(kind, name, None), functools.cached_property)
+
+
+def slots_of(value: object) -> dict[str, object]:
+    """Returns the attributes that are in `__slots__`, and have a value."""
+    slots = {}
+    for base in type(value).__mro__:
+        for name, member in vars(base).items() if vars(base).get("__slots__") else ():
+            if isinstance(member, types.MemberDescriptorType):
+                with contextlib.suppress(AttributeError):
+                    slots[name] = member.__get__(value)
+    return slots
+
+
+def is_attribute(name: str) -> bool:
     return name.isidentifier() and not name.startswith("__")
 
 
-def _full_name(kind: type) -> str:
+def is_listed(member: enum.Enum) -> bool:
+    """Returns false for a combination of flags, and for a member that `_missing_` has made."""
+    return type(member).__members__.get(member._name_) is member
+
+
+def _member(member: enum.Enum) -> str | int:
+    if is_listed(member):
+        return member._name_
+    if isinstance(member, enum.Flag):
+        return member.value
+    raise TypeError(f"cannot send {member!r:.100}: {full_name(type(member))} does not list this member; send its value")
+
+
+def full_name(kind: type) -> str:
     return name_of(kind).removeprefix("builtins:").replace(":", ".")
 
 
 def _findable_name(kind: type) -> str:
     if find_class(name := name_of(kind)) is not kind:
-        raise TypeError(
-            f"cannot send a value of the type {_full_name(kind)}: the receiver cannot find it; define it at the top of a module"
-        )
+        raise TypeError(f"cannot send a value of the type {full_name(kind)}: the receiver cannot find it; define it at the top of a module")
     return name
 
 
@@ -158,9 +260,9 @@ def _zone_of(value: Any) -> Marker:
     if type(zone) is datetime.timezone:
         is_named = zone.tzname(None) != datetime.timezone(zone.utcoffset(None)).tzname(None)
         return {**keys, "name": zone.tzname(None)} if is_named else keys
-    if type(zone) is _imported("zoneinfo", "ZoneInfo") and zone.key:
+    if type(zone) is imported("zoneinfo", "ZoneInfo") and zone.key:
         return {**keys, "zone": zone.key}
-    raise TypeError(f"cannot send a time with the zone {_full_name(type(zone))}: use zoneinfo.ZoneInfo or datetime.timezone")
+    raise TypeError(f"cannot send a time with the zone {full_name(type(zone))}: use zoneinfo.ZoneInfo or datetime.timezone")
 
 
 def _advice(value: object) -> str:
@@ -174,142 +276,3 @@ def _advice(value: object) -> str:
     if isinstance(value, (Iterator, range, type({}.keys()), type({}.values()), type({}.items()))):
         return "convert it to a list; a method of the server can also yield its items"
     return "convert it to plain data or a dataclass; or, to keep a result in the server, add its type to `handles` of your class"
-
-
-class Decoder:
-    """Rebuilds the values of one message. JSON calls `decode` for each object, the innermost first."""
-
-    def __init__(self, buffers: list[io.BytesIO], resolve: Resolve | None) -> None:
-        self._buffers, self._resolve = dict(enumerate(buffers)), resolve
-        self.problem: Exception | None = None  # The first marker that has failed. An exception arrives without such parts.
-
-    def decode(self, marker: Marker) -> Any:
-        if "$" not in marker:
-            return marker
-        try:
-            return self._rebuild(marker["$"], marker["v"], marker)
-        except UnknownClass as error:
-            self.problem = self.problem or TypeError(str(error))
-        except Exception as error:  # noqa: BLE001 - each type has its own errors
-            self.problem = self.problem or ValueError(f"cannot read the marker {marker['$']!r:.50}: {type(error).__name__}: {error!s:.200}")
-        return None
-
-    def _rebuild(self, name: str, content: Any, marker: Marker) -> Any:
-        if name == "bytes":
-            return self._take(content).getvalue()  # This makes no copy.
-        if name in _COLLECTIONS:
-            return _COLLECTIONS[name](_expect(content, list))
-        if name == "dict":
-            return dict(_expect(pair, list) for pair in _expect(content, list))
-        if name == "str":
-            return self._take(content).getvalue().decode(errors="surrogatepass")
-        if name == "bytearray":
-            return bytearray(self._take(content).getvalue())
-        if name in ("ndarray", "npscalar"):
-            array = _array(self._take(content), marker)
-            return array if name == "ndarray" else array[()]
-        if name in ("handle", "generator") and self._resolve:
-            _expect(content, int)
-            return self._resolve(marker)
-        if name in ("enum", "dataclass", "namedtuple"):
-            return _instance(name, content, _expect(marker["class"], str), marker.get("attributes", {}))
-        if name in _TIMES:
-            return _with_zone(_TIMES[name].fromisoformat(content), marker)
-        return _simple(name, content, marker)
-
-    def _take(self, index: object) -> io.BytesIO:
-        """Each buffer serves one marker. Otherwise a short message could fill the memory with copies."""
-        if type(index) is not int or index not in self._buffers:
-            raise ValueError("its buffer is missing, or another marker has used it")
-        return self._buffers.pop(index)
-
-
-def _expect(content: Any, kind: type) -> Any:
-    if type(content) is not kind:
-        raise ValueError(f"expected {kind.__name__}, found {type(content).__name__}")
-    return content
-
-
-def _simple(name: str, content: Any, marker: Marker) -> Any:
-    if name == "int":
-        return int(_expect(content, str), 16)
-    if name == "float":
-        return float(_expect(content, str))
-    if name == "complex":
-        real, imaginary = content
-        return complex(real, imaginary)
-    if name == "timedelta":
-        days, seconds, microseconds = content
-        return datetime.timedelta(days, seconds, microseconds)
-    if name == "path":
-        return (_PURE_PATHS[marker["pure"]] if "pure" in marker else pathlib.Path)(_expect(content, str))
-    if name == "decimal":
-        import decimal
-
-        return decimal.Decimal(_expect(content, str))
-    if name == "fraction":
-        import fractions
-
-        numerator, denominator = content
-        return fractions.Fraction(_expect(numerator, int), _expect(denominator, int))
-    raise ValueError("it is unknown; send data with the key $ as the marker dict")
-
-
-def _with_zone(value: Any, marker: Marker) -> Any:
-    if "zone" in marker:
-        import zoneinfo
-
-        if not re.fullmatch(r"[\w+-]+(/[\w+-]+){0,3}", marker["zone"]):
-            raise ValueError("invalid name of a time zone")
-        value = value.replace(tzinfo=zoneinfo.ZoneInfo(marker["zone"]))
-    elif "name" in marker:
-        value = value.replace(tzinfo=datetime.timezone(value.utcoffset(), marker["name"]))
-    return value.replace(fold=1) if marker.get("fold") else value
-
-
-def _array(buffer: io.BytesIO, marker: Marker) -> Any:
-    try:
-        import numpy  # type: ignore[import-not-found, unused-ignore]
-    except ImportError:
-        raise UnknownClass("cannot receive a numpy array: numpy is not installed; install it, or send array.tolist()") from None
-    formats: Any = numpy.lib.format
-    dtype, shape, items = formats.descr_to_dtype(marker["dtype"]), [_expect(size, int) for size in marker["shape"]], buffer.getbuffer()
-    if dtype.hasobject:
-        raise ValueError("its dtype holds references")
-    if math.prod(shape) * dtype.itemsize != len(items):
-        raise ValueError("its shape does not match the size of its buffer")
-    return numpy.ndarray(shape, dtype, items)
-
-
-def _instance(name: str, content: Any, class_name: str, attributes: object) -> Any:
-    """Returns an enum, a dataclass or a named tuple. No constructor of the class runs."""
-    cls: Any = find_class(class_name)
-    if cls is None:
-        raise UnknownClass(f"cannot receive the {name} {class_name:.200}: the receiver has not imported it; import its module there")
-    if name == "enum" and issubclass(cls, enum.Enum):
-        return cls(content) if issubclass(cls, enum.Flag) and type(content) is int else cls.__members__[content]
-    if hasattr(cls, "__del__"):
-        raise ValueError(f"{class_name} is not a {name} of plain data: it has __del__")
-    if name == "namedtuple" and issubclass(cls, tuple) and hasattr(cls, "_fields"):
-        _match_fields(class_name, content, set(cls._fields), set(cls._fields))
-        return tuple.__new__(cls, [content[field] for field in cls._fields])
-    if name == "dataclass" and hasattr(cls, "__dataclass_fields__"):
-        fields = dataclasses.fields(cls)
-        _match_fields(class_name, content, {field.name for field in fields if field.init}, {field.name for field in fields})
-        instance = object.__new__(cls)
-        for field, value in content.items():
-            object.__setattr__(instance, field, value)
-        for key, value in _expect(attributes, dict).items():
-            if not _is_attribute(key) or callable(getattr(cls, key, None)):
-                raise ValueError(f"it may not set the attribute {key}")
-            vars(instance)[key] = value
-        return instance
-    raise ValueError(f"{class_name} is not a {name}")
-
-
-def _match_fields(class_name: str, content: object, required: set[str], known: set[str]) -> None:
-    names = set(_expect(content, dict))
-    if wrong := (required - names) | (names - known):
-        raise UnknownClass(
-            f"cannot receive {class_name}: only one side has the field {min(wrong)!r:.100}; use the same class on both sides"
-        )

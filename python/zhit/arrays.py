@@ -1,0 +1,62 @@
+"""The bytes and the dtype of a numpy array, for both formats. A sender of an array has imported numpy already."""
+
+from __future__ import annotations
+
+import math
+import sys
+from typing import Any
+
+
+def flat_bytes(array: Any) -> Any:
+    """Returns the items as an array of bytes, in C order. It makes a copy only if it must."""
+    numpy = sys.modules["numpy"]
+    if not array.nbytes:
+        return numpy.empty(0, "u1")
+    if has_gaps(array.dtype):
+        _copy_fields(numpy.asarray(array), array := numpy.zeros(array.shape, array.dtype))
+    return numpy.ascontiguousarray(array).reshape(-1).view("u1")
+
+
+def has_gaps(dtype: Any) -> bool:
+    """A selection such as table[["name", "age"]] has the other columns in its gaps."""
+    fields = _fields(dtype)
+    return bool(fields) and (sum(field.itemsize for field in fields) != dtype.base.itemsize or any(map(has_gaps, fields)))
+
+
+def describe(dtype: Any) -> Any:
+    """Returns the dtype as .npy files have it. Raises `TypeError` if this would change the items."""
+    if dtype.hasobject:
+        raise TypeError(f"cannot send a numpy array with the dtype {dtype}: it holds references; send array.tolist()")
+    if _is_extension(dtype):
+        raise TypeError(f"cannot send a numpy array with the dtype {dtype}: it belongs to an extension; convert it with astype()")
+    return sys.modules["numpy"].lib.format.dtype_to_descr(dtype)
+
+
+def rebuild(items: memoryview, description: object, shape: list[int]) -> Any:
+    """Returns a writable array in the memory of `items`."""
+    import numpy  # type: ignore[import-not-found, unused-ignore]
+
+    formats: Any = numpy.lib.format
+    dtype = formats.descr_to_dtype(description)
+    if dtype.hasobject:
+        raise ValueError("its dtype holds references")
+    if math.prod(shape) * dtype.itemsize != len(items):
+        raise ValueError("its shape does not match the size of its buffer")
+    return numpy.ndarray(shape, dtype, items)
+
+
+def _fields(dtype: Any) -> list[Any]:
+    return [dtype.base[name] for name in dtype.base.names or ()]
+
+
+def _is_extension(dtype: Any) -> bool:
+    if fields := _fields(dtype):
+        return any(map(_is_extension, fields))
+    return bool(dtype.base.isbuiltin == 2 or dtype.base.type.__module__ != "numpy")
+
+
+def _copy_fields(source: Any, target: Any) -> None:
+    for name in source.dtype.names or ():
+        _copy_fields(source[name], target[name])
+    if not source.dtype.names:
+        target[...] = source

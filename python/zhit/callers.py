@@ -1,0 +1,181 @@
+"""Writes the requests of one page, and reads their replies."""
+
+from __future__ import annotations
+
+import functools
+import os
+from dataclasses import dataclass, field
+from typing import Any, NoReturn
+
+from zhit import errors, pickles, proxies
+from zhit.client import Lost
+from zhit.handles import INSTANCE
+from zhit.links import AsyncLink, Link
+from zhit.markers import Load
+from zhit.messages import Message, Packed, Reader, unpack
+from zhit.values import Encoder, Marker
+
+NO_KEYWORDS: dict[str, Any] = {}  # It never changes.
+
+
+@dataclass
+class Served:
+    """What the pages of a pool know about its class."""
+
+    name: str
+    uses_pickle: bool
+    handles: list[str]  # The names of the classes in the argument `handles`.
+    methods: set[tuple[str, str]] = field(default_factory=set)  # Classes and names of which a server has said that they are methods.
+
+    @functools.cached_property
+    def load(self) -> Load | None:
+        return functools.partial(pickles.load, served=self.name) if self.uses_pickle else None
+
+    def checked(self, reply: Message) -> Message:
+        """Raises the exception of a reply."""
+        if "error" in reply:
+            raise errors.rebuild(reply["error"], self.load)
+        if "value" not in reply:
+            raise ValueError("cannot read the reply: it has neither value nor error; serve the class with python -m zhit.host")
+        return reply
+
+
+class _Caller:
+    """What blocking and asynchronous pages share."""
+
+    is_async: bool
+
+    def __init__(self, served: Served) -> None:
+        self.served = served
+        self.released: list[int] = []  # Handles that the page has dropped. The next request tells the server.
+        self.is_stuck = False  # Whether the last request has no reply. Then the end of the page must not wait for the server.
+        self._owner = os.getpid()
+        self._opened: Message = {}  # The reply to `open`.
+
+    def _opening(self, key: str) -> Message:
+        if not self.served.uses_pickle:
+            return {"do": "open"}
+        return {"do": "open", "key": key, "handles": self.served.handles} if self.served.handles else {"do": "open", "key": key}
+
+    def _instance(self, reply: Message) -> Any:
+        if self.served.uses_pickle and "pickle" not in reply:
+            raise ValueError("cannot use pickle: the server's zhit is too old; upgrade it, and add --pickle to zhit.host")
+        self._opened = reply
+        return proxies.make(self, None, self.served.name, reply)
+
+    def _request(self, message: Message, args: tuple[Any, ...], kwargs: dict[str, Any], encoder: Encoder | None = None) -> Packed:
+        if count := len(self.released):
+            message["release"] = self.released[:count]
+        request = pickles.pack_call(message, args, kwargs, encoder or Encoder(self._refer), self.served.uses_pickle)
+        del self.released[:count]
+        return request
+
+    def _reply(self, source: bytes | Reader) -> Message:
+        try:
+            reply = unpack(source, self._resolve, self.served.load)
+        except TypeError as error:
+            raise TypeError(f"{error}. The method has run") from None
+        return self.served.checked(reply)
+
+    def _closing(self, failure: BaseException | None) -> Packed | None:
+        """Returns the last request, if the page must wait for one. A forked child must not close the instance of its parent."""
+        if not self._opened.get("close") or self.is_stuck or self._owner != os.getpid():
+            return None
+        if failure is None or not self._opened.get("exit"):
+            return self._request({"do": "close"}, (), NO_KEYWORDS)
+        encoder = Encoder()
+        raised = errors.describe(failure, encoder, may_pickle=True) if self.served.uses_pickle else errors.outline(failure)
+        return self._request({"do": "close", "raised": raised}, (), NO_KEYWORDS, encoder)
+
+    def _refer(self, value: object) -> Marker | None:
+        if not isinstance(value, proxies.Remote):
+            return None
+        if value._caller is not self:
+            raise TypeError(f"cannot send {value!r}: it belongs to another page; a handle works only in the with block that has created it")
+        if value._number is None and not self.served.uses_pickle:
+            raise TypeError(f"cannot send {value!r} to itself: its methods have it as self")
+        return {"$": "handle", "v": value._number or INSTANCE}
+
+    def _resolve(self, marker: Marker) -> object:
+        if marker["$"] == "generator":
+            return (proxies.AsyncRemoteGenerator if self.is_async else proxies.RemoteGenerator)(self, marker["v"], "generator")
+        return proxies.make(self, marker["v"], marker.get("class", "object"), marker)
+
+
+class Caller(_Caller):
+    is_async = False
+
+    def __init__(self, served: Served, link: Link) -> None:
+        super().__init__(served)
+        self.link: Link | None = link
+
+    def open(self, key: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
+        return self._instance(self.ask(self._opening(key), args, kwargs))
+
+    def ask(self, message: Message, args: tuple[Any, ...] = (), kwargs: dict[str, Any] = NO_KEYWORDS) -> Message:
+        link, request = self.link or _ended(), self._request(message, args, kwargs)
+        try:
+            source = link.exchange(request)
+        except BaseException:
+            self.is_stuck = True
+            raise
+        self.is_stuck = False
+        del request  # It may have a copy of a long text.
+        return self._reply(source)
+
+    def call(self, remote: proxies.Remote, method: str, /, *args: Any, **kwargs: Any) -> Any:
+        return self.ask(remote._message({"method": method}), args, kwargs)["value"]
+
+    def close(self, failure: BaseException | None = None) -> None:
+        """If the block has raised a `failure`, the loss of the server does not replace it."""
+        if link := self.link:
+            try:
+                if request := self._closing(failure):
+                    self._reply(link.exchange(request))
+            except Lost:
+                if failure is None and not self.is_stuck:
+                    raise
+            finally:
+                self.link = None
+                link.close()
+
+
+class AsyncCaller(_Caller):
+    is_async = True
+
+    def __init__(self, served: Served, link: AsyncLink) -> None:
+        super().__init__(served)
+        self.link: AsyncLink | None = link
+
+    async def open(self, key: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
+        return self._instance(await self.ask(self._opening(key), args, kwargs))
+
+    async def ask(self, message: Message, args: tuple[Any, ...] = (), kwargs: dict[str, Any] = NO_KEYWORDS) -> Message:
+        link, request = self.link or _ended(), self._request(message, args, kwargs)
+        try:
+            source = await link.exchange(request)
+        except BaseException:
+            self.is_stuck = True
+            raise
+        self.is_stuck = False
+        del request  # It may have a copy of a long text.
+        return self._reply(source)
+
+    async def call(self, remote: proxies.Remote, method: str, /, *args: Any, **kwargs: Any) -> Any:
+        return (await self.ask(remote._message({"method": method}), args, kwargs))["value"]
+
+    async def close(self, failure: BaseException | None = None) -> None:
+        if link := self.link:
+            try:
+                if request := self._closing(failure):
+                    self._reply(await link.exchange(request))
+            except Lost:
+                if failure is None and not self.is_stuck:  # The call of another task may have been cancelled meanwhile.
+                    raise
+            finally:
+                self.link = None
+                await link.close()
+
+
+def _ended() -> NoReturn:
+    raise Lost("cannot call the server: the page has ended; use its objects and generators inside of the with block")

@@ -1,0 +1,89 @@
+"""The objects that stay in the server while a page refers to them: its handles and generators."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from types import AsyncGeneratorType, CoroutineType, GeneratorType
+from typing import Any
+
+from zhit import classes, values
+from zhit.values import LimitError, Marker
+
+HANDLES = 10_000  # So many handles and generators can a page hold at a time.
+INSTANCE = 0  # The number of the page's own instance.
+
+
+class Handles:
+    """The handles of one page, by their numbers."""
+
+    __slots__ = ("_cls", "_is_kept", "_objects", "instance", "is_trusted", "last", "names")
+
+    def __init__(self, cls: type) -> None:
+        self._cls = cls
+        self._objects: dict[int, Any] = {}
+        self._is_kept: dict[type, bool] = {}
+        self.last = INSTANCE  # The highest number so far.
+        self.instance: object = None
+        self.is_trusted = False  # Whether the page uses pickle.
+        self.names: Sequence[str] = ()  # The classes that the page has added to `handles`.
+
+    def keeps(self, value: object) -> bool:
+        """Returns whether the page gets a handle instead of a copy. Otherwise `a.add().add()` would run in the page."""
+        kind = type(value)
+        if (is_kept := self._is_kept.get(kind)) is None:
+            is_kept = self._is_kept[kind] = kind is GeneratorType or self._is_listed(value)
+        return is_kept or (value is self.instance and self.is_trusted and not (values.is_dataclass(kind) or values.is_named_tuple(kind)))
+
+    def _is_listed(self, value: object) -> bool:
+        """An extension may give its class a module that does not exist, so the name also counts."""
+        named = filter(None, map(classes.find_class, self.names))
+        if isinstance(value, (*getattr(self._cls, "handles", ()), *named)):
+            return True
+        return bool(self.names) and any(classes.name_of(base) in self.names for base in type(value).__mro__)
+
+    def refer(self, value: object) -> Marker | None:
+        if not self.keeps(value):
+            return None
+        if len(self._objects) >= HANDLES:
+            raise LimitError(f"cannot keep more than {HANDLES} handles and generators for a page (HANDLES): drop those that you have used")
+        self.last += 1
+        self._objects[self.last] = value
+        if type(value) is GeneratorType:
+            return {"$": "generator", "v": self.last}
+        return {"$": "handle", "class": classes.name_of(type(value)), "v": self.last, **self.describe(value)}
+
+    def refuse(self, value: object) -> None:
+        """For the parts of an exception, which has no handles."""
+        if self.keeps(value):
+            raise TypeError("cannot send a handle in an exception")
+
+    def describe(self, value: object) -> Marker:
+        """Returns what the page must know about an object. Without pickle, it can only ask whether the object is true."""
+        special = classes.special_methods(type(value))
+        if self.is_trusted:
+            return {"id": id(value), "special": special} if special else {"id": id(value)}
+        return {"special": ["__bool__"]} if "__bool__" in special or "__len__" in special else {}
+
+    def resolve(self, marker: Marker) -> object:
+        return self.instance if marker["v"] == INSTANCE and self.is_trusted else self.find(marker["v"])
+
+    def find(self, number: int | None) -> Any:
+        if number not in self._objects:
+            raise ValueError(f"cannot find the object {number}: this page has no such handle")
+        return self._objects[number]
+
+    def release(self, numbers: object) -> None:
+        if type(numbers) is not list or not all(type(number) is int for number in numbers):
+            raise ValueError("cannot read the request: release must be an array of numbers")
+        for number in numbers:
+            self._objects.pop(number, None)
+
+    def generators(self) -> list[GeneratorType[Any, Any, Any]]:
+        return [item for item in self._objects.values() if type(item) is GeneratorType]
+
+
+def refuse_async(value: Any) -> None:
+    if type(value) in (CoroutineType, AsyncGeneratorType):
+        if type(value) is CoroutineType:
+            value.close()
+        raise TypeError(f"cannot run {value.__qualname__}: a server has no event loop; write def instead of async def, and use asyncio.run")

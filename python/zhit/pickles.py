@@ -1,0 +1,296 @@
+"""Copies values with pickle, between a page and a server that trust each other.
+
+A pickle travels as a list of ordinary values: its stream, and the parts that stay outside of it. These are handles, and large buffers, which
+pickle would copy."""
+
+from __future__ import annotations
+
+import copyreg
+import enum
+import importlib.util
+import io
+import os
+import pickle
+import sys
+import sysconfig
+import types
+from collections.abc import Callable
+from typing import Any, NamedTuple, NoReturn
+
+from zhit import arrays, values
+from zhit.markers import CannotReceive
+from zhit.messages import Message, Packed, pack
+from zhit.values import DEPTH, Encoder, LimitError, Refer, full_name, imported
+
+PROTOCOL = 5
+LARGE_BYTES = 1 << 16  # Larger arrays stay outside of the stream. pickle has the same limit for bytes and text.
+
+_SCALARS = {type(None), bool, int, float, str, bytes}
+_HOOKS = ("__reduce__", "__reduce_ex__", "__getstate__", "__setstate__", "__getnewargs__", "__getnewargs_ex__")
+_PLAIN_PACKAGES = ("builtins", "datetime", "zoneinfo", "decimal", "fractions", "pathlib", "uuid", "numpy")
+_LARGE_VALUES = {
+    **dict.fromkeys(pickle.BINBYTES + pickle.BINBYTES8, "bytes"),
+    **dict.fromkeys(pickle.BINUNICODE + pickle.BINUNICODE8, "str"),
+    **dict.fromkeys(pickle.BYTEARRAY8, "bytearray"),
+}
+
+
+def pack_call(message: Message, args: tuple[Any, ...], kwargs: dict[str, Any], encoder: Encoder, may_pickle: bool) -> Packed:
+    if may_pickle and not (_SCALARS.issuperset(map(type, args)) and _SCALARS.issuperset(map(type, kwargs.values()))):
+        message["pickled"] = {"$": "pickle", "v": dump({"args": list(args), "kwargs": kwargs}, encoder)}
+    else:
+        if args:
+            message["args"] = [encoder.encode(argument) for argument in args]
+        if kwargs:
+            message["kwargs"] = encoder.encode(kwargs, DEPTH + 1)
+    return pack(message, encoder.buffers)
+
+
+def pack_result(reply: Message, value: object, refer: Refer, may_pickle: bool) -> Packed:
+    encoder = Encoder(refer)
+    reply["value"] = {"$": "pickle", "v": dump(value, encoder)} if may_pickle and type(value) not in _SCALARS else encoder.encode(value)
+    return pack(reply, encoder.buffers)
+
+
+def dump(value: object, encoder: Encoder) -> list[Any]:
+    """Returns the parts of the pickle, ready for JSON. The encoder gets their buffers."""
+    stream = _Stream(encoder)
+    pickler = _Pickler(stream)
+    try:
+        pickler.dump(value)
+    except (LimitError, _Refused):
+        raise
+    except Exception as error:
+        advice = "send its data; or, to keep a result in the server, add its type to `handles`"
+        raise TypeError(f"cannot send a value of the type {full_name(pickler.last or type(value))}: {error}; {advice}") from error
+    return stream.finish()
+
+
+class _Refused(TypeError):
+    """The text needs no explanation."""
+
+
+class _Stream:
+    """The file of a pickler. It takes large values out of the stream, and puts their index there.
+
+    A pickler writes whole frames (PEP 3154). Only the head of a large value follows outside of a frame, and the next write is this value."""
+
+    __slots__ = ("_chunks", "_large", "_parts", "_size", "encoder")
+
+    def __init__(self, encoder: Encoder) -> None:
+        self.encoder = encoder
+        self._chunks: list[bytes] = []
+        self._size = 0
+        self._parts: list[Any] = [None]  # The stream will be the first one.
+        self._large: str | None = None  # The marker for the next write.
+
+    def add(self, marker: values.Marker) -> int:
+        self._parts.append(marker)
+        return len(self._parts) - 1
+
+    def write(self, data: Any) -> None:
+        if self._large:
+            index = self.add(self.encoder.add_buffer(self._large, data if type(data) is bytes else pickle.PickleBuffer(data).raw()))
+            data, self._large = pickle.BININT + index.to_bytes(4, "little") + pickle.BINPERSID, None
+        elif head := _length_of_head(data):
+            data, self._large = data[:-head], _LARGE_VALUES[data[-head]]
+        self._chunks.append(data)
+        self._size += len(data)
+        values.check_buffers("send", 0, self._size)
+
+    def finish(self) -> list[Any]:
+        self._parts[0] = self.encoder.add_buffer("bytes", b"".join(self._chunks))
+        return self._parts
+
+
+def _length_of_head(data: bytes) -> int:
+    """Returns 5 or 9 if the head of a large value ends this write, and otherwise 0. Up to three bytes before it need no frame."""
+    if sys.implementation.name != "cpython":
+        return 0
+    start = 2 if data[0] == pickle.PROTO[0] else 0
+    if data[start] == pickle.FRAME[0]:
+        start += 9 + int.from_bytes(data[start + 1 : start + 9], "little")
+    rest = len(data) - start
+    return 0 if rest < 5 else 5 if rest < 9 else 9
+
+
+class _Outside(NamedTuple):
+    """Stands for a part that is not in the stream."""
+
+    position: int
+
+
+class _Pickler(pickle.Pickler):
+    """Differs from pickle where that would change a value, or run its constructor again."""
+
+    def __init__(self, stream: _Stream) -> None:
+        super().__init__(stream, PROTOCOL)
+        self._stream = stream
+        self._reducers: dict[type, Callable[[_Pickler, Any], Any] | None] = {}
+        self._is_plain = True  # Whether there was no object yet whose class may depend on the order of its arrays.
+        self.last: type | None = None  # Probably the cause of an error.
+
+    def reducer_override(self, value: Any) -> Any:
+        kind = self.last = type(value)
+        if kind is _Outside:
+            return _part, (value.position,)
+        if (refer := self._stream.encoder.refer) and kind is not type and (marker := _marker_of(refer, value)):
+            return _part, (self._stream.add(marker),)
+        if kind not in self._reducers:
+            self._reducers[kind] = self._choose(kind)
+        reducer = self._reducers[kind]
+        return reducer(self, value) if reducer else NotImplemented
+
+    def _choose(self, kind: type) -> Callable[[_Pickler, Any], Any] | None:
+        if issubclass(kind, enum.Enum):
+            return _Pickler._enum
+        if kind is imported("numpy", "ndarray"):
+            return _Pickler._array
+        if kind in (imported("numpy", "void"), imported("numpy", "record"), imported("numpy", "recarray")):
+            return _Pickler._records
+        if not _has_own_pickling(kind):
+            if values.is_named_tuple(kind):
+                return _Pickler._named_tuple
+            if values.is_dataclass(kind):
+                return None if _is_ordinary(kind) else _Pickler._dataclass
+            if hasattr(kind, "__del__"):
+                return _Pickler._refuse
+        self._is_plain &= issubclass(kind, type) or kind.__module__.partition(".")[0] in _PLAIN_PACKAGES
+        return None
+
+    def _refuse(self, value: object) -> NoReturn:
+        if isinstance(value, types.GeneratorType):
+            raise _Refused("cannot send a value of the type generator: convert it to a list")
+        raise _Refused(
+            f"cannot send a value of the type {full_name(type(value))}: it has __del__, so its copy could free what is in use; "
+            "send its data, or add its type to `handles`"
+        )
+
+    def _enum(self, member: enum.Enum) -> Any:
+        return (_member, (type(member), member._name_)) if values.is_listed(member) else (type(member), (member._value_,))
+
+    def _named_tuple(self, value: Any) -> Any:
+        state = _attributes(value)
+        return tuple.__new__, (type(value), tuple(value)), (state, {}) if state else None, None, None, _fill
+
+    def _dataclass(self, value: object) -> Any:
+        return object.__new__, (type(value),), (_attributes(value), values.slots_of(value)), None, None, _fill
+
+    def _array(self, array: Any) -> Any:
+        """The array arrives writable, and with its byte order."""
+        if array.dtype.hasobject or not array.nbytes:
+            return NotImplemented if array.dtype.hasobject else (type(array), (array.shape, array.dtype))
+        is_fortran = array.flags.fnc and not self._is_plain
+        items = memoryview(arrays.flat_bytes(array.T if is_fortran else array))
+        if len(items) < LARGE_BYTES:
+            buffer: object = bytearray(items)
+        else:
+            buffer = _Outside(
+                self._stream.add({**self._stream.encoder.add_buffer("ndarray", items), "dtype": "|u1", "shape": [len(items)]})
+            )
+        return type(array), (array.shape, array.dtype, buffer, 0, None, "F" if is_fortran else "C")
+
+    def _records(self, value: Any) -> Any:
+        if value.dtype.hasobject or not arrays.has_gaps(value.dtype):
+            return NotImplemented
+        return _records, (sys.modules["numpy"].asarray(value), type(value))
+
+
+def _marker_of(refer: Refer, value: object) -> values.Marker | None:
+    try:
+        return refer(value)
+    except TypeError as error:
+        raise _Refused(str(error)) from None
+
+
+def _has_own_pickling(kind: type) -> bool:
+    """The hooks that `namedtuple` and `dataclass` add do not count."""
+    hooks = (vars(base)[name] for base in kind.__mro__ if base not in (object, tuple) for name in _HOOKS if name in vars(base))
+    return kind in copyreg.dispatch_table or any(getattr(hook, "__module__", "") not in ("collections", "dataclasses") for hook in hooks)
+
+
+def _is_ordinary(kind: type) -> bool:
+    """Returns whether pickle copies this dataclass right by itself, which is faster."""
+    members = [(base, name) for base in kind.__mro__[:-1] for name in vars(base)]
+    return not any(name in ("__new__", "__getattr__", "__slots__") or values.is_cached(base, name) for base, name in members)
+
+
+def _attributes(value: object) -> dict[str, object]:
+    """Leaves out cached properties that cannot be pickled. The receiver can compute them again."""
+    attributes = dict(vars(value)) if type(value).__dictoffset__ else {}
+    for name in [name for name in attributes if values.is_cached(type(value), name)]:
+        try:
+            pickle.dumps(attributes[name], PROTOCOL, buffer_callback=lambda _: None)
+        except Exception:  # noqa: BLE001 - each type has its own errors
+            del attributes[name]
+    return attributes
+
+
+# The stream names the following functions.
+
+
+def _part(index: int) -> Any:
+    raise NotImplementedError("the unpickler replaces this function")
+
+
+def _member(cls: type[enum.Enum], name: str) -> enum.Enum:
+    return cls.__members__[name]
+
+
+def _fill(instance: object, state: tuple[dict[str, object], dict[str, object]]) -> None:
+    if state[0]:
+        vars(instance).update(state[0])
+    for name, value in state[1].items():
+        object.__setattr__(instance, name, value)
+
+
+def _records(array: Any, kind: type) -> Any:
+    return array.view(kind) if issubclass(kind, type(array)) else array[()]
+
+
+def load(parts: list[Any], served: str | None = None) -> Any:
+    """Returns the value. A page passes the name of the `served` class, and then imports only what cannot load the served library."""
+    unpickler = _Unpickler(io.BytesIO(parts[0]))
+    unpickler.parts, unpickler.served = parts, served
+    try:
+        return unpickler.load()
+    except CannotReceive:
+        raise
+    except Exception as error:
+        raise CannotReceive(f"cannot receive a value: {type(error).__name__}: {error}") from error
+
+
+class _Unpickler(pickle.Unpickler):
+    parts: list[Any]
+    served: str | None
+
+    def persistent_load(self, index: int) -> Any:
+        return self.parts[index]
+
+    def find_class(self, module: str, name: str) -> Any:
+        if module == __name__ and name == _part.__name__:
+            return self.parts.__getitem__
+        if module == "__mp_main__":  # A child of multiprocessing has this name for the script.
+            module = "__main__"
+        if self.served is not None and module not in sys.modules and (needed := _forbidden_import(module, self.served)):
+            raise CannotReceive(f"cannot receive {module}.{name}: this process has not imported it; add `import {needed}`")
+        try:
+            return super().find_class(module, name)
+        except (ImportError, AttributeError) as error:
+            advice = "define it in a module that both sides can import"
+            raise CannotReceive(f"cannot receive {module}.{name}: the receiver cannot import it ({error}); {advice}") from None
+
+
+def _forbidden_import(module: str, served: str) -> str | None:
+    """Returns what the page must import itself, or None if zhit may import this module."""
+    package = module.partition(".")[0]
+    if package == os.path.basename(served.rpartition(":")[0]).partition(".")[0]:
+        return module
+    return None if package in sys.modules or package == "numpy" or _is_standard(package) else package
+
+
+def _is_standard(package: str) -> bool:
+    if names := getattr(sys, "stdlib_module_names", None):  # Since Python 3.10.
+        return package in names
+    origin = getattr(importlib.util.find_spec(package), "origin", None) or ""
+    return origin == "built-in" or (origin.startswith(sysconfig.get_path("stdlib")) and "-packages" not in origin)
