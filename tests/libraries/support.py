@@ -22,7 +22,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar, Union
 
@@ -67,6 +67,18 @@ def equal(got: object, expected: object) -> None:
     """Like `assert got == expected`, but shows both values."""
     if got != expected:
         raise AssertionError(f"expected {expected!r}, got {got!r}")
+
+
+@contextlib.contextmanager
+def raises(kind: type[BaseException], text: str = "") -> Iterator[list[Any]]:
+    """The block must raise this exception, with this text in its message. The list then has the exception."""
+    caught: list[Any] = []
+    try:
+        yield caught
+    except kind as error:
+        assert text in str(error), f"expected {text!r} in {error!r}"
+        caught.append(error)
+    assert caught, f"expected {kind.__name__}: {text}"
 
 
 def free_port() -> int:

@@ -9,9 +9,8 @@ import signal
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 
-from support import PATIENCE, ROOT, Site, equal, eventually, free_port
+from support import PATIENCE, ROOT, Site, equal, eventually, free_port, raises
 
 sys.path.insert(0, str(ROOT / "python"))
 import zhit
@@ -101,17 +100,6 @@ class Book:
     def double(cls, value):
         return 2 * value
 """
-
-
-@contextmanager
-def raises(kind, text=""):
-    caught = []
-    try:
-        yield caught
-    except kind as error:
-        assert text in str(error), f"expected {text!r} in {error!r}"
-        caught.append(error)
-    assert caught, f"expected {kind.__name__}: {text}"
 
 
 def error_of(book, code):
@@ -307,13 +295,14 @@ with Site() as site:
 
     books = serve("books.sock", "--pool", "books", "--processes", "1", "--broadcast-to-server", "--crashes", "crashes")
     local = zhit.Pool("library:Book", in_process=True)
-    for pool in books, local:
+    for pool in books, local, zhit.Pool("library:Book", in_process=True, pickle=False):
         check_calls(pool)
         check_exceptions(pool)
         asyncio.run(check_asyncio(pool))
         with pool.open() as book:
             is_main, is_same, set_up, thread = book.where()
             equal((is_main, is_same, set_up), (True, True, [thread]))
+        Book.threads.clear()
         equal(list(pool.ask_all(Book.double, b"\n").results.values()), [b"\n\n"])
         for name in "echo", "setup", "_private":
             equal([type(error) for error in pool.ask_all(name).failed.values()], [AttributeError])

@@ -1,7 +1,6 @@
-"""Values arrive as they left, wherever frames cut them. Other values and hostile messages get a clear error, and import nothing."""
+"""Values arrive as they left, in both formats. JSON refuses other values and hostile messages with a clear error, and imports nothing."""
 
 # needs: python3
-# The cases with arrays run only if numpy is installed.
 
 import collections
 import dataclasses
@@ -9,14 +8,17 @@ import datetime
 import decimal
 import enum
 import fractions
-import importlib.util
+import functools
+import itertools
 import json
 import math
 import pathlib
 import random
 import sys
+import threading
 import tracemalloc
 import types
+import uuid
 import zoneinfo
 from typing import NamedTuple
 
@@ -24,7 +26,7 @@ from support import ROOT, equal
 
 sys.path.insert(0, str(ROOT / "python"))
 import zhit
-from zhit import errors, messages, session, values
+from zhit import errors, handles, messages, pickles, session, values
 
 SEEDS = 400
 
@@ -62,6 +64,59 @@ class Output(dict):
     pass
 
 
+class Length(collections.namedtuple("Length", "metres")):
+    def __new__(cls, kilometres):
+        self = super().__new__(cls, 1000 * kilometres)
+        self.unit = "km"
+        return self
+
+
+class Status(enum.IntEnum):
+    UNKNOWN = -1
+
+    @classmethod
+    def _missing_(cls, code):
+        member = int.__new__(cls, code)
+        member._name_, member._value_ = "UNKNOWN", code
+        return member
+
+
+class Planet(enum.Enum):
+    EARTH = object()
+
+
+@dataclasses.dataclass
+class Order:
+    options: dict
+
+    number = functools.cached_property(lambda _: uuid.uuid4().hex)
+    lock = functools.cached_property(lambda _: threading.Lock())
+
+
+@dataclasses.dataclass
+class Settings:
+    entries: dict
+
+    def __getattr__(self, name):
+        if name not in self.entries:
+            raise AttributeError(name)
+        return self.entries[name]
+
+
+@dataclasses.dataclass(frozen=True)
+class Slim:
+    __slots__ = ("size",)
+    size: int
+
+
+@dataclasses.dataclass(frozen=True)
+class Spy:
+    def __iter__(self):
+        raise SystemError("a method has run")
+
+    __bool__ = __repr__ = __index__ = __iter__
+
+
 class Echo:
     handles = (collections.deque,)
     limit = 3
@@ -71,6 +126,9 @@ class Echo:
 
     def queues(self, count):
         return [collections.deque() for _ in range(count)]
+
+    def evaluate(self, code):
+        return eval(code)
 
     def rows(self):
         yield 1
@@ -113,7 +171,9 @@ KEYS = [
     *(Right(0), MOMENT.date(), MOMENT.time(), datetime.timedelta(-1, 2, 3), pathlib.Path("/a/b"), pathlib.PureWindowsPath("c:/a")),
     *(MOMENT.replace(tzinfo=zone, fold=fold) for zone in ZONES for fold in (0, 1)),
 ]
+KEYS += [uuid.UUID(int=7), "x" * 65_536, bytes(65_535), bytes(65_536)]  # pickle treats values from this size on in another way.
 FORGED = [{"$": "bytes", "v": 0}, {"$": "handle", "v": 1}, {"$": "dict", "v": [["$", 1]]}, {"error": {}, "buffers": [1]}, bytearray(b"a")]
+FORGED += [bytearray(70_000)]
 
 
 def random_value(rng, depth, is_key=False):
@@ -135,9 +195,8 @@ def shape(value):
     return (Box, value.serial, shape(value.content)) if isinstance(value, Box) else (type(value), repr(value))
 
 
-def wire(value):
-    encoder = values.Encoder()
-    packed = messages.pack({"value": encoder.encode(value)}, encoder.buffers)
+def wire(value, may_pickle):
+    packed = pickles.pack_result({}, value, lambda _: None, may_pickle)
     return packed if isinstance(packed, bytes) else b"".join(packed)
 
 
@@ -157,13 +216,13 @@ def nested(depth, wrap):
     return value
 
 
-for seed in range(SEEDS):
+for seed, may_pickle in itertools.product(range(SEEDS), (False, True)):
     rng = random.Random(seed)
     value = KEYS + FORGED if seed == 0 else random_value(rng, 4)
-    data, made = wire(value), len(Box.made)
+    data, made = wire(value, may_pickle), len(Box.made)
     cuts = sorted([0, len(data), *(rng.randrange(len(data)) for _ in range(rng.randrange(6)))])
     for source in data, messages.collect(data[start:end] for start, end in zip(cuts, cuts[1:])):
-        assert shape(messages.unpack(source)["value"]) == shape(value), f"seed {seed}"
+        assert shape(messages.unpack(source, load=pickles.load if may_pickle else None)["value"]) == shape(value), f"seed {seed}"
     equal(len(Box.made), made)
     if len(data) < 5000:  # A damaged message is another message, or an error that says so.
         damaged = bytearray(data)
@@ -173,49 +232,62 @@ for seed in range(SEEDS):
         except (ValueError, TypeError) as error:
             assert str(error).startswith("cannot "), f"seed {seed}: {error!r}"
 
+for may_pickle in False, True:
+    with zhit.Pool(Echo, in_process=True, pickle=may_pickle).open() as page:
+        mine = [[1]]
+        assert page.echo(mine) == mine and page.echo(mine)[0] is not mine[0]
+        assert page.echo(10**5000) == 10**5000
+        for wrap in (lambda item: [item]), (lambda item: {1: item}):
+            equal(page.echo(value=nested(values.DEPTH, wrap)), nested(values.DEPTH, wrap))
+        length = page.echo(Length(5))
+        equal((type(length), length.metres, length.unit), (Length, 5000, "km"))
+        order = Order({})
+        number, lock, copy = order.number, order.lock, page.echo(order)
+        assert copy.number == number and copy.lock is not lock
+        equal((page.echo(Settings({"a": 1})).a, page.echo(Slim(3)), page.echo(Planet.EARTH)), (1, Slim(3), Planet.EARTH))
+        fails(TypeError, "type generator: convert it to a list", page.echo, (item for item in ()))
+        fails(TypeError, "__del__", page.echo, Temporary())
+        fails(TypeError, "The method has run", page.evaluate, "threading.Lock()")
+        fails(ValueError, "(MESSAGE_BYTES)", page.echo, [bytes((1 << 26) + size) for size in range(33)])
+
+        fails(ValueError, "(HANDLES)", page.queues, handles.HANDLES + 1)
+        for _ in range(2):  # Neither a failed call nor dropped handles keep their places, also if the next request is refused.
+            equal(len(page.queues(handles.HANDLES)), handles.HANDLES)
+            fails(TypeError, "cannot send", page.echo, threading.Lock())
+
+    large = {"picture": bytes(20_000_000)}
+    tracemalloc.start()
+    arrived = messages.unpack(messages.collect(pickles.pack_result({}, large, lambda _: None, may_pickle)), load=pickles.load)
+    assert arrived["value"] == large and tracemalloc.get_traced_memory()[1] < 22_000_000
+    tracemalloc.stop()
+
 with zhit.Pool(Echo, in_process=True).open() as page:
-    mine = [[1]]
-    assert page.echo(mine) == mine and page.echo(mine)[0] is not mine[0]
-    assert page.echo(10**5000) == 10**5000
-    for wrap in (lambda item: [item]), (lambda item: {1: item}):
-        equal(page.echo(value=nested(values.DEPTH, wrap)), nested(values.DEPTH, wrap))
-        fails(ValueError, "(DEPTH)", page.echo, nested(values.DEPTH + 1, wrap))
+    for value in collections.Counter("aab"), collections.OrderedDict(b=1, a=2), range(3), Output(), types.SimpleNamespace(a=1):
+        equal(shape(page.echo(value)), shape(value))
+    equal(page.echo(Status(7)).value, 7)
     mine.append(mine)
+    assert (copy := page.echo(mine))[1] is copy
+    fails(TypeError, "cannot send", page.echo, nested(100_000, lambda item: [item]))
+
+with zhit.Pool(Echo, in_process=True, pickle=False).open() as page:
+    for wrap in (lambda item: [item]), (lambda item: {1: item}):
+        fails(ValueError, "(DEPTH)", page.echo, nested(values.DEPTH + 1, wrap))
+    shared = nested(values.DEPTH - 1, lambda item: [item])
+    fails(ValueError, "(DEPTH)", page.echo, [shared, [shared]])
     fails(ValueError, "contains itself", page.echo, mine)
     fails(TypeError, "type object: convert it to plain data", page.echo, {"a": [object()]})
     fails(TypeError, "collections.OrderedDict: convert it to a plain dict", page.echo, collections.OrderedDict())
-    fails(TypeError, "type generator: convert it to a list", page.echo, (item for item in ()))
-    fails(TypeError, "must not have __del__", page.echo, Temporary())
     fails(TypeError, "Output: convert it to a plain dict", page.echo, Output())
     fails(TypeError, "top of a module", page.echo, dataclasses.make_dataclass("Local", [])())
-    fails(ValueError, "(LINE_BYTES)", page.echo, ["x" * values.LONG_TEXT] * (messages.LINE_BYTES // values.LONG_TEXT))
+    fails(TypeError, "does not list this member", page.echo, Status(7))
+    fails(TypeError, "pass pickle=True", page.evaluate, "collections.Counter()")
+    fails(ValueError, "(FRACTION_BITS)", page.echo, fractions.Fraction(2**140_000, 3**90_000))
     fails(ValueError, "(MESSAGE_BYTES)", page.echo, [bytes(1 << 20)] * 2049)
-
-    fails(ValueError, "(HANDLES)", page.queues, session.HANDLES + 1)
-    for _ in range(2):  # Neither the failed call nor dropped handles keep their places.
-        equal(len(page.queues(session.HANDLES)), session.HANDLES)
-
-    large = bytes(20_000_000)
     tracemalloc.start()
-    arrived = messages.unpack(messages.collect(messages.pack({"value": (encoder := values.Encoder()).encode(large)}, encoder.buffers)))
-    assert arrived["value"] == large and tracemalloc.get_traced_memory()[1] < 1.1 * len(large)
+    for huge in ["😀" * 10_000] * 200_000, ["\0" * 10_000] * 2_000, nested(60, lambda item: [item, item]):
+        fails(ValueError, "(LINE_BYTES)", page.echo, huge)
+    assert tracemalloc.get_traced_memory()[1] < 10_000_000
     tracemalloc.stop()
-
-    if importlib.util.find_spec("numpy"):
-        import numpy as np
-
-        grid = np.arange(12.0).reshape(3, 4)
-        records = np.array([(1, "ä", [2, 3])], [("a", ">i2"), ("b", "U3"), ("c", "f4", (2,))])
-        dates = np.array(["2026-12-24"], "M8[D]")
-        for array in grid, grid.T, grid[::2, 1], grid[:0], np.array(5), np.frombuffer(b"ab", "S1"), records, dates, np.ones(99_999, bool):
-            got = page.echo(array)
-            equal((got.dtype, got.shape), (array.dtype, array.shape))
-            assert got.tobytes() == array.tobytes() and got.flags.writeable and not np.shares_memory(got, array)
-        equal(shape(page.echo([np.float32(1.5), np.float64(2), np.bool_(True)])), shape([np.float32(1.5), np.float64(2), np.bool_(True)]))
-        fails(TypeError, "tolist", page.echo, np.array([None]))
-        pointers = b'{"value":{"$":"ndarray","v":0,"dtype":"|O","shape":[1]},"buffers":[8]}\nAAAAAAAA'
-        fails(ValueError, "holds references", messages.unpack, pointers)
-        fails(ValueError, "does not match", messages.unpack, pointers.replace(b"|O", b"<f4"))
 
 
 def call(*arguments, **keys):
@@ -228,6 +300,8 @@ def lazy_attribute(name):
 
 sys.modules["lazy"] = types.ModuleType("lazy")
 sys.modules["lazy"].__getattr__ = lazy_attribute
+PICKLE = b"cthis\ns\n."  # It would import a module.
+SPY = {"$": "dataclass", "class": "__main__:Spy", "v": {}}
 HOSTILE = [
     (b"", "no line feed"),
     (b"hello\n", "one line of JSON"),
@@ -237,16 +311,25 @@ HOSTILE = [
     (b"{}\n", "needs the key method"),
     (b'{"args":[NaN]}\n', "not JSON"),
     (b'{"args":' + b'["]\\"]",' * 100_000 + b"\n", "(LINE_DEPTH)"),
-    (b" " * (messages.LINE_BYTES + 1), "(LINE_BYTES)"),
+    (b" " * (values.LINE_BYTES + 1), "(LINE_BYTES)"),
     (call(buffers=[1 << 40]), "(MESSAGE_BYTES)"),
-    (call(buffers=[0] * (messages.BUFFERS + 1)), "(BUFFERS)"),
+    (call(buffers=[0] * (values.BUFFERS + 1)), "(BUFFERS)"),
     (call(buffers=[-1]), "array of sizes"),
     (call(buffers=[2]) + b"a", "shorter"),
     (call(1) + b"a", "longer"),
     (call([{"$": "bytes", "v": 0}] * 2, buffers=[1]) + b"a", "another marker has used it"),
-    (call({"$": "pickle", "v": ""}), "unknown"),
+    (call({"$": "pickle", "v": [{"$": "bytes", "v": 0}]}, buffers=[len(PICKLE)]) + PICKLE, "not allowed"),
+    (call(key=""), "--pickle"),
+    (call({"$": "other", "v": ""}), "unknown"),
+    (call({"$": SPY, "v": 0}), "expected str"),
+    (call({"$": "timedelta", "v": SPY}), "expected list"),
+    (call({"$": "complex", "v": [SPY, 1]}), "expected an array of float"),
+    (call({"$": "dict", "v": [SPY]}), "expected list"),
+    (call({"$": "fraction", "v": [{"$": "int", "v": "f" * 40_000}] * 2}), "(FRACTION_BITS)"),
+    (call(do="get", name="limit"), "pickle=True"),
+    (call(method="__getitem__"), "private"),
     (call({"$": "pickle", "v": ""}, error=1), "only a reply"),
-    (call({"$": "pickle", "v": ""}).replace(b"$", b"\\u0024"), "unknown"),
+    (call({"$": "pickle", "v": ""}).replace(b"$", b"\\u0024"), "not allowed"),
     (call({"$": "set", "v": [[]]}), "unhashable"),
     (call({"$": "handle", "v": 7}), "no such handle"),
     (call({"$": "datetime", "v": "2026-01-01T00:00:00", "zone": "../x"}), "time zone"),
@@ -272,8 +355,11 @@ server.answer(call(method="rows"))
 for request, text in HOSTILE:
     reply = server.answer(request)
     error = errors.rebuild(messages.unpack(reply if isinstance(reply, bytes) else b"".join(reply))["error"])
-    assert type(error) in (ValueError, TypeError, AttributeError) and text in str(error), f"{request[:80]}: {error!r}"
+    assert type(error) in (ValueError, values.LimitError, TypeError, AttributeError) and text in str(error), f"{request[:80]}: {error!r}"
     equal(server.answer(call(1)), b'{"value":1}\n')
+
+server.answer(call({"$": "other", "v": 0}, release=[1]))  # A refused request releases its handles, too.
+assert b"no such handle" in server.answer(call(do="next", object=1))
 
 for names in ["os:system"], ["this:Zen"], ["lazy:Error"], ["builtins:SystemExit"], ["subprocess:Popen"], ["zhit.client:Busy"], []:
     equal(type(errors.rebuild({"classes": names, "message": "true", "traceback": "", "args": ["true"]})), zhit.Failed)
