@@ -45,6 +45,7 @@ const LINE_BYTES = 64 << 20;
 const MESSAGE_BYTES = 2 ** 31;
 const BUFFERS = 1_000_000;
 const DEPTH = 100;
+const PIECE_LENGTH = 65536; // The encoder counts the bytes of its line after so many characters.
 const BUFFER_TYPES = ["bytes", "bytearray", "str", "ndarray", "npscalar"];
 const OTHER_TYPES = ["complex", "fraction", "decimal", "date", "time", "datetime", "timedelta", "path", "enum"];
 const FLOATS = new Map(Object.entries({ nan: NaN, inf: Infinity, "-inf": -Infinity }));
@@ -702,10 +703,20 @@ class Calls {
   }
 }
 
-/** Writes one message. `JSON.stringify` alone would turn the floats -0 and 1e20 into integers. */
+/**
+ * Writes one message, and stops at the first limit. A small value can have a huge JSON if it repeats its parts.
+ * `JSON.stringify` would also turn the floats -0 and 1e20 into integers.
+ */
 class Encoder {
-  /** @type {Buffer[]} */
+  /** @type {Buffer[]} The start of the line. `#rest` follows it. */
+  #pieces = [];
+  #rest = "";
+  #lineBytes = 0;
+  /** @type {(Uint8Array | string)[]} */
   #buffers = [];
+  #bufferBytes = 0;
+  /** @type {object[]} The objects that contain the current value. */
+  #parents = [];
   #calls;
 
   /** @param {Calls} calls */
@@ -719,41 +730,103 @@ class Encoder {
    * @param {Record<string, unknown>} kwargs
    */
   request(head, args, kwargs) {
-    const values = `"args":${this.#list(args, 0)},"kwargs":${this.#value(kwargs, -1)}`;
-    const sizes = this.#buffers.map((buffer) => buffer.length);
-    const line = Buffer.from(`${JSON.stringify({ ...head, buffers: sizes }).slice(0, -1)},${values}}\n`);
-    const total = sizes.reduce((sum, size) => sum + size, 0);
-    checkLimit(line.length - 1, LINE_BYTES, "bytes of JSON");
-    checkLimit(sizes.length, BUFFERS, "buffers");
-    checkLimit(total, MESSAGE_BYTES, "bytes");
-    return Buffer.concat([line, ...this.#buffers]);
+    this.#write('{"args":');
+    this.#list(args, 0);
+    this.#write(',"kwargs":');
+    this.#value(kwargs, -1);
+    const sizes = this.#buffers.map((buffer) => Buffer.byteLength(buffer));
+    this.#write(`,${JSON.stringify({ ...head, buffers: sizes }).slice(1)}`);
+    this.#endPiece();
+    return Buffer.concat([...this.#pieces, Buffer.from("\n"), ...this.#buffers.map(bytesOf)]);
+  }
+
+  /** @param {string} json */
+  #write(json) {
+    this.#rest += json;
+    if (this.#rest.length >= PIECE_LENGTH) this.#endPiece();
+  }
+
+  #endPiece() {
+    const piece = Buffer.from(this.#rest);
+    checkLimit((this.#lineBytes += piece.length), LINE_BYTES, "bytes of JSON");
+    this.#pieces.push(piece);
+    this.#rest = "";
   }
 
   /**
    * @param {any} value
    * @param {number} depth
-   * @returns {string}
    */
   #value(value, depth) {
-    if (depth > DEPTH) throw new RangeError(`cannot send a value that is nested more than ${DEPTH} deep`);
-    if (value == null || typeof value === "boolean" || typeof value === "string") return JSON.stringify(value ?? null);
-    if (typeof value === "number") return encodeNumber(value);
-    if (typeof value === "bigint") {
-      return Number.isSafeInteger(Number(value)) ? String(value) : marker("int", `"${value.toString(16)}"`);
+    if (depth > DEPTH || (isObject(value) && this.#parents.includes(value))) {
+      throw new RangeError(`cannot send a value that contains itself or is nested more than ${DEPTH} deep`);
     }
-    if (Array.isArray(value)) return this.#list(value, depth + 1);
-    if (types.isUint8Array(value) || types.isAnyArrayBuffer(value)) return marker("bytes", this.#buffer(value));
-    if (types.isSet(value)) return marker("set", this.#list(value, depth + 1));
-    if (types.isMap(value)) return marker("dict", this.#pairs(value, depth + 1));
-    if (types.isDate(value)) return marker("datetime", `"${value.toISOString().replace("Z", "000+00:00")}"`);
-    if (value instanceof Handle) return marker("handle", this.#numberOf(value));
-    if (value instanceof Value) return this.#marker(value, depth + 1);
+    if (typeof value === "string") return this.#text(value);
+    if (typeof value === "number") return this.#write(encodeNumber(value));
+    if (value == null || typeof value === "boolean") return this.#write(String(value ?? null));
+    if (typeof value === "bigint") {
+      return this.#write(
+        Number.isSafeInteger(Number(value)) ? String(value) : marker("int", `"${value.toString(16)}"`),
+      );
+    }
+    this.#parents.push(value);
+    this.#object(value, depth + 1);
+    this.#parents.pop();
+  }
+
+  /**
+   * @param {any} value
+   * @param {number} depth
+   * @returns {void}
+   */
+  #object(value, depth) {
+    if (Array.isArray(value)) return this.#list(value, depth);
+    if (value instanceof Value) return this.#marker(value, depth);
+    if (value instanceof Handle) return this.#write(marker("handle", this.#numberOf(value)));
+    if (types.isUint8Array(value) || types.isAnyArrayBuffer(value))
+      return this.#write(marker("bytes", this.#buffer(value)));
+    if (types.isSet(value)) return this.#marker(new Value("set", value), depth);
+    if (types.isMap(value)) return this.#marker(new Value("dict", value), depth);
+    if (types.isDate(value))
+      return this.#write(marker("datetime", `"${value.toISOString().replace("Z", "000+00:00")}"`));
     if (!isPlain(value)) {
       const type = value.constructor?.name || typeof value;
       throw new TypeError(`cannot send ${type}: convert it to a plain object, an array, a string or a Buffer`);
     }
     const entries = Object.entries(value).filter(([, item]) => item !== undefined);
-    return "$" in value ? marker("dict", this.#pairs(entries, depth + 1)) : this.#fields(entries, depth + 1);
+    return "$" in value ? this.#marker(new Value("dict", entries), depth) : this.#fields(entries, depth);
+  }
+
+  /**
+   * Escapes long text in pieces, because its JSON can be six times as long.
+   *
+   * @param {string} text
+   */
+  #text(text) {
+    if (text.length <= PIECE_LENGTH) return this.#write(JSON.stringify(text));
+    checkLimit(this.#lineBytes + text.length, LINE_BYTES, "bytes of JSON");
+    this.#write('"');
+    // If this cuts a pair of surrogates, both become escapes, and the receiver joins them.
+    for (let start = 0; start < text.length; start += PIECE_LENGTH) {
+      this.#write(JSON.stringify(text.slice(start, start + PIECE_LENGTH)).slice(1, -1));
+    }
+    this.#write('"');
+  }
+
+  /**
+   * @template T
+   * @param {"[]" | "{}"} brackets
+   * @param {Iterable<T>} items
+   * @param {(item: T) => void} writeItem
+   */
+  #join(brackets, items, writeItem) {
+    this.#write(brackets[0]);
+    let count = 0;
+    for (const item of items) {
+      if (count++ > 0) this.#rest += ",";
+      writeItem(item);
+    }
+    this.#write(brackets[1]);
   }
 
   /**
@@ -761,15 +834,7 @@ class Encoder {
    * @param {number} depth
    */
   #list(items, depth) {
-    return `[${Array.from(items, (item) => this.#value(item, depth))}]`;
-  }
-
-  /**
-   * @param {Iterable<unknown[]>} pairs
-   * @param {number} depth
-   */
-  #pairs(pairs, depth) {
-    return `[${Array.from(pairs, (pair) => this.#list(pair, depth))}]`;
+    this.#join("[]", items, (item) => this.#value(item, depth));
   }
 
   /**
@@ -777,7 +842,11 @@ class Encoder {
    * @param {number} depth
    */
   #fields(entries, depth) {
-    return `{${entries.map(([name, item]) => `${JSON.stringify(name)}:${this.#value(item, depth)}`)}}`;
+    this.#join("{}", entries, ([name, item]) => {
+      this.#text(name);
+      this.#rest += ":";
+      this.#value(item, depth);
+    });
   }
 
   /**
@@ -786,8 +855,13 @@ class Encoder {
    */
   #marker(value, depth) {
     const { attributes, ...details } = value.details;
-    const more = attributes ? `,"attributes":${this.#fields(Object.entries(attributes), depth)}` : "";
-    return marker(value.type, this.#content(value, depth) + more, details);
+    this.#write(`${JSON.stringify({ ...details, $: value.type }).slice(0, -1)},"v":`);
+    this.#content(value, depth);
+    if (attributes) {
+      this.#write(',"attributes":');
+      this.#fields(Object.entries(attributes), depth);
+    }
+    this.#write("}");
   }
 
   /**
@@ -795,15 +869,22 @@ class Encoder {
    * @param {number} depth
    */
   #content({ type, content }, depth) {
-    if (BUFFER_TYPES.includes(type)) return this.#buffer(content);
-    if (type === "dict") return this.#pairs(content, depth);
+    if (BUFFER_TYPES.includes(type)) return this.#write(String(this.#buffer(content)));
+    if (type === "dict") return this.#join("[]", content, (pair) => this.#list(pair, depth));
     if (type === "dataclass" || type === "namedtuple") return this.#fields(Object.entries(content), depth);
-    return this.#value(content, depth - 1);
+    return type === "set" && types.isSet(content) ? this.#list(content, depth) : this.#value(content, depth - 1);
   }
 
-  /** @param {Bytes} bytes */
+  /**
+   * Returns the index of the new buffer. Text becomes bytes only when the whole message is known to fit.
+   *
+   * @param {Bytes} bytes
+   */
   #buffer(bytes) {
-    return this.#buffers.push(bytesOf(bytes)) - 1;
+    const buffer = typeof bytes === "string" || types.isUint8Array(bytes) ? bytes : bytesOf(bytes);
+    checkLimit(this.#buffers.length + 1, BUFFERS, "buffers");
+    checkLimit((this.#bufferBytes += Buffer.byteLength(buffer)), MESSAGE_BYTES, "bytes");
+    return this.#buffers.push(buffer) - 1;
   }
 
   /** @param {Handle} handle */
@@ -974,11 +1055,10 @@ function isPlain(value) {
 
 /**
  * @param {string} type
- * @param {string | number} content As JSON. Further keys may follow it.
- * @param {Record<string, unknown>} [details]
+ * @param {string | number} content As JSON.
  */
-function marker(type, content, details) {
-  return `${JSON.stringify({ ...details, $: type }).slice(0, -1)},"v":${content}}`;
+function marker(type, content) {
+  return `{"$":"${type}","v":${content}}`;
 }
 
 /** @param {number} number */
@@ -1026,7 +1106,8 @@ function parseJson(text) {
  * @param {string} what
  */
 function checkLimit(count, limit, what) {
-  if (count > limit) throw new RangeError(`cannot send ${count} ${what}: the limit is ${limit}; use several calls`);
+  if (count > limit)
+    throw new RangeError(`cannot send ${count} or more ${what}: the limit is ${limit}; use several calls`);
 }
 
 /**

@@ -679,7 +679,7 @@ final class Calls
 }
 
 /**
- * Writes one message.
+ * Writes one message, and stops at the first limit. A small value can have a huge JSON if it repeats its parts.
  *
  * @internal
  */
@@ -689,130 +689,252 @@ final class Encoder
     private const SAFE_INTEGER = 9007199254740991;
     private const JSON = JSON_THROW_ON_ERROR | JSON_PRESERVE_ZERO_FRACTION | JSON_UNESCAPED_UNICODE;
 
+    /** The line grows in pieces, because PHP needs twice the memory to extend a long string. */
+    private const PIECE_BYTES = 65536;
+
+    /** @var list<string> The start of the line. $rest follows it. */
+    private array $pieces = [];
+    private string $rest = '';
+    private int $lineBytes = 0;
+
     /** @var list<string> */
     private array $buffers = [];
+    private int $bufferBytes = 0;
+
+    /** @var array<int, true> The IDs of the objects that contain the current value. */
+    private array $parents = [];
 
     public function __construct(private Calls $calls)
     {
     }
 
     /**
-     * @param array<string, mixed> $head
+     * @param non-empty-array<string, mixed> $head
      * @param array<mixed> $arguments
      */
     public function request(array $head, array $arguments): string
     {
         $named = array_filter($arguments, 'is_string', ARRAY_FILTER_USE_KEY);
-        $head += array_filter([
-            'args' => $this->items(array_values(array_diff_key($arguments, $named)), 0),
-            'kwargs' => $this->value($named, -1),
-            'buffers' => array_map('strlen', $this->buffers),
-        ]);
         try {
-            $line = json_encode($head, self::JSON, Calls::LINE_DEPTH);
+            $this->rest = substr(json_encode($head, self::JSON), 0, -1) . ',"args":';
+            $this->items(array_diff_key($arguments, $named), 0);
+            if ($named) {
+                $this->rest .= ',"kwargs":';
+                $this->value($named, -1);
+            }
         } catch (JsonException $error) {
             $isText = $error->getCode() === JSON_ERROR_UTF8;
             $why = $isText ? 'a string is not UTF-8; write new Zhit\Bytes($string)' : $error->getMessage();
             throw new InvalidArgumentException("cannot send the arguments: $why", 0, $error);
         }
-        self::checkLimit(strlen($line), Calls::LINE_BYTES, 'bytes of JSON');
-        self::checkLimit(count($this->buffers), Calls::BUFFERS, 'buffers');
-        self::checkLimit(array_sum($head['buffers'] ?? []), Calls::MESSAGE_BYTES, 'bytes');
-        return implode(["$line\n", ...$this->buffers]);
+        $this->rest .= $this->buffers ? ',"buffers":' . json_encode(array_map('strlen', $this->buffers)) . '}' : '}';
+        $this->endPiece();
+        return implode([...$this->pieces, "\n", ...$this->buffers]);
     }
 
     private static function checkLimit(int $count, int $limit, string $what): void
     {
         if ($count > $limit) {
-            throw new InvalidArgumentException("cannot send $count $what: the limit is $limit; use several calls");
+            throw new InvalidArgumentException(
+                "cannot send $count or more $what: the limit is $limit; use several calls"
+            );
         }
     }
 
-    private function value(mixed $value, int $depth): mixed
+    private static function tooDeep(): InvalidArgumentException
+    {
+        return new InvalidArgumentException(
+            'cannot send a value that contains itself or is nested more than ' . Calls::DEPTH . ' deep'
+        );
+    }
+
+    private function endPiece(): void
+    {
+        self::checkLimit($this->lineBytes += strlen($this->rest), Calls::LINE_BYTES, 'bytes of JSON');
+        $this->pieces[] = $this->rest;
+        $this->rest = '';
+    }
+
+    private function value(mixed $value, int $depth): void
     {
         if ($depth > Calls::DEPTH) {
-            throw new InvalidArgumentException('cannot send a value nested more than ' . Calls::DEPTH . ' deep');
+            throw self::tooDeep();
         }
+        if (is_string($value)) {
+            $this->text($value);
+        } elseif (is_array($value)) {
+            $this->array($value, $depth + 1);
+        } elseif ($value instanceof stdClass) {
+            $this->object($value, $depth + 1);
+        } elseif ($value instanceof Value) {
+            $this->marker($value, $depth + 1);
+        } else {
+            $this->rest .= $this->simple($value);
+        }
+        if (strlen($this->rest) >= self::PIECE_BYTES) {
+            $this->endPiece();
+        }
+    }
+
+    /** Returns the JSON of a value that contains no others. */
+    private function simple(mixed $value): string
+    {
         return match (true) {
-            is_int($value) && abs($value) > self::SAFE_INTEGER
-                => ['$' => 'int', 'v' => ($value < 0 ? '-' : '') . dechex($value > PHP_INT_MIN ? abs($value) : $value)],
-            is_float($value) && !is_finite($value)
-                => ['$' => 'float', 'v' => is_nan($value) ? 'nan' : ($value > 0 ? 'inf' : '-inf')],
-            $value === null, is_scalar($value) => $value,
-            is_array($value) => $this->array($value, $depth + 1),
-            $value instanceof stdClass => $this->object(get_object_vars($value), $depth + 1),
-            $value instanceof Bytes => ['$' => 'bytes', 'v' => array_push($this->buffers, $value->data) - 1],
-            $value instanceof Handle => ['$' => 'handle', 'v' => $value->numberIn($this->calls)],
-            $value instanceof DateTimeInterface => ['$' => 'datetime', 'v' => $value->format('Y-m-d\TH:i:s.uP')],
-            $value instanceof Value => $this->marker($value, $depth + 1),
+            is_int($value) => self::integer($value),
+            is_float($value) => self::float($value),
+            $value === null, is_bool($value) => json_encode($value),
+            $value instanceof Bytes => '{"$":"bytes","v":' . $this->buffer($value->data) . '}',
+            $value instanceof Handle => '{"$":"handle","v":' . $value->numberIn($this->calls) . '}',
+            $value instanceof DateTimeInterface => '{"$":"datetime","v":"' . $value->format('Y-m-d\TH:i:s.uP') . '"}',
             default => throw new InvalidArgumentException(
                 'cannot send ' . get_debug_type($value) . ': convert it to an array, a string or a number'
             ),
         };
     }
 
-    /**
-     * @param array<mixed> $items
-     * @return array<mixed>
-     */
-    private function items(array $items, int $depth): array
+    private static function integer(int $number): string
     {
-        return array_map(fn (mixed $item): mixed => $this->value($item, $depth), $items);
+        if (abs($number) <= self::SAFE_INTEGER) {
+            return (string) $number;
+        }
+        $digits = dechex($number > PHP_INT_MIN ? abs($number) : $number);
+        return '{"$":"int","v":"' . ($number < 0 ? '-' : '') . $digits . '"}';
     }
 
-    /**
-     * @param array<mixed> $array
-     * @return array<mixed>
-     */
-    private function array(array $array, int $depth): array
+    private static function float(float $number): string
+    {
+        if (!is_finite($number)) {
+            return '{"$":"float","v":"' . (is_nan($number) ? 'nan' : ($number > 0 ? 'inf' : '-inf')) . '"}';
+        }
+        return json_encode($number, self::JSON);
+    }
+
+    /** Escapes long text in pieces, because its JSON can be six times as long. */
+    private function text(string $text): void
+    {
+        if (strlen($text) <= self::PIECE_BYTES) {
+            $this->rest .= json_encode($text, self::JSON);
+            return;
+        }
+        self::checkLimit($this->lineBytes + strlen($text), Calls::LINE_BYTES, 'bytes of JSON');
+        $this->rest .= '"';
+        for ($start = 0; $start < strlen($text); $start += $length) {
+            // A character has up to three more bytes, which begin with the bits 10.
+            $length = self::PIECE_BYTES;
+            while ($length < self::PIECE_BYTES + 3 && ord($text[$start + $length] ?? ' ') >> 6 === 0b10) {
+                $length++;
+            }
+            $this->rest .= substr(json_encode(substr($text, $start, $length), self::JSON), 1, -1);
+            $this->endPiece();
+        }
+        $this->rest .= '"';
+    }
+
+    /** Returns the index of the new buffer. */
+    private function buffer(string $bytes): int
+    {
+        self::checkLimit(count($this->buffers) + 1, Calls::BUFFERS, 'buffers');
+        self::checkLimit($this->bufferBytes += strlen($bytes), Calls::MESSAGE_BYTES, 'bytes');
+        return array_push($this->buffers, $bytes) - 1;
+    }
+
+    /** @param array<mixed> $array */
+    private function array(array $array, int $depth): void
     {
         $keys = array_keys($array);
-        if ($keys === array_keys($keys) || (!array_key_exists('$', $array) && !array_filter($keys, 'is_int'))) {
-            return $this->items($array, $depth);
-        }
-        return ['$' => 'dict', 'v' => $this->pairs(array_map(null, $keys, $array), $depth)];
-    }
-
-    /**
-     * The names of properties are text, even if they look like numbers.
-     *
-     * @param array<mixed> $properties
-     * @return array<mixed>
-     */
-    private function object(array $properties, int $depth): array
-    {
-        $names = array_map('strval', array_keys($properties));
-        return ['$' => 'dict', 'v' => $this->pairs(array_map(null, $names, $properties), $depth)];
-    }
-
-    /**
-     * @param list<array{mixed, mixed}> $pairs
-     * @return list<array<mixed>>
-     */
-    private function pairs(array $pairs, int $depth): array
-    {
-        return array_map(fn (array $pair): array => $this->items($pair, $depth), $pairs);
-    }
-
-    /** @return array<string, mixed> */
-    private function marker(Value $value, int $depth): array
-    {
-        $marker = ['$' => $value->type, 'v' => $this->content($value, $depth)] + $value->details;
-        if (isset($marker['attributes'])) {
-            $marker['attributes'] = (object) $this->items($marker['attributes'], $depth);
-        }
-        return $marker;
-    }
-
-    private function content(Value $value, int $depth): mixed
-    {
-        $content = $value->content;
-        return match ($value->type) {
-            'bytes', 'bytearray', 'str', 'ndarray', 'npscalar' => array_push($this->buffers, (string) $content) - 1,
-            'dict' => $this->pairs($content, $depth),
-            'dataclass', 'namedtuple' => (object) $this->items($content, $depth),
-            default => is_array($content) ? $this->items($content, $depth) : $this->value($content, $depth - 1),
+        $isList = $keys === array_keys($keys);
+        $isObject = !$isList && !array_key_exists('$', $array) && !array_filter($keys, 'is_int');
+        // If the array contains itself, each level would hold a copy of the keys.
+        unset($keys);
+        match (true) {
+            $isList => $this->items($array, $depth),
+            $isObject => $this->fields($array, $depth),
+            default => $this->dict($array, $depth, hasTextKeys: false),
         };
+    }
+
+    /** The names of properties are text, even if they look like numbers. */
+    private function object(stdClass $object, int $depth): void
+    {
+        $id = spl_object_id($object);
+        $this->parents[$id] = isset($this->parents[$id]) ? throw self::tooDeep() : true;
+        $this->dict(get_object_vars($object), $depth, hasTextKeys: true);
+        unset($this->parents[$id]);
+    }
+
+    /** @param array<mixed> $items */
+    private function items(array $items, int $depth): void
+    {
+        $this->rest .= '[';
+        $comma = '';
+        foreach ($items as $item) {
+            $this->rest .= $comma;
+            $this->value($item, $depth);
+            $comma = ',';
+        }
+        $this->rest .= ']';
+    }
+
+    /** @param array<mixed> $fields */
+    private function fields(array $fields, int $depth): void
+    {
+        $this->rest .= '{';
+        $comma = '';
+        foreach ($fields as $name => $item) {
+            $this->rest .= $comma;
+            $this->text((string) $name);
+            $this->rest .= ':';
+            $this->value($item, $depth);
+            $comma = ',';
+        }
+        $this->rest .= '}';
+    }
+
+    /** @param array<mixed> $dict */
+    private function dict(array $dict, int $depth, bool $hasTextKeys): void
+    {
+        $this->rest .= '{"$":"dict","v":[';
+        $comma = '';
+        foreach ($dict as $key => $item) {
+            $this->rest .= $comma;
+            $this->items([$hasTextKeys ? (string) $key : $key, $item], $depth);
+            $comma = ',';
+        }
+        $this->rest .= ']}';
+    }
+
+    /** @param array<array{mixed, mixed}> $pairs */
+    private function pairs(array $pairs, int $depth): void
+    {
+        $this->rest .= '[';
+        $comma = '';
+        foreach ($pairs as $pair) {
+            $this->rest .= $comma;
+            $this->items($pair, $depth);
+            $comma = ',';
+        }
+        $this->rest .= ']';
+    }
+
+    private function marker(Value $value, int $depth): void
+    {
+        $this->rest .= '{"$":' . json_encode($value->type, self::JSON) . ',"v":';
+        $content = $value->content;
+        match ($value->type) {
+            'bytes', 'bytearray', 'str', 'ndarray', 'npscalar' => $this->value($this->buffer((string) $content), 0),
+            'dict' => $this->pairs($content, $depth),
+            'dataclass', 'namedtuple' => $this->fields($content, $depth),
+            default => $this->value($content, $content instanceof Value ? $depth : $depth - 1),
+        };
+        foreach (array_diff_key($value->details, ['$' => 0, 'v' => 0]) as $name => $detail) {
+            $this->rest .= ',' . json_encode((string) $name, self::JSON) . ':';
+            if ($name === 'attributes' && $detail !== null) {
+                $this->fields($detail, $depth);
+            } else {
+                $this->rest .= json_encode($detail, self::JSON, Calls::LINE_DEPTH);
+            }
+        }
+        $this->rest .= '}';
     }
 }
 

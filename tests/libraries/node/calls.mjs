@@ -31,6 +31,27 @@ await assert.rejects(show(new Float64Array(1)), /cannot send Float64Array/);
 await assert.rejects(show(show), /cannot send Function/);
 await assert.rejects(shop.call("echo", 1), /write an array and an object/);
 
+// A small value that passes a limit is refused in little memory.
+const repeat = (count, item) => Array(count).fill(item);
+const refused = (value, message) => assert.rejects(show(value), { name: "RangeError", message });
+await refused(repeat(200_000, "€".repeat(10_000)), /bytes of JSON/);
+await refused(repeat(200_000, { ["€".repeat(10_000)]: 1 }), /bytes of JSON/);
+await refused(repeat(10_000, repeat(10_000, "a".repeat(50))), /bytes of JSON/);
+await refused("\0".repeat(60_000_000), /bytes of JSON/);
+await refused(repeat(10_000, repeat(10_000, Buffer.alloc(0))), /buffers/);
+await refused(repeat(10_000, large), /bytes: the limit/);
+await refused(repeat(10_000, new Value("str", "a".repeat(1_000_000))), /bytes: the limit/);
+const wide = { ...repeat(200_000, 0) };
+wide[0] = wide;
+await refused(wide, /contains itself/);
+const marker = new Value("tuple", null);
+marker.content = marker;
+await refused(marker, /contains itself/);
+assert.ok(process.resourceUsage().maxRSS < 600_000, `${process.resourceUsage().maxRSS} KiB`);
+assert.equal(await show(repeat(2, { a: [] })), "(([{'a': []}, {'a': []}],), {})");
+const long = `a${"😀".repeat(80_000)}"\n`;
+assert.equal(await shop.call("show", [long]), `(('${long.replace("\n", "\\n")}',), {})`);
+
 // Exceptions.
 const error = await shop.call("buy", ["fig"]).catch((error) => error);
 assert.ok(error instanceof Failed);

@@ -52,6 +52,34 @@ thrown(InvalidArgumentException::class, 'new Zhit\Bytes', fn () => $shop->call('
 thrown(InvalidArgumentException::class, 'cannot send Closure', fn () => $shop->call('echo', fn () => 1));
 thrown(InvalidArgumentException::class, 'nested more than 100', fn () => $shop->call('echo', $circle));
 
+// A small value that passes a limit is refused within PHP's usual memory.
+ini_set('memory_limit', '128M');
+$refused = fn (string $why, mixed $value)
+    => thrown(InvalidArgumentException::class, $why, fn () => $shop->call('echo', $value));
+$text = str_repeat('€', 10000);
+$refused('bytes of JSON', array_fill(0, 200000, $text));
+$refused('bytes of JSON', array_fill(0, 200000, [$text => 1]));
+$refused('bytes of JSON', array_fill(0, 10000, array_fill(0, 10000, str_repeat('a', 50))));
+$refused('bytes of JSON', str_repeat("\0", 30000000));
+$refused('buffers', array_fill(0, 10000, array_fill(0, 10000, new Bytes(''))));
+$refused('bytes: the limit', array_fill(0, 10000, new Bytes($large)));
+$wide = range(0, 200000);
+$wide[0] = &$wide;
+$refused('contains itself', $wide);
+$wide = (object) range(0, 200000);
+$wide->{0} = $wide;
+$refused('contains itself', $wide);
+$marker = new Value('tuple', null);
+$marker->content = $marker;
+$refused('contains itself', $marker);
+$twice = (object) ['a' => 1];
+same($shop->call('echo', [$twice, $twice]), [['a' => 1], ['a' => 1]]);
+foreach (['', 'a', 'ab', 'abc'] as $start) {
+    $text = $start . str_repeat('😀', 40000) . "\"\n";
+    same($shop->call('echo', [$text => $text]) === [$text => $text], true);
+}
+$refused('not UTF-8', str_repeat("\x80", 100000));
+
 $surrogate = new Value('str', "\xed\xb2\x80");
 thrown(UnexpectedValueException::class, 'not valid Unicode', fn () => $shop->call('echo', $surrogate));
 
