@@ -806,7 +806,9 @@ final class Encoder
         if (!is_finite($number)) {
             return '{"$":"float","v":"' . (is_nan($number) ? 'nan' : ($number > 0 ? 'inf' : '-inf')) . '"}';
         }
-        return json_encode($number, self::JSON);
+        // json_encode() would round to serialize_precision, which a page may be unable to change.
+        $text = sprintf('%.*H', -1, $number);
+        return str_contains($text, '.') ? $text : "$text.0";
     }
 
     /** Escapes long text in pieces, because its JSON can be six times as long. */

@@ -45,6 +45,14 @@ same($shop->call('collections'), [[1, [2]], 'a']);
 $large = random_bytes(3000000);
 same($shop->call('echo', new Bytes($large)) === $large, true);
 
+// Floats keep their digits, whatever php.ini says.
+ini_set('serialize_precision', '14');
+ini_set('precision', '5');
+$floats = [1798310345.123456, 0.1 + 0.2, 1e15, 1e17, 1e25, -1e-7, 5e-324, PHP_FLOAT_MAX, 100.0];
+same($shop->call('echo', $floats), $floats);
+same($shop->call('show', -0.0, new Value('complex', [0.1 + 0.2, 1.0])), '((-0.0, (0.30000000000000004+1j)), {})');
+same(ini_get('serialize_precision'), '14');
+
 // A value that cannot be sent leaves the instance usable.
 $circle = new stdClass();
 $circle->self = $circle;
