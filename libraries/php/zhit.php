@@ -785,7 +785,7 @@ final class Encoder
             $value === null, is_bool($value) => json_encode($value),
             $value instanceof Bytes => '{"$":"bytes","v":' . $this->buffer($value->data) . '}',
             $value instanceof Handle => '{"$":"handle","v":' . $value->numberIn($this->calls) . '}',
-            $value instanceof DateTimeInterface => '{"$":"datetime","v":"' . $value->format('Y-m-d\TH:i:s.uP') . '"}',
+            $value instanceof DateTimeInterface => '{"$":"datetime","v":"' . self::time($value) . '"}',
             default => throw new InvalidArgumentException(
                 'cannot send ' . get_debug_type($value) . ': convert it to an array, a string or a number'
             ),
@@ -809,6 +809,15 @@ final class Encoder
         // json_encode() would round to serialize_precision, which a page may be unable to change.
         $text = sprintf('%.*H', -1, $number);
         return str_contains($text, '.') ? $text : "$text.0";
+    }
+
+    /** The format P would omit the seconds of an offset, which many zones had in the past. */
+    private static function time(DateTimeInterface $time): string
+    {
+        $seconds = abs($time->getOffset());
+        $sign = $time->getOffset() < 0 ? '-' : '+';
+        $offset = sprintf('%s%02d:%02d', $sign, intdiv($seconds, 3600), intdiv($seconds, 60) % 60);
+        return $time->format('Y-m-d\TH:i:s.u') . $offset . ($seconds % 60 ? sprintf(':%02d', $seconds % 60) : '');
     }
 
     /** Escapes long text in pieces, because its JSON can be six times as long. */

@@ -22,6 +22,10 @@ const large = randomBytes(3_000_000);
 assert.ok(large.equals(await shop.call("echo", [large])));
 assert.deepEqual(await Promise.all([1, 2, 3].map((number) => shop.call("echo", [number]))), [1, 2, 3]);
 
+// An offset keeps its seconds.
+const time = new Value("datetime", "1971-06-01T12:00:00-00:44:30");
+assert.deepEqual(await shop.call("echo", [time]), time);
+
 // A value that cannot be sent leaves the instance usable.
 const circle = [];
 circle.push(circle);

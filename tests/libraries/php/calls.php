@@ -53,6 +53,12 @@ same($shop->call('echo', $floats), $floats);
 same($shop->call('show', -0.0, new Value('complex', [0.1 + 0.2, 1.0])), '((-0.0, (0.30000000000000004+1j)), {})');
 same(ini_get('serialize_precision'), '14');
 
+// An offset keeps its seconds.
+$time = $shop->call('echo', new DateTimeImmutable('1971-06-01 12:00', new DateTimeZone('Africa/Monrovia')));
+same([$time->type, $time->content], ['datetime', '1971-06-01T12:00:00-00:44:30']);
+same($shop->call('echo', $time)->content, $time->content);
+same($shop->call('echo', new DateTime('2026-06-01 12:00 -03:30'))->format('c'), '2026-06-01T12:00:00-03:30');
+
 // A value that cannot be sent leaves the instance usable.
 $circle = new stdClass();
 $circle->self = $circle;
