@@ -793,7 +793,7 @@ class Encoder {
       const type = value.constructor?.name || typeof value;
       throw new TypeError(`cannot send ${type}: convert it to a plain object, an array, a string or a Buffer`);
     }
-    const entries = Object.entries(value).filter(([, item]) => item !== undefined);
+    const entries = entriesOf(value).filter(([, item]) => item !== undefined);
     return "$" in value ? this.#marker(new Value("dict", entries), depth) : this.#fields(entries, depth);
   }
 
@@ -859,7 +859,7 @@ class Encoder {
     this.#content(value, depth);
     if (attributes) {
       this.#write(',"attributes":');
-      this.#fields(Object.entries(attributes), depth);
+      this.#fields(entriesOf(attributes), depth);
     }
     this.#write("}");
   }
@@ -871,7 +871,7 @@ class Encoder {
   #content({ type, content }, depth) {
     if (BUFFER_TYPES.includes(type)) return this.#write(String(this.#buffer(content)));
     if (type === "dict") return this.#join("[]", content, (pair) => this.#list(pair, depth));
-    if (type === "dataclass" || type === "namedtuple") return this.#fields(Object.entries(content), depth);
+    if (type === "dataclass" || type === "namedtuple") return this.#fields(entriesOf(content), depth);
     return type === "set" && types.isSet(content) ? this.#list(content, depth) : this.#value(content, depth - 1);
   }
 
@@ -1000,14 +1000,12 @@ class Decoder {
   }
 
   /**
-   * `Object.fromEntries` keeps the key "__proto__" as data, which an assignment would not.
-   *
    * @param {any} fields
    * @param {number} depth
    */
   #fields(fields, depth) {
     checkReply(isPlain(fields), "a part of it must be an object");
-    return Object.fromEntries(Object.entries(fields).map(([name, item]) => [name, this.#value(item, depth)]));
+    return objectOf(entriesOf(fields).map(([name, item]) => [name, this.#value(item, depth)]));
   }
 
   /**
@@ -1021,7 +1019,7 @@ class Decoder {
     );
     /** @type {[any, unknown][]} */
     const pairs = content.map((/** @type {unknown} */ pair) => this.#list(pair, depth));
-    return pairs.every(([key]) => typeof key === "string") ? Object.fromEntries(pairs) : new Map(pairs);
+    return pairs.every(([key]) => typeof key === "string") ? objectOf(pairs) : new Map(pairs);
   }
 
   /** @param {unknown} index */
@@ -1030,6 +1028,37 @@ class Decoder {
     checkReply(this.#buffers.delete(index), `buffer ${index} is missing, or used twice`);
     return /** @type {Buffer} */ (buffer);
   }
+}
+
+/** @type {WeakMap<object, string[]>} Python's order of the keys. JavaScript sorts keys such as "42" to the front. */
+const keyOrders = new WeakMap();
+
+/**
+ * `Object.fromEntries` keeps the key "__proto__" as data, which an assignment would not.
+ *
+ * @param {[string, unknown][]} entries
+ */
+function objectOf(entries) {
+  const object = Object.fromEntries(entries);
+  if (entries.some(([key]) => key[0] >= "0" && key[0] <= "9"))
+    keyOrders.set(
+      object,
+      entries.map(([key]) => key),
+    );
+  return object;
+}
+
+/**
+ * Like `Object.entries`, but an object from Python has its keys in Python's order, and then those that the page has added.
+ *
+ * @param {Record<string, unknown>} object
+ * @returns {[string, unknown][]}
+ */
+function entriesOf(object) {
+  const order = keyOrders.get(object);
+  if (!order) return Object.entries(object);
+  const keys = new Set(Object.keys(object));
+  return [...order.filter((key) => keys.delete(key)), ...keys].map((key) => [key, object[key]]);
 }
 
 /** @param {string} name */
@@ -1091,13 +1120,33 @@ function decodeText(bytes) {
   return parts.map(decode).join("");
 }
 
-/** @param {string} text */
+/**
+ * `JSON.parse` would sort keys such as "42". So each key of digits and tildes gets one more tilde while it is parsed.
+ * The pattern cannot match inside a string, because a quote has a backslash there.
+ *
+ * @param {string} text
+ */
 function parseJson(text) {
   try {
-    return JSON.parse(text);
+    const marked = text.replace(/[{,]\s*"(?=(?:[\d~]|\\u003\d|\\u007[eE])+"\s*:)/g, "$&~");
+    return marked.length === text.length ? JSON.parse(text) : unmarkKeys(JSON.parse(marked));
   } catch {
     return undefined;
   }
+}
+
+/**
+ * Removes the tildes that `parseJson` has added.
+ *
+ * @param {unknown} value
+ * @returns {any}
+ */
+function unmarkKeys(value) {
+  if (!isObject(value)) return value;
+  if (Array.isArray(value)) return value.map(unmarkKeys);
+  return objectOf(
+    Object.entries(value).map(([key, item]) => [/^~[\d~]+$/.test(key) ? key.slice(1) : key, unmarkKeys(item)]),
+  );
 }
 
 /**

@@ -22,6 +22,25 @@ const large = randomBytes(3_000_000);
 assert.ok(large.equals(await shop.call("echo", [large])));
 assert.deepEqual(await Promise.all([1, 2, 3].map((number) => shop.call("echo", [number]))), [1, 2, 3]);
 
+// A dict is a plain object, and goes back in Python's order, even if its keys look like numbers.
+const dictOf = (keys) => new Map(keys.map((key, index) => [key, index]));
+for (const keys of [
+  ["b", "42", "7"],
+  ["2", "$", "1"],
+  ["~1", "1", "~", "~~", "", "01", ',"3":', "__proto__", "0"],
+]) {
+  const [dict] = await shop.call("echo", [[dictOf(keys)]]);
+  assert.deepEqual(structuredClone(dict), Object.fromEntries(dictOf(keys)));
+  assert.equal(await show(dict), await show(dictOf(keys)));
+}
+const ranking = await shop.call("echo", [dictOf(["42", "9", "7"])]);
+delete ranking["9"];
+Object.assign(ranking, { 1: '{"5":', 7: ["6", "a,", "~8"] });
+assert.equal(
+  await show(await shop.call("echo", [ranking])),
+  `(({'42': 0, '7': ['6', 'a,', '~8'], '1': '{"5":'},), {})`,
+);
+
 // An offset keeps its seconds.
 const time = new Value("datetime", "1971-06-01T12:00:00-00:44:30");
 assert.deepEqual(await shop.call("echo", [time]), time);
