@@ -45,6 +45,21 @@ same($shop->call('collections'), [[1, [2]], 'a']);
 $large = random_bytes(3000000);
 same($shop->call('echo', new Bytes($large)) === $large, true);
 
+// Keys that look like numbers: the table of the README.
+foreach (
+    [
+        ["{'2024': 5}", '{2024: 5}', (object) [2024 => 5]],
+        ["{'0': 'a', '1': 'b'}", "['a', 'b']", (object) ['a', 'b']],
+        ['{}', '[]', (object) []],
+        ["{0: 'a', 1: 'b'}", "['a', 'b']", new Value('dict', [[0, 'a'], [1, 'b']])],
+        ["{'1': 'a', 2: 'b'}", "{1: 'a', 2: 'b'}", new Value('dict', [['1', 'a'], [2, 'b']])],
+    ] as [$exact, $changed, $dict]
+) {
+    $result = $shop->call('echo', $dict);
+    same($shop->call('show', $result, $dict instanceof Value ? $dict : (object) $result), "(($changed, $exact), {})");
+}
+same($shop->call('echo', (object) [2024 => 5])['2024'], 5);
+
 // Floats keep their digits, whatever php.ini says.
 ini_set('serialize_precision', '14');
 ini_set('precision', '5');
