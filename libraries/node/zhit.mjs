@@ -47,7 +47,7 @@ const BUFFERS = 1_000_000;
 const DEPTH = 100;
 const PIECE_LENGTH = 65536; // The encoder counts the bytes of its line after so many characters.
 const BUFFER_TYPES = ["bytes", "bytearray", "str", "ndarray", "npscalar"];
-const OTHER_TYPES = ["complex", "fraction", "decimal", "date", "time", "datetime", "timedelta", "path", "enum"];
+const OTHER_TYPES = ["complex", "fraction", "decimal", "uuid", "date", "time", "datetime", "timedelta", "path", "enum"];
 const FLOATS = new Map(Object.entries({ nan: NaN, inf: Infinity, "-inf": -Infinity }));
 
 const LISTENER_OPTIONS = /** @type {const} */ (["label", "pool", "ttl", "hit", "wait", "timeout"]);
@@ -855,11 +855,17 @@ class Encoder {
    */
   #marker(value, depth) {
     const { attributes, ...details } = value.details;
+    const member = value.type === "enum" ? details.value : undefined;
+    if (member !== undefined) delete details.value;
     this.#write(`${JSON.stringify({ ...details, $: value.type }).slice(0, -1)},"v":`);
     this.#content(value, depth);
     if (attributes) {
       this.#write(',"attributes":');
       this.#fields(entriesOf(attributes), depth);
+    }
+    if (member !== undefined) {
+      this.#write(',"value":');
+      this.#value(member, depth);
     }
     this.#write("}");
   }
@@ -969,6 +975,7 @@ class Decoder {
    */
   #marker(type, content, details, depth) {
     if (details.attributes) details.attributes = this.#fields(details.attributes, depth);
+    if (type === "enum" && "value" in details) details.value = this.#value(details.value, depth);
     if (type === "bytes" || type === "bytearray") return this.#buffer(content);
     if (type === "str") return decodeText(this.#buffer(content));
     if (BUFFER_TYPES.includes(type)) return new Value(type, this.#buffer(content), details);

@@ -941,6 +941,8 @@ final class Encoder
             $this->rest .= ',' . json_encode((string) $name, self::JSON) . ':';
             if ($name === 'attributes' && $detail !== null) {
                 $this->fields($detail, $depth);
+            } elseif ($name === 'value' && $value->type === 'enum') {
+                $this->value($detail, $depth);
             } else {
                 $this->rest .= json_encode($detail, self::JSON, Calls::LINE_DEPTH);
             }
@@ -1053,6 +1055,9 @@ final class Decoder
         if (isset($details['attributes'])) {
             $details['attributes'] = $this->items($details['attributes'], $depth);
         }
+        if ($type === 'enum' && isset($details['value'])) {
+            $details['value'] = $this->value($details['value'], $depth);
+        }
         return match ($type) {
             'bytes', 'bytearray', 'str' => $this->buffer($content),
             'int' => self::integer($content),
@@ -1065,7 +1070,8 @@ final class Decoder
             'ndarray', 'npscalar' => new Value($type, $this->buffer($content), $details),
             'complex', 'fraction', 'timedelta', 'dataclass', 'namedtuple'
                 => new Value($type, $this->items($content, $depth), $details),
-            'decimal', 'date', 'time', 'path', 'enum' => new Value($type, $this->value($content, $depth - 1), $details),
+            'decimal', 'uuid', 'date', 'time', 'path', 'enum'
+                => new Value($type, $this->value($content, $depth - 1), $details),
             default => self::check(false, "the type $type is unknown; update this client"),
         };
     }

@@ -75,6 +75,25 @@ assert.equal(await show(repeat(2, { a: [] })), "(([{'a': []}, {'a': []}],), {})"
 const long = `a${"😀".repeat(80_000)}"\n`;
 assert.equal(await shop.call("show", [long]), `(('${long.replace("\n", "\\n")}',), {})`);
 
+// Markers arrive as a Value, and go back unchanged. This Hit answers with the arguments of the request.
+let sent;
+const mirror = await Instance.open({
+  ask: async (request) => Buffer.from((sent = String(request)).replace('"args":', '"value":')),
+});
+for (const [value, json] of [
+  [new Value("uuid", "12345678-1234-5678-1234-567812345678"), '"v":"12345678-1234-5678-1234-567812345678"'],
+  [
+    new Value("namedtuple", { x: 1 }, { class: "a:B", attributes: { unit: Infinity } }),
+    '"attributes":{"unit":{"$":"float"',
+  ],
+  [new Value("enum", null, { class: "a:B", value: 2n ** 60n }), '"value":{"$":"int"'],
+  [new Value("enum", "OTHER", { class: "a:B", value: Buffer.from("a") }), '"value":{"$":"bytes"'],
+  [new Value("enum", null, { class: "a:B", value: null }), '"value":null'],
+]) {
+  assert.deepEqual(await mirror.call("echo", [value]), [value]);
+  assert.ok(sent.includes(json), sent);
+}
+
 // Exceptions.
 const error = await shop.call("buy", ["fig"]).catch((error) => error);
 assert.ok(error instanceof Failed);

@@ -112,6 +112,30 @@ $refused('not UTF-8', str_repeat("\x80", 100000));
 $surrogate = new Value('str', "\xed\xb2\x80");
 thrown(UnexpectedValueException::class, 'not valid Unicode', fn () => $shop->call('echo', $surrogate));
 
+// Markers arrive as a Value, and go back unchanged. This Hit answers with the arguments of the request.
+$mirror = new class ($address) extends Hit {
+    public string $sent = '';
+
+    public function ask(mixed $request): string
+    {
+        return str_replace('"args":', '"value":', $this->sent = $request);
+    }
+};
+$mirrored = Instance::open($mirror);
+foreach (
+    [
+        '"v":"12345678-1234-5678-1234-567812345678"' => new Value('uuid', '12345678-1234-5678-1234-567812345678'),
+        '"attributes":{"unit":{"$":"float"' => new Value('namedtuple', ['x' => 1], ['attributes' => ['unit' => INF]]),
+        '"value":{"$":"int"' => new Value('enum', null, ['class' => 'a:B', 'value' => 2 ** 60]),
+        '"value":{"$":"ndarray"' => new Value('enum', 'OTHER', ['value' => new Value('ndarray', 'a')]),
+        '"value":null' => new Value('enum', null, ['class' => 'a:B', 'value' => null]),
+    ] as $json => $value
+) {
+    same(serialize($mirrored->call('echo', $value)), serialize([$value]));
+    same(str_contains($mirror->sent, $json), true);
+}
+$mirrored->close();
+
 // Exceptions.
 $error = thrown(Raised::class, 'SoldOut: no fig', fn () => $shop->call('buy', 'fig'));
 same([$error->type, $error->args, $error->attributes], ['SoldOut', ['no fig'], ['item' => 'fig']]);
