@@ -45,6 +45,35 @@ same($shop->call('collections'), [[1, [2]], 'a']);
 $large = random_bytes(3000000);
 same($shop->call('echo', new Bytes($large)) === $large, true);
 
+// Keys that look like numbers: the table of the README.
+foreach (
+    [
+        ["{'2024': 5}", '{2024: 5}', (object) [2024 => 5]],
+        ["{'0': 'a', '1': 'b'}", "['a', 'b']", (object) ['a', 'b']],
+        ['{}', '[]', (object) []],
+        ["{0: 'a', 1: 'b'}", "['a', 'b']", new Value('dict', [[0, 'a'], [1, 'b']])],
+        ["{'1': 'a', 2: 'b'}", "{1: 'a', 2: 'b'}", new Value('dict', [['1', 'a'], [2, 'b']])],
+    ] as [$exact, $changed, $dict]
+) {
+    $result = $shop->call('echo', $dict);
+    same($shop->call('show', $result, $dict instanceof Value ? $dict : (object) $result), "(($changed, $exact), {})");
+}
+same($shop->call('echo', (object) [2024 => 5])['2024'], 5);
+
+// Floats keep their digits, whatever php.ini says.
+ini_set('serialize_precision', '14');
+ini_set('precision', '5');
+$floats = [1798310345.123456, 0.1 + 0.2, 1e15, 1e17, 1e25, -1e-7, 5e-324, PHP_FLOAT_MAX, 100.0];
+same($shop->call('echo', $floats), $floats);
+same($shop->call('show', -0.0, new Value('complex', [0.1 + 0.2, 1.0])), '((-0.0, (0.30000000000000004+1j)), {})');
+same(ini_get('serialize_precision'), '14');
+
+// An offset keeps its seconds.
+$time = $shop->call('echo', new DateTimeImmutable('1971-06-01 12:00', new DateTimeZone('Africa/Monrovia')));
+same([$time->type, $time->content], ['datetime', '1971-06-01T12:00:00-00:44:30']);
+same($shop->call('echo', $time)->content, $time->content);
+same($shop->call('echo', new DateTime('2026-06-01 12:00 -03:30'))->format('c'), '2026-06-01T12:00:00-03:30');
+
 // A value that cannot be sent leaves the instance usable.
 $circle = new stdClass();
 $circle->self = $circle;
@@ -52,8 +81,60 @@ thrown(InvalidArgumentException::class, 'new Zhit\Bytes', fn () => $shop->call('
 thrown(InvalidArgumentException::class, 'cannot send Closure', fn () => $shop->call('echo', fn () => 1));
 thrown(InvalidArgumentException::class, 'nested more than 100', fn () => $shop->call('echo', $circle));
 
+// A small value that passes a limit is refused within PHP's usual memory.
+ini_set('memory_limit', '128M');
+$refused = fn (string $why, mixed $value)
+    => thrown(InvalidArgumentException::class, $why, fn () => $shop->call('echo', $value));
+$text = str_repeat('€', 10000);
+$refused('bytes of JSON', array_fill(0, 200000, $text));
+$refused('bytes of JSON', array_fill(0, 200000, [$text => 1]));
+$refused('bytes of JSON', array_fill(0, 10000, array_fill(0, 10000, str_repeat('a', 50))));
+$refused('bytes of JSON', str_repeat("\0", 30000000));
+$refused('buffers', array_fill(0, 10000, array_fill(0, 10000, new Bytes(''))));
+$refused('bytes: the limit', array_fill(0, 10000, new Bytes($large)));
+$wide = range(0, 200000);
+$wide[0] = &$wide;
+$refused('contains itself', $wide);
+$wide = (object) range(0, 200000);
+$wide->{0} = $wide;
+$refused('contains itself', $wide);
+$marker = new Value('tuple', null);
+$marker->content = $marker;
+$refused('contains itself', $marker);
+$twice = (object) ['a' => 1];
+same($shop->call('echo', [$twice, $twice]), [['a' => 1], ['a' => 1]]);
+foreach (['', 'a', 'ab', 'abc'] as $start) {
+    $text = $start . str_repeat('😀', 40000) . "\"\n";
+    same($shop->call('echo', [$text => $text]) === [$text => $text], true);
+}
+$refused('not UTF-8', str_repeat("\x80", 100000));
+
 $surrogate = new Value('str', "\xed\xb2\x80");
 thrown(UnexpectedValueException::class, 'not valid Unicode', fn () => $shop->call('echo', $surrogate));
+
+// Markers arrive as a Value, and go back unchanged. This Hit answers with the arguments of the request.
+$mirror = new class ($address) extends Hit {
+    public string $sent = '';
+
+    public function ask(mixed $request): string
+    {
+        return str_replace('"args":', '"value":', $this->sent = $request);
+    }
+};
+$mirrored = Instance::open($mirror);
+foreach (
+    [
+        '"v":"12345678-1234-5678-1234-567812345678"' => new Value('uuid', '12345678-1234-5678-1234-567812345678'),
+        '"attributes":{"unit":{"$":"float"' => new Value('namedtuple', ['x' => 1], ['attributes' => ['unit' => INF]]),
+        '"value":{"$":"int"' => new Value('enum', null, ['class' => 'a:B', 'value' => 2 ** 60]),
+        '"value":{"$":"ndarray"' => new Value('enum', 'OTHER', ['value' => new Value('ndarray', 'a')]),
+        '"value":null' => new Value('enum', null, ['class' => 'a:B', 'value' => null]),
+    ] as $json => $value
+) {
+    same(serialize($mirrored->call('echo', $value)), serialize([$value]));
+    same(str_contains($mirror->sent, $json), true);
+}
+$mirrored->close();
 
 // Exceptions.
 $error = thrown(Raised::class, 'SoldOut: no fig', fn () => $shop->call('buy', 'fig'));
