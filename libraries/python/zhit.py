@@ -32,10 +32,12 @@ import sys
 import threading
 import time
 import weakref
+from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterable, Callable, Generator, Iterable, Iterator
 from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, NamedTuple, Union
+from types import GeneratorType
+from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Protocol, TypeVar, Union
 
 if TYPE_CHECKING:
     import asyncio  # AsyncHit imports it when it is used, because that takes longer than all other imports together.
@@ -49,6 +51,7 @@ PAYLOAD_BYTES = 1 << 16  # The longest payload of a frame that is not part of a 
 BODY_FRAME_BYTES = (1 << 31) - 1  # The longest payload of a D or E frame.
 UNIX_PATH_BYTES = 107 if sys.platform == "linux" else 103  # The longest path of a Unix socket.
 PIECE = 1 << 16  # So many bytes are sent or read at a time.
+LONG_PIECE = 1 << 18  # So many bytes are read at a time in the middle of a frame.
 SHORT = 1 << 12  # The kernel always has room for the first bytes of a request.
 # A dead host is noticed within a minute. KEEPALIVE is the name of KEEPIDLE on macOS.
 TCP_OPTIONS = {"NODELAY": 1, "KEEPIDLE": 15, "KEEPALIVE": 15, "KEEPINTVL": 15, "KEEPCNT": 3, "USER_TIMEOUT": 60000}
@@ -60,6 +63,11 @@ AsyncRequest = Union[Request, "AsyncIterable[Buffer]"]
 Duration = Union[float, timedelta, str]  # A number is in seconds. A text has a unit, such as "250ms".
 Progress = Callable[[int, int, str], object]  # Gets done, total (0 if unknown) and a text.
 
+_Bytes = Union[bytes, memoryview]
+_Message = Union[bytes, list[_Bytes]]  # A whole request for `_call`: at most PIECE bytes, or a list of parts of any size.
+_Frames = Union[Iterator[bytes], list[_Bytes]]  # The frames of a request one by one, or all of their bytes.
+
+_PART, _INVALID = b"part", b"invalid"  # Events of `_Parser` besides the types of frames.
 _NO_BROKER, _NO_SLOT, _SERVER_FAILED = 4, 5, 6  # Codes of X frames.
 _TIMED_OUT = 124  # A code of F frames.
 _HEAD = struct.Struct(">cI")
@@ -67,6 +75,7 @@ _NUMBERS = {b"F": struct.Struct(">I"), b"P": struct.Struct(">QQ"), b"X": struct.
 _READ, _WRITE = getattr(select, "POLLIN", 1), getattr(select, "POLLOUT", 4)
 _NO_SIGPIPE = getattr(socket, "MSG_NOSIGNAL", 0)
 _NO_WAIT = getattr(socket, "MSG_DONTWAIT", 0) if sys.platform == "linux" else 0
+_STREAM = socket.SOCK_STREAM | getattr(socket, "SOCK_NONBLOCK", 0)  # The flag saves a system call.
 _WAKE_SECONDS = 1  # A thread that waits notices after this time at the latest that another thread has closed the Hit.
 _BACKLOG_SECONDS = 0.01  # The pause before another attempt, if too many clients wait at a Unix socket.
 
@@ -111,6 +120,85 @@ class Lost(Error):
         self.answered, self.may_have_run = answered, may_have_run
 
 
+class _Parser:
+    """Turns received bytes into `events`, without I/O. An event is the type of a frame and its payload.
+
+    The payload of a D or E frame is not collected: if it arrives in pieces, each one but the last is a `_PART`. A frame that is too long
+    ends the events with `_INVALID` and the frame's head."""
+
+    __slots__ = ("_kept", "_kind", "events", "missing")
+
+    def __init__(self) -> None:
+        self.events: deque[tuple[bytes, _Bytes]] = deque()
+        self.missing = 0  # The bytes of a D or E frame that have not arrived yet.
+        self._kind = b""  # The type of that frame.
+        self._kept = b""  # The start of a head, or of a frame of another type.
+
+    def feed(self, data: bytes) -> None:
+        size, missing = len(data), self.missing
+        if missing:
+            if size < missing:
+                self.missing = missing - size
+                self.events.append((_PART, data))
+                return
+            self.missing = 0
+            self.events.append((self._kind, memoryview(data)[:missing]))
+        elif self._kept:
+            data, self._kept = self._kept + data, b""
+            size = len(data)
+        elif 5 <= size <= SHORT and _HEAD.unpack_from(data) == (b"E", size - 5):  # Most replies need no more than this.
+            self.events.append((b"E", data[5:]))
+            return
+        at = missing
+        while size - at >= 5:
+            kind, length = _HEAD.unpack_from(data, at)
+            end = at + 5 + length
+            if end <= size and length <= SHORT:  # A copy is faster than a view.
+                self.events.append((kind, data[at + 5 : end]))
+            elif length > PAYLOAD_BYTES and length > _limit(kind):
+                self.events.append((_INVALID, data[at : at + 5]))
+                size = at + 5  # The head stays, so later bytes never become frames.
+                break
+            elif end <= size:
+                self.events.append((kind, memoryview(data)[at + 5 : end]))
+            elif kind in b"DE":
+                self._kind, self.missing = kind, end - size
+                self.events.append((_PART, memoryview(data)[at + 5 :]))
+                return
+            else:
+                break
+            if end == size:
+                return
+            at = end
+        self._kept = data[at:size]
+
+
+class _Reader(Protocol):
+    def feed(self, piece: _Bytes, /) -> None: ...
+
+
+_R = TypeVar("_R", bound=_Reader)
+
+
+class _Reply(Generic[_R]):
+    """Collects a reply for `_call`. A single short piece needs no reader."""
+
+    def __init__(self, new_reader: Callable[[], _R]) -> None:
+        self.value: bytes | _R = b""
+        self._new_reader = new_reader
+
+    def add(self, piece: _Bytes) -> None:
+        if not isinstance(value := self.value, bytes):
+            value.feed(piece)
+        elif not value and len(piece) <= SHORT:
+            self.value = bytes(piece)
+        else:
+            self.value = reader = self._new_reader()
+            if value:
+                reader.feed(value)
+            reader.feed(piece)
+
+
 class _Wait(NamedTuple):
     """A step of `_Connection`: wait until the socket has one of the events, or the time has passed. An earlier return is harmless."""
 
@@ -126,6 +214,8 @@ class _Connection:
 
     owner: int | None = None  # The process that has connected.
     _may_block = False  # Whether `recv` may wait for the reply to a short request. This saves a system call.
+    _frames: Iterator[bytes] = iter(())  # The frames of the request that are not in `_unsent` yet.
+    _poller: _Poller | None = None  # Most pages never need it.
 
     def __init__(
         self,
@@ -142,12 +232,18 @@ class _Connection:
         timeout: Duration | None = None,
     ) -> None:
         self.addresses = _addresses(addresses)  # Those that have not been tried yet.
-        self.options = _options(options, {"label": label, "pool": pool, "ttl": ttl, "hit": hit, "wait": wait, "timeout": timeout})
+        named = None
+        if not (label is pool is ttl is hit is wait is timeout is None):
+            named = {"label": label, "pool": pool, "ttl": ttl, "hit": hit, "wait": wait, "timeout": timeout}
+        self.options = _options(options, named)
         self.asked = 0  # The number of the last request.
         self.key: str | None = None  # With `ttl`, this key lets another page continue the Hit: hit=KEY.
         self.over: Error | None = None  # Why this Hit takes no more requests.
-        if any(address.startswith("tls://") for address in self.addresses):
-            self.tls = _tls_context(certificate, ca)
+        for address in self.addresses:
+            if address.startswith("tls://"):
+                self.tls = _tls_context(certificate, ca)
+                break
+        self._unsent: list[_Bytes] = []
         self._is_open = self._is_asking = False
         self._is_last = False  # Whether the E frame of this request is in `_unsent`, or has been sent.
         self._cancelled = self._cancel_sent = 0  # Numbers of requests.
@@ -170,9 +266,9 @@ class _Connection:
         if self._user != os.getpid():
             return
         with self._lock:
-            if self._is_asking and self._is_open and self._cancelled != self.asked:
+            if self._is_asking and self._cancelled != self.asked:
                 self._cancelled = self.asked
-                if not self._unsent:
+                if self._is_open and not self._unsent:
                     self._write()
 
     # Connecting and closing
@@ -189,7 +285,7 @@ class _Connection:
                     raise
 
     def _dial_place(self, address: str, family: int, place: Any) -> Iterator[_Wait]:
-        self._use(socket.socket(family))
+        self._use(socket.socket(family, _STREAM))
         self._is_tcp, self._is_tls = "://" in address, address.startswith("tls://")
         try:
             if not self._start_connecting(place):
@@ -202,20 +298,27 @@ class _Connection:
         except BaseException:
             self.socket.close()
             raise
-        self._input, self._unsent = bytearray(), b""
-        self._cancel_sent = 0
+        self._parser, self._cancel_sent, self._is_last = _Parser(), 0, False
         self._can_read = self._can_write = self._is_open = True
         self.owner, _open_hits[id(self)] = os.getpid(), self
 
     def _use(self, connection: socket.socket) -> None:
-        connection.setblocking(False)  # This also overrides socket.setdefaulttimeout().
-        self.socket, self._poller = connection, _Poller(connection)
+        if connection.gettimeout() != 0:
+            connection.setblocking(False)  # This also overrides socket.setdefaulttimeout().
+        self.socket, self._poller = connection, None
+
+    def _poll(self, events: int, seconds: float) -> bool:
+        """Returns whether the socket has one of the events, or an error."""
+        if not self._poller:
+            self._poller = _Poller(self.socket)
+        return self._poller.wait(events, seconds)
 
     def _start_connecting(self, place: Any) -> bool:
         """Returns whether the socket is connected already."""
         try:
             self.socket.connect(place)
-        except BlockingIOError:
+        except BlockingIOError as error:
+            _raise_if_from_handler(error)
             return False
         return True
 
@@ -224,7 +327,7 @@ class _Connection:
             yield _Wait(0, _BACKLOG_SECONDS)
             if self._start_connecting(place):
                 return
-        while not self._poller.wait(_WRITE, 0):
+        while not self._poll(_WRITE, 0):
             yield _FOR_ROOM
         if code := self.socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
             raise OSError(code, os.strerror(code))
@@ -246,7 +349,7 @@ class _Connection:
         if self.asked or self.over or not self._is_open or not _is_last_page(self.options) or self.owner != os.getpid() or not self._take():
             return
         self.over = Lost("cannot use this Hit: it is closed")
-        self._unsent, end = _frame(b"H", self.options), time.monotonic() + CLOSE_SECONDS
+        self._unsent, end = [_frame(b"H", self.options)], time.monotonic() + CLOSE_SECONDS
         while self._unsent and (left := end - time.monotonic()) > 0:
             yield _Wait(_WRITE, left)
             self._write()
@@ -257,7 +360,7 @@ class _Connection:
         while self._can_read and (left := end - time.monotonic()) > 0:
             yield _Wait(_READ, left)
             self._read()
-            self._input.clear()
+            self._parser.events.clear()
 
     def _close(self) -> None:
         self.over = self.over or Lost("cannot use this Hit: it is closed", self.asked - self._is_asking, self.asked)
@@ -269,6 +372,7 @@ class _Connection:
         if token:
             token.close()
         with self._lock:
+            self._unsent.clear()
             if self._is_open:
                 self._is_open = self._can_read = self._can_write = False
                 if self.owner == os.getpid():  # A child may have a copy of the connection.
@@ -311,39 +415,40 @@ class _Connection:
             self.over = Lost("cannot use this Hit: another process has it since a fork; open a Hit in each process", answered, self.asked)
             raise self.over
 
-    def _may_repeat(self, request: object) -> bool:
-        """Returns whether another listener may get this request after `Busy`. The pieces of a request can be read only once."""
-        return self.asked == 1 and bool(self.addresses) and _whole(request) is not None
+    def _abandon(self) -> None:
+        """Ends the Hit after an interrupted request. The reply must not reach the next request, and the server can stop working on it."""
+        self.over = self.over or self._interruption()
+        if self._user == os.getpid():
+            self._disconnect()
 
-    def _exchange(self, frames: Iterator[bytes], progress: Progress | None) -> Iterator[bytes | _Wait]:
-        """Sends the frames of a request, and yields the pieces of the reply. `frames` may yield b"" if it has no frame yet."""
-        self._send_first(frames)
-        buffer = self._input
+    def _may_repeat(self) -> bool:
+        """Returns whether another listener may get this request after `Busy`."""
+        return self.asked == 1 and bool(self.addresses)
+
+    def _repeater(self, request: object) -> Callable[[], _Frames] | None:
+        """Returns a function that makes the frames for another listener. The pieces of a request can be read only once."""
+        return partial(_frames, request) if self._may_repeat() and (isinstance(request, str) or _whole(request) is not None) else None
+
+    def _exchange(self, progress: Progress | None, reply: _Reply[Any] | None = None) -> Iterator[bytes | _Wait]:
+        """Sends the rest of the request, and adds the pieces of the reply to `reply` as they arrive. Without `reply`, it yields them."""
+        events, held, failure = self._parser.events, bytearray(), None
         while True:
-            while len(buffer) < _HEAD.size:
-                if wait := self._receive():
-                    yield wait
+            while not events:
+                if self._blocks and self._can_read and not self._unsent:
+                    self._read(0, PIECE if reply is None else LONG_PIECE)
+                else:
+                    yield self._next_wait()
                     self._transfer()
-            kind, size = _HEAD.unpack_from(buffer)
-            del buffer[: _HEAD.size]
-            is_body = kind in b"DE"
-            if size > (limit := BODY_FRAME_BYTES if is_body else PAYLOAD_BYTES):
-                raise self._invalid(kind, f"it has {size} bytes, and the limit is {limit}")
-            payload = b""
-            while size:
-                length = min(size, PIECE) if is_body else size
-                while len(buffer) < length:
-                    if wait := self._receive():
-                        yield wait
-                        self._transfer()
-                payload = bytes(buffer[:length])
-                del buffer[:length]
-                size -= length
-                if is_body:
-                    yield payload
+            kind, payload = events.popleft()
+            if kind is not _PART and kind != b"D" and kind != b"E":
+                failure = self._handle(kind, bytes(payload), progress)
+            elif reply is None:
+                for piece in _regroup(held, payload, kind is not _PART):
+                    yield piece
                     if self._token:  # The caller has forked.
                         self._claim(self.asked - 1)
-            failure = None if is_body else self._handle(kind, payload, progress)
+            elif payload:
+                reply.add(payload)
             if failure or kind == b"E":
                 break
         if self._unsent or not self._is_last:
@@ -354,6 +459,9 @@ class _Connection:
 
     def _handle(self, kind: bytes, payload: bytes, progress: Progress | None) -> Failed | None:
         """Handles a frame that is not part of a body. Returns the error if the request has failed."""
+        if kind is _INVALID:
+            kind, size = _HEAD.unpack(payload)
+            raise self._invalid(kind, f"it has {size} bytes, and the limit is {_limit(kind)}")
         if kind == b"K":
             self.key = payload.decode(errors="replace")
         layout = _NUMBERS.get(kind)
@@ -377,18 +485,29 @@ class _Connection:
         self.over = Lost(f"cannot read a frame of type {kind.decode('latin-1')!r}: {why}", self.asked - 1, self.asked)
         return self.over
 
-    def _send_first(self, frames: Iterator[bytes]) -> None:
-        self._frames, self._has_sent, self._is_last = frames, False, False
-        if self._is_tcp and self._is_open and self._poller.wait(_READ, 0):  # TCP would accept the request even if the stream has ended.
+    def _send_first(self, frames: _Frames) -> None:
+        """Begins to send a request. It empties a list. An iterator may yield b"" if it has no frame yet."""
+        self._has_sent = self._is_last = False
+        if self._is_tcp and self._is_open and self._poll(_READ, 0):  # TCP would accept the request even if the stream has ended.
             self._read()
-        self._fetch(_frame(b"H", self.options) if self.options and self.asked == 1 else b"")
-        self._blocks = self._may_block and self._is_last and len(self._unsent) <= SHORT
+        options = _frame(b"H", self.options) if self.options and self.asked == 1 else b""
+        if isinstance(frames, list):
+            with self._lock:
+                self._unsent.append(options + frames.pop(0))
+                self._unsent += frames
+                self._is_last = True
+            frames.clear()
+        else:
+            self._frames = frames
+            self._fetch(options)
+        self._blocks = self._may_block and self._is_last and sum(map(len, self._unsent)) <= SHORT
         self._write()
 
     def _send_end(self) -> Iterator[_Wait]:
         """The reply is complete, so the server needs only the end of the request."""
-        self._frames = iter([_frame(b"E", b"")])
         if not self._is_last:
+            self._drop_frames()
+            self._frames = iter([_frame(b"E", b"")])
             self._fetch()
         while self._unsent:
             yield _FOR_ROOM
@@ -397,18 +516,23 @@ class _Connection:
     def _fetch(self, before: bytes = b"") -> None:
         """Adds the next frame of the request to the unsent bytes."""
         frame = next(self._frames)
-        self._unsent += before + frame
-        self._is_last = frame[:1] == b"E"  # In this order, because `cancel` may run between both lines.
+        if before or frame:
+            with self._lock:
+                self._unsent.append(before + frame)
+                self._is_last = frame[:1] == b"E"  # In this order, because a signal handler may call `cancel` between both lines.
 
-    def _receive(self) -> _Wait | None:
-        """Receives more of the reply, or returns what to wait for first. The server may answer before it has read the whole request."""
+    def _drop_frames(self) -> None:
+        """Releases the buffers of the request, so that the caller can resize them, also while a traceback refers to the frames."""
+        frames, self._frames = self._frames, _Connection._frames
+        if isinstance(frames, GeneratorType):
+            frames.close()
+
+    def _next_wait(self) -> _Wait:
+        """Returns what to wait for before more of the reply can arrive. The server may answer before it has read the whole request."""
         if not self._can_read:  # Never use an incomplete frame.
             reason = "the connection ended: this request " + ("may have run" if self._has_sent else "did not run")
             self.over = Lost(reason, self.asked - 1, self.asked - (not self._has_sent))
             raise self.over
-        if self._blocks and not self._unsent:
-            self._read(0)
-            return None
         if not self._is_last and not self._unsent and self._can_write:
             self._fetch()
         return _FOR_EITHER if self._unsent else _FOR_INPUT
@@ -416,53 +540,73 @@ class _Connection:
     def _transfer(self) -> None:
         if self._unsent:
             self._write()
-            if not self._is_open or not self._poller.wait(_READ, 0):
+            if not self._is_open or not self._poll(_READ, 0):
                 return
         self._read()
 
     def _write(self) -> None:
         """Sends as many bytes as the socket accepts. A C frame follows the end of a cancelled request."""
         with self._lock:
-            if self._unsent and self._can_write:
-                try:
+            unsent = self._unsent
+            try:
+                while unsent and self._can_write:
+                    size = len(unsent[0])
                     if self._is_tls or not _NO_SIGPIPE:
-                        sent = _without_sigpipe(self.socket.send, self._unsent)
+                        sent = _without_sigpipe(self.socket.send, unsent[0])
                     else:
-                        sent = self.socket.send(self._unsent, _NO_SIGPIPE | _NO_WAIT)
-                    self._has_sent, self._unsent = True, self._unsent[sent:]
-                except WOULD_WAIT:
-                    return
-                except OSError as error:
-                    self._raise_unless_lost(error)
-                    self._can_write = False
-                    self._can_read &= isinstance(error, (ConnectionError, ssl.SSLError))  # The connection may still hold the reason.
+                        sent = self.socket.send(unsent[0], _NO_SIGPIPE | _NO_WAIT)
+                    self._has_sent = True
+                    if sent < size and unsent:  # A signal handler may have closed the Hit.
+                        unsent[0] = memoryview(unsent[0])[sent:]
+                        return
+                    del unsent[:1]
+            except WOULD_WAIT as error:
+                _raise_if_from_handler(error)
+                return
+            except OSError as error:
+                self._on_write_error(error)
             if not self._can_write:
-                self._unsent = b""
-            elif self._cancel_sent != self._cancelled == self.asked and self._is_last and not self._unsent:
-                self._cancel_sent, self._unsent = self.asked, _frame(b"C", self.asked.to_bytes(8, "big"))
+                unsent.clear()
+            elif self._cancel_sent != self._cancelled == self.asked and self._is_last:
+                self._cancel_sent = self.asked
+                unsent.append(_frame(b"C", self.asked.to_bytes(8, "big")))
                 self._write()
 
-    def _read(self, flags: int = _NO_WAIT) -> None:
-        """Receives the bytes that have arrived."""
+    def _on_write_error(self, error: OSError) -> None:
+        self._raise_unless_lost(error)
+        self._can_write = False
+        self._can_read &= isinstance(error, (ConnectionError, ssl.SSLError))  # The connection may still hold the reason.
+
+    def _read(self, flags: int = _NO_WAIT, size: int = PIECE) -> None:
+        """Passes the bytes that have arrived to the parser."""
+        parser = self._parser
         try:
             if self._is_tls:
                 with self._lock:  # OpenSSL cannot read and write on two threads at once.
                     received = _without_sigpipe(self.socket.recv, PIECE)
             else:
-                received = self.socket.recv(PIECE, flags)
-        except WOULD_WAIT:
-            self._blocks = False  # The caller may have made the socket non-blocking.
-            return
+                received = self.socket.recv(LONG_PIECE if parser.missing else size, flags)
         except OSError as error:
+            self._on_read_error(error)
+            return
+        if received:
+            parser.feed(received)
+        else:
+            self._can_read = self._can_write = False
+
+    def _on_read_error(self, error: OSError) -> None:
+        if isinstance(error, WOULD_WAIT):
+            _raise_if_from_handler(error)
+            self._blocks = False  # The caller may have made the socket non-blocking.
+        else:
             self._raise_unless_lost(error)
-            received = b""
-        self._input += received
-        if not received:
             self._can_read = self._can_write = False
 
     def _raise_unless_lost(self, error: OSError) -> None:
         """If the caller has set a timeout on the socket, its error ends the Hit, although it has no errno."""
-        if not (isinstance(error, socket.timeout) and self.socket.gettimeout() and str(error).endswith("timed out")):
+        if isinstance(error, socket.timeout) and self.socket.gettimeout() and str(error).endswith("timed out"):
+            _raise_if_from_handler(error)
+        else:
             _raise_if_foreign(error)
 
 
@@ -499,8 +643,9 @@ class Hit(_Connection):
     def close(self) -> None:
         """Ends the Hit, unless it has a `ttl`. In a forked child, it closes only the child's copy of the connection."""
         try:
-            for wait in self._end_session():
-                self._wait(wait)
+            if not self.asked:
+                for wait in self._end_session():
+                    self._wait(wait)
         finally:
             self._close()
 
@@ -524,20 +669,88 @@ class Hit(_Connection):
         frames = _frames(request)
         with self._turn:
             self._begin()
+        try:
+            self._send_first(frames)
+            yield from self._run(self._repeater(request), progress)
+        finally:
+            self._drop_frames()
+
+    def _call(self, message: _Message, new_reader: Callable[[], _R], progress: Progress | None) -> bytes | _R:
+        """Like `ask`, for subclasses whose server reads each request before it answers. An interruption ends the Hit at once.
+
+        It takes the parts out of a list, and does not copy the long ones. It returns a short reply as bytes, and feeds a longer one to
+        a new reader."""
+        frames: list[_Bytes] = [_HEAD.pack(b"E", len(message)) + message] if isinstance(message, bytes) else _take_frames(message)
+        with self._turn:
+            try:
+                self._begin()
+                repeat = None
+                if self.addresses and self.asked == 1:
+                    repeat = frames.copy
+                    self._send_first(repeat())
+                elif not self._is_plain or self._cancelled:  # After a `cancel`, another thread may still be writing its C frame.
+                    self._send_first(frames)
+                else:
+                    self._send_blocking(frames)
+                    events = self._parser.events
+                    if self._blocks and not events:
+                        self._read(0)
+                    if events and events[0][0] == b"E":
+                        self._is_asking = False
+                        payload = events.popleft()[1]
+                        return payload if type(payload) is bytes else bytes(payload)
+                reply = _Reply(new_reader)
+                next(self._run(repeat, progress, reply), None)
+                return reply.value
+            except BaseException:
+                if self._is_asking:
+                    self._abandon()
+                raise
+            finally:
+                frames.clear()
+
+    def _send_blocking(self, frames: list[_Bytes]) -> None:
+        """Sends a whole request without reading meanwhile. It needs no lock, because `cancel` writes nothing before `_is_last` is set."""
+        if self.asked == 1 and self.options:
+            frames[0] = _frame(b"H", self.options) + frames[0]
+        self._has_sent = False
+        try:
+            self.socket.sendall(frames[0], _NO_SIGPIPE)
+            self._blocks = True
+            if len(frames) > 1:
+                for number in range(1, len(frames)):  # A variable with a view would stay in a traceback.
+                    self.socket.sendall(frames[number], _NO_SIGPIPE)
+                self._blocks = self._has_room()
+            self._has_sent = True
+        except OSError as error:
+            self._on_write_error(error)
+            self._blocks = False
+        self._is_last = True
+        if self._cancelled:
+            self._write()
+
+    def _has_room(self) -> bool:
+        """Waits for room for a C frame. While this thread blocks in `recv`, it could not send that frame for `cancel`."""
+        return self._poll(_WRITE, 0) or (self._poll(_READ | _WRITE, _WAKE_SECONDS) and self._poll(_WRITE, 0))
+
+    def _run(self, repeat: Callable[[], _Frames] | None, progress: Progress | None, reply: _Reply[Any] | None = None) -> Iterator[bytes]:
+        """Completes a request that has begun. Without `reply`, it yields the pieces of the reply."""
         while True:
             try:
-                for step in self._exchange(frames, progress):
-                    if isinstance(step, bytes):
-                        yield step
-                    else:
+                for step in self._exchange(progress, reply):
+                    if isinstance(step, _Wait):
                         self._wait(step)
+                    else:
+                        yield step
                 return
             except Busy as busy:
-                if busy is not self.over or not self._may_repeat(request):
+                if busy is not self.over or not repeat or not self._may_repeat():
                     raise
+                self._drop_frames()
                 self._disconnect()
                 self._connect(busy)
-                self.over, frames = None, _frames(request)
+                self.over = None
+                self._send_first(repeat())
 
     def _connect(self, error: Exception | None = None) -> None:
         """Connects to one of the remaining addresses. If none of them answers, raises the first error."""
@@ -548,7 +761,9 @@ class Hit(_Connection):
                     self._wait(wait)
                 # TLS and the sockets of gevent do not support MSG_DONTWAIT.
                 self._may_block = bool(_NO_WAIT) and type(self.socket).__module__ == "socket"
-                self.socket.setblocking(self._may_block)
+                self._is_plain = self._may_block and not self._is_tcp  # Whether `sendall` may wait, too.
+                if self._may_block:
+                    self.socket.setblocking(True)
                 return
             except OSError as why:
                 _raise_if_foreign(why)
@@ -560,7 +775,7 @@ class Hit(_Connection):
         if not events:
             time.sleep(seconds or 0)
         elif events != _READ or not self.socket.gettimeout():  # If the caller has set a timeout on the socket, `recv` waits.
-            self._poller.wait(events, _WAKE_SECONDS if seconds is None else seconds)
+            self._poll(events, _WAKE_SECONDS if seconds is None else seconds)
 
 
 class AsyncHit(_Connection):
@@ -570,7 +785,7 @@ class AsyncHit(_Connection):
     `Lost`. To stop a request and keep the Hit, call `cancel`. Use the Hit only on the thread of its event loop."""
 
     def _prepare(self) -> None:
-        self._turn: asyncio.Lock | None = None  # Python 3.9 can create it only in the event loop.
+        self._turn = _Turn()
         self._woken: asyncio.Future[None] | None = None
         self._watches = contextlib.ExitStack()  # Undoes what the current wait has registered with the event loop.
         self._is_closed = False
@@ -584,7 +799,7 @@ class AsyncHit(_Connection):
 
     async def connect(self) -> Self:
         """Connects if the Hit has not connected yet, and returns it. Raises `OSError` if no address answers."""
-        async with self._get_turn():
+        async with self._turn:
             await self._connect_once()
         return self
 
@@ -605,10 +820,10 @@ class AsyncHit(_Connection):
 
     async def ask(self, request: AsyncRequest, *, progress: Progress | None = None) -> bytes:
         """Sends a request, and returns the reply. Calls `progress(done, total, text)`, a plain function, for each report of the server."""
-        async with self._get_turn():
+        async with self._turn:
             await self._connect_once()
             reply = io.BytesIO()
-            async with _closing(self._run(request, progress)) as pieces:
+            async with _closing(self._pieces(request, progress)) as pieces:
                 async for piece in pieces:
                     reply.write(piece)
             return reply.getvalue()
@@ -618,35 +833,73 @@ class AsyncHit(_Connection):
 
         If you stop before the last piece, the Hit ends. To keep it, call `cancel` and read on."""
         await self.connect()
-        async with _closing(self._run(request, progress)) as pieces:
+        async with _closing(self._pieces(request, progress)) as pieces:
             async for piece in pieces:
                 yield piece
 
-    async def _run(self, request: AsyncRequest, progress: Progress | None) -> AsyncGenerator[bytes, None]:
+    async def _pieces(self, request: AsyncRequest, progress: Progress | None) -> AsyncGenerator[bytes, None]:
         frames = self._frames_of(request) if isinstance(request, AsyncIterable) else _frames(request)
         self._begin()
         try:
+            self._send_first(frames)
+            repeat = self._repeater(request)
             while True:
                 try:
-                    for step in self._exchange(frames, progress):
-                        if isinstance(step, bytes):
-                            yield step
-                        else:
+                    for step in self._exchange(progress):
+                        if isinstance(step, _Wait):
                             await self._wait(step)
+                        else:
+                            yield step
                     return
                 except Busy as busy:
-                    if busy is not self.over or not self._may_repeat(request):
-                        raise
-                    self._disconnect()
-                    await self._connect(busy)
-                    self.over, frames = None, _frames(request)
+                    await self._repeat(busy, repeat)
         finally:
-            if isinstance(frames, Generator):
-                frames.close()
-            if self._is_asking:  # The reply must not reach the next request, and the server can stop working on it.
-                self.over = self.over or self._interruption()
-                if self._user == os.getpid():
-                    self._disconnect()
+            self._drop_frames()
+            if self._is_asking:
+                self._abandon()
+
+    async def _call(self, message: _Message, new_reader: Callable[[], _R], progress: Progress | None) -> bytes | _R:
+        """Like `Hit._call`. Before it first waits, it copies the unsent parts that other tasks could change."""
+        frames: list[_Bytes] = [_HEAD.pack(b"E", len(message)) + message] if isinstance(message, bytes) else _take_frames(message)
+        if self._turn.tasks or not self.owner or (self.addresses and not self.asked):  # The next listener would need all parts again.
+            _freeze(frames)
+        try:
+            async with self._turn:
+                if not self.owner:
+                    await self._connect_once()
+                self._begin()
+                try:
+                    return await self._run_call(frames, new_reader, progress)
+                finally:
+                    if self._is_asking:
+                        self._abandon()
+        finally:
+            frames.clear()
+
+    async def _run_call(self, frames: list[_Bytes], new_reader: Callable[[], _R], progress: Progress | None) -> bytes | _R:
+        repeat = frames.copy if self._may_repeat() else None
+        self._send_first(repeat() if repeat else frames)
+        if self._unsent:
+            _freeze(self._unsent)
+        reply = _Reply(new_reader)
+        while True:
+            try:
+                for step in self._exchange(progress, reply):
+                    if isinstance(step, _Wait):
+                        await self._wait(step)
+                return reply.value
+            except Busy as busy:
+                await self._repeat(busy, repeat)
+
+    async def _repeat(self, busy: Busy, repeat: Callable[[], _Frames] | None) -> None:
+        """Begins the request again at another listener, or raises `busy`."""
+        if busy is not self.over or not repeat or not self._may_repeat():
+            raise busy
+        self._drop_frames()
+        self._disconnect()
+        await self._connect(busy)
+        self.over = None
+        self._send_first(repeat())
 
     def _frames_of(self, pieces: AsyncIterable[Buffer]) -> Iterator[bytes]:
         """Yields the frames of a request, or b"" while it waits for a piece. A task reads the pieces, so the reply can arrive meanwhile."""
@@ -668,13 +921,6 @@ class AsyncHit(_Connection):
             yield _frame(b"E", b"")
         finally:
             reader.cancel()
-
-    def _get_turn(self) -> asyncio.Lock:
-        if not self._turn:
-            import asyncio
-
-            self._turn = asyncio.Lock()
-        return self._turn
 
     async def _connect_once(self) -> None:
         if not self.owner:
@@ -749,6 +995,30 @@ class AsyncHit(_Connection):
             self._woken.set_result(None)
 
 
+class _Turn:
+    """A lock for tasks. Unlike `asyncio.Lock.locked`, `tasks` tells whether the next task will have to wait."""
+
+    tasks = 0  # The tasks that have the lock or wait for it.
+    _lock: asyncio.Lock | None = None  # Python 3.9 can create it only in the event loop.
+
+    async def __aenter__(self) -> None:
+        if not self._lock:
+            import asyncio
+
+            self._lock = asyncio.Lock()
+        self.tasks += 1
+        try:
+            await self._lock.acquire()
+        except BaseException:
+            self.tasks -= 1
+            raise
+
+    async def __aexit__(self, *error: object) -> None:
+        assert self._lock
+        self.tasks -= 1
+        self._lock.release()
+
+
 @contextlib.asynccontextmanager
 async def _closing(pieces: AsyncGenerator[bytes, None]) -> AsyncGenerator[AsyncIterable[bytes], None]:
     """Python 3.9 has no `contextlib.aclosing`."""
@@ -767,6 +1037,8 @@ class _Poller:
 
     def wait(self, events: int, seconds: float) -> bool:
         """Returns whether the socket has one of the events, or an error."""
+        if self._descriptor < 0:  # Another thread has closed the socket.
+            return True
         if self._poll:
             if events != self._events:
                 self._poll.register(self._descriptor, events)
@@ -816,6 +1088,27 @@ def _raise_if_foreign(error: OSError) -> None:
     """Raises an error that does not come from the socket, such as the TimeoutError of a signal handler."""
     if error.errno is None:
         raise error
+    _raise_if_from_handler(error)
+
+
+def _raise_if_from_handler(error: OSError) -> None:
+    """Raises an error if its traceback passes through a signal handler. Neither its class nor its errno can tell that.
+
+    Other functions in the traceback do not count, because tracers and proxies wrap the functions of sockets."""
+    outer = error.__traceback__
+    while outer and (inner := outer.tb_next):
+        frame = inner.tb_frame
+        if frame.f_globals is not globals() and frame.f_globals.get("__name__") not in ("socket", "ssl"):
+            # A handler gets the interrupted frame as an argument, but may delete it. It may also uninstall itself.
+            values = [item for value in frame.f_locals.values() for item in (value if type(value) is tuple else (value,))]
+            if any(value is outer.tb_frame for value in values) or frame.f_code in map(_code_of_handler, signal.valid_signals()):
+                raise error
+        outer = inner
+
+
+def _code_of_handler(number: int) -> object:
+    handler = signal.getsignal(number)
+    return getattr(handler.func if isinstance(handler, partial) else handler, "__code__", None)
 
 
 def _without_sigpipe(function: Callable[..., Any], *arguments: object) -> Any:
@@ -837,6 +1130,8 @@ def _without_sigpipe(function: Callable[..., Any], *arguments: object) -> Any:
 
 def _addresses(text: str | bytes | os.PathLike[str]) -> list[str]:
     """Returns the addresses in a random order."""
+    if isinstance(text, str) and "," not in text and "://" not in text:
+        return [text]
     addresses = [address.strip() if "://" in address else address for address in os.fsdecode(text).split(",")]
     for address in addresses:
         if "://" in address:
@@ -863,7 +1158,7 @@ def _look_up(address: str) -> list[tuple[int, Any]]:
         return [(family, place) for family, _, _, _, place in socket.getaddrinfo(*_host_and_port(address), type=socket.SOCK_STREAM)]
     if not hasattr(socket, "AF_UNIX"):
         raise OSError(errno.EAFNOSUPPORT, "this system has no Unix sockets; write tcp://HOST:PORT or tls://HOST:PORT")
-    if len(os.fsencode(address)) > UNIX_PATH_BYTES:
+    if len(address if address.isascii() else os.fsencode(address)) > UNIX_PATH_BYTES:
         raise OSError(errno.ENAMETOOLONG, f"the path of a Unix socket has at most {UNIX_PATH_BYTES} bytes")
     return [(socket.AF_UNIX, address)]
 
@@ -909,10 +1204,11 @@ def _tls_context(certificate: str | os.PathLike[str] | None, ca: str | os.PathLi
 # Options
 
 
-def _options(text: str, named: dict[str, Any]) -> bytes:
+def _options(text: str, named: dict[str, Any] | None) -> bytes:
     """Returns the payload of the H frame."""
-    lines = [text] + [_option(name, value) for name, value in named.items() if value is not None]
-    options = "\n".join(filter(None, lines)).encode()
+    if named:
+        text = "\n".join(filter(None, [text] + [_option(name, value) for name, value in named.items() if value is not None]))
+    options = text.encode() if text else b""
     if len(options) > PAYLOAD_BYTES:
         raise ValueError(f"cannot send options of {len(options)} bytes: the limit is {PAYLOAD_BYTES} (PAYLOAD_BYTES)")
     return options
@@ -957,6 +1253,46 @@ def _frame(kind: bytes, payload: bytes | memoryview) -> bytes:
     return _HEAD.pack(kind, len(payload)) + payload
 
 
+def _limit(kind: bytes) -> int:
+    return BODY_FRAME_BYTES if kind in b"DE" else PAYLOAD_BYTES
+
+
+def _regroup(held: bytearray, payload: _Bytes, ends_frame: bool) -> Iterable[bytes]:
+    """Returns the complete pieces of a frame. Each but the last has PIECE bytes. `held` keeps the rest for the next call."""
+    if ends_frame and not held and len(payload) <= PIECE:
+        return (bytes(payload),) if payload else ()
+    held += payload
+    end = len(held) if ends_frame else len(held) - len(held) % PIECE
+    with memoryview(held) as view:
+        pieces = [bytes(view[start : start + PIECE]) for start in range(0, end, PIECE)]
+    del held[:end]
+    return pieces
+
+
+def _take_frames(parts: list[_Bytes]) -> list[_Bytes]:
+    """Empties the list, and returns the bytes of its frames. Heads and short parts are joined, and long parts are not copied."""
+    frames: list[_Bytes] = []
+    short, last = bytearray(), len(parts) - 1
+    for number, part in enumerate(parts):
+        for start in range(0, len(part) or 1, BODY_FRAME_BYTES):
+            size = min(len(part) - start, BODY_FRAME_BYTES)
+            short += _HEAD.pack(b"E" if number == last and start + size == len(part) else b"D", size)
+            if len(short) + size <= PIECE:
+                short += part[start:]
+            else:
+                frames += (bytes(short), memoryview(part)[start : start + size])
+                short.clear()
+    if short or not parts:
+        frames.append(bytes(short) or _frame(b"E", b""))
+    parts.clear()
+    return frames
+
+
+def _freeze(parts: list[_Bytes]) -> None:
+    """Replaces each part that can change by a copy."""
+    parts[:] = [part if isinstance(part, bytes) or isinstance(part.obj, bytes) else bytes(part) for part in parts]
+
+
 def _bytes_of(value: Any) -> bytes | memoryview | None:
     """Returns all bytes of a buffer, such as an array of numbers, in the order of its items. Returns None for other values."""
     if isinstance(value, bytes):
@@ -982,7 +1318,9 @@ def _frames(request: Any) -> Iterator[bytes]:
     """Returns the frames of a request: E if it is short, and otherwise D for each piece, and an empty E."""
     whole = request if isinstance(request, bytes) else _whole(request)
     if whole is not None:
-        return iter([_frame(b"E", whole)]) if len(whole) <= PIECE else _frames_of_pieces([whole])
+        if len(whole) <= PIECE:
+            return iter([_frame(b"E", whole)])
+        return _frames_of_pieces([whole if isinstance(whole, bytes) else request])  # A view must not outlive the request.
     if hasattr(request, "read"):  # The lines of a file can have any length.
         return _frames_of_pieces(iter(partial(request.read, PIECE), b""))
     if not isinstance(request, Iterable) and not hasattr(request, "__getitem__"):
@@ -1000,8 +1338,9 @@ def _data_frames(piece: object) -> Iterator[bytes]:
     view = _bytes_of(piece)
     if view is None:
         raise TypeError(f"cannot send {type(piece).__name__} as a piece of a request: use bytes")
-    for start in range(0, len(view), PIECE):
-        yield _frame(b"D", view[start : start + PIECE])
+    with memoryview(view) as view:  # No other view may remain in a traceback
+        for start in range(0, len(view), PIECE):
+            yield _HEAD.pack(b"D", min(len(view) - start, PIECE)) + view[start : start + PIECE]
 
 
 if __name__ == "__main__":

@@ -8,7 +8,7 @@ import threading
 from typing import TYPE_CHECKING, Any, Protocol
 
 from zhit import classes
-from zhit.client import Busy, _addresses, _raise_if_foreign
+from zhit.client import Busy, _addresses, _raise_if_foreign, _raise_if_from_handler
 from zhit.links import AsyncHitLink, AsyncLink, AsyncLocalLink, HitLink, Link, LocalLink
 from zhit.messages import unpack
 from zhit.proxies import checked
@@ -153,7 +153,9 @@ async def _connect_async(address: str, options: str, *files: Any) -> AsyncLink:
 
 def _busy(error: OSError) -> Busy:
     """A page must be able to tell this from an `OSError` of its class."""
-    if not isinstance(error, ConnectionError):
+    if isinstance(error, ConnectionError):
+        _raise_if_from_handler(error)
+    else:
         _raise_if_foreign(error)
     return Busy(f"cannot reach the pool: {error}", NO_LISTENER)
 

@@ -1,0 +1,305 @@
+"""The parser of frames, and what Hits and links do with buffers, `cancel` and the errors of signal handlers. The test plays the listener."""
+
+# needs: python3
+
+import asyncio
+import contextlib
+import errno
+import itertools
+import random
+import signal
+import socket
+import struct
+import sys
+import tempfile
+import threading
+import tracemalloc
+from concurrent.futures import ThreadPoolExecutor
+
+from support import PATIENCE, ROOT, equal
+
+sys.path.insert(0, str(ROOT / "python"))
+import zhit
+from zhit import client, places
+from zhit.links import AsyncHitLink, HitLink
+from zhit.messages import unpack
+
+LARGE = 16 << 20  # More than the buffers of a socket hold.
+NAMES = itertools.count()
+
+
+def frame(kind, payload=b""):
+    return struct.pack(">cI", kind, len(payload)) + payload
+
+
+REPLY = frame(b"E", b'{"value":1}\n')
+FAILURE = frame(b"F", struct.pack(">I", 125) + b"cancelled")
+BUSY = frame(b"X", struct.pack(">IQQ", 5, 0, 0) + b"no slot")
+
+
+def read_frame(stream):
+    kind, size = struct.unpack(">cI", stream.read(5))
+    return kind, stream.read(size)
+
+
+def read_request(stream):
+    request, kind = b"", b"D"
+    while kind == b"D":
+        kind, payload = read_frame(stream)
+        assert kind in b"DE", kind
+        request += payload
+    return request
+
+
+@contextlib.contextmanager
+def listener(family, play):
+    """Yields an address. `play(stream, send)` serves its first connection on another thread."""
+
+    def serve():
+        connection, _ = server.accept()
+        connection.settimeout(PATIENCE)
+        with connection, connection.makefile("rb") as stream:
+            play(stream, connection.sendall)
+
+    place = ("127.0.0.1", 0) if family == socket.AF_INET else f"{folder}/{next(NAMES)}"
+    with socket.create_server(place, family=family) as server, ThreadPoolExecutor() as threads:
+        server.settimeout(PATIENCE)
+        served = threads.submit(serve)
+        yield f"tcp://127.0.0.1:{server.getsockname()[1]}" if family == socket.AF_INET else place
+        served.result()
+
+
+def ask(address, request):
+    with zhit.Hit(address) as hit:
+        return hit.ask(request)
+
+
+def exchange(address, request):
+    with HitLink(address) as link:
+        return link.exchange([b"start", memoryview(request)])
+
+
+def ask_async(address, request):
+    async def page():
+        async with zhit.AsyncHit(address) as hit:
+            return await hit.ask(request)
+
+    return asyncio.run(page())
+
+
+def exchange_async(address, request):
+    async def page():
+        async with AsyncHitLink(address) as link:
+            return await link.exchange([b"start", memoryview(request)])
+
+    return asyncio.run(page())
+
+
+def any_split_gives_the_same_frames():
+    for seed in range(300):
+        rng = random.Random(seed)
+        frames = []
+        for _ in range(rng.randrange(8)):
+            kind = rng.choice([b"D", b"D", b"E", b"F", b"K", b"P", b"X", b"?"])
+            sizes = [0, 1, 4, 5, 6, 40] + ([4096, 4097, 65536] + [65537, 200_000] * (kind in b"DE")) * (seed % 2)
+            frames.append((kind, rng.randbytes(rng.choice(sizes))))
+        data = b"".join(itertools.starmap(frame, frames))
+        if seed % 3 == 0:
+            head = struct.pack(">cI", *rng.choice([(b"P", 65537), (b"D", 1 << 31)]))
+            data += head + REPLY
+            frames.append((client._INVALID, head))
+        parser, at = client._Parser(), 0
+        while at < len(data):
+            size = rng.choice([1, 2, 5, 6, 50] + [5000, 300_000] * (seed % 2))
+            parser.feed(data[at : at + size])
+            at += size
+        got, body, held, pieces = [], b"", bytearray(), []
+        for kind, payload in parser.events:
+            body += payload
+            if kind in (client._PART, b"D", b"E"):
+                pieces += client._regroup(held, payload, kind != client._PART)
+            if kind != client._PART:
+                got.append((kind, body))
+                body = b""
+        assert got[: len(frames)] == frames and all(kind == client._INVALID for kind, _ in got[len(frames) :]), seed
+        bodies = [payload for kind, payload in frames if kind in (b"D", b"E")]
+        assert pieces == [body[at : at + 65536] for body in bodies for at in range(0, len(body), 65536)], seed
+
+
+def any_parts_give_the_same_request():
+    for seed in range(100):
+        rng = random.Random(seed)
+        parts = [rng.randbytes(rng.choice([0, 1, 30_000, 65_531, 65_532, 100_000])) for _ in range(rng.randrange(6))]
+        parser = client._Parser()
+        parser.feed(b"".join(client._take_frames(list(parts))))
+        kinds, payloads = zip(*parser.events)
+        assert kinds == (b"D",) * (len(kinds) - 1) + (b"E",) and b"".join(payloads) == b"".join(parts), seed
+
+
+def a_buffer_is_free_after_each_end(family):
+    def replies(stream, send):
+        read_request(stream)
+        send(REPLY)
+
+    def fails_early(stream, send):
+        send(FAILURE)
+        read_request(stream)
+
+    def disconnects(stream, _):
+        stream.read(1)
+
+    for call, (play, expected) in itertools.product(
+        (ask, exchange, ask_async, exchange_async), ((replies, None), (fails_early, zhit.Failed), (disconnects, zhit.Lost))
+    ):
+        data, kept = bytearray(LARGE // 2), None
+        with listener(family, play) as address:
+            try:
+                call(address, data)
+            except zhit.Error as error:
+                kept = error
+        equal(kept and type(kept), expected)
+        data.clear()
+
+
+def the_error_of_a_handler_reaches_the_page(family):
+    def plain(*_):
+        raise error
+
+    def deletes_its_arguments(number, interrupted):
+        del number, interrupted
+        raise error
+
+    def uninstalls_itself(number, _):
+        signal.signal(number, signal.SIG_IGN)
+        raise error
+
+    def interrupt(stream, _):
+        stream.read(1)
+        while not caught.is_set():  # Python misses a signal that arrives just before a blocking call.
+            signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1 if not is_sent.is_set() else signal.SIGUSR2)
+            is_sent.set()
+            caught.wait(0.05)
+
+    signal.signal(signal.SIGUSR2, lambda *_: None)
+    cases = (plain, errno.ETIME), (deletes_its_arguments, errno.ECONNRESET), (uninstalls_itself, errno.EAGAIN)
+    for call, size, (handler, code) in itertools.product((ask, exchange), (1, LARGE), cases):
+        error, data, caught, is_sent = OSError(code, "my limit"), bytearray(size), threading.Event(), threading.Event()
+        signal.signal(signal.SIGUSR1, handler)
+        with listener(family, interrupt) as address:
+            try:
+                call(address, data)
+                raise AssertionError("no error")
+            except OSError as got:
+                assert got is error, got
+            finally:
+                caught.set()
+        if size == LARGE:
+            data.clear()
+
+
+def only_a_handler_interrupts_connecting():
+    def handler(*_):
+        raise error
+
+    def wrapper(*_, **__):
+        action()
+        raise socket.gaierror(socket.EAI_NONAME, "unknown name")
+
+    original, socket.getaddrinfo = socket.getaddrinfo, wrapper
+    signal.signal(signal.SIGUSR1, handler)
+    error, address = ConnectionResetError(errno.ECONNRESET, "my limit"), "tcp://127.0.0.1:1"
+    for connect in (lambda: places._connect(address, ""), lambda: asyncio.run(places._connect_async(address, ""))):
+        for action, expected in ((int, zhit.Busy), (lambda: signal.raise_signal(signal.SIGUSR1), ConnectionResetError)):
+            with contextlib.suppress(expected):
+                connect()
+                raise AssertionError("no error")
+    socket.getaddrinfo = original
+
+
+def cancel_follows_a_long_request(family):
+    data = random.Random(1).randbytes(LARGE)
+
+    def play(stream, send):
+        stream.peek(1)
+        cancel()
+        assert read_request(stream) == data
+        equal(read_frame(stream), (b"C", struct.pack(">Q", 1)))
+        send(FAILURE)
+        assert read_request(stream) == data
+        send(frame(b"P", struct.pack(">QQ", 1, 2) + b"half"))
+        equal(read_frame(stream), (b"C", struct.pack(">Q", 2)))
+        send(REPLY)
+
+    def progress(*report):
+        equal(report, (1, 2, "half"))
+        link.cancel()
+
+    with listener(family, play) as address, HitLink(address) as link:
+        cancel = link.cancel
+        with contextlib.suppress(zhit.Failed):
+            link.exchange([data])
+            raise AssertionError("no error")
+        equal(unpack(link.exchange([data], progress)), {"value": 1})
+
+    async def page():
+        async with link:
+            with contextlib.suppress(zhit.Failed):
+                await link.exchange([data])
+                raise AssertionError("no error")
+            equal(unpack(await link.exchange([data], progress)), {"value": 1})
+
+    async def cancel_in_task():
+        link.cancel()
+
+    with listener(family, play) as address, contextlib.closing(asyncio.new_event_loop()) as loop:
+        link, cancel = AsyncHitLink(address), lambda: asyncio.run_coroutine_threadsafe(cancel_in_task(), loop).result()
+        loop.run_until_complete(page())
+
+
+async def a_call_that_waits_copies_only_what_can_change(family):
+    fixed, changed = bytes(LARGE), threading.Event()
+
+    def play(stream, send):
+        changed.wait(PATIENCE)
+        for _ in range(2):
+            assert read_request(stream) == b"a" * LARGE + fixed * 2
+            send(REPLY)
+
+    with listener(family, play) as address:
+        async with AsyncHitLink(address) as link:
+            data = bytearray(b"a" * LARGE)
+            tracemalloc.start()
+            # The first call waits for the socket, and the second one for its turn.
+            calls = asyncio.gather(*(link.exchange([memoryview(data), fixed, memoryview(fixed)]) for _ in range(2)))
+            await asyncio.sleep(0)
+            peak = tracemalloc.get_traced_memory()[1]
+            tracemalloc.stop()
+            data[-1] = 0
+            data.clear()
+            changed.set()
+            await calls
+    assert peak < 2.1 * LARGE, peak
+
+
+def the_next_listener_gets_the_whole_request(family):
+    def play(stream, send):
+        assert read_request(stream) == b"start" + data
+        send(next(answers))
+
+    for call in (exchange, exchange_async):
+        data, answers = bytearray(b"a" * 1_000_000), iter((BUSY, REPLY))
+        with listener(family, play) as first, listener(family, play) as second:
+            equal(unpack(call(f"{first},{second}", data)), {"value": 1})
+        data.clear()
+
+
+any_split_gives_the_same_frames()
+any_parts_give_the_same_request()
+only_a_handler_interrupts_connecting()
+with tempfile.TemporaryDirectory() as folder:
+    for each in (socket.AF_UNIX, socket.AF_INET):
+        a_buffer_is_free_after_each_end(each)
+        the_error_of_a_handler_reaches_the_page(each)
+        cancel_follows_a_long_request(each)
+        asyncio.run(a_call_that_waits_copies_only_what_can_change(each))
+        the_next_listener_gets_the_whole_request(each)
