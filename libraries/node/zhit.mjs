@@ -855,17 +855,11 @@ class Encoder {
    */
   #marker(value, depth) {
     const { attributes, ...details } = value.details;
-    const member = value.type === "enum" ? details.value : undefined;
-    if (member !== undefined) delete details.value;
     this.#write(`${JSON.stringify({ ...details, $: value.type }).slice(0, -1)},"v":`);
     this.#content(value, depth);
     if (attributes) {
       this.#write(',"attributes":');
       this.#fields(entriesOf(attributes), depth);
-    }
-    if (member !== undefined) {
-      this.#write(',"value":');
-      this.#value(member, depth);
     }
     this.#write("}");
   }
@@ -975,7 +969,6 @@ class Decoder {
    */
   #marker(type, content, details, depth) {
     if (details.attributes) details.attributes = this.#fields(details.attributes, depth);
-    if (type === "enum" && "value" in details) details.value = this.#value(details.value, depth);
     if (type === "bytes" || type === "bytearray") return this.#buffer(content);
     if (type === "str") return decodeText(this.#buffer(content));
     if (BUFFER_TYPES.includes(type)) return new Value(type, this.#buffer(content), details);

@@ -941,8 +941,6 @@ final class Encoder
             $this->rest .= ',' . json_encode((string) $name, self::JSON) . ':';
             if ($name === 'attributes' && $detail !== null) {
                 $this->fields($detail, $depth);
-            } elseif ($name === 'value' && $value->type === 'enum') {
-                $this->value($detail, $depth);
             } else {
                 $this->rest .= json_encode($detail, self::JSON, Calls::LINE_DEPTH);
             }
@@ -1054,9 +1052,6 @@ final class Decoder
     {
         if (isset($details['attributes'])) {
             $details['attributes'] = $this->items($details['attributes'], $depth);
-        }
-        if ($type === 'enum' && isset($details['value'])) {
-            $details['value'] = $this->value($details['value'], $depth);
         }
         return match ($type) {
             'bytes', 'bytearray', 'str' => $this->buffer($content),

@@ -16,7 +16,7 @@ from zhit.classes import find_class, name_of
 from zhit.client import Busy, Failed, Lost
 from zhit.markers import Load
 from zhit.messages import Message, Packed, pack, unpack
-from zhit.values import Encoder, imported
+from zhit.values import Encoder, LimitError, imported
 
 TEXT_CHARACTERS = 100_000  # Of a message or a traceback. The middle of a longer one is left out.
 GROUP_DEPTH = 10  # Exception groups that are nested deeper arrive as plain exceptions.
@@ -25,6 +25,7 @@ BAD_SERVER = 70  # The code of `Failed` for an exception that the page must not 
 
 _GROUP: Any = getattr(builtins, "BaseExceptionGroup", ())  # Since Python 3.11.
 _NOT_SENT = {AttributeError: "obj", _GROUP: "exceptions"}  # `obj` is the whole object that lacks the attribute.
+_UNNAMED = (BaseException, LimitError)  # For pages, a LimitError is a plain ValueError.
 _ARGS, _WHOLE = "__args__", "__self__"  # Keys of parts. No attribute that is sent has such a name.
 
 
@@ -46,7 +47,7 @@ def outline(error: BaseException) -> Message:
         start = start.tb_next
     text = _text_of(error)
     return {
-        "classes": [name_of(kind) for kind in type(error).__mro__ if issubclass(kind, BaseException) and kind is not BaseException],
+        "classes": [name_of(kind) for kind in type(error).__mro__ if issubclass(kind, BaseException) and kind not in _UNNAMED],
         "message": _shorten("(its text cannot be printed)" if text is None else text),
         "traceback": _shorten("".join(traceback.format_exception(type(error), error, start))),
     }

@@ -86,9 +86,6 @@ for (const [value, json] of [
     new Value("namedtuple", { x: 1 }, { class: "a:B", attributes: { unit: Infinity } }),
     '"attributes":{"unit":{"$":"float"',
   ],
-  [new Value("enum", null, { class: "a:B", value: 2n ** 60n }), '"value":{"$":"int"'],
-  [new Value("enum", "OTHER", { class: "a:B", value: Buffer.from("a") }), '"value":{"$":"bytes"'],
-  [new Value("enum", null, { class: "a:B", value: null }), '"value":null'],
 ]) {
   assert.deepEqual(await mirror.call("echo", [value]), [value]);
   assert.ok(sent.includes(json), sent);

@@ -126,9 +126,6 @@ foreach (
     [
         '"v":"12345678-1234-5678-1234-567812345678"' => new Value('uuid', '12345678-1234-5678-1234-567812345678'),
         '"attributes":{"unit":{"$":"float"' => new Value('namedtuple', ['x' => 1], ['attributes' => ['unit' => INF]]),
-        '"value":{"$":"int"' => new Value('enum', null, ['class' => 'a:B', 'value' => 2 ** 60]),
-        '"value":{"$":"ndarray"' => new Value('enum', 'OTHER', ['value' => new Value('ndarray', 'a')]),
-        '"value":null' => new Value('enum', null, ['class' => 'a:B', 'value' => null]),
     ] as $json => $value
 ) {
     same(serialize($mirrored->call('echo', $value)), serialize([$value]));

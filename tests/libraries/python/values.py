@@ -355,7 +355,7 @@ server.answer(call(method="rows"))
 for request, text in HOSTILE:
     reply = server.answer(request)
     error = errors.rebuild(messages.unpack(reply if isinstance(reply, bytes) else b"".join(reply))["error"])
-    assert type(error) in (ValueError, values.LimitError, TypeError, AttributeError) and text in str(error), f"{request[:80]}: {error!r}"
+    assert type(error) in (ValueError, TypeError, AttributeError) and text in str(error), f"{request[:80]}: {error!r}"
     equal(server.answer(call(1)), b'{"value":1}\n')
 
 server.answer(call({"$": "other", "v": 0}, release=[1]))  # A refused request releases its handles, too.
