@@ -8,7 +8,7 @@ import sys
 from typing import Any
 
 HOOKS = ("setup", "close")  # zhit calls these methods of the class, and pages cannot.
-SPECIAL = ("__bool__", "__len__", "__iter__", "__getitem__", "__setitem__", "__delitem__", "__contains__", "__eq__", "__call__")
+SPECIAL = ("__bool__", "__len__", "__iter__", "__next__", "__getitem__", "__setitem__", "__delitem__", "__contains__", "__eq__", "__call__")
 
 _WRAPPERS = (classmethod, staticmethod, functools.partialmethod, functools.singledispatchmethod)
 

@@ -2,29 +2,23 @@
 
 from __future__ import annotations
 
-import builtins
 import contextlib
-import io
 import os
 import traceback
-import types
-from collections.abc import Iterator
 from typing import Any, NoReturn
 
-from zhit import pickles
+from zhit import exceptions, pickles
 from zhit.classes import find_class, name_of
 from zhit.client import Busy, Failed, Lost
 from zhit.markers import Load
 from zhit.messages import Message, Packed, pack, unpack
-from zhit.values import Encoder, LimitError, imported
+from zhit.values import Encoder, LimitError
 
 TEXT_CHARACTERS = 100_000  # Of a message or a traceback. The middle of a longer one is left out.
 GROUP_DEPTH = 10  # Exception groups that are nested deeper arrive as plain exceptions.
 PART_DEPTH = 50  # How deep an argument or attribute may be nested. This leaves room for the groups around it.
 BAD_SERVER = 70  # The code of `Failed` for an exception that the page must not get as it is.
 
-_GROUP: Any = getattr(builtins, "BaseExceptionGroup", ())  # Since Python 3.11.
-_NOT_SENT = {AttributeError: "obj", _GROUP: "exceptions"}  # `obj` is the whole object that lacks the attribute.
 _UNNAMED = (BaseException, LimitError)  # For pages, a LimitError is a plain ValueError.
 _ARGS, _WHOLE = "__args__", "__self__"  # Keys of parts. No attribute that is sent has such a name.
 
@@ -56,8 +50,8 @@ def outline(error: BaseException) -> Message:
 def describe(error: BaseException, encoder: Encoder, may_pickle: bool, room: int = GROUP_DEPTH) -> Message:
     """The parts travel as JSON. Only those that it refuses are pickled, each by itself, so that one failure loses no other part."""
     description = outline(error)
-    parts: dict[str, object] = dict(_attributes(error))
-    if not isinstance(error, _GROUP):
+    parts: dict[str, object] = dict(exceptions.attributes(error))
+    if not isinstance(error, exceptions.GROUP):
         parts[_ARGS] = list(error.args)
     elif room:
         description["errors"] = [describe(member, encoder, may_pickle, room - 1) for member in error.exceptions]
@@ -66,7 +60,7 @@ def describe(error: BaseException, encoder: Encoder, may_pickle: bool, room: int
         with encoder.optional():
             encoded[name] = encoder.encode(value, PART_DEPTH)
     if may_pickle:
-        if not _is_builtin(type(error), "__reduce__"):  # It may have a state in C, as pydantic's errors do.
+        if not exceptions.is_builtin(type(error), "__reduce__"):  # It may have a state in C, as pydantic's errors do.
             parts[_WHOLE] = error
         for name in parts.keys() - encoded.keys():
             with encoder.optional():
@@ -74,31 +68,6 @@ def describe(error: BaseException, encoder: Encoder, may_pickle: bool, room: int
     if _ARGS in encoded:
         description["args"] = encoded.pop(_ARGS)
     return {**description, "attributes": encoded, **({"pickles": pickled} if pickled else {})}
-
-
-def _is_builtin(cls: type, method: str) -> bool:
-    return next(base for base in cls.__mro__ if method in vars(base)).__module__ == "builtins"
-
-
-def _attributes(error: BaseException) -> Iterator[tuple[str, object]]:
-    yield from ((name, value) for name, value in vars(error).items() if _is_attribute(name))
-    for name in _slots(type(error)):
-        if (value := getattr(error, name, None)) is not None:  # An OSError would print a file name that was set to None.
-            yield name, value
-
-
-def _is_attribute(name: object) -> bool:
-    return isinstance(name, str) and name.isidentifier() and (not name.startswith("__") or name == "__notes__")
-
-
-def _slots(cls: type) -> dict[str, Any]:
-    """Returns the attributes that are not in `__dict__`, such as `errno`."""
-    return {
-        name: member
-        for base in cls.__mro__
-        for name, member in vars(base).items()
-        if isinstance(member, types.MemberDescriptorType) and _is_attribute(name) and _NOT_SENT.get(base) != name
-    }
 
 
 def _text_of(error: BaseException) -> str | None:
@@ -166,19 +135,19 @@ def _create(cls: type[Exception], description: Message, load: Load | None, is_ex
         if load and name != _WHOLE:
             with contextlib.suppress(TypeError):
                 parts[name] = load(pickled)
-    if issubclass(cls, _GROUP):
+    if issubclass(cls, exceptions.GROUP):
         members = [rebuild(member, load) for member in description.get("errors", ())]
-        return _filled(_GROUP.__new__(cls, parts.get("message", ""), members), parts)
+        return exceptions.filled(exceptions.GROUP.__new__(cls, parts.get("message", ""), members), parts)
     args = parts.get(_ARGS, description.get("args"))
-    error = _filled(_blank(cls), parts, [message] if args is None else args)
+    error = exceptions.filled(exceptions.blank(cls), parts, [message] if args is None else args)
     # The text of a pickled argument may have its address.
-    is_right = _has_text(error, message) or (is_exact and _ARGS in parts and _is_builtin(cls, "__str__"))
-    if not is_right and _has_text(other := _filled(_blank(cls), parts, [message]), message):
+    is_right = _has_text(error, message) or (is_exact and _ARGS in parts and exceptions.is_builtin(cls, "__str__"))
+    if not is_right and _has_text(other := exceptions.filled(exceptions.blank(cls), parts, [message]), message):
         return other
     if _text_of(error) is None or not _can_be_inspected(error) or (not is_right and is_exact and args is not None):
         # Its `__str__` or `__getattr__` needs an attribute that could not be sent.
         overrides = {"__str__": lambda _: message, "__getattr__": _missing, "__module__": cls.__module__, "__qualname__": cls.__qualname__}
-        return _filled(_blank(type(cls.__name__, (cls,), overrides)), parts, error.args)
+        return exceptions.filled(exceptions.blank(type(cls.__name__, (cls,), overrides)), parts, error.args)
     return error
 
 
@@ -198,34 +167,6 @@ def _can_be_inspected(error: Exception) -> bool:
 
 def _missing(error: Exception, name: str) -> NoReturn:
     raise AttributeError(f"this {type(error).__name__} from a server has no attribute {name!r}")
-
-
-def _blank(cls: type[Exception]) -> Exception:
-    """Returns an instance without running Python code. With several bases in C, only one of them can create it."""
-    for base in cls.__mro__:
-        if isinstance(new := vars(base).get("__new__"), types.BuiltinFunctionType):
-            with contextlib.suppress(TypeError):
-                error: Exception = new(cls)
-                return error
-    raise TypeError(f"cannot create {cls.__name__} without arguments")
-
-
-def _filled(error: Exception, attributes: dict[str, object], args: object = None) -> Exception:
-    slots = _slots(type(error))
-    for name, value in attributes.items():
-        if name in slots:
-            with contextlib.suppress(AttributeError, TypeError):  # It is read-only.
-                slots[name].__set__(error, value)
-        elif _is_attribute(name):
-            vars(error)[name] = value
-    if args is not None:
-        vars(BaseException)["args"].__set__(error, args)  # A frozen dataclass refuses `error.args = ...`.
-    response = imported("urllib.response", "addbase")
-    if response and isinstance(error, response):  # An HTTPError is also a file, and needs one. A connection cannot be sent.
-        if (body := vars(error).get("fp")) is None:
-            (body := io.BytesIO()).close()
-        response.__init__(error, body)
-    return error
 
 
 def write_failure(path: str, error: BaseException) -> None:

@@ -6,6 +6,7 @@ pickle would copy."""
 from __future__ import annotations
 
 import copyreg
+import dataclasses
 import enum
 import importlib.util
 import io
@@ -13,11 +14,10 @@ import os
 import pickle
 import sys
 import sysconfig
-import types
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple, NoReturn
 
-from zhit import arrays, values
+from zhit import arrays, exceptions, values
 from zhit.markers import CannotReceive
 from zhit.messages import Message, Packed, pack
 from zhit.values import DEPTH, Encoder, LimitError, Refer, full_name, imported
@@ -27,6 +27,8 @@ LARGE_BYTES = 1 << 16  # Larger arrays stay outside of the stream. pickle has th
 
 _SCALARS = {type(None), bool, int, float, str, bytes}
 _HOOKS = ("__reduce__", "__reduce_ex__", "__getstate__", "__setstate__", "__getnewargs__", "__getnewargs_ex__")
+_IMMUTABLE = (tuple, int, float, complex, str, bytes)
+_FORGETFUL_PACKAGES = {"collections", "datetime", "decimal", "fractions", "pathlib", "numpy"}
 _PLAIN_PACKAGES = ("builtins", "datetime", "zoneinfo", "decimal", "fractions", "pathlib", "uuid", "numpy")
 _LARGE_VALUES = {
     **dict.fromkeys(pickle.BINBYTES + pickle.BINBYTES8, "bytes"),
@@ -123,9 +125,10 @@ class _Outside(NamedTuple):
 class _Pickler(pickle.Pickler):
     """Differs from pickle where that would change a value, or run its constructor again."""
 
-    def __init__(self, stream: _Stream) -> None:
+    def __init__(self, stream: _Stream, on_trial: tuple[int, ...] = ()) -> None:
         super().__init__(stream, PROTOCOL)
         self._stream = stream
+        self._on_trial = on_trial  # The ids of the objects whose cached properties this pickler only tries.
         self._reducers: dict[type, Callable[[_Pickler, Any], Any] | None] = {}
         self._is_plain = True  # Whether there was no object yet whose class may depend on the order of its arrays.
         self.last: type | None = None  # Probably the cause of an error.
@@ -148,19 +151,29 @@ class _Pickler(pickle.Pickler):
             return _Pickler._array
         if kind in (imported("numpy", "void"), imported("numpy", "record"), imported("numpy", "recarray")):
             return _Pickler._records
-        if not _has_own_pickling(kind):
-            if values.is_named_tuple(kind):
-                return _Pickler._named_tuple
-            if values.is_dataclass(kind):
-                return None if _is_ordinary(kind) else _Pickler._dataclass
+        if issubclass(kind, Iterator) and kind.__module__ in ("builtins", "itertools"):
+            return _Pickler._refuse_lazy
+        packages = _packages_of_hooks(kind)
+        if issubclass(kind, BaseException):
+            return _Pickler._exception if packages <= {"builtins"} and not issubclass(kind, exceptions.GROUP) else None
+        if not packages:
             if hasattr(kind, "__del__"):
                 return _Pickler._refuse
-        self._is_plain &= issubclass(kind, type) or kind.__module__.partition(".")[0] in _PLAIN_PACKAGES
+            if issubclass(kind, _IMMUTABLE):
+                return _Pickler._immutable
+            if values.is_dataclass(kind):
+                return None if _is_ordinary(kind) else _Pickler._dataclass
+        elif kind.__dictoffset__ and packages <= _FORGETFUL_PACKAGES and _package_of(kind) not in _FORGETFUL_PACKAGES:
+            self._is_plain = False
+            return _Pickler._subclass
+        self._is_plain &= issubclass(kind, type) or _package_of(kind) in _PLAIN_PACKAGES
         return None
 
+    def _refuse_lazy(self, value: object) -> NoReturn:
+        """The receiver would run the function of a `map`."""
+        raise _Refused(f"cannot send a value of the type {full_name(type(value))}: convert it to a list")
+
     def _refuse(self, value: object) -> NoReturn:
-        if isinstance(value, types.GeneratorType):
-            raise _Refused("cannot send a value of the type generator: convert it to a list")
         raise _Refused(
             f"cannot send a value of the type {full_name(type(value))}: it has __del__, so its copy could free what is in use; "
             "send its data, or add its type to `handles`"
@@ -169,12 +182,38 @@ class _Pickler(pickle.Pickler):
     def _enum(self, member: enum.Enum) -> Any:
         return (_member, (type(member), member._name_)) if values.is_listed(member) else (type(member), (member._value_,))
 
-    def _named_tuple(self, value: Any) -> Any:
-        state = _attributes(value)
-        return tuple.__new__, (type(value), tuple(value)), (state, {}) if state else None, None, None, _fill
+    def _immutable(self, value: Any) -> Any:
+        base: Any = next(base for base in _IMMUTABLE if isinstance(value, base))
+        state = self._attributes(value)
+        return base.__new__, (type(value), *base.__getnewargs__(value)), (state, {}) if state else None, None, None, _fill
 
-    def _dataclass(self, value: object) -> Any:
-        return object.__new__, (type(value),), (_attributes(value), values.slots_of(value)), None, None, _fill
+    def _dataclass(self, value: Any) -> Any:
+        """As in JSON, a field that is not in `__dict__` is read and written through its descriptor."""
+        attributes = self._attributes(value)
+        names = [field.name for field in dataclasses.fields(value) if field.name not in attributes and hasattr(value, field.name)]
+        others = {**values.slots_of(value), **{name: getattr(value, name) for name in names}}
+        return object.__new__, (type(value),), (attributes, others), None, None, _fill
+
+    def _exception(self, error: BaseException) -> Any:
+        return exceptions.blank, (type(error),), (dict(exceptions.attributes(error)), error.args), None, None, _fill_exception
+
+    def _subclass(self, value: Any) -> Any:
+        """The pickling of Counter, Decimal, ndarray and others leaves out the attributes of a subclass."""
+        if not (attributes := self._attributes(value)):
+            return NotImplemented
+        function, arguments, state, items, pairs = (*value.__reduce_ex__(PROTOCOL), None, None, None)[:5]
+        return function, arguments, (state, attributes), items, pairs, _fill_subclass
+
+    def _attributes(self, value: object) -> dict[str, object]:
+        """Leaves out cached properties that cannot be pickled. The receiver can compute them again."""
+        attributes = dict(vars(value)) if type(value).__dictoffset__ else {}
+        if id(value) not in self._on_trial:  # A property may refer to its owner.
+            for name in [name for name in attributes if values.is_cached(type(value), name)]:
+                try:
+                    _Pickler(_Stream(Encoder()), (*self._on_trial, id(value))).dump(attributes[name])
+                except Exception:  # noqa: BLE001 - each type has its own errors
+                    del attributes[name]
+        return attributes
 
     def _array(self, array: Any) -> Any:
         """The array arrives writable, and with its byte order."""
@@ -203,27 +242,28 @@ def _marker_of(refer: Refer, value: object) -> values.Marker | None:
         raise _Refused(str(error)) from None
 
 
-def _has_own_pickling(kind: type) -> bool:
-    """The hooks that `namedtuple` and `dataclass` add do not count."""
-    hooks = (vars(base)[name] for base in kind.__mro__ if base not in (object, tuple) for name in _HOOKS if name in vars(base))
-    return kind in copyreg.dispatch_table or any(getattr(hook, "__module__", "") not in ("collections", "dataclasses") for hook in hooks)
+def _package_of(kind: type) -> str:
+    return kind.__module__.partition(".")[0]
+
+
+def _packages_of_hooks(kind: type) -> set[str]:
+    """Returns the packages that define how to pickle this class. The hooks that `namedtuple` and `dataclass` add do not count."""
+    packages = {"copyreg"} if kind in copyreg.dispatch_table else set()
+    for base in set(kind.__mro__) - {object, *_IMMUTABLE}:
+        added = ("collections", "dataclasses") if hasattr(base, "_fields") or dataclasses.is_dataclass(base) else ()
+        if any(getattr(vars(base)[name], "__module__", "") not in added for name in _HOOKS if name in vars(base)):
+            packages.add(_package_of(base))
+    return packages
 
 
 def _is_ordinary(kind: type) -> bool:
-    """Returns whether pickle copies this dataclass right by itself, which is faster."""
-    members = [(base, name) for base in kind.__mro__[:-1] for name in vars(base)]
-    return not any(name in ("__new__", "__getattr__", "__slots__") or values.is_cached(base, name) for base, name in members)
-
-
-def _attributes(value: object) -> dict[str, object]:
-    """Leaves out cached properties that cannot be pickled. The receiver can compute them again."""
-    attributes = dict(vars(value)) if type(value).__dictoffset__ else {}
-    for name in [name for name in attributes if values.is_cached(type(value), name)]:
-        try:
-            pickle.dumps(attributes[name], PROTOCOL, buffer_callback=lambda _: None)
-        except Exception:  # noqa: BLE001 - each type has its own errors
-            del attributes[name]
-    return attributes
+    """Returns whether pickle copies this dataclass right by itself, which is several times faster."""
+    members = [(name, member) for base in kind.__mro__[:-1] for name, member in vars(base).items()]
+    fields = {field.name for field in dataclasses.fields(kind)}
+    return not any(
+        name in ("__new__", "__getattr__", "__slots__") or values.is_cached(kind, name) or (name in fields and hasattr(member, "__set__"))
+        for name, member in members
+    )
 
 
 # The stream names the following functions.
@@ -242,6 +282,16 @@ def _fill(instance: object, state: tuple[dict[str, object], dict[str, object]]) 
         vars(instance).update(state[0])
     for name, value in state[1].items():
         object.__setattr__(instance, name, value)
+
+
+def _fill_exception(error: Exception, state: tuple[dict[str, object], object]) -> None:
+    exceptions.filled(error, *state)
+
+
+def _fill_subclass(instance: Any, state: tuple[Any, dict[str, object]]) -> None:
+    if state[0] is not None and hasattr(instance, "__setstate__"):
+        instance.__setstate__(state[0])
+    vars(instance).update(state[1])
 
 
 def _records(array: Any, kind: type) -> Any:
@@ -286,7 +336,12 @@ def _forbidden_import(module: str, served: str) -> str | None:
     package = module.partition(".")[0]
     if package == os.path.basename(served.rpartition(":")[0]).partition(".")[0]:
         return module
-    return None if package in sys.modules or package == "numpy" or _is_standard(package) else package
+    if package == "numpy" or _is_standard(package):
+        return None
+    if package not in sys.modules:
+        return package
+    is_installed = "-packages" in str(getattr(sys.modules[package], "__path__", ""))  # A module of the application may import anything.
+    return None if is_installed else module
 
 
 def _is_standard(package: str) -> bool:

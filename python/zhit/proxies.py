@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterator
 from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar, overload
 
-from zhit.classes import SPECIAL
+from zhit.classes import SPECIAL, find_class, is_method
 from zhit.messages import Message
 
 if TYPE_CHECKING:
@@ -75,6 +76,9 @@ class _Method(functools.partial):  # type: ignore[type-arg]
     def __repr__(self) -> str:
         return f"<method {self.args[1]} of {self.args[0]!r}>"
 
+    def __getattr__(self, name: str) -> NoReturn:
+        raise AttributeError(f"cannot use {name} of {self!r}: a page can only call it; to use other members, add its type to `handles`")
+
 
 class _Unknown(_Method):
     """A method or another attribute. The page has not asked which, so each answer about its value could be wrong."""
@@ -85,7 +89,20 @@ class _Unknown(_Method):
     def _refuse(self, *_: object) -> NoReturn:
         raise TypeError(f"cannot use the value of {self.args[1]}: {self._ADVICE}")
 
-    __bool__ = __eq__ = __ne__ = __lt__ = __le__ = __gt__ = __ge__ = _refuse
+    def __repr__(self) -> str:
+        return f"<method or attribute {self.args[1]} of {self.args[0]!r}; {self._ADVICE}>"
+
+    def __bool__(self) -> bool:
+        """A method is true. A page that has not imported the class asks the server, unless that would block its event loop."""
+        proxy, name = self.args
+        if cls := find_class(proxy._name):
+            return is_method(cls, name) or self._refuse()
+        with contextlib.suppress(AttributeError, ValueError):
+            if not proxy._caller.is_async:
+                return "callable" in proxy._caller.ask(proxy._message({"do": "get", "name": name})) or self._refuse()
+        self._refuse()
+
+    __eq__ = __ne__ = __lt__ = __le__ = __gt__ = __ge__ = _refuse
     __hash__ = _Method.__hash__
 
 

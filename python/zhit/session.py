@@ -149,12 +149,12 @@ class Session:
 
     def _get(self, target: object, name: str) -> Packed:
         """A callable attribute stays here. The page may remember that it is a method of the class."""
-        if not self._pickles:
-            raise AttributeError(f"cannot read the attribute {name:.100}: add a method that returns it; or {_NEEDS_PICKLE}")
         classes.check_public(type(target), name, HOOKS if target is self._instance else ())
-        value = getattr(target, name)
-        if callable(value) and not self._handles.keeps(value):
-            return pack({"value": None, "callable": "method" if classes.is_method(type(target), name) else "attribute"})
+        is_method = classes.is_method(type(target), name)
+        if not self._pickles and not is_method:
+            raise AttributeError(f"cannot read the attribute {name:.100}: add a method that returns it; or {_NEEDS_PICKLE}")
+        if not self._pickles or (callable(value := getattr(target, name)) and not self._handles.keeps(value)):
+            return pack({"value": None, "callable": "method" if is_method else "attribute"})
         return self._reply({}, value, note="")
 
     def _next(self, generator: object) -> Packed:

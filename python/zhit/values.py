@@ -190,7 +190,11 @@ class Encoder:
             raise TypeError(f"cannot send a value of the type {full_name(kind)}: its slot {min(others)} is not a field; make it one")
         attributes = {}
         for key, item in vars(value).items() if hasattr(value, "__dict__") else ():
-            if key not in fields and is_attribute(key):
+            if key not in fields and not key.startswith("__"):
+                if not is_attribute(key):
+                    raise TypeError(
+                        f"cannot send a value of the type {full_name(kind)}: its attribute {key!r:.100} is not a name; use a dict"
+                    )
                 with self.optional() if is_cached(kind, key) else contextlib.nullcontext():  # The receiver can compute it again.
                     attributes.update(self._fields([(key, item)], room))
         return {**marker, "attributes": attributes} if attributes else marker

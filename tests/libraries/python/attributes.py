@@ -129,6 +129,7 @@ with zhit.Pool(PlainBook, in_process=True, pickle=False).open() as book:
     for wrong in lambda: bool(book.is_locked), lambda: book.size == 3, lambda: book.size != 3, lambda: book.size < 3:
         with raises(TypeError, "pickle=True"):
             wrong()
+    assert book.sheet, "a method is true"
     equal((bool(book.sheet(0)), bool(book.sheet(1)), bool(book.take_pen())), (False, True, True))
 with raises(ValueError, "without pickle"):
     zhit.Pool(Book, address="books.sock", handles=[Sheet])

@@ -19,7 +19,7 @@ import zhit
 
 ENGINE = """
 import collections, io, os, urllib.error
-import engine.parts, other
+import engine.parts, other, app.render
 
 class Missing(KeyError, FileNotFoundError):
     pass
@@ -63,6 +63,8 @@ with Site() as site:
     site.write("engine/__init__.py", ENGINE)
     site.write("engine/parts.py", "class Part: pass\nclass Broken(ValueError): pass")
     site.write("other.py", "class Thing: pass")
+    site.write("app/__init__.py", "")
+    site.write("app/render.py", "class Picture: pass")
     os.environ.update(site.env)
     os.chdir(site.folder)
     sys.path.insert(0, str(site.folder))
@@ -79,7 +81,11 @@ with Site() as site:
                 engine.fail("engine.parts.Broken(engine.parts.Part())")
             assert type(caught[0]) is ValueError and not {"engine", "other"} & set(sys.modules)
             equal(type(engine.run("__import__('ipaddress').ip_address('::1')")).__name__, "IPv6Address")
+            import app  # noqa: F401
             import other
+
+            with raises(TypeError, "add `import app.render`"):
+                engine.run("app.render.Picture()")
 
             equal(type(engine.run("other.Thing()")), other.Thing)
 

@@ -117,6 +117,36 @@ class Spy:
     __bool__ = __repr__ = __index__ = __iter__
 
 
+class Metres(float):
+    def __new__(cls, kilometres):
+        return super().__new__(cls, 1000 * kilometres)
+
+
+class Votes(collections.Counter):
+    pass
+
+
+class Refused(Exception):
+    def __init__(self, status, reason):
+        super().__init__(f"status {status}")
+        self.reason = reason
+
+
+class Elsewhere:
+    stored = {}  # noqa: RUF012
+
+    def __get__(self, instance, owner):
+        return self.stored.get(id(instance), 0)
+
+    def __set__(self, instance, value):
+        self.stored[id(instance)] = value
+
+
+@dataclasses.dataclass
+class Stock:
+    count: int = Elsewhere()
+
+
 class Echo:
     handles = (collections.deque,)
     limit = 3
@@ -245,6 +275,7 @@ for may_pickle in False, True:
         number, lock, copy = order.number, order.lock, page.echo(order)
         assert copy.number == number and copy.lock is not lock
         equal((page.echo(Settings({"a": 1})).a, page.echo(Slim(3)), page.echo(Planet.EARTH)), (1, Slim(3), Planet.EARTH))
+        equal(page.echo(Stock(5)).count, 5)
         fails(TypeError, "type generator: convert it to a list", page.echo, (item for item in ()))
         fails(TypeError, "__del__", page.echo, Temporary())
         fails(TypeError, "The method has run", page.evaluate, "threading.Lock()")
@@ -264,7 +295,11 @@ for may_pickle in False, True:
 with zhit.Pool(Echo, in_process=True).open() as page:
     for value in collections.Counter("aab"), collections.OrderedDict(b=1, a=2), range(3), Output(), types.SimpleNamespace(a=1):
         equal(shape(page.echo(value)), shape(value))
-    equal(page.echo(Status(7)).value, 7)
+    equal((page.echo(Status(7)).value, page.echo(Metres(5))), (7, 5000))
+    (votes := Votes("aab")).year = 2026
+    equal((page.echo(votes), page.echo(votes).year), (votes, 2026))
+    equal([(type(error), str(error), error.reason) for error in page.echo([Refused(404, "gone")])], [(Refused, "status 404", "gone")])
+    fails(TypeError, "type map: convert it to a list", page.evaluate, "map(abs, [1])")
     mine.append(mine)
     assert (copy := page.echo(mine))[1] is copy
     fails(TypeError, "cannot send", page.echo, nested(100_000, lambda item: [item]))

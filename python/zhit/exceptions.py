@@ -1,0 +1,69 @@
+"""Takes an exception apart, and builds its copy without a constructor. Many constructors would add their words to the text again."""
+
+from __future__ import annotations
+
+import builtins
+import contextlib
+import io
+import types
+from collections.abc import Iterator
+from typing import Any
+
+from zhit.values import imported
+
+GROUP: Any = getattr(builtins, "BaseExceptionGroup", ())  # Since Python 3.11.
+
+_NOT_SENT = {AttributeError: "obj", GROUP: "exceptions"}  # `obj` is the whole object that lacks the attribute.
+
+
+def attributes(error: BaseException) -> Iterator[tuple[str, object]]:
+    yield from ((name, value) for name, value in vars(error).items() if _is_attribute(name))
+    for name in _slots(type(error)):
+        if (value := getattr(error, name, None)) is not None:  # An OSError would print a file name that was set to None.
+            yield name, value
+
+
+def _is_attribute(name: object) -> bool:
+    return isinstance(name, str) and name.isidentifier() and (not name.startswith("__") or name == "__notes__")
+
+
+def _slots(cls: type) -> dict[str, Any]:
+    """Returns the attributes that are not in `__dict__`, such as `errno`."""
+    return {
+        name: member
+        for base in cls.__mro__
+        for name, member in vars(base).items()
+        if isinstance(member, types.MemberDescriptorType) and _is_attribute(name) and _NOT_SENT.get(base) != name
+    }
+
+
+def blank(cls: type[Exception]) -> Exception:
+    """Returns an instance without running Python code. With several bases in C, only one of them can create it."""
+    for base in cls.__mro__:
+        if isinstance(new := vars(base).get("__new__"), types.BuiltinFunctionType):
+            with contextlib.suppress(TypeError):
+                error: Exception = new(cls)
+                return error
+    raise TypeError(f"cannot create {cls.__name__} without arguments")
+
+
+def filled(error: Exception, attributes: dict[str, object], args: object = None) -> Exception:
+    slots = _slots(type(error))
+    for name, value in attributes.items():
+        if name in slots:
+            with contextlib.suppress(AttributeError, TypeError):  # It is read-only.
+                slots[name].__set__(error, value)
+        elif _is_attribute(name):
+            vars(error)[name] = value
+    if args is not None:
+        vars(BaseException)["args"].__set__(error, args)  # A frozen dataclass refuses `error.args = ...`.
+    response = imported("urllib.response", "addbase")
+    if response and isinstance(error, response):  # An HTTPError is also a file, and needs one. A connection cannot be sent.
+        if (body := vars(error).get("fp")) is None:
+            (body := io.BytesIO()).close()
+        response.__init__(error, body)
+    return error
+
+
+def is_builtin(cls: type, method: str) -> bool:
+    return next(base for base in cls.__mro__ if method in vars(base)).__module__ == "builtins"
