@@ -125,7 +125,7 @@ struct Cli {
 }
 
 // Texts that name a variable are in `help`: in a comment, clippy would ask for backticks, and help would show them.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 struct PlaceArgs {
     /// Name of the cluster [default: the layout's, or default]
     #[arg(long, global = true, hide_short_help = true, help_heading = COMMON, value_name = "NAME", value_parser = Name::read)]

@@ -3,8 +3,10 @@
 mod options;
 mod private;
 
+use std::io;
 use std::sync::Arc;
 
+use signal_hook::consts::SIGTERM;
 use tracing::info;
 
 pub use self::options::ServeOptions;
@@ -13,7 +15,7 @@ use crate::layout::Place;
 use crate::listener;
 use crate::net::Context;
 use crate::os::RoleThread;
-use crate::os::signals::Stop;
+use crate::os::signals::{self, Stop};
 use crate::os::watched::WatchedFiles;
 use crate::runtime::{RuntimeDir, RuntimeError};
 use crate::term::exit::Failure;
@@ -51,7 +53,8 @@ pub fn run(
         info!(target: FOREGROUND, "reloading the server");
         Ok(options.worker)
     };
-    let foreground = Arc::new(Foreground::new(address, options.is_private, files));
+    let for_keeper = options.is_kept.then(|| follow_keeper(&options, stop)).transpose()?;
+    let foreground = Arc::new(Foreground::new(address, options.is_private, files, for_keeper));
     let ServeOptions { worker, listen, .. } = options;
     let (listener_context, worker_context) = (context.clone(), context.clone());
     let listener = RoleThread::start("listener", stop, move |stop| {
@@ -72,6 +75,21 @@ pub fn run(
     // The pages that have connected still need the worker.
     let result = listener.end();
     worker.end().and(result)
+}
+
+/// Makes this command finish when its stdin ends, also if the keeper was killed. Returns what the keeper must know about the pool.
+fn follow_keeper(options: &ServeOptions, stop: &Arc<Stop>) -> io::Result<String> {
+    let stop = Arc::clone(stop);
+    signals::spawn("keeper", move || {
+        let _ = io::copy(&mut io::stdin(), &mut io::sink());
+        // After a signal, this would count as the second one.
+        if stop.stage() == 0 {
+            stop.raise(SIGTERM);
+        }
+    })?;
+    let (hit, cluster) = (&options.listen.hit, &options.worker.place.cluster);
+    let [wait, timeout] = [hit.wait, hit.timeout].map(|limit| limit.unwrap_or_default().as_secs_f64());
+    Ok(format!("X_ZHIT_SERVES={cluster} {} {wait} {timeout}\n", hit.pool))
 }
 
 /// Takes the first look at the files of `--reload`.

@@ -139,6 +139,15 @@ impl Fleet {
         self.renewed = self.positions.iter_mut().map(restart).collect();
     }
 
+    /// If a server takes Hits, the fleet no longer gives up. Returns whether one does.
+    pub fn keep_trying(&mut self) -> bool {
+        let is_serving = self.current().is_some();
+        if is_serving {
+            self.attempts = Attempts::Unlimited;
+        }
+        is_serving
+    }
+
     /// Whether the fleet gives up if this server fails now.
     pub fn is_only_attempt(&self, id: ServerId) -> bool {
         let first = self.renewed.get(self.index_of(id)).copied().flatten();

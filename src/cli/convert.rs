@@ -113,7 +113,12 @@ fn site(place: &PlaceArgs, role: &CommandArgs, is_reload: bool) -> Result<Site, 
         // Finding the site can take seconds, if a name server is slow.
         announce_start();
     }
-    let site = match Site::find(place, serves) {
+    let found = match role {
+        CommandArgs::Serve(args) if args.kept => Site::of_kept_pool(place),
+        CommandArgs::Ping(_) | CommandArgs::Top(_) => Site::to_show(place),
+        _ => Site::find(place, serves),
+    };
+    let site = match found {
         // An invalid layout must not leave the host without a broker. The worker passes all flags that this broker
         // needs.
         Err(why) if is_elected && !is_reload => {

@@ -16,6 +16,10 @@ use crate::runtime::Identity;
 /// Name of the cluster, and of a client's pool, if neither a flag nor the layout has one.
 pub(super) const DEFAULT: &str = "default";
 
+/// The cluster of the pools that Python's `zhit.Pool` starts on a host of a real cluster. It has no layout, so it needs neither the host's
+/// key nor its port.
+const APART: &str = "zhit-py";
+
 /// How long a command waits for the name server that lists hosts.
 const LISTED_WITHIN: Duration = Duration::from_secs(3);
 
@@ -46,11 +50,51 @@ impl Site {
         }
     }
 
+    /// The place of `zhit serve --kept`. From a layout with hosts, it takes only the defaults.
+    pub(super) fn of_kept_pool(args: &PlaceArgs) -> Result<Self, String> {
+        let file = args.layout.clone().or_else(|| layout::find().file);
+        match file.map(|file| read(&file, args, &mut Vec::new())) {
+            Some(Err(_)) => Ok(Self::apart(args, true)),
+            Some(Ok(Some(layout))) if !(layout.hosts.is_empty() && layout.listings.is_empty()) => {
+                let mut site = Self::apart(args, true);
+                (site.layout.timing, site.layout.client) = (layout.timing, layout.client);
+                Ok(site)
+            }
+            _ => Self::find(args, true),
+        }
+    }
+
+    fn apart(args: &PlaceArgs, serves: bool) -> Self {
+        let mut args = args.clone();
+        args.cluster = Some(APART.to_owned());
+        Self::without_layout(&args, serves)
+    }
+
+    /// The place of `zhit ping` and `zhit top`. They show the pools of [`APART`] if there is nothing else to show.
+    pub(super) fn to_show(args: &PlaceArgs) -> Result<Self, String> {
+        let has_broker = |place: &Place, find: fn(&str, &str) -> _| matches!(find(&place.cluster, &place.dir), Ok(path) if matches!(runtime::expects_broker(&path), Ok(true)));
+        let (found, apart) = (Self::find(args, false), Self::apart(args, false));
+        if args.cluster.is_some() || !has_broker(&apart.place, runtime::RuntimePath::from_env) {
+            return found;
+        }
+        let Ok(mut site) = found else { return Ok(apart) };
+        let has_others = !site.place.lacks_key && site.layout.remotes().keys().any(|host| *host != site.place.host);
+        if !has_others && !has_broker(&site.place, runtime::RuntimePath::for_client) {
+            return Ok(apart);
+        }
+        let note = format!("your Python programs also have pools of their own; to see them, add --cluster {APART}");
+        site.notes.push(note);
+        Ok(site)
+    }
+
     /// The place of this process according to its flags and the layout.
     ///
     /// # Errors
     /// If the layout or the key cannot be used.
     pub(super) fn find(args: &PlaceArgs, serves: bool) -> Result<Self, String> {
+        if args.cluster.as_deref() == Some(APART) {
+            return Ok(Self::without_layout(args, serves));
+        }
         let mut search = Search::default();
         let file = args.layout.clone().or_else(|| {
             search = layout::find();

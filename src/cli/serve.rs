@@ -49,6 +49,9 @@ pub(super) struct ServeArgs {
     /// What the sockets of the server and the pages carry [default: zhit]
     #[arg(hide_short_help = true, long, value_name = "HOW", value_parser = values::socket_framing(), requires = "cmd")]
     framing: Option<SocketFraming>,
+    /// For the keeper of a `zhit.Pool`: finish when stdin ends, and stay apart from a cluster
+    #[arg(long, hide = true, conflicts_with = "pool")]
+    pub(super) kept: bool,
     #[command(flatten)]
     listener: ListenerArgs,
     #[command(flatten)]
@@ -108,6 +111,7 @@ pub(super) fn options(
         worker,
         listen,
         is_private,
+        is_kept: args.kept,
         watched: watches.then(|| watched(&program, &args.watch, is_reload)).transpose()?,
     })
 }

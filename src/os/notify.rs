@@ -43,7 +43,8 @@ pub fn stopping() {
     }
 }
 
-fn notify(state: &[u8]) {
+/// Sends these lines to the service manager, if there is one.
+pub fn notify(state: &[u8]) {
     let Some(socket) = std::env::var_os(VARIABLE).filter(|socket| !socket.is_empty()) else {
         return;
     };

@@ -14,6 +14,8 @@ pub struct ServeOptions {
     pub listen: ListenOptions,
     /// Whether the pool belongs to this command alone, because it has no `--pool`.
     pub is_private: bool,
+    /// Whether the keeper of a `zhit.Pool` has started this command, and decides when it ends (`python/zhit/keeper.py`).
+    pub is_kept: bool,
     /// With `--reload`: the files of the server's command and the paths of `--watch`, absolute.
     pub watched: Option<Vec<PathBuf>>,
 }

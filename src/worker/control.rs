@@ -153,10 +153,14 @@ impl Control {
         self.register_if_due(clock::now())?;
         if let Some(foreground) = self.worker.starting()
             && self.heartbeats.broker.is_some()
-            && self.worker.servers.have_started()
             && !self.worker.has_order(Order::Drain)
         {
-            foreground.report_ready(&self.worker.options);
+            if foreground.is_kept() && self.worker.servers.keep_trying() {
+                foreground.report_serving();
+            }
+            if self.worker.servers.have_started() {
+                foreground.report_ready(&self.worker.options);
+            }
         }
         self.wait(longest.min(self.heartbeats.interval / 4))
     }

@@ -10,7 +10,8 @@ use crate::os::notify;
 use crate::os::watched::WatchedFiles;
 use crate::term::log::FOREGROUND;
 
-/// A worker with this is ready only when all its processes work, and it fails if one of them cannot start before that.
+/// A worker with this is ready only when all its processes work, and it fails if one of them cannot start before that. With a
+/// keeper, it fails only until the first one works, and running Hits have no grace: the keeper limits their time.
 #[derive(Debug)]
 pub struct Foreground {
     /// Where pages connect, for people.
@@ -18,17 +19,35 @@ pub struct Foreground {
     pub(super) is_private: bool,
     /// After a change of these, the servers restart.
     pub(super) files: Option<Mutex<WatchedFiles>>,
+    /// With a keeper: the message that tells it that a server works.
+    for_keeper: Option<String>,
+    is_serving: AtomicBool,
     is_ready: AtomicBool,
 }
 
 impl Foreground {
     /// A worker that is not ready yet. `is_private`: it serves only its own host.
-    pub fn new(address: String, is_private: bool, files: Option<WatchedFiles>) -> Self {
+    pub fn new(address: String, is_private: bool, files: Option<WatchedFiles>, for_keeper: Option<String>) -> Self {
         Self {
             address,
             is_private,
             files: files.map(Mutex::new),
+            for_keeper,
+            is_serving: AtomicBool::new(false),
             is_ready: AtomicBool::new(false),
+        }
+    }
+
+    pub(super) const fn is_kept(&self) -> bool {
+        self.for_keeper.is_some()
+    }
+
+    /// Tells the keeper, once, that pages can come.
+    pub(super) fn report_serving(&self) {
+        if let Some(message) = &self.for_keeper
+            && !self.is_serving.swap(true, Ordering::AcqRel)
+        {
+            notify::notify(message.as_bytes());
         }
     }
 

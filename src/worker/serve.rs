@@ -317,7 +317,11 @@ impl Entry {
                 break;
             }
             control.turn(interval)?;
-            if !is_abandoned && until.is_some_and(|until| clock::now() >= until) {
+            let is_kept = worker
+                .foreground
+                .as_ref()
+                .is_some_and(|foreground| foreground.is_kept());
+            if !is_abandoned && !is_kept && until.is_some_and(|until| clock::now() >= until) {
                 warn!("the grace is over; ending the remaining Hits");
                 is_abandoned = true;
                 control.order(Order::Abandon);

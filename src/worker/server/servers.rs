@@ -123,6 +123,11 @@ impl Servers {
         self.0.tell(self.0.lock(), Fleet::leave);
     }
 
+    /// If a server works, the others get more than one attempt to start. Returns whether one works.
+    pub fn keep_trying(&self) -> bool {
+        self.0.lock().fleet.keep_trying()
+    }
+
     /// Whether each process of the latest version has worked, or the handler needs no server.
     pub fn have_started(&self) -> bool {
         let state = self.0.lock();
