@@ -104,6 +104,7 @@ def serve(
     setup: Callable[[], None] | None = None,
     teardown: Callable[[], object] | None = None,
     address: str | None = None,
+    finish_hits: bool = False,
 ) -> NoReturn: ...
 @overload
 def serve(
@@ -116,6 +117,7 @@ def serve(
     teardown: Callable[[], object] | None = None,
     stream: Literal[True],
     address: str | None = None,
+    finish_hits: bool = False,
 ) -> NoReturn: ...
 @overload
 def serve(
@@ -127,6 +129,7 @@ def serve(
     setup: Callable[[], Resource],
     teardown: Callable[[Resource], object] | None = None,
     address: str | None = None,
+    finish_hits: bool = False,
 ) -> NoReturn: ...
 @overload
 def serve(
@@ -139,6 +142,7 @@ def serve(
     teardown: Callable[[Resource], object] | None = None,
     stream: Literal[True],
     address: str | None = None,
+    finish_hits: bool = False,
 ) -> NoReturn: ...
 def serve(
     open: Callable[..., State],
@@ -150,6 +154,7 @@ def serve(
     teardown: Callable[..., object] | None = None,
     stream: bool = False,
     address: str | None = None,
+    finish_hits: bool = False,
 ) -> NoReturn:
     """Serves until SIGTERM, and then raises `SystemExit`. Each Hit has a thread, which calls the first three functions:
 
@@ -167,12 +172,13 @@ def serve(
 
     `broadcast(request)` answers `zhit broadcast`, if the worker has the flag `--broadcast-to-server`. It has a thread that belongs to no Hit.
     With `stream=True`, `call` gets an iterator with the pieces of the request, so a request can be larger than the memory.
+    With `finish_hits=True`, SIGTERM lets open Hits go on to their end, and not only to the end of their running requests.
 
     If you start the server by hand, it listens on 127.0.0.1:7000, and serves only your own user and root. With an `address` such as
     "tcp://127.0.0.1:7001", it listens there instead, and serves every client that can connect."""
     require_real_threads()
     inherited = find_listener()
-    library = _Library(open, call, close, broadcast, setup, teardown, stream)
+    library = _Library(open, call, close, broadcast, setup, teardown, stream, finish_hits)
     kind = _LastingServer if setup or teardown else _Server
     server = kind(library, inherited or listen(address), is_private=not inherited and not address)
     _enlarge_stacks()
@@ -218,6 +224,7 @@ class _Library:
     setup: Callable[[], object] | None
     teardown: Callable[..., object] | None
     stream: bool
+    finish_hits: bool
 
 
 class _Server:
@@ -255,7 +262,7 @@ class _Server:
         """Makes `run` exit after the running calls. It takes no lock, so a signal handler may call it."""
         self.is_stopping = True
         self._stopped.ring()
-        for connection in list(self._connections):
+        for connection in () if self.library.finish_hits else list(self._connections):
             connection.end_after_request()
 
     def _serve_until_stop(self) -> None:
@@ -293,7 +300,7 @@ class _Server:
         require_real_threads()  # A library that a Hit has imported may have patched them.
         connection = _Connection(client)
         self._connections.add(connection)
-        if self.is_stopping:  # `stop` may have missed it.
+        if self.is_stopping and not self.library.finish_hits:  # `stop` may have missed it.
             connection.end_after_request()
         return connection
 

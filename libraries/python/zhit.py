@@ -77,6 +77,7 @@ _NO_SIGPIPE = getattr(socket, "MSG_NOSIGNAL", 0)
 _NO_WAIT = getattr(socket, "MSG_DONTWAIT", 0) if sys.platform == "linux" else 0
 _STREAM = socket.SOCK_STREAM | getattr(socket, "SOCK_NONBLOCK", 0)  # The flag saves a system call.
 _WAKE_SECONDS = 1  # A thread that waits notices after this time at the latest that another thread has closed the Hit.
+_WAKE_TIME = struct.pack("ll", _WAKE_SECONDS, 0)
 _BACKLOG_SECONDS = 0.01  # The pause before another attempt, if too many clients wait at a Unix socket.
 
 
@@ -216,6 +217,7 @@ class _Connection:
     _may_block = False  # Whether `recv` may wait for the reply to a short request. This saves a system call.
     _frames: Iterator[bytes] = iter(())  # The frames of the request that are not in `_unsent` yet.
     _poller: _Poller | None = None  # Most pages never need it.
+    _on_silence: Callable[[], None] | None = None  # A subclass gets this call at least once a second while a request waits. It may raise.
 
     def __init__(
         self,
@@ -688,7 +690,7 @@ class Hit(_Connection):
                 if self.addresses and self.asked == 1:
                     repeat = frames.copy
                     self._send_first(repeat())
-                elif not self._is_plain or self._cancelled:  # After a `cancel`, another thread may still be writing its C frame.
+                elif not self._may_send_blocking(frames):
                     self._send_first(frames)
                 else:
                     self._send_blocking(frames)
@@ -708,6 +710,10 @@ class Hit(_Connection):
                 raise
             finally:
                 frames.clear()
+
+    def _may_send_blocking(self, frames: list[_Bytes]) -> bool:
+        """After a `cancel`, another thread may still be writing its C frame."""
+        return self._is_plain and not self._cancelled and (not self._on_silence or (len(frames) == 1 and len(frames[0]) <= PIECE))
 
     def _send_blocking(self, frames: list[_Bytes]) -> None:
         """Sends a whole request without reading meanwhile. It needs no lock, because `cancel` writes nothing before `_is_last` is set."""
@@ -764,6 +770,8 @@ class Hit(_Connection):
                 self._is_plain = self._may_block and not self._is_tcp  # Whether `sendall` may wait, too.
                 if self._may_block:
                     self.socket.setblocking(True)
+                    if self._on_silence:
+                        self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, _WAKE_TIME)
                 return
             except OSError as why:
                 _raise_if_foreign(why)
@@ -775,7 +783,9 @@ class Hit(_Connection):
         if not events:
             time.sleep(seconds or 0)
         elif events != _READ or not self.socket.gettimeout():  # If the caller has set a timeout on the socket, `recv` waits.
-            self._poll(events, _WAKE_SECONDS if seconds is None else seconds)
+            is_ready = self._poll(events, _WAKE_SECONDS if seconds is None else seconds)
+            if self._on_silence and self._is_asking and not is_ready:
+                self._on_silence()
 
 
 class AsyncHit(_Connection):
@@ -968,13 +978,16 @@ class AsyncHit(_Connection):
         loop = asyncio.get_running_loop()
         self._woken = loop.create_future()
         with self._watches:
-            if wait.seconds is not None:
-                self._watches.callback(loop.call_later(wait.seconds, self._wake).cancel)
+            seconds = _WAKE_SECONDS if wait.seconds is None and self._on_silence else wait.seconds
+            if seconds is not None:
+                self._watches.callback((timer := loop.call_later(seconds, self._wake)).cancel)
             try:
                 self._watch(loop, wait.events)
             except NotImplementedError:  # The default event loop of Windows cannot watch sockets.
                 threading.Thread(target=self._watch_on_thread, args=(loop, _Poller(self.socket), wait.events), daemon=True).start()
             await self._woken
+        if self._on_silence and self._is_asking and loop.time() >= timer.when() - _BACKLOG_SECONDS:  # Timers may be a little early.
+            self._on_silence()
 
     def _watch(self, loop: asyncio.AbstractEventLoop, events: int) -> None:
         descriptor = self.socket.fileno()

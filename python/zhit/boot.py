@@ -1,34 +1,31 @@
-"""The program of each server of a pool that runs by itself: `python boot.py FOLDER`. It imitates the caller, and then serves the class."""
+"""The program of each server of a pool that runs by itself. It gets the plan from the keeper, imitates the caller, and serves the class."""
 
 from __future__ import annotations
 
-import json
-import os
+import socket
 import sys
 
+from zhit import errors, host, origins, sources
+from zhit.peers import Peer
+from zhit.session import to_base64
 
-def main(folder: str) -> None:
-    with open(os.path.join(folder, "plan"), encoding="ascii") as file:
-        plan = json.load(file)
-    sys.path[:] = [*plan["path"], os.path.dirname(os.path.dirname(__file__))]
-    from zhit import errors, host, script, sources
+_BUGS = (SyntaxError, ImportError, NameError, AttributeError, TypeError)  # No lock of an older pool causes these.
 
+
+def main() -> None:
+    keeper = Peer(socket.socket(socket.AF_UNIX))
+    keeper.socket.connect(sys.argv[2])
+    while (lines := keeper.receive()) == []:
+        pass
+    if not lines:
+        sys.exit("cannot serve: the pool has ended")
+    plan, recorder = lines[0], sources.Recorder(keeper)
     sys.path[:], sys.argv[:] = plan["path"], plan["argv"]
-    with open(os.path.join(folder, "name"), "a", encoding="ascii") as file:
-        if not file.tell():
-            print(os.environ["ZHIT_POOL"], file=file)
-    recorder = sources.Recorder(os.path.join(folder, "sources"))
     recorder.follow_imports()
-    failure = os.path.join(folder, "failure")
-    if plan["script"]:
-        recorder.add(plan["script"]["path"])
-        try:
-            script.load(plan["target"].partition(":")[2], **plan["script"])
-        except BaseException as error:
-            errors.write_failure(failure, error)
-            raise
-    host.serve_class(plan["target"], plan["key"], failure)
+    recorder.follow_settings()
 
+    def report(error: BaseException) -> None:
+        failure = to_base64(errors.pack_error(error, may_pickle=True)).decode()
+        recorder.report({"failure": failure, "text": errors.summary(error), "is_bug": isinstance(error, _BUGS)})
 
-if __name__ == "__main__":
-    main(sys.argv[1])
+    host.serve_class(lambda: origins.load(plan["recipe"], plan["django"], recorder.add), plan["key"], report, finish_hits=True)

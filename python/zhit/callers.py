@@ -109,8 +109,8 @@ class Caller(_Caller):
         super().__init__(served)
         self.link: Link | None = link
 
-    def open(self, key: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
-        return self._instance(self.ask(self._opening(key), args, kwargs))
+    def open(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
+        return self._instance(self.ask(self._opening((self.link or _ended()).pool_key), args, kwargs))
 
     def ask(self, message: Message, args: tuple[Any, ...] = (), kwargs: dict[str, Any] = NO_KEYWORDS) -> Message:
         link, request = self.link or _ended(), self._request(message, args, kwargs)
@@ -147,8 +147,8 @@ class AsyncCaller(_Caller):
         super().__init__(served)
         self.link: AsyncLink | None = link
 
-    async def open(self, key: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
-        return self._instance(await self.ask(self._opening(key), args, kwargs))
+    async def open(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
+        return self._instance(await self.ask(self._opening((self.link or _ended()).pool_key), args, kwargs))
 
     async def ask(self, message: Message, args: tuple[Any, ...] = (), kwargs: dict[str, Any] = NO_KEYWORDS) -> Message:
         link, request = self.link or _ended(), self._request(message, args, kwargs)

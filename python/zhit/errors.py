@@ -35,6 +35,10 @@ def pack_error(error: BaseException, encoder: Encoder | None = None, may_pickle:
         return pack({"error": outline(error)})
 
 
+def summary(error: BaseException) -> str:
+    return f"{type(error).__name__}: {_text_of(error)!s:.200}"
+
+
 def outline(error: BaseException) -> Message:
     start = error.__traceback__
     while start and start.tb_frame.f_globals.get("__package__") in ("zhit", "importlib"):  # The user's code begins below these frames.
@@ -173,16 +177,16 @@ def write_failure(path: str, error: BaseException) -> None:
     """Leaves the reason why a server cannot start. Several servers may do so at the same time."""
     import tempfile
 
-    packed = pack_error(error, may_pickle=True)
+    packed = pack_error(error)
     with tempfile.NamedTemporaryFile(dir=os.path.dirname(path) or ".", delete=False) as file:
         file.writelines([packed] if isinstance(packed, bytes) else packed)
     os.replace(file.name, path)
 
 
-def read_failure(path: str | os.PathLike[str], load: Load | None = None) -> Exception | None:
+def read_failure(path: str | os.PathLike[str]) -> Exception | None:
     """Returns the exception of `write_failure`, or None if there is none."""
     try:
         with open(path, "rb") as file:
-            return rebuild(unpack(file.read()).get("error"), load)
+            return rebuild(unpack(file.read()).get("error"))
     except FileNotFoundError:
         return None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import subprocess
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
@@ -31,10 +32,8 @@ class Answers(Generic[T]):
     hung: list[str] = field(default_factory=list)  # These have not answered in time, and may still run the method.
 
 
-def ask_all(pool_name: str, request: bytes, decode: Callable[[bytes], T]) -> Answers[T]:
+def ask_all(pool_name: str, request: bytes, decode: Callable[[bytes], T], cluster: str | None = None) -> Answers[T]:
     """Sends the request to all servers. Each replies with a line: its process ID, a space, and the argument of `decode`."""
-    import subprocess
-
     if len(request) > REQUEST_BYTES:
         raise ValueError(
             f"cannot ask all servers: the request has {len(request)} bytes, and the limit is {REQUEST_BYTES} (REQUEST_BYTES); "
@@ -44,7 +43,7 @@ def ask_all(pool_name: str, request: bytes, decode: Callable[[bytes], T]) -> Ans
         command = [program(), "broadcast", f"--pool={pool_name}", "--format=json", "--progress=never", f"--timeout={ASK_SECONDS}s"]
     except FileNotFoundError as error:
         raise Busy(f"cannot ask all servers: this works only on a machine that runs zhit; {error}") from None
-    done = subprocess.run(command, input=request, capture_output=True, check=False)
+    done = subprocess.run([*command, f"--cluster={cluster}"] if cluster else command, input=request, capture_output=True, check=False)
     problem = done.stderr.decode(errors="replace").strip().rpartition("\n")[2] or f"zhit broadcast has exited with {done.returncode}"
     try:
         workers = json.loads(done.stdout)["members"]

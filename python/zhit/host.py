@@ -8,13 +8,15 @@ import argparse
 import contextlib
 import importlib.util
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import NoReturn
 
 from zhit import classes
 from zhit.errors import write_failure
 from zhit.server import serve
 from zhit.session import ANY_KEY, Session, call_classmethod
+
+Report = Callable[[BaseException], None]
 
 
 def main(arguments: Sequence[str] | None = None) -> NoReturn:
@@ -28,37 +30,43 @@ def main(arguments: Sequence[str] | None = None) -> NoReturn:
         classes.split_target(options.target)
     except ValueError as error:
         parser.error(str(error))
-    serve_class(options.target, ANY_KEY if options.pickle else None, options.failure)
+
+    def report(error: BaseException) -> None:
+        if options.failure:
+            with contextlib.suppress(OSError):  # The log gets the exception anyway.
+                write_failure(options.failure, error)
+
+    serve_class(lambda: import_class(options.target), ANY_KEY if options.pickle else None, report)
 
 
-def serve_class(target: str, key: str | None, failure: str | None) -> NoReturn:
-    """`key` is that of `Session`. The file `failure` gets the exception of a failed start."""
-    with _reporting(failure):
-        cls = _import(target)
+def serve_class(load: Callable[[], type], key: str | None, report: Report, finish_hits: bool = False) -> NoReturn:
+    """`key` is that of `Session`, and `finish_hits` that of `serve`. `report` gets the exception of a failed start."""
+    with _reporting(report):
+        cls = load()
         classes.check(cls)
 
     def setup() -> None:
-        with _reporting(failure):
+        with _reporting(report):
             classes.set_up(cls)
 
     def answer_broadcast(request: bytes) -> bytes:
         return b"%d %b" % (os.getpid(), call_classmethod(cls, request, key))
 
-    serve(lambda: Session(cls, key), Session.answer_pieces, Session.close, answer_broadcast, setup=setup, stream=True)
+    serve(
+        lambda: Session(cls, key), Session.answer_pieces, Session.close, answer_broadcast, setup=setup, stream=True, finish_hits=finish_hits
+    )
 
 
 @contextlib.contextmanager
-def _reporting(path: str | None) -> Iterator[None]:
+def _reporting(report: Report) -> Iterator[None]:
     try:
         yield
     except BaseException as error:
-        if path:
-            with contextlib.suppress(OSError):  # The pool has ended, and the log gets the exception anyway.
-                write_failure(path, error)
+        report(error)
         raise
 
 
-def _import(target: str) -> type:
+def import_class(target: str) -> type:
     target = classes.add_to_path(target)
     uses_django = os.environ.get("DJANGO_SETTINGS_MODULE") and importlib.util.find_spec("django")
     if uses_django and not importlib.import_module("django.apps").apps.ready:  # Models cannot be imported before that.

@@ -1,306 +1,334 @@
-"""The process that runs `zhit serve` for as long as a pool has users: `python keeper.py DOOR FD`.
+"""The process that runs `zhit serve` for as long as a pool has users. life.py decides when, and sharing.py for whom.
 
-Each user holds a connection to the socket DOOR, and passes its stderr over it. The first one has the connection FD, and sends the plan on
-stdin. The keeper answers each user with one line of JSON when the pool is ready or has failed. If it closes the connection instead, the user
-tries again. One thread makes all decisions, so no user can join a pool that is ending.
-
-The lock DOOR.lock says which keeper owns the door. A keeper with outdated servers gives up both, and stays for the users that it has."""
+A user connects to the door in the pool's folder, and sends its plan and its stderr. The keeper answers `other` if the user needs other
+servers, `failure` or `output` if the start has failed, and `serves` and `ready` if it has not. If the keeper closes the connection instead,
+the user tries again. Each server connects, too. It gets the plan, and reports what it reads. One thread makes all decisions."""
 
 from __future__ import annotations
 
 import contextlib
 import fcntl
-import json
 import os
 import selectors
 import shutil
 import signal
 import socket
 import struct
-import subprocess
 import sys
-import tempfile
 import threading
-from collections import deque
+import time
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-if TYPE_CHECKING or __package__:
-    from zhit import sources
-else:  # As a script, it does not import the package, which would delay each start.
-    sys.path.append(os.path.dirname(__file__))
-    import sources
+from zhit import folders
+from zhit.life import Action, Event, Life, State
+from zhit.peers import DOOR, DOOR_OF_SERVERS, PIECE_BYTES, Line, Peer, is_listening
+from zhit.service import Output, Service
+from zhit.sharing import Basis, Plan
 
 CHECK_SECONDS = 0.5  # How often the keeper looks whether `zhit serve` has exited, if no event tells it.
-ORPHAN_SECONDS = 3  # After the last user has exited without `close`, running calls have this time. No page waits for them.
-OUTPUT_SECONDS = 1  # How long the keeper waits for the last output.
-GREETING_SECONDS = 5  # A user passes its stderr within this time.
-LINE_BYTES = 1 << 16  # Longer lines of output are passed on in pieces.
-LAST_LINES = 20  # So many lines of output explain a failed start.
-_PR_SET_PDEATHSIG = 1
+SEND_SECONDS = 5  # A peer reads a line of the keeper within this time.
+SECRET_BYTES = 16  # Of the key that a page needs for pickle.
 
 
-class Output:
-    """Copies the output of the pool to the stderr of one user."""
-
-    def __init__(self) -> None:
-        self.last_lines: deque[bytes] = deque(maxlen=LAST_LINES)
-        self._target = os.open(os.devnull, os.O_WRONLY)
-        reader, self.writer = os.pipe()
-        self.thread = threading.Thread(target=self._copy, args=(reader,), daemon=True)
-
-    def send_to(self, file: int) -> None:
-        os.dup2(file, self._target, inheritable=False)
-
-    def _copy(self, reader: int) -> None:
-        with open(reader, "rb") as lines:
-            is_ready = False
-            while line := lines.readline(LINE_BYTES):
-                if not is_ready and b" INFO ready on " in line:
-                    is_ready = True
-                    continue
-                self.last_lines.append(line)
-                with contextlib.suppress(OSError):  # Nobody reads this stderr any more.
-                    while line:
-                        line = line[os.write(self._target, line) :]
-
-
-class User:
-    """A process that uses the pool."""
+class User(Peer):
+    """A process that uses the pool, or wants to."""
 
     def __init__(self, connection: socket.socket) -> None:
-        self.connection = connection
-        connection.settimeout(GREETING_SECONDS)
-        greeting, self.files, _, _ = socket.recv_fds(connection, 1, 1)  # Its stderr, if it has one.
-        if not greeting:
-            raise ConnectionError("the user has disconnected")
-        self.watched = [connection.fileno()]  # A child can keep the connection open, so the keeper also watches the process.
-        pid = struct.unpack("3i", connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i")))[0]
-        with contextlib.suppress(OSError, AttributeError):  # Linux before 5.3.
-            self.watched.append(os.pidfd_open(pid))
+        super().__init__(connection)
+        self.plan: Plan | None = None
+        self.is_spare = False  # Whether it has deleted its Pool, and made another one for the same class.
+        self.has_joined = self.has_forked = False
+        self.pid = struct.unpack("3i", connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i")))[0]
+        self.process = _descriptor_of(self.pid)  # A child can keep the connection open.
 
-    def tell(self, answer: dict[str, Any]) -> None:
+    def tell(self, line: Line) -> None:
         with contextlib.suppress(OSError):
-            self.connection.sendall(json.dumps(answer).encode() + b"\n")
-
-    def has_said_goodbye(self) -> bool:
-        self.connection.setblocking(False)
-        try:
-            return bool(self.connection.recv(1))
-        except OSError:
-            return False
-
-    def close(self) -> None:
-        with contextlib.suppress(OSError):
-            self.connection.shutdown(socket.SHUT_RDWR)
-        self.connection.close()
-        for file in self.files + self.watched[1:]:
-            os.close(file)
+            self.send(line)
 
 
 class Keeper:
-    """One run of `zhit serve`, and its users."""
+    """One pool, and its users."""
 
-    def __init__(self, door: str, lock: int, folder: str, plan: dict[str, Any]) -> None:
-        self._door, self._lock, self._folder, self._plan = door, lock, folder, plan
-        self._address = os.path.join(folder, plan["socket"])
-        self._events, self._output = selectors.DefaultSelector(), Output()
+    def __init__(self, folder: str, family: str, door: socket.socket) -> None:
+        self._folder, self._family = folder, family
+        self._life, self._events, self._output = Life(time.monotonic()), selectors.DefaultSelector(), Output()
         self._users: list[User] = []  # The oldest one gets the output.
-        self._answer: dict[str, Any] | None = None
-        self._is_awaited = False  # Whether the last user has called `close`. Its other threads may still have pages.
-        self._listener = socket.socket(socket.AF_UNIX)
+        self._servers: list[Peer] = []
+        self._basis: Basis | None = None  # From the first user on.
+        self._service: Service | None = None
+        self._had_predecessor = False  # At the last start.
+        self._serves: Line = {"key": os.urandom(SECRET_BYTES).hex()}  # What a page must know.
+        self._failure: Line = {}
+        self._door = door
+        self._accept_at(door, self._on_user)
+        self._accept_at(_listen(os.path.join(folder, DOOR_OF_SERVERS)), self._on_server)
 
-    def run(self, first: User) -> None:
-        try:
-            self._add(first)
-            self._open_door()
-            self._serve = self._start()
-        except OSError as error:
-            self._close_door()
-            first.tell({"output": str(error)})
-            return
-        while self._users and self._serve.poll() is None:
-            for key, _ in self._events.select(CHECK_SECONDS):
-                if self._users and self._events.get_map().get(key.fd) is key:
+    def run(self) -> None:
+        signals, writer = socket.socketpair()
+        writer.setblocking(False)
+        signal.set_wakeup_fd(writer.fileno())
+        for number in signal.SIGTERM, signal.SIGCHLD:
+            signal.signal(number, lambda *_: None)
+        self._watch(signals, lambda: self._on(Event.TERMINATED) if signal.SIGTERM in signals.recv(PIECE_BYTES) else None)
+        while self._life.state is not State.ENDED:
+            left = (self._life.next_deadline() or float("inf")) - time.monotonic()
+            for key, _ in self._events.select(max(0, min(left, CHECK_SECONDS))):
+                if self._events.get_map().get(key.fd) is key:
                     key.data()
-        self._close_door()
-        self._stop()
-        if not self._answer:
-            self._report_failure()
+            self._check_exit()
+            self._perform(self._life.on_tick(time.monotonic()))
 
-    def _start(self) -> subprocess.Popen[bytes]:
-        with open(self._file("plan"), "w", encoding="ascii") as file:
-            json.dump(self._plan, file)
-        self._notices = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
-        self._notices.bind(self._file("notify"))
-        self._events.register(self._notices, selectors.EVENT_READ, self._on_notice)
-        serve = subprocess.Popen(
-            [*self._plan["serve"], "--listen", self._address, "--", *self._plan["server"], self._folder],
-            env={**os.environ, "NOTIFY_SOCKET": self._file("notify")},
-            stdout=self._output.writer,
-            stderr=self._output.writer,
-            preexec_fn=_end_with_parent(),  # noqa: PLW1509 - no other thread runs yet
-        )
-        os.close(self._output.writer)
-        self._output.thread.start()
-        with contextlib.suppress(OSError, AttributeError):
-            self._events.register(os.pidfd_open(serve.pid), selectors.EVENT_READ, serve.poll)
-        signal.signal(signal.SIGTERM, lambda *_: serve.terminate())
-        return serve
+    def _watch(self, file: Any, handle: Callable[[], object]) -> None:
+        self._events.register(file, selectors.EVENT_READ, handle)
 
-    def _stop(self) -> None:
-        self._serve.terminate()
-        try:
-            self._serve.wait(None if self._is_awaited else ORPHAN_SECONDS)
-        except subprocess.TimeoutExpired:
-            self._serve.terminate()
-            self._serve.wait()
-        self._output.thread.join(OUTPUT_SECONDS)
-
-    def _on_notice(self) -> None:
-        if b"READY=1" in self._notices.recv(LINE_BYTES) and not self._answer:
-            with open(self._file("name"), encoding="ascii") as file:
-                self._answer = {"address": self._address, "pool": file.readline().strip(), "key": self._plan["key"]}
-            for user in self._users:
-                user.tell(self._answer)
-
-    def _report_failure(self) -> None:
-        """Tells the users why the pool has not started, and keeps the file with the exception until they have read it."""
-        output = b"".join(self._output.last_lines).decode(errors="replace").strip()
-        for user in self._users:
-            user.tell({"failure": self._file("failure"), "output": output or f"zhit serve has exited with {self._serve.returncode}"})
-        for user in self._users:
+    def _accept_at(self, listener: socket.socket, handle: Callable[[socket.socket], None]) -> None:
+        def accept() -> None:
             with contextlib.suppress(OSError):
-                user.connection.recv(1)
+                connection = listener.accept()[0]
+                connection.settimeout(SEND_SECONDS)
+                handle(connection)
 
-    def _open_door(self) -> None:
-        with contextlib.suppress(FileNotFoundError):
-            os.unlink(self._door)
-        self._listener.bind(self._door)
-        self._listener.listen(socket.SOMAXCONN)
-        self._events.register(self._listener, selectors.EVENT_READ, self._on_knock)
+        self._watch(listener, accept)
+
+    # The life of the pool
+
+    def _on(self, event: Event) -> None:
+        self._perform(self._life.on(time.monotonic(), event))
+
+    def _perform(self, actions: list[Action]) -> None:
+        for action in actions:
+            if action is Action.START:
+                self._start()
+            elif action is Action.CLOSE:
+                self._close_door()
+            elif action is Action.DISMISS:
+                for user in list(self._users):
+                    self._forget(user).close()
+            elif action in (Action.ANNOUNCE, Action.TELL):
+                self._read_servers()
+                for user in list(self._users):
+                    self._answer(user, self._failure if action is Action.TELL else None)
+            elif self._service:
+                {Action.STOP: self._service.stop, Action.CUT: self._service.cut, Action.KILL: self._service.process.kill}[action]()
+
+    def _start(self) -> None:
+        assert self._basis
+        self._had_predecessor = self._has_predecessor()
+        try:
+            self._service = Service(self._basis.plan, self._folder, self._output)
+        except OSError as error:
+            self._failure = {"output": str(error)}
+            self._on(Event.EXITED)
+        else:
+            self._watch(self._service.notices, self._read_notices)
+
+    def _read_notices(self) -> None:
+        with contextlib.suppress(BlockingIOError):
+            while service := self._service:
+                name, _, value = service.notices.recv(PIECE_BYTES).decode().strip().partition("=")
+                if name == "X_ZHIT_SERVES":
+                    cluster, pool, wait, timeout = value.split()
+                    self._serves.update(address=service.address, pid=service.process.pid, cluster=cluster, pool=pool)
+                    self._serves.update(wait=float(wait), timeout=float(timeout))
+                    self._on(Event.SERVES)
+                elif name == "READY":
+                    self._on(Event.ALL_SERVE)
+
+    def _check_exit(self) -> None:
+        if (service := self._service) and service.process.poll() is not None:
+            self._read_servers()
+            self._events.unregister(service.notices)
+            service.notices.close()
+            service.stop()
+            self._service, self._failure = None, {"output": service.last_output()}
+            if self._had_predecessor:
+                self._on(Event.BLOCKED)
+            self._on(Event.EXITED)
+
+    def _has_predecessor(self) -> bool:
+        """Returns whether an outdated or ending pool of this class lives. It may hold a lock that the new servers need."""
+        others = [folder for folder in folders.of_family(os.path.dirname(self._folder), self._family) if folder != self._folder]
+        return any(not folders.has_door(folder) and folders.is_kept(folder) for folder in others)
 
     def _close_door(self) -> None:
-        """Lets the next keeper begin."""
-        if self._listener.fileno() >= 0:
-            for path in (self._door, self._door + ".lock"):
-                with contextlib.suppress(FileNotFoundError):
-                    os.unlink(path)
-            os.close(self._lock)
-            with contextlib.suppress(KeyError):
-                self._events.unregister(self._listener)
-            self._listener.close()
+        if self._door.fileno() >= 0:
+            with contextlib.suppress(FileNotFoundError):
+                os.unlink(os.path.join(self._folder, DOOR))
+            self._events.unregister(self._door)
+            self._door.close()
 
-    def _on_knock(self) -> None:
-        try:
-            user = User(self._listener.accept()[0])
-        except OSError:
-            return
-        if sources.has_changed(self._file("sources")) or (self._answer and not is_listening(self._address)):
-            self._close_door()
-            user.close()
-        else:
-            self._add(user)
+    # Servers
 
-    def _add(self, user: User) -> None:
+    def _on_server(self, connection: socket.socket) -> None:
+        assert self._basis
+        server = Peer(connection)
+        server.send({**self._basis.plan, "key": self._serves["key"]})
+        connection.setblocking(False)
+        self._servers.append(server)
+        self._watch(connection, self._read_servers)
+
+    def _read_servers(self) -> None:
+        """Reads all reports, so that the next decision knows them."""
+        for server in list(self._servers):
+            with contextlib.suppress(BlockingIOError, ValueError):  # A child of the server may have written within a line.
+                while server in self._servers:
+                    if (lines := server.receive()) is None:
+                        self._servers.remove(server)
+                        self._events.unregister(server.socket)
+                        server.close()
+                    for line in lines or ():
+                        self._on_report(line)
+
+    def _on_report(self, line: Line) -> None:
+        assert self._basis
+        if "source" in line:
+            self._basis.add_source(line["source"], line["stamp"])
+        elif "failure" in line:
+            self._failure = {"failure": line["failure"]}
+            is_blocked = not line["is_bug"] and self._life.state is State.STARTING and (self._had_predecessor or self._has_predecessor())
+            if is_blocked:
+                for user in self._users:
+                    user.tell({"blocked": line["text"]})
+            self._on(Event.BLOCKED if is_blocked else Event.RAISED)
+        elif self._basis.add_read(line["read"]) and self._life.state in (State.SERVING, State.READY):
+            texts = (user.plan and self._basis.difference(user.plan, {line["read"]}) for user in self._users)
+            if text := next(filter(None, texts), None):
+                name = self._basis.plan["recipe"]["name"]
+                self._output.say(f"warning: processes share the servers of {name}, which read only now that {text}; pass isolated=True")
+
+    # Users
+
+    def _on_user(self, connection: socket.socket) -> None:
+        user = User(connection)
         self._users.append(user)
-        for file in user.watched:
-            self._events.register(file, selectors.EVENT_READ, lambda: self._remove(user))
-        self._direct_output()
-        if self._answer:
-            user.tell(self._answer)
+        self._watch(connection, lambda: self._read_user(user))
+        if user.process is not None:
+            self._watch(user.process, lambda: self._on_death(user))
 
-    def _remove(self, user: User) -> None:
-        self._users.remove(user)
-        for file in user.watched:
-            self._events.unregister(file)
-        self._is_awaited = user.has_said_goodbye()
-        if self._users:
-            self._direct_output()
-            user.close()
+    def _read_user(self, user: User) -> None:
+        if (lines := user.receive(takes_file=True)) is None:
+            self._on_leave(user, has_closed=False)
+        for line in lines or ():
+            if user not in self._users:
+                break
+            if "plan" in line:
+                self._on_plan(user, line)
+            elif "close" in line:
+                self._on_leave(user, has_closed=True)
+            elif "forks" in line:
+                user.has_forked = True
+            elif "spare" in line:
+                user.is_spare = True
+                self._count_users(may_return=True)
+
+    def _on_plan(self, user: User, line: Line) -> None:
+        user.plan = line["plan"]
+        self._direct_output()
+        if not self._basis:
+            self._basis = Basis(line["plan"])
+            if line["why"]:
+                self._output.say(f"starting another pool of {line['plan']['recipe']['name']}, because {line['why']}")
+        self._read_servers()
+        is_gone = self._life.state in (State.SERVING, State.READY) and not is_listening(self._serves["address"])
+        if (change := self._basis.change()) or is_gone or self._door.fileno() < 0:
+            self._close_door()
+            user.tell({"other": change, "is_outdated": True})
+            self._forget(user).close()
+            self._count_users(may_return=False)
+        elif self._life.state is not State.FAILED:
+            self._answer(user)
+            if user in self._users:
+                self._on(Event.WANTED)
+
+    def _answer(self, user: User, failure: Line | None = None) -> None:
+        """Tells a user the state of the pool. Only the start shows what the servers read, so the answer may be `other` each time."""
+        if not user.plan or not self._basis:
+            return
+        if not user.has_joined and (text := self._basis.difference(user.plan)):
+            user.tell({"other": text})
+            self._forget(user).close()
+            self._count_users(may_return=True)
+        elif failure:
+            user.tell(failure)
+        elif self._life.state in (State.SERVING, State.READY):
+            user.has_joined = True
+            user.tell({"serves": self._serves, "ready": self._life.state is State.READY})
+
+    def _on_death(self, user: User) -> None:
+        user.socket.setblocking(False)
+        with contextlib.suppress(BlockingIOError):
+            while user in self._users:
+                self._read_user(user)
+        if user in self._users:
+            self._on_leave(user, has_closed=False)
+
+    def _on_leave(self, user: User, has_closed: bool) -> None:
+        self._forget(user)
+        if user.has_forked and not has_closed and self._service and "pool" in self._serves:
+            arguments = (user.pid, self._serves["cluster"], self._serves["pool"])
+            threading.Thread(target=self._service.end_pages_of, args=arguments, daemon=True).start()
+        if user.plan:
+            self._count_users(may_return=not has_closed and not user.has_joined)
+        if self._life.state in (State.ENDING, State.ENDED) and not self._users:
+            self._output.send_to(user.files[0] if user.files else None)
+            user.socket.detach()  # It ends with this process, so `close` can wait for that.
         else:
-            user.connection.detach()  # It ends with this process, so `close` can wait for that.
+            user.close()
+
+    def _count_users(self, may_return: bool) -> None:
+        """Reports if no user needs the pool. `may_return`: the last one has not had its answer, and another process may take its place."""
+        users = [user for user in self._users if user.plan]
+        if all(user.is_spare for user in users):
+            self._on(Event.ABANDONED if (may_return or users) and self._door.fileno() >= 0 else Event.UNWANTED)
+
+    def _forget(self, user: User) -> User:
+        self._users.remove(user)
+        self._events.unregister(user.socket)
+        if user.process is not None:
+            self._events.unregister(user.process)
+            os.close(user.process)
+        self._direct_output()
+        return user
 
     def _direct_output(self) -> None:
-        if files := [file for user in self._users for file in user.files]:
-            self._output.send_to(files[0])
-
-    def _file(self, name: str) -> str:
-        return os.path.join(self._folder, name)
+        self._output.send_to(next((file for user in self._users for file in user.files), None))
 
 
-def is_listening(address: str) -> bool:
-    """Returns whether a process listens on this socket. A connection without a request needs no slot."""
-    with socket.socket(socket.AF_UNIX) as probe:
-        probe.setblocking(False)
-        try:
-            probe.connect(address)
-        except OSError as error:
-            return isinstance(error, BlockingIOError)
-    return True
+def _listen(path: str) -> socket.socket:
+    listener = socket.socket(socket.AF_UNIX)
+    listener.bind(path)
+    listener.listen(socket.SOMAXCONN)
+    return listener
 
 
-def _end_with_parent() -> Callable[[], object] | None:
-    """Returns a function after which a child gets SIGTERM if the keeper is killed."""
+def _descriptor_of(pid: int) -> int | None:
     try:
-        import ctypes
-
-        prctl = ctypes.CDLL(None).prctl
-    except (ImportError, OSError, AttributeError):
+        return os.pidfd_open(pid)
+    except (OSError, AttributeError):  # Linux before 5.3.
         return None
-    return lambda: prctl(_PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGTERM))
 
 
-def _try_lock(path: str, flags: int) -> int | None:
-    """Returns a descriptor with the lock, or None if another process has it."""
-    try:
-        file = os.open(path, flags | os.O_NOFOLLOW, 0o600)
-    except FileNotFoundError:
-        return None
-    with contextlib.suppress(BlockingIOError, FileNotFoundError):
-        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        if os.path.samestat(os.fstat(file), os.stat(path)):  # Otherwise its last owner has removed it.
-            return file
-    os.close(file)
-    return None
-
-
-def _make_folder(door: str) -> str:
-    """Returns a new folder, and removes those of killed keepers. A lock on it also keeps systemd-tmpfiles away."""
-    base, key = os.path.split(door)
-    for entry in os.scandir(base):
-        if entry.name.startswith(key + "-") and (unused := _try_lock(entry.path, os.O_RDONLY)) is not None:
-            shutil.rmtree(entry.path, ignore_errors=True)
-            os.close(unused)
-    folder = tempfile.mkdtemp(prefix=key + "-", dir=base)
-    _try_lock(folder, os.O_RDONLY)
-    return folder
-
-
-def main(door: str, first: int) -> None:
-    plan = json.loads(sys.stdin.buffer.readline())
+def main() -> None:
+    """The arguments are the base, the family, and the folders that the caller has tried. The first process exits when there is a door at
+    which the caller has not knocked, or when another keeper is about to open one."""
+    base, family, *tried = sys.argv[2:]
+    for number in (signal.SIGCHLD, signal.SIGTERM, signal.SIGINT, signal.SIGHUP):  # The caller may have ignored or blocked them.
+        signal.signal(number, signal.SIG_DFL)
+    signal.pthread_sigmask(signal.SIG_SETMASK, [])
+    if (lock := folders.try_lock(base, fcntl.LOCK_EX)) is None:
+        return
+    if any(folder not in tried and folders.has_door(folder) and folders.is_kept(folder) for folder in folders.of_family(base, family)):
+        return
+    folder = folders.create(base, family)
+    door = _listen(os.path.join(folder, DOOR))
+    os.close(lock)
     if os.fork():  # The caller neither has to reap the keeper, nor finds it among its children.
         os._exit(0)
     with open(os.devnull, "r+b") as null:
         for file in range(3):
             os.dup2(null.fileno(), file)
-    for number in (signal.SIGCHLD, signal.SIGTERM, signal.SIGINT, signal.SIGHUP):  # The caller may have ignored or blocked them.
-        signal.signal(number, signal.SIG_DFL)
-    signal.pthread_sigmask(signal.SIG_SETMASK, [])
-    user = User(socket.socket(fileno=first))
     try:
-        lock = _try_lock(door + ".lock", os.O_RDWR | os.O_CREAT)
-        if lock is None:
-            return
-        folder = _make_folder(door)
-    except OSError as error:
-        user.tell({"output": str(error)})
-        return
-    try:
-        Keeper(door, lock, folder, plan).run(user)
+        Keeper(folder, family, door).run()
     finally:
         shutil.rmtree(folder, ignore_errors=True)
-
-
-if __name__ == "__main__":
-    main(sys.argv[1], int(sys.argv[2]))

@@ -11,22 +11,30 @@ from zhit.session import ANY_KEY, Session
 
 
 class Link(Protocol):
+    pool_key: str  # What the page sends to use pickle.
+
     def exchange(self, request: Packed) -> bytes | Reader: ...
     def close(self) -> None: ...
 
 
 class AsyncLink(Protocol):
+    pool_key: str  # What the page sends to use pickle.
+
     async def exchange(self, request: Packed) -> bytes | Reader: ...
     async def close(self) -> None: ...
 
 
 class HitLink(Hit):
+    pool_key = ANY_KEY
+
     def exchange(self, request: Packed, progress: Progress | None = None) -> bytes | Reader:
         """Empties a list of parts, so that no traceback keeps the page from resizing its buffers."""
         return self._call(request, Reader, progress)
 
 
 class AsyncHitLink(AsyncHit):
+    pool_key = ANY_KEY
+
     async def exchange(self, request: Packed, progress: Progress | None = None) -> bytes | Reader:
         """Empties a list of parts, so that the page can resize its buffers while the call waits."""
         return await self._call(request, Reader, progress)
@@ -34,6 +42,8 @@ class AsyncHitLink(AsyncHit):
 
 class LocalLink:
     """For `in_process`. The values pass through the same messages, so they are copied and refused as with a server."""
+
+    pool_key = ANY_KEY
 
     def __init__(self, cls: type) -> None:
         self._session = Session(cls, ANY_KEY)
@@ -51,6 +61,8 @@ class LocalLink:
 
 
 class AsyncLocalLink:
+    pool_key = ANY_KEY
+
     def __init__(self, cls: type) -> None:
         self._link = LocalLink(cls)
 

@@ -1,20 +1,20 @@
-"""The three places where the class of a `Pool` can run: in a pool that runs by itself, behind an address, or in the caller."""
+"""The places where the class of a `Pool` can run: behind an address, or in the caller. launched.py has the pool that runs by itself."""
 
 from __future__ import annotations
 
 import os
 import threading
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any, NoReturn, Protocol
 
 from zhit import classes
-from zhit.client import Busy, _addresses, _raise_if_foreign, _raise_if_from_handler
+from zhit.client import Busy, _addresses, _options, _raise_if_foreign, _raise_if_from_handler
 from zhit.links import AsyncHitLink, AsyncLink, AsyncLocalLink, HitLink, Link, LocalLink
 from zhit.session import ANY_KEY, call_classmethod
+from zhit.settings import limit
 
 if TYPE_CHECKING:
     from zhit.everywhere import Answers
-    from zhit.launcher import Launcher
 
 NO_LISTENER = 4  # The code of `Busy` if no address answers. A listener that finds no broker has the same one.
 
@@ -22,63 +22,26 @@ Request = Callable[[str], bytes]  # Returns a broadcast with this key.
 Decode = Callable[[bytes], Any]
 
 
-class Place(Protocol):
-    @property
-    def key(self) -> str:
-        """What a page sends to use pickle. It is valid after `connect`."""
+class Options:
+    """The options of a pool's pages, as `Hit` takes them."""
 
+    def __init__(self, **named: Any) -> None:
+        self.named: dict[str, Any] = {
+            name: limit(value) if name in ("wait", "timeout") else value for name, value in named.items() if value is not None
+        }
+        self.text = _options("", self.named).decode()
+
+
+class Place(Protocol):
     def start(self) -> None: ...
     def close(self) -> None: ...
-    def connect(self, options: str) -> Link: ...
-    async def connect_async(self, options: str) -> AsyncLink: ...
+    def connect(self, options: Options) -> Link: ...
+    async def connect_async(self, options: Options) -> AsyncLink: ...
     def ask_all(self, request: Request, decode: Decode) -> Answers[Any]: ...
-
-
-class Launched:
-    """If the pool has died, the next page starts it again."""
-
-    def __init__(self, launcher: Launcher) -> None:
-        self._launcher = launcher
-
-    @property
-    def key(self) -> str:
-        return self._launcher.key
-
-    def start(self) -> None:
-        self._launcher.start()
-
-    def close(self) -> None:
-        self._launcher.close()
-
-    def connect(self, options: str) -> Link:
-        address = self._launcher.address()
-        try:
-            return _connect(address, options)
-        except Busy:
-            self._launcher.on_unreachable()
-        return _connect(self._launcher.address(), options)
-
-    async def connect_async(self, options: str) -> AsyncLink:
-        import asyncio
-
-        address = self._launcher.running_address() or await asyncio.to_thread(self._launcher.address)
-        try:
-            return await _connect_async(address, options)
-        except Busy:
-            self._launcher.on_unreachable()
-        return await _connect_async(await asyncio.to_thread(self._launcher.address), options)
-
-    def ask_all(self, request: Request, decode: Decode) -> Answers[Any]:
-        from zhit import everywhere
-
-        name = self._launcher.pool_name()
-        return everywhere.ask_all(name, request(self.key), decode)
 
 
 class Elsewhere:
     """Others start and stop these servers."""
-
-    key = ANY_KEY
 
     def __init__(
         self, address: str, pool: str | None, certificate: str | os.PathLike[str] | None, ca: str | os.PathLike[str] | None
@@ -96,11 +59,11 @@ class Elsewhere:
     def close(self) -> None:
         pass
 
-    def connect(self, options: str) -> Link:
-        return _connect(self._address, options, *self._files)
+    def connect(self, options: Options) -> Link:
+        return _connect(self._address, options.text, *self._files)
 
-    async def connect_async(self, options: str) -> AsyncLink:
-        return await _connect_async(self._address, options, *self._files)
+    async def connect_async(self, options: Options) -> AsyncLink:
+        return await _connect_async(self._address, options.text, *self._files)
 
     def ask_all(self, request: Request, decode: Decode) -> Answers[Any]:
         from zhit import everywhere
@@ -109,13 +72,11 @@ class Elsewhere:
             raise ValueError(
                 "cannot ask all servers: an address does not name their pool; add pool=NAME here, and --pool NAME to zhit serve"
             )
-        return everywhere.ask_all(self._pool, request(self.key), decode)
+        return everywhere.ask_all(self._pool, request(ANY_KEY), decode)
 
 
 class Here:
     """As in a server, `setup` runs once on each thread that serves pages."""
-
-    key = ANY_KEY
 
     def __init__(self, target: type | str) -> None:
         self._target, self._thread = target, threading.local()
@@ -126,16 +87,16 @@ class Here:
     def close(self) -> None:
         pass
 
-    def connect(self, options: str) -> Link:
+    def connect(self, options: Options) -> Link:
         return LocalLink(self._class())
 
-    async def connect_async(self, options: str) -> AsyncLink:
+    async def connect_async(self, options: Options) -> AsyncLink:
         return AsyncLocalLink(self._class())
 
     def ask_all(self, request: Request, decode: Decode) -> Answers[Any]:
         from zhit.everywhere import Answers
 
-        reply, name = call_classmethod(self._class(), request(self.key), ANY_KEY), f"in_process/{os.getpid()}"
+        reply, name = call_classmethod(self._class(), request(ANY_KEY), ANY_KEY), f"in_process/{os.getpid()}"
         try:
             return Answers(results={name: decode(reply)}, failed={}, hung=[])
         except Exception as error:  # noqa: BLE001 - the caller finds it in `failed`
@@ -151,21 +112,33 @@ class Here:
         return cls
 
 
+class Nowhere:
+    """Stands for a pool that runs by itself on other systems than Linux. A module can create it there, but a page cannot use it."""
+
+    def _refuse(self, *_: object, **__: object) -> NoReturn:
+        raise OSError("cannot start the pool: zhit runs only on Linux; pass address= or in_process=True")
+
+    start = connect = connect_async = ask_all = _refuse
+
+    def close(self) -> None:
+        pass
+
+
 def _connect(address: str, options: str, *files: Any) -> Link:
     try:
         return HitLink(address, options, *files)
     except OSError as error:
-        raise _busy(error) from error
+        raise busy(error) from error
 
 
 async def _connect_async(address: str, options: str, *files: Any) -> AsyncLink:
     try:
         return await AsyncHitLink(address, options, *files).connect()
     except OSError as error:
-        raise _busy(error) from error
+        raise busy(error) from error
 
 
-def _busy(error: OSError) -> Busy:
+def busy(error: OSError) -> Busy:
     """A page must be able to tell this from an `OSError` of its class."""
     if isinstance(error, ConnectionError):
         _raise_if_from_handler(error)

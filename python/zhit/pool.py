@@ -5,17 +5,23 @@ from __future__ import annotations
 import binascii
 import copy
 import os
+import sys
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypedDict, TypeVar, overload
 
-from zhit import classes, pickles
+from zhit import classes, pickles, settings
 from zhit.callers import AsyncCaller, Caller, Served
-from zhit.client import Duration, _options
+from zhit.client import Duration
 from zhit.messages import unpack
-from zhit.places import Elsewhere, Here, Launched, Place
+from zhit.places import Elsewhere, Here, Nowhere, Options, Place
 from zhit.proxies import AsyncProxy, method_name
 from zhit.session import to_base64
 from zhit.values import Encoder
+
+if sys.platform == "linux":  # A fork during a later import would leave its lock to the child.
+    from zhit.launched import Launched
+    from zhit.launcher import Launcher
+    from zhit.plan import Planner
 
 if TYPE_CHECKING:
     from typing_extensions import ParamSpec, Self, Unpack
@@ -29,6 +35,8 @@ else:
 
     P = getattr(typing, "ParamSpec", TypeVar)("P")  # Python 3.9 has no ParamSpec.
 
+START_SECONDS = 600  # The default of `start_wait`.
+
 T = TypeVar("T")
 R = TypeVar("R")
 
@@ -38,9 +46,12 @@ class _Arguments(TypedDict, total=False):
     slots: int | None
     wait: Duration | None
     timeout: Duration | None
+    start_wait: Duration | None
     max_hits: int | None
     max_memory: int | str | None
     handles: Iterable[type | str]
+    watch: Iterable[str | os.PathLike[str]]
+    isolated: bool | None
     address: str | os.PathLike[str] | None
     pool: str | None
     certificate: str | os.PathLike[str] | None
@@ -61,6 +72,9 @@ class Pool(Generic[P, T]):
 
     - `processes` is the number of servers (1). `slots` is the number of pages that they serve at a time (one each).
     - `wait` is how long a page waits for a slot before `Busy` (10 s). `timeout` is the deadline of each call before `Timeout` (30 s).
+    - `start_wait` is how long a page waits for the start of the pool before `Busy` (600 s). For all three, `math.inf` means no limit.
+    - `watch` lists files that the servers read. After a change, as after an edit of their modules, new processes get new servers.
+    - `isolated=True` shares the servers only with processes that have the same command line and environment. Test runners get this.
     - `max_hits` and `max_memory` replace a server after so many pages, or when it has grown to this size, such as "500MiB".
     - `handles` lists the types of results that stay in the server, in addition to `handles` of the class.
     - `address` uses the servers of `zhit serve` instead. It, `pool`, `certificate` and `ca` are those of `Hit`.
@@ -79,9 +93,12 @@ class Pool(Generic[P, T]):
         slots: int | None = None,
         wait: Duration | None = None,
         timeout: Duration | None = None,
+        start_wait: Duration | None = None,
         max_hits: int | None = None,
         max_memory: int | str | None = None,
         handles: Iterable[type | str] = (),
+        watch: Iterable[str | os.PathLike[str]] = (),
+        isolated: bool | None = None,
         address: str | os.PathLike[str] | None = None,
         pool: str | None = None,
         certificate: str | os.PathLike[str] | None = None,
@@ -99,28 +116,27 @@ class Pool(Generic[P, T]):
         self._served = Served(target if isinstance(target, str) else classes.name_of(target), uses_pickle, _names_of(handles))
         if self._served.handles and not uses_pickle:
             raise ValueError("cannot use handles= without pickle: pass pickle=True, or list the types in `handles` of the class")
-        self._options: dict[str, Any] = {}  # Of each Hit. A pool that runs by itself has its own defaults.
+        self._options = Options()  # A pool that runs by itself has its own defaults.
         self._place: Place
         if in_process:
             self._place = Here(target)
         elif address is not None:
             # `processes` and the like are ignored, so that a setting alone can switch an application to production.
             self._place = Elsewhere(os.fspath(address), pool, certificate, ca)
-            self._options = {"pool": pool, "wait": wait, "timeout": timeout}
+            self._options = Options(pool=pool, wait=wait, timeout=timeout)
         elif pool or certificate or ca:
             raise ValueError("cannot use pool, certificate or ca without address: they describe the servers of zhit serve; add address=")
         else:
-            from zhit.launcher import Launcher
-
-            self._place = Launched(Launcher(target, processes, slots, wait, timeout, max_hits, max_memory))
-        self._text = _options("", self._options).decode()
+            flags = settings.flags(processes, slots, max_hits, max_memory, wait=wait, timeout=timeout)
+            start_seconds = START_SECONDS if start_wait is None else settings.seconds("start_wait", start_wait)
+            self._place = _launched(target, flags, settings.paths(watch), isolated, start_seconds)
 
     def __repr__(self) -> str:
         return f"<zhit.Pool of {self._served.name}>"
 
     def open(self, /, *args: P.args, **kwargs: P.kwargs) -> Page[T]:
         """Use this with `with` or `async with`. It reserves a slot, and creates the instance there with these arguments."""
-        return Page(self._place, self._text, self._served, args, kwargs)
+        return Page(self._place, self._options, self._served, args, kwargs)
 
     def options(self, *, label: str | None = None, wait: Duration | None = None, timeout: Duration | None = None) -> Self:
         """Returns the same pool with other options for its pages: `pdfs.options(label=request.path).open(data)`.
@@ -128,12 +144,11 @@ class Pool(Generic[P, T]):
         The `label` names the page in logs and in `zhit ping --hits`. It may be any text."""
         changes = {name: value for name, value in (("label", label), ("wait", wait), ("timeout", timeout)) if value is not None}
         other = copy.copy(self)
-        other._options = {**self._options, **changes}
-        other._text = _options("", other._options).decode()
+        other._options = Options(**{**self._options.named, **changes})
         return other
 
     def start(self) -> None:
-        """Starts the servers now, and waits until they work, so that the first page need not. Raises the error of the import or `setup`."""
+        """Starts the servers now, and waits until all of them work, so that the first page need not. Raises the error of the import or `setup`."""
         self._place.start()
 
     def close(self) -> None:
@@ -164,6 +179,12 @@ class Pool(Generic[P, T]):
         return self._place.ask_all(request, lambda reply: served.checked(unpack(binascii.a2b_base64(reply), load=served.load))["value"])
 
 
+def _launched(target: type | str, flags: list[str], watch: list[str], isolated: bool | None, start_seconds: float) -> Place:
+    if sys.platform != "linux":
+        return Nowhere()
+    return Launched(Launcher(Planner(target, flags, watch, isolated), start_seconds))
+
+
 def _names_of(handles: Iterable[type | str]) -> list[str]:
     kinds = list(handles) if isinstance(handles, Iterable) and not isinstance(handles, (str, type)) else [None]
     names = [classes.name_of(kind) if isinstance(kind, type) else kind for kind in kinds]
@@ -177,7 +198,7 @@ class Page(Generic[T]):
 
     __slots__ = ("_args", "_caller", "_kwargs", "_options", "_place", "_served")
 
-    def __init__(self, place: Place, options: str, served: Served, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
+    def __init__(self, place: Place, options: Options, served: Served, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
         self._place, self._options, self._served, self._args, self._kwargs = place, options, served, args, kwargs
         self._caller: Any = None
 
@@ -185,7 +206,7 @@ class Page(Generic[T]):
         self._begin()
         caller = self._caller = Caller(self._served, self._place.connect(self._options))
         try:
-            instance: T = caller.open(self._place.key, self._args, self._kwargs)
+            instance: T = caller.open(self._args, self._kwargs)
         except BaseException:
             caller.close()
             raise
@@ -199,7 +220,7 @@ class Page(Generic[T]):
         self._begin()
         caller = self._caller = AsyncCaller(self._served, await self._place.connect_async(self._options))
         try:
-            instance: AsyncProxy[T] = await caller.open(self._place.key, self._args, self._kwargs)
+            instance: AsyncProxy[T] = await caller.open(self._args, self._kwargs)
         except BaseException:
             await caller.close()
             raise

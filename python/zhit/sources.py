@@ -1,45 +1,45 @@
-"""The files that the servers of a pool have imported, and whether one of them has changed since.
-
-The list is a file with a line of JSON for each module: its path, and its stamp directly before the import."""
+"""Notes what a server reads: its modules, its arguments and its variables. The keeper decides by them who may share the server."""
 
 from __future__ import annotations
 
 import contextlib
-import json
 import os
 import sys
 import sysconfig
+import threading
+from collections.abc import Callable
 from importlib.machinery import ExtensionFileLoader, ModuleSpec, SourceFileLoader
 from importlib.util import cache_from_source
-from types import CodeType, ModuleType
+from types import CodeType, FrameType, ModuleType
+from typing import Any
+
+from zhit.peers import Line, Peer
+from zhit.sharing import ALL_VARIABLES, ARGUMENTS, WORD, stamp
 
 CACHE_SECONDS = 2  # A .pyc file has the time of its source in whole seconds, so it can hide an edit within this time.
 
 
-def has_changed(list_path: str) -> bool:
-    """Returns whether a file of the list differs from what a server has imported."""
-    for line in _lines(list_path):
-        with contextlib.suppress(ValueError):  # A server is writing this line, or the disk was full.
-            path, stamp = json.loads(line)
-            if _stamp(path) != stamp:
-                return True
-    return False
-
-
 class Recorder:
-    """Adds the files of this process to the list."""
+    """Reports each thing to the keeper once."""
 
-    def __init__(self, list_path: str) -> None:
-        self._path, self._known = list_path, set(_lines(list_path))
-        self._installed = tuple(sysconfig.get_path(name) + os.sep for name in ("stdlib", "purelib", "platlib"))
+    def __init__(self, keeper: Peer) -> None:
+        self._keeper, self._lock, self._pid = keeper, threading.RLock(), os.getpid()
+        self._reads: set[str] = set()
+        self._standard = sysconfig.get_path("stdlib") + os.sep
+
+    def report(self, line: Line) -> None:
+        if self._pid == os.getpid():
+            with self._lock, contextlib.suppress(OSError):
+                self._keeper.send(line)
 
     def add(self, path: str) -> None:
         """Call this before you read the file. Then an edit in between counts as a change."""
-        line = json.dumps([os.path.abspath(path), _stamp(path)])
-        if line not in self._known:
-            self._known.add(line)
-            with contextlib.suppress(OSError), open(self._path, "ab", buffering=0) as file:
-                file.write(line.encode() + b"\n")
+        self.report({"source": os.path.abspath(path), "stamp": stamp(path)})
+
+    def add_read(self, name: str) -> None:
+        if name not in self._reads:
+            self._reads.add(name)
+            self.report({"read": name})
 
     def follow_imports(self) -> None:
         """Adds all modules of this process, also those that a method imports much later."""
@@ -47,7 +47,7 @@ class Recorder:
 
         def get_current_code(loader: SourceFileLoader, fullname: str) -> CodeType | None:
             self.add(loader.path)
-            if self._drop_doubtful_cache(loader.path):
+            if self._has_doubtful_cache(loader.path):
                 return loader.source_to_code(loader.get_data(loader.path), loader.path)
             return get_code(loader, fullname)
 
@@ -61,33 +61,88 @@ class Recorder:
         for module in list(sys.modules.values()):
             if isinstance(path := getattr(module, "__file__", None), str):
                 self.add(path)
+        for archive in filter(None, map(_archive_of, sys.path)):
+            self.add(archive)
 
-    def _drop_doubtful_cache(self, path: str) -> bool:
-        """Returns whether the .pyc file may be older than its source. If so, removes it, so that a later import writes a better one."""
+    def follow_settings(self) -> None:
+        """Adds the variables and arguments that Python code reads from now on."""
+        environ: Any = type(os.environ)
+        get_item, iterate = environ.__getitem__, environ.__iter__
+
+        def get_noted_item(self_: Any, name: Any) -> Any:
+            if isinstance(name, (str, bytes)) and (text := os.fsdecode(name)) not in self._reads and not _is_in_copy(sys._getframe(1)):
+                self.add_read(text)
+            return get_item(self_, name)
+
+        def iterate_noted(self_: Any) -> Any:
+            if not self._is_standard(sys._getframe(1)):
+                self.add_read(ALL_VARIABLES)
+            return iterate(self_)
+
+        environ.__getitem__, environ.__iter__ = get_noted_item, iterate_noted
+        sys.argv = _Arguments(sys.argv, self.add_read)
+
+    def _is_standard(self, frame: FrameType | None) -> bool:
+        """subprocess, urllib and others look at all variables, and depend on few."""
+        while frame and frame.f_globals.get("__name__") in _OF_ENVIRON:
+            frame = frame.f_back
+        path = frame.f_code.co_filename if frame else ""
+        return path.startswith(("<frozen", self._standard)) and "-packages" not in path
+
+    def _has_doubtful_cache(self, path: str) -> bool:
+        """Returns whether the .pyc file may be older than its source."""
         try:
-            cache = cache_from_source(path)
-            source, written = os.stat(path), os.stat(cache).st_mtime
+            source, written = os.stat(path), os.stat(cache_from_source(path)).st_mtime
         except (OSError, NotImplementedError):
             return False
-        # An installer writes both files at the same time.
-        if written >= (source.st_mtime if path.startswith(self._installed) else source.st_ctime + CACHE_SECONDS):
-            return False
-        with contextlib.suppress(OSError):
-            os.unlink(cache)
-        return True
+        is_installed = path.startswith(self._standard) or "-packages" in path  # An installer writes both files at the same time.
+        return written < (source.st_mtime if is_installed else source.st_ctime + CACHE_SECONDS)
 
 
-def _lines(list_path: str) -> list[str]:
-    try:
-        with open(list_path, encoding="ascii") as file:
-            return file.read().splitlines()
-    except FileNotFoundError:
-        return []
+_OF_ENVIRON = ("os", "collections.abc", "_collections_abc")  # The modules with the methods of `os.environ`.
 
 
-def _stamp(path: str) -> list[int] | None:
-    try:
-        status = os.stat(path)
-    except OSError:
-        return None
-    return [status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns]
+def _is_in_copy(frame: FrameType) -> bool:
+    """Returns whether `items` or `copy` reads this variable. Their iteration has been judged already."""
+    return frame.f_globals.get("__name__") in _OF_ENVIRON and frame.f_code.co_name in ("__iter__", "copy")
+
+
+def _archive_of(entry: str) -> str | None:
+    while entry and not os.path.exists(entry):
+        entry = os.path.dirname(entry)
+    return entry if os.path.isfile(entry) else None
+
+
+class _Arguments(list[str]):
+    """`sys.argv`. The name of the program is no argument, and `"test" in sys.argv` depends only on this word."""
+
+    def __init__(self, words: list[str], note: Callable[[str], None]) -> None:
+        super().__init__(words)
+        self._note = note
+
+    def __getitem__(self, index: Any) -> Any:
+        if index != 0 and index != slice(1) and index != slice(0, 1):
+            self._note(ARGUMENTS)
+        return super().__getitem__(index)
+
+    def __contains__(self, word: object) -> bool:
+        self._note(WORD + str(word))
+        return super().__contains__(word)
+
+    def __bool__(self) -> bool:
+        return super().__len__() > 0
+
+    def __reduce__(self) -> Any:
+        return list, (self[:],)
+
+
+def _noted(name: str) -> Callable[..., Any]:
+    def method(self: _Arguments, *arguments: object) -> Any:
+        self._note(ARGUMENTS)
+        return getattr(list, name)(self, *arguments)
+
+    return method
+
+
+for _name in ("__iter__", "__len__", "__reversed__", "__eq__", "__ne__", "__add__", "copy", "count", "index", "pop"):
+    setattr(_Arguments, _name, _noted(_name))

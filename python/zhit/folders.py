@@ -1,0 +1,107 @@
+"""The folders of the pools that run by themselves. A folder has only sockets, so a cleaner of old files breaks nothing.
+
+Its name begins with the *family* of its pool: a hash of the interpreter, the directory and the class. Its keeper holds a lock on it."""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import os
+import shutil
+import stat
+import time
+
+from zhit.peers import DOOR
+
+BASE_BYTES = 48  # With a longer base, the path of a socket could exceed its 107 bytes.
+
+
+def of_family(base: str, family: str) -> list[str]:
+    """Returns the folders of this family, the oldest first."""
+    return sorted(os.path.join(base, name) for name in os.listdir(base) if name.startswith(family + "-"))
+
+
+def has_door(folder: str) -> bool:
+    """A pool without one is outdated, or is ending."""
+    return os.path.exists(os.path.join(folder, DOOR))
+
+
+def is_kept(folder: str) -> bool:
+    with contextlib.suppress(FileNotFoundError):
+        if (file := try_lock(folder, fcntl.LOCK_SH)) is None:
+            return True
+        os.close(file)
+    return False
+
+
+def try_lock(folder: str, kind: int) -> int | None:
+    """Returns a descriptor with the lock, or None if another process has it. A lock also keeps systemd-tmpfiles away."""
+    file = os.open(folder, os.O_RDONLY | os.O_NOFOLLOW | os.O_DIRECTORY)
+    try:
+        fcntl.flock(file, kind | fcntl.LOCK_NB)
+    except BlockingIOError:
+        os.close(file)
+        return None
+    return file
+
+
+def create(base: str, family: str) -> str:
+    """Returns a new folder with its lock, and removes those of killed keepers. The caller must have the lock of `base`."""
+    for name in os.listdir(base):
+        if name.count("-") == 2 and not is_kept(other := os.path.join(base, name)):
+            shutil.rmtree(other, ignore_errors=True)
+    folder = os.path.join(base, f"{family}-{int(time.time()):x}-{os.urandom(2).hex()}")
+    os.mkdir(folder, 0o700)
+    fcntl.flock(os.open(folder, os.O_RDONLY), fcntl.LOCK_EX)
+    return folder
+
+
+def private_base() -> str:
+    """Returns the folder for all pools of this user. Like the runtime directory of zhit, it does not depend on $TMPDIR or on a login."""
+    user = os.geteuid()
+    if runtime := os.environ.get("ZHIT_RUNTIME_DIR"):
+        runtime = os.path.realpath(os.path.expanduser(runtime))
+        with contextlib.suppress(OSError):  # zhit serve reports this.
+            os.makedirs(runtime, 0o700, exist_ok=True)
+        _check_parents(runtime, user)
+        if len(os.fsencode(base := os.path.join(runtime, ".python"))) <= BASE_BYTES and _is_own(runtime, user):
+            return _claim(base, user)
+    _check_parents(base := os.path.join(os.path.realpath("/tmp"), f"zhit-{user}-python"), user)
+    return _claim(base, user)
+
+
+def _is_own(folder: str, user: int) -> bool:
+    with contextlib.suppress(OSError):
+        return (status := os.stat(folder)).st_uid == user and not status.st_mode & 0o022
+    return False
+
+
+def _check_parents(folder: str, user: int) -> None:
+    """In a user namespace, the folders of root have another owner."""
+    trusted, parent = (0, user, os.stat("/").st_uid), folder
+    while parent != (parent := os.path.dirname(parent)):
+        with contextlib.suppress(FileNotFoundError):
+            status = os.lstat(parent)
+            writers = stat.S_IWOTH if status.st_gid in (0, os.getegid()) else stat.S_IWOTH | stat.S_IWGRP
+            if status.st_mode & writers and not status.st_mode & stat.S_ISVTX:
+                raise _refusal(folder, f"other users can write to {parent}; change its mode")
+            if status.st_uid not in trusted:
+                raise _refusal(folder, f"{parent} belongs to user {status.st_uid}, who could replace it; change its owner")
+
+
+def _claim(folder: str, user: int) -> str:
+    """Creates the folder, or checks that no other user has prepared it."""
+    with contextlib.suppress(FileExistsError):
+        os.mkdir(folder, 0o700)
+    status = os.lstat(folder)
+    if not stat.S_ISDIR(status.st_mode):
+        raise _refusal(folder, "it is a symbolic link or a file; remove it")
+    if status.st_uid != user:
+        raise _refusal(folder, f"it belongs to user {status.st_uid}; remove it")
+    if status.st_mode & 0o077:
+        raise _refusal(folder, f"its mode {stat.S_IMODE(status.st_mode):o} lets other users in; remove it")
+    return folder
+
+
+def _refusal(folder: str, problem: str) -> PermissionError:
+    return PermissionError(f"cannot keep a pool in {folder}: {problem}, or set ZHIT_RUNTIME_DIR to a short path of your own")

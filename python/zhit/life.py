@@ -1,0 +1,133 @@
+"""The life of a pool that runs by itself. It reads no clock and starts no process: the keeper reports events, and performs the actions.
+
+An empty cell changes nothing. A pool that has served never starts again; its users start another one.
+
+| state    | WANTED          | SERVES  | ALL_SERVE | RAISED       | EXITED             | UNWANTED     | DUE             |
+|----------|-----------------|---------|-----------|--------------|--------------------|--------------|-----------------|
+| NEW      | start: STARTING |         |           |              |                    | ENDED        | ENDED           |
+| STARTING |                 | SERVING |           | fail: FAILED | RESTING, or FAILED | stop: ENDING |                 |
+| RESTING  |                 |         |           |              |                    | ENDED        | start: STARTING |
+| SERVING  |                 |         | READY     | tell         | ENDED              | stop: ENDING |                 |
+| READY    |                 |         |           |              | ENDED              | stop: ENDING |                 |
+| FAILED   |                 |         |           |              |                    |              | ENDING or ENDED |
+| ENDING   |                 |         |           |              | ENDED              | (sets time)  | cut: CUT        |
+| CUT      |                 |         |           |              | ENDED              |              | kill            |
+
+TERMINATED is like UNWANTED, but open pages have no time limit while the pool has users. ABANDONED becomes UNWANTED after ABANDONED_SECONDS,
+unless the pool is WANTED before. BLOCKED is an exception or exit that a predecessor may have caused."""
+
+from __future__ import annotations
+
+from enum import Enum, auto
+
+FIRST_USER_SECONDS = 10  # The process that has started the keeper connects within this time.
+ABANDONED_SECONDS = 15  # So long does a start go on without a user. Meanwhile a web server can replace its process.
+PAUSE_SECONDS = 1  # Between a failed start and the next one.
+ATTEMPTS = 3  # So many times may a server die without an exception before the start has failed.
+END_SECONDS = 10  # After the last user, open pages and the servers have this time to finish.
+CUT_SECONDS = 2  # Then `zhit serve` has this time to kill them.
+
+
+class State(Enum):
+    NEW = auto()
+    STARTING = auto()
+    RESTING = auto()  # Before the next attempt. The users go on waiting.
+    SERVING = auto()  # At least one server works.
+    READY = auto()  # All servers have worked.
+    FAILED = auto()  # New users wait for the end of the pause, and then start another pool.
+    ENDING = auto()
+    CUT = auto()
+    ENDED = auto()
+
+
+class Event(Enum):
+    WANTED = auto()  # A user has joined.
+    ABANDONED = auto()  # No user is left, but one may come back.
+    UNWANTED = auto()  # No user is left.
+    TERMINATED = auto()  # The keeper has got SIGTERM.
+    SERVES = auto()
+    ALL_SERVE = auto()
+    RAISED = auto()  # The import or `setup` has raised an exception.
+    BLOCKED = auto()
+    EXITED = auto()  # `zhit serve` has exited.
+    DUE = auto()
+
+
+class Action(Enum):
+    START = auto()  # Start `zhit serve`.
+    ANNOUNCE = auto()  # Tell the users the new state.
+    TELL = auto()  # Tell the users the failure.
+    DISMISS = auto()  # Disconnect the users.
+    CLOSE = auto()  # Take no more users.
+    STOP = auto()  # Ask `zhit serve` to finish.
+    CUT = auto()  # Make it end at once.
+    KILL = auto()
+
+
+_RUNNING = (State.STARTING, State.SERVING, State.READY)
+
+
+class Life:
+    """The state of one pool, and its times."""
+
+    def __init__(self, now: float) -> None:
+        self.state = State.NEW
+        self._due_at: float | None = now + FIRST_USER_SECONDS
+        self._unwanted_at: float | None = None
+        self._runs = False  # Whether `zhit serve` runs.
+        self._deaths = 0
+
+    def next_deadline(self) -> float | None:
+        return min((at for at in (self._due_at, self._unwanted_at) if at is not None), default=None)
+
+    def on_tick(self, now: float) -> list[Action]:
+        """Does what is due. An early or repeated call changes nothing."""
+        if self._unwanted_at is not None and now >= self._unwanted_at:
+            return self.on(now, Event.UNWANTED)
+        return self.on(now, Event.DUE) if self._due_at is not None and now >= self._due_at else []
+
+    def on(self, now: float, event: Event) -> list[Action]:
+        state = self.state
+        if event is Event.EXITED:
+            self._runs = False
+        if event in (Event.WANTED, Event.UNWANTED):
+            self._unwanted_at = None
+        if event is Event.ABANDONED and self._unwanted_at is None:
+            self._unwanted_at = now + ABANDONED_SECONDS
+        if (state, event) == (State.NEW, Event.WANTED) or (state, event) == (State.RESTING, Event.DUE):
+            if self._runs:
+                return self._go(state, now + PAUSE_SECONDS)
+            self._runs = True
+            return self._go(State.STARTING, None, Action.START)
+        if state is State.STARTING and event in (Event.RAISED, Event.BLOCKED, Event.EXITED):
+            return self._on_failure(now, event)
+        if (state, event) == (State.STARTING, Event.SERVES):
+            return self._go(State.SERVING, None, Action.ANNOUNCE)
+        if (state, event) == (State.SERVING, Event.ALL_SERVE):
+            return self._go(State.READY, None, Action.ANNOUNCE)
+        if (state, event) == (State.SERVING, Event.RAISED):
+            return [Action.TELL]
+        if state in (*_RUNNING, State.NEW, State.RESTING) and event in (Event.UNWANTED, Event.TERMINATED):
+            return self._end(now + END_SECONDS if event is Event.UNWANTED else None)
+        if state in (State.NEW, State.FAILED) and event is Event.DUE:
+            return [*self._end(now + END_SECONDS), Action.DISMISS]
+        if state in (*_RUNNING, State.ENDING, State.CUT) and event is Event.EXITED:
+            return self._go(State.ENDED, None, Action.CLOSE)
+        if (state, event) == (State.ENDING, Event.UNWANTED) and self._due_at is None:
+            return self._go(State.ENDING, now + END_SECONDS)
+        if state in (State.ENDING, State.CUT) and event is Event.DUE:
+            return self._go(State.CUT, now + CUT_SECONDS, Action.CUT if state is State.ENDING else Action.KILL)
+        return []
+
+    def _on_failure(self, now: float, event: Event) -> list[Action]:
+        self._deaths += event is Event.EXITED
+        if event is Event.BLOCKED or (event is Event.EXITED and self._deaths < ATTEMPTS):
+            return self._go(State.RESTING, now + PAUSE_SECONDS * (event is Event.BLOCKED), Action.STOP)
+        return self._go(State.FAILED, now + PAUSE_SECONDS, Action.TELL, Action.DISMISS, Action.STOP)
+
+    def _end(self, cut_at: float | None) -> list[Action]:
+        return self._go(State.ENDING, cut_at, Action.CLOSE, Action.STOP) if self._runs else self._go(State.ENDED, None, Action.CLOSE)
+
+    def _go(self, state: State, due_at: float | None, *actions: Action) -> list[Action]:
+        self.state, self._due_at = state, due_at
+        return list(actions)

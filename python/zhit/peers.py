@@ -1,0 +1,62 @@
+"""A connection to the door of a keeper. Users and servers send lines of JSON over it, and the keeper answers in the same way."""
+
+from __future__ import annotations
+
+import array
+import json
+import os
+import socket
+from typing import Any
+
+LINE_BYTES = 1 << 28  # A plan may have a copy of a class.
+PIECE_BYTES = 1 << 16
+DOOR, DOOR_OF_SERVERS = "door", "servers"  # The names of the sockets in the folder of a pool.
+
+Line = dict[str, Any]
+
+
+class Peer:
+    """One end of such a connection."""
+
+    def __init__(self, connection: socket.socket) -> None:
+        self.socket = connection
+        self.files: list[int] = []  # The descriptors that have arrived.
+        self._input = bytearray()
+
+    def send(self, line: Line, file: int | None = None) -> None:
+        data = json.dumps(line).encode() + b"\n"
+        if file is not None:
+            rights = [(socket.SOL_SOCKET, socket.SCM_RIGHTS, array.array("i", [file]))]
+            data = data[self.socket.sendmsg([data[:1]], rights, socket.MSG_NOSIGNAL) :]
+        self.socket.sendall(data, socket.MSG_NOSIGNAL)
+
+    def receive(self, takes_file: bool = False) -> list[Line] | None:
+        """Reads once. Returns the lines that are complete, or None at the end of the connection."""
+        try:
+            data, files = socket.recv_fds(self.socket, PIECE_BYTES, 1)[:2] if takes_file else (self.socket.recv(PIECE_BYTES), [])
+        except ConnectionError:
+            return None
+        self.files += files
+        self._input += data
+        if not data or len(self._input) > LINE_BYTES:
+            return None
+        if b"\n" not in data:
+            return []
+        *lines, self._input = self._input.split(b"\n")
+        return [json.loads(line) for line in lines]
+
+    def close(self) -> None:
+        self.socket.close()
+        while self.files:
+            os.close(self.files.pop())
+
+
+def is_listening(address: str) -> bool:
+    """A connection without a request needs no slot."""
+    with socket.socket(socket.AF_UNIX) as probe:
+        probe.setblocking(False)
+        try:
+            probe.connect(address)
+        except OSError as error:
+            return isinstance(error, BlockingIOError)
+    return True

@@ -1,0 +1,220 @@
+"""The connection of one `Pool` to its keeper, from the first page to `close`. keeper.py has the other side.
+
+A thread of its own finds or starts the keeper, and reads its answers. So a page that is interrupted does not interrupt the start."""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import errno
+import os
+import select
+import socket
+import subprocess
+import threading
+import time
+from collections.abc import Callable
+from concurrent.futures import Future
+from typing import Union
+
+from zhit import errors, folders, pickles, plan
+from zhit.client import Busy
+from zhit.messages import unpack
+from zhit.peers import DOOR, PIECE_BYTES, Line, Peer
+from zhit.sharing import Plan
+
+JOIN_SECONDS = 60  # How long a process tries to reach or start a keeper.
+END_SECONDS = 15  # How long `close` waits for the end of the pool. Open pages have ten seconds to finish.
+RETRY_SECONDS = 0.01  # The pause while another process starts a keeper.
+
+Failure = Callable[[], BaseException]  # Each page gets an exception of its own.
+Outcome = Union[Line, Failure]  # What a page must know about the pool, or why there is none.
+
+
+class Forks:
+    """A child must not keep the descriptors of its parent's seats, so a fork waits while a thread creates one."""
+
+    def __init__(self) -> None:
+        self.lock = threading.RLock()
+        self.seats: set[Seat] = set()
+
+    def before(self) -> None:
+        self.lock.acquire()
+        for seat in list(self.seats):
+            seat.announce_fork()
+
+    def in_child(self) -> None:
+        self.lock = threading.RLock()
+        while self.seats:
+            if peer := self.seats.pop().peer:
+                with contextlib.suppress(OSError):
+                    peer.close()
+
+
+forks = Forks()
+
+
+class Seat:
+    """`served` is done when one server works, and `ready` when all do, or when one of them has failed."""
+
+    def __init__(self, family: str, details: Plan, on_outdated: Callable[[str], None]) -> None:
+        self._family, self._plan, self._on_outdated = family, details, on_outdated
+        self.name: str = details["recipe"]["name"]
+        self.served: Future[Outcome] = Future()
+        self.ready: Future[Outcome] = Future()
+        self.peer: Peer | None = None
+        self.folder = ""
+        self.obstacle = ""  # Why the last attempt has failed, while a predecessor lives.
+        self.is_over = self._has_forked = False
+        self.thread = threading.Thread(target=self.run, name="zhit start", daemon=True)
+
+    def run(self) -> None:
+        try:
+            self._join()
+        except Exception as error:  # noqa: BLE001 - the pages get it
+            is_full = isinstance(error, OSError) and error.errno in (errno.EMFILE, errno.ENFILE)
+            self._fail(lambda error=error: Busy(f"cannot join the pool of {self.name}: {error}") if is_full else error)  # type: ignore[misc]
+
+    def _join(self) -> None:
+        base, end = folders.private_base(), time.monotonic() + JOIN_SECONDS
+        tried: list[str] = []
+        why = None
+        while not self.is_over:
+            if not (
+                untried := [folder for folder in folders.of_family(base, self._family) if folder not in tried and folders.has_door(folder)]
+            ):
+                if time.monotonic() > end:
+                    raise Busy(f"cannot join the pool of {self.name}: no keeper answers in {base} within {JOIN_SECONDS} s (JOIN_SECONDS)")
+                self._start_keeper(base, tried)
+                continue
+            tried.append(untried[0])
+            answer = self._knock(untried[0], why)
+            if answer is not None and "other" not in answer:
+                return
+            if answer:
+                why, end = answer["other"] or why, time.monotonic() + JOIN_SECONDS
+                if answer.get("is_outdated"):
+                    self._on_outdated(untried[0])
+        self._fail(lambda: Busy(f"cannot start the pool of {self.name}: it was closed meanwhile"))
+
+    def _knock(self, folder: str, why: str | None) -> Line | None:
+        """Returns the last answer of this keeper, or None if it has not served."""
+        with forks.lock:
+            peer, self.folder = Peer(socket.socket(socket.AF_UNIX)), folder
+            self.peer = peer
+            forks.seats.add(self)
+        peer.socket.settimeout(None)
+        with contextlib.suppress(FileNotFoundError, ConnectionError):
+            peer.socket.connect(os.path.join(folder, DOOR))
+            peer.send({"plan": self._plan, "why": why}, 2 if _has_stderr() else None)
+            while not self.is_over and (lines := peer.receive()) is not None:
+                for line in lines:
+                    if self._is_last(line):
+                        return line
+        self._disconnect()
+        if not self.served.done():
+            return None
+        self._fail(lambda: Busy(f"cannot start the pool of {self.name}: it has ended meanwhile"))
+        return {}
+
+    def _is_last(self, line: Line) -> bool:
+        if "other" in line:
+            self._disconnect()
+        elif "blocked" in line:
+            self.obstacle = line["blocked"]
+            return False
+        elif "serves" in line:
+            _settle(self.served, line["serves"])
+            if not line["ready"]:
+                return False
+            _settle(self.ready, line["serves"])
+        elif self.served.done():  # zhit starts this server again.
+            failed, self.ready = self.ready, Future()
+            _settle(failed, lambda: self._error_of(line))
+            return False
+        else:
+            self._fail(lambda: self._error_of(line))
+        return True
+
+    def _error_of(self, line: Line) -> BaseException:
+        if "failure" not in line:
+            return RuntimeError(f"cannot start the pool of {self.name}:\n{line['output']}")
+        return errors.rebuild(unpack(base64.b64decode(line["failure"]))["error"], lambda parts: pickles.load(parts, self.name))
+
+    def _fail(self, failure: Failure) -> None:
+        self.is_over = True
+        self._disconnect()
+        _settle(self.served, failure)
+        _settle(self.ready, failure)
+
+    def _start_keeper(self, base: str, tried: list[str]) -> None:
+        """Returns when a door is open, unless another keeper is about to open one."""
+        with forks.lock:
+            reader, writer = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
+            try:
+                command = plan.keeper_command(base, self._family, tried)
+                # Ctrl-C is for the caller, which may catch it.
+                first = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=writer, stderr=writer, cwd="/", start_new_session=True)
+            except BaseException:
+                os.close(reader)
+                raise
+            finally:
+                os.close(writer)
+        with open(reader, "rb", buffering=0) as output:
+            if first.wait() > 0:
+                text = (output.read(PIECE_BYTES) or b"").decode(errors="replace") or f"{command[0]} has exited with {first.returncode}"
+                raise RuntimeError(f"cannot start the pool of {self.name}:\n{text}")
+        if all(folder in tried or not folders.has_door(folder) for folder in folders.of_family(base, self._family)):
+            time.sleep(RETRY_SECONDS)
+
+    def announce_fork(self) -> None:
+        """If this process is killed, the keeper must end its pages, because a child may have their connections."""
+        if not self._has_forked and self.served.done():
+            self._has_forked = True
+            self.tell("forks")
+
+    def tell(self, word: str) -> None:
+        if peer := self.peer:
+            with contextlib.suppress(OSError):
+                peer.send({word: True})
+
+    def close(self, waits: bool = False) -> None:
+        """Gives up the pool. If this was its last user, and it `waits`, it returns when the pool has ended."""
+        self.is_over = True
+        try:
+            self.tell("close")
+            if (peer := self.peer) and waits:
+                with contextlib.suppress(OSError, ValueError):  # The thread has closed the socket.
+                    poll = select.poll()
+                    poll.register(peer.socket, select.POLLRDHUP)
+                    poll.poll(END_SECONDS * 1000)
+        finally:
+            self._disconnect(closes=not self.thread.is_alive())
+
+    def _disconnect(self, closes: bool = True) -> None:
+        """Only the thread may close the socket while it reads."""
+        if peer := self.peer:
+            with contextlib.suppress(OSError):
+                peer.socket.shutdown(socket.SHUT_RDWR)  # A child may have a copy.
+            if closes:
+                forks.seats.discard(self)
+                self.peer = None
+                with contextlib.suppress(OSError):
+                    peer.close()
+
+
+def _settle(future: Future[Outcome], outcome: Outcome) -> None:
+    if not future.done():
+        future.set_result(outcome)
+
+
+def _has_stderr() -> bool:
+    """Returns false if a daemon has closed it. Then the descriptor 2 may be any other file."""
+    try:
+        return os.get_inheritable(2)
+    except OSError:
+        return False
+
+
+if hasattr(os, "register_at_fork"):  # Windows has no fork.
+    os.register_at_fork(before=forks.before, after_in_parent=lambda: forks.lock.release(), after_in_child=forks.in_child)

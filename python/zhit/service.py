@@ -1,0 +1,101 @@
+"""The keeper's runs of `zhit serve`, and their output."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import signal
+import socket
+import subprocess
+import threading
+from collections import deque
+from typing import IO
+
+from zhit.peers import DOOR_OF_SERVERS
+from zhit.sharing import OF_SYSTEMD, Plan
+
+OUTPUT_SECONDS = 1  # How long the keeper waits for the last output.
+COMMAND_SECONDS = 10  # For `zhit ping` and `zhit client --close`.
+LINE_BYTES = 1 << 16  # Longer lines of output are passed on in pieces.
+LAST_LINES = 20  # So many lines of output explain a failed start.
+
+
+class Output:
+    """Writes to the stderr of one user. Only other threads write, because the user may not read it."""
+
+    def __init__(self) -> None:
+        self._null = os.open(os.devnull, os.O_WRONLY)
+        self._target = os.dup(self._null)
+
+    def send_to(self, file: int | None) -> None:
+        os.dup2(self._null if file is None else file, self._target, inheritable=False)
+
+    def write(self, line: bytes) -> None:
+        with contextlib.suppress(OSError):  # Nobody reads this stderr any more.
+            while line:
+                line = line[os.write(self._target, line) :]
+
+    def say(self, text: str) -> None:
+        threading.Thread(target=self.write, args=(f"zhit: {text}\n".encode(errors="replace"),), daemon=True).start()
+
+
+class Service:
+    """One run. It finishes when its stdin ends, and so also if the keeper is killed."""
+
+    def __init__(self, plan: Plan, folder: str, output: Output) -> None:
+        self._program = plan["program"]
+        self._environment = {name: value for name, value in plan["environment"].items() if not OF_SYSTEMD.fullmatch(name)}
+        self._last_lines: deque[bytes] = deque(maxlen=LAST_LINES)
+        self.address = os.path.join(folder, plan["socket"])
+        self.notices = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+        with contextlib.suppress(FileNotFoundError):
+            os.unlink(os.path.join(folder, "notices"))
+        self.notices.bind(os.path.join(folder, "notices"))
+        self.notices.setblocking(False)
+        flags = ["--kept", "--broadcast-to-server", *plan["flags"], "--listen", self.address]
+        self.process = subprocess.Popen(
+            [self._program, "serve", *flags, "--", *plan["server"], os.path.join(folder, DOOR_OF_SERVERS)],
+            cwd=plan["directory"],
+            env={**self._environment, "NOTIFY_SOCKET": self.notices.getsockname()},
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+        )
+        self._copier = threading.Thread(target=self._copy, args=(self.process.stdout, output), daemon=True)
+        self._copier.start()
+
+    def _copy(self, lines: IO[bytes], output: Output) -> None:
+        is_ready = False
+        with lines:
+            while line := lines.readline(LINE_BYTES):
+                if not is_ready and b" INFO ready on " in line:
+                    is_ready = True
+                else:
+                    self._last_lines.append(line)
+                    output.write(line)
+
+    def stop(self) -> None:
+        if self.process.stdin:
+            self.process.stdin.close()
+
+    def cut(self) -> None:
+        """For zhit, this is the second signal."""
+        self.process.send_signal(signal.SIGCONT)
+        self.process.terminate()
+
+    def last_output(self) -> str:
+        """Call this after the exit."""
+        self._copier.join(OUTPUT_SECONDS)
+        return b"".join(self._last_lines).decode(errors="replace").strip() or f"zhit serve has exited with {self.process.returncode}"
+
+    def end_pages_of(self, pid: int, cluster: str, pool: str) -> None:
+        """A child of this dead process may still have the connections of its pages. This blocks, so give it a thread."""
+        with contextlib.suppress(OSError, ValueError, subprocess.TimeoutExpired):
+            for line in self._run("ping", "--hits", "--format=json", f"--cluster={cluster}", f"--pool={pool}").splitlines():
+                if (slot := json.loads(line)).get("client_pid") == pid:
+                    self._run("client", f"--cluster={cluster}", "--close", slot["hit"])
+
+    def _run(self, *words: str) -> bytes:
+        command = [self._program, *words]
+        return subprocess.run(command, env=self._environment, capture_output=True, timeout=COMMAND_SECONDS, check=False).stdout

@@ -1,0 +1,68 @@
+"""Checks the arguments of a pool that runs by itself, and converts them to the flags of `zhit serve`."""
+
+from __future__ import annotations
+
+import math
+import os
+import re
+from collections.abc import Iterable
+from typing import Any
+
+from zhit.client import Duration, _milliseconds
+
+NO_LIMIT = "365days"  # For math.inf. This is the longest time that zhit takes.
+
+_UNITS = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "mil": 1e-3, "s": 1, "m": 60, "h": 3600, "d": 86400, "w": 604800}
+
+
+def limit(duration: Duration | None) -> Duration | None:
+    """Returns a `wait` or `timeout` as `Hit` takes it."""
+    return NO_LIMIT if duration == math.inf else duration
+
+
+def seconds(name: str, duration: Duration) -> float:
+    if not isinstance(duration, str):
+        return math.inf if duration == math.inf else _milliseconds(name, duration) / 1000
+    if not re.fullmatch(r"0|(\d+\.?\d* ?[a-zA-Zµ]+ ?)+", duration):
+        raise ValueError(f"cannot use {name}={duration!r}: write a number of seconds, a timedelta, or text like '250ms'")
+    parts = re.findall(r"([\d.]+) ?([^\d ]+)", duration)
+    return sum(float(count) * next((size for start, size in _UNITS.items() if unit.startswith(start)), math.inf) for count, unit in parts)
+
+
+def flags(
+    processes: int | None, slots: int | None, max_hits: int | None, max_memory: int | str | None, **times: Duration | None
+) -> list[str]:
+    processes = 1 if processes is None else processes
+    found = []
+    for name, count in (("processes", processes), ("slots", slots), ("max_hits", max_hits)):
+        if count is not None:
+            found.append(f"--{name.replace('_', '-')}={_count(name, count, 'a whole number')}")
+    if slots is not None and slots < processes:
+        raise ValueError(f"cannot use slots={slots} with processes={processes}: each process needs a slot; leave out slots")
+    for name, duration in times.items():
+        if (duration := limit(duration)) is not None:
+            seconds(name, duration)
+            found.append(f"--{name}={duration}" if isinstance(duration, str) else f"--{name}={_milliseconds(name, duration)}ms")
+    if isinstance(max_memory, str):
+        if not re.fullmatch(r"\d[\d.]* ?[a-zA-Z]{0,3}", max_memory):
+            raise ValueError(f"cannot use max_memory={max_memory!r}: write a number of bytes, or text like '500MiB'")
+        found.append(f"--max-memory={max_memory}")
+    elif max_memory is not None:
+        found.append(f"--max-memory={_count('max_memory', max_memory, 'a whole number of bytes')}")
+    return found
+
+
+def paths(watch: Any) -> list[str]:
+    items = [watch] if isinstance(watch, (str, os.PathLike)) or not isinstance(watch, Iterable) else list(watch)
+    if not all(isinstance(item, (str, os.PathLike)) for item in items):
+        raise TypeError(f"cannot use watch={watch!r:.100}: write a list of paths")
+    return sorted(os.path.abspath(os.path.expanduser(item)) for item in items)
+
+
+def _count(name: str, value: object, kind: str) -> int:
+    problem = f"cannot use {name}={value!r}: write {kind} that is at least 1"
+    if not isinstance(value, int) or isinstance(value, bool):
+        raise TypeError(problem)
+    if value < 1:
+        raise ValueError(problem)
+    return value
