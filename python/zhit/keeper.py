@@ -115,6 +115,7 @@ class Keeper:
     def _start(self) -> None:
         assert self._basis
         self._had_predecessor = self._has_predecessor()
+        self._failure = {"output": f"no server works after {self._life.start_seconds:g} s (start_wait)", "is_late": True}
         try:
             self._service = Service(self._basis.plan, self._folder, self._output)
         except OSError as error:
@@ -227,6 +228,7 @@ class Keeper:
         self._direct_output()
         if not self._basis:
             self._basis = Basis(line["plan"])
+            self._life.start_seconds = max(self._life.start_seconds, line["plan"]["start_seconds"])
             if line["why"]:
                 self._output.say(f"starting another pool of {line['plan']['recipe']['name']}, because {line['why']}")
         self._read_servers()

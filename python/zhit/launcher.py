@@ -89,11 +89,12 @@ class Launcher:
             if not self._seat or self._seat.is_over:
                 self._leave()
                 try:
-                    seat = Seat(*self._planner.make(), _leave_outdated)
+                    family, plan = self._planner.make()
                 except OSError as error:
                     if error.errno not in (errno.EMFILE, errno.ENFILE):
                         raise
                     raise Busy(f"cannot join the pool of {self._name}: {error}") from error
+                seat = Seat(family, {**plan, "start_seconds": self._start_seconds}, _leave_outdated)
                 self._finalizer = weakref.finalize(self, _abandon, seat, self._pid, self._planner.origin.is_copied)
                 self._finalizer.atexit = False
                 try:

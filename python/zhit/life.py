@@ -5,7 +5,7 @@ An empty cell changes nothing. A pool that has served never starts again; its us
 | state    | WANTED          | SERVES  | ALL_SERVE | RAISED       | EXITED             | UNWANTED     | DUE             |
 |----------|-----------------|---------|-----------|--------------|--------------------|--------------|-----------------|
 | NEW      | start: STARTING |         |           |              |                    | ENDED        | ENDED           |
-| STARTING |                 | SERVING |           | fail: FAILED | RESTING, or FAILED | stop: ENDING |                 |
+| STARTING |                 | SERVING |           | fail: FAILED | RESTING, or FAILED | stop: ENDING | fail: FAILED    |
 | RESTING  |                 |         |           |              |                    | ENDED        | start: STARTING |
 | SERVING  |                 |         | READY     | tell         | ENDED              | stop: ENDING |                 |
 | READY    |                 |         |           |              | ENDED              | stop: ENDING |                 |
@@ -22,6 +22,7 @@ from enum import Enum, auto
 
 FIRST_USER_SECONDS = 10  # The process that has started the keeper connects within this time.
 ABANDONED_SECONDS = 15  # So long does a start go on without a user. Meanwhile a web server can replace its process.
+START_SECONDS = 600  # A start that takes longer has failed, unless its first user waits longer. Also the default of `start_wait`.
 PAUSE_SECONDS = 1  # Between a failed start and the next one.
 ATTEMPTS = 3  # So many times may a server die without an exception before the start has failed.
 END_SECONDS = 10  # After the last user, open pages and the servers have this time to finish.
@@ -76,6 +77,7 @@ class Life:
         self._unwanted_at: float | None = None
         self._runs = False  # Whether `zhit serve` runs.
         self._deaths = 0
+        self.start_seconds: float = START_SECONDS
 
     def next_deadline(self) -> float | None:
         return min((at for at in (self._due_at, self._unwanted_at) if at is not None), default=None)
@@ -98,8 +100,8 @@ class Life:
             if self._runs:
                 return self._go(state, now + PAUSE_SECONDS)
             self._runs = True
-            return self._go(State.STARTING, None, Action.START)
-        if state is State.STARTING and event in (Event.RAISED, Event.BLOCKED, Event.EXITED):
+            return self._go(State.STARTING, now + self.start_seconds, Action.START)
+        if state is State.STARTING and event in (Event.RAISED, Event.BLOCKED, Event.EXITED, Event.DUE):
             return self._on_failure(now, event)
         if (state, event) == (State.STARTING, Event.SERVES):
             return self._go(State.SERVING, None, Action.ANNOUNCE)

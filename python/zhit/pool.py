@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypedDict, TypeVar, ov
 from zhit import classes, pickles, settings
 from zhit.callers import AsyncCaller, Caller, Served
 from zhit.client import Duration
+from zhit.life import START_SECONDS
 from zhit.messages import unpack
 from zhit.places import Elsewhere, Here, Nowhere, Options, Place
 from zhit.proxies import AsyncProxy, method_name
@@ -34,8 +35,6 @@ else:
     import typing
 
     P = getattr(typing, "ParamSpec", TypeVar)("P")  # Python 3.9 has no ParamSpec.
-
-START_SECONDS = 600  # The default of `start_wait`.
 
 T = TypeVar("T")
 R = TypeVar("R")

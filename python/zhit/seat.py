@@ -88,11 +88,13 @@ class Seat:
                 self._start_keeper(base, tried)
                 continue
             tried.append(untried[0])
+            left = end - time.monotonic()
             answer = self._knock(untried[0], why)
+            end = time.monotonic() + left  # A keeper answers only after its start.
             if answer is not None and "other" not in answer:
                 return
             if answer:
-                why, end = answer["other"] or why, time.monotonic() + JOIN_SECONDS
+                why = answer["other"] or why
                 if answer.get("is_outdated"):
                     self._on_outdated(untried[0])
         self._fail(lambda: Busy(f"cannot start the pool of {self.name}: it was closed meanwhile"))
@@ -137,6 +139,8 @@ class Seat:
         return True
 
     def _error_of(self, line: Line) -> BaseException:
+        if "is_late" in line:
+            return Busy(f"cannot start the pool of {self.name}: {line['output']}")
         if "failure" not in line:
             return RuntimeError(f"cannot start the pool of {self.name}:\n{line['output']}")
         return errors.rebuild(unpack(base64.b64decode(line["failure"]))["error"], lambda parts: pickles.load(parts, self.name))

@@ -6,6 +6,7 @@ import ast
 import contextlib
 import subprocess
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -26,7 +27,7 @@ class Probe:
 
 # Evaluates each line of stdin, and prints the result.
 CONSOLE = """
-import os, sys, zhit
+import math, os, sys, zhit
 
 def call(pool, method="pool", *arguments):
     with pool.open() as instance:
@@ -51,9 +52,9 @@ def prepare(site: Site) -> None:
 class User:
     """A process with the variable `pool`. Calling it evaluates an expression there."""
 
-    def __init__(self, site: Site, arguments: str = "'probe:Probe'", log: str = "user", **more: Any) -> None:
+    def __init__(self, site: Site, arguments: str = "'probe:Probe'", log: str = "user", words: Sequence[str] = (), **more: Any) -> None:
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True, "bufsize": 1}
-        self.process = site.start(sys.executable, site.folder / "console.py", log=log, **pipes, **more)
+        self.process = site.start(sys.executable, site.folder / "console.py", *words, log=log, **pipes, **more)
         self.send(f"(pool := zhit.Pool({arguments}))")
         assert self.receive() is None
 

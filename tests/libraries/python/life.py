@@ -1,0 +1,86 @@
+"""The table of a pool's life, without processes."""
+
+# needs: python3
+
+import random
+import sys
+
+from support import ROOT, equal
+
+sys.path.insert(0, str(ROOT / "python"))
+from zhit import life
+from zhit.life import Action, Event, Life, State
+
+START, TELL, DISMISS, CLOSE, STOP = Action.START, Action.TELL, Action.DISMISS, Action.CLOSE, Action.STOP
+
+
+def after(*events):
+    pool = Life(0)
+    for event in events:
+        pool.on(0, event)
+    return pool
+
+
+def check(pool, actions, state, expected):
+    equal((actions, pool.state), (expected, state))
+
+
+pool = after()
+check(pool, pool.on(0, Event.WANTED), State.STARTING, [START])
+check(pool, pool.on(0, Event.WANTED), State.STARTING, [])
+check(pool, pool.on(0, Event.SERVES), State.SERVING, [Action.ANNOUNCE])
+check(pool, pool.on(0, Event.RAISED), State.SERVING, [TELL])
+check(pool, pool.on(0, Event.ALL_SERVE), State.READY, [Action.ANNOUNCE])
+check(pool, pool.on(0, Event.UNWANTED), State.ENDING, [CLOSE, STOP])
+check(pool, pool.on_tick(life.END_SECONDS - 1), State.ENDING, [])
+check(pool, pool.on_tick(life.END_SECONDS), State.CUT, [Action.CUT])
+check(pool, pool.on_tick(life.END_SECONDS + life.CUT_SECONDS), State.CUT, [Action.KILL])
+check(pool, pool.on(99, Event.EXITED), State.ENDED, [CLOSE])
+
+# A start goes on without a user, but not for ever.
+pool = after(Event.WANTED, Event.ABANDONED, Event.SERVES)
+check(pool, pool.on_tick(life.ABANDONED_SECONDS - 1), State.SERVING, [])
+check(pool, pool.on_tick(life.ABANDONED_SECONDS), State.ENDING, [CLOSE, STOP])
+equal(after(Event.WANTED, Event.ABANDONED, Event.WANTED, Event.SERVES).next_deadline(), None)
+
+# A failure reaches all users, and the next pool starts after a pause.
+for fail in lambda pool: pool.on(0, Event.RAISED), lambda pool: pool.on_tick(life.START_SECONDS):
+    pool = after(Event.WANTED)
+    check(pool, fail(pool), State.FAILED, [TELL, DISMISS, STOP])
+    check(pool, pool.on(0, Event.EXITED), State.FAILED, [])
+    check(pool, pool.on_tick(pool.next_deadline()), State.ENDED, [CLOSE, DISMISS])
+
+# Deaths get a few attempts, and failures beside a predecessor any number.
+pool = after(Event.WANTED)
+for _ in range(2 * life.ATTEMPTS):
+    check(pool, pool.on(0, Event.BLOCKED), State.RESTING, [STOP])
+    check(pool, pool.on_tick(life.PAUSE_SECONDS), State.RESTING, [])
+    pool.on(0, Event.EXITED)
+    check(pool, pool.on_tick(pool.next_deadline()), State.STARTING, [START])
+for _ in range(life.ATTEMPTS - 1):
+    check(pool, pool.on(0, Event.EXITED), State.RESTING, [STOP])
+    check(pool, pool.on_tick(0), State.STARTING, [START])
+check(pool, pool.on(0, Event.EXITED), State.FAILED, [TELL, DISMISS, STOP])
+
+# After SIGTERM, the time of open pages counts only when the last user has exited.
+pool = after(Event.WANTED, Event.SERVES, Event.TERMINATED)
+equal((pool.state, pool.next_deadline()), (State.ENDING, None))
+pool.on(100, Event.UNWANTED)
+equal(pool.next_deadline(), 100 + life.END_SECONDS)
+
+# In any order of events, one `zhit serve` runs at most, and the pool ends after its last user.
+for seed in range(3000):
+    rng, pool, now, runs = random.Random(seed), Life(0), 0, False
+    events = [rng.choice([event for event in Event if event is not Event.DUE] + [None] * 3) for _ in range(rng.randrange(25))]
+    for event in [*events, Event.UNWANTED, *[None] * 5]:
+        if event is Event.EXITED and not runs:
+            continue
+        runs &= event is not Event.EXITED
+        now = max(now, pool.next_deadline() or 0) if event is None else now
+        actions = pool.on(now, event) if event else pool.on_tick(now)
+        assert not (runs and START in actions), f"seed {seed}"
+        runs |= START in actions
+        if Action.KILL in actions:
+            runs = False
+            pool.on(now, Event.EXITED)
+    assert pool.state is State.ENDED and not runs, f"seed {seed}: {pool.state}"
