@@ -8,19 +8,22 @@ import argparse
 import contextlib
 import importlib.util
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import NoReturn
 
 from zhit import classes
 from zhit.errors import write_failure
 from zhit.server import serve
-from zhit.session import Session, call_classmethod
+from zhit.session import ANY_KEY, Session, call_classmethod
+
+Report = Callable[[BaseException], None]
 
 
 def main(arguments: Sequence[str] | None = None) -> NoReturn:
     """Serves until SIGTERM."""
     parser = argparse.ArgumentParser(prog="python -m zhit.host", description="Serve a class. Start this command with zhit serve.")
     parser.add_argument("target", metavar="MODULE:CLASS", help="the class, such as pdf:Pdf or lib/pdf.py:Pdf")
+    parser.add_argument("--pickle", action="store_true", help="let pages use pickle. Everyone who reaches this pool can then run code here")
     parser.add_argument("--failure", metavar="FILE", help="write the exception to this file if the import or setup fails")
     options = parser.parse_args(arguments)
     try:
@@ -28,32 +31,42 @@ def main(arguments: Sequence[str] | None = None) -> NoReturn:
     except ValueError as error:
         parser.error(str(error))
 
-    with _reporting(options.failure):
-        cls = _import(options.target)
+    def report(error: BaseException) -> None:
+        if options.failure:
+            with contextlib.suppress(OSError):  # The log gets the exception anyway.
+                write_failure(options.failure, error)
+
+    serve_class(lambda: import_class(options.target), ANY_KEY if options.pickle else None, report)
+
+
+def serve_class(load: Callable[[], type], key: str | None, report: Report, finish_hits: bool = False) -> NoReturn:
+    """`key` is that of `Session`, and `finish_hits` that of `serve`. `report` gets the exception of a failed start."""
+    with _reporting(report):
+        cls = load()
         classes.check(cls)
 
     def setup() -> None:
-        with _reporting(options.failure):
+        with _reporting(report):
             classes.set_up(cls)
 
     def answer_broadcast(request: bytes) -> bytes:
-        return b"%d %b" % (os.getpid(), call_classmethod(cls, request))
+        return b"%d %b" % (os.getpid(), call_classmethod(cls, request, key))
 
-    serve(lambda: Session(cls), Session.answer_pieces, Session.close, answer_broadcast, setup=setup, stream=True)
+    serve(
+        lambda: Session(cls, key), Session.answer_pieces, Session.close, answer_broadcast, setup=setup, stream=True, finish_hits=finish_hits
+    )
 
 
 @contextlib.contextmanager
-def _reporting(path: str | None) -> Iterator[None]:
+def _reporting(report: Report) -> Iterator[None]:
     try:
         yield
     except BaseException as error:
-        if path:
-            with contextlib.suppress(OSError):  # The pool has ended, and the log gets the exception anyway.
-                write_failure(path, error)
+        report(error)
         raise
 
 
-def _import(target: str) -> type:
+def import_class(target: str) -> type:
     target = classes.add_to_path(target)
     uses_django = os.environ.get("DJANGO_SETTINGS_MODULE") and importlib.util.find_spec("django")
     if uses_django and not importlib.import_module("django.apps").apps.ready:  # Models cannot be imported before that.

@@ -22,6 +22,29 @@ const large = randomBytes(3_000_000);
 assert.ok(large.equals(await shop.call("echo", [large])));
 assert.deepEqual(await Promise.all([1, 2, 3].map((number) => shop.call("echo", [number]))), [1, 2, 3]);
 
+// A dict is a plain object, and goes back in Python's order, even if its keys look like numbers.
+const dictOf = (keys) => new Map(keys.map((key, index) => [key, index]));
+for (const keys of [
+  ["b", "42", "7"],
+  ["2", "$", "1"],
+  ["~1", "1", "~", "~~", "", "01", ',"3":', "__proto__", "0"],
+]) {
+  const [dict] = await shop.call("echo", [[dictOf(keys)]]);
+  assert.deepEqual(structuredClone(dict), Object.fromEntries(dictOf(keys)));
+  assert.equal(await show(dict), await show(dictOf(keys)));
+}
+const ranking = await shop.call("echo", [dictOf(["42", "9", "7"])]);
+delete ranking["9"];
+Object.assign(ranking, { 1: '{"5":', 7: ["6", "a,", "~8"] });
+assert.equal(
+  await show(await shop.call("echo", [ranking])),
+  `(({'42': 0, '7': ['6', 'a,', '~8'], '1': '{"5":'},), {})`,
+);
+
+// An offset keeps its seconds.
+const time = new Value("datetime", "1971-06-01T12:00:00-00:44:30");
+assert.deepEqual(await shop.call("echo", [time]), time);
+
 // A value that cannot be sent leaves the instance usable.
 const circle = [];
 circle.push(circle);
@@ -30,6 +53,43 @@ await assert.rejects(show(new URL("a:b")), /cannot send URL/);
 await assert.rejects(show(new Float64Array(1)), /cannot send Float64Array/);
 await assert.rejects(show(show), /cannot send Function/);
 await assert.rejects(shop.call("echo", 1), /write an array and an object/);
+
+// A small value that passes a limit is refused in little memory.
+const repeat = (count, item) => Array(count).fill(item);
+const refused = (value, message) => assert.rejects(show(value), { name: "RangeError", message });
+await refused(repeat(200_000, "€".repeat(10_000)), /bytes of JSON/);
+await refused(repeat(200_000, { ["€".repeat(10_000)]: 1 }), /bytes of JSON/);
+await refused(repeat(10_000, repeat(10_000, "a".repeat(50))), /bytes of JSON/);
+await refused("\0".repeat(60_000_000), /bytes of JSON/);
+await refused(repeat(10_000, repeat(10_000, Buffer.alloc(0))), /buffers/);
+await refused(repeat(10_000, large), /bytes: the limit/);
+await refused(repeat(10_000, new Value("str", "a".repeat(1_000_000))), /bytes: the limit/);
+const wide = { ...repeat(200_000, 0) };
+wide[0] = wide;
+await refused(wide, /contains itself/);
+const marker = new Value("tuple", null);
+marker.content = marker;
+await refused(marker, /contains itself/);
+assert.ok(process.resourceUsage().maxRSS < 600_000, `${process.resourceUsage().maxRSS} KiB`);
+assert.equal(await show(repeat(2, { a: [] })), "(([{'a': []}, {'a': []}],), {})");
+const long = `a${"😀".repeat(80_000)}"\n`;
+assert.equal(await shop.call("show", [long]), `(('${long.replace("\n", "\\n")}',), {})`);
+
+// Markers arrive as a Value, and go back unchanged. This Hit answers with the arguments of the request.
+let sent;
+const mirror = await Instance.open({
+  ask: async (request) => Buffer.from((sent = String(request)).replace('"args":', '"value":')),
+});
+for (const [value, json] of [
+  [new Value("uuid", "12345678-1234-5678-1234-567812345678"), '"v":"12345678-1234-5678-1234-567812345678"'],
+  [
+    new Value("namedtuple", { x: 1 }, { class: "a:B", attributes: { unit: Infinity } }),
+    '"attributes":{"unit":{"$":"float"',
+  ],
+]) {
+  assert.deepEqual(await mirror.call("echo", [value]), [value]);
+  assert.ok(sent.includes(json), sent);
+}
 
 // Exceptions.
 const error = await shop.call("buy", ["fig"]).catch((error) => error);
