@@ -115,7 +115,8 @@ fn site(place: &PlaceArgs, role: &CommandArgs, is_reload: bool) -> Result<Site, 
     }
     let found = match role {
         CommandArgs::Serve(args) if args.kept => Site::of_kept_pool(place),
-        CommandArgs::Ping(_) | CommandArgs::Top(_) => Site::to_show(place),
+        CommandArgs::Ping(args) if args.wait_ready.is_none() => Site::to_show(place),
+        CommandArgs::Top(_) => Site::to_show(place),
         _ => Site::find(place, serves),
     };
     let site = match found {

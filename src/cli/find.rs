@@ -73,11 +73,17 @@ impl Site {
     /// The place of `zhit ping` and `zhit top`. They show the pools of [`APART`] if there is nothing else to show.
     pub(super) fn to_show(args: &PlaceArgs) -> Result<Self, String> {
         let has_broker = |place: &Place, find: fn(&str, &str) -> _| matches!(find(&place.cluster, &place.dir), Ok(path) if matches!(runtime::expects_broker(&path), Ok(true)));
-        let (found, apart) = (Self::find(args, false), Self::apart(args, false));
+        let (found, mut apart) = (Self::find(args, false), Self::apart(args, false));
         if args.cluster.is_some() || !has_broker(&apart.place, runtime::RuntimePath::from_env) {
             return found;
         }
-        let Ok(mut site) = found else { return Ok(apart) };
+        let mut site = match found {
+            Ok(site) => site,
+            Err(why) => {
+                apart.notes.push(why);
+                return Ok(apart);
+            }
+        };
         let has_others = !site.place.lacks_key && site.layout.remotes().keys().any(|host| *host != site.place.host);
         if !has_others && !has_broker(&site.place, runtime::RuntimePath::for_client) {
             return Ok(apart);

@@ -38,7 +38,7 @@ pub(super) struct PingArgs {
     wait: Duration,
     /// Before the first ping, wait up to this long until a worker is ready
     #[arg(long, value_name = "TIME", value_parser = Span::read)]
-    wait_ready: Option<Duration>,
+    pub(super) wait_ready: Option<Duration>,
     /// List the Hits of all hosts or of TARGET: what each one does, for how long, and for whom
     ///
     /// Hits that hang come first, and then those whose request runs, or whose client is idle, longest.

@@ -35,6 +35,11 @@ pub(crate) fn previous_sources() -> Result<&'static Path, &'static str> {
     place.as_deref().map_err(String::as_str)
 }
 
+/// Returns the directory with the sources of release 0.2.0, whose servers must go on working.
+pub(crate) fn sources_of_0_2_0() -> Result<PathBuf, String> {
+    sources("0ccccbfa1d776d9bdedeefe96e2fe5cf8d3176af")
+}
+
 /// Returns the commit in `tests/previous-release`.
 fn commit() -> String {
     let text =
@@ -103,7 +108,6 @@ fn manifest(previous_manifest: &str, commit: &str) -> String {
         ("[[bin]]\nname = \"zhit\"", format!("[[bin]]\nname = \"{NAME}\"")),
         (line_with("members = "), "members = []".to_owned()),
         (line_with("default-members = "), String::new()),
-        (line_with("zhit-core = "), String::new()),
         (
             "[dependencies]\n",
             format!("[dependencies]\n{}", removed_libraries(previous_manifest, our_manifest)),

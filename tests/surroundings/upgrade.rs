@@ -41,9 +41,14 @@ pub(crate) fn trials() -> Vec<Test> {
             servers_of_the_previous_release_serve,
         ),
         prepared(
-            "upgrade::servers_of_the_previous_release_get_no_loans",
-            || release::previous_sources().map_err(str::to_owned),
-            servers_of_the_previous_release_get_no_loans,
+            "upgrade::servers_of_0_2_0_serve",
+            release::sources_of_0_2_0,
+            |sources| servers_of_the_previous_release_serve(&sources),
+        ),
+        prepared(
+            "upgrade::servers_of_0_2_0_get_no_loans",
+            release::sources_of_0_2_0,
+            |sources| servers_of_0_2_0_get_no_loans(&sources),
         ),
         upgrade(an_old_worker_serves_with_the_new_header),
         upgrade(listeners_pass_tcp_clients_to_workers_of_the_other_release),
@@ -226,7 +231,7 @@ fn servers_of_the_previous_release_serve(sources: &Path) {
 }
 
 /// Their `zhit.h` runs a request whose client has left within the head of a frame.
-fn servers_of_the_previous_release_get_no_loans(sources: &Path) {
+fn servers_of_0_2_0_get_no_loans(sources: &Path) {
     let program = compile("cc", &format!("{}/tests/support/site/server.c", sources.display()), &[]);
     let mut site = Site::of(Host::serving(1, &["--server", "--", &program]), &[]);
     for length in 0..5 {
@@ -252,7 +257,7 @@ fn an_old_worker_serves_with_the_new_header(old: &str) {
     host.start_worker(&["--server", "--", server()]);
     let site = Site::of(host, &[]);
     let mut client = site.connect();
-    assert_eq!(text(client.ask(b"L")), "", "there is no loan");
+    assert_ne!(text(client.ask(b"L")), "", "both releases have the same loans");
     assert!(text(client.ask(b"t")).ends_with("request 2"));
     drop(client);
     site.stop();
