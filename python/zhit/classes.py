@@ -5,12 +5,17 @@ from __future__ import annotations
 import functools
 import os
 import sys
+import weakref
 from typing import Any
 
 HOOKS = ("setup", "close")  # zhit calls these methods of the class, and pages cannot.
 SPECIAL = ("__bool__", "__len__", "__iter__", "__next__", "__getitem__", "__setitem__", "__delitem__", "__contains__", "__eq__", "__call__")
 
 _WRAPPERS = (classmethod, staticmethod, functools.partialmethod, functools.singledispatchmethod)
+
+# The classes and functions that this process has sent or received as copies (copies.py). Their names are not unique.
+KEYS: weakref.WeakKeyDictionary[Any, str] = weakref.WeakKeyDictionary()
+BY_KEY: weakref.WeakValueDictionary[str, Any] = weakref.WeakValueDictionary()
 
 
 def name_of(cls: type) -> str:
@@ -19,16 +24,31 @@ def name_of(cls: type) -> str:
     return f"{module}:{cls.__qualname__}"
 
 
+def exact_name_of(cls: type) -> str:
+    """Returns the name for `find_class` in another process. That of a copied class has its key: "__main__#c0ffee:Point"."""
+    key = KEYS.get(cls) if KEYS else None
+    return name_of(cls).replace(":", f"#{key}:", 1) if key else name_of(cls)
+
+
 def find_class(name: str) -> type | None:
-    """Returns the class if its module has been imported. The name comes from the wire, so no `__getattr__` may run: it could import."""
+    """Returns the class if its module has been imported."""
+    found = find(name)
+    return found if issubclass(type(found), type) else None
+
+
+def find(name: str) -> Any:
+    """The name comes from the wire, so no `__getattr__` may run: it could import."""
     module, _, path = name.partition(":")
+    module, _, key = module.partition("#")
+    if key and (copied := BY_KEY.get(key)) is not None:
+        return copied
     found: Any = sys.modules.get(module)
     for part in path.split("."):
         try:
             found = object.__getattribute__(found, "__dict__").get(part)
         except AttributeError:
             return None
-    return found if issubclass(type(found), type) else None
+    return found
 
 
 def split_target(target: str) -> tuple[str, str]:

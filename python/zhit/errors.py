@@ -8,7 +8,7 @@ import traceback
 from typing import Any, NoReturn
 
 from zhit import exceptions, pickles
-from zhit.classes import find_class, name_of
+from zhit.classes import exact_name_of, find_class
 from zhit.client import Busy, Failed, Lost
 from zhit.markers import Load
 from zhit.messages import Message, Packed, pack, unpack
@@ -45,7 +45,7 @@ def outline(error: BaseException) -> Message:
         start = start.tb_next
     text = _text_of(error)
     return {
-        "classes": [name_of(kind) for kind in type(error).__mro__ if issubclass(kind, BaseException) and kind not in _UNNAMED],
+        "classes": [exact_name_of(kind) for kind in type(error).__mro__ if issubclass(kind, BaseException) and kind not in _UNNAMED],
         "message": _shorten("(its text cannot be printed)" if text is None else text),
         "traceback": _shorten("".join(traceback.format_exception(type(error), error, start))),
     }

@@ -1,33 +1,65 @@
-"""Where the servers of a pool find its class."""
+"""Where the servers of a pool find its class.
+
+They import its module if they can (modules.py), or run its script (script.py). Otherwise they get a copy (copies.py)."""
 
 from __future__ import annotations
 
-import importlib.util
+import functools
 import os
+import sys
 from collections.abc import Callable
 from typing import Any
 
-from zhit import classes, host, script
+from zhit import classes, copies, host, modules, script
 
 Recipe = dict[str, Any]
 
 
 class Origin:
-    """The page's side. `Pool()` creates it."""
+    """The page's side. `Pool()` creates it, because Celery, Streamlit and others change `sys.path` and `__main__` afterwards."""
 
     def __init__(self, target: type | str) -> None:
         self.name = target if isinstance(target, str) else classes.name_of(target)
         self.is_copied = False  # Whether the servers get a copy of the class. Then the pool belongs to one `Pool`, and ends with it.
+        self._module, _, self._qualname = self.name.rpartition(":")
+        self._cls = None if isinstance(target, str) else target
+        self._path = modules.search_path()
+        self._files = modules.files_of(self._module)
+        self._script = script.find(self._qualname, self._cls) if self._module == "__main__" else None
+        self._copy: copies.Copy | None = None
+        if self._needs_copy():
+            copies.prepare()
 
     def recipe(self) -> Recipe:
         """Returns the argument of `load`, as JSON can carry it. A page calls this on its thread, before it joins the pool.
 
         Processes share servers only if `identity` is equal. With `is_script`, their command lines must be equal, too."""
-        module, _, name = self.name.rpartition(":")
-        if "<locals>" in name:
-            raise TypeError(f"cannot start servers for {name}: they cannot import a class that a function defines")
-        main = script.describe(name) if module == "__main__" else None
-        return {"name": self.name, "identity": main["path"] if main else _file_of(module), "is_script": bool(main), "script": main}
+        recipe: Recipe = {"name": self.name, "is_script": False, "path": self._path, "files": self._files}
+        self.is_copied = self._needs_copy()
+        if self.is_copied:
+            if not (cls := self._cls or classes.find_class(self.name)):
+                raise ImportError(f"cannot find {self._qualname} in __main__: pass the class itself to the Pool")
+            copy = self._copy = copies.for_pool(cls)
+            files = {name: file for module in copy.modules for name, file in modules.files_of(module).items()}
+            return {**recipe, "identity": os.urandom(16).hex(), "copy": copy.text(), "files": {**files, **self._files}}
+        if self._script:
+            return {**recipe, "identity": self._script.path, "is_script": True, "script": self._script.describe()}
+        return {**recipe, "identity": modules.place_of(self._module, self._path) or self._files.get(self._module)}
+
+    def _needs_copy(self) -> bool:
+        if self._module == "__main__":
+            return not self._script
+        if not self._cls:
+            return False
+        if "<locals>" in self._qualname or not (self._files or modules.place_of(self._module, self._path)):
+            return True
+        try:
+            found = functools.reduce(getattr, self._qualname.split("."), sys.modules[self._module])
+        except KeyError:  # A reloader has removed the module.
+            return False
+        except AttributeError:
+            return True
+        return not isinstance(found, type)
 
 
 def django_settings() -> Any:
@@ -37,17 +69,10 @@ def django_settings() -> Any:
 
 def load(recipe: Recipe, django: Any, note_source: Callable[[str], None]) -> type:
     """The server's side. Call `note_source` before reading a file that the import system does not read."""
-    if recipe["script"]:
+    modules.make_importable(recipe["files"], recipe["path"])
+    if "copy" in recipe:
+        return copies.load_class(recipe["name"], recipe["copy"])
+    if "script" in recipe:
         note_source(recipe["script"]["path"])
         script.load(recipe["name"].partition(":")[2], **recipe["script"])
     return host.import_class(recipe["name"])
-
-
-def _file_of(module: str) -> str | None:
-    """Returns the file of the module's top package, without importing it. Two applications may have modules of the same name."""
-    try:
-        spec = importlib.util.find_spec(module.partition(".")[0])
-    except (ImportError, ValueError):
-        return None
-    place = spec and (spec.origin or next(iter(spec.submodule_search_locations or ()), None))
-    return os.path.realpath(place) if place else None

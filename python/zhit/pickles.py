@@ -15,9 +15,10 @@ import pickle
 import sys
 import sysconfig
 from collections.abc import Callable, Iterator
+from types import FunctionType
 from typing import Any, NamedTuple, NoReturn
 
-from zhit import arrays, exceptions, values
+from zhit import arrays, copies, exceptions, values
 from zhit.markers import CannotReceive
 from zhit.messages import Message, Packed, pack
 from zhit.values import DEPTH, Encoder, LimitError, Refer, full_name, imported
@@ -145,6 +146,8 @@ class _Pickler(pickle.Pickler):
         return reducer(self, value) if reducer else NotImplemented
 
     def _choose(self, kind: type) -> Callable[[_Pickler, Any], Any] | None:
+        if kind is FunctionType or issubclass(kind, type):
+            return lambda _, definition: copies.reduce(definition)
         if issubclass(kind, enum.Enum):
             return _Pickler._enum
         if kind is imported("numpy", "ndarray"):
@@ -166,7 +169,7 @@ class _Pickler(pickle.Pickler):
         elif kind.__dictoffset__ and packages <= _FORGETFUL_PACKAGES and _package_of(kind) not in _FORGETFUL_PACKAGES:
             self._is_plain = False
             return _Pickler._subclass
-        self._is_plain &= issubclass(kind, type) or _package_of(kind) in _PLAIN_PACKAGES
+        self._is_plain &= _package_of(kind) in _PLAIN_PACKAGES
         return None
 
     def _refuse_lazy(self, value: object) -> NoReturn:

@@ -1,21 +1,27 @@
 """Gives a server the classes of the caller's `__main__`, without running the caller's work again.
 
 The server runs the script as `__main__`, so its classes have the same names on both sides. A main guard is false there. A script without a
-guard runs up to the statement that uses a pool. From there on, only its definitions count."""
+guard runs up to the statement that uses a pool. From there on, only its definitions count. Names keep the values that they have in the
+caller's line, and outputs.py protects the script's files."""
 
 from __future__ import annotations
 
 import ast
-import contextlib
+import builtins
+import functools
 import importlib.util
-import linecache
 import os
 import sys
 import threading
-from types import ModuleType
+import zipimport
+from types import FrameType, FunctionType, ModuleType
 from typing import Any
 
-GUARD_NAME = "__mp_main__"  # The value of `__name__` in the condition of an `if`. multiprocessing uses the same.
+from zhit import statements
+from zhit.outputs import Outputs
+from zhit.statements import GUARD_NAME
+
+_MISSING = object()
 
 _loader: int | None = None  # The thread that loads the script.
 
@@ -24,24 +30,81 @@ class _Stop(BaseException):
     """The script has begun its work."""
 
 
-def describe(name: str) -> dict[str, Any]:
-    """Returns the argument of `load` for the script of this process, which has the class with this name."""
-    main = sys.modules["__main__"]
-    if not hasattr(main, "__file__"):  # A child of multiprocessing may still be importing the script.
+class Script:
+    """The page's side."""
+
+    def __init__(self, main: ModuleType, file: str) -> None:
+        self._file, self.path = file, os.path.abspath(file)
+        self._module = getattr(getattr(main, "__spec__", None), "name", None)
+        self.source = _read(self.path)
+
+    def describe(self) -> dict[str, Any]:
+        """Returns the arguments of `load`."""
+        line = self._line_in(sys._current_frames().get(threading.main_thread().ident or 0))
+        is_hosted = not line  # Streamlit runs the script on another thread.
+        line = line or self._line_in(sys._getframe())
+        text = "".join(_lines_of(self.source)[line - 1 : line]) if line else ""
+        return {"path": self.path, "module": self._module, "line": line, "text": text, "is_hosted": is_hosted}
+
+    def _line_in(self, frame: FrameType | None) -> int:
+        line = 0
+        while frame:
+            is_main = frame.f_globals.get("__name__") in ("__main__", GUARD_NAME) and frame.f_globals.get("__file__") == self._file
+            if is_main and frame.f_code.co_name == "<module>":
+                line = frame.f_lineno
+            frame = frame.f_back
+        return line
+
+
+def find(qualname: str, cls: type | None) -> Script | None:
+    """Returns the script of this process, if a server that runs it gets this class."""
+    main = sys.modules.get("__main__")
+    if main and not hasattr(main, "__file__"):  # A child of multiprocessing may still be importing the script.
         main = sys.modules.get(GUARD_NAME, main)
-    path = getattr(main, "__file__", None)
-    if not path or not os.path.isfile(path) or path.endswith(".pyc"):
-        raise TypeError(
-            f"cannot start servers for {name}: they cannot import a class of a REPL, a notebook or python -c; "
-            "move it into a module, or pass in_process=True"
-        )
-    frame, line = sys._current_frames().get(threading.main_thread().ident or 0), 0
-    while frame:
-        if frame.f_globals is vars(main) and frame.f_code.co_name == "<module>":
-            line = frame.f_lineno
+    if not main or not isinstance(file := getattr(main, "__file__", None), str) or file.endswith(".pyc") or "<locals>" in qualname:
+        return None
+    try:
+        script = Script(main, file)
+    except (OSError, ImportError):
+        return None
+    try:
+        bindings, guarded = _analyse(script.source)
+    except (SyntaxError, ValueError):  # An edit is unfinished. The servers report it.
+        return script
+    name = qualname.partition(".")[0]
+    lines = {line for bound, line in bindings if bound == name}
+    if not cls:
+        return None if lines and lines <= guarded else script
+    codes = [member.__code__ for member in vars(cls).values() if isinstance(member, FunctionType)]
+    own = {code.co_firstlineno for code in codes if code.co_filename == file}
+    if not lines:  # `exec` or a function may have bound it.
+        return script if vars(main).get(name) is cls and _runs(file) and not own & guarded else None
+    return None if lines <= guarded or (lines & guarded and own & guarded) else script
+
+
+def _runs(file: str) -> bool:
+    """Returns whether the top level of this file has called us. The `__file__` of a REPL names another file than that of its input."""
+    frame: FrameType | None = sys._getframe()
+    while frame and not (frame.f_code.co_name == "<module>" and frame.f_globals.get("__file__") == file):
         frame = frame.f_back
-    module = getattr(main.__spec__, "name", None)
-    return {"path": os.path.abspath(path), "module": module, "line": line, "text": linecache.getline(path, line)}
+    return frame is not None and frame.f_code.co_filename == file
+
+
+@functools.lru_cache(1)
+def _analyse(source: bytes) -> tuple[list[tuple[str, int]], set[int]]:
+    tree = ast.parse(source)
+    return list(statements.bindings(tree)), statements.guarded_lines(tree)
+
+
+def _read(path: str) -> bytes:
+    if os.path.isfile(path):
+        with open(path, "rb") as file:
+            return file.read()
+    return zipimport.zipimporter(os.path.dirname(path)).get_data(path)
+
+
+def _lines_of(source: bytes) -> list[str]:
+    return [line.decode("latin-1") for line in source.splitlines()]
 
 
 def stop_loading() -> None:
@@ -50,7 +113,7 @@ def stop_loading() -> None:
         raise _Stop
 
 
-def load(name: str, path: str, module: str | None, line: int, text: str) -> None:
+def load(name: str, path: str, module: str | None, line: int, text: str, is_hosted: bool) -> None:
     """Replaces `__main__` by the script. `module` is its name after `python -m`. The caller was in this `line`, which had this `text`."""
     global _loader
     main = ModuleType("__main__")
@@ -58,59 +121,81 @@ def load(name: str, path: str, module: str | None, line: int, text: str) -> None
     sys.modules["__zhit_boot__"], sys.modules["__main__"] = sys.modules["__main__"], main
     if module and module != "__main__":
         main.__spec__, main.__package__ = importlib.util.find_spec(module), module.rpartition(".")[0]
-    with open(path, "rb") as file:
-        tree = ast.parse(file.read(), path)
-    _disarm_guards(tree)
-    same = [number for number, other in enumerate(linecache.getlines(path), 1) if other == text]  # An edit may have moved the line.
+    elif not os.path.isfile(path):
+        vars(main)["__loader__"] = zipimport.zipimporter(os.path.dirname(path))
+    tree = ast.parse(source := _read(path), path)
+    statements.disarm_guards(tree)
+    same = [number for number, other in enumerate(_lines_of(source), 1) if line and other == text]  # An edit may have moved the line.
     line = min(same, key=lambda number: abs(number - line), default=0)
     _loader = threading.get_ident()
     try:
-        _run(tree, main, path, line)
+        _Run(tree, vars(main), path).until(line, is_hosted)
     finally:
         _loader = None
     if not hasattr(main, name.partition(".")[0]):
         raise ImportError(
-            f"cannot find {name} in {path}: define the class at the top level, outside of `if __name__ == '__main__':`, "
-            "or move it into a module"
+            f"cannot find {name} in {path}: define the class at the top level, before the script uses a pool, or move it into a module"
         )
 
 
-def _disarm_guards(tree: ast.Module) -> None:
-    class Renamer(ast.NodeTransformer):
-        def visit_Name(self, node: ast.Name) -> ast.expr:
-            return ast.copy_location(ast.Constant(GUARD_NAME), node) if node.id == "__name__" else node
+class _Run:
+    """One run of a script in a server."""
 
-    for node in ast.walk(tree):
-        if isinstance(node, ast.If):
-            node.test = Renamer().visit(node.test)
+    def __init__(self, tree: ast.Module, names: dict[str, Any], path: str) -> None:
+        self._body, self._names, self._path = tree.body, names, path
+        self._futures: list[ast.stmt] = [node for node in tree.body if isinstance(node, ast.ImportFrom) and node.module == "__future__"]
+        self._needed = statements.needed_names(tree)
+        self._outputs = Outputs()
+        self._is_working = False  # Whether the script has begun its work.
+        self._kept: dict[str, object] = {}  # The values that names had when a page may have used them.
 
+    def until(self, line: int, is_hosted: bool) -> None:
+        """`line` is 0 if it is unknown. Then the first use of a pool stands for it."""
+        with self._outputs.protected():
+            for statement in self._body:
+                is_later = bool(line) and line <= (statement.end_lineno or 0)
+                is_current = is_later and statement.lineno <= line
+                if is_current and not is_hosted and not statements.is_guard(statement):
+                    self._is_working = True  # This may be `app.run()`, which uses the pool only on other threads.
+                may_compute = (is_current or not statements.is_definition(statement)) and not statements.only_starts(statement)
+                self._step(statement, is_earlier=bool(line) and not is_later)
+                is_work_later = (is_later or not line) and (self._is_working or (is_later and statements.is_guard(statement)))
+                if may_compute and (is_current or is_work_later):
+                    self._keep()
+        for name, value in self._kept.items():
+            if value is _MISSING:
+                self._names.pop(name, None)
+            else:
+                self._names[name] = value
 
-def _run(tree: ast.Module, main: ModuleType, path: str, line: int) -> None:
-    futures: list[ast.stmt] = [node for node in tree.body if isinstance(node, ast.ImportFrom) and node.module == "__future__"]
+    def _keep(self) -> None:
+        """A later `sum = 0` must not hide the builtin either."""
+        builtin = dict.fromkeys((name for name in vars(builtins) if not name.startswith("_")), _MISSING)
+        self._kept = {**builtin, **self._names, **self._kept}
 
-    def run(statement: ast.stmt) -> None:
-        exec(compile(ast.Module([*futures, statement], []), path, "exec", dont_inherit=True), vars(main))  # noqa: S102
-
-    is_working = False
-    for statement in tree.body:
-        is_current = statement.lineno <= line <= (statement.end_lineno or 0)
-        # This may be `app.run()`, which uses the pool only on other threads.
-        is_working = is_working or (is_current and not _is_guard(statement))
-        if not is_working:
+    def _step(self, statement: ast.stmt, is_earlier: bool) -> None:
+        if not self._kept.keys().isdisjoint(statements.changed_names(statement)):
+            return
+        bound = statements.bound_names(statement)
+        self._outputs.is_needed = not bound or bool(bound & self._needed)
+        if not self._is_working:
             try:
-                run(statement)
+                self._execute(statement)
             except _Stop:
-                is_working = True
-        elif _is_definition(statement):
-            with contextlib.suppress(NameError, _Stop):  # It needs a result of the work.
-                run(statement)
+                self._is_working = True
+            except Exception:
+                if not self._outputs.has_spared or statements.is_definition(statement) or bound & self._needed:
+                    raise
+                self._is_working = True  # It creates again what it could not delete.
+            self._is_working |= self._outputs.has_spared_database  # The script would add its rows a second time.
+            return
+        is_setting = is_earlier and isinstance(statement, (ast.Assign, ast.AnnAssign, ast.AugAssign)) and bool(bound & self._needed)
+        if is_setting or statements.is_definition(statement):
+            try:
+                self._execute(statement)
+            except (NameError, _Stop):  # It needs a result of the work.
+                for name in bound if is_setting else ():
+                    self._names.pop(name, None)  # Its old value would be wrong.
 
-
-def _is_guard(statement: ast.stmt) -> bool:
-    return isinstance(statement, ast.If) and any(getattr(node, "value", None) == GUARD_NAME for node in ast.walk(statement.test))
-
-
-def _is_definition(statement: ast.stmt) -> bool:
-    if isinstance(statement, (ast.Assign, ast.AnnAssign)):
-        return not any(isinstance(node, ast.Call) for node in ast.walk(statement))
-    return isinstance(statement, (ast.Import, ast.ImportFrom, ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef))
+    def _execute(self, statement: ast.stmt) -> None:
+        exec(compile(ast.Module([*self._futures, statement], []), self._path, "exec", dont_inherit=True), self._names)  # noqa: S102

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Optional
 
 from zhit import arrays
-from zhit.classes import find_class, name_of
+from zhit.classes import exact_name_of, find_class, name_of
 
 LINE_BYTES = 64 << 20  # The longest line of a message. Long text and bytes are not part of it.
 MESSAGE_BYTES = 2 << 30  # The buffers of a message together.
@@ -252,7 +252,7 @@ def full_name(kind: type) -> str:
 
 
 def _findable_name(kind: type) -> str:
-    if find_class(name := name_of(kind)) is not kind:
+    if find_class(name := exact_name_of(kind)) is not kind:
         raise TypeError(f"cannot send a value of the type {full_name(kind)}: the receiver cannot find it; define it at the top of a module")
     return name
 

@@ -2,7 +2,9 @@
 
 # needs: python3 venv
 
+import re
 import sys
+import zipfile
 from pathlib import Path
 
 from support import LIBRARIES, Site, equal, free_port
@@ -48,11 +50,14 @@ with Site() as site:
     build = (sys.executable, LIBRARIES / "python/package")
     wheel, again = (Path(site.run(*build, folder, env={"SOURCE_DATE_EPOCH": "1700000000"}).strip()) for folder in ("out", "again"))
     assert wheel.name.endswith("-py3-none-any.whl") and wheel.read_bytes() == again.read_bytes()
+    with zipfile.ZipFile(wheel) as archive:
+        metadata = archive.read(next(name for name in archive.namelist() if name.endswith("/METADATA"))).decode()
+    equal(re.findall(r"^Requires-Dist: (\w+)", metadata, re.MULTILINE), ["cloudpickle"])
 
     site.env.pop("PYTHONPATH", None)
     site.run(sys.executable, "-m", "venv", "env", seconds=300)
     python = site.folder / "env/bin/python"
-    site.run(python, "-m", "pip", "install", "--no-index", "--no-cache-dir", "--disable-pip-version-check", wheel)
+    site.run(python, "-m", "pip", "install", "--no-index", "--no-deps", "--no-cache-dir", "--disable-pip-version-check", wheel)
 
     site.worker("--server", "--", python, "-c", SERVER)
     address = "tcp://" + site.listener("--wait", "60s", address=f"127.0.0.1:{free_port()}")

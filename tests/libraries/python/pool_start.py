@@ -4,7 +4,6 @@
 
 import os
 import py_compile
-import subprocess
 import sys
 
 from pools import User, prepare
@@ -88,10 +87,6 @@ if __name__ == "__main__":
 """
     for early in "", "pool.start()":
         equal(site.run(sys.executable, site.write("spawns.py", SCRIPT + early + SPAWN), "100"), "True\n")
-    site.write("hidden.py", "import zhit\nif __name__ == '__main__':\n    class Hidden: pass\n    zhit.Pool(Hidden).start()")
-    site.write("local.py", "import zhit\ndef main():\n    class Local: pass\n    zhit.Pool(Local).start()\nmain()")
-    for command, advice in ((["hidden.py"], "at the top level"), (["local.py"], "function"), (["-c", SCRIPT + "main()"], "REPL")):
-        assert advice in site.run(sys.executable, *command, code=1, stderr=subprocess.STDOUT).splitlines()[-1], command
 
     # In a program that embeds Python, the servers get the Python of the same prefix.
     user("setattr(sys, 'executable', '/usr/bin/uwsgi')")

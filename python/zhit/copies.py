@@ -1,0 +1,174 @@
+"""Copies a class that servers cannot import, with cloudpickle: one of a notebook, of a function, or below a main guard.
+
+Each class and function in the copy gets a key, and later pickles name only this key. So a result arrives with the page's own class. A
+second copy would overwrite the methods of that class, and freeze their globals."""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import functools
+import io
+import os
+import pickle
+import sys
+import weakref
+from types import FunctionType, ModuleType
+from typing import Any
+
+from zhit import classes
+from zhit.classes import BY_KEY, KEYS
+
+_CACHE_WRAPPER = type(functools.lru_cache(len))
+
+_of_pools: weakref.WeakSet[Copy] = weakref.WeakSet()
+_of_arguments: weakref.WeakKeyDictionary[type, bytes | None] = weakref.WeakKeyDictionary()
+
+
+def prepare() -> None:
+    """Imports cloudpickle before the first page. A fork during an import would leave its lock to the child."""
+    with contextlib.suppress(ImportError):
+        _pickler_class()
+
+
+class Copy:
+    """A class with all that it uses, as it is now."""
+
+    def __init__(self, cls: type) -> None:
+        file = io.BytesIO()
+        pickler = _pickler_class()(file, cls)
+        pickler.dump(cls)
+        keyed = {KEYS.setdefault(item, os.urandom(8).hex()): item for item in pickler.copied}
+        pickler.dump(keyed)
+        BY_KEY.update(keyed)
+        self.keys, self.data = set(keyed), file.getvalue()
+        self.modules: set[str] = pickler.modules  # The receiver imports these.
+
+    def text(self) -> str:
+        return base64.b64encode(self.data).decode()
+
+
+def for_pool(cls: type) -> Copy:
+    """The caller keeps the result while its servers run."""
+    problem = f"cannot start servers for {cls.__qualname__}: they cannot import this class, and"
+    advice = "move the class to the top level of a module, or pass in_process=True"
+    try:
+        _pickler_class()
+    except ImportError:
+        raise ImportError(f"{problem} copying it needs cloudpickle; run `pip install cloudpickle`, {advice}", name="cloudpickle") from None
+    try:
+        copy = Copy(cls)
+    except Exception as error:
+        raise TypeError(f"{problem} cannot copy all that it uses ({error}); create such objects in `setup`, {advice}") from error
+    _of_pools.add(copy)
+    return copy
+
+
+def load_class(name: str, text: str) -> type:
+    """The server's side."""
+    try:
+        return _load(base64.b64decode(text))
+    except (AttributeError, pickle.UnpicklingError) as error:
+        raise TypeError(f"cannot load the copy of {name}: {error}; move the class to the top level of a module") from error
+
+
+_received: list[object] = []  # A server keeps its copies, because only the first one of a class counts.
+
+
+def _load(data: bytes) -> type:
+    unpickler = pickle.Unpickler(io.BytesIO(data))
+    cls: type = unpickler.load()
+    for key, item in unpickler.load().items():
+        KEYS.setdefault(item, key)
+        BY_KEY.setdefault(key, item)
+        _received.append(item)
+    return cls
+
+
+def reduce(item: Any) -> Any:
+    """Returns how a pickle names this class or function, or `NotImplemented` if its name is enough.
+
+    The class of an argument may be missing in the copy of the served class. Then it travels with the argument."""
+    if not BY_KEY:
+        return NotImplemented
+    key, data = KEYS.get(item), None
+    pools = [copy for reference in _of_pools.data.copy() if (copy := reference())]  # type: ignore[attr-defined]
+    if isinstance(item, type) and any(key not in copy.keys for copy in pools) and (key or _lacks_module(item)):
+        if item not in _of_arguments:
+            try:
+                _of_arguments[item] = Copy(item).data
+            except Exception:  # noqa: BLE001 - the receiver may find it by its name
+                _of_arguments[item] = None
+        key, data = KEYS.get(item), _of_arguments[item]
+    return (find, (key, classes.name_of(item), data)) if key else NotImplemented
+
+
+def _lacks_module(cls: type) -> bool:
+    return cls.__module__ in ("__main__", "__mp_main__") or "<locals>" in cls.__qualname__
+
+
+def find(key: str, name: str, data: bytes | None) -> Any:
+    """Pickles name this function. A server that has run the script knows its classes by their names."""
+    if (item := BY_KEY.get(key)) is not None or (item := classes.find(name)) is not None:
+        return item
+    if data:
+        return _load(data)
+    raise LookupError(f"the receiver has no copy of {name}; define it in a module that both sides can import")
+
+
+@functools.cache
+def _pickler_class() -> Any:
+    import cloudpickle
+
+    class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
+        def __init__(self, file: io.BytesIO, cls: type) -> None:
+            super().__init__(file, pickle.HIGHEST_PROTOCOL)
+            self.copied: list[Any] = []
+            self.modules: set[str] = set()
+            module = sys.modules.get(cls.__module__)
+            # cloudpickle takes each module but `__main__` for importable.
+            if module and (module.__name__ == "__mp_main__" or (module.__name__ != "__main__" and _is_invented(module))):
+                cloudpickle.register_pickle_by_value(module)
+
+        def reducer_override(self, value: Any) -> Any:
+            kind = type(value)
+            if kind is functools.cached_property:  # It has a lock.
+                return _cached_property, (value.func, value.attrname)
+            if kind is _CACHE_WRAPPER and _lacks_module(value):  # pickle would send only its name.
+                return _cache_wrapper, (value.__wrapped__, value.cache_parameters())
+            reduced = super().reducer_override(value)
+            if kind is ModuleType:
+                self.modules.add(value.__name__)
+            elif kind is FunctionType or issubclass(kind, type):
+                if reduced is NotImplemented:
+                    self.modules.add(str(value.__module__))
+                elif len(reduced) == 6:
+                    self.copied.append(value)
+                    return *reduced[:2], (reduced[5], reduced[2]), None, None, _fill_once
+            return reduced
+
+    return Pickler
+
+
+def _is_invented(module: ModuleType) -> bool:
+    package = sys.modules.get(module.__name__.partition(".")[0])
+    return not any(getattr(each, name, None) for each in (module, package) for name in ("__file__", "__spec__"))
+
+
+# Copies name the following functions.
+
+
+def _fill_once(item: Any, state: tuple[Any, Any]) -> None:
+    """A class that the receiver already has keeps its attributes, such as those from `setup`."""
+    if item not in KEYS:
+        state[0](item, state[1])
+
+
+def _cached_property(function: Any, name: str | None) -> Any:
+    descriptor = functools.cached_property(function)
+    descriptor.attrname = name
+    return descriptor
+
+
+def _cache_wrapper(function: Any, parameters: dict[str, Any]) -> Any:
+    return functools.lru_cache(**parameters)(function)

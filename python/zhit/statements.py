@@ -1,0 +1,124 @@
+"""What the top-level statements of a script do, as far as their syntax shows it."""
+
+from __future__ import annotations
+
+import ast
+from collections.abc import Iterator
+
+GUARD_NAME = "__mp_main__"  # The value of `__name__` in the condition of a main guard. multiprocessing uses the same.
+
+_NAMED = (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef)
+_SCOPES = (*_NAMED, ast.Lambda, ast.ListComp, ast.SetComp, ast.DictComp, ast.GeneratorExp)
+
+
+def is_guard(node: ast.AST) -> bool:
+    return isinstance(node, ast.If) and any(
+        isinstance(part, ast.Constant) and part.value in ("__main__", GUARD_NAME) for part in ast.walk(node.test)
+    )
+
+
+def disarm_guards(tree: ast.Module) -> None:
+    class Renamer(ast.NodeTransformer):
+        def visit_Name(self, node: ast.Name) -> ast.expr:
+            return ast.copy_location(ast.Constant(GUARD_NAME), node) if node.id == "__name__" else node
+
+    for node in ast.walk(tree):
+        if isinstance(node, ast.If) and is_guard(node):
+            node.test = Renamer().visit(node.test)
+
+
+def guarded_lines(tree: ast.Module) -> set[int]:
+    """Returns the lines that only the caller runs."""
+    lines: set[int] = set()
+    for node in ast.walk(tree):
+        if isinstance(node, ast.If) and is_guard(node) and (runs := _runs_in_server(node.test)) is not None:
+            for statement in node.orelse if runs else node.body:
+                lines.update(range(statement.lineno, (statement.end_lineno or 0) + 1))
+    return lines
+
+
+def _runs_in_server(test: ast.expr) -> bool | None:
+    if isinstance(test, ast.BoolOp):
+        decisive = isinstance(test.op, ast.Or)
+        return decisive if decisive in map(_runs_in_server, test.values) else None
+    if not isinstance(test, ast.Compare) or "__name__" not in used_names(test):
+        return None
+    names = [part.value for part in ast.walk(test) if isinstance(part, ast.Constant)]
+    return (GUARD_NAME in names) == isinstance(test.ops[0], (ast.Eq, ast.In))
+
+
+def is_definition(statement: ast.stmt) -> bool:
+    if isinstance(statement, (ast.Assign, ast.AnnAssign)):
+        return not any(isinstance(node, ast.Call) for node in ast.walk(statement))
+    return isinstance(statement, (ast.Import, ast.ImportFrom, *_NAMED))
+
+
+def only_starts(statement: ast.stmt) -> bool:
+    """Returns whether this is `pool.start()`, which computes nothing."""
+    if isinstance(statement, ast.If) and is_guard(statement):
+        return all(map(only_starts, statement.body))
+    call = statement.value if isinstance(statement, ast.Expr) else None
+    return isinstance(call, ast.Call) and isinstance(call.func, ast.Attribute) and call.func.attr == "start"
+
+
+def _outside_of_scopes(node: ast.AST) -> Iterator[ast.AST]:
+    yield node
+    if not isinstance(node, _SCOPES):
+        for child in ast.iter_child_nodes(node):
+            yield from _outside_of_scopes(child)
+
+
+def bindings(statement: ast.AST) -> Iterator[tuple[str, int]]:
+    """Yields the global names that this statement assigns or defines, with their lines."""
+    for node in _outside_of_scopes(statement):
+        if isinstance(node, _NAMED):
+            yield node.name, node.lineno
+        elif isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store):
+            yield node.id, node.lineno
+
+
+def bound_names(statement: ast.stmt) -> set[str]:
+    return {name for name, _ in bindings(statement)}
+
+
+def changed_names(statement: ast.stmt) -> set[str]:
+    """Returns the names whose objects this assignment changes, as in `RATES["food"] = 7` or `RATES += [7]`."""
+    if isinstance(statement, ast.AugAssign):
+        targets: list[ast.AST] = [statement.target]
+    elif isinstance(statement, (ast.Assign, ast.AnnAssign, ast.Delete)):
+        parts = [node for node in ast.walk(statement) if isinstance(node, (ast.Attribute, ast.Subscript))]
+        targets = [node for node in parts if not isinstance(node.ctx, ast.Load)]
+    else:
+        return set()
+    names = set()
+    for target in targets:
+        while isinstance(target, (ast.Attribute, ast.Subscript)):
+            target = target.value
+        names |= used_names(target)
+    return names
+
+
+def used_names(node: ast.AST) -> set[str]:
+    return {part.id for part in ast.walk(node) if isinstance(part, ast.Name)}
+
+
+def _free_names(node: ast.AST) -> set[str]:
+    """Like `used_names`, without the local variables of functions."""
+    if isinstance(node, ast.Name):
+        return {node.id}
+    names = {name for child in ast.iter_child_nodes(node) for name in _free_names(child)}
+    if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)):
+        local = {name for statement in node.body for name in bound_names(statement)}
+        local |= {part.arg for part in ast.walk(node.args) if isinstance(part, ast.arg)}
+        names -= local - {name for part in ast.walk(node) if isinstance(part, ast.Global) for name in part.names}
+        names |= used_names(node.args)
+    return names
+
+
+def needed_names(tree: ast.Module) -> set[str]:
+    """Returns the global names that the classes of the script use, also through its functions and assignments."""
+    statements = [(bound_names(statement), _free_names(statement)) for statement in tree.body if not is_guard(statement)]
+    needed = {node.name for node in _outside_of_scopes(tree) if isinstance(node, ast.ClassDef)}
+    while more := {name for bound, used in statements if bound & needed for name in used} - needed:
+        needed |= more
+    return needed
