@@ -6,12 +6,11 @@ from __future__ import annotations
 
 import argparse
 import contextlib
-import importlib.util
 import os
 from collections.abc import Callable, Iterator, Sequence
 from typing import NoReturn
 
-from zhit import classes
+from zhit import classes, databases
 from zhit.errors import write_failure
 from zhit.server import serve
 from zhit.session import ANY_KEY, Session, call_classmethod
@@ -44,17 +43,31 @@ def serve_class(load: Callable[[], type], key: str | None, report: Report, finis
     with _reporting(report):
         cls = load()
         classes.check(cls)
+        databases.renew_connections()
 
     def setup() -> None:
         with _reporting(report):
             classes.set_up(cls)
+            databases.renew_connections()
+
+    def open_page() -> Session:
+        databases.renew_connections()
+        return Session(cls, key)
+
+    def close_page(session: Session) -> None:
+        try:
+            session.close()
+        finally:
+            databases.renew_connections()
 
     def answer_broadcast(request: bytes) -> bytes:
-        return b"%d %b" % (os.getpid(), call_classmethod(cls, request, key))
+        databases.renew_connections()
+        try:
+            return b"%d %b" % (os.getpid(), call_classmethod(cls, request, key))
+        finally:
+            databases.renew_connections()
 
-    serve(
-        lambda: Session(cls, key), Session.answer_pieces, Session.close, answer_broadcast, setup=setup, stream=True, finish_hits=finish_hits
-    )
+    serve(open_page, Session.answer_pieces, close_page, answer_broadcast, setup=setup, stream=True, finish_hits=finish_hits)
 
 
 @contextlib.contextmanager
@@ -68,9 +81,7 @@ def _reporting(report: Report) -> Iterator[None]:
 
 def import_class(target: str) -> type:
     target = classes.add_to_path(target)
-    uses_django = os.environ.get("DJANGO_SETTINGS_MODULE") and importlib.util.find_spec("django")
-    if uses_django and not importlib.import_module("django.apps").apps.ready:  # Models cannot be imported before that.
-        importlib.import_module("django").setup()
+    databases.set_up_django()
     return classes.load(target)
 
 

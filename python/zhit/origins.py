@@ -10,7 +10,7 @@ import sys
 from collections.abc import Callable
 from typing import Any
 
-from zhit import classes, copies, host, modules, script
+from zhit import classes, copies, databases, host, modules, script
 
 Recipe = dict[str, Any]
 
@@ -64,13 +64,16 @@ class Origin:
 
 def django_settings() -> Any:
     """Returns what the servers must know about Django in this process. Processes share servers only if it is equal."""
-    return None
+    return databases.of_tests()
 
 
 def load(recipe: Recipe, django: Any, note_source: Callable[[str], None]) -> type:
     """The server's side. Call `note_source` before reading a file that the import system does not read."""
     modules.make_importable(recipe["files"], recipe["path"])
+    if django is not None:
+        databases.use_only(django)
     if "copy" in recipe:
+        databases.set_up_django()
         return copies.load_class(recipe["name"], recipe["copy"])
     if "script" in recipe:
         note_source(recipe["script"]["path"])

@@ -1,7 +1,7 @@
 """Servers get a copy of a class that they cannot import. Results have the page's own classes, and the servers end with their Pool."""
 
 # .ci/run installs tests/libraries/example/requirements.txt there.
-# needs: ${XDG_CACHE_HOME:-$HOME/.cache}/zhit/examples/bin/gunicorn
+# needs: ${XDG_CACHE_HOME:-$HOME/.cache}/zhit/examples/bin/django-admin
 
 import subprocess
 import textwrap
