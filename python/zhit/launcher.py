@@ -12,7 +12,7 @@ import threading
 import weakref
 from typing import TYPE_CHECKING
 
-from zhit import script
+from zhit import origins, script
 from zhit.client import Busy
 from zhit.peers import Line, is_listening
 from zhit.plan import Planner
@@ -38,7 +38,13 @@ class Launcher:
 
     def running(self) -> Line | None:
         """Returns what a page must know about the pool, or None if it must wait for that."""
-        return self._serves if self._pid == os.getpid() else None
+        if self._pid != os.getpid():
+            return None
+        if (seat := self._seat) and seat.django != origins.django_settings():  # A test runner has switched the databases.
+            with self._lock:
+                if seat is self._seat:
+                    self._leave()
+        return self._serves
 
     def wait(self, for_all: bool = False) -> Line:
         """Joins or starts the pool. Waits until one server works, or all, or raises the reason."""

@@ -60,6 +60,7 @@ class Seat:
     def __init__(self, family: str, details: Plan, on_outdated: Callable[[str], None]) -> None:
         self._family, self._plan, self._on_outdated = family, details, on_outdated
         self.name: str = details["recipe"]["name"]
+        self.django = details["django"]
         self.served: Future[Outcome] = Future()
         self.ready: Future[Outcome] = Future()
         self.peer: Peer | None = None

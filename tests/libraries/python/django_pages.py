@@ -94,5 +94,6 @@ with Site() as site, contextlib.closing(sqlite3.connect(site.folder / "real.db",
 
     assert "purged 1 left 0" in test(TEST_NAME="test.db")
     assert "in_process=True" in test()
-    output = test(TEST_NAME="test.db", STARTS_EARLY="1")
-    assert "in_process=True" in output or "purged 1 left 0" in output, output
+    assert "purged 1 left 0" in test(TEST_NAME="test.db", STARTS_EARLY="1")
+    RUNNER = "import django; django.setup(); from django.test.runner import DiscoverRunner; DiscoverRunner().run_tests(['shop'])"
+    assert "purged 1 left 0" in site.run(PYTHON, "-c", RUNNER, env={"TEST_NAME": "test.db", "STARTS_EARLY": "1"})
