@@ -29,7 +29,7 @@ class Chart:
         plt.close()
 
 
-charts = zhit.Pool(Chart, processes=2, timeout=10)
+charts = zhit.Pool(Chart, processes=2, timeout=10, start_wait=20)
 app = FastAPI()
 app.add_exception_handler(zhit.Lost, lambda *_: Response("pyplot has crashed.\n", 502))
 app.add_exception_handler(zhit.Busy, lambda *_: Response("Please try again later.\n", 503))

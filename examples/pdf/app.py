@@ -25,7 +25,7 @@ class Pdf:
         self.doc.close()
 
 
-pdfs = zhit.Pool(Pdf, processes=2, timeout=10)  # All processes of gunicorn share these two.
+pdfs = zhit.Pool(Pdf, processes=2, timeout=10, start_wait=20)  # All processes of gunicorn share these two.
 app = Flask(__name__)
 app.register_error_handler(pdfium.PdfiumError, lambda error: (f"{error}\n", 400))
 app.register_error_handler(zhit.Lost, lambda _: ("pdfium has crashed.\n", 502))
