@@ -90,6 +90,8 @@ pub enum Symptom {
         /// Its resident memory.
         bytes: u64,
     },
+    /// The process asks to be replaced.
+    Retires,
 }
 
 /// An event for the fleet.
@@ -109,6 +111,8 @@ pub enum Event {
     Overdue,
     /// See [`Fleet::on_worn_out`].
     WornOut,
+    /// See [`Fleet::on_retired`].
+    Retired,
 }
 
 impl Event {
@@ -122,6 +126,7 @@ impl Event {
             Self::Held => fleet.on_held(now, id, out),
             Self::Overdue => fleet.on_overdue(now, id, out),
             Self::WornOut => fleet.on_worn_out(now, id, out),
+            Self::Retired => fleet.on_retired(now, id, out),
         }
     }
 }
@@ -262,6 +267,10 @@ pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Verdict {
         Symptom::Grown { bytes } => {
             let text = format!("{name} has grown to {}; starting another one", size(bytes));
             Verdict::if_news(Event::WornOut, Level::Info, text)
+        }
+        Symptom::Retires => {
+            let text = format!("{name} asks to be replaced; starting another one");
+            Verdict::if_news(Event::Retired, Level::Info, text)
         }
         Symptom::ProbeWaits { .. } | Symptom::HitsWait { .. } | Symptom::Held { .. } => Verdict::default(),
     }

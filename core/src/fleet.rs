@@ -279,6 +279,11 @@ impl Fleet {
         self.position_mut(id).on_worn_out(now, id, out)
     }
 
+    /// A process asks to be replaced. Returns whether that is new.
+    pub fn on_retired(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
+        self.position_mut(id).on_retired(now, id, out)
+    }
+
     /// A debugger holds a server. Returns whether that is new.
     pub fn on_held(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
         self.position_mut(id).on_held(now, id, out)

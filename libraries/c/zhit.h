@@ -122,6 +122,12 @@ static inline void zhit_progress(zhit_hit *hit, uint64_t done, uint64_t total, c
 static inline int zhit_cancelled(zhit_hit *hit);
 
 /**
+ * Asks zhit to replace this process, for example because its library has reached a bad state. Open Hits finish, and the
+ * process gets no other one. Returns 0, or -1 if no worker has started this process itself, and so none replaces it.
+ */
+static inline int zhit_retire(zhit_hit *hit);
+
+/**
  * Asks all servers of this pool, on all hosts: runs `zhit broadcast`, and returns its output. Free the text.
  *
  * Replies are lines such as "alpha/w1: 5". Other lines name the servers that fail or hang, and the last line counts the
@@ -1292,6 +1298,11 @@ static inline int zhit_begin_(zhit_hit *hit) {
 #define zhit_end_loan_(hit) 0
 #define zhit_release_slot_(hit, is_finished) (void)(is_finished)
 
+static inline int zhit_retire(zhit_hit *hit) {
+    (void)hit;
+    return -1;
+}
+
 #else
 
 /* ======== threads_linux.h ======== */
@@ -2001,6 +2012,14 @@ static inline zhit_slot_ *zhit_lend_(size_t *count) {
     }
     ZHIT_STORE_(&first->began, ZHIT_LOANS_);
     return first;
+}
+
+static inline int zhit_retire(zhit_hit *hit) {
+    if (!hit->slots) {
+        return -1;
+    }
+    ZHIT_STORE_(&hit->slots->ended, 1); /* the first page belongs to no slot */
+    return 0;
 }
 
 #endif

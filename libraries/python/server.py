@@ -81,7 +81,7 @@ class Disconnected(ConnectionError):
 
 class _Thread(threading.local):
     is_broadcast = False  # Whether this thread answers a broadcast, and belongs to no Hit.
-    is_in_caller = False  # Whether `Pool` runs a class with in_process=True. Then nothing reads progress or cancels.
+    caller: Any = None  # If `Pool` runs a class with in_process=True: the object that gets its progress, and knows whether it is cancelled.
     connection: _Connection | None = None
     owner: int | None = None  # The process in which this thread serves.
     blocks_sigterm = False  # Whether `_before_fork` has blocked the signal.
@@ -91,6 +91,8 @@ thread = _Thread()
 _sockets: set[socket.socket] = set()  # All sockets of this server. A forked child closes them.
 _servers: set[_Server] = set()  # Several threads may call `serve`. SIGTERM stops them all.
 _process = os.getpid()  # Changes in a forked child.
+_memory: int | None = None  # See `_find_memory`.
+_MEMORY_MARK, _RETIRES_AT = struct.pack("=Q", 0x3464_6E65_6C74_697A), 16  # As in zhit.h.
 _freeing = threading.Lock()  # Only one thread at a time collects garbage. Otherwise it could free the state of another one.
 
 
@@ -176,8 +178,10 @@ def serve(
 
     If you start the server by hand, it listens on 127.0.0.1:7000, and serves only your own user and root. With an `address` such as
     "tcp://127.0.0.1:7001", it listens there instead, and serves every client that can connect."""
+    global _memory
     require_real_threads()
     inherited = find_listener()
+    _memory = _find_memory()
     library = _Library(open, call, close, broadcast, setup, teardown, stream, finish_hits)
     kind = _LastingServer if setup or teardown else _Server
     server = kind(library, inherited or listen(address), is_private=not inherited and not address)
@@ -189,7 +193,8 @@ def progress(done: int, total: int = 0, text: str = "") -> None:
     """Reports the progress of the running request to the page. A `total` of 0 means unknown. Use this on the thread of `call`."""
     if not (0 <= done < 1 << 64 and 0 <= total < 1 << 64):
         raise ValueError(f"cannot report the progress {done} of {total}: both numbers must be from 0 to 2**64 - 1")
-    if thread.is_in_caller:
+    if thread.caller:
+        thread.caller.report(done, total, text)
         return
     connection = _connection_of("progress")
     if connection.is_answering and connection.owner == _process:
@@ -200,11 +205,29 @@ def progress(done: int, total: int = 0, text: str = "") -> None:
 def cancelled() -> bool:
     """Returns whether the page has cancelled the running request or has disconnected, or the deadline has passed. Then return from `call`
     soon: any reply becomes an error with code 125. Use this on the thread of `call`. With `stream=True`, read the request first."""
-    if thread.is_in_caller:
-        return False
+    if thread.caller:
+        return bool(thread.caller.is_cancelled())
     connection = _connection_of("cancelled")
     connection.may_be_cut = connection.may_be_cut or connection.is_cancelled()
     return connection.may_be_cut
+
+
+def retire() -> bool:
+    """Asks zhit to replace this process, for example because a program below it has died. Open Hits finish, and the process gets no other
+    one. Returns false if no worker has started this process, and so none replaces it. Any thread may call this."""
+    if _memory is None or thread.caller:
+        return False
+    os.pwrite(_memory, struct.pack("=Q", 1), _RETIRES_AT)
+    return True
+
+
+def _find_memory() -> int | None:
+    """Returns a descriptor of the memory that the worker shares with this process. Children of the library do not inherit it."""
+    with contextlib.suppress(OSError, ValueError, AttributeError):
+        if os.pread(file := int(os.environ.get("ZHIT_LEND", "")), len(_MEMORY_MARK), 0) == _MEMORY_MARK:
+            os.set_inheritable(file, False)
+            return file
+    return None
 
 
 def _connection_of(function: str) -> _Connection:

@@ -80,7 +80,7 @@ enum Event {
     Idle,
     /// The process belongs to a Hit, and has not ended it in time.
     Overdue,
-    /// The process belongs to a Hit, and gets no other one. That Hit may take its time, even with `--stop-first`.
+    /// The process gets no other Hit. Its open ones may take their time, even with `--stop-first`.
     WornOut,
 }
 
@@ -395,6 +395,20 @@ impl Position {
             self.on(now, id, Event::WornOut, out);
         }
         self.on_stuck_hit(now, id, out) || self.policy.belongs_to_hit
+    }
+
+    /// A process asks to be replaced, and gets no other Hit. If it has had none, its successor may do the same, so it starts after a
+    /// pause. Returns whether that is new.
+    pub(super) fn on_retired(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
+        let Some(server) = self.servers.get(&id).filter(|_| self.is_in_use(id)) else {
+            return false;
+        };
+        self.failures = if server.begun > 0 { 0 } else { self.failures + 1 };
+        self.on(now, id, Event::WornOut, out);
+        if self.is_wanted && id == self.newest {
+            self.add(now, out);
+        }
+        true
     }
 
     /// A deadline has passed, and the server has replied to no Hit for the grace. Returns whether that is new.

@@ -544,3 +544,11 @@ static inline zhit_slot_ *zhit_lend_(size_t *count) {
     ZHIT_STORE_(&first->began, ZHIT_LOANS_);
     return first;
 }
+
+static inline int zhit_retire(zhit_hit *hit) {
+    if (!hit->slots) {
+        return -1;
+    }
+    ZHIT_STORE_(&hit->slots->ended, 1); /* the first page belongs to no slot */
+    return 0;
+}

@@ -22,3 +22,8 @@ static inline int zhit_begin_(zhit_hit *hit) {
 #define zhit_share_request_(hit, code) (void)(code)
 #define zhit_end_loan_(hit) 0
 #define zhit_release_slot_(hit, is_finished) (void)(is_finished)
+
+static inline int zhit_retire(zhit_hit *hit) {
+    (void)hit;
+    return -1;
+}

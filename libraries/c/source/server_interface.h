@@ -90,6 +90,12 @@ static inline void zhit_progress(zhit_hit *hit, uint64_t done, uint64_t total, c
 static inline int zhit_cancelled(zhit_hit *hit);
 
 /**
+ * Asks zhit to replace this process, for example because its library has reached a bad state. Open Hits finish, and the
+ * process gets no other one. Returns 0, or -1 if no worker has started this process itself, and so none replaces it.
+ */
+static inline int zhit_retire(zhit_hit *hit);
+
+/**
  * Asks all servers of this pool, on all hosts: runs `zhit broadcast`, and returns its output. Free the text.
  *
  * Replies are lines such as "alpha/w1: 5". Other lines name the servers that fail or hang, and the last line counts the

@@ -35,6 +35,7 @@ pub struct Connecting {
 impl Connecting {
     /// Begins to connect a Hit to a server; `None`: no server has a place. `left`: the server that the Hit leaves.
     pub(super) fn begin(servers: &Arc<Registry>, left: Option<ServerId>) -> Option<Self> {
+        servers.check_retirements();
         let mut guard = servers.lock();
         let state = &mut *guard;
         let now = clock::now();

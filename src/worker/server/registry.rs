@@ -260,6 +260,22 @@ impl Registry {
         report
     }
 
+    /// Replaces the processes that have asked for it.
+    pub(super) fn check_retirements(&self) {
+        let retires = |entry: &Entry| entry.memory.as_ref().is_some_and(|memory| memory.retires());
+        let state = self.lock();
+        let ids: Vec<_> = state
+            .entries
+            .iter()
+            .filter(|(id, entry)| retires(entry) && state.fleet.is_in_use(**id))
+            .map(|(id, _)| *id)
+            .collect();
+        drop(state);
+        for id in ids {
+            self.treat(id, None, Symptom::Retires);
+        }
+    }
+
     /// Stores and logs why a server cannot be used. A repeated problem is logged once.
     fn report(&self, id: ServerId, found: ServerState, mut text: String) {
         let mut state = self.lock();

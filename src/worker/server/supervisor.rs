@@ -92,6 +92,7 @@ impl Supervisor {
         self.continue_probes(now);
         self.check_queues(now);
         self.check_memory(now);
+        self.servers.check_retirements();
         loop {
             let servers = &self.servers;
             servers.tell(servers.lock(), Fleet::on_tick);

@@ -70,6 +70,20 @@ fn ping_shows_each_process_and_a_broadcast_asks_each() {
 }
 
 #[test]
+fn a_process_that_retires_finishes_its_page_and_gets_no_other() {
+    let mut site = site_with(2, &["--processes", "1"]);
+    let (mut open, pid) = page(&site);
+    assert_eq!(text(open.ask(b"R")), "0");
+    assert_ne!(page(&site).1, pid);
+    assert_eq!(text(open.ask(b"i")), pid);
+    drop(open);
+    wait_for_end(&pid);
+    let log = site.host.take_worker().end_by(Signal::TERM).stderr;
+    assert!(!log.contains("WARN"), "{log}");
+    site.stop();
+}
+
+#[test]
 fn a_crash_costs_one_page_and_causes_no_pause() {
     let mut site = site_with(2, &["--processes", "2"]);
     let (mut other, pid) = page(&site);

@@ -130,6 +130,7 @@ static void call(void *state, zhit_hit *hit) {
         if (hit->slot && !fstat(hit->line, &line)) say(hit, "%ld", (long)line.st_ino, 0);
         break;
     }
+    case 'R': say(hit, "%ld", zhit_retire(hit), 0); break;
     case 'i': say(hit, "%ld", own_pid(), 0); break;
     case 'N': say(hit, "process %ld with %ld", atol(getenv("ZHIT_PROCESS")), atol(getenv("ZHIT_SLOTS"))); break;
     case 'M': /* leak this many MiB */

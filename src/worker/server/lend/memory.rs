@@ -20,6 +20,8 @@ const PAGE_WORDS: usize = FAILURE + 64;
 /// The first page: a mark by which the server knows the memory, and the version of loans that the server takes.
 const MARK: u64 = 0x3464_6e65_6c74_697a;
 const VERSION: usize = 1;
+/// Not 0: the server asks to be replaced. Servers in Python write this word, too.
+const RETIRES: usize = 2;
 
 /// `ZHIT_LOANS_` in `zhit.h`.
 const LOANS: u64 = 2;
@@ -83,6 +85,11 @@ impl Memory {
     /// Whether the server takes loans.
     pub fn is_used(&self) -> bool {
         self.words.load(VERSION) == LOANS
+    }
+
+    /// Whether the server asks to be replaced.
+    pub fn retires(&self) -> bool {
+        self.words.load(RETIRES) != 0
     }
 
     /// Whether the server would take loans, but must not get any.
