@@ -12,7 +12,7 @@ import importlib
 from typing import TYPE_CHECKING
 
 from zhit.client import AsyncHit, Busy, Error, Failed, Hit, Lost, Timeout
-from zhit.server import ask_all_servers, cancelled, program, progress, serve
+from zhit.server import ask_all_servers, cancelled, program, progress, retire, serve
 
 __all__ = [
     "Answers",
@@ -29,6 +29,7 @@ __all__ = [
     "cancelled",
     "program",
     "progress",
+    "retire",
     "serve",
 ]
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 import sys
 
-from zhit import errors, host, origins, sources
+from zhit import errors, host, origins, setups, sources
 from zhit.peers import Peer
 from zhit.session import to_base64
 
@@ -28,4 +28,10 @@ def main() -> None:
         failure = to_base64(errors.pack_error(error, may_pickle=True)).decode()
         recorder.report({"failure": failure, "text": errors.summary(error), "is_bug": isinstance(error, _BUGS)})
 
-    host.serve_class(lambda: origins.load(plan["recipe"], plan["django"], recorder.add), plan["key"], report, finish_hits=True)
+    host.serve_class(
+        lambda: origins.load(plan["recipe"], plan["django"], recorder.add),
+        lambda: setups.load(plan["setup_args"]),
+        plan["key"],
+        report,
+        finish_hits=True,
+    )

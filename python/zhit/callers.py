@@ -8,11 +8,12 @@ from dataclasses import dataclass, field
 from typing import Any, NoReturn
 
 from zhit import errors, pickles, proxies
-from zhit.client import Lost
+from zhit.client import Failed, Lost, Progress
 from zhit.handles import INSTANCE
 from zhit.links import AsyncLink, Link
 from zhit.markers import Load
 from zhit.messages import Message, Packed, Reader, unpack
+from zhit.server import CANCELLED
 from zhit.values import Encoder, Marker
 
 NO_KEYWORDS: dict[str, Any] = {}  # It never changes.
@@ -45,8 +46,8 @@ class _Caller:
 
     is_async: bool
 
-    def __init__(self, served: Served) -> None:
-        self.served = served
+    def __init__(self, served: Served, progress: Progress | None) -> None:
+        self.served, self._progress = served, progress
         self.released: list[int] = []  # Handles that the page has dropped. The next request tells the server.
         self.is_stuck = False  # Whether the last request has no reply. Then the end of the page must not wait for the server.
         self._owner = os.getpid()
@@ -56,6 +57,9 @@ class _Caller:
         if not self.served.uses_pickle:
             return {"do": "open"}
         return {"do": "open", "key": key, "handles": self.served.handles} if self.served.handles else {"do": "open", "key": key}
+
+    def _job(self, key: str, method: str) -> Message:
+        return {"method": method, "last": True, "key": key} if self.served.uses_pickle else {"method": method, "last": True}
 
     def _instance(self, reply: Message) -> Any:
         if self.served.uses_pickle and "pickle" not in reply:
@@ -105,19 +109,28 @@ class _Caller:
 class Caller(_Caller):
     is_async = False
 
-    def __init__(self, served: Served, link: Link) -> None:
-        super().__init__(served)
+    def __init__(self, served: Served, link: Link, progress: Progress | None = None) -> None:
+        super().__init__(served, progress)
         self.link: Link | None = link
 
     def open(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
         return self._instance(self.ask(self._opening((self.link or _ended()).pool_key), args, kwargs))
 
+    def run_job(self, method: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
+        """Creates the instance, calls it and closes it, with one request."""
+        link = self.link or _ended()
+        try:
+            return self.ask(self._job(link.pool_key, method), args, kwargs)["value"]
+        finally:
+            self.link = None
+            link.close()
+
     def ask(self, message: Message, args: tuple[Any, ...] = (), kwargs: dict[str, Any] = NO_KEYWORDS) -> Message:
         link, request = self.link or _ended(), self._request(message, args, kwargs)
         try:
-            source = link.exchange(request)
-        except BaseException:
-            self.is_stuck = True
+            source = link.exchange(request, self._progress)
+        except BaseException as error:
+            self.is_stuck = not (isinstance(error, Failed) and error.code == CANCELLED)
             raise
         self.is_stuck = False
         del request  # It may have a copy of a long text.
@@ -143,19 +156,27 @@ class Caller(_Caller):
 class AsyncCaller(_Caller):
     is_async = True
 
-    def __init__(self, served: Served, link: AsyncLink) -> None:
-        super().__init__(served)
+    def __init__(self, served: Served, link: AsyncLink, progress: Progress | None = None) -> None:
+        super().__init__(served, progress)
         self.link: AsyncLink | None = link
 
     async def open(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
         return self._instance(await self.ask(self._opening((self.link or _ended()).pool_key), args, kwargs))
 
+    async def run_job(self, method: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
+        link = self.link or _ended()
+        try:
+            return (await self.ask(self._job(link.pool_key, method), args, kwargs))["value"]
+        finally:
+            self.link = None
+            await link.close()
+
     async def ask(self, message: Message, args: tuple[Any, ...] = (), kwargs: dict[str, Any] = NO_KEYWORDS) -> Message:
         link, request = self.link or _ended(), self._request(message, args, kwargs)
         try:
-            source = await link.exchange(request)
-        except BaseException:
-            self.is_stuck = True
+            source = await link.exchange(request, self._progress)
+        except BaseException as error:
+            self.is_stuck = not (isinstance(error, Failed) and error.code == CANCELLED)
             raise
         self.is_stuck = False
         del request  # It may have a copy of a long text.

@@ -6,6 +6,7 @@ import functools
 import os
 import sys
 import weakref
+from collections.abc import Callable, Sequence
 from typing import Any
 
 HOOKS = ("setup", "close")  # zhit calls these methods of the class, and pages cannot.
@@ -93,9 +94,16 @@ def check(cls: type) -> None:
         raise TypeError(f"cannot call {cls.__name__}.{defined[0]}: a server has no event loop; write def instead of async def")
 
 
-def set_up(cls: type) -> None:
+def set_up(cls: type, arguments: Sequence[Any] = ()) -> None:
     if setup := getattr(cls, "setup", None):
-        setup()
+        setup(*arguments)
+    elif arguments:
+        raise TypeError(f"cannot pass arguments to {cls.__name__}.setup: the class has no such method; add a classmethod setup")
+
+
+def teardown_of(cls: type) -> Callable[[], object] | None:
+    """An ordinary method of this name belongs to the pages."""
+    return getattr(cls, "teardown", None) if isinstance(_member(cls, "teardown"), (classmethod, staticmethod)) else None
 
 
 def check_public(cls: type, name: str, hooks: tuple[str, ...] = ()) -> None:

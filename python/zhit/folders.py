@@ -1,6 +1,7 @@
 """The folders of the pools that run by themselves. A folder has only sockets, so a cleaner of old files breaks nothing.
 
-Its name begins with the *family* of its pool: a hash of the interpreter, the directory and the class. Its keeper holds a lock on it."""
+Its name begins with the *family* of its pool: a hash of the interpreter, the directory, the class and the arguments of
+`setup`. Its keeper holds a lock on it."""
 
 from __future__ import annotations
 

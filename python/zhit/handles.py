@@ -53,9 +53,12 @@ class Handles:
         return {"$": "handle", "class": classes.name_of(type(value)), "v": self.last, **self.describe(value)}
 
     def refuse(self, value: object) -> None:
-        """For the parts of an exception, which has no handles."""
+        """For exceptions, and for the result of a page's last call."""
         if self.keeps(value):
-            raise TypeError("cannot send a handle in an exception")
+            name = values.full_name(type(value))
+            raise TypeError(
+                f"cannot send a value of the type {name}: it stays in the server, and this page ends; return data, or use open()"
+            )
 
     def describe(self, value: object) -> Marker:
         """Returns what the page must know about an object. Without pickle, it can only ask whether the object is true."""

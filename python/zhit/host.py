@@ -7,8 +7,9 @@ from __future__ import annotations
 import argparse
 import contextlib
 import os
+import sys
 from collections.abc import Callable, Iterator, Sequence
-from typing import NoReturn
+from typing import Any, NoReturn
 
 from zhit import classes, databases
 from zhit.errors import write_failure
@@ -22,9 +23,14 @@ def main(arguments: Sequence[str] | None = None) -> NoReturn:
     """Serves until SIGTERM."""
     parser = argparse.ArgumentParser(prog="python -m zhit.host", description="Serve a class. Start this command with zhit serve.")
     parser.add_argument("target", metavar="MODULE:CLASS", help="the class, such as pdf:Pdf or lib/pdf.py:Pdf")
+    parser.add_argument(
+        "words", nargs="*", metavar="WORD", help="arguments for the classmethod setup; write -- before one that begins with -"
+    )
     parser.add_argument("--pickle", action="store_true", help="let pages use pickle. Everyone who reaches this pool can then run code here")
     parser.add_argument("--failure", metavar="FILE", help="write the exception to this file if the import or setup fails")
-    options = parser.parse_args(arguments)
+    words = list(sys.argv[1:] if arguments is None else arguments)
+    end = words.index("--") if "--" in words else len(words)
+    options = parser.parse_intermixed_args(words[:end])
     try:
         classes.split_target(options.target)
     except ValueError as error:
@@ -35,10 +41,12 @@ def main(arguments: Sequence[str] | None = None) -> NoReturn:
             with contextlib.suppress(OSError):  # The log gets the exception anyway.
                 write_failure(options.failure, error)
 
-    serve_class(lambda: import_class(options.target), ANY_KEY if options.pickle else None, report)
+    serve_class(lambda: import_class(options.target), lambda: options.words + words[end + 1 :], ANY_KEY if options.pickle else None, report)
 
 
-def serve_class(load: Callable[[], type], key: str | None, report: Report, finish_hits: bool = False) -> NoReturn:
+def serve_class(
+    load: Callable[[], type], setup_args: Callable[[], Sequence[Any]], key: str | None, report: Report, finish_hits: bool = False
+) -> NoReturn:
     """`key` is that of `Session`, and `finish_hits` that of `serve`. `report` gets the exception of a failed start."""
     with _reporting(report):
         cls = load()
@@ -47,7 +55,7 @@ def serve_class(load: Callable[[], type], key: str | None, report: Report, finis
 
     def setup() -> None:
         with _reporting(report):
-            classes.set_up(cls)
+            classes.set_up(cls, setup_args())
             databases.renew_connections()
 
     def open_page() -> Session:
@@ -67,7 +75,16 @@ def serve_class(load: Callable[[], type], key: str | None, report: Report, finis
         finally:
             databases.renew_connections()
 
-    serve(open_page, Session.answer_pieces, close_page, answer_broadcast, setup=setup, stream=True, finish_hits=finish_hits)
+    serve(
+        open_page,
+        Session.answer_pieces,
+        close_page,
+        answer_broadcast,
+        setup=setup,
+        teardown=classes.teardown_of(cls),
+        stream=True,
+        finish_hits=finish_hits,
+    )
 
 
 @contextlib.contextmanager

@@ -4,23 +4,25 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from zhit.client import AsyncHit, Hit, Progress
+from zhit.client import AsyncHit, Failed, Hit, Progress
 from zhit.messages import Packed, Reader, collect
-from zhit.server import thread
+from zhit.server import CANCELLED, thread
 from zhit.session import ANY_KEY, Session
 
 
 class Link(Protocol):
     pool_key: str  # What the page sends to use pickle.
 
-    def exchange(self, request: Packed) -> bytes | Reader: ...
+    def exchange(self, request: Packed, progress: Progress | None = None) -> bytes | Reader: ...
+    def cancel(self) -> None: ...
     def close(self) -> None: ...
 
 
 class AsyncLink(Protocol):
-    pool_key: str  # What the page sends to use pickle.
+    pool_key: str
 
-    async def exchange(self, request: Packed) -> bytes | Reader: ...
+    async def exchange(self, request: Packed, progress: Progress | None = None) -> bytes | Reader: ...
+    def cancel(self) -> None: ...
     async def close(self) -> None: ...
 
 
@@ -40,34 +42,50 @@ class AsyncHitLink(AsyncHit):
         return await self._call(request, Reader, progress)
 
 
-class LocalLink:
+class _Local:
     """For `in_process`. The values pass through the same messages, so they are copied and refused as with a server."""
 
     pool_key = ANY_KEY
 
     def __init__(self, cls: type) -> None:
         self._session = Session(cls, ANY_KEY)
+        self._progress: Progress | None = None
+        self._is_cancelled = self._has_noticed = False
 
-    def exchange(self, request: Packed) -> bytes | Reader:
-        before, thread.is_in_caller = thread.is_in_caller, True
+    def _exchange(self, request: Packed, progress: Progress | None) -> bytes | Reader:
+        self._progress, self._is_cancelled, self._has_noticed = progress, False, False
+        before, thread.caller = thread.caller, self
         try:
             reply = self._session.answer(request if isinstance(request, bytes) else collect(request))
         finally:
-            thread.is_in_caller = before
+            thread.caller = before
+        if self._has_noticed:
+            raise Failed(CANCELLED, "cancelled")
         return reply if isinstance(reply, bytes) else collect(reply)
+
+    def cancel(self) -> None:
+        self._is_cancelled = True
+
+    def report(self, done: int, total: int, text: str) -> None:
+        if self._progress:
+            self._progress(done, total, text)
+
+    def is_cancelled(self) -> bool:
+        self._has_noticed = self._is_cancelled
+        return self._has_noticed
+
+
+class LocalLink(_Local):
+    def exchange(self, request: Packed, progress: Progress | None = None) -> bytes | Reader:
+        return self._exchange(request, progress)
 
     def close(self) -> None:
         self._session.close()
 
 
-class AsyncLocalLink:
-    pool_key = ANY_KEY
-
-    def __init__(self, cls: type) -> None:
-        self._link = LocalLink(cls)
-
-    async def exchange(self, request: Packed) -> bytes | Reader:
-        return self._link.exchange(request)
+class AsyncLocalLink(_Local):
+    async def exchange(self, request: Packed, progress: Progress | None = None) -> bytes | Reader:
+        return self._exchange(request, progress)
 
     async def close(self) -> None:
-        self._link.close()
+        self._session.close()

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, NoReturn, Protocol
 
 from zhit import classes
-from zhit.client import Busy, _addresses, _options, _raise_if_foreign, _raise_if_from_handler
+from zhit.client import Busy, Progress, _addresses, _options, _raise_if_foreign, _raise_if_from_handler
 from zhit.links import AsyncHitLink, AsyncLink, AsyncLocalLink, HitLink, Link, LocalLink
 from zhit.session import ANY_KEY, call_classmethod
 from zhit.settings import limit
@@ -25,7 +25,8 @@ Decode = Callable[[bytes], Any]
 class Options:
     """The options of a pool's pages, as `Hit` takes them."""
 
-    def __init__(self, **named: Any) -> None:
+    def __init__(self, progress: Progress | None = None, **named: Any) -> None:
+        self.progress = progress
         self.named: dict[str, Any] = {
             name: limit(value) if name in ("wait", "timeout") else value for name, value in named.items() if value is not None
         }
@@ -78,14 +79,17 @@ class Elsewhere:
 class Here:
     """As in a server, `setup` runs once on each thread that serves pages."""
 
-    def __init__(self, target: type | str) -> None:
-        self._target, self._thread = target, threading.local()
+    def __init__(self, target: type | str, setup_args: tuple[Any, ...]) -> None:
+        self._target, self._setup_args, self._thread = target, setup_args, threading.local()
+        self._used: type | None = None  # Since the last `close`.
 
     def start(self) -> None:
         self._class()
 
     def close(self) -> None:
-        pass
+        if (cls := self._used) and (teardown := classes.teardown_of(cls)):
+            self._used, self._thread = None, threading.local()
+            teardown()
 
     def connect(self, options: Options) -> Link:
         return LocalLink(self._class())
@@ -107,8 +111,8 @@ class Here:
         if cls is None:
             cls = classes.load(classes.add_to_path(self._target)) if isinstance(self._target, str) else self._target
             classes.check(cls)
-            classes.set_up(cls)
-            self._thread.cls = cls
+            classes.set_up(cls, self._setup_args)
+            self._used = self._thread.cls = cls
         return cls
 
 

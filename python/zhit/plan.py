@@ -11,8 +11,9 @@ import sys
 import sysconfig
 import threading
 from types import FrameType
+from typing import Any
 
-from zhit import origins
+from zhit import origins, setups
 from zhit.server import program
 from zhit.sharing import Plan, identity_of
 
@@ -32,9 +33,10 @@ sysconfig.get_paths()  # Before Python 3.12, the first use of this module is not
 class Planner:
     """Remembers the process as it is in `Pool()`. Forks may change their environment later, and still share an isolated pool."""
 
-    def __init__(self, target: type | str, flags: list[str], watch: list[str], isolated: bool | None) -> None:
+    def __init__(self, target: type | str, flags: list[str], watch: list[str], isolated: bool | None, setup_args: tuple[Any, ...]) -> None:
         self.origin = origins.Origin(target)
         self._flags, self._watch, self._isolated = flags, watch, isolated
+        self._setup_args, self._fingerprint = setups.pack(setup_args), setups.fingerprint(setup_args)
         self._at_first = {"argv": list(getattr(sys, "argv", [""])), "environment": dict(os.environ)}
         self._directory: str | None = None
 
@@ -46,6 +48,7 @@ class Planner:
             "recipe": recipe,
             "origin": recipe["identity"],
             "django": origins.django_settings(),
+            "setup_args": self._setup_args,
             "flags": self._flags,
             "watch": self._watch,
             "is_isolated": _is_test() if self._isolated is None else self._isolated,
@@ -60,7 +63,7 @@ class Planner:
             "server": [python, *options, "-c", f"{_SERVER}; from zhit import boot; boot.main()", os.path.join(_HERE, "boot.py")],
         }
         variables = [os.environ.get(name) for name in (*HOST_VARIABLES, "DJANGO_SETTINGS_MODULE")]
-        family = json.dumps([os.path.realpath(python), sys.prefix, directory, recipe["name"], variables])
+        family = json.dumps([os.path.realpath(python), sys.prefix, directory, recipe["name"], self._fingerprint, variables])
         return hashlib.sha256(family.encode()).hexdigest()[:FAMILY_CHARS], plan
 
     def _current_directory(self) -> str:

@@ -4,18 +4,21 @@ from __future__ import annotations
 
 import binascii
 import copy
+import functools
 import os
 import sys
-from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypedDict, TypeVar, overload
+from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import Future
+from typing import TYPE_CHECKING, Any, Generic, Literal, TypedDict, TypeVar, overload
 
-from zhit import classes, pickles, settings
+from zhit import classes, jobs, pickles, settings, setups
 from zhit.callers import AsyncCaller, Caller, Served
-from zhit.client import Duration
+from zhit.client import Duration, Progress
 from zhit.life import START_SECONDS
 from zhit.messages import unpack
+from zhit.pages import Page
 from zhit.places import Elsewhere, Here, Nowhere, Options, Place
-from zhit.proxies import AsyncProxy, method_name
+from zhit.proxies import method_name
 from zhit.session import to_base64
 from zhit.values import Encoder
 
@@ -25,7 +28,7 @@ if sys.platform == "linux":  # A fork during a later import would leave its lock
     from zhit.plan import Planner
 
 if TYPE_CHECKING:
-    from typing_extensions import ParamSpec, Self, Unpack
+    from typing_extensions import Concatenate, ParamSpec, Self, Unpack
 
     from zhit.everywhere import Answers
 
@@ -46,6 +49,9 @@ class _Arguments(TypedDict, total=False):
     wait: Duration | None
     timeout: Duration | None
     start_wait: Duration | None
+    idle: Duration | None
+    setup_args: tuple[Any, ...] | list[Any]
+    stop_first: bool
     max_hits: int | None
     max_memory: int | str | None
     handles: Iterable[type | str]
@@ -72,6 +78,9 @@ class Pool(Generic[P, T]):
     - `processes` is the number of servers (1). `slots` is the number of pages that they serve at a time (one each).
     - `wait` is how long a page waits for a slot before `Busy` (10 s). `timeout` is the deadline of each call before `Timeout` (30 s).
     - `start_wait` is how long a page waits for the start of the pool before `Busy` (600 s). For all three, `math.inf` means no limit.
+    - `idle` ends a page that makes no call for so long.
+    - `setup_args` are the arguments of the classmethod `setup`.
+    - `stop_first=True` ends a server before its successor starts, because they need the same lock, port or licence.
     - `watch` lists files that the servers read. After a change, as after an edit of their modules, new processes get new servers.
     - `isolated=True` shares the servers only with processes that have the same command line and environment. Test runners get this.
     - `max_hits` and `max_memory` replace a server after so many pages, or when it has grown to this size, such as "500MiB".
@@ -93,6 +102,9 @@ class Pool(Generic[P, T]):
         wait: Duration | None = None,
         timeout: Duration | None = None,
         start_wait: Duration | None = None,
+        idle: Duration | None = None,
+        setup_args: tuple[Any, ...] | list[Any] = (),
+        stop_first: bool = False,
         max_hits: int | None = None,
         max_memory: int | str | None = None,
         handles: Iterable[type | str] = (),
@@ -118,17 +130,23 @@ class Pool(Generic[P, T]):
         self._options = Options()  # A pool that runs by itself has its own defaults.
         self._place: Place
         if in_process:
-            self._place = Here(target)
+            self._place, at_a_time = Here(target, setups.checked(setup_args)), 1
         elif address is not None:
             # `processes` and the like are ignored, so that a setting alone can switch an application to production.
             self._place = Elsewhere(os.fspath(address), pool, certificate, ca)
             self._options = Options(pool=pool, wait=wait, timeout=timeout)
+            at_a_time = slots or processes or jobs.JOBS_AT_ADDRESS
         elif pool or certificate or ca:
             raise ValueError("cannot use pool, certificate or ca without address: they describe the servers of zhit serve; add address=")
         else:
-            flags = settings.flags(processes, slots, max_hits, max_memory, wait=wait, timeout=timeout)
+            flags = settings.flags(processes, slots, max_hits, max_memory, stop_first, wait=wait, timeout=timeout, idle=idle)
             start_seconds = START_SECONDS if start_wait is None else settings.seconds("start_wait", start_wait)
-            self._place = _launched(target, flags, settings.paths(watch), isolated, start_seconds)
+            self._place, at_a_time = Nowhere(), slots or processes or 1
+            if sys.platform == "linux":
+                planner = Planner(target, flags, settings.paths(watch), isolated, setups.checked(setup_args))
+                self._place = Launched(Launcher(planner, start_seconds))
+        self._jobs = jobs.Jobs(at_a_time)
+        self._class = target if isinstance(target, type) else None
 
     def __repr__(self) -> str:
         return f"<zhit.Pool of {self._served.name}>"
@@ -137,13 +155,73 @@ class Pool(Generic[P, T]):
         """Use this with `with` or `async with`. It reserves a slot, and creates the instance there with these arguments."""
         return Page(self._place, self._options, self._served, args, kwargs)
 
-    def options(self, *, label: str | None = None, wait: Duration | None = None, timeout: Duration | None = None) -> Self:
-        """Returns the same pool with other options for its pages: `pdfs.options(label=request.path).open(data)`.
+    @overload
+    def call(self, method: Callable[Concatenate[T, Q], R], /, *args: Q.args, **kwargs: Q.kwargs) -> R: ...
+    @overload
+    def call(self, method: str, /, *args: Any, **kwargs: Any) -> Any: ...
+    def call(self, method: Any, /, *args: Any, **kwargs: Any) -> Any:
+        """Runs one method as a page of its own, on a new instance without arguments: `models.call(Model.predict, text)`."""
+        return self._connect(method_name(method, self._class), args, kwargs)()
 
-        The `label` names the page in logs and in `zhit ping --hits`. It may be any text."""
+    @overload
+    async def call_async(self, method: Callable[Concatenate[T, Q], R], /, *args: Q.args, **kwargs: Q.kwargs) -> R: ...
+    @overload
+    async def call_async(self, method: str, /, *args: Any, **kwargs: Any) -> Any: ...
+    async def call_async(self, method: Any, /, *args: Any, **kwargs: Any) -> Any:
+        """`call` for asyncio."""
+        name, options = method_name(method, self._class), self._options
+        return await AsyncCaller(self._served, await self._place.connect_async(options), options.progress).run_job(name, args, kwargs)
+
+    @overload
+    def submit(self, method: Callable[Concatenate[T, Q], R], /, *args: Q.args, **kwargs: Q.kwargs) -> Future[R]: ...
+    @overload
+    def submit(self, method: str, /, *args: Any, **kwargs: Any) -> Future[Any]: ...
+    def submit(self, method: Any, /, *args: Any, **kwargs: Any) -> Future[Any]:
+        """Like `call`, but returns a future. The job waits in this process for as long as it takes, unless no server works."""
+        return self._jobs.submit(functools.partial(self._connect, method_name(method, self._class), args, kwargs))
+
+    @overload
+    def map(
+        self,
+        method: Callable[..., R],
+        /,
+        *iterables: Iterable[Any],
+        return_exceptions: Literal[False] = False,
+        buffersize: int | None = None,
+    ) -> Iterator[R]: ...
+    @overload
+    def map(
+        self, method: Callable[..., R], /, *iterables: Iterable[Any], return_exceptions: bool, buffersize: int | None = None
+    ) -> Iterator[R | Exception]: ...
+    @overload
+    def map(
+        self, method: str, /, *iterables: Iterable[Any], return_exceptions: bool = False, buffersize: int | None = None
+    ) -> Iterator[Any]: ...
+    def map(
+        self, method: Any, /, *iterables: Iterable[Any], return_exceptions: bool = False, buffersize: int | None = None
+    ) -> Iterator[Any]:
+        """Submits a job for each item, and yields the results in order. It reads at most `buffersize` items ahead (8 for each slot).
+
+        The error of a job ends the iteration, and cancels the later jobs. With `return_exceptions`, the error is yielded instead."""
+        if not iterables:
+            raise TypeError("cannot map without items: write pool.map(method, items)")
+        ahead = jobs.AHEAD_PER_SLOT * self._jobs.slots if buffersize is None else settings.count("buffersize", buffersize)
+        return jobs.in_order(functools.partial(self.submit, method_name(method, self._class)), zip(*iterables), ahead, return_exceptions)
+
+    def _connect(self, method: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Callable[[], Any]:
+        caller = Caller(self._served, self._place.connect(self._options), self._options.progress)
+        return functools.partial(caller.run_job, method, args, kwargs)
+
+    def options(
+        self, *, label: str | None = None, wait: Duration | None = None, timeout: Duration | None = None, progress: Progress | None = None
+    ) -> Self:
+        """Returns the same pool with other options for its pages and jobs: `pdfs.options(label=request.path).open(data)`.
+
+        The `label` names the page in logs and in `zhit ping --hits`. It may be any text. `progress(done, total, text)` gets what the
+        running method reports with `zhit.progress`."""
         changes = {name: value for name, value in (("label", label), ("wait", wait), ("timeout", timeout)) if value is not None}
         other = copy.copy(self)
-        other._options = Options(**{**self._options.named, **changes})
+        other._options = Options(progress or self._options.progress, **{**self._options.named, **changes})
         return other
 
     def start(self) -> None:
@@ -151,8 +229,14 @@ class Pool(Generic[P, T]):
         self._place.start()
 
     def close(self) -> None:
-        """Gives up the servers. They end unless another process uses them. A later page starts them again."""
-        self._place.close()
+        """Waits for the jobs, and gives up the servers. They end unless another process uses them. A later page starts them again."""
+        try:
+            if isinstance(sys.exc_info()[1], KeyboardInterrupt):
+                self._jobs.cancel()
+            else:
+                self._jobs.wait()
+        finally:
+            self._place.close()
 
     def __enter__(self) -> Self:
         self.start()
@@ -169,7 +253,7 @@ class Pool(Generic[P, T]):
         """Runs a public classmethod in each server process of each host: `pdfs.ask_all(Pdf.clear_cache)`.
 
         It runs on a thread of its own, beside the pages. This machine must run zhit."""
-        served, name = self._served, method_name(method)
+        served, name = self._served, method_name(method, self._class)
 
         def request(key: str) -> bytes:
             message = {"method": name, "key": key} if served.uses_pickle else {"method": name}
@@ -178,62 +262,9 @@ class Pool(Generic[P, T]):
         return self._place.ask_all(request, lambda reply: served.checked(unpack(binascii.a2b_base64(reply), load=served.load))["value"])
 
 
-def _launched(target: type | str, flags: list[str], watch: list[str], isolated: bool | None, start_seconds: float) -> Place:
-    if sys.platform != "linux":
-        return Nowhere()
-    return Launched(Launcher(Planner(target, flags, watch, isolated), start_seconds))
-
-
 def _names_of(handles: Iterable[type | str]) -> list[str]:
     kinds = list(handles) if isinstance(handles, Iterable) and not isinstance(handles, (str, type)) else [None]
     names = [classes.name_of(kind) if isinstance(kind, type) else kind for kind in kinds]
     if not all(isinstance(name, str) and ":" in name for name in names):
         raise TypeError(f"cannot use handles={handles!r:.100}: write a list of classes, or of names such as 'pymupdf:Page'")
     return names  # type: ignore[return-value]
-
-
-class Page(Generic[T]):
-    """The result of `Pool.open`. Its block has the instance."""
-
-    __slots__ = ("_args", "_caller", "_kwargs", "_options", "_place", "_served")
-
-    def __init__(self, place: Place, options: Options, served: Served, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
-        self._place, self._options, self._served, self._args, self._kwargs = place, options, served, args, kwargs
-        self._caller: Any = None
-
-    def __enter__(self) -> T:
-        self._begin()
-        caller = self._caller = Caller(self._served, self._place.connect(self._options))
-        try:
-            instance: T = caller.open(self._args, self._kwargs)
-        except BaseException:
-            caller.close()
-            raise
-        self._args, self._kwargs = (), {}  # They may be large.
-        return instance
-
-    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
-        self._caller.close(error)
-
-    async def __aenter__(self) -> AsyncProxy[T]:
-        self._begin()
-        caller = self._caller = AsyncCaller(self._served, await self._place.connect_async(self._options))
-        try:
-            instance: AsyncProxy[T] = await caller.open(self._args, self._kwargs)
-        except BaseException:
-            await caller.close()
-            raise
-        self._args, self._kwargs = (), {}
-        return instance
-
-    async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
-        await self._caller.close(error)
-
-    def _begin(self) -> None:
-        if self._caller:
-            raise RuntimeError("cannot enter this page a second time: call open() for each with block")
-
-    if not TYPE_CHECKING:
-
-        def __getattr__(self, name: str) -> NoReturn:
-            raise AttributeError(f"cannot use {name} outside of a block: write `with pool.open(...) as instance:`")

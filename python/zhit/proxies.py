@@ -180,10 +180,17 @@ class AsyncProxy(Proxy, Generic[T]):
         return (method if isinstance(method, _Method) else getattr(self, method_name(method)))(*args, **kwargs)
 
 
-def method_name(method: object) -> str:
-    name = method if isinstance(method, str) else getattr(method, "__name__", None)
-    if not isinstance(name, str):
-        raise TypeError(f"cannot call {method!r}: pass a method of the class, such as Pdf.render, or its name")
+def method_name(method: object, cls: type | None = None) -> str:
+    """Returns the name under which the class has this function. A decorator may have given the function another one."""
+    if isinstance(method, str):
+        return method
+    name = getattr(method, "__name__", "")
+    if cls and getattr(cls, name, None) != method:
+        name = next((key for base in cls.__mro__ for key, member in vars(base).items() if member is method), None) or name
+        if getattr(cls, name, None) is method:
+            return name
+    if not name or name == "<lambda>" or ("." not in getattr(method, "__qualname__", ".") and getattr(cls, name, None) is not method):
+        raise TypeError(f"cannot call {method!r:.100}: pass a method of the class, such as Pdf.render, or its name")
     return name
 
 

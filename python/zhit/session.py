@@ -62,7 +62,7 @@ class Session:
         if not self._is_closed:
             self._close(Lost("the page has disconnected before the end of its block") if classes.is_context_manager(self._cls) else None)
 
-    def _close(self, failure: Exception | None) -> None:
+    def _close(self, failure: BaseException | None) -> None:
         """Closes the generators, the newest first, and then the instance. Each runs even if another one fails."""
         if self._instance is None:
             return
@@ -75,13 +75,13 @@ class Session:
             for generator in generators:
                 stack.callback(generator.close)
 
-    def _close_instance(self, failure: Exception | None) -> None:
+    def _close_instance(self, failure: BaseException | None) -> None:
         if hasattr(self._cls, "close"):
             self._instance.close()
         elif classes.is_context_manager(self._cls):
             try:
                 self._instance.__exit__(*((None, None, None) if failure is None else (type(failure), failure, None)))
-            except Exception as error:
+            except BaseException as error:
                 if error is not failure:  # The page has the original.
                     raise
 
@@ -89,6 +89,8 @@ class Session:
         action = request.get("do", "call")
         if self._is_closed:
             raise ValueError("cannot run the request: the page has closed its instance")
+        if action == "call" and request.get("last"):
+            return self._run_last(request)
         if action == "call":
             return self._reply({}, self._method(request)(*request.get("args", ()), **request.get("kwargs", {})))
         if action == "open":
@@ -101,6 +103,21 @@ class Session:
             self._close(self._failure(request["raised"]) if "raised" in request else None)
             return b'{"value":null}\n'
         raise ValueError(f"cannot do {action!r:.50}: write open, call, get, next or close")
+
+    def _run_last(self, request: Message) -> Packed:
+        """Calls the method, and closes the instance. The result may lie in memory that `close` frees, so it is copied before."""
+        failure = None
+        try:
+            value = self._method(request)(*request.get("args", ()), **request.get("kwargs", {}))
+            reply = _pack_result({}, value, self._handles.refuse, self._pickles)
+            has_end = hasattr(self._cls, "close") or classes.is_context_manager(self._cls)
+            return [bytes(part) for part in reply] if has_end and isinstance(reply, list) else reply
+        except BaseException as error:
+            _exit_if_child(error)
+            failure = error
+            raise
+        finally:
+            self._close(failure)
 
     def _open(self, request: Message) -> Packed:
         if self._instance is not None:

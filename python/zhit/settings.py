@@ -26,17 +26,17 @@ def seconds(name: str, duration: Duration) -> float:
     if not re.fullmatch(r"0|(\d+\.?\d* ?[a-zA-Zµ]+ ?)+", duration):
         raise ValueError(f"cannot use {name}={duration!r}: write a number of seconds, a timedelta, or text like '250ms'")
     parts = re.findall(r"([\d.]+) ?([^\d ]+)", duration)
-    return sum(float(count) * next((size for start, size in _UNITS.items() if unit.startswith(start)), math.inf) for count, unit in parts)
+    return sum(float(number) * next((size for start, size in _UNITS.items() if unit.startswith(start)), math.inf) for number, unit in parts)
 
 
 def flags(
-    processes: int | None, slots: int | None, max_hits: int | None, max_memory: int | str | None, **times: Duration | None
+    processes: int | None, slots: int | None, max_hits: int | None, max_memory: int | str | None, stop_first: bool, **times: Duration | None
 ) -> list[str]:
     processes = 1 if processes is None else processes
-    found = []
-    for name, count in (("processes", processes), ("slots", slots), ("max_hits", max_hits)):
-        if count is not None:
-            found.append(f"--{name.replace('_', '-')}={_count(name, count, 'a whole number')}")
+    found = ["--stop-first"] if stop_first else []
+    for name, number in (("processes", processes), ("slots", slots), ("max_hits", max_hits)):
+        if number is not None:
+            found.append(f"--{name.replace('_', '-')}={count(name, number)}")
     if slots is not None and slots < processes:
         raise ValueError(f"cannot use slots={slots} with processes={processes}: each process needs a slot; leave out slots")
     for name, duration in times.items():
@@ -48,7 +48,7 @@ def flags(
             raise ValueError(f"cannot use max_memory={max_memory!r}: write a number of bytes, or text like '500MiB'")
         found.append(f"--max-memory={max_memory}")
     elif max_memory is not None:
-        found.append(f"--max-memory={_count('max_memory', max_memory, 'a whole number of bytes')}")
+        found.append(f"--max-memory={count('max_memory', max_memory, 'a whole number of bytes')}")
     return found
 
 
@@ -59,7 +59,7 @@ def paths(watch: Any) -> list[str]:
     return sorted(os.path.abspath(os.path.expanduser(item)) for item in items)
 
 
-def _count(name: str, value: object, kind: str) -> int:
+def count(name: str, value: object, kind: str = "a whole number") -> int:
     problem = f"cannot use {name}={value!r}: write {kind} that is at least 1"
     if not isinstance(value, int) or isinstance(value, bool):
         raise TypeError(problem)

@@ -39,12 +39,21 @@ zhit.Pool(Pdf, processes="4")  # error
 assert_type(pdfs.ask_all(Pdf.count, "fonts"), zhit.Answers[int])
 pdfs.ask_all(Pdf.count, 1)  # error
 
+assert_type(pdfs.call(Pdf.render, page=3), bytes)
+assert_type(pdfs.submit(Pdf.render, 3).result(), bytes)
+assert_type(pdfs.map(Pdf.render, range(3)), Iterator[bytes])
+assert_type(pdfs.map(Pdf.render, range(3), return_exceptions=True), Iterator[bytes | Exception])
+pdfs.call(Pdf.render, "3")  # error
+pdfs.submit(Pdf.render)  # error
+
 with zhit.Pool(Pdf) as started, started.open(b"") as doc:
     assert_type(doc, Pdf)
 with zhit.Pool("pdf:Pdf").open(1, any=2) as unknown:
     assert_type(unknown, Any)
 
 async def page() -> None:
+    assert_type(await pdfs.call_async(Pdf.render, 3), bytes)
+    await pdfs.call_async(Pdf.render, "3")  # error
     async with pdfs.open(b"") as doc:
         await doc.render(page=3)
         assert_type(await doc(Pdf.render, page=3), bytes)

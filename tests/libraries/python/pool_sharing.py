@@ -32,7 +32,8 @@ def pool_of(arguments=READS, words=(), log="user", **env):
     """The user stays, and so does its pool."""
     user = User(site, arguments, log=log, env=env, words=words)
     users.append(user)
-    assert isinstance(pool := user(), int), pool
+    pool = user()
+    assert isinstance(pool, int), pool
     return pool
 
 

@@ -1,0 +1,64 @@
+"""The block of one page."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar
+
+from zhit.callers import AsyncCaller, Caller, Served
+from zhit.places import Options, Place
+from zhit.proxies import AsyncProxy
+
+T = TypeVar("T")
+
+
+class Page(Generic[T]):
+    """The result of `Pool.open`. Its block has the instance."""
+
+    __slots__ = ("_args", "_caller", "_kwargs", "_options", "_place", "_served")
+
+    def __init__(self, place: Place, options: Options, served: Served, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
+        self._place, self._options, self._served, self._args, self._kwargs = place, options, served, args, kwargs
+        self._caller: Any = None
+
+    def __enter__(self) -> T:
+        self._begin()
+        caller = self._caller = Caller(self._served, self._place.connect(self._options), self._options.progress)
+        try:
+            instance: T = caller.open(self._args, self._kwargs)
+        except BaseException:
+            caller.close()
+            raise
+        self._args, self._kwargs = (), {}  # They may be large.
+        return instance
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        self._caller.close(error)
+
+    async def __aenter__(self) -> AsyncProxy[T]:
+        self._begin()
+        caller = self._caller = AsyncCaller(self._served, await self._place.connect_async(self._options), self._options.progress)
+        try:
+            instance: AsyncProxy[T] = await caller.open(self._args, self._kwargs)
+        except BaseException:
+            await caller.close()
+            raise
+        self._args, self._kwargs = (), {}
+        return instance
+
+    async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        await self._caller.close(error)
+
+    def cancel(self) -> None:
+        """Asks the server to stop the running call, from any thread or task. If the method notices `zhit.cancelled()`, the call raises
+        `Failed` with the code 125, and the page goes on."""
+        if link := self._caller and self._caller.link:
+            link.cancel()
+
+    def _begin(self) -> None:
+        if self._caller:
+            raise RuntimeError("cannot enter this page a second time: call open() for each with block")
+
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name: str) -> NoReturn:
+            raise AttributeError(f"cannot use {name} outside of a block: write `with pool.open(...) as instance:`")
