@@ -8,7 +8,8 @@ from collections.abc import Callable, Iterable, Iterator
 
 from c_server import measure as c
 from forwarded import measure as forwarded
-from pool import CALLS, PROCESSES, THREADS
+from full import measure as full
+from pool import CALLS, FRAME_ROWS, PROCESSES, ROWS, THREADS
 from pool import measure as pool
 from rounds import FAULTS, LARGE_BYTES, SMALL_BYTES, TIMEOUT_SECONDS, Figures
 from roundtrip import measure as roundtrip
@@ -16,6 +17,7 @@ from roundtrip import measure as roundtrip
 NOISE = 1.1  # Smaller ratios do not count as slower.
 LARGE = f"{LARGE_BYTES / 1e6:.0f} MB"
 NAMES = {c.THREADS: f"zhit `{c.THREADS}`", c.PROCESSES: f"zhit `{c.PROCESSES}`", "zhit": "`zhit.Pool`", "lock": "a lock"}
+RESULTS = {"rows": f"{ROWS:,} rows", "frame": f"DataFrame of {FRAME_ROWS:,} rows", "dict": f"{LARGE} in a dict"}
 SLOWER = "Where zhit is slower"
 
 
@@ -90,12 +92,41 @@ def python_section(results: pool.Results) -> Iterator[str]:
     )
     yield table(("call", "page", "large body", "PDF pages a second"), map(speed, pool.PEERS))
     yield paragraph(f"For the last column, {THREADS} threads play pages. Each opens a file with pypdfium2, and renders it {CALLS} times.")
+    yield table(
+        RESULTS.values(), ([NAMES.get(peer, peer), *(duration(results.fetches[kind][peer]) for kind in RESULTS)] for peer in pool.PAIR)
+    )
+    yield paragraph(
+        "These pages make one call that returns a large result, which the server has built before. The rows are a list of dicts with four "
+        "keys, the DataFrame has four columns of numbers, and the last dict holds bytes."
+    )
     yield table(("memory for a large body", *(f"recovery from a {fault}" for fault in FAULTS)), map(robustness, pool.PEERS))
     yield paragraph(
         "Memory is the largest growth of any process, including the web server with its argument and result. After a crash, a pool's other "
         f"process may serve the next page. For a hang, {PROCESSES} calls never return; RPyC leaves their processes running. A cell without "
         f"a time describes the first {pool.FAULT_SECONDS} s."
     )
+
+
+def full_section(in_c: full.InC, in_python: full.InPython) -> Iterator[str]:
+    def rates(ours: float, theirs: float) -> list[str]:
+        return [f"{ours:,.0f}", f"{theirs:,.0f}", f"{ours / theirs:.2f}"]
+
+    def costs(turn: full.Turn) -> list[str]:
+        return [duration(turn.cpu_seconds), f"{turn.switches:.1f}"]
+
+    yield paragraph(
+        f"The figures are pages a second on {PROCESSES} processes with one slot each. Each thread of the client begins a new page as soon "
+        "as its last one ends. A call uses the stated CPU time in the server. Clients, servers and zhit share all cores."
+    )
+    yield paragraph(f"In C, the pages reach `zhit serve --processes {PROCESSES}`, or HAProxy with a queue and `maxconn 1` for each server.")
+    yield table(("zhit", "HAProxy", "ratio"), ([str(load), *rates(one["zhit"].rate, one[c.HAPROXY].rate)] for load, one in in_c.items()))
+    yield "Each page costs zhit or HAProxy this much, without the client and the server:"
+    yield table(
+        ("zhit, CPU time", "context switches", "HAProxy, CPU time", "context switches"),
+        ([str(load), *costs(one["zhit"]), *costs(one[c.HAPROXY])] for load, one in in_c.items() if not load.milliseconds),
+    )
+    yield "In Python, pebble runs all calls of a page as a single job."
+    yield table((NAMES["zhit"], "pebble", "ratio"), ([str(load), *rates(one["zhit"], one["pebble"])] for load, one in in_python.items()))
 
 
 def times_table(subjects: tuple[str, ...], rows: dict[str, Figures]) -> str:
@@ -135,12 +166,21 @@ def slower_in_c(results: c.Results) -> Iterator[str]:
 def slower_in_python(results: pool.Results) -> Iterator[str]:
     for key, name in (("call", "call"), ("page", "page"), ("large", "large body")):
         yield from slower(name, results.speed[key]["zhit"], rivals(results.speed[key]))
+    for kind, fetches in results.fetches.items():
+        yield from slower(RESULTS[kind], fetches["zhit"], rivals(fetches))
     pdf_times = {peer: 1 / rate for peer, rate in results.speed["pdfium"].items()}
     yield from slower("PDF page", pdf_times.pop("zhit"), pdf_times)
     for fault, outcomes in results.recoveries.items():
         times = {peer: outcome for peer, outcome in outcomes.items() if not isinstance(outcome, str)}
         if "zhit" in times:
             yield from slower(f"recovery from a {fault}", times["zhit"], rivals(times))
+
+
+def slower_when_full(in_c: full.InC, in_python: full.InPython) -> Iterator[str]:
+    for load, turns in in_c.items():
+        yield from slower(f"C, {load}", 1 / turns["zhit"].rate, {c.HAPROXY: 1 / turns[c.HAPROXY].rate})
+    for load, rates in in_python.items():
+        yield from slower(f"Python, {load}", 1 / rates["zhit"], {"pebble": 1 / rates["pebble"]})
 
 
 def slower_in_rows(rows: dict[str, Figures]) -> Iterator[str]:
@@ -176,11 +216,17 @@ class Page:
         yield from (f"## {heading}\n\n{self.bodies[heading]}" for heading in self.labels if heading in self.bodies)
         yield f"## {SLOWER}"
         if points := [point for points in self.points.values() for point in points]:
-            yield paragraph(f"In these cases, zhit takes at least {NOISE} times as long as another way. For C, its slower column counts.")
+            yield paragraph(f"In these cases, zhit takes at least {NOISE} times as long as another way:")
             yield "\n".join(points)
+        else:
+            yield f"In no case above does zhit take {NOISE} times as long as another way."
         yield paragraph(
-            "A lock counts only for PDF pages; its other calls copy nothing, and always win. zhit reserves a slot for each page, which "
-            "matters most if the calls do almost no work."
+            "Pages a second count as the time for one page. If zhit has two columns, the slower one counts. A lock counts only for PDF "
+            "pages, because its other calls copy nothing and reach no other process."
+        )
+        yield paragraph(
+            "zhit reserves a slot for each page, and each call is a round trip to this slot. A plain socket reserves nothing, and a "
+            "process pool gets the whole page in one message. The less work a call does, the more this difference matters."
         )
 
     def text(self) -> str:

@@ -6,6 +6,7 @@ import contextlib
 import os
 import re
 import signal
+import time
 from pathlib import Path
 
 MARK = "BENCHMARK_FOLDER"
@@ -54,6 +55,22 @@ def memory(process: Path, field: str) -> int:
         if found := re.search(rf"{field}:\s*(\d+) kB", (process / "status").read_text()):
             return int(found[1]) * 1024
     return 0
+
+
+def cpu_seconds(process: Path) -> float:
+    """Reads the clock of clock_getcpuclockid(3), because /proc counts only in steps of 10 ms."""
+    with contextlib.suppress(OSError):
+        return time.clock_gettime(~int(process.name) << 3 | 2)
+    return 0
+
+
+def switches(process: Path) -> int:
+    """Returns the context switches of all threads that the process has now."""
+    count = 0
+    for status in process.glob("task/*/status"):
+        with contextlib.suppress(OSError):
+            count += sum(map(int, re.findall(r"ctxt_switches:\s*(\d+)", status.read_text())))
+    return count
 
 
 class Peaks:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from statistics import median
+from statistics import mean, median
 from typing import TypeVar
 
 SMALL_BYTES = 64
@@ -13,11 +13,22 @@ LARGE_BYTES = 20_000_000
 TIMEOUT_SECONDS = 1  # The deadline of a call that hangs.
 PATIENCE_SECONDS = 60
 FAULTS = ("crash", "hang")
+GROUP_PAGES = 4  # Up to so many pages run side by side, and may end together.
+LEAST_PAGES = 2 * GROUP_PAGES  # `rate` needs a first and a last group.
 
 S = TypeVar("S")
 T = TypeVar("T")
 Figures = dict[str, float]  # For each subject.
 Turns = dict[tuple[str, str], Callable[[], float]]  # For each row and subject of a table.
+
+
+def rate(ends: Iterable[float]) -> float:
+    """Returns pages a second from the times at which they ended.
+
+    It compares the first group of pages with the last. So the start does not count, nor a slot that is idle during the last page.
+    """
+    times = sorted(ends)
+    return (len(times) - GROUP_PAGES) / (mean(times[-GROUP_PAGES:]) - mean(times[:GROUP_PAGES]))
 
 
 @dataclass(frozen=True)

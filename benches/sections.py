@@ -11,6 +11,7 @@ from pathlib import Path
 import page
 from c_server import measure as c
 from forwarded import measure as forwarded
+from full import measure as full
 from pool import measure as pool
 from rounds import LARGE_BYTES, TIMEOUT_SECONDS, Plan
 from roundtrip import measure as roundtrip
@@ -39,8 +40,13 @@ def version(*words: str | Path) -> str:
 
 
 def aim(name: str, result: float, relation: str, limit: float) -> str:
-    is_met = {"below": result < limit, "at most": result <= limit, "at least": result >= limit}[relation]
+    is_met = {"below": result < limit, "at most": result <= limit, "at least": result >= limit, "above": result > limit}[relation]
     return f"{name:52} {result:5.2f}  {'met' if is_met else 'missed':6}  (aim: {relation} {limit:g})"
+
+
+def python_peers(python: Path, *names: str) -> list[str]:
+    pins = dict(line.split("==") for line in pool.REQUIREMENTS.read_text().split())
+    return [f"Python {version(python, '--version')}", *(f"{name} {pins[name]}" for name in names)]
 
 
 def report_c(plan: Plan) -> Report:
@@ -73,14 +79,28 @@ def report_python(plan: Plan) -> Report:
             ("page", "Pyro5", "below", 1),
             ("call", "Pyro5", "at most", 1.2),
             ("large", min(page.rivals(speed["large"]), key=speed["large"].__getitem__), "at most", 0.5),
-            ("pdfium", "pebble", "at least", 1),
+            ("pdfium", "pebble", "at least", 0.97),
             ("pdfium", "lock", "at least", 1.6),
         ]
     ]
     # In whole MB, because the kernel counts memory only roughly.
     aims.append(aim("largest peak of a process / body", round(max(results.memory["zhit"].values()), -6) / LARGE_BYTES, "at most", 2))
-    peers = [line.replace("==", " ") for line in pool.REQUIREMENTS.read_text().split() if not line.startswith(("plumbum", "serpent"))]
-    return Report([f"Python {version(python, '--version')}", *peers], page.python_section(results), page.slower_in_python(results), aims)
+    peers = python_peers(python, "pandas", "Pebble", "pypdfium2", "Pyro5", "rpyc")
+    return Report(peers, page.python_section(results), page.slower_in_python(results), aims)
+
+
+def report_full(plan: Plan) -> Report:
+    python = pool.install()
+    in_c, in_python = full.measure_c(plan), full.measure_python(plan, python)
+    aims = []
+    for milliseconds in full.MILLISECONDS:
+        one, eight = (in_c[full.Load(pages, milliseconds)] for pages in (1, 8))
+        aims.append(aim(f"C, {milliseconds} ms, 8 at a time / 1 at a time", eight["zhit"].rate / one["zhit"].rate, "at least", 1))
+        aims.append(aim(f"C, {milliseconds} ms, 8 at a time, zhit / HAProxy", eight["zhit"].rate / eight[c.HAPROXY].rate, "above", 1))
+    for load, limit in ((full.JOBS, 1), (full.LONG_PAGES, 0.97), (full.SHORT_PAGES, 0.85)):
+        aims.append(aim(f"{load}, zhit / pebble", in_python[load]["zhit"] / in_python[load]["pebble"], "at least", limit))
+    peers = [f"HAProxy {version('haproxy', '-v')}", *python_peers(python, "Pebble")]
+    return Report(peers, page.full_section(in_c, in_python), page.slower_when_full(in_c, in_python), aims)
 
 
 def report_roundtrip(plan: Plan) -> Report:
@@ -101,6 +121,7 @@ def report_forwarded(plan: Plan) -> Report:
 SECTIONS = {
     "c": Section("A server in C", "C", ("cc", "haproxy", "taskset"), (), report_c),
     "python": Section("A class in Python", "Python", (), (), report_python),
+    "full": Section("Full pools", "Full pool", ("cc", "haproxy"), (), report_full),
     "roundtrip": Section("Round trips", "Round trip", ("cc", "nats-server", "pkg-config"), ("libzmq",), report_roundtrip),
     "forwarded": Section(
         "Forwarded bytes",

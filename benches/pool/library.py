@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+import functools
+import importlib
 import os
 import signal
 import threading
+import time
 from collections.abc import Sequence
 from typing import Any
 
 import pypdfium2
+from rounds import LARGE_BYTES
+
+from . import FRAME_ROWS, ROWS
 
 Calls = Sequence[tuple[str, Any]]  # The name of a method, and its argument.
 
@@ -16,11 +22,21 @@ Calls = Sequence[tuple[str, Any]]  # The name of a method, and its argument.
 class Library:
     """Only one thread of a process may use it at a time, because of pdfium."""
 
-    def __init__(self, data: bytes) -> None:
+    def __init__(self, data: bytes = b"") -> None:
         self.document: Any = pypdfium2.PdfDocument(data) if data else None
 
     def echo(self, value: Any) -> Any:
         return value
+
+    def work(self, milliseconds: int) -> int:
+        """Uses so much CPU time."""
+        end = time.thread_time() + milliseconds / 1e3
+        while time.thread_time() < end:
+            pass
+        return milliseconds
+
+    def result(self, kind: str) -> Any:
+        return result(kind)
 
     def render(self, scale: float) -> bytes:
         page = self.document[0]
@@ -83,6 +99,18 @@ def job(data: bytes, calls: Calls) -> list[Any]:
         return [getattr(library, method)(argument) for method, argument in calls]
     finally:
         library.close()
+
+
+@functools.cache
+def result(kind: str) -> Any:
+    """Each process builds a large result only once, so that only its transfer counts."""
+    if kind == "rows":
+        return [{"id": n, "name": f"item {n}", "price": n / 4, "sold": n % 2 == 0} for n in range(ROWS)]
+    if kind == "frame":
+        pandas = importlib.import_module("pandas")  # An import at the top would slow down the start of each server.
+        numbers = pandas.RangeIndex(FRAME_ROWS).to_numpy()
+        return pandas.DataFrame({"id": numbers, "count": numbers % 7, "price": numbers / 4, "weight": numbers / 8})
+    return {"name": "picture", "data": b"x" * LARGE_BYTES}
 
 
 def document() -> bytes:

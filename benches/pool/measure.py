@@ -27,6 +27,9 @@ HERE = Path(__file__).resolve().parent
 REQUIREMENTS = HERE / "requirements.txt"
 PEERS = ("zhit", "pebble", "ProcessPoolExecutor", "managers", "Pyro5", "RPyC", "lock")
 TURN_SECONDS = {"call": 0.15, "page": 0.2, "large": 0.2, "pdfium": 0.8}
+PAIR = ("zhit", "pebble")  # Only these get large results and full pools.
+RESULTS = ("rows", "frame", "dict")
+RESULT_SECONDS = 0.3
 FAULT_SECONDS = 8  # A peer that does not work again after so long counts as broken.
 POLL_SECONDS = 0.1
 
@@ -34,6 +37,7 @@ POLL_SECONDS = 0.1
 @dataclass(frozen=True)
 class Results:
     speed: dict[str, Figures]  # For each of `TURN_SECONDS`; "pdfium" has pages a second.
+    fetches: dict[str, Figures]  # For each of `RESULTS`.
     memory: dict[str, dict[str, int]]  # For each peer, for each kind of process.
     recoveries: dict[str, dict[str, float | str]]  # For each fault: the time until pages work again, or what happens instead.
 
@@ -134,4 +138,10 @@ def measure(plan: Plan, python: Path) -> Results:
             for peer in PEERS:
                 turn(row, plan.scale / 4, peer)  # Warms up.
             speed[row] = plan.medians(f"{row} in Python", PEERS, partial(turn, row, plan.scale))
-    return Results(speed, memory, {fault: measure_recovery(plan, python, fault) for fault in FAULTS})
+        fetches = {
+            (kind, peer): partial(everyone[peer].ask, "fetch", RESULT_SECONDS * plan.scale, kind) for kind in RESULTS for peer in PAIR
+        }
+        for kind, peer in fetches:
+            everyone[peer].ask("fetch", 0, kind)
+        times = plan.table("large results in Python", dict(fetches))
+    return Results(speed, times, memory, {fault: measure_recovery(plan, python, fault) for fault in FAULTS})

@@ -13,10 +13,10 @@ from statistics import median
 from typing import Any
 
 from processes import Peaks
-from rounds import LARGE_BYTES, SMALL_BYTES
+from rounds import LARGE_BYTES, LEAST_PAGES, SMALL_BYTES, rate
 
 from . import CALLS, PROCESSES, THREADS
-from .library import document, job
+from .library import document, job, result
 from .peers import PEERS, Peer
 
 SMALL = "x" * SMALL_BYTES
@@ -67,21 +67,43 @@ def memory(peer: Peer) -> dict[str, int]:
         return peaks.growth()
 
 
+def rate_of(work: Callable[[], object], expected: object, seconds: float, threads: int) -> float:
+    """Repeats the work in several threads for so long, and returns its pages a second."""
+    ends: list[float] = []
+    ready = threading.Barrier(threads)
+
+    def repeat(_: int) -> None:
+        ready.wait()
+        while len(ends) < LEAST_PAGES or time.perf_counter() < end:
+            check(work(), expected)
+            ends.append(time.perf_counter())
+
+    end = time.perf_counter() + seconds
+    with ThreadPoolExecutor(threads) as executor:
+        list(executor.map(repeat, range(threads)))
+    return rate(ends)
+
+
 def pdfium(peer: Peer, seconds: float) -> float:
-    """Returns the pages a second of several threads."""
     data = document()
-    expected = job(data, RENDER_CALLS)
-    start = time.perf_counter()
+    return rate_of(lambda: peer.page(data, RENDER_CALLS), job(data, RENDER_CALLS), seconds, THREADS)
 
-    def work(_: int) -> int:
-        count = 0
-        while time.perf_counter() < start + seconds:
-            check(peer.page(data, RENDER_CALLS), expected)
-            count += 1
-        return count
 
-    with ThreadPoolExecutor(THREADS) as threads:
-        return sum(threads.map(work, range(THREADS))) / (time.perf_counter() - start)
+def full(peer: Peer, seconds: float, threads: int, milliseconds: int, calls: int) -> float:
+    """With 0 `calls`, it runs single jobs instead of pages."""
+    if not calls:
+        return rate_of(lambda: peer.job("work", milliseconds), milliseconds, seconds, threads)
+    return rate_of(lambda: peer.page(b"", [("work", milliseconds)] * calls), [milliseconds] * calls, seconds, threads)
+
+
+def fetch(peer: Peer, seconds: float, kind: str) -> float:
+    """Returns the time of a page that gets a large result. With 0 `seconds`, it lets all processes build the result."""
+    size = len(result(kind))  # This also imports the package of the result, as zhit requires.
+
+    def work() -> int:
+        return len(peer.page(b"", [("result", kind)])[0])
+
+    return time_of(work, size, seconds) if seconds else 1 / rate_of(work, size, 0, THREADS)
 
 
 class Attempt(threading.Thread):
@@ -132,6 +154,8 @@ def main() -> None:
         "large": large,
         "memory": memory,
         "pdfium": pdfium,
+        "full": full,
+        "fetch": fetch,
         "fault": fault,
     }
     print("null", file=results, flush=True)

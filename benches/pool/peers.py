@@ -44,6 +44,10 @@ class Peer(ABC):
         with self.open(data) as library:
             return [getattr(library, method)(argument) for method, argument in calls]
 
+    def job(self, method: str, argument: Any) -> Any:
+        """Runs one call on a new object."""
+        return self.page(b"", [(method, argument)])[0]
+
 
 class Zhit(Peer):
     def start(self) -> None:
@@ -52,6 +56,9 @@ class Zhit(Peer):
 
     def open(self, data: bytes) -> AbstractContextManager[Any]:
         return self.pool.open(data)
+
+    def job(self, method: str, argument: Any) -> Any:
+        return self.pool.call(getattr(Library, method), argument)
 
 
 class JobPool(Peer):

@@ -1,0 +1,105 @@
+"""Measures pages a second, with pages.c and with ../pool/pages.py."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Iterable, Sequence
+from pathlib import Path
+from statistics import median
+from typing import NamedTuple, TypeVar
+
+import processes
+import servers
+from c_server import measure as c
+from pool import CALLS, PROCESSES, THREADS
+from pool import measure as pool
+from rounds import LEAST_PAGES, PATIENCE_SECONDS, SMALL_BYTES, Figures, Plan, rate
+
+HERE = Path(__file__).resolve().parent
+MILLISECONDS = (0, 2, 15)
+TURN_SECONDS = 0.3
+SUBJECTS = ("zhit", c.HAPROXY)
+
+T = TypeVar("T")
+
+
+class Load(NamedTuple):
+    pages: int  # At a time.
+    milliseconds: int  # The CPU time of each call.
+    calls: int = 1  # Of each page; 0 measures `pool.call`.
+
+    def __str__(self) -> str:
+        what = {0: "`pool.call`", 1: "1 call"}.get(self.calls, f"{self.calls} calls")
+        return f"{what} of {self.milliseconds} ms, {self.pages} at a time"
+
+
+class Turn(NamedTuple):
+    rate: float
+    cpu_seconds: float  # Of zhit or HAProxy, for each page.
+    switches: float  # Their context switches for each page.
+
+
+InC = dict[Load, dict[str, Turn]]
+InPython = dict[Load, Figures]
+
+C_LOADS = tuple(Load(pages, milliseconds) for milliseconds in MILLISECONDS for pages in (1, 8, 64))
+SHORT_PAGES, LONG_PAGES, JOBS = Load(THREADS, 2, CALLS), Load(THREADS, 15, CALLS), Load(THREADS, 2, 0)
+PYTHON_LOADS = (*C_LOADS, SHORT_PAGES, LONG_PAGES, JOBS)
+WARM_UP = Load(8, 2)
+
+
+def in_turns(
+    plan: Plan, title: str, loads: Sequence[Load], subjects: Iterable[str], play: Callable[[str, Load, float], T]
+) -> dict[Load, dict[str, list[T]]]:
+    """`play` gets the subject, the load and the seconds."""
+    for subject in subjects:
+        play(subject, WARM_UP, TURN_SECONDS)
+    cells = [(subject, load) for load in loads for subject in subjects]
+    results = plan.in_turns(title, cells, lambda cell: play(*cell, TURN_SECONDS * plan.scale))
+    return {load: {subject: results[subject, load] for subject in subjects} for load in loads}
+
+
+def start(site: servers.Servers, zhit: str, subject: str) -> None:
+    server, front = site.compile(HERE.parent / "c_server/server.c"), site.folder / c.SOCKET
+    site.compile(HERE / "pages.c")
+    if subject == "zhit":
+        site.start(zhit, "serve", "--listen", front, "--wait", f"{PATIENCE_SECONDS}s", "--processes", PROCESSES, "--", server, at=front)
+        return
+    backs = [site.folder / f"server{number}.sock" for number in range(PROCESSES)]
+    for back in backs:
+        site.start("env", "ZHIT_SLOTS=1", server, back, at=back)
+    # The settings end with the line of one server.
+    settings = c.HAPROXY_SETTINGS.format(connections=c.MANY_SLOTS, front=f"unix@{front}", back=f"{backs[0]} maxconn 1")
+    settings += "".join(f"  server {back.stem} unix@{back} maxconn 1\n" for back in backs[1:]) + f"  timeout queue {PATIENCE_SECONDS}s\n"
+    (site.folder / "haproxy.cfg").write_text(settings)
+    site.start("haproxy", "-db", "-f", "haproxy.cfg", at=front)
+
+
+def measure_c(plan: Plan, loads: Sequence[Load] = C_LOADS, subjects: Sequence[str] = SUBJECTS) -> InC:
+    with contextlib.ExitStack() as stack:
+        sites = {subject: stack.enter_context(servers.temporary()) for subject in subjects}
+        for subject, site in sites.items():
+            start(site, plan.program, subject)
+
+        def play(subject: str, load: Load, seconds: float) -> Turn:
+            site = sites[subject]
+            between = c.Site(site.folder, site.folder).between()
+            request = str(load.milliseconds).ljust(SMALL_BYTES)
+            cpu, switches = sum(map(processes.cpu_seconds, between)), sum(map(processes.switches, between))
+            ends = site.output("./pages", site.folder / c.SOCKET, seconds * 1000, LEAST_PAGES, load.pages, request).split()
+            cpu, switches = sum(map(processes.cpu_seconds, between)) - cpu, sum(map(processes.switches, between)) - switches
+            return Turn(rate(float(end) / 1e6 for end in ends), cpu / len(ends), switches / len(ends))
+
+        rows = in_turns(plan, "full pools in C", loads, sites, play)
+    return {load: {subject: Turn(*map(median, zip(*turns))) for subject, turns in row.items()} for load, row in rows.items()}
+
+
+def measure_python(plan: Plan, python: Path, loads: Sequence[Load] = PYTHON_LOADS, peers: Sequence[str] = pool.PAIR) -> InPython:
+    with contextlib.ExitStack() as stack:
+        everyone = {peer: stack.enter_context(pool.started(peer, python, plan.program)) for peer in peers}
+
+        def play(peer: str, load: Load, seconds: float) -> float:
+            return float(everyone[peer].ask("full", seconds * (2 if load == LONG_PAGES else 1), *load))
+
+        rows = in_turns(plan, "full pools in Python", loads, everyone, play)
+    return {load: {peer: median(rates) for peer, rates in row.items()} for load, row in rows.items()}
