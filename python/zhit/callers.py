@@ -21,7 +21,7 @@ NO_KEYWORDS: dict[str, Any] = {}  # It never changes.
 
 @dataclass
 class Served:
-    """What the pages of a pool know about its class."""
+    """The facts about the class of a pool, for its pages."""
 
     name: str
     uses_pickle: bool
@@ -42,7 +42,7 @@ class Served:
 
 
 class _Caller:
-    """What blocking and asynchronous pages share."""
+    """The common part of blocking and asynchronous pages."""
 
     is_async: bool
 

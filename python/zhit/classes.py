@@ -26,7 +26,7 @@ def name_of(cls: type) -> str:
 
 
 def exact_name_of(cls: type) -> str:
-    """Returns the name for `find_class` in another process. That of a copied class has its key: "__main__#c0ffee:Point"."""
+    """Returns the name for `find_class` in another process. A copied class adds its key: "__main__#c0ffee:Point"."""
     key = KEYS.get(cls) if KEYS else None
     return name_of(cls).replace(":", f"#{key}:", 1) if key else name_of(cls)
 

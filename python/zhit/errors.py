@@ -52,7 +52,7 @@ def outline(error: BaseException) -> Message:
 
 
 def describe(error: BaseException, encoder: Encoder, may_pickle: bool, room: int = GROUP_DEPTH) -> Message:
-    """The parts travel as JSON. Only those that it refuses are pickled, each by itself, so that one failure loses no other part."""
+    """The parts travel as JSON. Only refused parts are pickled, each by itself, so that one failure loses no other part."""
     description = outline(error)
     parts: dict[str, object] = dict(exceptions.attributes(error))
     if not isinstance(error, exceptions.GROUP):

@@ -47,7 +47,7 @@ def try_lock(folder: str, kind: int) -> int | None:
 
 
 def create(base: str, family: str) -> str:
-    """Returns a new folder with its lock, and removes those of killed keepers. The caller must have the lock of `base`."""
+    """Returns a new folder with its lock, and removes the folders of killed keepers. The caller must have the lock of `base`."""
     for name in os.listdir(base):
         if name.count("-") == 2 and not is_kept(other := os.path.join(base, name)):
             shutil.rmtree(other, ignore_errors=True)

@@ -24,7 +24,7 @@ def main(arguments: Sequence[str] | None = None) -> NoReturn:
     parser = argparse.ArgumentParser(prog="python -m zhit.host", description="Serve a class. Start this command with zhit serve.")
     parser.add_argument("target", metavar="MODULE:CLASS", help="the class, such as pdf:Pdf or lib/pdf.py:Pdf")
     parser.add_argument(
-        "words", nargs="*", metavar="WORD", help="arguments for the classmethod setup; write -- before one that begins with -"
+        "words", nargs="*", metavar="WORD", help="arguments for the classmethod setup; write -- before a word that begins with -"
     )
     parser.add_argument("--pickle", action="store_true", help="let pages use pickle. Everyone who reaches this pool can then run code here")
     parser.add_argument("--failure", metavar="FILE", help="write the exception to this file if the import or setup fails")
@@ -47,7 +47,7 @@ def main(arguments: Sequence[str] | None = None) -> NoReturn:
 def serve_class(
     load: Callable[[], type], setup_args: Callable[[], Sequence[Any]], key: str | None, report: Report, finish_hits: bool = False
 ) -> NoReturn:
-    """`key` is that of `Session`, and `finish_hits` that of `serve`. `report` gets the exception of a failed start."""
+    """`Session` gets `key`, and `serve` gets `finish_hits`. `report` gets the exception of a failed start."""
     with _reporting(report):
         cls = load()
         classes.check(cls)

@@ -112,7 +112,7 @@ class Jobs:
             job.future.set_running_or_notify_cancel()  # Only then does `as_completed` notice it.
 
     def wait(self) -> None:
-        """Waits for all jobs. If that is interrupted, it cancels those that have not begun."""
+        """Waits for all jobs. If that is interrupted, it cancels the jobs that have not begun."""
         try:
             with self._own():
                 if threading.current_thread() not in self._threads:  # The callback of a future may close the pool.

@@ -58,7 +58,7 @@ class Keeper:
         self._basis: Basis | None = None  # From the first user on.
         self._service: Service | None = None
         self._had_predecessor = False  # At the last start.
-        self._serves: Line = {"key": os.urandom(SECRET_BYTES).hex()}  # What a page must know.
+        self._serves: Line = {"key": os.urandom(SECRET_BYTES).hex()}  # The facts for a page.
         self._failure: Line = {}
         self._door = door
         self._accept_at(door, self._on_user)

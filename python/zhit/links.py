@@ -11,7 +11,7 @@ from zhit.session import ANY_KEY, Session
 
 
 class Link(Protocol):
-    pool_key: str  # What the page sends to use pickle.
+    pool_key: str  # The page sends this to use pickle.
 
     def exchange(self, request: Packed, progress: Progress | None = None) -> bytes | Reader: ...
     def cancel(self) -> None: ...

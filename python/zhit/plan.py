@@ -1,4 +1,4 @@
-"""What a pool takes from its caller: the class, the interpreter, the directory, the arguments and the environment."""
+"""A pool takes these from its caller: the class, the interpreter, the directory, the arguments and the environment."""
 
 from __future__ import annotations
 
@@ -96,7 +96,7 @@ def interpreter() -> str:
 
 
 def _is_test() -> bool:
-    """Returns whether the main thread is inside of a test runner. Its `mock` is no runner."""
+    """Returns whether the main thread is inside of a test runner. Its `mock` does not count."""
     frame: FrameType | None = sys._current_frames().get(threading.main_thread().ident or 0)
     while frame:
         module = str(frame.f_globals.get("__name__"))

@@ -28,7 +28,7 @@ END_SECONDS = 15  # How long `close` waits for the end of the pool. Open pages h
 RETRY_SECONDS = 0.01  # The pause while another process starts a keeper.
 
 Failure = Callable[[], BaseException]  # Each page gets an exception of its own.
-Outcome = Union[Line, Failure]  # What a page must know about the pool, or why there is none.
+Outcome = Union[Line, Failure]  # The facts about the pool for a page, or why there is none.
 
 
 class Forks:

@@ -33,7 +33,7 @@ _IGNORED = re.compile(
 
 
 class Basis:
-    """What the servers of one pool depend on: the plan of their starter, and what they have read since."""
+    """The servers of one pool depend on the plan of their starter, and on the settings that they have read since."""
 
     def __init__(self, plan: Plan) -> None:
         self.plan = plan

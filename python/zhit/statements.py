@@ -1,4 +1,4 @@
-"""What the top-level statements of a script do, as far as their syntax shows it."""
+"""The effects of the top-level statements of a script, as far as their syntax shows them."""
 
 from __future__ import annotations
 

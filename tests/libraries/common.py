@@ -1,4 +1,4 @@
-"""What the tests of several languages share: a page without a library, a mock of the listener, and the check of a command line."""
+"""Shared by the tests of several languages: a page without a library, a mock of the listener, and the check of a command line."""
 
 from __future__ import annotations
 
