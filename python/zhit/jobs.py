@@ -21,6 +21,7 @@ RETRY_SECONDS = 0.1  # A job asks for a slot at most this often.
 
 # The reasons of `Busy` that show a server at work. Older listeners have no code for that.
 _IS_FULL = re.compile(r"\b[1-9]\d* of \d+.* are leased|no slot became free|queue is full|limit of Hits|--limit").search
+_STARTING = "cannot serve yet"
 
 Connect = Callable[[], Callable[[], Any]]  # Connects a job to the pool, and returns the function that runs it.
 
@@ -34,8 +35,9 @@ class _Job(NamedTuple):
 class Jobs:
     """The jobs of one `Pool`. Each running job has a thread, which then takes the next one."""
 
-    def __init__(self, slots: int) -> None:
-        self.slots = slots
+    def __init__(self, slots: int, start_seconds: float) -> None:
+        """A job waits `start_seconds` for the successor of a server."""
+        self.slots, self._start_seconds = slots, start_seconds
         self._reset()
 
     def _reset(self) -> None:
@@ -78,6 +80,7 @@ class Jobs:
         return None
 
     def _run(self, job: _Job) -> None:
+        hopeful_at = time.monotonic()
         while True:
             began_at, call = time.monotonic(), None
             try:
@@ -85,7 +88,10 @@ class Jobs:
                 job.future.set_result(call())
                 return
             except BaseException as error:  # noqa: BLE001 - the future gets it
-                if isinstance(error, Busy) and _IS_FULL(error.reason):  # Nothing has run.
+                reason = error.reason if isinstance(error, Busy) else ""  # With a reason, nothing has run.
+                if _IS_FULL(reason):
+                    hopeful_at = time.monotonic()
+                if _IS_FULL(reason) or (_STARTING in reason and time.monotonic() < hopeful_at + self._start_seconds):
                     time.sleep(max(0, began_at + RETRY_SECONDS - time.monotonic()))
                     continue
                 job.future.set_exception(error)
@@ -122,6 +128,12 @@ class Jobs:
             raise
 
 
+def is_interrupt(error: BaseException | None) -> bool:
+    """Returns whether Ctrl-C may have raised this. `asyncio.run` turns it into a cancellation."""
+    asyncio = sys.modules.get("asyncio")
+    return isinstance(error, KeyboardInterrupt) or (asyncio is not None and isinstance(error, asyncio.CancelledError))
+
+
 def in_order(submit: Callable[..., Future[Any]], items: Iterable[tuple[Any, ...]], ahead: int, return_exceptions: bool) -> Iterator[Any]:
     """Submits the first jobs at once, and returns an iterator of all results."""
     results = _results(submit, iter(items), ahead, return_exceptions)
@@ -145,7 +157,7 @@ def _results(submit: Callable[..., Future[Any]], items: Iterator[Any], ahead: in
     try:
         while futures:
             error = futures[0].exception()
-            if error and not (return_exceptions and isinstance(error, Exception)):
+            if error is not None and not (return_exceptions and isinstance(error, Exception)):
                 raise error
             result = [error if error is not None else futures[0].result()]
             futures.popleft()

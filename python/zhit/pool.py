@@ -129,6 +129,7 @@ class Pool(Generic[P, T]):
             raise ValueError("cannot use handles= without pickle: pass pickle=True, or list the types in `handles` of the class")
         self._options = Options()  # A pool that runs by itself has its own defaults.
         self._place: Place
+        start_seconds: float = START_SECONDS
         if in_process:
             self._place, at_a_time = Here(target, setups.checked(setup_args)), 1
         elif address is not None:
@@ -140,12 +141,13 @@ class Pool(Generic[P, T]):
             raise ValueError("cannot use pool, certificate or ca without address: they describe the servers of zhit serve; add address=")
         else:
             flags = settings.flags(processes, slots, max_hits, max_memory, stop_first, wait=wait, timeout=timeout, idle=idle)
-            start_seconds = START_SECONDS if start_wait is None else settings.seconds("start_wait", start_wait)
+            if start_wait is not None:
+                start_seconds = settings.seconds("start_wait", start_wait)
             self._place, at_a_time = Nowhere(), slots or processes or 1
             if sys.platform == "linux":
                 planner = Planner(target, flags, settings.paths(watch), isolated, setups.checked(setup_args))
                 self._place = Launched(Launcher(planner, start_seconds))
-        self._jobs = jobs.Jobs(at_a_time)
+        self._jobs = jobs.Jobs(at_a_time, start_seconds)
         self._class = target if isinstance(target, type) else None
 
     def __repr__(self) -> str:
@@ -231,7 +233,7 @@ class Pool(Generic[P, T]):
     def close(self) -> None:
         """Waits for the jobs, and gives up the servers. They end unless another process uses them. A later page starts them again."""
         try:
-            if isinstance(sys.exc_info()[1], KeyboardInterrupt):
+            if jobs.is_interrupt(sys.exc_info()[1]):
                 self._jobs.cancel()
             else:
                 self._jobs.wait()

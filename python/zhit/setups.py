@@ -44,10 +44,10 @@ def fingerprint(value: Any, path: tuple[int, ...] = ()) -> str:
         parts = [ascii(value)]
     elif kind in (int, bytes, bytearray):
         parts = [hex(value) if kind is int else hashlib.sha256(value).hexdigest()]
-    elif kind in (list, tuple):
-        parts = [fingerprint(item, inner) for item in value]
-    elif kind in (set, frozenset, dict):
-        parts = sorted(fingerprint(item, inner) for item in (value.items() if kind is dict else value))
+    elif kind in (list, tuple, dict):
+        parts = [fingerprint(item, inner) for item in (value.items() if kind is dict else value)]
+    elif kind in (set, frozenset):
+        parts = sorted(fingerprint(item, inner) for item in value)
     elif isinstance(value, (type, types.FunctionType, types.BuiltinFunctionType)):
         parts = [str(value.__module__).replace("__mp_main__", "__main__"), value.__qualname__]
     else:

@@ -36,6 +36,8 @@ class Model:
         if settings == ("broken",):
             note("broken")
             raise LookupError("no such model")
+        while settings == ("slow",) and os.path.exists("loading"):
+            time.sleep(0.01)
         cls.settings = settings
 
     @classmethod
@@ -220,8 +222,28 @@ with Site() as site:
     with zhit.Pool(Model, setup_args=[set("abcdefgh")]) as pool:
         same, other = (int(site.run(sys.executable, "-c", PID, letters)) for letters in ("hgfedcba", "ab"))
         assert pool.call(Model.describe)[0] == same != other
+    with zhit.Pool(Model, setup_args=[{"a": 0, "b": 0}]), zhit.Pool(Model, setup_args=[{"b": 0, "a": 0}]) as pool:
+        equal(list(pool.call(Model.describe)[1][0]), ["b", "a"])
     with raises(TypeError, "write a tuple"):
         zhit.Pool(Model, setup_args="german")
+
+    # A crash fails only its own job, also if the next server needs longer than `wait`.
+    with zhit.Pool(Model, setup_args=["slow"], wait=0.1) as pool:
+        Path("loading").touch()
+        crashed, later = pool.submit(Model.work, "crash"), pool.submit(Model.add, 1)
+        assert isinstance(crashed.exception(), zhit.Lost)
+        with raises(zhit.Busy):
+            pool.options(wait=1).call(Model.add, 1)
+        Path("loading").unlink()
+        equal(later.result(), (1, 1))
+
+    # Under `asyncio.run`, Ctrl-C arrives as a cancellation.
+    Path("events").write_text("")
+    with raises(asyncio.CancelledError), zhit.Pool(Model) as pool:
+        held, waiting = (pool.submit(Model.work, name) for name in ("hold 9", "never"))
+        waiting.add_done_callback(lambda _: Path("hold 9").touch())
+        raise asyncio.CancelledError
+    assert waiting.cancelled()
 
     # If the pool cannot start, the jobs fail together.
     Path("events").write_text("")
