@@ -78,6 +78,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l interval -d 'Time be
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l reload -d 'Restart the server when a file in CMD changes'
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l kept -d 'For the keeper of a `zhit.Pool`: finish when stdin ends, and stay apart from a cluster'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l server-speaks-first -d 'With --framing raw: reserve a slot as soon as a client connects'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l insecure -d 'Let other machines connect without TLS'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l broadcast-to-server -d 'Let the server itself answer zhit broadcast'
