@@ -28,8 +28,13 @@ fn pages_avoid_a_stopped_server_until_it_answers_again() {
     let mut site = Site::of(host, &["--timeout", AMPLE]);
     // A single one could be a slow call.
     for _ in 0..2 {
+        // The pages stay open. Otherwise each one could take the offer of the working slot.
+        let mut open = Vec::new();
         eventually("a page at the stopped server", || {
-            matches!(site.connect().ask(b"t"), Reply::Failed(124, _)).then_some(())
+            let mut page = site.connect();
+            let is_late = matches!(page.ask(b"t"), Reply::Failed(124, _));
+            open.push(page);
+            is_late.then_some(())
         });
     }
     site.host.worker().wait_for_stderr("counts as hung");
