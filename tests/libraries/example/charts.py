@@ -33,7 +33,8 @@ def post(lines):
 
 with Site() as site, socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor(4) as threads:
     site.write(
-        "app.py", (ROOT / "examples/charts/app.py").read_text().replace("timeout=10", f"timeout={PATIENCE}, wait={PATIENCE}") + FAULTS
+        "app.py",
+        (ROOT / "examples/charts/app.py").read_text().replace("timeout=10, start_wait=20", f"timeout={PATIENCE}, wait={PATIENCE}") + FAULTS,
     )
     env = {"PYTHONPATH": str(ROOT / "python"), "MPLCONFIGDIR": str(cache("examples") / "matplotlib")}
     site.start(cache("examples") / "bin/uvicorn", "--fd", str(listener.fileno()), "app:app", env=env, pass_fds=[listener.fileno()])

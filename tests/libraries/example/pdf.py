@@ -48,7 +48,9 @@ def width_of_picture(width):
 for flags in ([], ["--preload"]):
     with Site() as site, socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor(4) as threads:
         site.write(
-            "app.py", (ROOT / "examples/pdf/app.py").read_text().replace("timeout=10", f"timeout={PATIENCE}, wait={PATIENCE}") + FAULTS
+            "app.py",
+            (ROOT / "examples/pdf/app.py").read_text().replace("timeout=10, start_wait=20", f"timeout={PATIENCE}, wait={PATIENCE}")
+            + FAULTS,
         )
         command = [cache("examples") / "bin/gunicorn", "-w", "4", *flags, "--bind", f"fd://{listener.fileno()}", "app:app"]
         site.start(*command, env={"PYTHONPATH": str(ROOT / "python"), "HOME": str(site.folder)}, pass_fds=[listener.fileno()])
