@@ -226,7 +226,9 @@ class Page:
         )
         yield paragraph(
             "zhit reserves a slot for each page, and each call is a round trip to this slot. A plain socket reserves nothing, and a "
-            "process pool gets the whole page in one message. The less work a call does, the more this difference matters."
+            "process pool gets the whole page in one message. A page also passes two threads of zhit, the listener and the slot, and "
+            "opens two connections; HAProxy has one thread, and pebble keeps its pipes. If the servers use all cores, this work takes "
+            "time from them. The less work a call does, the more these differences matter."
         )
 
     def text(self) -> str:

@@ -3,6 +3,7 @@
 //! This file has the life of the process: it serves, is replaced by the next process after SIGHUP, and exits. `event_loop` waits for
 //! events, `clients` gives each one to its client in the `table`, and `connection` has the phases of a client.
 
+mod backlogs;
 mod brokers;
 mod clients;
 mod connection;
@@ -104,6 +105,7 @@ pub fn listen_on(
 fn run(mut listener: Listener<'_>, options: &ListenOptions, stop: &Stop) -> Result<Option<Exit>, Failure> {
     let waker = Waker::new()?;
     stop.register(&waker);
+    crate::os::prefer_short_slices();
     let mut command = match &options.command[..] {
         [] => None,
         words => Some(Command::start(words, &[], stop)?),

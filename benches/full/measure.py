@@ -70,6 +70,7 @@ def start(site: servers.Servers, zhit: str, subject: str) -> None:
         site.start("env", "ZHIT_SLOTS=1", server, back, at=back)
     # The settings end with the line of one server.
     settings = c.HAPROXY_SETTINGS.format(connections=c.MANY_SLOTS, front=f"unix@{front}", back=f"{backs[0]} maxconn 1")
+    settings = settings.replace("global\n", "global\n  nbthread 1\n")  # With two threads, its queue is half as fast here.
     settings += "".join(f"  server {back.stem} unix@{back} maxconn 1\n" for back in backs[1:]) + f"  timeout queue {PATIENCE_SECONDS}s\n"
     (site.folder / "haproxy.cfg").write_text(settings)
     site.start("haproxy", "-db", "-f", "haproxy.cfg", at=front)

@@ -12,6 +12,7 @@
 //! | `mesh` | knows the brokers of other hosts |
 //! | `guests` | checks the permissions of guests |
 
+mod backlogs;
 mod ended_hits;
 mod guests;
 mod lease;
@@ -29,8 +30,10 @@ mod testing;
 mod tests;
 mod totals;
 
-use std::collections::BTreeSet;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
+use backlogs::Backlogs;
 use leasing::Leasing;
 use members::Members;
 use mesh::{Mesh, Offers};
@@ -41,12 +44,13 @@ use totals::Totals;
 use crate::key::PublicKey;
 use crate::permissions::{Access, AccessRole, Principal};
 use crate::protocol::frame::Head;
+use crate::protocol::ids::Side;
 use crate::protocol::limits::{
     BUSY_LISTED_MAX, PONG_WORKERS_MAX, POOLS_LISTED_MAX, UNUSED_BROKER_LIFETIME, WAITING_LISTED_MAX,
 };
 use crate::protocol::mesh::{LayoutDigest, Relay};
 use crate::protocol::message::{
-    Direction, Disconnect, Message, Open, Ping, Pong, Probe, RefusalReason, Usage, Withdraw,
+    Direction, Disconnect, Message, Open, Ping, Pong, PoolQueue, Probe, RefusalReason, Usage, Withdraw,
 };
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::{Attach, HitKey, Member, Moment, Peer, SlotId, Term};
@@ -90,6 +94,7 @@ impl Machine {
                 registry: Registry::default(),
                 offers: Offers::default(),
                 totals: Totals::default(),
+                backlogs: Backlogs::default(),
                 actions: Vec::new(),
             },
         }
@@ -155,6 +160,16 @@ impl Machine {
                     shared.totals.add_turned_away(&pool, slots > 0);
                 }
             }
+            Message::Withdraw(Withdraw {
+                hit,
+                backlog: Some(report),
+                ..
+            }) => {
+                if from.side() == Side::Local {
+                    report.waits.iter().for_each(|waits| shared.totals.add_waits(waits));
+                    shared.backlogs.set(shared.now, hit, *report);
+                }
+            }
             Message::Withdraw(withdraw) => self.leasing.on_withdraw(shared, from, &withdraw),
             Message::Declined(declined) => self.leasing.on_declined(shared, from, &declined),
             Message::Ping(Ping { nonce }) => self.on_ping(from, nonce),
@@ -194,6 +209,11 @@ impl Machine {
         let (mut workers_total, mut workers) = self.members.describe(&self.shared, PONG_WORKERS_MAX);
         let hidden = workers.extract_if(.., |worker| self.shared.registry.hides(&worker.pool, from));
         workers_total -= hidden.count();
+        let (busy, held) = (self.shared.backlogs.busy_slots(), self.shared.backlogs.lengths());
+        for worker in &mut workers {
+            let its = busy.range(SlotId::new(worker.worker, 0)..=SlotId::new(worker.worker, worker.slots));
+            worker.busy = worker.busy.max(its.count() as u32);
+        }
         let pools = self.shared.totals.iter();
         let pools = pools.filter(|totals| !self.shared.registry.hides(&totals.pool, from));
         let config = &self.shared.config;
@@ -208,7 +228,9 @@ impl Machine {
             trouble: trouble
                 .or_else(|| self.leasing.trouble(&self.shared))
                 .unwrap_or_default(),
-            queued: self.leasing.counts().1 as u32,
+            queued: held.fold(self.leasing.counts().1 as u32, |sum, queue| {
+                sum.saturating_add(queue.waiting)
+            }),
             workers_total: workers_total as u32,
             workers,
             pools: pools.cloned().collect(),
@@ -218,20 +240,33 @@ impl Machine {
 
     /// Answers who uses the slots of this host.
     fn on_probe(&mut self, from: Peer, nonce: u64) {
-        let registry = &self.shared.registry;
-        let mut usage = Usage {
+        let Shared {
+            now,
+            registry,
+            backlogs,
+            ..
+        } = &self.shared;
+        let mut busy = backlogs.busy_slots();
+        busy.extend(self.leasing.busy_slots(registry));
+        busy.retain(|slot| !registry.hides_slot(*slot, from));
+        let mut waiting = self.leasing.queue().longest(*now, WAITING_LISTED_MAX);
+        waiting.extend(backlogs.longest(*now));
+        waiting.retain(|client| !registry.hides(&client.pool, from));
+        waiting.sort_by_key(|client| Reverse(client.waited_ms));
+        waiting.truncate(WAITING_LISTED_MAX);
+        let mut lengths = BTreeMap::<String, u32>::new();
+        for queue in self.leasing.queue().lengths().chain(backlogs.lengths().cloned()) {
+            let length = lengths.entry(queue.pool).or_default();
+            *length = length.saturating_add(queue.waiting);
+        }
+        lengths.retain(|pool, _| !registry.hides(pool, from));
+        let queues = lengths.into_iter().map(|(pool, waiting)| PoolQueue { pool, waiting });
+        let usage = Usage {
             nonce,
-            busy: self
-                .leasing
-                .busy_slots(registry)
-                .filter(|slot| !registry.hides_slot(*slot, from))
-                .take(BUSY_LISTED_MAX)
-                .collect(),
-            waiting: self.leasing.queue().longest(self.shared.now, WAITING_LISTED_MAX),
-            queues: self.leasing.queue().lengths().take(POOLS_LISTED_MAX).collect(),
+            busy: busy.into_iter().take(BUSY_LISTED_MAX).collect(),
+            waiting,
+            queues: queues.take(POOLS_LISTED_MAX).collect(),
         };
-        usage.waiting.retain(|client| !registry.hides(&client.pool, from));
-        usage.queues.retain(|queue| !registry.hides(&queue.pool, from));
         self.shared.send(from, Message::Usage(usage));
     }
 
@@ -436,6 +471,7 @@ impl Machine {
             if registered + queued > 0 {
                 machine.last_used_at = now;
             }
+            machine.shared.backlogs.expire(now, machine.shared.config.silence_max());
             machine.leasing.tick(&mut machine.shared, &machine.members);
         });
     }

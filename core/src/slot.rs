@@ -29,6 +29,9 @@ use registration::Registration;
 /// The broker takes a slot for idle that has got a client by its own offer, but no longer than this. Most pages end earlier.
 const UNKNOWN_TO_BROKER_MAX: Duration = Duration::from_millis(5);
 
+/// The same for a page that has waited. Its listener reports the busy slots meanwhile.
+const UNKNOWN_IF_FULL_MAX: Duration = Duration::from_millis(100);
+
 /// How many ended Hits a slot remembers, to decline a late OPEN. Far fewer OPENs can be under way to one slot.
 const ENDED_MAX: usize = 64;
 
@@ -86,6 +89,8 @@ pub struct Slot {
     last_hit: Option<Box<Hit>>,
     /// When to report its end. The slot repeats this each interval until the broker answers RELEASED.
     report_end_at: Option<Moment>,
+    /// Whether the slot has declined a lease because of its Hit. Then the broker decides who is next (rule O7).
+    owes_turn: bool,
     /// Each with the attach number of its last client. A client that starts again has a higher one (rule O3).
     ended_hits: VecDeque<(HitKey, Attach)>,
     /// Addresses of the slot's own socket, which OPENED names.
@@ -101,6 +106,7 @@ impl Slot {
             offer: None,
             last_hit: None,
             report_end_at: None,
+            owes_turn: false,
             ended_hits: VecDeque::new(),
             endpoints: Vec::new(),
         }
@@ -127,11 +133,12 @@ impl Slot {
     }
 
     /// Offers a Hit to a listener, which passes its next client to this slot at once (rule O7). Returns OPENED for the
-    /// listener. `None`: the broker does not know yet that the slot is idle, or the slot takes no Hits.
+    /// listener. `None`: the slot takes no Hits, or the broker may have another client for it.
     ///
     /// Call this only after the Hit of one of the listener's clients. The next one usually expects the same deadline.
     pub fn offer(&mut self, key: impl FnOnce() -> Option<HitKey>) -> Option<Message> {
-        let is_idle = self.hit.is_none() && self.offer.is_none() && self.report_end_at.is_none();
+        let is_wanted = self.owes_turn && self.report_end_at.is_some() && !is_off(Rule::Starving);
+        let is_idle = self.hit.is_none() && self.offer.is_none() && !is_wanted;
         if !is_idle || self.registration.is_draining() || self.registration.broker.is_none() {
             return None;
         }
@@ -149,6 +156,7 @@ impl Slot {
             pool: self.registration.me.pool.clone(),
             timeout_ms: open.timeout_ms,
             ended: None,
+            takes_wait: true,
         };
         let opened = Opened {
             offer: Some(offer),
@@ -170,11 +178,20 @@ impl Slot {
 
     /// The client of this Hit has come. If the slot has only offered the Hit, it serves the Hit from now on. Its handler may not
     /// be ready yet.
-    pub fn on_client_came(&mut self, now: Moment, key: HitKey, out: &mut Vec<Action>) -> Option<&mut Hit> {
+    pub fn on_client_came(
+        &mut self,
+        now: Moment,
+        key: HitKey,
+        has_waited: bool,
+        out: &mut Vec<Action>,
+    ) -> Option<&mut Hit> {
         if let Some(open) = self.offer.take_if(|open| open.hit == key) {
             let opened = self.opened(&open)?;
             let hit = self.hit.insert(Box::new(Hit::new(now, *open, opened, out)));
-            hit.unknown_to_broker_until = Some(now + UNKNOWN_TO_BROKER_MAX);
+            let if_full = UNKNOWN_IF_FULL_MAX.min(self.registration.interval / 4);
+            hit.unknown_to_broker_until = Some(now + if has_waited { if_full } else { UNKNOWN_TO_BROKER_MAX });
+            // If the broker has missed the end of the last Hit, it asks.
+            (self.report_end_at, self.owes_turn) = (None, false);
         }
         self.open_hit(key)
     }
@@ -294,6 +311,7 @@ impl Slot {
             // The broker learns of the Hit now, so it must learn the rest, too.
             self.register_again(now);
         }
+        self.owes_turn |= reason == DeclineReason::Busy;
         out.push(Action::Send(Message::Declined(Declined {
             hit: open.hit,
             attempt: open.attempt,
@@ -336,7 +354,7 @@ impl Slot {
             let why = format!("pool {} serves only its own host", self.registration.me.pool);
             return self.refuse(now, open, why, out);
         }
-        (self.offer, self.report_end_at) = (None, None);
+        (self.offer, self.report_end_at, self.owes_turn) = (None, None, false);
         let Open {
             attempt, process, tell, ..
         } = open;

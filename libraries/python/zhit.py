@@ -628,6 +628,8 @@ class Hit(_Connection):
     Threads that call `ask` at the same time wait in turn. Any thread may call `cancel` and `close`. After a fork, the first process that
     sends a request keeps the Hit, and the other processes get `Lost`."""
 
+    _is_ending = False  # Whether the slot may end the Hit with the next reply, before this thread has woken up to read it.
+
     def _prepare(self) -> None:
         self._turn = threading.RLock()
         self._connect()
@@ -732,7 +734,9 @@ class Hit(_Connection):
             self._on_write_error(error)
             self._blocks = False
         self._is_last = True
-        if self._cancelled:
+        if self._is_ending:
+            self._shut_down(socket.SHUT_WR)
+        elif self._cancelled:
             self._write()
 
     def _has_room(self) -> bool:

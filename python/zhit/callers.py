@@ -119,6 +119,7 @@ class Caller(_Caller):
     def run_job(self, method: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
         """Creates the instance, calls it and closes it, with one request."""
         link = self.link or _ended()
+        link.expect_end()
         try:
             return self.ask(self._job(link.pool_key, method), args, kwargs)["value"]
         finally:

@@ -41,6 +41,9 @@ class _Watched(_Connection):
 class _Link(_Watched, HitLink):
     pages: dict[int, int]  # See `Launched`.
 
+    def expect_end(self) -> None:
+        self._is_ending = True
+
     def close(self) -> None:
         self.pages.pop(id(self), None)
         super().close()

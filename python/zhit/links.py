@@ -14,6 +14,7 @@ class Link(Protocol):
     pool_key: str  # The page sends this to use pickle.
 
     def exchange(self, request: Packed, progress: Progress | None = None) -> bytes | Reader: ...
+    def expect_end(self) -> None: ...
     def cancel(self) -> None: ...
     def close(self) -> None: ...
 
@@ -32,6 +33,9 @@ class HitLink(Hit):
     def exchange(self, request: Packed, progress: Progress | None = None) -> bytes | Reader:
         """Empties a list of parts, so that no traceback keeps the page from resizing its buffers."""
         return self._call(request, Reader, progress)
+
+    def expect_end(self) -> None:
+        """The next request is the last one. A listener is not told, because over TCP that would end the Hit at once."""
 
 
 class AsyncHitLink(AsyncHit):
@@ -78,6 +82,9 @@ class _Local:
 class LocalLink(_Local):
     def exchange(self, request: Packed, progress: Progress | None = None) -> bytes | Reader:
         return self._exchange(request, progress)
+
+    def expect_end(self) -> None:
+        pass
 
     def close(self) -> None:
         self._session.close()

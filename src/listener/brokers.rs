@@ -4,8 +4,8 @@ use std::fmt::Display;
 use std::path::PathBuf;
 
 use tracing::warn;
-use zhit_core::protocol::message::{AckPoint, KeepAlive, Withdraw};
-use zhit_core::protocol::{Attach, Attempt, HitKey, Message};
+use zhit_core::protocol::message::{AckPoint, BacklogReport, KeepAlive, Withdraw};
+use zhit_core::protocol::{Attach, HitKey, Message};
 use zhit_core::session::{Hosts, Outbox, Session};
 
 use super::options::ListenOptions;
@@ -22,6 +22,8 @@ pub(super) struct SharedBrokers<'a> {
     others: Others,
     pub(super) clients: Vec<BrokerClient>,
     has_logged_others: bool,
+    /// The key of this listener's reports.
+    reporter: Option<HitKey>,
 }
 
 impl Brokers for SharedBrokers<'_> {
@@ -53,6 +55,7 @@ impl<'a> SharedBrokers<'a> {
             others: options.others.clone(),
             clients: Vec::new(),
             has_logged_others: false,
+            reporter: random_key().ok(),
         };
         brokers.of(None)?;
         Ok(brokers)
@@ -127,14 +130,26 @@ impl<'a> SharedBrokers<'a> {
         let Ok(hit) = random_key() else { return };
         let message = Message::Withdraw(Withdraw {
             hit,
-            attempt: Attempt(0),
             turned_away: Some(pool.to_owned()),
+            ..Withdraw::default()
         });
         for broker in &mut self.clients {
             if broker.say(&message).is_ok_and(|sent| sent == Sent::Done) {
                 return;
             }
         }
+    }
+
+    /// Lets the broker of this host count the pages that wait in this process.
+    pub(super) fn report_backlog(&mut self, report: BacklogReport) {
+        let Some(hit) = self.reporter else { return };
+        let message = Message::Withdraw(Withdraw {
+            hit,
+            backlog: Some(Box::new(report)),
+            ..Withdraw::default()
+        });
+        // The next report replaces a lost one.
+        let _ = self.of(None).and_then(|broker| broker.say(&message));
     }
 
     /// Ends a Hit because of an error of this process.

@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rustix::event::epoll::EventFlags;
+use zhit_core::backlog::Standing;
 use zhit_core::passed_page::Event;
 use zhit_core::protocol::message::ClosedReason;
 use zhit_core::protocol::route::Route;
 use zhit_core::protocol::{HitKey, Message, Moment};
 
+use super::backlogs;
 use super::connection::Connection;
 use super::guest::Guest;
 use super::hits::Hit;
@@ -65,20 +67,36 @@ impl<'a> Clients<'a> {
     pub(super) fn add(&mut self, now: Moment, fd: OwnedFd, guest: Guest) {
         let client = Connection::New(Newcomer::new(now, fd, guest, self.shared.options));
         let (id, next) = (self.table.new_id(), client.turn(now, &mut self.shared));
-        self.store(id, None, next);
+        self.store(now, id, (None, None), next);
     }
 
     /// Lets a client go to its next phase.
     fn change(&mut self, id: Id, step: impl FnOnce(Connection, Moment, &mut Shared<'a>) -> Connection) {
         if let Some(connection) = self.table.take(id) {
-            let before = connection.hit();
-            let next = step(connection, clock::now(), &mut self.shared);
-            self.store(id, before, next);
+            let ticket = connection
+                .standing()
+                .map(|(config, since, _)| (config.pool.clone(), since));
+            let (now, hit) = (clock::now(), connection.hit());
+            let next = step(connection, now, &mut self.shared);
+            self.store(now, id, (hit, ticket), next);
         }
     }
 
-    /// Stores a client after each change, so that no count can miss one. `before`: its Hit before the change.
-    fn store(&mut self, id: Id, before: Option<Hit>, next: Connection) {
+    /// Stores a client after each change, so that no count can miss one. Before the change, it had this Hit, and had waited for this pool
+    /// since this time.
+    fn store(
+        &mut self,
+        now: Moment,
+        id: Id,
+        (before, waited): (Option<Hit>, Option<(String, Moment)>),
+        next: Connection,
+    ) {
+        let (outcome, backlogs) = (self.shared.backlogs.outcome.take(), &mut self.shared.backlogs);
+        if let Some((config, since, standing)) = next.standing() {
+            backlogs.set(now, config.pool.clone(), (since, id), standing);
+        } else if let Some((pool, since)) = waited {
+            backlogs.set(now, pool, (since, id), outcome.unwrap_or(Standing::Away));
+        }
         if before != next.hit() {
             self.shared.hits.change(id, before, next.hit());
         }
@@ -87,7 +105,7 @@ impl<'a> Clients<'a> {
             _ => 0,
         };
         self.shared.readers.set(id, unread);
-        match &next {
+        self.shared.backlogs.is_changed |= match &next {
             Connection::New(client) if client.is_postponed() => self.postponed.insert(id),
             _ => self.postponed.remove(&id),
         };
@@ -124,6 +142,24 @@ impl<'a> Clients<'a> {
         while let Some(id) = next.filter(|_| !self.shared.is_full()) {
             next = self.postponed.range(id..).nth(1).copied();
             self.drive([id]);
+        }
+    }
+
+    /// Gives their turn to the held pages for which it has come.
+    pub(super) fn serve_backlogs(&mut self) {
+        let now = clock::now();
+        while let Some((id, turn)) = self.shared.backlogs.next(now, |pool| self.shared.offers.has(now, pool)) {
+            self.change(id, |page, now, shared| page.leave_backlog(now, turn, shared));
+        }
+    }
+
+    /// Tells the broker which pages wait here, if that is due.
+    pub(super) fn report_backlogs(&mut self, now: Moment) {
+        if let Some(mut report) = self.shared.backlogs.take_report(now) {
+            let ids = self.shared.backlogs.held().chain(self.postponed.iter().copied());
+            let pages = ids.filter_map(|id| self.table.get(id)?.waits_for(self.shared.options));
+            report.usage = backlogs::usage(now, pages.collect(), self.passed().map(|(_, one)| one.page.slot()));
+            self.shared.brokers.report_backlog(report);
         }
     }
 
@@ -167,6 +203,7 @@ impl<'a> Clients<'a> {
                 self.shared.offers.add(clock::now(), opened);
             }
             Message::Closed(closed) => self.on_passed_event(id, Event::BrokerClosed(&closed)),
+            Message::Released(_) if key == HitKey::default() => self.shared.backlogs.on_slot_taken(),
             Message::Released(_) => self.on_passed_event(id, Event::SlotEnded),
             _ => {}
         }
@@ -223,6 +260,7 @@ impl<'a> Clients<'a> {
         } = &mut self.shared;
         hits.has_ended |= sessions.ask_about_all(now, brokers);
         offers.forget_routes();
+        self.shared.backlogs.on_tick(now, !self.postponed.is_empty());
         let needs_records = self.passed().any(|(_, one)| one.page.needs_records(now));
         let records = if needs_records {
             self.shared.workers.slot_records()

@@ -5,10 +5,12 @@
 //! relays the requests and replies of all other Hits.
 
 use std::os::fd::{AsFd, OwnedFd};
+use std::time::Duration;
 
 use bytes::Bytes;
 use rustix::net::{SendFlags, send};
 use tracing::warn;
+use zhit_core::backlog::{Standing, Turn};
 use zhit_core::frame::Over;
 use zhit_core::passed_page::{Action, Event};
 use zhit_core::protocol::{HitKey, Moment, SocketFraming};
@@ -19,6 +21,7 @@ use super::greeting::{Greeted, Greeting, has_left};
 use super::guest::Counted;
 use super::hits::{Hit, log_failure};
 use super::newcomer::{EXITING, Newcomer, Verdict};
+use super::options::ListenOptions;
 use super::passed::{self, Passed};
 use super::relayed::Relayed;
 use super::shared::Shared;
@@ -50,6 +53,8 @@ pub(super) struct Waiting {
     driver: Driver,
     guest: Counted,
     since: Moment,
+    /// No broker knows of the page until its turn in the [backlog](zhit_core::backlog) comes, or until this time.
+    held_until: Option<Moment>,
 }
 
 impl Connection {
@@ -96,33 +101,30 @@ impl Connection {
         Self::finish(now, Leaving::refused(now, fd, shared.options.framing, over))
     }
 
-    /// Passes a new client to a slot that waits for it, or asks the broker. `wanted`: the Hit that the client continues.
+    /// Passes a new client to a slot that waits for it, or lets it wait. `wanted`: the Hit that the client continues.
     fn begin(now: Moment, client: Newcomer, config: Config, wanted: Option<HitKey>, shared: &mut Shared<'_>) -> Self {
-        let Shared {
-            options,
-            hits,
-            offers,
-            workers,
-            ..
-        } = shared;
         let (fd, guest) = (client.fd, client.guest.count());
-        if wanted.is_none() && config.leave != Leave::Keep {
-            while let Some(opened) = offers.take(now, &config, |worker| hits.load_of(worker)) {
-                let handover = passed::handover(&opened, &config, options);
-                if let Ok(worker) = offers.pass(now, &opened, fd.as_fd(), &handover, workers) {
-                    return Self::Passed(Passed::new(now, (&opened, worker), fd, config, guest, options));
-                }
-            }
+        let takes_offers = wanted.is_none() && config.leave != Leave::Keep && shared.hears_slots;
+        let backlog = shared.backlogs.of(&config.pool);
+        let (is_full, may_pass) = backlog.map_or((false, true), |one| (one.is_full(now), one.lets_pass(now)));
+        if takes_offers
+            && may_pass
+            && let Some((opened, worker)) = shared.pass_by_offer(now, fd.as_fd(), &config, Duration::ZERO)
+        {
+            return Self::Passed(Passed::new(now, (&opened, worker), fd, config, guest, shared.options));
         }
-        Self::ask_for_slot(now, (fd, Bytes::new()), guest, config, wanted, shared)
+        // In the end it asks the broker, to learn why it gets no slot.
+        let longest = config.wait.map_or(Duration::MAX, |wait| wait.saturating_sub(WAIT_MIN));
+        let held_until = (takes_offers && is_full).then(|| now + longest);
+        Self::wait_for_slot(now, (fd, Bytes::new()), guest, config, (wanted, held_until), shared)
     }
 
-    fn ask_for_slot(
+    fn wait_for_slot(
         now: Moment,
         (fd, read): (OwnedFd, Bytes),
         guest: Counted,
         config: Config,
-        wanted: Option<HitKey>,
+        (wanted, held_until): (Option<HitKey>, Option<Moment>),
         shared: &mut Shared<'_>,
     ) -> Self {
         let session = match (random_key(), wanted) {
@@ -135,7 +137,7 @@ impl Connection {
                 return Self::refuse(now, fd, Some(&Over::new(Exit::NoSlot, why)), shared);
             }
         };
-        shared.expects_answer = true;
+        shared.expects_answer |= held_until.is_none();
         let (driver, since) = (Driver::new(session), now);
         Box::new(Waiting {
             fd,
@@ -143,8 +145,47 @@ impl Connection {
             driver,
             guest,
             since,
+            held_until,
         })
         .turn(now, shared)
+    }
+
+    /// The turn of a held page has come.
+    pub(super) fn leave_backlog(self, now: Moment, turn: Turn, shared: &mut Shared<'_>) -> Self {
+        let Self::Waiting(mut page) = self else { return self };
+        let (config, waited) = (&page.driver.session.config, now.since(page.since));
+        if turn == Turn::Offer
+            && let Some((opened, worker)) = shared.pass_by_offer(now, page.fd.as_fd(), config, waited)
+        {
+            shared.backlogs.add_wait(&config.pool, waited);
+            let (config, slot) = (
+                with_rest_of_wait(page.driver.session.config, now, page.since),
+                (&opened, worker),
+            );
+            return Self::Passed(Passed::new(now, slot, page.fd, config, page.guest, shared.options));
+        }
+        page.held_until = None;
+        page.turn(now, shared)
+    }
+
+    /// If it waits for a slot: its options, since when it waits, and where it stands. A page that continues a session needs no slot.
+    pub(super) fn standing(&self) -> Option<(&Config, Moment, Standing)> {
+        let Self::Waiting(page) = self else { return None };
+        let session = &page.driver.session;
+        let standing = page
+            .held_until
+            .map_or_else(|| Standing::of(session), |_| Standing::Held);
+        session.is_opener().then_some((&session.config, page.since, standing))
+    }
+
+    /// If it waits for a new Hit: its pool, its label, and since when it waits.
+    pub(super) fn waits_for<'a>(&'a self, options: &'a ListenOptions) -> Option<(&'a str, &'a str, Moment)> {
+        match self {
+            Self::New(client) => client.waits_for(options),
+            _ => self
+                .standing()
+                .map(|(config, since, _)| (&*config.pool, &*config.label, since)),
+        }
     }
 
     /// Handles an event of a client whose connection was passed. `handed_back`: the connection from the slot, and what was read from it.
@@ -173,7 +214,7 @@ impl Connection {
                     return Self::Closed(None);
                 };
                 handover::set_begun(&client.0, false);
-                Self::ask_for_slot(now, client, passed.guest, passed.config, None, shared)
+                Self::wait_for_slot(now, client, passed.guest, passed.config, (None, None), shared)
             }
             Some(Action::TimeOut { has_started }) => passed
                 .time_out(now, has_started, &shared.options.place.host)
@@ -288,7 +329,7 @@ impl Watched for Connection {
     fn next_deadline(&self) -> Option<Moment> {
         match self {
             Self::New(client) => client.next_deadline(),
-            Self::Waiting(waiting) => waiting.driver.session.next_deadline(),
+            Self::Waiting(waiting) => waiting.held_until.or_else(|| waiting.driver.session.next_deadline()),
             Self::Relayed(relayed) => relayed.next_deadline(),
             Self::Leaving(leaving) => leaving.next_deadline(),
             Self::Passed(_) | Self::Closed(_) => None,
@@ -303,6 +344,10 @@ impl Watched for Connection {
 impl Waiting {
     /// Asks for a slot. When a slot serves the Hit, passes the connection to it, or begins to relay.
     fn turn(mut self: Box<Self>, now: Moment, shared: &mut Shared<'_>) -> Connection {
+        self.held_until.take_if(|until| *until <= now);
+        if self.held_until.is_some() {
+            return Connection::Waiting(self);
+        }
         if !self.driver.session.is_open() {
             shared.brokers.turn(&mut self.driver, |_, _| {});
         }
@@ -311,6 +356,7 @@ impl Waiting {
             let over = ending(session, &shared.brokers.home_socket());
             if *outcome == Outcome::NoBroker {
                 shared.brokers.log_others();
+                shared.backlogs.outcome = Some(Standing::Hopeless);
             }
             if let Some(over) = &over {
                 log_loss(now, session, &over.text);
@@ -320,6 +366,8 @@ impl Waiting {
         let Some(opened) = session.last_opened().filter(|_| session.is_open()) else {
             return Connection::Waiting(self);
         };
+        let was_offered = session.host().is_none() && shared.offers.forget(opened.slot);
+        shared.backlogs.outcome = Some(Standing::Leased { was_offered });
         if !session.is_opener() && has_left(&self.fd, options.framing) {
             return Connection::close(self.give_up(shared));
         }
@@ -332,7 +380,7 @@ impl Waiting {
             match handover::pass(
                 path,
                 self.fd.as_fd(),
-                &passed::handover(opened, &session.config, options),
+                &passed::handover(opened, &session.config, Duration::ZERO, options),
             ) {
                 Ok(()) => {
                     let config = with_rest_of_wait(session.config.clone(), now, self.since);
@@ -365,6 +413,11 @@ impl Waiting {
 
     /// Leaves the Hit, and returns the connection.
     fn give_up(mut self, shared: &mut Shared<'_>) -> OwnedFd {
+        if self.held_until.is_some() {
+            // The broker counts the page, and has it logged.
+            shared.brokers.turn(&mut self.driver, |_, _| {});
+            shared.brokers.report_turned_away(&self.driver.session.config.pool);
+        }
         do_not_keep(&mut self.driver.session);
         shared.brokers.abandon(&mut self.driver);
         self.fd
@@ -392,8 +445,6 @@ fn log_loss(now: Moment, session: &Session, why: &str) {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     #[test]

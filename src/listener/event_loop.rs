@@ -8,7 +8,7 @@ use tracing::{info, warn};
 use zhit_core::passed_page::may_overtake;
 use zhit_core::protocol::Message;
 use zhit_core::protocol::limits::MESSAGES_PER_TURN_MAX;
-use zhit_core::protocol::time::{Moment, earliest};
+use zhit_core::protocol::time::Moment;
 
 use super::clients::Clients;
 use super::guest::Guest;
@@ -161,6 +161,8 @@ impl<'a> Listener<'a> {
         self.clients.disconnect_stalled(now);
         self.clients.drive(self.clients.table.due(now));
         self.clients.admit_postponed();
+        self.clients.serve_backlogs();
+        self.clients.report_backlogs(now);
         flood::log_omitted(now);
         Ok(())
     }
@@ -224,6 +226,7 @@ impl<'a> Listener<'a> {
             }
         }
         self.clients.drive(changed);
+        self.clients.serve_backlogs();
         self.clients.admit_postponed();
     }
 
@@ -321,7 +324,13 @@ impl<'a> Listener<'a> {
         let is_needed = self.clients.served() > 0 || self.clients.table.len() > ANSWERS_WAITING_MAX;
         let Clients { table, shared, .. } = &mut self.clients;
         let answers_at = Some(shared.offers.passed_at + ANSWERS_WAIT).filter(|at| now < *at && !is_needed);
-        let due = earliest(earliest(table.next_deadline(), until), answers_at).map_or(longest, |due| due.min(longest));
+        let deadlines = [
+            table.next_deadline(),
+            shared.backlogs.next_deadline(),
+            until,
+            answers_at,
+        ];
+        let due = deadlines.into_iter().flatten().fold(longest, Moment::min);
         let has_room = self.tcp.as_ref().is_none_or(TcpClients::has_room);
         let socket = has_room.then(|| self.acceptor.watched(now)).flatten();
         let mut poll = Poll::new();

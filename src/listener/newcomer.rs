@@ -49,7 +49,11 @@ enum Phase {
         explain_at: Option<Moment>,
     },
     /// It waits because of a limit, or because another client uses the Hit that it wants.
-    Postponed { requested: Options, until: Moment },
+    Postponed {
+        requested: Options,
+        since: Moment,
+        until: Moment,
+    },
 }
 
 /// The result of a turn.
@@ -93,7 +97,7 @@ impl Newcomer {
                 until,
                 explain_at,
             } => (greeting, until, explain_at),
-            Phase::Postponed { requested, until } => {
+            Phase::Postponed { requested, until, .. } => {
                 let (requested, until) = (std::mem::take(requested), *until);
                 return self.admit(now, requested, until, shared);
             }
@@ -144,18 +148,20 @@ impl Newcomer {
         }
     }
 
-    /// The client leaves without a Hit. It counts as turned away if it has waited for a new one because of a limit.
+    /// If it waits for a new Hit because of a limit: its pool, its label, and since when it waits.
+    pub(super) fn waits_for<'a>(&'a self, options: &'a ListenOptions) -> Option<(&'a str, &'a str, Moment)> {
+        let Phase::Postponed { requested, since, .. } = &self.phase else {
+            return None;
+        };
+        let pool = options.pool.as_ref().or(requested.pool.as_ref());
+        let pool = pool.unwrap_or(&options.hit.pool);
+        (requested.hit.is_none() && self.guest.may_use(pool).is_ok()).then_some((pool, &requested.label, *since))
+    }
+
+    /// The client leaves without a Hit. It counts as turned away if it has waited for a new one.
     pub(super) fn give_up(&self, shared: &mut Shared<'_>) {
-        if let Phase::Postponed {
-            requested: Options { hit: None, pool, .. },
-            ..
-        } = &self.phase
-        {
-            let options = shared.options;
-            let pool = options.pool.as_ref().or(pool.as_ref()).unwrap_or(&options.hit.pool);
-            if self.guest.may_use(pool).is_ok() {
-                shared.brokers.report_turned_away(pool);
-            }
+        if let Some((pool, ..)) = self.waits_for(shared.options) {
+            shared.brokers.report_turned_away(pool);
         }
     }
 
@@ -189,7 +195,15 @@ impl Newcomer {
                 Err((exit, why)) => self.refuse(now, exit, &why),
             };
         };
-        self.phase = Phase::Postponed { requested, until };
+        let since = match self.phase {
+            Phase::Postponed { since, .. } => since,
+            Phase::Silent { .. } => now,
+        };
+        self.phase = Phase::Postponed {
+            requested,
+            since,
+            until,
+        };
         if until <= now {
             self.give_up(shared);
             return self.refuse(now, Exit::NoSlot, &format!("{why}; nothing ran"));

@@ -46,11 +46,24 @@ impl Offers {
                 .or_default()
                 .clone_from(&offer.pool);
         }
-        self.waiting.retain(|(_, other)| other.slot != opened.slot);
+        self.forget(opened.slot);
         if self.waiting.len() >= OFFERS_MAX {
             self.waiting.remove(0);
         }
         self.waiting.push((now, opened));
+    }
+
+    /// Forgets the offer of a slot. Returns whether there was one.
+    pub(super) fn forget(&mut self, slot: SlotId) -> bool {
+        self.waiting.extract_if(.., |(_, opened)| opened.slot == slot).count() > 0
+    }
+
+    /// Whether a slot of this pool waits.
+    pub(super) fn has(&self, now: Moment, pool: &str) -> bool {
+        let fresh = self.waiting.iter().filter(|(at, _)| now.since(*at) < OFFER_MAX);
+        fresh
+            .flat_map(|(_, opened)| &opened.offer)
+            .any(|offer| offer.pool == pool)
     }
 
     /// Closes the connections to slots, so that an idle listener has none.

@@ -1,12 +1,14 @@
 //! A client whose connection was passed to its slot. [`PassedPage`] decides what happens to it.
 
 use std::os::fd::OwnedFd;
+use std::time::Duration;
 
 use rustix::net::{Shutdown, shutdown};
 use zhit_core::Exit;
 use zhit_core::frame::Over;
 use zhit_core::passed_page::{Action, Event, Look, PassedPage};
 use zhit_core::protocol::message::Opened;
+use zhit_core::protocol::time::milliseconds;
 use zhit_core::protocol::{Member, Moment, SocketFraming};
 use zhit_core::session::Config;
 
@@ -28,7 +30,8 @@ pub(super) struct Passed {
 }
 
 /// Describes a client for the slot that has sent `opened`.
-pub(super) fn handover(opened: &Opened, config: &Config, options: &ListenOptions) -> Handover {
+pub(super) fn handover(opened: &Opened, config: &Config, waited: Duration, options: &ListenOptions) -> Handover {
+    let takes_wait = opened.offer.as_ref().is_some_and(|offer| offer.takes_wait);
     let origin = if opened.takes_origin { &config.origin } else { "" };
     Handover {
         hit: opened.hit,
@@ -36,6 +39,7 @@ pub(super) fn handover(opened: &Opened, config: &Config, options: &ListenOptions
         idle_max: options.idle,
         label: config.label.clone(),
         origin: origin.to_owned(),
+        waited_ms: milliseconds(waited).max(u32::from(!waited.is_zero())) * u32::from(takes_wait),
     }
 }
 

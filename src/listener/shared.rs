@@ -1,12 +1,18 @@
 //! The state that a client needs for its turn, and shares with all others.
 
-use zhit_core::protocol::Moment;
-use zhit_core::protocol::message::Process;
+use std::os::fd::BorrowedFd;
+use std::time::Duration;
 
+use zhit_core::protocol::message::{Opened, Process};
+use zhit_core::protocol::{Member, Moment};
+use zhit_core::session::Config;
+
+use super::backlogs::Backlogs;
 use super::brokers::SharedBrokers;
 use super::hits::Hits;
 use super::offers::Offers;
 use super::options::ListenOptions;
+use super::passed;
 use super::readers::Readers;
 use super::sessions::Sessions;
 use super::workers::WatchedWorkers;
@@ -24,6 +30,7 @@ pub(super) struct Shared<'a> {
     pub(super) hears_slots: bool,
     pub(super) hits: Hits,
     pub(super) offers: Offers,
+    pub(super) backlogs: Backlogs,
     pub(super) readers: Readers,
     pub(super) sessions: Sessions,
     pub(super) workers: WatchedWorkers<'a>,
@@ -47,12 +54,30 @@ impl<'a> Shared<'a> {
             hears_slots,
             hits: Hits::default(),
             offers: Offers::default(),
+            backlogs: Backlogs::default(),
             readers: Readers::default(),
             sessions: Sessions::default(),
             workers: WatchedWorkers::new(dir)?,
             expects_answer: false,
             first_byte_until: None,
         })
+    }
+
+    /// Passes a connection to a slot that has offered itself. Returns its offer, and its worker if this process notices its death.
+    pub(super) fn pass_by_offer(
+        &mut self,
+        now: Moment,
+        fd: BorrowedFd<'_>,
+        config: &Config,
+        waited: Duration,
+    ) -> Option<(Opened, Option<Member>)> {
+        loop {
+            let opened = self.offers.take(now, config, |worker| self.hits.load_of(worker))?;
+            let handover = passed::handover(&opened, config, waited, self.options);
+            if let Ok(worker) = self.offers.pass(now, &opened, fd, &handover, &mut self.workers) {
+                return Some((opened, worker));
+            }
+        }
     }
 
     /// Whether another Hit would exceed `--limit`.

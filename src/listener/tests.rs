@@ -5,6 +5,7 @@ use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
+use std::time::Duration;
 
 use zhit_core::frame;
 use zhit_core::protocol::limits::{GRACE, WINDOW_BYTES};
@@ -207,7 +208,7 @@ fn a_slot_learns_who_a_tcp_client_is_whatever_its_label_says() {
             takes_origin,
             ..Opened::default()
         };
-        let handover = passed::handover(&opened, &config, &options);
+        let handover = passed::handover(&opened, &config, Duration::ZERO, &options);
         assert_eq!([handover.label, handover.origin], ["web2", origin]);
     }
     let (mut session, mut outbox) = (Session::open(now, HitKey::from_bytes([7; 16]), *config), Vec::new());

@@ -168,6 +168,11 @@ impl Caller {
         }
     }
 
+    /// See [`Stream::on_polled`].
+    pub fn on_polled(&mut self, has_input: Option<bool>) {
+        self.stream.on_polled(has_input);
+    }
+
     /// Whether the client has closed the connection. Then a poll has nothing more to report.
     pub const fn has_left(&self) -> bool {
         self.left_at.is_some()

@@ -29,7 +29,8 @@ const ANSWER_BYTES_MAX: usize = 4096 + NOTE_BYTES_MAX;
 const FIXED_BYTES: usize = 16 + 1 + 4;
 
 /// Longest [`Handover`].
-const HANDOVER_BYTES_MAX: usize = FIXED_BYTES + size_of::<u16>() + ORIGIN_BYTES_MAX + LABEL_BYTES_MAX;
+const HANDOVER_BYTES_MAX: usize =
+    FIXED_BYTES + size_of::<u32>() + size_of::<u16>() + ORIGIN_BYTES_MAX + LABEL_BYTES_MAX;
 
 /// How long a slot waits for room in the socket of a listener. Its loop must turn several times in the silence limit (rule A1).
 const ROOM_WAIT_MAX: Duration = Duration::from_millis(500);
@@ -39,6 +40,9 @@ const RAW: u8 = 1;
 
 /// Flag: the length of the origin and the origin stand before the label. Slots of older releases take each flag for [`RAW`].
 const HAS_ORIGIN: u8 = 2;
+
+/// Flag: the time of waiting stands before the origin.
+const HAS_WAITED: u8 = 4;
 
 /// The description of a connection, for the slot that gets it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +58,8 @@ pub struct Handover {
     /// Who the client is, if it has connected over TCP, such as `web1 at 10.0.0.5`. Leave it empty unless the slot's OPENED has
     /// `takes_origin`.
     pub origin: String,
+    /// How many milliseconds the client has waited in the listener. Leave it 0 unless the slot's offer has `takes_wait`.
+    pub waited_ms: u32,
 }
 
 impl Handover {
@@ -65,11 +71,16 @@ impl Handover {
     fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(FIXED_BYTES + self.label.len());
         bytes.put_slice(self.hit.as_bytes());
-        let raw = if self.framing == SocketFraming::Raw { RAW } else { 0 };
-        bytes.put_u8(if self.origin.is_empty() { raw } else { raw | HAS_ORIGIN });
+        let flag = |flag: u8, is_set: bool| flag * u8::from(is_set);
+        let (has_origin, has_waited) = (!self.origin.is_empty(), self.waited_ms > 0);
+        let raw = flag(RAW, self.framing == SocketFraming::Raw);
+        bytes.put_u8(raw | flag(HAS_ORIGIN, has_origin) | flag(HAS_WAITED, has_waited));
         let idle = self.idle_max.map_or(0, |most| most.as_millis().max(1));
         bytes.put_u32(u32::try_from(idle).unwrap_or(u32::MAX));
-        if !self.origin.is_empty() {
+        if has_waited {
+            bytes.put_u32(self.waited_ms);
+        }
+        if has_origin {
             bytes.put_u16(self.origin.len() as u16);
             bytes.put_slice(self.origin.as_bytes());
         }
@@ -89,6 +100,10 @@ impl Handover {
             _ => SocketFraming::Raw,
         };
         let idle = bytes.get_u32();
+        let waited_ms = match flags & HAS_WAITED {
+            0 => 0,
+            _ => bytes.try_get_u32().ok()?,
+        };
         let origin_bytes = match flags & HAS_ORIGIN {
             0 => 0,
             _ => bytes.try_get_u16().ok()?,
@@ -100,6 +115,7 @@ impl Handover {
             idle_max: (idle > 0).then(|| Duration::from_millis(idle.into())),
             label: String::from_utf8_lossy(label).into_owned(),
             origin: String::from_utf8_lossy(origin).into_owned(),
+            waited_ms,
         })
     }
 }
@@ -463,6 +479,7 @@ mod tests {
             idle_max: Some(Duration::from_secs(30)),
             label: "page /a/ü".to_owned(),
             origin: "o".repeat(ORIGIN_BYTES_MAX),
+            waited_ms: 70_000,
         };
         pass(inbox.path(), theirs.as_fd(), &handover).unwrap();
         drop(theirs);
@@ -490,6 +507,7 @@ mod tests {
                 idle_max: None,
                 label: "\0\x04web1/orders".to_owned(),
                 origin: String::new(),
+                waited_ms: 0,
             };
             assert_eq!(handover.to_bytes(), bytes);
             assert_eq!(Handover::from_bytes(&bytes), Some(handover));
@@ -535,6 +553,7 @@ mod tests {
             idle_max: None,
             label: String::new(),
             origin: String::new(),
+            waited_ms: 0,
         };
         let pass = |path: &Path| pass(path, theirs.as_fd(), &handover);
         pass(inbox.path()).unwrap();

@@ -42,7 +42,8 @@ impl Leaving {
     }
 
     /// The rest of a connection, whose last bytes the stream has already.
-    pub const fn new(now: Moment, stream: Stream) -> Self {
+    pub fn new(now: Moment, mut stream: Stream) -> Self {
+        stream.on_polled(None);
         Self { stream, moved_at: now }
     }
 

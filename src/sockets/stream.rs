@@ -32,6 +32,8 @@ pub struct Stream {
     unwritten: usize,
     /// Whether the last read has emptied the socket. Then the next read needs no system call.
     is_drained: bool,
+    /// Whether this holds for all reads until the next [poll](Self::on_polled).
+    is_polled: bool,
     /// Whether the other end has closed the connection for writing.
     has_ended: bool,
     /// Number of bytes that the socket has taken.
@@ -51,6 +53,7 @@ impl Stream {
             output: VecDeque::new(),
             unwritten: 0,
             is_drained: false,
+            is_polled: false,
             has_ended: false,
             written: 0,
             error: None,
@@ -61,7 +64,8 @@ impl Stream {
     /// Reads at most `room` bytes and one chunk. `room` must not be 0. `None`: there are no bytes now, or there will be none
     /// any more ([`has_ended`](Self::has_ended)). Poll before you rely on this, because bytes may have just arrived.
     pub fn read(&mut self, room: usize) -> Option<Bytes> {
-        if self.has_ended || std::mem::take(&mut self.is_drained) {
+        if self.has_ended || self.is_drained {
+            self.is_drained &= self.is_polled;
             return None;
         }
         match retry_on_intr(|| self.buffer.read(&Socket(&self.fd), room)) {
@@ -69,7 +73,10 @@ impl Stream {
                 self.is_drained = !full;
                 Some(bytes)
             }
-            Err(Errno::AGAIN) => None,
+            Err(Errno::AGAIN) => {
+                self.is_drained = self.is_polled;
+                None
+            }
             Ok(_) => {
                 self.has_ended = true;
                 None
@@ -79,6 +86,11 @@ impl Stream {
                 None
             }
         }
+    }
+
+    /// A poll has found whether the socket may have input; `None`: it has not looked. Once a socket is empty, reads wait for the next call.
+    pub fn on_polled(&mut self, has_input: Option<bool>) {
+        (self.is_polled, self.is_drained) = (has_input.is_some(), has_input == Some(false));
     }
 
     /// Removes this many bytes from the socket, which [`copy_first_bytes`] has returned. Returns false if another process has read them.

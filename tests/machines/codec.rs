@@ -352,7 +352,7 @@ fn encoding_panics_if_the_hit_has_no_key() {
     Message::Withdraw(Withdraw {
         hit,
         attempt,
-        turned_away: None,
+        ..Withdraw::default()
     })
     .encode();
 }

@@ -7,6 +7,7 @@ mod cuts;
 mod deaths;
 mod failures;
 mod frames;
+mod full_pools;
 mod hangs;
 mod lending;
 mod listener;

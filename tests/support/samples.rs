@@ -311,7 +311,7 @@ fn answers() -> Vec<Sample> {
             Message::Withdraw(Withdraw {
                 hit: HIT,
                 attempt,
-                turned_away: None,
+                ..Withdraw::default()
             }),
         ),
         sample(
@@ -320,6 +320,18 @@ fn answers() -> Vec<Sample> {
                 hit: HIT,
                 attempt,
                 turned_away: Some("cad".into()),
+                ..Withdraw::default()
+            }),
+        ),
+        sample(
+            "WITHDRAW.backlog",
+            Message::Withdraw(Withdraw {
+                hit: HIT,
+                backlog: Some(Box::new(BacklogReport {
+                    full: vec!["cad".into()],
+                    ..BacklogReport::default()
+                })),
+                ..Withdraw::default()
             }),
         ),
         sample("PLACEMENT.has-its-slot", Message::Placement(placement.clone())),
@@ -360,6 +372,7 @@ fn openings() -> Vec<Sample> {
             pool: "default".into(),
             timeout_ms: 1000,
             ended: Some(HitKey::from_bytes([9; 16])),
+            takes_wait: true,
         }),
         takes_origin: true,
     };

@@ -471,7 +471,7 @@ impl Mesh {
     /// Sends NEWS if it is due, or if something has changed. This is called in every turn of the loop. So it must find
     /// out quickly that there is nothing to send, however many slots there are.
     fn send_news(&mut self, shared: &mut Shared) {
-        let (now, changes) = (shared.now, shared.registry.changes());
+        let (now, changes) = (shared.now, shared.registry.changes() + shared.backlogs.changes());
         let is_due = self.news_at.is_none_or(|at| at <= now);
         let last = self.last_news.as_ref();
         let is_recent = last.is_some_and(|(at, _)| now.since(*at) < shared.config.interval);
@@ -496,7 +496,11 @@ impl Mesh {
 /// The pools of this host, for NEWS.
 fn own_news(shared: &Shared) -> News {
     let silence_max = shared.config.silence_max();
-    let pools = shared.registry.pools(shared.now, silence_max);
+    let mut pools = shared.registry.pools(shared.now, silence_max);
+    for pool in shared.backlogs.full_pools() {
+        // Slots with short pages only look idle.
+        pools.entry(pool.clone()).and_modify(|(_, idle)| *idle = 0);
+    }
     let pools = pools
         .into_iter()
         .filter(|(pool, _)| !shared.registry.is_private(pool))

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::backlogs::Backlogs;
 use super::mesh::{Notice, Offers};
 use super::registry::{Registry, SlotKey, Worker};
 use super::totals::Totals;
@@ -68,6 +69,7 @@ pub(super) struct Shared {
     pub(super) registry: Registry,
     pub(super) offers: Offers,
     pub(super) totals: Totals,
+    pub(super) backlogs: Backlogs,
     pub(super) actions: Vec<Action>,
 }
 

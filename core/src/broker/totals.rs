@@ -28,6 +28,16 @@ impl Totals {
         self.of(pool, true).add_wait(waited);
     }
 
+    /// Pages have got their slots after these waits in a listener.
+    pub(super) fn add_waits(&mut self, more: &PoolTotals) {
+        let totals = self.of(&more.pool, true);
+        totals.micros = totals.micros.saturating_add(more.micros);
+        totals.waits.resize(totals.waits.len().max(more.waits.len()), 0);
+        for (count, more) in totals.waits.iter_mut().zip(&more.waits) {
+            *count = count.saturating_add(*more);
+        }
+    }
+
     /// A Hit has ended with its worker.
     pub(super) fn add_lost(&mut self, pool: &str) {
         self.of(pool, true).lost += 1;

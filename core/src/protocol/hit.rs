@@ -89,6 +89,9 @@ pub struct Offer {
     /// The Hit of the listener's last client, which has ended in order. This saves a RELEASED.
     #[n(2)]
     pub ended: Option<HitKey>,
+    /// The listener may pass a connection together with the time that its client has waited. Slots of older releases would misread that.
+    #[cbor(n(3), skip_if = "fields::is_default")]
+    pub takes_wait: bool,
 }
 
 /// The requests of earlier clients, when the last of them left the Hit (rule O8).

@@ -5,7 +5,8 @@ use minicbor::{Decode, Encode};
 use super::fields::{self, wire_enum};
 use super::hit::Packet;
 use super::ids::{Attach, Attempt, DirId, HitKey, Term};
-use super::limits::{HINTS_MAX, LABEL_BYTES_MAX, NAME_BYTES_MAX, ORIGIN_BYTES_MAX};
+use super::limits::{HINTS_MAX, LABEL_BYTES_MAX, NAME_BYTES_MAX, ORIGIN_BYTES_MAX, POOLS_COUNTED_MAX};
+use super::ping::{PoolTotals, Usage};
 
 /// OPEN: asks for a slot. It can carry the start of the first request. The broker forwards it to the slot, and so does
 /// it with repetitions.
@@ -191,8 +192,8 @@ pub struct Hint {
     pub idle: u32,
 }
 
-/// WITHDRAW: cancels an OPEN.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+/// WITHDRAW: cancels an OPEN, or reports clients that have no slot.
+#[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Withdraw {
     /// Key of the Hit.
     #[cbor(skip)]
@@ -204,6 +205,23 @@ pub struct Withdraw {
     /// release 0.2.0, this is one more WITHDRAW.
     #[cbor(n(0), decode_with = "fields::optional_name")]
     pub turned_away: Option<String>,
+    /// From a listener, with the same key each time. The broker only counts it. To a broker of release 0.3.0, this is one more WITHDRAW.
+    #[n(1)]
+    pub backlog: Option<Box<BacklogReport>>,
+}
+
+/// The pages that wait in a listener (rule O7).
+#[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
+pub struct BacklogReport {
+    /// These pages, and the slots that serve the listener meanwhile.
+    #[n(0)]
+    pub usage: Usage,
+    /// The waits that have ended since the last report.
+    #[cbor(n(1), decode_with = "fields::list::<POOLS_COUNTED_MAX, _, _>")]
+    pub waits: Vec<PoolTotals>,
+    /// The pools whose pages wait for a slot, and not because of a limit of the listener.
+    #[cbor(n(2), decode_with = "fields::list::<POOLS_COUNTED_MAX, _, _>")]
+    pub full: Vec<String>,
 }
 
 /// DECLINED: the slot refuses a lease.
@@ -240,7 +258,9 @@ wire_enum! {
 }
 
 /// RELEASED: the broker has recorded the end of the Hit. The slot stops repeating CLOSED.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+///
+/// From a slot to a listener: the Hit has ended in order. Without a key: another client has got the slot, so no offer follows.
+#[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Released {
     /// Key of the Hit.
     #[cbor(skip)]

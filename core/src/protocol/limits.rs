@@ -281,6 +281,9 @@ pub const FAILURE_TEXT_BYTES_MAX: usize = 4000;
 /// How long a slot waits for the next client of a listener. So an idle cluster stays quiet.
 pub const OFFER_MAX: Duration = Duration::from_secs(1);
 
+/// A broker counts the waiting pages of so many listeners.
+pub const BACKLOGS_MAX: usize = 256;
+
 /// Most bytes in the label that a client gives its Hit.
 pub const LABEL_BYTES_MAX: usize = 256;
 

@@ -30,7 +30,7 @@ messages! {
     Open(Open) = 0x10 { hit, attach, attempt } + packet;
     /// Broker to client: the OPEN has a slot, waits in the queue, or is refused.
     Placement(Placement) = 0x11 { hit, attempt };
-    /// Client to broker: cancels the OPEN, or reports that the client has got no slot.
+    /// Client to broker: cancels the OPEN, or reports that the client has got no slot, or which pages wait in a listener.
     Withdraw(Withdraw) = 0x13 { hit, attempt };
     /// Slot to broker: refuses a lease.
     Declined(Declined) = 0x21 { hit, attempt };

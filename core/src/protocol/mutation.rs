@@ -30,6 +30,10 @@ pub enum Rule {
     O6,
     /// A slot that has offered itself takes another Hit although a client has come.
     O7,
+    /// O7: a slot goes on offering itself although it has declined another client.
+    Starving,
+    /// O7: a new page takes an offer although other pages wait.
+    Overtaking,
     /// Messages with an old attach number count.
     O8,
     /// A long computation counts as hung.

@@ -168,7 +168,7 @@ impl Session {
             Message::Withdraw(Withdraw {
                 hit,
                 attempt,
-                turned_away: None,
+                ..Withdraw::default()
             }),
         )
     }
@@ -189,6 +189,7 @@ impl Session {
                 hit: self.key,
                 attempt: self.attempt,
                 turned_away: Some(self.config.pool.clone()),
+                ..Withdraw::default()
             })
         })
     }

@@ -52,13 +52,18 @@ impl NoSlot {
         )
     }
 
+    /// Whether the client is in the queue of a broker.
+    pub(crate) const fn is_queued(&self) -> bool {
+        matches!(self, Self::Queued { .. })
+    }
+
     /// Whether the broker has reached a limit. The client then asks again soon.
     pub(super) const fn is_limit_reached(&self) -> bool {
         matches!(self, Self::Refused(RefusalReason::QueueFull | RefusalReason::Limit))
     }
 
     /// Whether waiting is useless, because no broker or worker can offer a slot.
-    pub(super) const fn has_no_slots(&self) -> bool {
+    pub(crate) const fn has_no_slots(&self) -> bool {
         self.is_without_worker() || matches!(self, Self::Refused(RefusalReason::Leaving | RefusalReason::Forbidden))
     }
 }

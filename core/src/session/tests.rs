@@ -375,7 +375,7 @@ fn events() -> Vec<(&'static str, Event)> {
             let withdraw = Message::Withdraw(Withdraw {
                 hit: key(),
                 attempt,
-                turned_away: None,
+                ..Withdraw::default()
             });
             b.hit.on_no_route(b.now, Route::Broker, &withdraw, &mut b.out);
         }),

@@ -83,8 +83,8 @@ impl Bench {
 
     /// A listener passes the client's connection.
     fn pass_client(&mut self) {
-        let hit = self.slot.on_client_came(self.now, key(1), &mut self.out);
-        hit.expect("a Hit").on_client_passed("", "");
+        let hit = self.slot.on_client_came(self.now, key(1), false, &mut self.out);
+        hit.expect("a Hit").on_client_passed("", "", 0);
     }
 
     /// The client sends the next bytes of its request.
@@ -358,9 +358,9 @@ fn broker_events() -> Vec<(&'static str, Event)> {
         }),
         ("any other command", |b| {
             b.receive(Message::Withdraw(Withdraw {
-                turned_away: None,
                 hit: key(1),
                 attempt: Attempt(1),
+                ..Withdraw::default()
             }));
             b.receive(Message::Ping(Ping { nonce: 1 }));
         }),

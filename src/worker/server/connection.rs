@@ -210,6 +210,11 @@ impl Connection {
         (is_raw && request.has_reply_begun && self.line.is_quiet()).then_some(&self.line.stream)
     }
 
+    /// See [`Stream::on_polled`].
+    pub fn on_polled(&mut self, has_input: Option<bool>) {
+        self.line.stream.on_polled(has_input);
+    }
+
     /// The relay has forwarded bytes until now. `output_at`: when some of them came from the server. It could not send `unsent` to the
     /// server.
     pub fn on_relayed(&mut self, output_at: Option<Moment>, unsent: Bytes) {

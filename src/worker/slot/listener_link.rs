@@ -2,17 +2,21 @@
 
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use zhit_core::protocol::message::{Opened, Process, Released};
+use zhit_core::protocol::message::{ClosedReason, Open, Opened, Process, Released};
 use zhit_core::protocol::{HitKey, Message, Moment};
 use zhit_core::slot::{Offering, Slot};
 
 use crate::net::{Interest, Poll};
-use crate::os::{HeldProcess, random_key};
+use crate::os::{HeldProcess, clock, random_key};
 use crate::sockets::handover::{self, Teller};
 
 /// How many ends of Hits to remember for listeners that do not read. Usually, such a listener is stopped.
 const UNTOLD_MAX: usize = 64;
+
+/// The end of a Hit waits so long for the next offer, while the server cleans up. One message then wakes the listener, instead of two.
+const END_WAITS_FOR: Duration = Duration::from_millis(5);
 
 /// The link. It names listeners by their process ids.
 pub(super) struct ListenerLink {
@@ -26,6 +30,8 @@ pub(super) struct ListenerLink {
     teller: Teller,
     /// Ends of Hits that their listeners do not know yet.
     untold: Vec<(u32, Message)>,
+    /// Until when they wait for the next offer.
+    ends_wait_until: Option<Moment>,
     /// Whether the listener of the last message had no room.
     had_no_room: bool,
 }
@@ -39,6 +45,7 @@ impl ListenerLink {
             members: socket.parent().unwrap_or(socket).to_owned(),
             teller: Teller::default(),
             untold: Vec::new(),
+            ends_wait_until: None,
             had_no_room: false,
         }
     }
@@ -55,14 +62,30 @@ impl ListenerLink {
             .filter(|known| known.is(opener.pid, opener.start_ticks))
     }
 
+    /// The broker has leased the slot, so no offer follows. The listener may have pages that wait for one.
+    pub(super) fn on_leased(&mut self, open: &Open) {
+        let is_other = |known: &HeldProcess| open.process.is_none_or(|opener| opener.pid != known.pid());
+        if std::mem::take(&mut self.offering) != Offering::No && self.process.as_ref().is_some_and(is_other) {
+            self.add_end(HitKey::default(), None);
+        }
+    }
+
     /// Offers the slot if that is due and it `has_room` for another page, and reports the ends of Hits.
     pub(super) fn turn(&mut self, now: Moment, slot: &mut Slot, has_room: bool) {
         let (mut offering, pid) = (self.offering, self.process.as_ref().map(HeldProcess::pid));
         let send = |offer| pid.is_none_or(|pid| self.offer(pid, offer));
-        if !has_room || offering.make(now, slot, || random_key().ok(), send) {
+        let is_made = !has_room || offering.make(now, slot, || random_key().ok(), send);
+        self.ends_wait_until
+            .take_if(|until| *until <= now || offering != Offering::Due);
+        if is_made && self.ends_wait_until.is_none() {
             self.tell_ends();
         }
         self.offering = offering;
+    }
+
+    /// When the next turn is due without an event.
+    pub(super) const fn next_deadline(&self) -> Option<Moment> {
+        self.ends_wait_until
     }
 
     /// Sends a message. If the process does not listen, it gets the same message from the broker. Returns false if the process must
@@ -92,6 +115,9 @@ impl ListenerLink {
     /// Remembers the end of a Hit, which the broker may not know, for the next [`turn`](Self::turn). `closed`: why the slot has ended it.
     /// That message is enough then, and few fit into the socket of a busy listener.
     pub(super) fn add_end(&mut self, hit: HitKey, closed: Option<Message>) {
+        let closed =
+            closed.filter(|closed| !matches!(closed, Message::Closed(end) if end.reason == ClosedReason::Done));
+        self.ends_wait_until = (closed.is_none() && self.untold.is_empty()).then(|| clock::now() + END_WAITS_FOR);
         if let Some(process) = self.process.as_ref().filter(|_| self.untold.len() < UNTOLD_MAX) {
             self.untold
                 .push((process.pid(), closed.unwrap_or(Message::Released(Released { hit }))));
@@ -129,8 +155,6 @@ impl ListenerLink {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use zhit_core::protocol::message::Offer;
 
     use super::*;
@@ -148,8 +172,8 @@ mod tests {
         let offer = |ended| {
             let offer = Offer {
                 pool: "default".to_owned(),
-                timeout_ms: 0,
                 ended,
+                ..Offer::default()
             };
             Message::Opened(Opened {
                 hit: HitKey::from_bytes([8; 16]),

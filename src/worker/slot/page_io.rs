@@ -82,8 +82,8 @@ impl Io for PageIo {
     type Loan = (Lent, Handover);
     type EndedLoan = (EndedLoan, Handover);
 
-    fn describe((_, handover): &Self::Arrival) -> (HitKey, &str, &str) {
-        (handover.hit, &handover.label, &handover.origin)
+    fn describe((_, handover): &Self::Arrival) -> (HitKey, &str, &str, u32) {
+        (handover.hit, &handover.label, &handover.origin, handover.waited_ms)
     }
 
     fn reserve_server(&mut self) -> Reserved {

@@ -23,7 +23,7 @@ use super::runner::Runner;
 use super::served::Served;
 use crate::net::spin::Spin;
 use crate::net::{Interest, NetError, Poll, Sent};
-use crate::os::{HeldProcess, Waker, clock, has_ended, program_name, user_name, user_of};
+use crate::os::{HeldProcess, Waker, clock, has_ended, prefer_short_slices, program_name, user_name, user_of};
 use crate::sockets::relay::{self, Relayed};
 use crate::worker::journal::HitClient;
 use crate::worker::shared::{Order, Worker};
@@ -99,6 +99,7 @@ impl SlotThread {
 
     /// Runs until the slot has deregistered and its pages have read their last replies.
     pub(in crate::worker) fn run(mut self) -> Result<(), NetError> {
+        prefer_short_slices();
         loop {
             let now = clock::now();
             self.io.runner.file.record_turn(now);
@@ -473,7 +474,9 @@ impl SlotThread {
         if self.direct.listen(&self.worker) {
             self.slot.set_endpoints(self.direct.endpoints());
         }
-        self.withdraw_offer()?;
+        if !open.resume {
+            self.withdraw_offer()?;
+        }
         let (key, is_new) = (open.hit, self.slot.would_accept(&open));
         let reserved = match is_new {
             false => Reserved::NotNeeded,
@@ -481,7 +484,7 @@ impl SlotThread {
             true => self.io.runner.reserve(),
         };
         if is_new {
-            self.io.listener.offering = Offering::No;
+            self.io.listener.on_leased(&open);
         } else if self.page.is_none() {
             self.io.runner.cancel_reservation();
         }
@@ -550,6 +553,7 @@ impl SlotThread {
             self.page.served().and_then(Served::next_deadline),
             self.page.loan().and_then(|(lent, _)| lent.next_deadline()),
             self.io.leaving.next_deadline(now),
+            self.io.listener.next_deadline(),
         ];
         let longest = self.worker.options.timing.interval / 4;
         let next = deadlines.into_iter().flatten().min();
@@ -565,7 +569,8 @@ impl SlotThread {
         // The client may send its next request within microseconds.
         let expects_message = match self.page {
             Page::None | Page::Connecting(_) => is_serving && !self.slot.is_running(),
-            Page::Served(_) => is_serving && relayed.is_none(),
+            // If the page has waited, the pool is full, and its servers need the processors.
+            Page::Served(_) => relayed.is_none() && self.slot.hit().is_some_and(|hit| hit.lease().waited_ms == 0),
             Page::Lent(_) => false,
         };
         let waits_for_room = self.io.listener.take_no_room();
@@ -593,6 +598,16 @@ impl SlotThread {
             self.io.runner.wait_for(room, &mut poll);
         }
         let ready = self.spin.wait(poll, timeout, expects_message)?;
+        // The next turn reads only from sockets that have something.
+        let has_input = served
+            .filter(|_| !ready.is_empty())
+            .map(|key| ready.readable(key) || ready.failed(key));
+        if let Some(page) = self.page.served_mut() {
+            page.caller.on_polled(has_input);
+        }
+        if let Some(server) = self.io.runner.server() {
+            server.on_polled(has_input.map(|page| !page || ready.count() > 1));
+        }
         self.end_relay(relayed, ready.is_empty());
         if ready.readable(waker) {
             self.waker.drain();

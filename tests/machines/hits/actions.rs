@@ -159,8 +159,7 @@ impl World {
         if has_left && is_idle(&self.slots[index]) {
             self.end_slot(index);
         }
-        self.offer_if_idle(index);
-        Ok(())
+        self.offer_if_idle(index)
     }
 
     /// Runs the handler until it waits. Returns whether it has ended.
@@ -213,6 +212,8 @@ impl World {
                 }
                 Action::Send(message) => {
                     self.record_attachment(&message);
+                    self.slots[index].has_declined |=
+                        matches!(&message, Message::Declined(one) if one.reason == DeclineReason::Busy);
                     if !self.send_to_broker(Node::Slot(index), &message)? {
                         self.slots[index].machine.on_no_route(self.now);
                     }
@@ -354,7 +355,7 @@ impl World {
                     self.with_slot(slot, Slot::abandon)?;
                 }
             }
-            Event::ClientStarts(index) if self.clients[index].plan.is_page && self.pass_to_waiting_slot(index) => {}
+            Event::ClientStarts(index) if self.clients[index].plan.is_page => self.page_comes(index)?,
             Event::ClientStarts(index) => {
                 self.clients[index].address = self.connect(Node::Client(index));
                 self.clients[index].start(self.now);

@@ -138,6 +138,8 @@ pub(crate) struct SlotNode {
     pub(crate) offering: Offering,
     /// The offered Hit for which the slot's socket accepts a connection.
     pub(crate) offered: Option<HitKey>,
+    /// Whether it has declined a lease because of its Hit, and the broker has not learnt that the Hit has ended.
+    pub(crate) has_declined: bool,
 }
 
 impl SlotNode {
@@ -165,6 +167,7 @@ impl SlotNode {
             page: Page::None,
             offering: Offering::No,
             offered: None,
+            has_declined: false,
         }
     }
 }

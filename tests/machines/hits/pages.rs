@@ -1,17 +1,20 @@
 //! The clients of a listener. It opens a Hit for a client, or takes one that a slot has offered, and passes the client's
 //! connection to the slot (rule O7). From then on, the client's state machine runs on the slot's thread.
 //!
-//! The real [`Page`](zhit_core::slot::page::Page) and [`Offering`] decide. The simulated handlers take no loans; `lending.rs` has those.
+//! The real [`Backlog`], [`Page`](zhit_core::slot::page::Page) and [`Offering`] decide. The simulated handlers take no loans; `lending.rs` has those.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::ops::ControlFlow;
+use std::time::Duration;
 
+use zhit_core::backlog::{Backlog, Standing, Turn};
 use zhit_core::protocol::frame::Frames;
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS, OFFER_MAX};
 use zhit_core::protocol::message::{Message, Opened};
 use zhit_core::protocol::route::{Route, Routing};
-use zhit_core::protocol::{HitKey, Peer};
-use zhit_core::session::{Config, Session};
+use zhit_core::protocol::{HitKey, Moment, Peer};
+use zhit_core::session::{Config, NoSlot, Session};
 use zhit_core::slot::page::{Io, LoanOutcome, Reserved};
 use zhit_core::slot::{Hit, Offering, Resume};
 
@@ -20,7 +23,24 @@ use super::nodes::pool_name;
 use super::plan::Node;
 use super::trace::{hit_index, message_text};
 use super::world::{Event, World, decode};
-use crate::support::seeds::{BrokenPromise, Verdict};
+use crate::support::seeds::{BrokenPromise, Verdict, require};
+
+/// So long before the end of its wait, a held page asks the broker.
+const ASKS_BEFORE: Duration = Duration::from_millis(250);
+
+/// When a page has come, and its index.
+type Ticket = (Moment, usize);
+
+/// The listener. It never fails.
+#[derive(Default)]
+pub(crate) struct Listener {
+    /// What slots have offered: the slot, the Hit and the pool.
+    offers: Vec<(usize, HitKey, usize)>,
+    backlogs: BTreeMap<usize, Backlog<Ticket>>,
+    /// The pages without a slot. Those that are held have the time at which they ask.
+    waiting: BTreeMap<Ticket, Option<Moment>>,
+    wakes_at: Option<Moment>,
+}
 
 /// What has happened to the connections of a slot in one step. A connection is the index of its client, and the key of its Hit.
 #[derive(Default)]
@@ -37,8 +57,8 @@ impl Io for Connections {
     type Loan = Infallible;
     type EndedLoan = Infallible;
 
-    fn describe((_, key): &Self::Arrival) -> (HitKey, &str, &str) {
-        (*key, "", "")
+    fn describe((_, key): &Self::Arrival) -> (HitKey, &str, &str, u32) {
+        (*key, "", "", 0)
     }
 
     fn reserve_server(&mut self) -> Reserved {
@@ -89,20 +109,119 @@ impl Io for Connections {
 }
 
 impl World {
-    /// A client connects to the listener. Returns whether a slot waits for it.
-    pub(crate) fn pass_to_waiting_slot(&mut self, client: usize) -> bool {
-        let pool = self.clients[client].plan.pool;
-        while let Some(at) = self.offers.iter().rposition(|(_, _, of)| *of == pool) {
-            let (slot, key, _) = self.offers.remove(at);
-            let waits = self.slots[slot].is_alive && self.slots[slot].offered == Some(key);
-            if waits {
+    /// A client connects to the listener.
+    pub(crate) fn page_comes(&mut self, client: usize) -> Verdict {
+        let (now, ticket, plan) = (self.now, (self.now, client), &self.clients[client].plan);
+        let held_until = now + plan.wait.saturating_sub(ASKS_BEFORE);
+        let backlog = self.listener.backlogs.entry(plan.pool).or_default();
+        let is_full = backlog.is_full(now);
+        if backlog.lets_pass(now) && self.pass_to_waiting_slot(ticket)? {
+            return Ok(());
+        }
+        self.clients[client].address = self.connect(Node::Client(client));
+        self.clients[client].start(now);
+        if is_full {
+            self.listener.waiting.insert(ticket, Some(held_until));
+            self.set_standing(ticket, Standing::Held);
+            self.push(held_until, Event::ListenerWakes);
+            return Ok(());
+        }
+        self.ask_broker(ticket)
+    }
+
+    fn ask_broker(&mut self, ticket: Ticket) -> Verdict {
+        self.listener.waiting.insert(ticket, None);
+        self.set_standing(ticket, Standing::Asking);
+        self.with_client(ticket.1, |_, _, _| {})
+    }
+
+    fn set_standing(&mut self, ticket: Ticket, standing: Standing) {
+        let backlog = self.listener.backlogs.entry(self.clients[ticket.1].plan.pool);
+        backlog.or_default().set(self.now, ticket, standing);
+        if matches!(standing, Standing::Leased { .. } | Standing::Away) {
+            self.listener.waiting.remove(&ticket);
+        }
+    }
+
+    /// Notes where the pages stand after an event, and gives their turn to those that are held.
+    pub(crate) fn turn_listener(&mut self) -> Verdict {
+        for (ticket, held_until) in self.listener.waiting.clone() {
+            let page = &self.clients[ticket.1];
+            let standing = match (&page.machine, page.slot, held_until) {
+                _ if page.is_finished() => Standing::Away,
+                (_, Some(slot), _) => {
+                    let was_offered = self.listener.offers.extract_if(.., |(of, ..)| *of == slot).count() > 0;
+                    Standing::Leased { was_offered }
+                }
+                (_, _, Some(until)) if until <= self.now => {
+                    self.ask_broker(ticket)?;
+                    continue;
+                }
+                (Some(session), _, None) => Standing::of(session),
+                _ => Standing::Held,
+            };
+            self.set_standing(ticket, standing);
+        }
+        while let Some((ticket, turn)) = self.next_held_page() {
+            if turn == Turn::Offer && self.pass_to_waiting_slot(ticket)? {
+                self.set_standing(ticket, Standing::Away);
+            } else {
+                self.ask_broker(ticket)?;
+            }
+        }
+        let due = self.listener.backlogs.values().filter_map(Backlog::next_deadline).min();
+        if let Some(at) = due.filter(|_| due != self.listener.wakes_at) {
+            self.listener.wakes_at = due;
+            self.push(at, Event::ListenerWakes);
+        }
+        Ok(())
+    }
+
+    fn next_held_page(&mut self) -> Option<(Ticket, Turn)> {
+        let Listener { backlogs, offers, .. } = &mut self.listener;
+        let has_offer = |pool: usize| offers.iter().any(|(.., of)| *of == pool);
+        let mut backlogs = backlogs.iter_mut();
+        backlogs.find_map(|(pool, backlog)| backlog.next(self.now, has_offer(*pool)))
+    }
+
+    /// Returns whether a slot waits for this page.
+    fn pass_to_waiting_slot(&mut self, ticket: Ticket) -> Result<bool, BrokenPromise> {
+        let (client, pool) = (ticket.1, self.clients[ticket.1].plan.pool);
+        while let Some(at) = self.listener.offers.iter().rposition(|(_, _, of)| *of == pool) {
+            let (slot, key, _) = self.listener.offers.remove(at);
+            if self.slots[slot].is_alive && self.slots[slot].offered == Some(key) {
+                self.check_order(ticket)?;
                 self.clients[client].key = key;
                 self.clients[client].plan.hit = hit_index(key);
                 self.pass(client, slot);
-                return true;
+                return Ok(true);
             }
         }
-        false
+        Ok(false)
+    }
+
+    fn check_order(&self, ticket: Ticket) -> Verdict {
+        let pool = self.clients[ticket.1].plan.pool;
+        let is_overtaken = |((_, earlier), held_until): &(&Ticket, &Option<Moment>)| {
+            let page = &self.clients[*earlier];
+            let why = page.machine.as_ref().and_then(Session::wait_reason);
+            page.plan.pool == pool && (held_until.is_some() || matches!(why, Some(NoSlot::Queued { slots: 1.., .. })))
+        };
+        let overtaken = self.listener.waiting.range(..ticket).find(is_overtaken);
+        require(
+            overtaken.is_none(),
+            "O7: no page takes an offer while an earlier one waits",
+            || format!("{ticket:?} overtakes {overtaken:?}"),
+        )
+    }
+
+    /// The broker leases a slot to this Hit.
+    pub(crate) fn on_slot_leased(&mut self, slot: usize, hit: HitKey) {
+        let is_page = self.clients.iter().any(|one| one.key == hit && one.plan.is_page);
+        if std::mem::take(&mut self.slots[slot].offering) != Offering::No && !is_page {
+            self.listener.backlogs.values_mut().for_each(Backlog::on_slot_taken);
+        }
+        self.slots[slot].has_declined = false;
     }
 
     /// Passes a client to the slot that has answered its OPEN.
@@ -219,12 +338,12 @@ impl World {
         }
     }
 
-    /// After the Hit of a page, the slot waits for the next one, as soon as the broker takes it for idle.
-    pub(crate) fn offer_if_idle(&mut self, slot: usize) {
+    /// After the Hit of a page, the slot waits for the next one, unless another client wants it.
+    pub(crate) fn offer_if_idle(&mut self, slot: usize) -> Verdict {
         let (now, hit) = (self.now, self.books.hits.len());
         let node = &mut self.slots[slot];
         if !node.is_alive {
-            return;
+            return Ok(());
         }
         let mut key = [7; 16];
         key[14..].copy_from_slice(&(hit as u16).to_be_bytes());
@@ -240,13 +359,17 @@ impl World {
             },
         );
         if is_made {
+            let promise = "O7: a slot that has declined a client lets the broker choose the next one";
+            require(!node.has_declined, promise, || format!("slot {slot}"))?;
             node.offered = Some(key);
             self.books.hits.push(HitBook::default());
             let pool = self.workers[self.slots[slot].worker].plan.pool;
-            self.offers.push((slot, key, pool));
+            self.listener.offers.retain(|(of, ..)| *of != slot);
+            self.listener.offers.push((slot, key, pool));
             self.push(now + OFFER_MAX, Event::OfferEnds(slot));
             self.note(|| format!("slot {slot} offers hit {hit} of {}", pool_name(pool)));
         }
+        Ok(())
     }
 
     /// Takes back the offer of a slot, unless a client has come.

@@ -17,6 +17,7 @@ use super::direct::DirectConnection;
 use super::invariants::Books;
 use super::network::Links;
 use super::nodes::{Alarm, BrokerNode, ClientNode, SlotNode, WorkerNode};
+use super::pages::Listener;
 use super::plan::{Freeze, Node, PATIENCE, Plan, Process};
 use super::trace::{Trace, hit_index, message_hash, message_text};
 use crate::support::rng::{Rng, mix};
@@ -70,6 +71,8 @@ pub(crate) enum Event {
     ClientsPassed(usize),
     /// The slot may have waited long enough for a client.
     OfferEnds(usize),
+    /// The turn of a held page may have come.
+    ListenerWakes,
     /// A message between a slot and the client on its thread.
     InThread {
         client: usize,
@@ -119,8 +122,7 @@ pub(crate) struct World {
     pub(crate) workers: Vec<WorkerNode>,
     pub(crate) slots: Vec<SlotNode>,
     pub(crate) clients: Vec<ClientNode>,
-    /// What slots have offered to the listener: the slot, the Hit and the pool.
-    pub(crate) offers: Vec<(usize, HitKey, usize)>,
+    pub(crate) listener: Listener,
     pub(crate) books: Books,
     pub(crate) credit: Credit,
     pub(crate) trace: Trace,
@@ -168,7 +170,7 @@ impl World {
             workers,
             slots: Vec::new(),
             clients,
-            offers: Vec::new(),
+            listener: Listener::default(),
             books,
             credit: Credit::default(),
             trace: Trace::new(is_traced),
@@ -309,6 +311,7 @@ impl World {
                 self.report_loop_turns();
             }
             self.on_event(event)?;
+            self.turn_listener()?;
             if is_broker_tick {
                 self.check_reported_hangs()?;
             }
@@ -441,7 +444,7 @@ impl World {
             Event::OfferEnds(slot) if self.slots[slot].offering.is_over(self.now, &self.slots[slot].machine) => {
                 self.withdraw_offer(slot)
             }
-            Event::OfferEnds(..) => Ok(()),
+            Event::OfferEnds(..) | Event::ListenerWakes => Ok(()),
             Event::InThread {
                 client,
                 to_slot,
@@ -701,11 +704,15 @@ impl World {
         {
             return self.send_to_broker(node, &declined).map(|_| ());
         }
-        if let (Node::Slot(index), Message::Open(open)) = (node, &message) {
-            self.withdraw_offer(index)?;
-            if self.slots[index].machine.would_accept(open) {
-                self.slots[index].offering = zhit_core::slot::Offering::No;
+        match (node, &message) {
+            (Node::Slot(index), Message::Open(open)) if !open.resume => {
+                self.withdraw_offer(index)?;
+                if self.slots[index].machine.would_accept(open) {
+                    self.on_slot_leased(index, open.hit);
+                }
             }
+            (Node::Slot(index), Message::Released(_)) => self.slots[index].has_declined = false,
+            _ => {}
         }
         match node {
             Node::Broker => Ok(()),

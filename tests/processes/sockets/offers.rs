@@ -15,7 +15,7 @@ use crate::support::site::{Client, Reply, Site, server, text};
 const SHORT_INTERVAL: [&str; 4] = ["--interval", "50ms", "--liveness", "80"];
 
 /// Number of leases that the broker has recorded.
-fn leases(site: &Site) -> usize {
+pub(super) fn leases(site: &Site) -> usize {
     let file = BrokerFile::find(&site.host.open_dir()).expect("a runtime directory");
     file.expect("a broker").leases().0.len()
 }

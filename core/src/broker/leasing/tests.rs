@@ -256,7 +256,7 @@ fn withdraw(attempt: u32) -> Message {
     Message::Withdraw(Withdraw {
         hit,
         attempt,
-        turned_away: None,
+        ..Withdraw::default()
     })
 }
 

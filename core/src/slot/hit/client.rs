@@ -237,7 +237,8 @@ impl Hit {
 
     /// A listener has passed the client's connection to this thread. From now on, the client uses only
     /// [`Peer::SAME_THREAD`]. After an offer, and from listeners of earlier releases, label and origin come only here.
-    pub fn on_client_passed(&mut self, label: &str, origin: &str) {
+    pub fn on_client_passed(&mut self, label: &str, origin: &str, waited_ms: u32) {
+        self.lease.waited_ms = self.lease.waited_ms.max(waited_ms);
         origin.clone_into(&mut self.lease.origin);
         label.clone_into(&mut self.lease.label);
         self.awaits_connection = false;

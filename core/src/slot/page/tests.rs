@@ -24,8 +24,8 @@ impl Io for Script {
     type Loan = ();
     type EndedLoan = ();
 
-    fn describe(key: &HitKey) -> (HitKey, &str, &str) {
-        (*key, "/label", "")
+    fn describe(key: &HitKey) -> (HitKey, &str, &str, u32) {
+        (*key, "/label", "", 0)
     }
 
     fn reserve_server(&mut self) -> Reserved {

@@ -10,9 +10,14 @@ fn offers(bench: &mut Bench, hit: u8) -> bool {
 type Case = (fn(&mut Bench), &'static [&'static str]);
 
 #[test]
-fn a_slot_offers_itself_only_while_its_broker_takes_it_for_idle() {
+fn a_slot_offers_itself_at_once_unless_it_has_declined_another_client() {
     let mut bench = Bench::serving();
     assert!(!offers(&mut bench, 2), "it serves a Hit");
+    bench.receive(close(1, CloseReason::Done));
+    assert!(offers(&mut bench, 2));
+
+    let mut bench = Bench::serving();
+    bench.receive(Message::Open(lease(3)));
     bench.receive(close(1, CloseReason::Done));
     assert!(!offers(&mut bench, 2), "the broker has not confirmed the end");
     bench.receive(Message::Released(Released { hit: key(1) }));

@@ -1,0 +1,60 @@
+//! What the listeners of this host report about the pages that wait in them. No lease depends on it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::protocol::limits::BACKLOGS_MAX;
+use crate::protocol::message::{BacklogReport, PoolQueue, Waiting};
+use crate::protocol::time::milliseconds;
+use crate::protocol::{HitKey, Moment, SlotId};
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Backlogs {
+    /// The last report of each listener, and when it arrived.
+    reports: BTreeMap<HitKey, (Moment, BacklogReport)>,
+    changes: u64,
+}
+
+impl Backlogs {
+    pub(super) fn set(&mut self, now: Moment, listener: HitKey, report: BacklogReport) {
+        self.changes += 1;
+        self.reports.remove(&listener);
+        if !report.usage.queues.is_empty() && self.reports.len() < BACKLOGS_MAX {
+            self.reports.insert(listener, (now, report));
+        }
+    }
+
+    /// Forgets listeners that have been silent for `silence_max`.
+    pub(super) fn expire(&mut self, now: Moment, silence_max: Duration) {
+        self.reports.retain(|_, (at, _)| now.since(*at) < silence_max);
+    }
+
+    /// Returns a higher number than before if a report has arrived.
+    pub(super) const fn changes(&self) -> u64 {
+        self.changes
+    }
+
+    pub(super) fn full_pools(&self) -> impl Iterator<Item = &String> {
+        self.reports.values().flat_map(|(_, report)| &report.full)
+    }
+
+    pub(super) fn lengths(&self) -> impl Iterator<Item = &PoolQueue> {
+        self.reports.values().flat_map(|(_, report)| &report.usage.queues)
+    }
+
+    /// The pages that have waited longest in each listener.
+    pub(super) fn longest(&self, now: Moment) -> impl Iterator<Item = Waiting> {
+        self.reports.values().flat_map(move |(at, report)| {
+            report.usage.waiting.iter().map(move |page| Waiting {
+                waited_ms: page.waited_ms.saturating_add(milliseconds(now.since(*at))),
+                ..page.clone()
+            })
+        })
+    }
+
+    /// The slots that serve these listeners. If their pages are short, the broker has no lease for them.
+    pub(super) fn busy_slots(&self) -> BTreeSet<SlotId> {
+        let busy = self.reports.values().flat_map(|(_, report)| &report.usage.busy);
+        busy.copied().collect()
+    }
+}

@@ -1,0 +1,123 @@
+//! The [backlog](Backlog) of each pool for which pages wait, and the report by which the broker counts these pages.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use zhit_core::backlog::{Backlog, Standing, Turn};
+use zhit_core::protocol::limits::{BUSY_LISTED_MAX, POOLS_COUNTED_MAX, POOLS_LISTED_MAX, WAITING_LISTED_MAX};
+use zhit_core::protocol::message::{BacklogReport, PoolQueue, PoolTotals, Usage, Waiting};
+use zhit_core::protocol::time::milliseconds;
+use zhit_core::protocol::{Moment, SlotId};
+
+use super::table::Id;
+
+/// The shortest time between two reports.
+const REPORT_PAUSE: Duration = Duration::from_millis(50);
+
+/// When a page began to wait, and its number.
+pub(super) type Ticket = (Moment, Id);
+
+#[derive(Debug, Default)]
+pub(super) struct Backlogs {
+    pools: BTreeMap<String, Backlog<Ticket>>,
+    /// How long held pages have waited for their offers, since the last report.
+    waits: BTreeMap<String, PoolTotals>,
+    /// How the wait of the page that has its turn has ended, if a broker has ended it.
+    pub(super) outcome: Option<Standing>,
+    /// Whether the last report is out of date.
+    pub(super) is_changed: bool,
+    reported_at: Moment,
+}
+
+impl Backlogs {
+    pub(super) fn of(&self, pool: &str) -> Option<&Backlog<Ticket>> {
+        self.pools.get(pool)
+    }
+
+    pub(super) fn set(&mut self, now: Moment, pool: String, ticket: Ticket, standing: Standing) {
+        let backlog = self.pools.entry(pool).or_default();
+        let before = backlog.held().len();
+        backlog.set(now, ticket, standing);
+        self.is_changed |= backlog.held().len() != before;
+    }
+
+    /// A held page has taken an offer after this time.
+    pub(super) fn add_wait(&mut self, pool: &str, waited: Duration) {
+        if let Some(totals) = self.waits.get_mut(pool) {
+            totals.add_wait(waited);
+        } else if self.waits.len() < POOLS_COUNTED_MAX {
+            let totals = self.waits.entry(pool.to_owned()).or_default();
+            pool.clone_into(&mut totals.pool);
+            totals.add_wait(waited);
+        }
+    }
+
+    pub(super) fn on_slot_taken(&mut self) {
+        self.pools.values_mut().for_each(Backlog::on_slot_taken);
+    }
+
+    /// A held page whose turn has come.
+    pub(super) fn next(&mut self, now: Moment, has_offer: impl Fn(&str) -> bool) -> Option<(Id, Turn)> {
+        let mut pools = self.pools.iter_mut();
+        let ((_, id), turn) = pools.find_map(|(pool, backlog)| backlog.next(now, has_offer(pool)))?;
+        Some((id, turn))
+    }
+
+    /// Does the work of each interval. `has_postponed`: pages wait because of a limit.
+    pub(super) fn on_tick(&mut self, now: Moment, has_postponed: bool) {
+        self.pools.retain(|_, backlog| !backlog.is_idle(now));
+        // The broker forgets a report that is not repeated.
+        self.is_changed |= has_postponed || self.held().next().is_some();
+    }
+
+    pub(super) fn held(&self) -> impl Iterator<Item = Id> {
+        self.pools.values().flat_map(Backlog::held).map(|(_, id)| id)
+    }
+
+    /// If a report is due, returns it without its `usage`.
+    pub(super) fn take_report(&mut self, now: Moment) -> Option<BacklogReport> {
+        self.report_at().filter(|at| *at <= now)?;
+        (self.is_changed, self.reported_at) = (false, now);
+        let full = self.pools.iter().filter(|(_, backlog)| backlog.held().len() > 0);
+        Some(BacklogReport {
+            full: full.map(|(pool, _)| pool.clone()).take(POOLS_COUNTED_MAX).collect(),
+            waits: std::mem::take(&mut self.waits).into_values().collect(),
+            ..BacklogReport::default()
+        })
+    }
+
+    fn report_at(&self) -> Option<Moment> {
+        self.is_changed.then(|| self.reported_at + REPORT_PAUSE)
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Moment> {
+        let asks_at = self.pools.values().filter_map(Backlog::next_deadline);
+        asks_at.chain(self.report_at()).min()
+    }
+}
+
+/// Describes the pages that wait, each with its pool, its label and the start of its wait.
+pub(super) fn usage(now: Moment, mut pages: Vec<(&str, &str, Moment)>, busy: impl Iterator<Item = SlotId>) -> Usage {
+    let mut lengths = BTreeMap::<&str, u32>::new();
+    for (pool, ..) in &pages {
+        *lengths.entry(pool).or_default() += 1;
+    }
+    pages.sort_by_key(|(.., since)| *since);
+    let describe = |(pool, label, since): (&str, &str, Moment)| Waiting {
+        pool: pool.to_owned(),
+        waited_ms: milliseconds(now.since(since)),
+        label: label.to_owned(),
+        pid: std::process::id(),
+        ..Waiting::default()
+    };
+    let queue = |(pool, waiting): (&str, u32)| PoolQueue {
+        pool: pool.to_owned(),
+        waiting,
+    };
+    Usage {
+        nonce: 0,
+        busy: busy.take(BUSY_LISTED_MAX).collect(),
+        waiting: pages.into_iter().take(WAITING_LISTED_MAX).map(describe).collect(),
+        queues: lengths.into_iter().take(POOLS_LISTED_MAX).map(queue).collect(),
+    }
+}

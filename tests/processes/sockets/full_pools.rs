@@ -1,0 +1,119 @@
+//! Pages of a full pool wait in their listener, and take the offers of its slots (rule O7).
+
+use rustix::process::Signal;
+use zhit_core::protocol::message::Pong;
+
+use super::offers::leases;
+use crate::support::host::eventually;
+use crate::support::site::{Client, Site, listen, server, text};
+
+const PATIENT: [&str; 2] = ["--wait", "1h"];
+
+fn page(site: &Site) -> Client {
+    let mut page = site.connect();
+    page.send(b"t");
+    page
+}
+
+fn wait_for_waiting(site: &Site, count: usize) {
+    site.host
+        .wait_for("the waiting pages", |pong| pong.queued as usize == count);
+}
+
+/// A page that has the only slot, and so many that wait. Only the first of them asks the broker.
+fn fill(site: &Site, count: usize) -> Vec<Client> {
+    let mut first = site.connect();
+    text(first.ask(b"t"));
+    first.send(b"t");
+    let mut pages = vec![first, page(site)];
+    wait_for_waiting(site, 1);
+    pages.extend((1..count).map(|_| page(site)));
+    wait_for_waiting(site, count);
+    pages
+}
+
+/// With one slot, a page that overtakes another one would keep this waiting.
+fn finish_in_order(pages: impl IntoIterator<Item = Client>) {
+    pages.into_iter().for_each(|mut page| _ = text(page.reply()));
+}
+
+#[test]
+fn pages_are_served_in_their_order_and_most_need_no_lease() {
+    let site = Site::new(1, &[], &PATIENT);
+    // If the machine stalls, more pages ask the broker.
+    eventually("pages without leases", || {
+        let (pages, before) = (fill(&site, 20), leases(&site));
+        finish_in_order(pages);
+        wait_for_waiting(&site, 0);
+        (leases(&site) - before <= 5).then_some(())
+    });
+    let waits = |pong: &Pong| pong.pools.iter().flat_map(|pool| &pool.waits).sum::<u64>();
+    site.host.wait_for("the waits in the metrics", |pong| waits(pong) >= 15);
+    site.stop();
+}
+
+#[test]
+fn another_client_waits_for_at_most_two_pages() {
+    let site = Site::new(1, &[], &PATIENT);
+    let other = listen(&site.host, "other.sock", &PATIENT);
+    for is_shell in [true, false] {
+        let mut pages = fill(&site, 10).into_iter();
+        finish_in_order(pages.by_ref().take(3));
+        wait_for_waiting(&site, 7);
+        if is_shell {
+            let client = site.host.patient_client(&["t"]).start();
+            wait_for_waiting(&site, 8);
+            // The first page that waits may be in the broker's queue already.
+            finish_in_order(pages.by_ref().take(3));
+            client.wait().code(0);
+        } else {
+            let mut client = Client::connect(&site.host.room().join("other.sock"));
+            client.send(b"t");
+            client.shut_down_writing();
+            wait_for_waiting(&site, 8);
+            finish_in_order(pages.by_ref().take(3));
+            text(client.reply());
+        }
+        finish_in_order(pages);
+        wait_for_waiting(&site, 0);
+    }
+    other.end_by(Signal::TERM).code(0);
+    site.stop();
+}
+
+#[test]
+fn waiting_pages_use_the_slots_of_a_new_worker() {
+    let mut site = Site::new(1, &[], &PATIENT);
+    let mut pages = fill(&site, 12);
+    site.host
+        .start_worker(&["--slots", "12", "--grace", "1s", "--server", "--", server()]);
+    pages.iter_mut().for_each(|page| _ = text(page.reply()));
+    drop(pages);
+    site.stop();
+}
+
+#[test]
+fn a_page_in_the_listener_learns_why_it_gets_no_slot_and_counts_as_turned_away() {
+    let site = Site::new(1, &[], &PATIENT);
+    let mut pages = fill(&site, 3);
+    drop(pages.pop());
+    let mut impatient = site.connect();
+    impatient.choose("wait=1s");
+    impatient.send(b"t");
+    let over = impatient.over();
+    assert!(over.code == 5 && over.text.contains("1 of 1"), "{over:?}");
+    site.host.wait_for("two pages without a slot", |pong| {
+        pong.queued == 2 && pong.pools.iter().any(|pool| pool.turned_away == 2)
+    });
+    finish_in_order(pages);
+    drop(impatient);
+    site.stop();
+}
+
+#[test]
+fn pages_behind_the_limit_count_as_waiting() {
+    let site = Site::new(4, &[], &["--wait", "1h", "--limit", "1"]);
+    finish_in_order(fill(&site, 3));
+    wait_for_waiting(&site, 0);
+    site.stop();
+}
