@@ -1,14 +1,16 @@
 //! The pages of a listener that wait for one pool (rule O7).
 //!
 //! While the pool has room, a page takes an offer, or asks the broker. While it is full, new pages are *held*: they wait in the listener, and
-//! the first one takes the next offer. Those that ask the broker are always the oldest, and no held page overtakes them.
+//! the first one takes the next offer. Those that ask the broker are always the oldest, and no held page overtakes them. So the
+//! times below run only while no page asks.
 //!
 //! | event | then |
 //! |---|---|
 //! | the broker puts a page into its queue, or gives it a slot that has offered itself anyway | the pool is full |
 //! | no offer has come for [`OFFER_WAIT`], or no page has asked for [`ASK_EVERY`] | the first page asks, because another slot may be idle by now |
 //! | a slot of the listener has gone to another client | the first page asks at once |
-//! | a page gets a slot that nobody had offered, here or on another host | two more pages ask |
+//! | a page gets a slot that nobody had offered | two more pages ask |
+//! | a page gets a slot of another host | all pages ask, and none is held for [`SPILL_FOR`], because those slots make no offers |
 //! | a page cannot wait any longer, or can take no offer | it asks, and so do all pages before it |
 //! | the pool has no slots, or there is no broker | all pages ask, so that each one learns the reason |
 
@@ -25,6 +27,9 @@ pub const OFFER_WAIT: Duration = Duration::from_millis(50);
 /// While offers keep coming, held pages miss an idle slot for at most this long.
 pub const ASK_EVERY: Duration = Duration::from_millis(250);
 
+/// Longer than the brokers need to tell each other about idle slots.
+pub const SPILL_FOR: Duration = Duration::from_secs(3);
+
 /// Where a page stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
@@ -36,7 +41,9 @@ pub enum Standing {
     Queued,
     /// It has learnt that no slot will come.
     Hopeless,
-    /// It has got a slot from a broker.
+    /// It has got a slot of another host.
+    Spilled,
+    /// It has got a slot from the broker of this host.
     Leased {
         /// Whether this slot has offered itself, too.
         was_offered: bool,
@@ -78,6 +85,8 @@ pub struct Backlog<K> {
     asks_at: Moment,
     /// Offers delay that until this time at most.
     asks_by: Moment,
+    /// Other hosts count as having room until then.
+    spills_until: Moment,
     /// So many held pages ask at once.
     urged: usize,
 }
@@ -90,6 +99,7 @@ impl<K> Default for Backlog<K> {
             queued: 0,
             asks_at: Moment::ZERO,
             asks_by: Moment::ZERO,
+            spills_until: Moment::ZERO,
             urged: 0,
         }
     }
@@ -98,17 +108,18 @@ impl<K> Default for Backlog<K> {
 impl<K: Copy + Ord> Backlog<K> {
     /// Whether a new page that gets no offer is held.
     pub fn is_full(&self, now: Moment) -> bool {
-        !self.held.is_empty() || self.queued > 0 || now < self.asks_at
+        !self.held.is_empty() || (self.spills_until <= now && (self.queued > 0 || now < self.asks_at))
     }
 
     /// Whether a new page may take an offer, because no other page has been waiting for it.
     pub fn lets_pass(&self, now: Moment) -> bool {
-        !self.is_full(now) || (self.held.is_empty() && self.asking.is_empty()) || is_off(Rule::Overtaking)
+        let is_first = self.held.is_empty() && self.asking.is_empty();
+        is_first || (self.queued == 0 && !self.is_full(now)) || is_off(Rule::Overtaking)
     }
 
     /// Whether it knows nothing that a new backlog would not.
     pub fn is_idle(&self, now: Moment) -> bool {
-        !self.is_full(now) && self.asking.is_empty()
+        !self.is_full(now) && self.asking.is_empty() && self.spills_until <= now
     }
 
     /// The held pages, the first one first.
@@ -131,6 +142,10 @@ impl<K: Copy + Ord> Backlog<K> {
                 if was_held {
                     self.on_full(now);
                 }
+            }
+            Standing::Spilled => {
+                self.spills_until = now + SPILL_FOR;
+                self.on_room(usize::MAX);
             }
             Standing::Hopeless => self.on_room(usize::MAX),
             Standing::Leased { was_offered } if was_offered || was_queued => self.on_full(now),
@@ -240,6 +255,15 @@ mod tests {
             backlog.set(at(after), page, Standing::Away);
             assert_eq!(backlog.next_deadline(), Some(at(asks_after)));
         }
+    }
+
+    #[test]
+    fn no_page_is_held_while_other_hosts_have_room() {
+        let mut backlog = full();
+        backlog.set(NOW, 0, Standing::Spilled);
+        assert_eq!(asking(&mut backlog, NOW), [1, 2, 3, 4, 5]);
+        backlog.set(NOW, 1, Standing::Queued);
+        assert!(!backlog.is_full(NOW) && !backlog.lets_pass(NOW) && backlog.is_full(NOW + SPILL_FOR));
     }
 
     #[test]

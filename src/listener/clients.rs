@@ -8,7 +8,7 @@ use bytes::Bytes;
 use rustix::event::epoll::EventFlags;
 use zhit_core::backlog::Standing;
 use zhit_core::passed_page::Event;
-use zhit_core::protocol::message::ClosedReason;
+use zhit_core::protocol::message::{ClosedReason, NO_OFFER};
 use zhit_core::protocol::route::Route;
 use zhit_core::protocol::{HitKey, Message, Moment};
 
@@ -203,7 +203,7 @@ impl<'a> Clients<'a> {
                 self.shared.offers.add(clock::now(), opened);
             }
             Message::Closed(closed) => self.on_passed_event(id, Event::BrokerClosed(&closed)),
-            Message::Released(_) if key == HitKey::default() => self.shared.backlogs.on_slot_taken(),
+            Message::Released(_) if key == NO_OFFER => self.shared.backlogs.on_slot_taken(),
             Message::Released(_) => self.on_passed_event(id, Event::SlotEnded),
             _ => {}
         }

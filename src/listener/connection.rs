@@ -366,8 +366,12 @@ impl Waiting {
         let Some(opened) = session.last_opened().filter(|_| session.is_open()) else {
             return Connection::Waiting(self);
         };
-        let was_offered = session.host().is_none() && shared.offers.forget(opened.slot);
-        shared.backlogs.outcome = Some(Standing::Leased { was_offered });
+        shared.backlogs.outcome = Some(match session.host() {
+            Some(_) => Standing::Spilled,
+            None => Standing::Leased {
+                was_offered: shared.offers.forget(opened.slot),
+            },
+        });
         if !session.is_opener() && has_left(&self.fd, options.framing) {
             return Connection::close(self.give_up(shared));
         }

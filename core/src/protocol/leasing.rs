@@ -259,10 +259,13 @@ wire_enum! {
 
 /// RELEASED: the broker has recorded the end of the Hit. The slot stops repeating CLOSED.
 ///
-/// From a slot to a listener: the Hit has ended in order. Without a key: another client has got the slot, so no offer follows.
-#[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
+/// From a slot to a listener: the Hit has ended in order. With [`NO_OFFER`]: another client has got the slot.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Released {
     /// Key of the Hit.
     #[cbor(skip)]
     pub hit: HitKey,
 }
+
+/// A key that names no Hit. To a listener of release 0.3.0, it is an unknown one.
+pub const NO_OFFER: HitKey = HitKey::from_bytes([0xff; 16]);

@@ -4,7 +4,7 @@ use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use zhit_core::protocol::message::{ClosedReason, Open, Opened, Process, Released};
+use zhit_core::protocol::message::{ClosedReason, NO_OFFER, Open, Opened, Process, Released};
 use zhit_core::protocol::{HitKey, Message, Moment};
 use zhit_core::slot::{Offering, Slot};
 
@@ -66,7 +66,7 @@ impl ListenerLink {
     pub(super) fn on_leased(&mut self, open: &Open) {
         let is_other = |known: &HeldProcess| open.process.is_none_or(|opener| opener.pid != known.pid());
         if std::mem::take(&mut self.offering) != Offering::No && self.process.as_ref().is_some_and(is_other) {
-            self.add_end(HitKey::default(), None);
+            self.add_end(NO_OFFER, None);
         }
     }
 

@@ -130,7 +130,13 @@ fn storm(route: &str) {
         kill_the_broker(&host, kill * all / (2 * scale.kills));
     }
     for (number, client) in clients.into_iter().enumerate() {
-        client.wait().code(0).quiet().wrote(&replies(number, scale.requests));
+        let ended = client.wait().code(0).wrote(&replies(number, scale.requests));
+        // In the large storm, the last clients are in the queue for long enough to say so.
+        let mut notices = ended.stderr.lines();
+        assert!(
+            notices.all(|line| line.contains("still waiting for a slot")),
+            "{ended:?}"
+        );
     }
     let ran = each_ran_once(&notes(&host));
     assert_eq!(ran.len(), scale.hits);

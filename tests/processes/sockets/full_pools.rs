@@ -53,27 +53,23 @@ fn pages_are_served_in_their_order_and_most_need_no_lease() {
 }
 
 #[test]
-fn another_client_waits_for_at_most_two_pages() {
+fn another_client_waits_for_at_most_two_later_pages() {
     let site = Site::new(1, &[], &PATIENT);
     let other = listen(&site.host, "other.sock", &PATIENT);
     for is_shell in [true, false] {
-        let mut pages = fill(&site, 10).into_iter();
-        finish_in_order(pages.by_ref().take(3));
-        wait_for_waiting(&site, 7);
-        if is_shell {
-            let client = site.host.patient_client(&["t"]).start();
-            wait_for_waiting(&site, 8);
-            // The first page that waits may be in the broker's queue already.
-            finish_in_order(pages.by_ref().take(3));
-            client.wait().code(0);
-        } else {
-            let mut client = Client::connect(&site.host.room().join("other.sock"));
-            client.send(b"t");
-            client.shut_down_writing();
-            wait_for_waiting(&site, 8);
-            finish_in_order(pages.by_ref().take(3));
-            text(client.reply());
+        let mut pages = fill(&site, 3);
+        let shell = is_shell.then(|| site.host.patient_client(&["t"]).start());
+        let mut foreign = (!is_shell).then(|| Client::connect(&site.host.room().join("other.sock")));
+        if let Some(page) = &mut foreign {
+            page.send(b"t");
+            page.shut_down_writing();
         }
+        wait_for_waiting(&site, 4);
+        pages.extend((0..6).map(|_| page(&site)));
+        wait_for_waiting(&site, 10);
+        finish_in_order(pages.drain(..6));
+        shell.map(|shell| shell.wait().code(0));
+        foreign.map(|mut page| text(page.reply()));
         finish_in_order(pages);
         wait_for_waiting(&site, 0);
     }
