@@ -56,12 +56,13 @@ pub fn run(
     let for_keeper = options.is_kept.then(|| follow_keeper(&options, stop)).transpose()?;
     let foreground = Arc::new(Foreground::new(address, options.is_private, files, for_keeper));
     let ServeOptions { worker, listen, .. } = options;
+    let (grace, of_worker) = (listen.grace, Arc::clone(&foreground));
     let (listener_context, worker_context) = (context.clone(), context.clone());
     let listener = RoleThread::start("listener", stop, move |stop| {
         listener::listen_on(socket, &listen, &dir, &listener_context, stop)
     })?;
     let worker = RoleThread::start("worker", stop, move |stop| {
-        worker::serve(&worker, Some(&foreground), open, reload, &worker_context, stop)
+        worker::serve(&worker, Some(&of_worker), open, reload, &worker_context, stop)
     });
     let worker = match worker {
         Ok(worker) => worker,
@@ -73,6 +74,8 @@ pub fn run(
         return result.and(listener.cut());
     }
     // The pages that have connected still need the worker.
+    foreground.end_within(grace);
+    worker.wake();
     let result = listener.end();
     worker.end().and(result)
 }

@@ -1,15 +1,14 @@
 //! Decides what a worker does about a server that fails, hangs or is held by a debugger.
 //!
-//! [`diagnose`] is the table "the server / the worker" of docs/how-it-works.md. The caller observes the server, and looks for
-//! debuggers. The [`Fleet`] starts and ends servers.
+//! [`diagnose`] has a row for each symptom. The caller observes the server, and looks for debuggers. The [`Fleet`] starts and ends servers.
 
 use std::time::Duration;
 
 use humantime::format_duration;
 
-use crate::fleet::{Action, Fleet, ServerId};
+use crate::fleet::{Event, Fleet, ServerId};
 use crate::protocol::message::ServerState;
-use crate::protocol::{Moment, Status, Timing};
+use crate::protocol::{Status, Timing};
 use crate::text::human::size;
 
 /// A new server may need a minute until it takes connections: this many times the patience. Then clients without a
@@ -29,6 +28,8 @@ pub struct Facts {
     pub address: Option<String>,
     /// Its process id; 0: it has none.
     pub pid: u32,
+    /// Whether it is known to use `zhit.h` or `zhit.serve`, so that only its `setup` can keep it from taking connections.
+    pub has_library: bool,
     /// The worker's interval and patience.
     pub timing: Timing,
     /// Whether the worker waits without a limit (`--no-deadlines`).
@@ -94,43 +95,6 @@ pub enum Symptom {
     Retires,
 }
 
-/// An event for the fleet.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Event {
-    /// See [`Fleet::on_failed`].
-    Failed,
-    /// See [`Fleet::on_hung`].
-    Hung,
-    /// See [`Fleet::on_silent`].
-    Silent,
-    /// See [`Fleet::on_stuck_hit`].
-    StuckHit,
-    /// See [`Fleet::on_held`].
-    Held,
-    /// See [`Fleet::on_overdue`].
-    Overdue,
-    /// See [`Fleet::on_worn_out`].
-    WornOut,
-    /// See [`Fleet::on_retired`].
-    Retired,
-}
-
-impl Event {
-    /// Reports this event to the fleet. Returns whether it is news; an exit is news if it came too soon.
-    pub fn report(self, fleet: &mut Fleet, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
-        match self {
-            Self::Failed => fleet.on_failed(now, id, out),
-            Self::Hung => fleet.on_hung(now, id, out),
-            Self::Silent => fleet.on_silent(now, id, out),
-            Self::StuckHit => fleet.on_stuck_hit(now, id, out),
-            Self::Held => fleet.on_held(now, id, out),
-            Self::Overdue => fleet.on_overdue(now, id, out),
-            Self::WornOut => fleet.on_worn_out(now, id, out),
-            Self::Retired => fleet.on_retired(now, id, out),
-        }
-    }
-}
-
 /// Where a text goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Level {
@@ -153,7 +117,7 @@ pub struct Verdict {
     pub reads_stacks: bool,
     /// The event for the fleet.
     pub event: Option<Event>,
-    /// The text if the event is [news](Event::report).
+    /// The text if the event is [news](Fleet::on).
     pub if_news: Option<(Level, String)>,
     /// The text if it is not, or if there is no event.
     pub otherwise: Option<(Level, String)>,
@@ -197,7 +161,7 @@ pub fn name(address: Option<impl std::fmt::Display>, pid: u32) -> String {
 /// Decides what to do about a symptom.
 pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Verdict {
     let Timing { interval, patience, .. } = facts.timing;
-    let is_process = facts.address.is_none();
+    let (is_process, position) = (facts.address.is_none(), fleet.position(facts.id));
     // Without its pid, so that the log has a repeated problem only once.
     let any_process = name(facts.address.as_ref(), 0);
     let name = name(facts.address.as_ref(), facts.pid);
@@ -213,7 +177,7 @@ pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Verdict {
         Symptom::Exited(status) => {
             let mut text =
                 format!("the server exited soon after its start ({status}); its output is in the worker's log");
-            if fleet.serves_without(facts.id) {
+            if position.serves_without(facts.id) {
                 text += "; if it cannot run twice at the same time (a lock, a port, a licence), use --stop-first";
             }
             Verdict::if_news(Event::Failed, FAILED, text)
@@ -226,8 +190,8 @@ pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Verdict {
             waited,
             must_close,
             is_held,
-        } if waited >= patience && fleet.is_starting(facts.id) => {
-            let may_need_longer = waited < patience * START_PATIENCES && !fleet.has_hung(facts.id);
+        } if waited >= patience && position.is_starting(facts.id) => {
+            let may_need_longer = waited < patience * START_PATIENCES && !position.has_hung();
             let is_patient = may_need_longer || is_held || facts.has_no_deadlines;
             let level = if is_patient {
                 Level::Trouble(ServerState::Starting)
@@ -244,7 +208,7 @@ pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Verdict {
         Symptom::HitsWait { waited, held_ago } if held_ago.map_or(waited, |ago| ago.min(waited)) < patience => {
             Verdict::default()
         }
-        Symptom::HitsWait { .. } | Symptom::Held { .. } if !fleet.is_in_use(facts.id) => Verdict {
+        Symptom::HitsWait { .. } | Symptom::Held { .. } if !position.is_in_use(facts.id) => Verdict {
             moves_waiting: fleet.current().is_some(),
             ..Verdict::default()
         },
@@ -324,6 +288,9 @@ fn slow_start(facts: &Facts, must_close: bool, is_held: bool) -> String {
     match facts.pid {
         pid if is_held => format!("a debugger holds the server (pid {pid}), so it gets no Hits yet; let it continue"),
         0 => format!("the server has {what} for {span}; look into its log, or start it again"),
+        pid if facts.has_library && !must_close => {
+            format!("the server (pid {pid}) is still in its setup after {span}; it gets Hits when that has ended")
+        }
         pid => format!(
             "the server has {what} for {span} (pid {pid}); unless it is still starting, it must accept connections on file \
              descriptor 3, and close each one that ends; without zhit.h or zhit.serve, a script must start it with exec"

@@ -2,13 +2,15 @@
 //!
 //! A server is a process that the worker starts, or an address that it connects to. The fleet has one *position* for each of
 //! `--processes`. Each position replaces its own server (`position.rs`). This file chooses among the positions, and renews them one after
-//! the other.
+//! the other. The first one begins the trial of the new version (`trial.rs`).
 
 mod position;
+mod trial;
 
 use std::time::Duration;
 
-use self::position::Position;
+pub use self::position::Position;
+use self::trial::Trial;
 use crate::protocol::Moment;
 use crate::protocol::message::ProcessState;
 
@@ -31,6 +33,45 @@ pub enum Action {
     Kill(ServerId),
     /// The server has ended: forget it.
     Remove(ServerId),
+}
+
+/// What can happen to a server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Event {
+    /// It takes connections.
+    Works,
+    /// It has begun the first reply of a Hit.
+    Replied,
+    /// A request has succeeded, for the first time in its Hit.
+    Succeeded,
+    /// It has closed the connection of a Hit in which it had begun a request.
+    LostRequest,
+    /// The connection of a Hit is closed.
+    Released,
+    /// A Hit is over, but may still run in the server. This comes before `Released`.
+    PlaceKept,
+    /// It has ended such a Hit.
+    PlaceFreed,
+    /// It has answered a broadcast, or need not do so any more.
+    BroadcastEnded,
+    /// Its process has ended, or its address does not answer. This is news if the next start must wait, because it has failed too soon.
+    Failed,
+    /// It runs, but cannot be used: another one must take its place.
+    Hung,
+    /// A deadline has passed, and it has replied to no Hit for the grace.
+    Silent,
+    /// It has left a Hit open, and serves others. Another one takes its place when that works.
+    StuckHit,
+    /// A debugger holds it. Another one takes its place when that works, unless only one may run.
+    Held,
+    /// A debugger is attached although it was to be stopped or killed. It ends after the debugger.
+    Debugged,
+    /// It belongs to its Hit, and has not ended it in time. It is aborted, and the next one starts at once.
+    Overdue,
+    /// It has had its last Hit, or has grown too large.
+    WornOut,
+    /// It asks to be replaced, and gets no other Hit.
+    Retired,
 }
 
 /// How servers are replaced.
@@ -81,8 +122,8 @@ pub struct Fleet {
     renewed: Vec<Option<ServerId>>,
     /// The position whose turn has come last, and its first server of that version.
     turn: Option<(usize, ServerId)>,
-    /// Whether a request has succeeded on the latest version.
-    is_proven: bool,
+    /// `None`: a request has succeeded on the latest version, or no older one serves.
+    trial: Option<Trial>,
     attempts: Attempts,
 }
 
@@ -95,7 +136,7 @@ impl Fleet {
             policy: Policy::default(),
             renewed: Vec::new(),
             turn: None,
-            is_proven: false,
+            trial: None,
             attempts: Attempts::Unlimited,
         }
     }
@@ -109,13 +150,19 @@ impl Fleet {
         self.index_of(id) as u32 + 1
     }
 
-    fn position(&self, id: ServerId) -> &Position {
+    /// The position of this server.
+    pub fn position(&self, id: ServerId) -> &Position {
         &self.positions[self.index_of(id)]
     }
 
     fn position_mut(&mut self, id: ServerId) -> &mut Position {
         let index = self.index_of(id);
         &mut self.positions[index]
+    }
+
+    /// The first server of the latest version in the position of this one, if this one has that version.
+    fn renewed_as(&self, id: ServerId) -> Option<ServerId> {
+        (*self.renewed.get(self.index_of(id))?).filter(|first| id >= *first)
     }
 
     /// How servers are replaced.
@@ -125,7 +172,7 @@ impl Fleet {
 
     /// Replaces the servers, because their program or address may be new.
     pub fn renew(&mut self, now: Moment, policy: Policy, out: &mut Vec<Action>) {
-        (self.policy, self.turn, self.is_proven) = (policy, None, false);
+        (self.policy, self.turn, self.trial) = (policy, None, Some(Trial::default()));
         self.attempts = Attempts::Unlimited;
         self.renewed = vec![None; self.positions.len()];
         self.go_on_renewing(now, out);
@@ -134,7 +181,7 @@ impl Fleet {
     /// Replaces all servers without a trial. The old ones get no Hit from now on, and the new ones start at `start_at`. If one of
     /// them fails before it has worked, the fleet [gives up](Self::has_given_up).
     pub fn restart(&mut self, now: Moment, policy: Policy, start_at: Moment, out: &mut Vec<Action>) {
-        (self.policy, self.turn, self.is_proven, self.attempts) = (policy, None, true, Attempts::One);
+        (self.policy, self.turn, self.trial, self.attempts) = (policy, None, None, Attempts::One);
         let restart = |position: &mut Position| Some(position.restart(now, policy, start_at, out));
         self.renewed = self.positions.iter_mut().map(restart).collect();
     }
@@ -150,9 +197,8 @@ impl Fleet {
 
     /// Whether the fleet gives up if this server fails now.
     pub fn is_only_attempt(&self, id: ServerId) -> bool {
-        let first = self.renewed.get(self.index_of(id)).copied().flatten();
-        let is_unproven = |first| id >= first && !self.position(id).has_served_since(first);
-        self.attempts == Attempts::One && first.is_some_and(is_unproven)
+        let is_unproven = |first| !self.position(id).has_served_since(first);
+        self.attempts == Attempts::One && self.renewed_as(id).is_some_and(is_unproven)
     }
 
     /// Whether a server of the last [`restart`](Self::restart) has never worked. Then none starts until the next one.
@@ -167,21 +213,30 @@ impl Fleet {
             && all.all(|(position, first)| first.is_some_and(|first| position.has_served_since(first)))
     }
 
-    /// Reports a failure to the server's position. Returns its result, or true if the fleet gives up.
-    fn on_fault(
-        &mut self,
-        now: Moment,
-        id: ServerId,
-        out: &mut Vec<Action>,
-        report: fn(&mut Position, Moment, ServerId, &mut Vec<Action>) -> bool,
-    ) -> bool {
-        let gives_up = self.is_only_attempt(id);
-        let is_news = report(self.position_mut(id), now, id, out);
+    /// Handles an event of a server. Returns whether it is news.
+    pub fn on(&mut self, now: Moment, id: ServerId, event: Event, out: &mut Vec<Action>) -> bool {
+        let gives_up = matches!(event, Event::Failed | Event::Hung) && self.is_only_attempt(id);
+        let is_news = self.position_mut(id).on(now, id, event, out);
         if gives_up {
             self.attempts = Attempts::GivenUp;
             self.leave(now, out);
         }
+        let is_tried = self.trial.is_some() && self.renewed_as(id).is_some();
+        if is_tried && event == Event::Succeeded {
+            self.trial = None;
+        }
+        if let Some(trial) = self.trial.as_mut().filter(|_| is_tried && is_news) {
+            trial.on(event);
+        }
+        if is_tried || event == Event::Works {
+            self.go_on_renewing(now, out);
+        }
         is_news || gives_up
+    }
+
+    /// What is wrong with a new version, while an older one serves.
+    pub fn trouble(&self) -> Option<String> {
+        self.trial?.trouble(self.policy.grace)
     }
 
     /// Renews the next position if the last one serves. A position that starts a process anyway gets the new version at once.
@@ -195,7 +250,7 @@ impl Fleet {
                 .turn
                 .is_none_or(|(last, id)| self.positions[last].has_served_since(id));
             if is_starting || has_turn {
-                let id = self.positions[index].renew(now, self.policy, self.is_proven, out);
+                let id = self.positions[index].renew(now, self.policy, out);
                 *first = Some(id);
                 if !is_starting {
                     self.turn = Some((index, id));
@@ -204,8 +259,9 @@ impl Fleet {
         }
         let mut all = self.positions.iter().zip(&self.renewed);
         let has_old = all.any(|(position, first)| position.serves_before(first.unwrap_or(ServerId::MAX)));
-        for position in &mut self.positions {
-            position.follow_trial(now, self.is_proven, has_old);
+        self.trial = self.trial.filter(|_| has_old);
+        for (position, first) in self.positions.iter_mut().zip(&self.renewed) {
+            position.follow_trial(now, first.zip(self.trial));
         }
     }
 
@@ -221,77 +277,16 @@ impl Fleet {
         self.positions.iter_mut().for_each(|position| position.leave(now, out));
     }
 
-    /// A server takes connections. Returns whether that is new.
-    pub fn on_works(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
-        let is_new = self.position_mut(id).on_works(now, id, out);
-        self.go_on_renewing(now, out);
-        is_new
+    /// So many Hits are over, and still run in the server at an address. Each keeps its place.
+    pub fn set_stuck(&mut self, hits: u32) {
+        self.positions[0].stuck = hits;
     }
 
-    /// The process of a server has ended, or its address does not answer. Returns whether the next start must wait,
-    /// because the server has failed too soon.
-    pub fn on_failed(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
-        self.on_fault(now, id, out, Position::on_failed)
-    }
-
-    /// A process has closed the connection of a Hit in which it had begun a request.
-    pub fn on_lost_request(&mut self, now: Moment, id: ServerId) {
-        self.position_mut(id).on_lost_request(now, id);
-    }
-
-    /// A server has begun the first reply of a Hit.
-    pub fn on_reply(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) {
-        self.position_mut(id).on_reply(now, id, out);
-    }
-
-    /// A request has succeeded, for the first time in its Hit.
-    pub fn on_success(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) {
-        let first = self.renewed.get(self.index_of(id)).copied().flatten();
-        self.position_mut(id).on_success(now, id, out);
-        if !self.is_proven && first.is_some_and(|first| id >= first) {
-            self.is_proven = true;
-            self.go_on_renewing(now, out);
-        }
-    }
-
-    /// A deadline has passed, and the server has replied to no Hit for the grace. Returns whether that is new.
-    pub fn on_silent(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
-        self.position_mut(id).on_silent(now, id, out)
-    }
-
-    /// A server runs, but cannot be used: another one must take its place. Returns whether that is new.
-    pub fn on_hung(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
-        self.on_fault(now, id, out, Position::on_hung)
-    }
-
-    /// A server has left a Hit open. Another one takes its place when it works. Returns whether that is new.
-    pub fn on_stuck_hit(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
-        self.position_mut(id).on_stuck_hit(now, id, out)
-    }
-
-    /// A process that belongs to its Hit has not ended it in time. Returns whether that is new.
-    pub fn on_overdue(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
-        self.position_mut(id).on_overdue(now, id, out)
-    }
-
-    /// A process has grown too large. Returns whether that is new.
-    pub fn on_worn_out(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
-        self.position_mut(id).on_worn_out(now, id, out)
-    }
-
-    /// A process asks to be replaced. Returns whether that is new.
-    pub fn on_retired(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
-        self.position_mut(id).on_retired(now, id, out)
-    }
-
-    /// A debugger holds a server. Returns whether that is new.
-    pub fn on_held(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
-        self.position_mut(id).on_held(now, id, out)
-    }
-
-    /// A debugger is attached to a server that was to be stopped or killed. The server ends after the debugger.
-    pub fn on_debugged(&mut self, now: Moment, id: ServerId) {
-        self.position_mut(id).on_debugged(now, id);
+    /// From now on, each server has at most this time between SIGTERM and SIGKILL.
+    pub fn hurry(&mut self, now: Moment, grace: Duration) {
+        self.positions
+            .iter_mut()
+            .for_each(|position| position.hurry(now, grace));
     }
 
     /// The least busy server that has a place for a Hit. `left`: the server that this Hit leaves, if it has had one.
@@ -304,78 +299,17 @@ impl Fleet {
     pub fn claim(&mut self, now: Moment, left: Option<ServerId>, out: &mut Vec<Action>) -> Option<ServerId> {
         let id = self.vacant(left)?;
         self.position_mut(id).claim(now, id, out);
+        if let (Some(_), Some(trial)) = (self.renewed_as(id), &mut self.trial) {
+            trial.on_hit(now + self.policy.grace);
+            self.go_on_renewing(now, out);
+        }
         Some(id)
     }
 
-    /// The connection of a Hit is closed.
-    pub fn release(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) {
-        self.position_mut(id).release(now, id, out);
-    }
-
-    /// A Hit is over, but may still run in the process. Call this before [`release`](Self::release).
-    pub fn keep_place(&mut self, id: ServerId) {
-        self.position_mut(id).keep_place(id);
-    }
-
-    /// The process has ended a Hit that has [kept](Self::keep_place) its place.
-    pub fn free_place(&mut self, id: ServerId) {
-        self.position_mut(id).free_place(id);
-    }
-
     /// A broadcast begins. Returns the servers that must answer it: all that have started. If their last Hit ends, they
-    /// stay until the [end](Self::end_broadcast) of the broadcast.
+    /// stay until the [end](Event::BroadcastEnded) of the broadcast.
     pub fn begin_broadcast(&mut self) -> Vec<ServerId> {
         self.positions.iter_mut().flat_map(Position::begin_broadcast).collect()
-    }
-
-    /// A server has answered a broadcast, or need not do so any more.
-    pub fn end_broadcast(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) {
-        self.position_mut(id).end_broadcast(now, id, out);
-    }
-
-    /// Whether a server has started and was not asked to exit.
-    pub fn has_started(&self, id: ServerId) -> bool {
-        self.position(id).has_started(id)
-    }
-
-    /// Whether a server has started, and is not known to work.
-    pub fn is_starting(&self, id: ServerId) -> bool {
-        self.position(id).is_starting(id)
-    }
-
-    /// Whether a server has started and was not replaced.
-    pub fn is_in_use(&self, id: ServerId) -> bool {
-        self.position(id).is_in_use(id)
-    }
-
-    /// Whether another server takes Hits in the position of this one.
-    pub fn serves_without(&self, id: ServerId) -> bool {
-        self.position(id).serves_without(id)
-    }
-
-    /// The server that gets the next Hit in the position of this one.
-    pub fn current_beside(&self, id: ServerId) -> Option<ServerId> {
-        self.position(id).current()
-    }
-
-    /// Whether the newest server in the position of this one gets all its new Hits.
-    pub fn is_settled(&self, id: ServerId) -> bool {
-        self.position(id).is_settled()
-    }
-
-    /// The newest server in the position of this one, if it takes connections and has had no Hit yet, which must show that it replies.
-    pub fn untried(&self, id: ServerId) -> Option<ServerId> {
-        self.position(id).untried()
-    }
-
-    /// Whether the last server in the position of this one has hung, and no newer one has replied.
-    pub fn has_hung(&self, id: ServerId) -> bool {
-        self.position(id).has_hung()
-    }
-
-    /// Whether this process belongs to its Hit, and its program has already worked in this position.
-    pub fn is_trusted(&self, id: ServerId) -> bool {
-        self.policy.belongs_to_hit && self.position(id).is_trusted()
     }
 
     /// A server that takes Hits.

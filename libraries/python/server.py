@@ -5,6 +5,7 @@ this file, and call `zhit.serve`."""
 
 from __future__ import annotations
 
+import _socket
 import contextlib
 import faulthandler
 import functools
@@ -29,7 +30,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from types import FunctionType, GeneratorType, ModuleType
-from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypeVar, Union, overload
+from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypeVar, Union, cast, overload
 
 if sys.platform != "win32":  # The package imports this file on Windows, too.
     from resource import RLIM_INFINITY, RLIMIT_STACK, getrlimit
@@ -92,7 +93,7 @@ _sockets: set[socket.socket] = set()  # All sockets of this server. A forked chi
 _servers: set[_Server] = set()  # Several threads may call `serve`. SIGTERM stops them all.
 _process = os.getpid()  # Changes in a forked child.
 _memory: int | None = None  # See `_find_memory`.
-_MEMORY_MARK, _RETIRES_AT = struct.pack("=Q", 0x3464_6E65_6C74_697A), 16  # As in zhit.h.
+_MEMORY_MARK, _LOANS_AT, _RETIRES_AT = struct.pack("=Q", 0x3464_6E65_6C74_697A), 8, 16  # As in zhit.h.
 _freeing = threading.Lock()  # Only one thread at a time collects garbage. Otherwise it could free the state of another one.
 
 
@@ -181,7 +182,8 @@ def serve(
     global _memory
     require_real_threads()
     inherited = find_listener()
-    _memory = _find_memory()
+    if (_memory := _find_memory()) is not None:
+        os.set_inheritable(_memory, False)  # Children of the library must not get it.
     library = _Library(open, call, close, broadcast, setup, teardown, stream, finish_hits)
     kind = _LastingServer if setup or teardown else _Server
     server = kind(library, inherited or listen(address), is_private=not inherited and not address)
@@ -222,10 +224,11 @@ def retire() -> bool:
 
 
 def _find_memory() -> int | None:
-    """Returns a descriptor of the memory that the worker shares with this process. Children of the library do not inherit it."""
+    """Returns a descriptor of the memory that the worker shares with this process, and tells the worker that zhit is imported here."""
     with contextlib.suppress(OSError, ValueError, AttributeError):
         if os.pread(file := int(os.environ.get("ZHIT_LEND", "")), len(_MEMORY_MARK), 0) == _MEMORY_MARK:
-            os.set_inheritable(file, False)
+            if not any(os.pread(file, 8, _LOANS_AT)):
+                os.pwrite(file, b"\xff" * 8, _LOANS_AT)
             return file
     return None
 
@@ -308,7 +311,8 @@ class _Server:
         if self.is_stopping:
             return None
         try:
-            client = self.listener.accept()[0]
+            # gevent may have replaced the class of the module socket by one that works on a single thread.
+            client = cast(socket.socket, _socket.socket(fileno=cast(Any, self.listener)._accept()[0]))
         except BlockingIOError:
             return None
         except OSError as error:  # Too many open files: try again when some Hits have ended.
@@ -1249,6 +1253,7 @@ if hasattr(os, "register_at_fork"):  # Windows has no fork.
 
 if "ZHIT_SERVER_SOCKET" in os.environ or ("ZHIT_POOL" in os.environ and _is_listen_pid()):
     _prepare_log()  # Already now, because a library may print or crash while it loads.
+    _find_memory()
 
 
 if __name__ == "__main__":

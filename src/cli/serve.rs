@@ -10,6 +10,7 @@ use zhit_core::protocol::{SocketFraming, Timing};
 use super::flags::{ListenerArgs, SlotArgs, TimingArgs, absolute};
 use super::{texts, values, worker};
 use crate::layout::{AnyFraming, Handler, Kind as _, Layout, Name, Place, Server, ServerAddress, ServerSource, Upkeep};
+use crate::os::descriptors_max;
 use crate::serve::{ServeOptions, private_pool};
 
 /// Default `--wait`: without a limit, waiting pages would occupy all processes of the web server.
@@ -17,6 +18,10 @@ const WAIT: Duration = Duration::from_secs(10);
 
 /// Default `--timeout`, for the same reason.
 const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Open files of the listener besides those of its pages, and for a page over TCP or with a slot on another host.
+const LISTENER_FILES: usize = 32;
+const FILES_OF_PAGE: usize = 3;
 
 /// Default `--processes`.
 const PROCESSES: u32 = 1;
@@ -100,13 +105,15 @@ pub(super) fn options(
     let pool = args.pool.or_else(|| keys.address.as_ref().map(private_pool));
     let mut listen = args.listener.options(place.clone(), pool, keys, timing, layout)?;
     listen.hit.wait.get_or_insert(WAIT);
-    listen.hit.timeout.get_or_insert(TIMEOUT);
     let watches = args.reload || !args.watch.is_empty();
     let handler = Handler::Server(server);
     let worker = args
         .slots
         .options(place, listen.hit.pool.clone(), handler, timing, layout)?;
+    listen.hit.timeout.get_or_insert(worker.timeout_max.unwrap_or(TIMEOUT));
     listen.grace = worker.grace;
+    let files = descriptors_max().saturating_sub(worker.files() + LISTENER_FILES);
+    listen.clients_max = (files / FILES_OF_PAGE).max(worker.slots as usize + 1);
     Ok(ServeOptions {
         worker,
         listen,
@@ -157,7 +164,16 @@ fn watched(program: &Handler, named: &[PathBuf], is_reload: bool) -> Result<Vec<
         Handler::Shell(text) => text.to_string_lossy().split_whitespace().map(PathBuf::from).collect(),
         _ => Vec::new(),
     };
-    let files = words.iter().filter(|word| word.is_file());
+    let mut after_host = words.iter().skip_while(|word| word.as_os_str() != "zhit.host");
+    let class = after_host.find_map(|word| word.to_str()?.rsplit_once(':'));
+    let module = class.map(|(module, _)| (module, file_of_module(module)));
+    if let Some((module, None)) = module.as_ref().filter(|_| named.is_empty() && !is_reload) {
+        return Err(format!(
+            "cannot watch the module {module}: it is not in this directory; name its file with --watch PATH"
+        ));
+    }
+    let module = module.and_then(|(_, file)| file);
+    let files = words.iter().filter(|word| word.is_file()).chain(&module);
     let paths: Vec<PathBuf> = files
         .chain(named)
         .map(|path| absolute(path))
@@ -173,4 +189,14 @@ fn watched(program: &Handler, named: &[PathBuf], is_reload: bool) -> Result<Vec<
         return Err(text.to_owned());
     }
     Ok(paths)
+}
+
+/// The file of a module in Python, such as `lib/shop.py`, or the directory of its package.
+fn file_of_module(module: &str) -> Option<PathBuf> {
+    let top = module.split('.').next().unwrap_or_default();
+    let file = [module.to_owned(), format!("{top}.py")]
+        .into_iter()
+        .map(PathBuf::from)
+        .find(|file| file.is_file());
+    file.or_else(|| Some(PathBuf::from(top)).filter(|package| package.is_dir()))
 }

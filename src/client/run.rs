@@ -8,7 +8,7 @@ use rustix::stdio::stdin;
 use zhit_core::Exit;
 use zhit_core::protocol::Moment;
 use zhit_core::protocol::limits::CLOSE_READ_WITHIN;
-use zhit_core::protocol::message::WorkState;
+use zhit_core::protocol::message::{EndHit, Message, WorkState};
 use zhit_core::protocol::route::Routing;
 use zhit_core::session::{Leave, Outcome, Session};
 
@@ -216,8 +216,18 @@ impl Client {
             }
             None => self.printer.exit,
         });
-        if exit == Exit::Success && self.prints_name {
-            print(&mut Output::Stdout, format!("{name}\n"))?;
+        if exit == Exit::Success
+            && self.prints_name
+            && let Err(error) = print(&mut Output::Stdout, format!("{name}\n"))
+        {
+            // Without its key, nobody could use or close the Hit.
+            let (hit, by) = (session.key().id(), "its client".to_owned());
+            let _ = self.broker.say(&Message::EndHit(EndHit {
+                hit,
+                by,
+                ..EndHit::default()
+            }));
+            return Err(error);
         }
         Ok(Some(exit))
     }

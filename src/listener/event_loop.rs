@@ -304,9 +304,15 @@ impl<'a> Listener<'a> {
         true
     }
 
+    /// Whether the files of this process allow another client.
+    fn has_room(&self) -> bool {
+        let has_room = self.clients.table.len() < self.options.clients_max;
+        self.tcp.as_ref().map_or(has_room, TcpClients::has_room)
+    }
+
     /// Accepts a client. Returns whether there was one.
     fn accept(&mut self) -> bool {
-        let (now, has_room) = (clock::now(), self.tcp.as_ref().is_none_or(TcpClients::has_room));
+        let (now, has_room) = (clock::now(), self.has_room());
         let Some(fd) = has_room.then(|| self.acceptor.accept(now)).flatten() else {
             return false;
         };
@@ -322,6 +328,7 @@ impl<'a> Listener<'a> {
         let now = clock::now();
         let longest = now + self.options.timing.interval / 4;
         let is_needed = self.clients.served() > 0 || self.clients.table.len() > ANSWERS_WAITING_MAX;
+        let has_room = self.has_room();
         let Clients { table, shared, .. } = &mut self.clients;
         let answers_at = Some(shared.offers.passed_at + ANSWERS_WAIT).filter(|at| now < *at && !is_needed);
         let deadlines = [
@@ -331,7 +338,6 @@ impl<'a> Listener<'a> {
             answers_at,
         ];
         let due = deadlines.into_iter().flatten().fold(longest, Moment::min);
-        let has_room = self.tcp.as_ref().is_none_or(TcpClients::has_room);
         let socket = has_room.then(|| self.acceptor.watched(now)).flatten();
         let mut poll = Poll::new();
         let woken = poll.fd(waker, Interest::READ);

@@ -55,6 +55,8 @@ pub struct ListenOptions {
     pub grace: Duration,
     /// Most Hits at the same time.
     pub limit: Option<u32>,
+    /// Most clients that it accepts, because its process has a worker that needs files, too. Further ones wait in the socket.
+    pub clients_max: usize,
     /// Addresses of the brokers of other hosts, by host.
     pub others: Others,
 }

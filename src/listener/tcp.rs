@@ -101,7 +101,8 @@ impl TcpClients {
             admitted: received,
             count: clients,
             count_max: (descriptors_max().saturating_sub(DESCRIPTORS_RESERVED) / DESCRIPTORS_PER_CLIENT)
-                .clamp(1, CLIENTS_MAX),
+                .clamp(1, CLIENTS_MAX)
+                .min(options.clients_max),
             waker,
             news,
             thread: Some(thread),

@@ -32,6 +32,7 @@ const INTERVAL: Duration = Duration::from_secs(80);
 fn options(path: PathBuf) -> ListenOptions {
     let interval = INTERVAL;
     ListenOptions {
+        clients_max: usize::MAX,
         grace: GRACE,
         place: Place {
             host: "alpha".to_owned(),

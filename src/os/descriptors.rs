@@ -5,6 +5,9 @@ use std::sync::OnceLock;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+/// A thread of a server has its line and a lent connection. The others are for its library.
+const FILES_OF_SLOT: u64 = 8;
+
 /// The limit before this process has raised it.
 static ORIGINAL: OnceLock<Rlimit> = OnceLock::new();
 
@@ -22,6 +25,13 @@ pub fn raise_descriptor_limit() {
 /// The limit for programs that this process starts; `None`: the limit was not raised.
 pub(crate) fn original_limit() -> Option<Rlimit> {
     ORIGINAL.get().copied()
+}
+
+/// This limit, or a higher one if a server with so many slots needs it.
+pub(crate) fn limit_for_slots(limit: Rlimit, slots: u32) -> Rlimit {
+    let needed = (FILES_OF_SLOT * u64::from(slots)).min(limit.maximum.unwrap_or(u64::MAX));
+    let current = limit.current.map(|current| current.max(needed));
+    Rlimit { current, ..limit }
 }
 
 /// How many files this process may have open after it has raised its limit.

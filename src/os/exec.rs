@@ -44,7 +44,7 @@ impl Image {
                 None => variables.remove(name),
             };
         }
-        variables.remove(std::ffi::OsStr::new("LISTEN_PID"));
+        variables.retain(|name, _| name != "LISTEN_PID" && name != "LISTEN_PIDFDID");
         let mut texts = Vec::new();
         let mut point_to = |bytes: Vec<u8>| -> io::Result<*const c_char> {
             let text = CString::new(bytes)?;

@@ -304,6 +304,15 @@ impl Family {
         !keeps_some
     }
 
+    /// The processes of `leader` whose parents have exited, except those that outlive it.
+    pub fn orphans(&self, leader: u32) -> impl Iterator<Item = u32> {
+        adopted().into_iter().flatten().filter(move |pid| {
+            let marks = Marks::of(*pid);
+            let is_its = marks.as_ref().is_some_and(|marks| marks.owner == self.mark) || group_of(*pid) == Some(leader);
+            is_its && marks.is_none_or(|marks| !marks.keep)
+        })
+    }
+
     /// Adds a process that could not be killed.
     pub fn add(&mut self, pid: u32) {
         self.found.insert((pid, start_ticks(pid).unwrap_or(0)), None);

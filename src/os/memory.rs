@@ -6,9 +6,9 @@ use std::fs;
 const PROCESSES_MAX: usize = 256;
 const THREADS_MAX: usize = 64;
 
-/// The resident bytes of a process and of its descendants. Pages that they share count for each one.
-pub fn resident_bytes(pid: u32) -> u64 {
-    let (mut pending, mut pages) = (vec![pid], 0);
+/// The resident bytes of some processes and of their descendants. Pages that they share count for each one.
+pub fn resident_bytes(mut pending: Vec<u32>) -> u64 {
+    let mut pages = 0;
     for _ in 0..PROCESSES_MAX {
         let Some(pid) = pending.pop() else { break };
         let sizes = fs::read_to_string(format!("/proc/{pid}/statm")).unwrap_or_default();

@@ -60,6 +60,11 @@ impl RoleThread {
         }
     }
 
+    /// Ends the current wait of the role.
+    pub fn wake(&self) {
+        self.stop.wake();
+    }
+
     /// The result of the role, if it has ended by itself. Then do not call [`end`](Self::end).
     pub fn take_result(&self) -> Option<Result<(), Failure>> {
         self.result.try_recv().ok()

@@ -157,6 +157,11 @@ impl Stop {
         requests.has_reload_request = true;
         requests.wake();
     }
+
+    /// Wakes the role without a request.
+    pub fn wake(&self) {
+        self.requests().wake();
+    }
 }
 
 /// Ends this process by a signal, from any thread. So the parent sees the true reason: after Ctrl-C, a shell ends its

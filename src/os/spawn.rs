@@ -25,7 +25,7 @@ use rustix::stdio::stdin;
 use super::Words;
 use super::exec::add_listen_pid;
 use crate::os::Stat;
-use crate::os::descriptors::original_limit;
+use crate::os::descriptors::{limit_for_slots, original_limit};
 
 /// The handler's file descriptor for control lines.
 const CONTROL_FD: libc::c_int = 3;
@@ -44,15 +44,19 @@ pub const LENDING_VARIABLE: &str = "ZHIT_LEND";
 ///
 /// Call this on the thread that starts the process, after all other changes of `command`. The start fails with `ESRCH`
 /// if the parent process has ended meanwhile. If the command has the variable `LISTEN_FDS`, it gets `LISTEN_PID`, too. If it
-/// has [`LENDING_VARIABLE`], it inherits that descriptor.
+/// has [`LENDING_VARIABLE`], it inherits that descriptor. If it has `ZHIT_SLOTS`, it may open enough files for them.
 ///
 /// `group_record`: two words into which the new process writes its group and start time before exec. So its processes
 /// can be found even if this process dies at once (rule L21).
 pub fn tie_to_this_thread(command: &mut Command, control: OwnedFd, group_record: Option<Words>) -> io::Result<()> {
     reserve_control_number();
     let (parent, file_limit) = (getpid(), original_limit());
-    let lending = command.get_envs().find(|(name, _)| *name == LENDING_VARIABLE);
-    let memory = lending.and_then(|(_, number)| number?.to_str()?.parse::<RawFd>().ok());
+    let number = |wanted: &str| {
+        let (_, number) = command.get_envs().find(|(name, _)| *name == wanted)?;
+        number?.to_str()?.parse::<RawFd>().ok()
+    };
+    let (memory, slots) = (number(LENDING_VARIABLE), number("ZHIT_SLOTS"));
+    let file_limit = file_limit.map(|limit| limit_for_slots(limit, slots.unwrap_or(0).unsigned_abs()));
     command.process_group(0);
     // SAFETY: the closure runs in the forked child, where only async-signal-safe calls are sound. It makes bare system
     // calls (rustix's linux_raw backend, `syscall`) and builds errors from numbers. Nothing allocates, locks or panics.

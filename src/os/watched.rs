@@ -7,6 +7,8 @@ use std::os::fd::AsFd as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use tracing::warn;
+
 /// Most files and directories to watch. Each page waits for a look at all of them, which takes some microseconds for each.
 pub const WATCHED_FILES_MAX: usize = 10_000;
 
@@ -16,8 +18,8 @@ const IGNORED_NAMES: [&str; 3] = ["__pycache__", "node_modules", VIM_PROBE];
 /// Vim creates this file to test whether it may write to a directory.
 const VIM_PROBE: &str = "4913";
 
-/// Ends of the names of backups, swap files and logs.
-const IGNORED_ENDS: [&str; 7] = ["~", "#", ".swp", ".swx", ".tmp", ".pyc", ".log"];
+/// Ends of the names of backups, swap files, logs and crash reports.
+const IGNORED_ENDS: [&str; 8] = ["~", "#", ".swp", ".swx", ".tmp", ".pyc", ".log", ".zhit.txt"];
 
 /// Device and inode.
 type FileId = (u64, u64);
@@ -43,6 +45,8 @@ pub struct WatchedFiles {
     /// The files of stdout and stderr.
     streams: Vec<FileId>,
     stamps: BTreeMap<PathBuf, Stamp>,
+    /// Whether the last look has reached the limit.
+    is_crowded: bool,
 }
 
 impl WatchedFiles {
@@ -58,13 +62,11 @@ impl WatchedFiles {
             outputs,
             streams: streams.map(|found| id_of(&found)).collect(),
             stamps: BTreeMap::new(),
+            is_crowded: false,
         };
         let (stamps, crowded) = files.look();
         if let Some(dir) = crowded {
-            return Err(format!(
-                "cannot watch {}: there are more than {WATCHED_FILES_MAX} files; name only the directories of your own code",
-                dir.display()
-            ));
+            return Err(too_many(dir));
         }
         files.stamps = stamps;
         Ok(files)
@@ -72,7 +74,11 @@ impl WatchedFiles {
 
     /// Looks at all files; `None`: they are as at the last look.
     pub fn take_change(&mut self) -> Option<Change> {
-        let (now, _) = self.look();
+        let (now, crowded) = self.look();
+        if let Some(dir) = crowded.filter(|_| !self.is_crowded) {
+            warn!("{}; until then, some edits are missed", too_many(dir));
+        }
+        self.is_crowded = crowded.is_some();
         let before = std::mem::replace(&mut self.stamps, now);
         let changed = self
             .stamps
@@ -100,7 +106,7 @@ impl WatchedFiles {
                 else {
                     continue;
                 };
-                if found.is_file() {
+                if found.is_file() && (path == *named || !is_core_file(&path)) {
                     stamps.insert(path, (id_of(&found), found.len(), found.ctime(), found.ctime_nsec()));
                 } else if found.is_dir() && skipped.insert(id_of(&found)) {
                     let entries = fs::read_dir(&path).into_iter().flatten().flatten();
@@ -114,6 +120,20 @@ impl WatchedFiles {
         }
         (stamps, crowded)
     }
+}
+
+fn too_many(dir: &Path) -> String {
+    format!(
+        "cannot watch {}: there are more than {WATCHED_FILES_MAX} files; name only the directories of your own code",
+        dir.display()
+    )
+}
+
+/// Whether the kernel or zhit gives this name to a core file: `core`, `core.4711`, `core.python3.4711` or `core.w1`.
+fn is_core_file(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let last = name.strip_prefix("core.").and_then(|rest| rest.rsplit('.').next());
+    name == "core" || last.is_some_and(|last| last.trim_start_matches('w').parse::<u64>().is_ok())
 }
 
 fn id_of(found: &Metadata) -> FileId {
@@ -169,6 +189,10 @@ mod tests {
             "#a.py#",
             "4913",
             "a.log",
+            "core",
+            "core.4711",
+            "core.w1",
+            "w1-4711.zhit.txt",
         ] {
             fs::write(at(name), "x").unwrap();
         }
@@ -177,6 +201,9 @@ mod tests {
         assert_eq!(changed(&mut files), None);
         fs::write(at("lib/a.py"), "x").unwrap();
         assert_eq!(changed(&mut files), Some((at("lib/a.py"), false)));
+        fs::create_dir(at("lib/core")).unwrap();
+        fs::write(at("lib/core/core.py"), "x").unwrap();
+        assert_eq!(changed(&mut files), Some((at("lib/core/core.py"), false)));
     }
 
     #[test]

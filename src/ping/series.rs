@@ -251,7 +251,7 @@ impl Series<'_> {
 pub(super) fn has_slot(pong: &Pong, pool: Option<&str>) -> bool {
     let is_in_pool = |worker: &PongWorker| pool.is_none_or(|pool| worker.pool == pool);
     let is_ready = |worker: &PongWorker| {
-        let is_missing = worker.draining || worker.silent || worker.expected;
+        let is_missing = worker.draining || worker.silent || worker.expected || worker.processes.is_exiting;
         worker.slots > 0 && !is_missing && worker.server == ServerState::Working
     };
     pong.workers.iter().any(|worker| is_in_pool(worker) && is_ready(worker))

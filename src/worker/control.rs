@@ -269,7 +269,8 @@ impl Control {
     fn check_server_state(&mut self) {
         let new = self.worker.servers.readiness();
         let old = &self.readiness;
-        let is_news = (new.state, &new.trouble, new.unstarted) != (old.state, &old.trouble, old.unstarted);
+        let is_news = (new.state, &new.trouble, new.unstarted, new.is_exiting)
+            != (old.state, &old.trouble, old.unstarted, old.is_exiting);
         if is_news {
             self.heartbeats.register_at = Moment::ZERO;
         }

@@ -1,13 +1,15 @@
 //! What `zhit serve` asks of its worker, beyond the options.
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, OnceLock};
+use std::time::Duration;
 
 use tracing::info;
+use zhit_core::protocol::Moment;
 
 use super::WorkerOptions;
-use crate::os::notify;
 use crate::os::watched::WatchedFiles;
+use crate::os::{clock, notify};
 use crate::term::log::FOREGROUND;
 
 /// A worker with this is ready only when all its processes work, and it fails if one of them cannot start before that. With a
@@ -23,6 +25,7 @@ pub struct Foreground {
     for_keeper: Option<String>,
     is_serving: AtomicBool,
     is_ready: AtomicBool,
+    ends_at: OnceLock<Moment>,
 }
 
 impl Foreground {
@@ -35,7 +38,18 @@ impl Foreground {
             for_keeper,
             is_serving: AtomicBool::new(false),
             is_ready: AtomicBool::new(false),
+            ends_at: OnceLock::new(),
         }
+    }
+
+    /// The command exits. Its listener and its worker share this grace.
+    pub fn end_within(&self, grace: Duration) {
+        self.ends_at.get_or_init(|| clock::now() + grace);
+    }
+
+    /// When this grace is over; `None`: the command goes on.
+    pub(super) fn ends_at(&self) -> Option<Moment> {
+        self.ends_at.get().copied()
     }
 
     pub(super) const fn is_kept(&self) -> bool {

@@ -17,9 +17,8 @@ use crate::os::descriptors_max;
 /// Open files of a worker besides those of its slots.
 const WORKER_FILES: usize = 40;
 
-/// How many slots can serve requests at the same time if the worker may open this many files; at least one.
-pub fn slots_max(handler: &Handler, files: usize) -> u32 {
-    let files_of_slot = match handler {
+fn files_of_slot(handler: &Handler) -> usize {
+    match handler {
         // Only the connection to the broker. Without room for more, clients reach the slot through the broker.
         Handler::Builtin(_) => 3,
         // Also the socket, the pipe and the probe of a process, and of its successor.
@@ -29,8 +28,12 @@ pub fn slots_max(handler: &Handler, files: usize) -> u32 {
         // Also pipes. While the process starts, both ends are open.
         Handler::Command(_) | Handler::Shell(_) => 20,
         Handler::Coprocess { warm, .. } => 20 + 5 * *warm as usize,
-    };
-    let slots = files.saturating_sub(WORKER_FILES) / files_of_slot;
+    }
+}
+
+/// How many slots can serve requests at the same time if the worker may open this many files; at least one.
+pub fn slots_max(handler: &Handler, files: usize) -> u32 {
+    let slots = files.saturating_sub(WORKER_FILES) / files_of_slot(handler);
     u32::try_from(slots).unwrap_or(u32::MAX).max(1)
 }
 
@@ -88,6 +91,11 @@ impl WorkerOptions {
     /// Number of server processes that serve at the same time.
     pub fn processes(&self) -> u32 {
         self.handler.upkeep().processes.unwrap_or(1).min(self.slots)
+    }
+
+    /// How many files the worker needs.
+    pub fn files(&self) -> usize {
+        WORKER_FILES + self.slots as usize * files_of_slot(&self.handler)
     }
 
     /// Why the worker has fewer slots than it was given, for people; empty: it has all of them.

@@ -29,6 +29,9 @@ use crate::worker::{Foreground, WorkerOptions};
 /// How long a killed worker waits for its slots to kill their handlers; the process has 200 ms in all.
 const KILL_WAIT: Duration = Duration::from_millis(100);
 
+/// If `zhit serve` has used up its grace, its servers still have this long to exit.
+const SERVER_EXIT_MIN: Duration = Duration::from_millis(500);
+
 /// Runs until `stop` asks the worker to exit.
 ///
 /// `open` opens the runtime directory. If another program removes the worker's files there, the worker calls `open`
@@ -303,12 +306,14 @@ impl Entry {
         control.drain()?;
         worker.servers.drain();
         let (mut until, mut is_abandoned) = (None, false);
+        let is_kept = worker.foreground.as_ref().is_some_and(|one| one.is_kept());
+        let ends_at = || worker.foreground.as_ref().filter(|_| !is_kept)?.ends_at();
         loop {
             // Also if nothing runs, because the service manager must learn of it.
             if until.is_none() && (stop.stage() > 0 || !has_successor) {
                 notify::stopping();
                 worker.servers.exit();
-                until = Some(clock::now() + worker.options.grace);
+                until = Some(ends_at().unwrap_or_else(|| clock::now() + worker.options.grace));
                 let grace = humantime::format_duration(worker.options.grace);
                 info!("exiting; running Hits have {grace} to finish");
             }
@@ -316,11 +321,10 @@ impl Entry {
             if is_idle || stop.stage() >= 2 {
                 break;
             }
-            control.turn(interval)?;
-            let is_kept = worker
-                .foreground
-                .as_ref()
-                .is_some_and(|foreground| foreground.is_kept());
+            let left = until
+                .filter(|_| !is_abandoned && !is_kept)
+                .map(|until| until.since(clock::now()));
+            control.turn(left.unwrap_or(interval))?;
             if !is_abandoned && !is_kept && until.is_some_and(|until| clock::now() >= until) {
                 warn!("the grace is over; ending the remaining Hits");
                 is_abandoned = true;
@@ -334,6 +338,9 @@ impl Entry {
             while clock::now() < until && !control.have_slots_ended() {
                 control.turn(until.since(clock::now()))?;
             }
+        }
+        if let Some(at) = ends_at() {
+            worker.servers.hurry(at.since(clock::now()).max(SERVER_EXIT_MIN));
         }
         // No Hit uses a server any more.
         worker.servers.leave();

@@ -7,7 +7,7 @@
 //! | `supervisor` | starts and watches the servers, on the worker's control thread |
 //! | `restart`, `attempt` | start them again after a change of their files, and keep the result, for `zhit serve` |
 //! | `probe` | finds out whether a server takes connections |
-//! | `process`, `socket` | a server process, and its socket |
+//! | `process`, `record`, `socket` | a server process, what all threads know about it, and its socket |
 //! | `debugger`, `silence` | remember what debuggers do with a server, and how long it has not answered |
 //! | `claim`, `dial` | the share of a Hit in a server, and how it connects |
 //! | `connection`, `lend` | serve a Hit over its connection |
@@ -15,6 +15,9 @@
 //! | `crashes` | writes reports about servers that crash or hang |
 //!
 //! [`zhit_core::diagnosis`] decides what to do about a server that fails, and [`zhit_core::fleet`] when servers start and end.
+//!
+//! A crash takes this way: `supervisor` notices the exit, `crashes` writes the report, the `record` keeps the sentence about it, and the
+//! `claim` of each Hit passes this sentence to its page.
 
 mod attempt;
 mod broadcast;
@@ -29,6 +32,7 @@ pub mod lend;
 mod lent;
 mod probe;
 mod process;
+mod record;
 mod registry;
 mod restart;
 mod servers;

@@ -626,6 +626,8 @@ fn processes() -> Processes {
     Processes {
         list: vec![process],
         unstarted: 1,
+        stuck: 2,
+        is_exiting: true,
         history: Some(Box::new(ServerHistory {
             starts: 9,
             crashes: 2,

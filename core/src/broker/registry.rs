@@ -491,7 +491,7 @@ impl Registry {
             pool: worker.pool.clone(),
             slots: worker.slots_count(),
             busy: worker.busy,
-            hung: worker.count_hung(now, patience),
+            hung: worker.count_hung(now, patience).saturating_add(worker.processes.stuck),
             silent_ms: milliseconds(now.since(worker.last_message_at)),
             loop_stopped_ms: milliseconds(worker.loop_stopped_for(now, 0)),
             draining: worker.is_draining,

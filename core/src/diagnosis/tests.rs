@@ -1,7 +1,6 @@
-//! The rows of the table "the server / the worker" of docs/how-it-works.md, in their order.
-
 use super::*;
 use crate::fleet::Policy;
+use crate::protocol::Moment;
 
 const GRACE: Duration = Duration::from_secs(10);
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -21,6 +20,7 @@ impl Bench {
             id: 1,
             address: None,
             pid: 7,
+            has_library: false,
             timing: Timing::default(),
             has_no_deadlines: false,
         };
@@ -63,7 +63,7 @@ impl Bench {
     fn works(&mut self, id: ServerId) {
         self.now += GRACE;
         self.fleet.on_tick(self.now, &mut Vec::new());
-        assert!(self.fleet.on_works(self.now, id, &mut Vec::new()));
+        assert!(self.fleet.on(self.now, id, Event::Works, &mut Vec::new()));
     }
 
     fn verdict(&self, symptom: Symptom) -> Verdict {
@@ -78,8 +78,7 @@ impl Bench {
             otherwise,
             ..
         } = self.verdict(symptom);
-        let is_news =
-            event.is_some_and(|event| event.report(&mut self.fleet, self.now, self.facts.id, &mut Vec::new()));
+        let is_news = event.is_some_and(|event| self.fleet.on(self.now, self.facts.id, event, &mut Vec::new()));
         (event, if is_news { if_news } else { otherwise })
     }
 
@@ -318,7 +317,7 @@ fn hits_that_wait_for_a_held_server_get_another_one() {
     assert_eq!(bench.show(held(long, false)), (Some(Event::Held), None));
     let mut bench = Bench::serving();
     bench.renew(true);
-    bench.fleet.on_failed(bench.now, 1, &mut Vec::new());
+    bench.fleet.on(bench.now, 1, Event::Failed, &mut Vec::new());
     bench.works(2);
     bench.facts.id = 2;
     assert_eq!(

@@ -1,6 +1,6 @@
 //! One position of a fleet: the server that serves there, its successor, and old servers that finish their Hits. Pure.
 //!
-//! This table says what an event does to a server. *Actions* are for the caller.
+//! Each [`Event`] leads to some *steps*. This table says what a step does to a server. *Actions* are for the caller.
 //!
 //! | state | `Due` | `Works` | `Begun` | `Replied` | `Silent` | `Failed` | `Replaced` | `Idle` |
 //! |---|---|---|---|---|---|---|---|---|
@@ -18,19 +18,20 @@
 //!
 //! 1. SIGHUP, `--max-hits`, `--max-memory` and a hang add a server. It replaces servers that do not serve yet.
 //! 2. When it serves, it replaces all older ones. Until then, the old server gets the new Hits, unless it hangs.
-//! 3. After a hang, and if a new version is to replace a server that works, one reply must prove that the new server works.
-//!    Until then it gets one Hit in each grace: only a reply shows that a server does not hang, and some replies take hours.
-//!    While an older version serves, here or in another position, a reply that fails proves nothing.
+//! 3. After a hang, one reply must prove that the new server works. Until then it gets one Hit in each grace: only a reply shows that a
+//!    server does not hang, and some replies take hours. A new version must pass its [`Trial`].
 //! 4. With `--stop-first`, a new server replaces all older ones at once, and starts when they have ended.
-//! 5. A process has a place for each slot. If a Hit is over and the process has not ended it, the Hit keeps its place.
+//! 5. A server has a place for each slot. If a Hit is over and the server has not ended it, the Hit keeps its place.
 //! 6. A process that [belongs to its Hit](Policy::belongs_to_hit) gets no Hit after it is worn out, and a request that crashes it
-//!    causes no pause.
+//!    causes no pause. So its successor starts early enough, and rests as a *spare*, for at most the grace. With `--stop-first`, the
+//!    first processes of the positions get fewer Hits instead, each another share.
 //! 7. A [restart](super::Fleet::restart) replaces all servers before the new one starts, so no Hit gets the old version.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{Action, Policy, ServerId, Summary};
+use super::trial::Trial;
+use super::{Action, Event, Policy, ServerId, Summary};
 use crate::protocol::Moment;
 use crate::protocol::message::ProcessState;
 
@@ -49,42 +50,51 @@ const DEBUGGED_PAUSE: Duration = Duration::from_secs(1);
 /// Time in which an aborted server can print its stack, and begin its core file.
 const ABORTED_FOR: Duration = Duration::from_millis(100);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The pace of the Hits is measured so many times in the life of a process.
+const PACES: u32 = 8;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum State {
-    Waiting { start_at: Moment },
+    Waiting {
+        start_at: Moment,
+    },
+    #[default]
     Starting,
-    Resting { until: Moment },
+    Resting {
+        until: Moment,
+    },
     Trying,
-    Serving { since: Moment },
-    Finishing { stop_at: Option<Moment> },
-    Stopping { kill_at: Option<Moment> },
+    Serving {
+        since: Moment,
+    },
+    Finishing {
+        stop_at: Option<Moment>,
+    },
+    Stopping {
+        kill_at: Option<Moment>,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Event {
+enum Step {
     /// The time in its state has come.
     Due,
-    /// The server takes connections.
     Works,
     /// A Hit has begun.
     Begun,
-    /// The server has replied to a Hit.
     Replied,
-    /// A deadline has passed, and the server has replied to no Hit for the grace.
     Silent,
-    /// The process has ended, or the address does not answer.
     Failed,
     /// The server gets no new Hits any more.
     Replaced,
     /// The last Hit of the server has ended.
     Idle,
-    /// The process belongs to a Hit, and has not ended it in time.
     Overdue,
     /// The process gets no other Hit. Its open ones may take their time, even with `--stop-first`.
     WornOut,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 struct Server {
     state: State,
     /// Number of Hits since the last start.
@@ -99,6 +109,10 @@ struct Server {
     replied: u32,
     /// Whether it has begun a request since its last start.
     has_run: bool,
+    /// Whether it waits until its predecessor is worn out.
+    is_spare: bool,
+    /// When it has started, or when the pace was last measured.
+    since: Moment,
 }
 
 impl Server {
@@ -114,56 +128,162 @@ impl Server {
     }
 }
 
-/// Why a reply must show that the next server works.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Doubt {
-    /// Its program or address may have changed. This matters only if an older server works.
-    NewVersion,
-    /// The last server has hung.
-    Hang,
-}
-
-/// The servers of a position. There are none before the first [`renew`](Self::renew).
-#[derive(Debug)]
-pub(super) struct Position {
+/// The servers of a position. There are none before the first renewal.
+#[derive(Debug, Default)]
+pub struct Position {
     servers: BTreeMap<ServerId, Server>,
     newest: ServerId,
     /// The difference between the ids of a server and its successor.
     stride: u64,
     /// The newest server that has got all new Hits, or has passed its trial.
     served: Option<ServerId>,
-    /// Whether an older version serves in any position, and the new one is not proven.
-    has_fallback: bool,
+    /// The trial that holds for this server and newer ones.
+    trial: Option<(ServerId, Trial)>,
+    /// A server has hung. This holds until the one with this id or a newer one has replied.
+    doubted: Option<ServerId>,
     policy: Policy,
     /// Whether new Hits need a server.
     is_wanted: bool,
     /// Number of failures since a server has worked.
     failures: u32,
-    /// Holds until this server or a newer one has replied.
-    doubt: Option<(Doubt, ServerId)>,
+    /// See [`Fleet::set_stuck`](super::Fleet::set_stuck).
+    pub(super) stuck: u32,
+    /// How long the last start has taken, and the time between two Hits.
+    start_time: Duration,
+    pace: Option<Duration>,
 }
 
 impl Position {
     /// The position with this index among `count`.
     pub(super) fn new(index: u64, count: u64) -> Self {
         Self {
-            servers: BTreeMap::new(),
             newest: index,
             stride: count,
-            served: None,
-            has_fallback: false,
-            policy: Policy::default(),
-            is_wanted: false,
-            failures: 0,
-            doubt: None,
+            ..Self::default()
         }
+    }
+
+    /// Handles an event. Returns whether it is news.
+    pub(super) fn on(&mut self, now: Moment, id: ServerId, event: Event, out: &mut Vec<Action>) -> bool {
+        let (is_in_use, has_started, is_sure) = (self.is_in_use(id), self.has_started(id), self.is_sure());
+        let (policy, is_newest) = (self.policy, self.is_wanted && id == self.newest);
+        let Some(server) = self.servers.get_mut(&id) else {
+            return false;
+        };
+        match event {
+            Event::Works if server.state == State::Starting => {
+                self.start_time = now.since(server.since);
+                self.step(now, id, Step::Works, out);
+            }
+            Event::Replied => {
+                (server.replied, server.has_run) = (server.replied.saturating_add(1), true);
+                if self.trial_of(id).is_none() {
+                    self.on(now, id, Event::Succeeded, out);
+                }
+            }
+            Event::Succeeded => {
+                // With `--max-hits 1`, the server was replaced when this Hit began.
+                self.on_proof(id);
+                self.step(now, id, Step::Replied, out);
+            }
+            // The worker may know the end of the process already, or not yet.
+            Event::LostRequest if policy.belongs_to_hit && is_sure => match &mut server.state {
+                State::Waiting { start_at } => (*start_at, self.failures) = (now, 0),
+                State::Starting => self.failures = 0,
+                _ => server.has_run = true,
+            },
+            Event::LostRequest => {}
+            Event::Released | Event::BroadcastEnded => {
+                *(if event == Event::Released {
+                    &mut server.open
+                } else {
+                    &mut server.broadcasts
+                }) -= 1;
+                self.stop_if_idle(now, id, out);
+            }
+            Event::PlaceKept => server.unended += 1,
+            Event::PlaceFreed => server.unended = server.unended.saturating_sub(1),
+            Event::Failed => return self.on_failed(now, id, out),
+            Event::Hung if is_in_use => {
+                self.failures = if server.replied > 0 { 0 } else { self.failures + 1 };
+                if is_newest {
+                    self.doubted = Some(id + 1);
+                    self.add(now, out);
+                }
+                self.step(now, id, Step::Replaced, out);
+            }
+            Event::Silent if self.is_wanted && is_in_use && is_sure => {
+                self.doubted = Some(id);
+                self.step(now, id, Step::Silent, out);
+            }
+            Event::StuckHit => return self.replace(now, id, 0, out),
+            Event::Held if !policy.stops_first => return self.replace(now, id, 0, out),
+            Event::Debugged => {
+                let stop_at = Some(now + DEBUGGED_PAUSE);
+                server.state = State::Finishing { stop_at };
+            }
+            Event::Overdue if has_started => {
+                self.step(now, id, Step::Overdue, out);
+                self.replace(now, id, 0, out);
+            }
+            // If a process is too large before its first Hit, its successor would be, too.
+            Event::WornOut if server.begun > 0 && self.is_wanted && is_in_use => {
+                if policy.belongs_to_hit {
+                    self.step(now, id, Step::WornOut, out);
+                }
+                return self.replace(now, id, 0, out) || policy.belongs_to_hit;
+            }
+            Event::Retired if is_in_use => {
+                // If it has had no Hit, its successor may do the same.
+                let failures = if server.begun > 0 { 0 } else { self.failures + 1 };
+                self.step(now, id, Step::WornOut, out);
+                self.replace(now, id, failures, out);
+            }
+            _ => return false,
+        }
+        true
+    }
+
+    /// Returns whether the next start must wait, because the server has failed too soon.
+    fn on_failed(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
+        self.step(now, id, Step::Failed, out);
+        self.servers.get(&id).is_some_and(|server| {
+            // Its slot may not have noticed yet that the process has begun a request.
+            let may_be_excused = self.policy.belongs_to_hit && server.open > 0 && self.failures == 1;
+            matches!(server.state, State::Waiting { start_at } if start_at > now) && !may_be_excused
+        })
+    }
+
+    /// Adds a successor after the pause for so many failures, unless there is one. Returns whether that is new.
+    fn replace(&mut self, now: Moment, id: ServerId, failures: u32, out: &mut Vec<Action>) -> bool {
+        let is_new = self.is_wanted && id == self.newest;
+        if is_new {
+            self.failures = failures;
+            self.add(now, out);
+        }
+        is_new
+    }
+
+    /// This server works.
+    fn on_proof(&mut self, id: ServerId) {
+        self.served = self.served.max(Some(id));
+        self.doubted.take_if(|first| id >= *first);
+    }
+
+    /// Whether no reply must show that the next server works.
+    const fn is_sure(&self) -> bool {
+        self.trial.is_none() && self.doubted.is_none()
+    }
+
+    fn trial_of(&self, id: ServerId) -> Option<Trial> {
+        self.trial.filter(|(first, _)| id >= *first).map(|(_, trial)| trial)
     }
 
     /// Changes the state of a server as the table says.
     #[expect(clippy::match_same_arms, reason = "the arms are in the order of the table")]
-    fn on(&mut self, now: Moment, id: ServerId, event: Event, out: &mut Vec<Action>) {
-        use Event::{Begun, Due, Failed, Idle, Overdue, Replaced, Replied, Silent, Works, WornOut};
+    fn step(&mut self, now: Moment, id: ServerId, step: Step, out: &mut Vec<Action>) {
         use State::{Finishing, Resting, Serving, Starting, Stopping, Trying, Waiting};
+        use Step::{Begun, Due, Failed, Idle, Overdue, Replaced, Replied, Silent, Works, WornOut};
         let Some(mut server) = self.servers.get(&id).copied() else {
             return;
         };
@@ -172,11 +292,14 @@ impl Position {
             kill_at: Some(now + grace),
         };
         let stop_at = stops_first.then(|| now + grace);
-        let (next, action) = match (server.state, event) {
+        let (next, action) = match (server.state, step) {
             (Waiting { .. }, Due) => (Some(Starting), Some(Action::Start(id))),
             (Waiting { .. }, Replaced) => (None, None),
+            (Starting, Works) if server.is_spare && self.current().is_some() => {
+                (Some(Resting { until: now + grace }), None)
+            }
             (Starting, Works) => (Some(self.after_start(now, id)), None),
-            (Resting { .. }, Due) if self.doubt.is_some() => (Some(Trying), None),
+            (Resting { .. }, Due) if !self.is_sure() => (Some(Trying), None),
             (Resting { .. }, Due) | (Resting { .. } | Trying, Replied) => (Some(Serving { since: now }), None),
             (Trying, Begun) | (Serving { .. }, Silent) => (Some(Resting { until: now + grace }), None),
             (Starting | Resting { .. } | Trying, Failed) => (Some(self.waiting(now, false)), Some(Action::Refuse(id))),
@@ -203,17 +326,24 @@ impl Position {
             return out.push(Action::Remove(id));
         };
         if next == Starting {
-            (server.begun, server.replied, server.unended, server.has_run) = (0, 0, 0, false);
+            (
+                server.begun,
+                server.replied,
+                server.unended,
+                server.has_run,
+                server.since,
+            ) = (0, 0, 0, false, now);
         }
+        server.is_spare &=
+            matches!(next, Waiting { .. } | Starting) || (step == Works && matches!(next, Resting { .. }));
         server.state = next;
         self.servers.insert(id, server);
         match next {
             Serving { .. } => {
-                self.served = self.served.max(Some(id));
-                self.doubt.take_if(|(_, first)| id >= *first);
+                self.on_proof(id);
                 self.replace_older(now, id, out);
             }
-            Waiting { .. } if !self.is_wanted => self.on(now, id, Replaced, out),
+            Waiting { .. } if !self.is_wanted => self.step(now, id, Replaced, out),
             Finishing { .. } => self.stop_if_idle(now, id, out),
             _ => {}
         }
@@ -221,12 +351,14 @@ impl Position {
 
     /// The state of a server that has started and takes connections.
     fn after_start(&self, now: Moment, id: ServerId) -> State {
-        let until = now + STEADY_AFTER;
-        match self.doubt.filter(|(_, first)| id >= *first) {
-            Some(_) if self.current().is_some() => State::Resting { until },
-            Some((Doubt::Hang, _)) => State::Trying,
-            Some((Doubt::NewVersion, _)) if self.has_fallback => State::Trying,
-            _ => State::Serving { since: now },
+        let is_doubted = self.doubted.is_some_and(|first| id >= first);
+        match self.trial_of(id) {
+            None if !is_doubted => State::Serving { since: now },
+            _ if self.current().is_some() => State::Resting {
+                until: now + STEADY_AFTER,
+            },
+            None => State::Trying,
+            Some(_) => State::Resting { until: now },
         }
     }
 
@@ -247,7 +379,7 @@ impl Position {
 
     fn replace_older(&mut self, now: Moment, than: ServerId, out: &mut Vec<Action>) {
         for id in self.ids(|id, _| id < than) {
-            self.on(now, id, Event::Replaced, out);
+            self.step(now, id, Step::Replaced, out);
         }
     }
 
@@ -260,28 +392,17 @@ impl Position {
     fn add(&mut self, now: Moment, out: &mut Vec<Action>) {
         let all = self.policy.stops_first;
         for id in self.ids(|_, state| all || !matches!(state, State::Serving { .. })) {
-            self.on(now, id, Event::Replaced, out);
+            self.step(now, id, Step::Replaced, out);
         }
         self.newest += self.stride;
-        let server = Server {
-            state: State::Waiting {
-                start_at: now + self.pause(),
-            },
-            begun: 0,
-            open: 0,
-            unended: 0,
-            broadcasts: 0,
-            replied: 0,
-            has_run: false,
-        };
-        self.servers.insert(self.newest, server);
+        let start_at = now + self.pause();
+        self.servers.entry(self.newest).or_default().state = State::Waiting { start_at };
     }
 
-    /// Adds a server for new Hits, because its program or address may be new. `is_proven`: it has passed its trial in another
-    /// position. Returns its id.
-    pub(super) fn renew(&mut self, now: Moment, policy: Policy, is_proven: bool, out: &mut Vec<Action>) -> ServerId {
+    /// Adds a server for new Hits, because its program or address may be new. Returns its id.
+    pub(super) fn renew(&mut self, now: Moment, policy: Policy, out: &mut Vec<Action>) -> ServerId {
         (self.policy, self.is_wanted, self.failures) = (policy, true, 0);
-        self.doubt = (!is_proven).then_some((Doubt::NewVersion, self.newest + 1));
+        (self.trial, self.doubted) = (None, None);
         self.add(now, out);
         self.newest
     }
@@ -289,7 +410,7 @@ impl Position {
     /// Replaces all servers now, by one that starts at `start_at` and needs no trial. Returns its id.
     pub(super) fn restart(&mut self, now: Moment, policy: Policy, start_at: Moment, out: &mut Vec<Action>) -> ServerId {
         self.replace_older(now, ServerId::MAX, out);
-        let id = self.renew(now, policy, true, out);
+        let id = self.renew(now, policy, out);
         self.servers
             .entry(id)
             .and_modify(|server| server.state = State::Waiting { start_at });
@@ -302,7 +423,7 @@ impl Position {
         for id in self.ids(|_, state| !matches!(state, State::Serving { .. })) {
             let has_hits = self.servers.get(&id).is_some_and(|server| server.open > 0);
             if !(has_hits && self.is_starting(id)) {
-                self.on(now, id, Event::Replaced, out);
+                self.step(now, id, Step::Replaced, out);
             }
         }
     }
@@ -313,54 +434,13 @@ impl Position {
         self.replace_older(now, ServerId::MAX, out);
     }
 
-    /// A server takes connections. Returns whether that is new.
-    pub(super) fn on_works(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
-        let is_new = self.is_starting(id);
-        self.on(now, id, Event::Works, out);
-        is_new
-    }
-
-    /// The process of a server has ended, or its address does not answer. Returns whether the next start must wait,
-    /// because the server has failed too soon.
-    pub(super) fn on_failed(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
-        self.on(now, id, Event::Failed, out);
-        let Some(server) = self.servers.get(&id) else {
-            return false;
-        };
-        // Its slot may not have noticed yet that the process has begun a request.
-        let may_be_excused = self.policy.belongs_to_hit && server.open > 0 && self.failures == 1;
-        matches!(server.state, State::Waiting { start_at } if start_at > now) && !may_be_excused
-    }
-
-    /// A process has closed the connection of a Hit in which it had begun a request. The worker may know its end already, or not yet.
-    pub(super) fn on_lost_request(&mut self, now: Moment, id: ServerId) {
-        let is_excused = self.policy.belongs_to_hit && self.doubt.is_none();
-        let Some(server) = self.servers.get_mut(&id).filter(|_| is_excused) else {
-            return;
-        };
-        match &mut server.state {
-            State::Waiting { start_at } => (*start_at, self.failures) = (now, 0),
-            State::Starting => self.failures = 0,
-            _ => server.has_run = true,
+    pub(super) fn hurry(&mut self, now: Moment, grace: Duration) {
+        self.policy.grace = grace;
+        for server in self.servers.values_mut() {
+            if let State::Stopping { kill_at: Some(at) } = &mut server.state {
+                *at = (*at).min(now + grace);
+            }
         }
-    }
-
-    /// A server has begun the first reply of a Hit.
-    pub(super) fn on_reply(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) {
-        if let Some(server) = self.servers.get_mut(&id) {
-            (server.replied, server.has_run) = (server.replied.saturating_add(1), true);
-        }
-        if !(self.has_fallback && self.doubt.is_some_and(|(_, first)| id >= first)) {
-            self.on_success(now, id, out);
-        }
-    }
-
-    /// A request has succeeded.
-    pub(super) fn on_success(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) {
-        // With `--max-hits 1`, the server was replaced when this Hit began.
-        self.served = self.served.max(Some(id));
-        self.doubt.take_if(|(_, first)| id >= *first);
-        self.on(now, id, Event::Replied, out);
     }
 
     /// Whether an older server than this one gets all new Hits.
@@ -369,111 +449,44 @@ impl Position {
         older.any(|(_, server)| matches!(server.state, State::Serving { .. }))
     }
 
-    /// A process that belongs to its Hit has not ended it in time. It is aborted, and the next one starts at once. Returns whether that
-    /// is new.
-    pub(super) fn on_overdue(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
-        if !self.has_started(id) {
-            return false;
-        }
-        let is_newest = id == self.newest;
-        self.on(now, id, Event::Overdue, out);
-        if self.is_wanted && is_newest {
-            self.failures = 0;
-            self.add(now, out);
-        }
-        true
-    }
-
-    /// A server has had its last Hit, or has grown too large. Returns whether that is new.
-    pub(super) fn on_worn_out(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
-        // If a process is too large before its first Hit, its successor would be, too.
-        let is_used = self.servers.get(&id).is_some_and(|server| server.begun > 0);
-        if !(is_used && self.is_wanted && self.is_in_use(id)) {
-            return false;
-        }
-        if self.policy.belongs_to_hit {
-            self.on(now, id, Event::WornOut, out);
-        }
-        self.on_stuck_hit(now, id, out) || self.policy.belongs_to_hit
-    }
-
-    /// A process asks to be replaced, and gets no other Hit. If it has had none, its successor may do the same, so it starts after a
-    /// pause. Returns whether that is new.
-    pub(super) fn on_retired(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
-        let Some(server) = self.servers.get(&id).filter(|_| self.is_in_use(id)) else {
-            return false;
-        };
-        self.failures = if server.begun > 0 { 0 } else { self.failures + 1 };
-        self.on(now, id, Event::WornOut, out);
-        if self.is_wanted && id == self.newest {
-            self.add(now, out);
-        }
-        true
-    }
-
-    /// A deadline has passed, and the server has replied to no Hit for the grace. Returns whether that is new.
-    pub(super) fn on_silent(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
-        let is_new = self.is_wanted && self.is_in_use(id) && self.doubt.is_none();
-        if is_new {
-            self.doubt = Some((Doubt::Hang, id));
-            self.on(now, id, Event::Silent, out);
-        }
-        is_new
-    }
-
-    /// A server runs, but cannot be used: another one must take its place. Returns whether that is new.
-    pub(super) fn on_hung(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
-        let Some(server) = self.servers.get(&id).filter(|_| self.is_in_use(id)) else {
-            return false;
-        };
-        self.failures = if server.replied > 0 { 0 } else { self.failures + 1 };
-        if self.is_wanted && id == self.newest {
-            self.doubt = Some((Doubt::Hang, id + 1));
-            self.add(now, out);
-        }
-        self.on(now, id, Event::Replaced, out);
-        true
-    }
-
-    /// A server has left a Hit open, and serves others. Another one takes its place when it works. Returns whether that is
-    /// new.
-    pub(super) fn on_stuck_hit(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
-        let is_new = self.is_wanted && id == self.newest;
-        if is_new {
-            self.failures = 0;
-            self.add(now, out);
-        }
-        is_new
-    }
-
-    /// A debugger holds a server. Another one takes its place when it works, unless only one may run. Returns whether that
-    /// is new.
-    pub(super) fn on_held(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
-        !self.policy.stops_first && self.on_stuck_hit(now, id, out)
-    }
-
-    /// A debugger is attached to a server that was to be stopped or killed. The server ends after the debugger.
-    pub(super) fn on_debugged(&mut self, now: Moment, id: ServerId) {
-        if let Some(server) = self.servers.get_mut(&id) {
-            let stop_at = Some(now + DEBUGGED_PAUSE);
-            server.state = State::Finishing { stop_at };
-        }
-    }
-
     /// A Hit begins on this server.
     pub(super) fn claim(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) {
+        let (policy, hits_max) = (self.policy, self.hits_max(id));
         let Some(server) = self.servers.get_mut(&id) else {
             return;
         };
         (server.begun, server.open) = (server.begun.saturating_add(1), server.open + 1);
-        if self.policy.max_hits.is_some_and(|max| server.begun >= max) {
-            self.on_worn_out(now, id, out);
+        let (left, measured) = (hits_max.saturating_sub(server.begun), (hits_max / PACES).max(1));
+        if (server.begun - 1) % measured == 0 {
+            let span = now.since(std::mem::replace(&mut server.since, now));
+            self.pace = (server.begun > 1).then(|| span / measured).or(self.pace);
         }
-        self.on(now, id, Event::Begun, out);
+        let ends_soon = self
+            .pace
+            .is_some_and(|pace| pace.saturating_mul(left) <= self.start_time);
+        if policy.max_hits.is_some() && left == 0 {
+            self.on(now, id, Event::WornOut, out);
+        } else if policy.max_hits.is_some()
+            && ends_soon
+            && policy.belongs_to_hit
+            && !policy.stops_first
+            && self.is_sure()
+            && self.replace(now, id, 0, out)
+        {
+            self.servers.entry(self.newest).or_default().is_spare = true;
+        }
+        self.step(now, id, Step::Begun, out);
     }
 
-    /// A broadcast begins. Returns the servers that must answer it: all that have started. If their last Hit ends, they
-    /// stay until the [end](Self::end_broadcast) of the broadcast.
+    /// How many Hits this server gets.
+    fn hits_max(&self, id: ServerId) -> u32 {
+        let most = self.policy.max_hits.unwrap_or(u32::MAX);
+        let is_first = self.policy.stops_first && id < 2 * self.stride;
+        let share = if is_first { id % self.stride + 1 } else { self.stride };
+        (u64::from(most) * share).div_ceil(self.stride) as u32
+    }
+
+    /// A broadcast begins. Returns the servers that must answer it.
     pub(super) fn begin_broadcast(&mut self) -> Vec<ServerId> {
         let mut ids = self.ids(|_, _| true);
         ids.retain(|id| self.has_started(*id));
@@ -484,44 +497,16 @@ impl Position {
     }
 
     /// Whether a server has started and was not asked to exit.
-    pub(super) fn has_started(&self, id: ServerId) -> bool {
+    pub fn has_started(&self, id: ServerId) -> bool {
         let state = self.servers.get(&id).map(|server| server.state);
         !matches!(state, None | Some(State::Waiting { .. } | State::Stopping { .. }))
-    }
-
-    /// A server has answered a broadcast, or need not do so any more.
-    pub(super) fn end_broadcast(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) {
-        if let Some(server) = self.servers.get_mut(&id) {
-            server.broadcasts -= 1;
-            self.stop_if_idle(now, id, out);
-        }
     }
 
     fn stop_if_idle(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) {
         let server = self.servers.get(&id);
         if server.is_some_and(|server| server.open == 0 && server.broadcasts == 0) {
-            self.on(now, id, Event::Idle, out);
+            self.step(now, id, Step::Idle, out);
         }
-    }
-
-    /// The connection of a Hit is closed.
-    pub(super) fn release(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) {
-        let Some(server) = self.servers.get_mut(&id) else {
-            return;
-        };
-        server.open -= 1;
-        self.stop_if_idle(now, id, out);
-    }
-
-    /// A Hit is over, but may still run in the process. Call this before [`release`](Self::release).
-    pub(super) fn keep_place(&mut self, id: ServerId) {
-        self.servers.entry(id).and_modify(|server| server.unended += 1);
-    }
-
-    /// The process has ended a Hit that has [kept](Self::keep_place) its place.
-    pub(super) fn free_place(&mut self, id: ServerId) {
-        let free = |server: &mut Server| server.unended = server.unended.saturating_sub(1);
-        self.servers.entry(id).and_modify(free);
     }
 
     /// Whether Hits that have lost their server may get another one.
@@ -530,39 +515,39 @@ impl Position {
     }
 
     /// Whether the newest server gets all new Hits.
-    pub(super) fn is_settled(&self) -> bool {
+    pub fn is_settled(&self) -> bool {
         let newest = self.servers.get(&self.newest);
         newest.is_some_and(|server| matches!(server.state, State::Serving { .. }))
     }
 
     /// The newest server, if it takes connections and has had no Hit yet, which must show that it replies.
-    pub(super) fn untried(&self) -> Option<ServerId> {
+    pub fn untried(&self) -> Option<ServerId> {
         let newest = self.servers.get(&self.newest);
         let is_untried = newest.is_some_and(|server| server.state == State::Trying && server.begun == 0);
         is_untried.then_some(self.newest)
     }
 
     /// Whether the last server has hung, and no newer one has replied.
-    pub(super) const fn has_hung(&self) -> bool {
-        matches!(self.doubt, Some((Doubt::Hang, _)))
+    pub const fn has_hung(&self) -> bool {
+        self.doubted.is_some()
     }
 
     /// Whether a server has started, and is not known to work.
-    pub(super) fn is_starting(&self, id: ServerId) -> bool {
+    pub fn is_starting(&self, id: ServerId) -> bool {
         self.servers
             .get(&id)
             .is_some_and(|server| server.state == State::Starting)
     }
 
     /// Whether a server has started and was not replaced.
-    pub(super) fn is_in_use(&self, id: ServerId) -> bool {
+    pub fn is_in_use(&self, id: ServerId) -> bool {
         use State::{Resting, Serving, Starting, Trying};
         let state = self.servers.get(&id).map(|server| server.state);
         matches!(state, Some(Starting | Resting { .. } | Trying | Serving { .. }))
     }
 
     /// The server that gets the next Hit.
-    pub(super) fn current(&self) -> Option<ServerId> {
+    pub fn current(&self) -> Option<ServerId> {
         let mut newest_first = self.servers.iter().rev();
         newest_first.find(|(_, server)| server.takes_hits()).map(|(id, _)| *id)
     }
@@ -571,7 +556,7 @@ impl Position {
     pub(super) fn vacant(&self, left: Option<ServerId>) -> Option<(impl Ord + use<>, ServerId)> {
         let id = self.current()?;
         let server = self.servers.get(&id)?;
-        let taken = (server.open + server.unended).saturating_sub(u32::from(left == Some(id)));
+        let taken = (server.open + server.unended + self.stuck).saturating_sub(u32::from(left == Some(id)));
         let all: u32 = self.servers.values().map(|server| server.open).sum();
         // A trial comes first, because other positions wait for it.
         (taken < self.policy.slots).then_some(((server.state != State::Trying, taken, all), id))
@@ -580,7 +565,9 @@ impl Position {
     /// How many Hits the server for new Hits can have at a time.
     pub(super) fn places(&self) -> u32 {
         let current = self.current().and_then(|id| self.servers.get(&id));
-        current.map_or(0, |server| self.policy.slots.saturating_sub(server.unended))
+        current.map_or(0, |server| {
+            self.policy.slots.saturating_sub(server.unended + self.stuck)
+        })
     }
 
     /// Whether this server or a newer one has got all new Hits, or has passed its trial.
@@ -588,23 +575,23 @@ impl Position {
         self.served >= Some(first)
     }
 
-    /// Learns whether the new version `is_proven` in any position, and whether one of them still `has_old` servers.
-    pub(super) fn follow_trial(&mut self, now: Moment, is_proven: bool, has_old: bool) {
-        self.has_fallback = has_old && !is_proven;
-        let is_over = |(doubt, _): &mut (Doubt, _)| *doubt == Doubt::NewVersion && !self.has_fallback;
-        if self.doubt.take_if(is_over).is_none() {
+    /// Learns for which of its servers the trial holds, and how it stands.
+    pub(super) fn follow_trial(&mut self, now: Moment, trial: Option<(ServerId, Trial)>) {
+        let before = std::mem::replace(&mut self.trial, trial);
+        let Some((first, _)) = before.filter(|_| before != trial) else {
             return;
-        }
-        for server in self.servers.values_mut() {
-            if matches!(server.state, State::Resting { .. } | State::Trying) {
+        };
+        for (_, server) in self.servers.range_mut(first..) {
+            let has_passed = trial.is_none() && self.doubted.is_none() && matches!(server.state, State::Resting { .. });
+            if has_passed || server.state == State::Trying {
                 server.state = State::Resting { until: now };
             }
         }
     }
 
-    /// Whether the program of the next server has worked here, and has not failed or changed since.
-    pub(super) const fn is_trusted(&self) -> bool {
-        self.served.is_some() && self.doubt.is_none() && self.failures == 0
+    /// Whether its next process belongs to its Hit, and its program has worked here, and has not failed or changed since.
+    pub const fn is_trusted(&self) -> bool {
+        self.policy.belongs_to_hit && self.served.is_some() && self.is_sure() && self.failures == 0
     }
 
     /// Describes its servers, the oldest one first.
@@ -614,6 +601,7 @@ impl Position {
             state: match server.state {
                 State::Waiting { .. } => ProcessState::Waiting,
                 State::Starting => ProcessState::Starting,
+                State::Resting { .. } if server.is_spare => ProcessState::Starting,
                 State::Resting { .. } | State::Trying => ProcessState::OnTrial,
                 State::Serving { .. } => ProcessState::Serving,
                 State::Finishing { .. } => ProcessState::Finishing,
@@ -625,7 +613,7 @@ impl Position {
     }
 
     /// Whether another server than this one takes Hits.
-    pub(super) fn serves_without(&self, id: ServerId) -> bool {
+    pub fn serves_without(&self, id: ServerId) -> bool {
         self.servers
             .iter()
             .any(|(other, server)| *other != id && server.takes_hits())
@@ -635,7 +623,7 @@ impl Position {
     pub(super) fn on_tick(&mut self, now: Moment, out: &mut Vec<Action>) {
         for id in self.servers.keys().copied().collect::<Vec<_>>() {
             if self.deadline(id).is_some_and(|at| at <= now) {
-                self.on(now, id, Event::Due, out);
+                self.step(now, id, Step::Due, out);
             }
         }
     }
@@ -646,9 +634,14 @@ impl Position {
     }
 
     fn deadline(&self, id: ServerId) -> Option<Moment> {
-        match self.servers.get(&id)?.state {
+        let server = self.servers.get(&id)?;
+        // A refused version neither starts nor gets a Hit.
+        let next_hit_at = self.trial_of(id).map_or(Some(Moment::ZERO), Trial::next_hit_at);
+        match server.state {
             State::Waiting { .. } if self.policy.stops_first && self.servers.len() > 1 => None,
-            State::Waiting { start_at: at } | State::Resting { until: at } => Some(at),
+            State::Waiting { start_at } => next_hit_at.and(Some(start_at)),
+            State::Resting { .. } if server.is_spare && self.current().is_none() => Some(Moment::ZERO),
+            State::Resting { until } => next_hit_at.map(|at| at.max(until)),
             State::Finishing { stop_at } => stop_at,
             State::Stopping { kill_at } => kill_at,
             State::Starting | State::Trying | State::Serving { .. } => None,

@@ -1,5 +1,6 @@
 mod positions;
 mod restarts;
+mod trials;
 
 use super::position::STEADY_REPLIES;
 use super::*;
@@ -48,27 +49,27 @@ impl Bench {
     }
 
     fn works(&mut self, now: u64, id: ServerId) -> Vec<Action> {
-        self.does(|fleet, out| fleet.on_works(at(now), id, out))
+        self.does(|fleet, out| fleet.on(at(now), id, Event::Works, out))
     }
 
     fn fails(&mut self, now: u64, id: ServerId) -> Vec<Action> {
-        self.does(|fleet, out| fleet.on_failed(at(now), id, out))
+        self.does(|fleet, out| fleet.on(at(now), id, Event::Failed, out))
     }
 
     /// The server sends the first reply of a Hit, which succeeds.
     fn replies(&mut self, now: u64, id: ServerId) -> Vec<Action> {
         self.does(|fleet, out| {
-            fleet.on_reply(at(now), id, out);
-            fleet.on_success(at(now), id, out);
+            fleet.on(at(now), id, Event::Replied, out);
+            fleet.on(at(now), id, Event::Succeeded, out);
         })
     }
 
     fn hangs(&mut self, now: u64, id: ServerId) -> Vec<Action> {
-        self.does(|fleet, out| assert!(fleet.on_hung(at(now), id, out)))
+        self.does(|fleet, out| assert!(fleet.on(at(now), id, Event::Hung, out)))
     }
 
     fn releases(&mut self, now: u64, id: ServerId) -> Vec<Action> {
-        self.does(|fleet, out| fleet.release(at(now), id, out))
+        self.does(|fleet, out| fleet.on(at(now), id, Event::Released, out))
     }
 
     /// A Hit begins. No test expects an action.
@@ -233,10 +234,13 @@ fn a_silent_server_gets_one_hit_in_each_grace_until_it_replies() {
     let mut bench = Bench::working(Policy { slots: 6, ..POLICY });
     bench.claim(1);
     assert_eq!(
-        bench.does(|fleet, out| assert!(fleet.on_silent(at(30_000), 1, out))),
+        bench.does(|fleet, out| assert!(fleet.on(at(30_000), 1, Event::Silent, out))),
         []
     );
-    assert!(!bench.fleet.on_silent(at(30_001), 1, &mut bench.out), "it is known");
+    assert!(
+        !bench.fleet.on(at(30_001), 1, Event::Silent, &mut bench.out),
+        "it is known"
+    );
     for now in [40_000, 50_000, 60_000] {
         assert_eq!(bench.claim(now - 1), None);
         assert_eq!((bench.tick(now), bench.claim(now)), (vec![], Some(1)));
@@ -254,12 +258,12 @@ fn a_server_that_never_replies_gets_one_hit_after_growing_pauses() {
         assert_eq!(bench.claim(now).is_some(), id == 1);
         now += 40_000;
         bench.hangs(now, id);
-        assert!(!bench.fleet.on_hung(at(now), id, &mut bench.out), "it is known");
+        assert!(!bench.fleet.on(at(now), id, Event::Hung, &mut bench.out), "it is known");
         let start_at = bench.fleet.next_deadline().expect("the start of the next server");
         let pause = start_at.since(at(now)).as_millis();
         now += pause as u64;
         assert!(bench.tick(now).contains(&Action::Start(id + 1)));
-        assert!(bench.fleet.has_hung(id));
+        assert!(bench.fleet.position(id).has_hung());
         bench.works(now, id + 1);
         pause
     });
@@ -272,7 +276,7 @@ fn a_server_that_leaves_one_hit_open_is_used_until_the_next_one_works() {
     let mut bench = Bench::working(POLICY);
     bench.claim(1);
     bench.replies(2, 1);
-    assert_eq!(bench.does(|fleet, out| fleet.on_stuck_hit(at(3), 1, out)), []);
+    assert_eq!(bench.does(|fleet, out| fleet.on(at(3), 1, Event::StuckHit, out)), []);
     assert_eq!((bench.tick(3), bench.claim(4)), (vec![Action::Start(2)], Some(1)));
     bench.works(5, 2);
     assert_eq!([6, 7].map(|now| bench.claim(now)), [Some(2); 2]);
@@ -282,17 +286,17 @@ fn a_server_that_leaves_one_hit_open_is_used_until_the_next_one_works() {
 fn a_hit_keeps_its_place_until_the_process_has_ended_it() {
     let mut bench = Bench::working(Policy { slots: 2, ..POLICY });
     bench.claim(1);
-    bench.fleet.keep_place(1);
-    bench.does(|fleet, out| fleet.release(at(2), 1, out));
+    bench.fleet.on(at(1), 1, Event::PlaceKept, &mut Vec::new());
+    bench.does(|fleet, out| fleet.on(at(2), 1, Event::Released, out));
     assert_eq!([3, 4].map(|now| bench.claim(now)), [Some(1), None]);
-    bench.fleet.free_place(1);
+    bench.fleet.on(at(4), 1, Event::PlaceFreed, &mut Vec::new());
     assert_eq!(bench.claim(5), Some(1));
 }
 
 #[test]
 fn the_next_process_of_a_server_has_all_places() {
     let mut bench = Bench::working(Policy { slots: 1, ..POLICY });
-    bench.fleet.keep_place(1);
+    bench.fleet.on(at(1), 1, Event::PlaceKept, &mut Vec::new());
     assert_eq!(bench.claim(1), None);
     bench.fails(5000, 1);
     bench.tick(5000);
@@ -322,7 +326,7 @@ fn a_failed_server_starts_again_with_growing_pauses() {
     assert_eq!(pauses, [100, 200, 400, 800, 1600, 3200, 5000, 5000]);
     // If it fails soon after it has worked, the pauses go on.
     bench.works(now, 1);
-    assert!(bench.fleet.on_failed(at(now + 500), 1, &mut Vec::new()));
+    assert!(bench.fleet.on(at(now + 500), 1, Event::Failed, &mut Vec::new()));
     assert_eq!(bench.tick(now + 5000), []);
     // A few replies do not change that. Otherwise a server that crashes on every second page would start all the time.
     now += 5500;
@@ -330,7 +334,7 @@ fn a_failed_server_starts_again_with_growing_pauses() {
         assert_eq!(bench.tick(now), [Action::Start(1)]);
         bench.works(now, 1);
         (0..replies).for_each(|_| assert_eq!(bench.replies(now, 1), []));
-        assert_eq!(bench.fleet.on_failed(at(now), 1, &mut Vec::new()), must_wait);
+        assert_eq!(bench.fleet.on(at(now), 1, Event::Failed, &mut Vec::new()), must_wait);
         now += if must_wait { 5000 } else { 0 };
     }
     assert_eq!(bench.tick(now), [Action::Start(1)]);
@@ -380,7 +384,7 @@ fn a_server_that_fails_while_the_worker_exits_is_not_started_again() {
 fn a_broadcast_reaches_old_servers_and_does_not_count_as_a_hit() {
     let max_hits = Some(2);
     let mut bench = Bench::working(Policy { max_hits, ..POLICY });
-    let ends = |bench: &mut Bench, now, id| bench.does(|fleet, out| fleet.end_broadcast(at(now), id, out));
+    let ends = |bench: &mut Bench, now, id| bench.does(|fleet, out| fleet.on(at(now), id, Event::BroadcastEnded, out));
     assert_eq!(bench.claim(1), Some(1));
     assert_eq!(bench.fleet.begin_broadcast(), [1]);
     assert_eq!(ends(&mut bench, 2, 1), []);
@@ -416,7 +420,7 @@ fn a_server_that_a_debugger_holds_gets_no_successor_if_only_one_may_run() {
     for stops_first in [false, true] {
         let mut bench = Bench::working(Policy { stops_first, ..POLICY });
         assert_eq!(bench.claim(1), Some(1));
-        let is_replaced = bench.fleet.on_held(at(2), 1, &mut bench.out);
+        let is_replaced = bench.fleet.on(at(2), 1, Event::Held, &mut bench.out);
         assert_eq!((is_replaced, bench.fleet.current()), (!stops_first, Some(1)));
     }
 }
@@ -426,7 +430,7 @@ fn a_server_that_a_debugger_holds_gets_no_successor_if_only_one_may_run() {
 fn a_server_has_the_whole_grace_after_a_debugger() {
     let mut bench = Bench::working(POLICY);
     assert_eq!(bench.does(|fleet, out| fleet.leave(at(0), out)), [Action::Stop(1)]);
-    bench.fleet.on_debugged(at(0), 1);
+    bench.fleet.on(at(0), 1, Event::Debugged, &mut Vec::new());
     assert_eq!(bench.tick(999), []);
     assert_eq!(bench.tick(20_000), [Action::Stop(1)]);
     assert_eq!(bench.tick(29_999), []);

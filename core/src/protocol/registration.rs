@@ -79,6 +79,12 @@ pub struct Processes {
     /// What has happened to the processes since the worker started; `None`: an older release does not count.
     #[n(2)]
     pub history: Option<Box<ServerHistory>>,
+    /// How many slots get no Hit, because the server at an address still runs one that was given up. They count as hung.
+    #[cbor(n(3), skip_if = "fields::is_default")]
+    pub stuck: u32,
+    /// Whether `zhit serve` exits. Its worker still serves the pages that wait, but is not ready for new ones.
+    #[cbor(n(4), skip_if = "fields::is_default")]
+    pub is_exiting: bool,
 }
 
 /// Totals of a worker's servers, and their last crash or hang.

@@ -217,7 +217,13 @@ impl Session {
         if may_start_over && self.exchange.requests.restart() {
             return self.start_over(now);
         }
-        self.lose(Lost::Closed(closed.reason, closed.note));
+        // A broker remembers only that the Hit has ended.
+        let is_remembered = closed.reason == ClosedReason::Done && closed.note.is_empty() && closed.started == u64::MAX;
+        let cut_off = "it ended while this client could not be reached; its worker's log may have the reason";
+        self.lose(Lost::Closed(
+            closed.reason,
+            if is_remembered { cut_off.to_owned() } else { closed.note },
+        ));
         if let Phase::Ended { ledger: at_end, .. } = &mut self.phase {
             *at_end = ledger;
         }

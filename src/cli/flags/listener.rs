@@ -113,6 +113,7 @@ impl ListenerArgs {
         );
         Ok(ListenOptions {
             grace: GRACE,
+            clients_max: usize::MAX,
             timing,
             hit: Config {
                 server_speaks_first: self.server_speaks_first

@@ -15,7 +15,7 @@ use tracing::warn;
 use zhit_core::protocol::Status;
 
 use crate::os::family::{Family, has_orphans_in, leaders};
-use crate::os::{Stat, Words, signals, spawn, watch_child};
+use crate::os::{Stat, Words, resident_bytes, signals, spawn, watch_child};
 
 /// How long a drop waits for the killed process. Only a process that is stuck in the kernel takes longer.
 const REAP_MAX: Timespec = Timespec { tv_sec: 1, tv_nsec: 0 };
@@ -90,6 +90,11 @@ impl Leader {
     /// Process id.
     pub fn pid(&self) -> u32 {
         self.pid.as_raw_nonzero().get().unsigned_abs()
+    }
+
+    /// The resident memory of the process and of all that it has started.
+    pub fn resident_bytes(&self) -> u64 {
+        resident_bytes(self.family.borrow().orphans(self.pid()).chain([self.pid()]).collect())
     }
 
     /// Sends a signal to the process and to everything that it has started.

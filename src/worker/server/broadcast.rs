@@ -20,6 +20,7 @@ use zhit_core::slot::{End, Next, Reply};
 
 use super::claim::Claim;
 use super::connection::Connection;
+use super::record::ProcessRecord;
 use super::servers::Servers;
 use crate::net::Poll;
 use crate::sockets::Stream;
@@ -72,8 +73,8 @@ impl Question {
 struct Asked {
     id: ServerId,
     name: String,
-    /// Number of its connection.
-    connection: u64,
+    /// The process that has the request.
+    record: Option<Arc<ProcessRecord>>,
     phase: Phase,
     reply: Vec<u8>,
     progress: Option<Progress>,
@@ -108,7 +109,7 @@ impl ServerBroadcast {
         let asked = claims.map(|claim| Asked {
             id: claim.id,
             name: claim.name(),
-            connection: 0,
+            record: None,
             phase: Phase::Waiting(claim),
             reply: Vec::new(),
             progress: None,
@@ -179,17 +180,20 @@ impl Asked {
     fn connect(&mut self, now: Moment, mut claim: Claim, question: &Question) -> Phase {
         let servers = &question.servers.0;
         let mut state = servers.lock();
-        let has_started = state.fleet.has_started(self.id);
+        let position = state.fleet.position(self.id);
+        let has_started = position.has_started(self.id);
         // If another server serves the pages, the broadcast does not wait until this one has started.
-        let is_awaited = state.fleet.is_starting(self.id) && state.fleet.current_beside(self.id).is_none();
+        let is_awaited = position.is_starting(self.id) && position.current().is_none();
         let Some(entry) = state.entries.get_mut(&self.id).filter(|_| has_started) else {
             drop(state);
             return Phase::Replaced;
         };
         let connected = entry.connect_broadcast();
+        // The process may have failed and started again since.
+        claim.record.clone_from(&entry.process);
         drop(state);
         let patience = question.patience();
-        let (socket, number) = match connected {
+        let socket = match connected {
             Ok(connected) => connected,
             Err(why) => {
                 let patience = patience * if is_awaited { START_PATIENCES } else { 1 };
@@ -199,9 +203,7 @@ impl Asked {
                 return self.late(claim.is_held(false), why, patience);
             }
         };
-        // The process may have failed and started again since.
-        (self.name, self.connection, self.active_at) = (claim.name(), number, now);
-        claim.connection = number;
+        (self.name, self.record, self.active_at) = (claim.name(), claim.record.clone(), now);
         // This hangs before the connection itself would report a hang, which replaces the server.
         let mut connection = Connection::new(Stream::new(socket), SocketFraming::Zhit, claim, 2 * patience);
         connection.begin(&question.context(), now);
@@ -225,7 +227,7 @@ impl Asked {
             Some(End {
                 next: Next::Nothing(why) | Next::NotBegun(why),
                 ..
-            }) => self.closed(why, question),
+            }) => self.closed(why),
             // The whole reply is refused later, because it is too long.
             _ if self.reply.len() > BROADCAST_BYTES_MAX => Phase::Over((Status::Ok, String::new())),
             _ if now.since(self.active_at) >= patience => {
@@ -241,9 +243,9 @@ impl Asked {
     }
 
     /// The process has closed the connection without an answer, for this reason. It may have ended.
-    fn closed(&self, why: String, question: &Question) -> Phase {
-        let end = question.servers.0.lock().end_of(self.id, self.connection);
-        let status = end.map_or(Status::Refused, |(status, _)| status);
+    fn closed(&self, why: String) -> Phase {
+        let end = self.record.as_ref().and_then(|process| process.end.get());
+        let status = end.map_or(Status::Refused, |(status, _)| *status);
         // It should have answered before it exited.
         Phase::Over((if status.is_ok() { Status::Exit(0) } else { status }, why))
     }

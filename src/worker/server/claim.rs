@@ -1,5 +1,6 @@
 //! The share of a Hit in a server, and its connection.
 
+use std::cell::Cell;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::PathBuf;
@@ -8,12 +9,13 @@ use std::time::Duration;
 
 use rustix::net::Shutdown;
 use zhit_core::diagnosis::{self, Symptom};
-use zhit_core::fleet::ServerId;
+use zhit_core::fleet::{Event, ServerId};
 use zhit_core::protocol::limits::KILL_AFTER;
 use zhit_core::protocol::{Moment, SlotId, SocketFraming};
 
 use super::debugger::Debugger;
 use super::lend::Memory;
+use super::record::ProcessRecord;
 use super::registry::Registry;
 use super::silence::Asker;
 use super::{dial, probe};
@@ -34,12 +36,12 @@ pub struct Connecting {
 
 impl Connecting {
     /// Begins to connect a Hit to a server; `None`: no server has a place. `left`: the server that the Hit leaves.
-    pub(super) fn begin(servers: &Arc<Registry>, left: Option<ServerId>) -> Option<Self> {
+    pub(super) fn begin(servers: &Arc<Registry>, slot: u32, left: Option<ServerId>) -> Option<Self> {
         servers.check_retirements();
         let mut guard = servers.lock();
         let state = &mut *guard;
         let now = clock::now();
-        state.free_places();
+        state.free_places(now);
         let entry = state.entries.get_mut(&state.fleet.vacant(left)?)?;
         let due_at = state.fleet.next_deadline();
         let id = state.fleet.claim(now, left, &mut state.actions)?;
@@ -51,15 +53,20 @@ impl Connecting {
         // Only TCP needs time to connect.
         let stands = !matches!(entry.address(), Some(ServerAddress::Tcp(_)));
         let kill_after = entry.server.upkeep().kill_after.unwrap_or(KILL_AFTER);
+        entry
+            .process
+            .iter()
+            .for_each(|process| _ = process.slots().insert(slot));
         let claim = Claim {
             servers: Some(Arc::clone(servers)),
             id,
-            is_broadcast: false,
+            slot: Some(slot),
             connection: entry.connected,
             server: Arc::clone(&entry.server),
             kill_after: state.fleet.policy().belongs_to_hit.then_some(kill_after),
             silence: entry.silence.asker(),
-            memory: entry.memory.clone(),
+            has_lost: Cell::new(false),
+            record: entry.process.clone(),
         };
         // Dropping the claim locks the state again.
         drop(guard);
@@ -125,16 +132,18 @@ pub struct Claim {
     /// `None` in tests.
     servers: Option<Arc<Registry>>,
     pub(super) id: ServerId,
-    /// Whether it belongs to a broadcast. This says nothing about how the server serves Hits.
-    is_broadcast: bool,
+    /// The slot of its Hit; `None`: it belongs to a broadcast, which says nothing about how the server serves Hits.
+    slot: Option<u32>,
     /// Number of the Hit's connection.
-    pub(super) connection: u64,
+    connection: u64,
     pub(super) server: Arc<Server>,
     /// If the process belongs to this Hit: how long a call may go on after its deadline.
     pub(super) kill_after: Option<Duration>,
     silence: Asker,
-    /// The memory that it shares with the server, if it may borrow connections.
-    memory: Option<Arc<Memory>>,
+    /// Whether the server has lost its request.
+    has_lost: Cell<bool>,
+    /// The process that has the connection; `None`: the server is not a process of this worker.
+    pub(super) record: Option<Arc<ProcessRecord>>,
 }
 
 impl Claim {
@@ -143,19 +152,26 @@ impl Claim {
         let mut state = servers.lock();
         let ids = state.fleet.begin_broadcast().into_iter();
         let claim = |id| {
-            let server = Arc::clone(&state.entries.get(&id)?.server);
-            Some(Self {
-                servers: Some(Arc::clone(servers)),
-                id,
-                is_broadcast: true,
-                connection: 0,
-                server,
-                kill_after: None,
-                silence: Asker::default(),
-                memory: None,
-            })
+            let entry = state.entries.get(&id)?;
+            let mut claim = Self::without_hit(id, Arc::clone(&entry.server));
+            (claim.servers, claim.record) = (Some(Arc::clone(servers)), entry.process.clone());
+            Some(claim)
         };
         ids.filter_map(claim).collect()
+    }
+
+    fn without_hit(id: ServerId, server: Arc<Server>) -> Self {
+        Self {
+            servers: None,
+            id,
+            slot: None,
+            connection: 0,
+            server,
+            kill_after: None,
+            silence: Asker::default(),
+            has_lost: Cell::new(false),
+            record: None,
+        }
     }
 
     /// A claim on a server that this worker does not know, for tests.
@@ -164,16 +180,12 @@ impl Claim {
         let Handler::Server(server) = Handler::connected(address) else {
             unreachable!("a connected handler is a server");
         };
-        Self {
-            servers: None,
-            id: 0,
-            is_broadcast: false,
-            connection: 0,
-            server: Arc::new(server),
-            kill_after: None,
-            silence: Asker::default(),
-            memory: None,
-        }
+        Self::without_hit(0, Arc::new(server))
+    }
+
+    /// The servers, if this claim belongs to a Hit.
+    fn of_hit(&self) -> Option<&Registry> {
+        self.slot.and(self.servers.as_deref())
     }
 
     /// Whether the server is a process of this worker.
@@ -188,14 +200,14 @@ impl Claim {
 
     /// The server's process id, and its start in clock ticks; zeros if it is not a process of this worker.
     pub fn process(&self) -> (u32, u64) {
-        let state = self.servers.as_ref().map(|servers| servers.lock());
-        let entry = state.as_ref().and_then(|state| state.entries.get(&self.id));
-        entry.map_or((0, 0), |entry| entry.process)
+        self.record
+            .as_ref()
+            .map_or((0, 0), |process| (process.pid, process.start_ticks))
     }
 
     /// What debuggers do with the server; `None`: it is not a process of this worker.
-    fn debugger(&self) -> Option<Arc<Debugger>> {
-        self.servers.as_ref()?.lock().entries.get(&self.id)?.debugger.clone()
+    fn debugger(&self) -> Option<&Debugger> {
+        Some(&self.record.as_ref()?.debugger)
     }
 
     /// When a debugger last held the server; `None`: never, or the worker exits and waits for no debugger. This takes
@@ -228,28 +240,31 @@ impl Claim {
 
     /// The memory for lending connections to the server; `None`: it is not a process of this worker.
     pub fn memory(&self) -> Option<&Memory> {
-        self.memory.as_deref()
+        self.record.as_ref()?.memory.as_ref()
     }
 
-    /// The Hit is over, but the server has not closed this connection, so it may still run the Hit. A process gets no other Hit in its
-    /// place until it closes the connection. If it has not done so `until` this time, another process replaces it.
+    /// The Hit is over, but the server has not closed this connection, so it may still run the Hit. It gets no other Hit in its place until
+    /// it closes the connection. If a process has not done so `until` this time, another one replaces it.
     pub fn keep_place(&self, connection: Arc<OwnedFd>, until: Moment) {
-        let Some(servers) = self
-            .servers
-            .as_ref()
-            .filter(|_| self.is_of_process() && !self.is_broadcast)
-        else {
+        // With `raw`, a server at an address may keep its connections without a reason.
+        let is_limited = self.is_of_process() || self.server.framing == SocketFraming::Zhit;
+        let Some(servers) = self.of_hit().filter(|_| is_limited && self.how_ended().is_none()) else {
             return;
         };
-        let mut state = servers.lock();
-        if state.end_of(self.id, self.connection).is_some() {
-            return;
-        }
-        // This fails if the server has closed the connection.
+        // These fail if the server has closed the connection.
         let _ = rustix::net::shutdown(&connection, Shutdown::Write);
-        state.fleet.keep_place(self.id);
-        if let Some(entry) = state.entries.get_mut(&self.id) {
+        let (state, now) = (&mut *servers.lock(), clock::now());
+        if !self.is_of_process() {
+            dial::notice_dead_host(&connection);
+            state.stuck.push(connection);
+            state.free_places(now);
+        } else if let Some(entry) = state
+            .entries
+            .get_mut(&self.id)
+            .filter(|entry| entry.pid() == self.process().0)
+        {
             entry.unended.push((connection, until));
+            state.fleet.on(now, self.id, Event::PlaceKept, &mut state.actions);
         }
         servers.waker.wake();
     }
@@ -267,7 +282,7 @@ impl Claim {
 
     /// Connects to the server that gets new Hits now; `None`: there is none with this framing.
     pub fn connect_again(&self, framing: SocketFraming) -> Option<(Stream, Self)> {
-        let connecting = Connecting::begin(self.servers.as_ref()?, Some(self.id))?;
+        let connecting = Connecting::begin(self.servers.as_ref()?, self.slot?, Some(self.id))?;
         (connecting.claim.server.framing == framing).then(|| connecting.into_parts())
     }
 
@@ -285,63 +300,63 @@ impl Claim {
     /// The server has sent something at this time. `is_first`: for the first time in this Hit.
     pub fn report_output(&self, at: Moment, is_first: bool) {
         self.silence.on_output(at);
-        let Some(servers) = self.servers.as_ref().filter(|_| is_first && !self.is_broadcast) else {
+        let Some(servers) = self.of_hit().filter(|_| is_first) else {
             return;
         };
         let mut state = servers.lock();
         if let Some(entry) = state.entries.get_mut(&self.id) {
             entry.answered = entry.answered.max(self.connection);
         }
-        servers.tell(state, |fleet, now, out| fleet.on_reply(now, self.id, out));
+        servers.tell(state, |fleet, now, out| fleet.on(now, self.id, Event::Replied, out));
     }
 
     /// A request has succeeded, for the first time in this Hit.
     pub fn report_success(&self) {
-        if let Some(servers) = self.servers.as_ref().filter(|_| !self.is_broadcast) {
-            servers.tell(servers.lock(), |fleet, now, out| fleet.on_success(now, self.id, out));
-        }
+        self.of_hit().map(|servers| servers.on(self.id, Event::Succeeded));
     }
 
     /// The server has closed the connection after it had begun a request.
     pub fn report_lost_request(&self) {
-        if let Some(servers) = self.servers.as_ref().filter(|_| self.kill_after.is_some()) {
-            servers.tell(servers.lock(), |fleet, now, _| fleet.on_lost_request(now, self.id));
+        let Some(servers) = self.of_hit().filter(|_| !self.has_lost.replace(true)) else {
+            return;
+        };
+        if !self.is_of_process() {
+            servers.lock().history.on_lost_connection(clock::now());
         }
+        servers.on(self.id, Event::LostRequest);
     }
 
     /// Whether zhit's own debugger reads the stacks of the server, which counts as hung already.
     pub fn is_being_read(&self) -> bool {
-        let is_reading = |servers: &Arc<Registry>| servers.reports.is_reading(self.process().0);
-        self.servers.as_ref().is_some_and(is_reading)
+        self.record.as_ref().is_some_and(|process| process.is_being_read())
     }
 
-    /// Whether the process that served the connection has ended or is ending, and how it has ended if the worker knows it.
-    fn end(&self) -> (bool, Option<String>) {
-        let Some(servers) = self.servers.as_ref().filter(|_| self.is_of_process()) else {
-            return (false, None);
-        };
-        // Read this first. If a new process runs by now, the end of the old one is known.
-        let is_ending = Stat::of(self.process().0).is_none_or(|stat| stat.is_exiting);
-        let how = servers.end_of(self.id, self.connection);
-        (is_ending || how.is_some(), how)
+    /// How the process has ended, for people; `None`: it has not, or the supervisor does not know yet.
+    fn how_ended(&self) -> Option<&String> {
+        Some(&self.record.as_ref()?.end.get()?.1)
     }
 
     /// Whether the process that served the connection has ended or is ending.
     pub fn has_ended(&self) -> bool {
-        self.end().0
+        let is_ending = |process: &Arc<ProcessRecord>| Stat::of(process.pid).is_none_or(|stat| stat.is_exiting);
+        self.record.as_ref().is_some_and(is_ending) || self.how_ended().is_some()
     }
 
     /// Describes to the client that the server has closed the connection. If the server has crashed, the text says where the
     /// report is. `None`: the server is just ending, so ask again.
     pub fn describe_loss(&self, when: &str) -> Option<String> {
-        let (has_ended, how) = self.end();
+        let (has_ended, how) = (self.has_ended(), self.how_ended().cloned());
         how.or_else(|| (!has_ended).then(|| format!("{} closed the connection{when}", self.name())))
     }
 
     /// The server has closed the Hit's connection without a reply.
     pub fn report_lost(&self) {
         if let Some(servers) = &self.servers {
-            servers.lock().doubted.insert(self.id);
+            servers
+                .lock()
+                .entries
+                .entry(self.id)
+                .and_modify(|entry| entry.is_doubted = true);
             servers.waker.wake();
         }
     }
@@ -369,14 +384,11 @@ impl Claim {
 
 impl Drop for Claim {
     fn drop(&mut self) {
+        if let (Some(process), Some(slot)) = (&self.record, self.slot) {
+            process.slots().remove(&slot);
+        }
         if let Some(servers) = &self.servers {
-            servers.tell(servers.lock(), |fleet, now, out| {
-                if self.is_broadcast {
-                    fleet.end_broadcast(now, self.id, out);
-                } else {
-                    fleet.release(now, self.id, out);
-                }
-            });
+            servers.on(self.id, self.slot.map_or(Event::BroadcastEnded, |_| Event::Released));
         }
     }
 }

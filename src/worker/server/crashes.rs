@@ -13,13 +13,13 @@ mod core_file;
 mod culprit;
 mod stacks;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -30,9 +30,9 @@ use zhit_core::protocol::{Moment, SlotId, Status, WorkerId};
 use zhit_core::text::one_line;
 
 use self::stacks::Subject;
-use super::lend::Memory;
+use super::record::ProcessRecord;
 use crate::os::spawn::allow_debuggers;
-use crate::os::{Archive, ArchiveLimits, Stat, Waker, clock, signals};
+use crate::os::{Archive, ArchiveLimits, Waker, clock, signals};
 use crate::runtime::state::{HitStage, ServedHit, WorkerFile};
 use crate::sockets::keep_tail;
 use crate::term::shell;
@@ -67,7 +67,7 @@ const CRASHES: [u8; 10] = [3, 4, 5, 6, 7, 8, 11, 24, 25, 31];
 
 /// The program of a server, its working directory and its last output. After a crash, the kernel does not tell them any more.
 #[derive(Clone, Debug)]
-pub struct Program {
+pub(super) struct Program {
     file: PathBuf,
     dir: PathBuf,
     output: BytesMut,
@@ -75,7 +75,7 @@ pub struct Program {
 
 impl Program {
     /// The program of a command that will start a server. Allows zhit to read the server's stacks.
-    pub fn of(command: &mut Command) -> Self {
+    pub(super) fn of(command: &mut Command) -> Self {
         allow_debuggers(command, core_file::limit());
         let dir = command.get_current_dir().unwrap_or(Path::new("."));
         Self {
@@ -86,13 +86,13 @@ impl Program {
     }
 
     /// The server has printed this line.
-    pub fn on_line(&mut self, line: &str) {
+    pub(super) fn on_line(&mut self, line: &str) {
         let line = format!("{}\n", one_line(line));
         keep_tail(&mut self.output, line.as_bytes(), OUTPUT_BYTES_MAX);
     }
 
     /// Reads this while the process runs. A start script may have replaced itself by the server.
-    pub fn update(&mut self, pid: u32) {
+    pub(super) fn update(&mut self, pid: u32) {
         let read = |name| fs::read_link(format!("/proc/{pid}/{name}"));
         if let (Ok(file), Ok(dir)) = (read("exe"), read("cwd")) {
             (self.file, self.dir) = (file, dir);
@@ -102,7 +102,7 @@ impl Program {
 
 /// How far zhit has gone to end a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ending {
+pub(super) enum Ending {
     No,
     /// It got SIGTERM. If it is a wrapper, the rest of its group may end later.
     Asked,
@@ -113,7 +113,7 @@ pub enum Ending {
 
 impl Ending {
     /// The state after the next signal. An aborted process keeps this cause of its end.
-    pub fn then(self, next: Self) -> Self {
+    pub(super) fn then(self, next: Self) -> Self {
         if self == Self::Aborted { self } else { next }
     }
 }
@@ -126,10 +126,6 @@ pub struct CrashReports {
     file: WorkerFile,
     /// Where Hits are recorded.
     records: Option<Archive>,
-    /// The servers that have counted as hung, and until when their stacks are being read, or were read last.
-    hung: Mutex<BTreeMap<u32, Moment>>,
-    /// The memory of each server that may borrow connections. It says which requests run there.
-    memories: Mutex<BTreeMap<u32, Arc<Memory>>>,
     /// Wakes the thread that ends servers.
     waker: Waker,
     /// There is a second reference while a core file is read. A server that crashes at each start must not occupy all processors
@@ -156,24 +152,22 @@ impl CrashReports {
             worker,
             file,
             records,
-            hung: Mutex::default(),
-            memories: Mutex::default(),
             waker,
             core_file: Arc::default(),
         })
     }
 
-    /// A server has started, with this memory for lending.
-    pub fn on_start(&self, pid: u32, memory: Arc<Memory>) {
-        self.memories().insert(pid, memory);
-    }
-
     /// A server has ended. If it has crashed, or has left Hits without being asked to exit, this begins a report and returns its
     /// path.
-    pub fn on_end(self: &Arc<Self>, pid: u32, exit: Exit, program: &Program, ending: Ending) -> Option<PathBuf> {
-        self.hung().remove(&pid);
-        let is_crash = is_crash(exit.status);
-        let mut hits = self.hits_of(pid);
+    pub(super) fn on_end(
+        self: &Arc<Self>,
+        process: &Arc<ProcessRecord>,
+        exit: Exit,
+        program: &Program,
+        ending: Ending,
+    ) -> Option<PathBuf> {
+        let (pid, is_crash) = (process.pid, is_crash(exit.status));
+        let mut hits = self.hits_of(process);
         let asked = matches!(ending, Ending::Asked | Ending::Killed);
         if !exit.status.is_ok() {
             let ended = self.file.just_ended(pid, JUST_ENDED);
@@ -183,7 +177,6 @@ impl CrashReports {
                 hits.push((self.slot(number), hit));
             }
         }
-        self.memories().remove(&pid);
         if !is_crash && (asked || hits.is_empty()) {
             return None;
         }
@@ -199,7 +192,7 @@ impl CrashReports {
         // This comes before the next server starts, because the core file of its crash would replace this one.
         let core = is_crash.then(|| self.find_core_file(pid, program, exit));
         let program = program.file.clone();
-        self.write(pid, head, move |mut report| {
+        self.write(process, head, move |mut report| {
             let Some(core) = core else { return Ok(()) };
             let (file, _reading) = core?;
             let _ = writeln!(
@@ -222,43 +215,21 @@ impl CrashReports {
         Ok((file, reading))
     }
 
-    /// A server hangs. Begins a report, unless there is a new one, and returns its path. The server must not be ended while
-    /// [`is_reading`](Self::is_reading).
-    pub fn on_hang(self: &Arc<Self>, pid: u32, start_ticks: u64) -> Option<PathBuf> {
-        if !begin_reading(&mut self.hung(), pid, clock::now()) {
+    /// A server hangs. Begins a report, unless there is a new one, and returns its path.
+    pub(super) fn on_hang(self: &Arc<Self>, process: &Arc<ProcessRecord>) -> Option<PathBuf> {
+        let ProcessRecord { pid, start_ticks, .. } = **process;
+        if !begin_reading(&mut process.read_until(), clock::now()) {
             return Some(self.path_of(pid));
         }
-        let reports = Arc::clone(self);
-        let head = describe(pid, None, &self.hits_of(pid), self.records.as_ref());
-        let path = self.write(pid, head, move |report| {
-            let read = stacks::read(&Subject::Process { pid, start_ticks }, report);
-            reports.stop_reading(pid);
-            read
-        });
-        if path.is_none() {
-            self.stop_reading(pid);
-        }
-        path
+        let head = describe(pid, None, &self.hits_of(process), self.records.as_ref());
+        self.write(process, head, move |report| {
+            stacks::read(&Subject::Process { pid, start_ticks }, report)
+        })
     }
 
-    /// Whether the stacks of this server are being read. The end wakes the thread that ends servers.
-    pub fn is_reading(&self, pid: u32) -> bool {
-        self.hung().get(&pid).is_some_and(|until| clock::now() < *until)
-    }
-
-    fn stop_reading(&self, pid: u32) {
-        if let Some(until) = self.hung().get_mut(&pid) {
-            *until = clock::now();
-        }
+    fn stop_reading(&self, process: &ProcessRecord) {
+        *process.read_until() = Some(clock::now());
         self.waker.wake();
-    }
-
-    fn hung(&self) -> MutexGuard<'_, BTreeMap<u32, Moment>> {
-        self.hung.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn memories(&self) -> MutexGuard<'_, BTreeMap<u32, Arc<Memory>>> {
-        self.memories.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn name_of(&self, pid: u32) -> String {
@@ -269,15 +240,11 @@ impl CrashReports {
         self.archive.path_of(&self.name_of(pid))
     }
 
-    /// The Hits that a server serves now. If their slots know only an ended process, they may just have moved to this one.
-    fn hits_of(&self, pid: u32) -> Vec<(SlotId, ServedHit)> {
-        let memories = self.memories();
-        let has_ended = |pid| Stat::of(pid).is_none_or(|stat| stat.is_exiting);
-        let served = self
-            .file
-            .served()
-            .filter(|(_, hit)| hit.group == pid || has_ended(hit.group));
-        let memory = memories.get(&pid);
+    /// The Hits that a process serves now. A slot writes into the file only after its Hit has moved there.
+    fn hits_of(&self, process: &ProcessRecord) -> Vec<(SlotId, ServedHit)> {
+        let (slots, memory) = (process.slots().clone(), process.memory.as_ref());
+        let served = self.file.served();
+        let served = served.filter(|(number, hit)| hit.group == process.pid || slots.contains(number));
         let served = served.map(|(number, mut hit)| {
             hit.thread = memory.map_or(0, |memory| memory.thread_of(number));
             if let Some(memory) = memory.filter(|_| hit.request == u64::MAX) {
@@ -300,11 +267,12 @@ impl CrashReports {
     /// Writes a report on a thread, and returns its path. `add_stacks` returns the reason if there are none.
     fn write(
         self: &Arc<Self>,
-        pid: u32,
+        process: &Arc<ProcessRecord>,
         head: String,
         add_stacks: impl FnOnce(&File) -> Result<(), String> + Send + 'static,
     ) -> Option<PathBuf> {
-        let (reports, name) = (Arc::clone(self), self.name_of(pid));
+        let pid = process.pid;
+        let (reports, record, name) = (Arc::clone(self), Arc::clone(process), self.name_of(pid));
         let write = move || {
             let written = reports.archive.append(&name).and_then(|mut report| {
                 // The file can have earlier reports about this process.
@@ -327,14 +295,15 @@ impl CrashReports {
                 // The output of the server follows, which the log has already.
                 let hits = head.lines().take_while(|line| !line.is_empty());
                 hits.for_each(|line| warn!("{line}"));
-                reports.stop_reading(pid);
             }
+            reports.stop_reading(&record);
             reports.archive.prune(&BTreeSet::new());
         };
         match signals::spawn("crash report", write) {
             Ok(_) => Some(self.path_of(pid)),
             Err(error) => {
                 warn!("cannot write a report about the server (pid {pid}): {error}");
+                self.stop_reading(process);
                 None
             }
         }
@@ -364,10 +333,10 @@ pub(super) fn signal_name(status: Status) -> Option<&'static str> {
 }
 
 /// Whether the stacks of this hung server must be read now. Then they count as being read.
-fn begin_reading(hung: &mut BTreeMap<u32, Moment>, pid: u32, now: Moment) -> bool {
-    let must_read = hung.get(&pid).is_none_or(|read_at| now.since(*read_at) >= REPORT_EVERY);
+fn begin_reading(until: &mut Option<Moment>, now: Moment) -> bool {
+    let must_read = until.is_none_or(|read_at| now.since(read_at) >= REPORT_EVERY);
     if must_read {
-        hung.insert(pid, now + WAIT_MAX);
+        *until = Some(now + WAIT_MAX);
     }
     must_read
 }
@@ -492,12 +461,12 @@ mod tests {
 
     /// Each crash can give the waiting connections of several pages to the next process.
     #[test]
-    fn a_report_has_hits_whose_slots_know_only_an_ended_process() {
+    fn a_report_has_the_hits_that_have_moved_to_its_process_and_none_of_other_dead_ones() {
         let (dir, own) = (tempfile::tempdir().unwrap(), std::process::id());
         let file = file(4);
         let mut ended = Command::new("true").spawn().unwrap();
         ended.wait().unwrap();
-        for (number, group) in [(1, 4711), (2, own), (3, ended.id())] {
+        for (number, group) in [(1, 4711), (2, own), (3, ended.id()), (4, ended.id())] {
             let slot = file.slot(number);
             slot.set_group(group, 0);
             slot.write(Step::Leased {
@@ -507,8 +476,10 @@ mod tests {
             });
         }
         let reports = reports(dir.path(), file);
-        let slots = reports.hits_of(4711).into_iter().map(|(slot, _)| slot.number);
-        assert_eq!(slots.collect::<Vec<_>>(), [1, 3], "another server serves slot 2");
+        let process = ProcessRecord::new(4711, None);
+        process.slots().insert(3);
+        let slots = reports.hits_of(&process).into_iter().map(|(slot, _)| slot.number);
+        assert_eq!(slots.collect::<Vec<_>>(), [1, 3]);
     }
 
     /// Otherwise the first report would have the stacks of the second crash.
@@ -529,7 +500,8 @@ mod tests {
             has_core_file: true,
         };
         let reading = Arc::clone(&reports.core_file);
-        let report = reports.on_end(4711, exit, &program, Ending::No).unwrap();
+        let process = |pid| Arc::new(ProcessRecord::new(pid, None));
+        let report = reports.on_end(&process(4711), exit, &program, Ending::No).unwrap();
         while !fs::read_to_string(&report).is_ok_and(|text| text.contains("Stacks are missing")) {
             std::thread::yield_now();
         }
@@ -538,18 +510,17 @@ mod tests {
         // Where the kernel leaves core files, the next one has its own name before another server can crash.
         let is_left = fs::read_to_string("/proc/sys/kernel/core_pattern").is_ok_and(|pattern| pattern == "core\n");
         if is_left && core_file::limit().is_some() {
-            reports.on_end(4712, exit, &program, Ending::No).unwrap();
+            reports.on_end(&process(4712), exit, &program, Ending::No).unwrap();
             assert_eq!(fs::read_to_string(dir.path().join("core.w1")).unwrap(), "core");
         }
     }
 
     #[test]
     fn a_server_that_hangs_again_later_gets_another_report() {
-        let (mut hung, mut now) = (BTreeMap::new(), Moment::from_micros(1));
-        assert!(begin_reading(&mut hung, 7, now));
+        let (mut until, mut now) = (None, Moment::from_micros(1));
+        assert!(begin_reading(&mut until, now));
         now += WAIT_MAX;
-        assert!(!begin_reading(&mut hung, 7, now));
-        assert!(begin_reading(&mut hung, 8, now));
-        assert!(begin_reading(&mut hung, 7, now + REPORT_EVERY));
+        assert!(!begin_reading(&mut until, now));
+        assert!(begin_reading(&mut until, now + REPORT_EVERY));
     }
 }

@@ -18,6 +18,9 @@ const NONBLOCKING: SocketFlags = SocketFlags::NONBLOCK.union(SocketFlags::CLOEXE
 /// How often to read an unneeded answer in one turn of a loop.
 const DISCARDED_READS_MAX: u32 = 16;
 
+/// The kernel asks a silent host this often, nine times by default.
+const ASK_AFTER: Duration = Duration::from_secs(5);
+
 const NOW: Timespec = Timespec { tv_sec: 0, tv_nsec: 0 };
 
 const PEEK: RecvFlags = RecvFlags::PEEK.union(RecvFlags::DONTWAIT);
@@ -68,7 +71,16 @@ pub(super) fn is_silent(socket: impl AsFd) -> bool {
     matches!(received, Err(Errno::AGAIN | Errno::INTR))
 }
 
-/// Whether the other end has closed a Unix connection. What has arrived need not be read.
+/// Makes a TCP connection end within a minute after its host has.
+pub(super) fn notice_dead_host(socket: &OwnedFd) {
+    use rustix::net::sockopt;
+    // These fail for a Unix socket.
+    let _ = sockopt::set_tcp_keepidle(socket, ASK_AFTER)
+        .and_then(|()| sockopt::set_tcp_keepintvl(socket, ASK_AFTER))
+        .and_then(|()| sockopt::set_socket_keepalive(socket, true));
+}
+
+/// Whether the other end has closed a Unix connection, or a TCP connection that this end has shut down. What has arrived need not be read.
 pub(super) fn is_closed(socket: &OwnedFd) -> bool {
     let mut fds = [PollFd::new(socket, PollFlags::empty())];
     rustix::event::poll(&mut fds, Some(&NOW)).is_ok_and(|ready| ready > 0)

@@ -7,9 +7,8 @@ use std::time::Duration;
 
 use zhit_core::protocol::Moment;
 
-use super::debugger::Debugger;
 use super::dial;
-use super::lend::Memory;
+use super::record::ProcessRecord;
 use super::silence::Silence;
 use super::socket::{Refusal, ServerSocket};
 use crate::layout::{Server, ServerAddress};
@@ -21,12 +20,10 @@ pub(super) struct Entry {
     pub(super) name: usize,
     /// `None` for an address.
     pub(super) socket: Option<ServerSocket>,
-    /// Process id, and start in clock ticks; zeros for an address.
-    pub(super) process: (u32, u64),
-    /// `None` for an address.
-    pub(super) debugger: Option<Arc<Debugger>>,
-    /// Through which the process borrows connections.
-    pub(super) memory: Option<Arc<Memory>>,
+    /// Its newest process; `None` for an address.
+    pub(super) process: Option<Arc<ProcessRecord>>,
+    /// Whether it has closed the connection of a Hit without a reply. It may not work any more.
+    pub(super) is_doubted: bool,
     /// Number of connections to the socket so far.
     pub(super) connected: u64,
     /// The newest connection that has got a reply.
@@ -55,9 +52,8 @@ impl Entry {
             server,
             name,
             socket: None,
-            process: (0, 0),
-            debugger: None,
-            memory: None,
+            process: None,
+            is_doubted: false,
             connected: 0,
             answered: 0,
             silence: Silence::default(),
@@ -66,6 +62,11 @@ impl Entry {
             waiting_since: (now, 0),
             broadcast: None,
         }
+    }
+
+    /// The id of its newest process; 0: it has none.
+    pub(super) fn pid(&self) -> u32 {
+        self.process.as_ref().map_or(0, |process| process.pid)
     }
 
     /// The address, if the server is not a process of this worker.
@@ -81,9 +82,9 @@ impl Entry {
         Ok(connection)
     }
 
-    /// Connects a broadcast to the process, and numbers the connection. Or says why the broadcast must wait. So a process that
-    /// hangs does not collect broadcasts, each with a thread.
-    pub(super) fn connect_broadcast(&mut self) -> Result<(OwnedFd, u64), &'static str> {
+    /// Connects a broadcast to the process. Or says why the broadcast must wait. So a process that hangs does not collect broadcasts, each
+    /// with a thread.
+    pub(super) fn connect_broadcast(&mut self) -> Result<OwnedFd, &'static str> {
         let takes_no_connection = "has taken no connection";
         if self.socket.as_ref().is_none_or(ServerSocket::has_waiting) {
             return Err(takes_no_connection);
@@ -101,7 +102,7 @@ impl Entry {
             number: self.connected,
             is_over: false,
         });
-        Ok((connection, self.connected))
+        Ok(connection)
     }
 
     /// How long connections of Hits have waited while no newer one has got a reply. A server that `is_starting` may need longer.

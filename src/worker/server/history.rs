@@ -1,20 +1,19 @@
 //! Counts the starts, crashes and hangs of a worker's servers, for metrics and `zhit ping`. Pure.
 
-use std::collections::BTreeSet;
 use std::path::Path;
+use std::sync::atomic::Ordering;
 
 use zhit_core::protocol::message::{Crash, ServerHistory};
 use zhit_core::protocol::{Moment, Status};
 
 use super::crashes::{Ending, signal_name};
+use super::record::ProcessRecord;
 
 #[derive(Default)]
 pub(super) struct History {
     totals: ServerHistory,
     /// When the last crash or hang was.
     last_at: Moment,
-    /// The processes that have counted as hung, and still run.
-    hung: BTreeSet<u32>,
 }
 
 impl History {
@@ -22,23 +21,35 @@ impl History {
         self.totals.starts += 1;
     }
 
-    /// A server hangs. Each process counts once; `pid` 0: the server is no process of this worker.
-    pub(super) fn on_hang(&mut self, now: Moment, pid: u32, report: Option<&Path>) {
-        self.totals.hangs += u64::from(pid == 0 || self.hung.insert(pid));
+    /// A server hangs. Each process counts once.
+    pub(super) fn on_hang(&mut self, now: Moment, process: Option<&ProcessRecord>, report: Option<&Path>) {
+        self.totals.hangs += u64::from(process.is_none_or(|process| !process.has_hung.swap(true, Ordering::Relaxed)));
         self.set_last(now, "hang".to_owned(), report);
     }
 
     /// A process has ended. It has crashed if it has a report, or has failed although zhit did not end it.
-    pub(super) fn on_end(&mut self, now: Moment, pid: u32, status: Status, ending: Ending, report: Option<&Path>) {
+    pub(super) fn on_end(
+        &mut self,
+        now: Moment,
+        process: &ProcessRecord,
+        status: Status,
+        ending: Ending,
+        report: Option<&Path>,
+    ) {
         if ending == Ending::Aborted {
             // Only now does this hang have its report.
-            self.on_hang(now, pid, report);
+            self.on_hang(now, Some(process), report);
         } else if report.is_some() || (ending == Ending::No && !status.is_ok()) {
             self.totals.crashes += 1;
             let how = signal_name(status).map_or_else(|| status.to_string(), str::to_owned);
             self.set_last(now, how, report);
         }
-        self.hung.remove(&pid);
+    }
+
+    /// A server at an address has closed a connection during a request. It has probably crashed.
+    pub(super) fn on_lost_connection(&mut self, now: Moment) {
+        self.totals.crashes += 1;
+        self.set_last(now, "lost connection".to_owned(), None);
     }
 
     fn set_last(&mut self, now: Moment, how: String, report: Option<&Path>) {
@@ -74,7 +85,7 @@ mod tests {
             (Status::Signal(9), Ending::Killed, None, None),
         ] {
             let mut history = History::default();
-            history.on_end(NOW, 7, status, ending, report);
+            history.on_end(NOW, &ProcessRecord::new(7, None), status, ending, report);
             let ServerHistory { crashes, last, .. } = history.describe(NOW);
             assert_eq!(crashes, u64::from(how.is_some()), "{status}");
             assert_eq!(last.map(|last| last.how).as_deref(), how);
@@ -83,10 +94,16 @@ mod tests {
 
     #[test]
     fn a_hung_process_counts_once_and_its_abort_is_no_crash() {
-        let mut history = History::default();
-        history.on_hang(NOW, 7, None);
-        history.on_hang(NOW, 7, None);
-        history.on_end(NOW, 7, Status::Signal(6), Ending::Aborted, Some(Path::new("/report")));
+        let (mut history, process) = (History::default(), ProcessRecord::new(7, None));
+        history.on_hang(NOW, Some(&process), None);
+        history.on_hang(NOW, Some(&process), None);
+        history.on_end(
+            NOW,
+            &process,
+            Status::Signal(6),
+            Ending::Aborted,
+            Some(Path::new("/report")),
+        );
         let totals = history.describe(Moment::from_micros(3_000_000));
         assert_eq!((totals.hangs, totals.crashes), (1, 0));
         let last = totals.last.unwrap();

@@ -11,12 +11,13 @@ use std::sync::{Arc, OnceLock};
 use zhit_core::protocol::Moment;
 
 use super::crashes::{Ending, Program};
-use super::debugger::Debugger;
+use super::lend::Memory;
+use super::record::ProcessRecord;
 use super::registry::Context;
 use crate::layout::Handler;
 use crate::os::spawn::LENDING_VARIABLE;
 use crate::os::{Words, family};
-use crate::worker::handler::{self, Leader, Lines};
+use crate::worker::handler::{self, Exit, Leader, Lines};
 
 pub(super) struct Process {
     pub(super) leader: Leader,
@@ -29,7 +30,9 @@ pub(super) struct Process {
     pub(super) ending: Ending,
     /// Its resident memory at the last measurement.
     pub(super) memory_bytes: u64,
-    pub(super) debugger: Arc<Debugger>,
+    pub(super) record: Arc<ProcessRecord>,
+    /// Whether it has exited in order to stop, and processes of its group still do so.
+    pub(super) lingers: bool,
     /// Since when a debugger has held it while Hits wait for it.
     pub(super) held_since: Option<Moment>,
 }
@@ -39,8 +42,8 @@ pub(super) struct Equipment {
     /// The socket from which it accepts connections, and its path.
     pub(super) listener: OwnedFd,
     pub(super) path: PathBuf,
-    /// The file for [lending](crate::worker::server::lend).
-    pub(super) memory: Option<OwnedFd>,
+    /// The memory for [lending](crate::worker::server::lend), and its file.
+    pub(super) memory: Option<(Memory, OwnedFd)>,
     /// Where it writes its group (rule O2).
     pub(super) group_record: Words,
     /// The number of its position, and its slots.
@@ -90,31 +93,34 @@ impl Process {
             // Python would take its cache for current after a second edit within a second that keeps the size.
             command.env("PYTHONDONTWRITEBYTECODE", "1");
         }
-        if let Some(memory) = &equipment.memory {
-            command.env(LENDING_VARIABLE, memory.as_raw_fd().to_string());
+        if let Some((_, file)) = &equipment.memory {
+            command.env(LENDING_VARIABLE, file.as_raw_fd().to_string());
         }
-        Self::spawn(context, equipment.group_record, &mut command, equipment.listener).map_err(|error| StartError {
+        Self::spawn(context, &mut command, equipment).map_err(|error| StartError {
             why: handler::start_error(command.get_program(), &context.host, &error),
             is_being_written: error.kind() == io::ErrorKind::ExecutableFileBusy,
         })
     }
 
-    fn spawn(context: &Context, group_record: Words, command: &mut Command, listener: OwnedFd) -> io::Result<Self> {
+    fn spawn(context: &Context, command: &mut Command, equipment: Equipment) -> io::Result<Self> {
+        let (listener, (memory, _file)) = (equipment.listener, equipment.memory.unzip());
         let (lines, output) = Lines::new()?;
         command
             .env("LISTEN_FDS", "1")
             .env("ZHIT_POOL", &context.pool)
             .env("ZHIT_HOST", &context.host)
             .env_remove("NOTIFY_SOCKET")
+            .env_remove("LISTEN_FDNAMES")
             // Java's System.inheritedChannel() uses this descriptor.
             .stdin(Stdio::from(listener.try_clone()?))
             .stdout(output.try_clone()?)
             .stderr(output);
         let mut program = Program::of(command);
-        let leader = Leader::start(command, listener, Some(group_record))?;
+        let leader = Leader::start(command, listener, Some(equipment.group_record))?;
         program.update(leader.pid());
         Ok(Self {
-            debugger: Arc::new(Debugger::new(leader.pid())),
+            record: Arc::new(ProcessRecord::new(leader.pid(), memory)),
+            lingers: false,
             held_since: None,
             start_lines: None,
             leader,
@@ -125,9 +131,11 @@ impl Process {
         })
     }
 
-    /// Whether it has exited in order to stop, and processes of its group still do so.
-    pub(super) fn leaves_group(&mut self) -> bool {
-        self.ending == Ending::Asked && self.leader.exit().is_some() && family::has_members(self.leader.pid())
+    /// How it has ended; `None`: it runs, or [lingers](Self::lingers).
+    pub(super) fn exit(&mut self) -> Option<Exit> {
+        let exit = self.leader.exit();
+        self.lingers = exit.is_some() && self.ending == Ending::Asked && family::has_members(self.leader.pid());
+        exit.filter(|_| !self.lingers)
     }
 }
 

@@ -1,6 +1,7 @@
 //! The state of a worker's servers, which its slots and its control thread share.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::BTreeMap;
+use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,23 +9,21 @@ use std::time::Duration;
 
 use rustix::net::Shutdown;
 use tracing::{info, warn};
-use zhit_core::diagnosis::{Event, Facts, Level, Symptom, diagnose};
-use zhit_core::fleet::{Action, Fleet, ServerId};
+use zhit_core::diagnosis::{Facts, Level, Symptom, diagnose};
+use zhit_core::fleet::{Action, Event, Fleet, ServerId};
 use zhit_core::protocol::message::ServerState;
-use zhit_core::protocol::{Moment, Status, Timing, WorkerId};
+use zhit_core::protocol::{Moment, Timing, WorkerId};
 
 use super::attempt::Attempt;
 use super::crashes::{CrashReports, with_report};
 use super::dial;
 use super::entry::Entry;
 use super::history::History;
+use super::lend::Memory;
 use super::socket::Refusal;
 use crate::layout::{Server, ServerAddress};
 use crate::os::{Waker, clock, flood};
 use crate::worker::Foreground;
-
-/// How many ended processes to remember for the Hits that they have left, for each of `--processes`.
-const ENDS_MAX: usize = 16;
 
 /// All that the servers know about their worker. It never changes.
 pub(super) struct Context {
@@ -43,6 +42,11 @@ pub(super) struct Context {
 }
 
 impl Context {
+    /// Whether `zhit serve` exits.
+    pub(super) fn is_ending(&self) -> bool {
+        self.foreground.as_ref().is_some_and(|one| one.ends_at().is_some())
+    }
+
     /// How long one attempt to connect may delay a loop. A turn may take a quarter of an interval (rule A1), and has other work.
     pub(super) fn wait_max(&self) -> Duration {
         self.timing.interval / 5
@@ -68,25 +72,17 @@ pub(super) struct State {
     /// Actions for the supervisor.
     pub(super) actions: Vec<Action>,
     pub(super) entries: BTreeMap<ServerId, Entry>,
-    /// Servers that have closed the connection of a Hit without a reply. They may not work any more.
-    pub(super) doubted: BTreeSet<ServerId>,
-    /// The last processes that have ended, the oldest one first.
-    ends: VecDeque<End>,
+    /// Connections of Hits that are over, which the server at an address has not closed. Each takes a place, whatever id the fleet has
+    /// given to the address since.
+    pub(super) stuck: Vec<Arc<OwnedFd>>,
+    /// Why `--max-memory` cannot be kept.
+    pub(super) oversize: Option<String>,
     /// By the number of their position.
     pub(super) troubles: BTreeMap<u32, Trouble>,
     pub(super) attempt: Attempt,
     pub(super) history: History,
     /// Whether no new Hit comes.
     pub(super) is_draining: bool,
-}
-
-/// How a process has ended.
-struct End {
-    id: ServerId,
-    /// Number of its last connection.
-    connected: u64,
-    status: Status,
-    how: String,
 }
 
 impl State {
@@ -96,8 +92,8 @@ impl State {
             fleet: Fleet::new(processes),
             actions: Vec::new(),
             entries: BTreeMap::new(),
-            doubted: BTreeSet::new(),
-            ends: VecDeque::new(),
+            stuck: Vec::new(),
+            oversize: None,
             troubles: BTreeMap::new(),
             attempt: Attempt::default(),
             history: History::default(),
@@ -110,21 +106,18 @@ impl State {
         self.wanted.as_ref().map_or(0, |_| self.fleet.unstarted())
     }
 
-    /// Frees the places of Hits that are over, if their processes have closed the connections.
-    pub(super) fn free_places(&mut self) {
+    /// Frees the places of Hits that are over, if their servers have closed the connections.
+    pub(super) fn free_places(&mut self, now: Moment) {
         for (id, entry) in &mut self.entries {
-            let closed = entry
+            for _ in entry
                 .unended
-                .extract_if(.., |(connection, _)| dial::is_closed(connection));
-            closed.for_each(|_| self.fleet.free_place(*id));
+                .extract_if(.., |(connection, _)| dial::is_closed(connection))
+            {
+                self.fleet.on(now, *id, Event::PlaceFreed, &mut self.actions);
+            }
         }
-    }
-
-    /// How the process has ended that served this connection; `None`: it has not, or the supervisor does not know yet.
-    pub(super) fn end_of(&self, id: ServerId, connection: u64) -> Option<(Status, String)> {
-        let mut ends = self.ends.iter();
-        let end = ends.find(|end| end.id == id && connection <= end.connected)?;
-        Some((end.status, end.how.clone()))
+        self.stuck.retain(|connection| !dial::is_closed(connection));
+        self.fleet.set_stuck(self.stuck.len() as u32);
     }
 }
 
@@ -169,31 +162,16 @@ impl Registry {
         }
     }
 
-    /// Tells the Hits of a process how it has ended.
-    pub(super) fn report_end(&self, id: ServerId, status: Status, how: String) {
-        let mut state = self.lock();
-        let connected = state.entries.get(&id).map_or(0, |entry| entry.connected);
-        state.ends.push_back(End {
-            id,
-            connected,
-            status,
-            how,
-        });
-        if state.ends.len() > ENDS_MAX * self.context.processes as usize {
-            state.ends.pop_front();
-        }
-    }
-
-    /// How the process has ended that served this connection; `None`: it has not, or the supervisor does not know yet.
-    pub(super) fn end_of(&self, id: ServerId, connection: u64) -> Option<String> {
-        self.lock().end_of(id, connection).map(|(_, how)| how)
-    }
-
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Reports an event to the fleet, and wakes the control thread if it must act or tell the broker.
+    /// Reports an event of a server to the fleet. Returns whether it is news.
+    pub(super) fn on(&self, id: ServerId, event: Event) -> bool {
+        self.tell(self.lock(), |fleet, now, out| fleet.on(now, id, event, out))
+    }
+
+    /// Changes the fleet, and wakes the control thread if it must act or tell the broker.
     pub(super) fn tell<T>(
         &self,
         mut state: MutexGuard<'_, State>,
@@ -201,10 +179,14 @@ impl Registry {
     ) -> T {
         let state = &mut *state;
         let outline = |state: &State| (state.fleet.places(), state.fleet.next_deadline(), state.troubles.len());
-        let before = outline(state);
+        let (before, trouble) = (outline(state), state.fleet.trouble());
         let result = event(&mut state.fleet, clock::now(), &mut state.actions);
-        state.troubles.retain(|_, trouble| !state.fleet.is_settled(trouble.id));
-        if !state.actions.is_empty() || outline(state) != before {
+        state
+            .troubles
+            .retain(|_, trouble| !state.fleet.position(trouble.id).is_settled());
+        let trouble = state.fleet.trouble().filter(|new| Some(new) != trouble.as_ref());
+        trouble.iter().for_each(|text| warn!("{text}"));
+        if !state.actions.is_empty() || outline(state) != before || trouble.is_some() {
             self.waker.wake();
         }
         result
@@ -215,11 +197,13 @@ impl Registry {
     pub(super) fn treat(&self, id: ServerId, address: Option<&ServerAddress>, symptom: Symptom) -> Option<PathBuf> {
         let state = self.lock();
         let entry = state.entries.get(&id);
-        let (pid, start_ticks) = entry.map_or((0, 0), |entry| entry.process);
+        let process = entry.and_then(|entry| entry.process.clone());
+        let memory = process.as_ref().and_then(|process| process.memory.as_ref());
         let facts = Facts {
             id,
             address: address.map(ToString::to_string),
-            pid,
+            pid: entry.map_or(0, Entry::pid),
+            has_library: memory.is_some_and(Memory::is_known),
             timing: self.context.timing,
             has_no_deadlines: self.context.has_no_deadlines,
         };
@@ -234,19 +218,17 @@ impl Registry {
         }
         drop(state);
         // This comes before the event, because a server is not ended while its stacks are being read.
-        let report = verdict
-            .reads_stacks
-            .then(|| self.reports.on_hang(pid, start_ticks))
-            .flatten();
-        let is_news = verdict
-            .event
-            .is_some_and(|event| self.tell(self.lock(), |fleet, now, out| event.report(fleet, now, id, out)));
+        let report = process.as_ref().filter(|_| verdict.reads_stacks);
+        let report = report.and_then(|process| self.reports.on_hang(process));
+        let is_news = verdict.event.is_some_and(|event| self.on(id, event));
         let is_hang = matches!(
             verdict.event,
             Some(Event::Hung | Event::Silent | Event::StuckHit | Event::Overdue)
         );
         if is_news && is_hang && !is_refusal {
-            self.lock().history.on_hang(clock::now(), pid, report.as_deref());
+            self.lock()
+                .history
+                .on_hang(clock::now(), process.as_deref(), report.as_deref());
         }
         if let Some((level, text)) = if is_news { verdict.if_news } else { verdict.otherwise } {
             let text = with_report(text, report.as_deref());
@@ -262,12 +244,12 @@ impl Registry {
 
     /// Replaces the processes that have asked for it.
     pub(super) fn check_retirements(&self) {
-        let retires = |entry: &Entry| entry.memory.as_ref().is_some_and(|memory| memory.retires());
+        let retires = |entry: &Entry| entry.process.iter().flat_map(|one| &one.memory).any(Memory::retires);
         let state = self.lock();
         let ids: Vec<_> = state
             .entries
             .iter()
-            .filter(|(id, entry)| retires(entry) && state.fleet.is_in_use(**id))
+            .filter(|(id, entry)| retires(entry) && state.fleet.position(**id).is_in_use(**id))
             .map(|(id, _)| *id)
             .collect();
         drop(state);
@@ -286,7 +268,7 @@ impl Registry {
                 .fail(&text, foreground.is_some_and(|foreground| foreground.is_ready()));
             self.waker.wake();
         } else {
-            if state.fleet.current_beside(id).is_some() {
+            if state.fleet.position(id).current().is_some() {
                 text += "; the old server stays in use";
             }
             if state.troubles.values().all(|trouble| trouble.text != text) {

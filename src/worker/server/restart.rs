@@ -35,11 +35,15 @@ impl Registry {
         let Some(files) = foreground.and_then(|foreground| foreground.files.as_ref()) else {
             return;
         };
+        if self.lock().is_draining {
+            // The change is for the worker's next entry.
+            return;
+        }
         // Other slots must wait until the fleet knows the change, because their look will not find it again.
         let mut files = files.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(change) = files.take_change() else { return };
         let mut state = self.lock();
-        if state.wanted.is_none() || state.is_draining {
+        if state.wanted.is_none() {
             return;
         }
         if !std::mem::replace(&mut state.attempt.is_announced, true) {

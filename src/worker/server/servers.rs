@@ -9,11 +9,12 @@ use std::time::Duration;
 use zhit_core::fleet::{Fleet, Policy};
 use zhit_core::protocol::message::ServerState;
 use zhit_core::protocol::{SocketFraming, WorkerId};
+use zhit_core::text::human::count;
 
 use super::claim::Connecting;
 use super::crashes::CrashReports;
 use super::registry::{Context, Registry, Trouble};
-use crate::layout::Handler;
+use crate::layout::{Handler, Server};
 use crate::os::Waker;
 use crate::worker::{Foreground, WorkerOptions};
 
@@ -28,6 +29,8 @@ pub struct Readiness {
     pub places: u32,
     /// How many processes have not worked yet.
     pub unstarted: u32,
+    /// Whether `zhit serve` exits.
+    pub is_exiting: bool,
 }
 
 /// The servers of a worker.
@@ -65,7 +68,11 @@ impl Servers {
     pub fn set(&self, handler: &Handler, grace: Duration) {
         let mut state = self.0.lock();
         state.troubles.clear();
-        state.attempt.failure = None;
+        (state.attempt.failure, state.oversize) = (None, None);
+        let address = |server: &Server| server.address().cloned();
+        if !matches!(handler, Handler::Server(server) if address(server) == state.wanted.as_deref().and_then(address)) {
+            state.stuck.clear();
+        }
         let Handler::Server(server) = handler else {
             state.wanted = None;
             return self.0.tell(state, Fleet::leave);
@@ -86,10 +93,10 @@ impl Servers {
         self.0.tell(state, |fleet, now, out| fleet.renew(now, policy, out));
     }
 
-    /// Begins to connect a Hit to a server; `None`: no server works.
-    pub fn connect(&self) -> Option<Connecting> {
+    /// Begins to connect the Hit of this slot to a server; `None`: no server works.
+    pub fn connect(&self, slot: u32) -> Option<Connecting> {
         self.0.check_files();
-        Connecting::begin(&self.0, None)
+        Connecting::begin(&self.0, slot, None)
     }
 
     /// Why no server will start until its files change; `None`: one runs, or will start.
@@ -103,7 +110,7 @@ impl Servers {
         let entry = state
             .entries
             .get(&state.fleet.vacant(None).or_else(|| state.fleet.current())?)?;
-        Some(entry.process.0).filter(|pid| *pid > 0)
+        Some(entry.pid()).filter(|pid| *pid > 0)
     }
 
     /// The worker exits, so a debugger delays nothing any more.
@@ -121,6 +128,11 @@ impl Servers {
     /// Lets each server end after its last Hit. No other one starts.
     pub fn leave(&self) {
         self.0.tell(self.0.lock(), Fleet::leave);
+    }
+
+    /// From now on, each server has at most this time between SIGTERM and SIGKILL.
+    pub fn hurry(&self, grace: Duration) {
+        self.0.tell(self.0.lock(), |fleet, now, _| fleet.hurry(now, grace));
     }
 
     /// If a server works, the others get more than one attempt to start. Returns whether one works.
@@ -152,18 +164,33 @@ impl Servers {
         let is_working = state.wanted.is_none() || state.fleet.current().is_some() || state.attempt.failure.is_some();
         // A quiet pool needs no alarm until the next Hit. But with `raw`, an address takes connections even if its server hangs.
         let is_ready = |trouble: &Trouble| {
-            let untried = state.fleet.untried(trouble.id).and_then(|id| state.entries.get(&id));
+            let untried = state
+                .fleet
+                .position(trouble.id)
+                .untried()
+                .and_then(|id| state.entries.get(&id));
             untried.is_some_and(|entry| entry.address().is_none() || entry.server.framing == SocketFraming::Zhit)
         };
         let (found, trouble) = match state.troubles.values().find(|trouble| !is_ready(trouble)) {
             Some(trouble) => (trouble.state, trouble.text.clone()),
             None => (ServerState::Starting, String::new()),
         };
+        let stuck = (!state.stuck.is_empty()).then(|| {
+            let slots = count(state.stuck.len() as u64, "slot");
+            format!("the server still runs calls that were given up, so {slots} cannot serve; if these calls hang, restart it")
+        });
+        let problems = [state.fleet.trouble(), stuck, Some(trouble), state.oversize.clone()];
+        let trouble = problems
+            .into_iter()
+            .flatten()
+            .find(|text| !text.is_empty())
+            .unwrap_or_default();
         Readiness {
             state: if is_working { ServerState::Working } else { found },
             trouble,
             places: state.fleet.places(),
             unstarted: state.unstarted(),
+            is_exiting: self.0.context.is_ending(),
         }
     }
 }

@@ -11,10 +11,11 @@ use std::time::Duration;
 use rustix::process::Signal;
 use tracing::{info, warn};
 use zhit_core::diagnosis::{self, Symptom};
-use zhit_core::fleet::{Action, Fleet, ServerId};
+use zhit_core::fleet::{Action, Event, Fleet, ServerId};
 use zhit_core::protocol::limits::LISTED_PROCESSES_MAX;
 use zhit_core::protocol::message::{Processes, ServerProcess};
 use zhit_core::protocol::{Moment, SocketFraming};
+use zhit_core::text::human::size;
 
 use super::crashes::{Ending, with_report};
 use super::debugger::LOOK_EVERY;
@@ -30,7 +31,7 @@ use super::silence::Silence;
 use super::socket::ServerSocket;
 use crate::layout::{Handler, ServerAddress, ServerSource};
 use crate::net::{Interest, Poll};
-use crate::os::{Debugged, clock, is_dumping_core, resident_bytes, start_ticks};
+use crate::os::{Debugged, clock, is_dumping_core};
 use crate::runtime::state::WorkerFile;
 use crate::term::log::SERVER_OUTPUT;
 use crate::worker::handler;
@@ -48,14 +49,18 @@ const FILES_EVERY: Duration = Duration::from_millis(200);
 /// How often to check whether the group of a stopped wrapper has ended.
 const GROUP_EVERY: Duration = Duration::from_millis(10);
 
+/// The process of a server, unless it is an address or waits for its start, and the probe that finds out whether it works.
+#[derive(Default)]
+struct Watched {
+    process: Option<Process>,
+    probe: Option<Probe>,
+}
+
 pub(in crate::worker) struct Supervisor {
     servers: Arc<Registry>,
     /// Has the process groups of the servers, for the broker.
     file: WorkerFile,
-    processes: BTreeMap<ServerId, Process>,
-    probes: BTreeMap<ServerId, Probe>,
-    /// The servers whose process has exited, and whose group has not.
-    lingering: BTreeSet<ServerId>,
+    watched: BTreeMap<ServerId, Watched>,
     /// When to measure the memory again.
     measure_at: Moment,
     /// When to look at the watched files again, if no Hit comes.
@@ -69,9 +74,7 @@ impl Supervisor {
         Self {
             servers: Arc::clone(&servers.0),
             file,
-            processes: BTreeMap::new(),
-            probes: BTreeMap::new(),
-            lingering: BTreeSet::new(),
+            watched: BTreeMap::new(),
             measure_at: Moment::ZERO,
             look_at: Moment::ZERO,
             has_logged_old_header: false,
@@ -106,23 +109,40 @@ impl Supervisor {
         }
     }
 
+    fn process(&self, id: ServerId) -> Option<&Process> {
+        self.watched.get(&id)?.process.as_ref()
+    }
+
+    fn process_mut(&mut self, id: ServerId) -> Option<&mut Process> {
+        self.watched.get_mut(&id)?.process.as_mut()
+    }
+
+    fn processes(&self) -> impl Iterator<Item = &Process> {
+        self.watched.values().flat_map(|one| &one.process)
+    }
+
     /// Adds events of the processes to `poll`.
     pub(in crate::worker) fn wait_for<'a>(&'a self, poll: &mut Poll<'a>) {
-        for (id, Process { leader, lines, .. }) in &self.processes {
-            if !self.lingering.contains(id) {
-                poll.fd(leader, Interest::READ);
-            }
-            lines.add_to(poll, true);
+        for process in self.processes() {
+            poll.fd(&process.leader, Interest::READ.when(!process.lingers));
+            process.lines.add_to(poll, true);
         }
     }
 
     /// When the next turn is due without an event.
     pub(in crate::worker) fn next_deadline(&self) -> Option<Moment> {
-        let probes = self.probes.values().map(Probe::next_deadline).min();
-        let groups = (!self.lingering.is_empty()).then(|| clock::now() + GROUP_EVERY);
-        let memory = (!self.processes.is_empty()).then_some(self.measure_at);
+        let probes = self
+            .watched
+            .values()
+            .flat_map(|one| &one.probe)
+            .map(Probe::next_deadline);
+        let groups = self
+            .processes()
+            .any(|one| one.lingers)
+            .then(|| clock::now() + GROUP_EVERY);
+        let memory = self.processes().next().map(|_| self.measure_at);
         let fleet = self.servers.lock().fleet.next_deadline();
-        [probes, groups, memory, fleet].into_iter().flatten().min()
+        probes.chain([groups, memory, fleet].into_iter().flatten()).min()
     }
 
     /// The processes, for `zhit ping`.
@@ -130,7 +150,7 @@ impl Supervisor {
         let state = self.servers.lock();
         let is_started = state.wanted.as_ref().is_some_and(|server| server.address().is_none());
         let all = state.fleet.summaries().filter_map(|summary| {
-            let process = self.processes.get(&summary.id);
+            let process = self.process(summary.id);
             (is_started || process.is_some()).then(|| ServerProcess {
                 number: state.fleet.number_of(summary.id),
                 pid: process.map_or(0, |process| process.leader.pid()),
@@ -143,49 +163,55 @@ impl Supervisor {
         Processes {
             list: all.take(LISTED_PROCESSES_MAX).collect(),
             unstarted: state.unstarted(),
+            stuck: state.stuck.len() as u32,
+            is_exiting: self.servers.context.is_ending(),
             history: Some(Box::new(state.history.describe(clock::now()))),
         }
     }
 
     fn perform(&mut self, action: Action) {
-        let servers = &self.servers;
-        match action {
-            Action::Stop(id) | Action::Abort(id) | Action::Kill(id) if self.must_not_end(id) => {
-                servers.tell(servers.lock(), |fleet, now, _| fleet.on_debugged(now, id));
-            }
-            Action::Start(id) => self.start(id),
-            Action::Refuse(id) => {
+        let servers = Arc::clone(&self.servers);
+        let (Action::Start(id)
+        | Action::Refuse(id)
+        | Action::Stop(id)
+        | Action::Abort(id)
+        | Action::Kill(id)
+        | Action::Remove(id)) = action;
+        let is_end = matches!(action, Action::Stop(_) | Action::Abort(_) | Action::Kill(_));
+        if is_end && self.must_not_end(id) {
+            servers.on(id, Event::Debugged);
+            return;
+        }
+        match (action, self.process_mut(id)) {
+            (Action::Start(_), _) => self.start(id),
+            (Action::Refuse(_), _) => {
                 if let Some(entry) = servers.lock().entries.get_mut(&id) {
                     entry.refuse_waiting(&servers.refusal);
                 }
             }
-            Action::Stop(id) => {
-                if let Some(process) = self.processes.get_mut(&id) {
-                    process.ending = process.ending.then(Ending::Asked);
-                    process.leader.terminate();
-                } else {
-                    // An address has no process to wait for.
-                    self.probes.remove(&id);
-                    servers.tell(servers.lock(), |fleet, now, out| fleet.on_failed(now, id, out));
-                }
+            (Action::Stop(_), Some(process)) => {
+                process.ending = process.ending.then(Ending::Asked);
+                process.leader.terminate();
             }
-            Action::Abort(id) => {
-                if let Some(process) = self.processes.get_mut(&id) {
-                    process.ending = Ending::Aborted;
-                    process.leader.abort();
-                }
+            // An address has no process to wait for.
+            (Action::Stop(_), None) => {
+                self.watched.remove(&id);
+                servers.on(id, Event::Failed);
             }
-            Action::Kill(id) => {
-                if let Some(Process { leader, ending, .. }) = self.processes.get_mut(&id) {
-                    if *ending != Ending::Aborted {
-                        warn!("the server (pid {}) did not end within the grace: killed", leader.pid());
-                    }
-                    *ending = ending.then(Ending::Killed);
-                    leader.signal(Signal::KILL);
-                }
+            (Action::Abort(_), Some(process)) => {
+                process.ending = Ending::Aborted;
+                process.leader.abort();
             }
-            Action::Remove(id) => {
-                self.probes.remove(&id);
+            (Action::Kill(_), Some(Process { leader, ending, .. })) => {
+                if *ending != Ending::Aborted {
+                    warn!("the server (pid {}) did not end within the grace: killed", leader.pid());
+                }
+                *ending = ending.then(Ending::Killed);
+                leader.signal(Signal::KILL);
+            }
+            (Action::Abort(_) | Action::Kill(_), None) => {}
+            (Action::Remove(_), _) => {
+                self.watched.remove(&id);
                 if let Some(mut entry) = servers.lock().entries.remove(&id) {
                     entry.refuse_waiting(&servers.refusal);
                 }
@@ -196,27 +222,25 @@ impl Supervisor {
     /// Whether a debugger is attached. A tool that has itself started the server must end with it, unless it holds the server
     /// now. An exiting worker waits for no debugger, except for its own one, which reads the stacks of a hung server.
     fn must_not_end(&self, id: ServerId) -> bool {
-        let servers = &self.servers;
-        let Some(Process { leader, debugger, .. }) = self.processes.get(&id) else {
+        let Some(Process { record, .. }) = self.process(id) else {
             return false;
         };
-        let is_debugged = || match debugger.look(clock::now()) {
+        let is_debugged = || match record.debugger.look(clock::now()) {
             Debugged::No => false,
-            Debugged::Attached => !debugger.is_tool(),
+            Debugged::Attached => !record.debugger.is_tool(),
             Debugged::Held => true,
         };
-        let is_read = servers.reports.is_reading(leader.pid()) || is_dumping_core(leader.pid());
-        is_read || (!servers.is_exiting() && is_debugged())
+        record.is_being_read() || is_dumping_core(record.pid) || (!self.servers.is_exiting() && is_debugged())
     }
 
     /// Starts a server, or connects to its address, and begins to probe it.
     fn start(&mut self, id: ServerId) {
         let now = clock::now();
-        let (program, must_close, has_hung, is_trusted) = {
-            let mut state = self.servers.lock();
-            let state = &mut *state;
+        let (server, has_hung, is_trusted) = {
+            let state = &mut *self.servers.lock();
+            let position = state.fleet.position(id);
             // Since this action, the fleet may have replaced the server.
-            let Some(wanted) = state.wanted.clone().filter(|_| state.fleet.is_starting(id)) else {
+            let Some(wanted) = state.wanted.clone().filter(|_| position.is_starting(id)) else {
                 return;
             };
             // A server that has failed keeps its program, even if the layout has another one by now.
@@ -224,28 +248,21 @@ impl Supervisor {
             let name = (1..=names.len()).find(|name| !names.contains(name));
             let new = || Entry::new(now, wanted, name.unwrap_or(names.len() + 1));
             let entry = state.entries.entry(id).or_insert_with(new);
-            let program = match &entry.server.source {
-                ServerSource::Started { program, .. } => Some(program.clone()),
-                ServerSource::Connected(_) => None,
-            };
-            let must_close = entry.server.framing == SocketFraming::Zhit;
-            (
-                program,
-                must_close,
-                state.fleet.has_hung(id),
-                state.fleet.is_trusted(id),
-            )
+            (Arc::clone(&entry.server), position.has_hung(), position.is_trusted())
         };
-        let started = program.map(|program| self.start_process(now, id, &program)).transpose();
+        let must_close = server.framing == SocketFraming::Zhit;
+        let started = match &server.source {
+            ServerSource::Started { program, .. } => self.start_process(now, id, program, must_close).map(Some),
+            ServerSource::Connected(_) => Ok(None),
+        };
         match started {
             Ok(connection) => {
-                let probe = match connection {
+                self.watched.entry(id).or_default().probe = Some(match connection {
                     // Some servers refuse hosts that connect and send nothing. So this connection should serve a Hit.
                     None => Probe::of_address(now, must_close && has_hung),
                     Some(connection) if is_trusted => Probe::of_process(now, connection, must_close).trusting(),
                     Some(connection) => Probe::of_process(now, connection, must_close),
-                };
-                self.probes.insert(id, probe);
+                });
             }
             Err(error) if error.is_being_written && self.servers.lock().fleet.is_only_attempt(id) => {
                 // The last write is no change if it goes through a mapping, so try again without one.
@@ -254,22 +271,25 @@ impl Supervisor {
                 self.servers.restart(state, policy, SETTLED_AFTER);
             }
             Err(StartError { why, .. }) => {
-                self.probes.remove(&id);
+                self.watched.remove(&id);
                 self.servers.treat(id, None, Symptom::NotStarted(why));
             }
         }
     }
 
-    /// Starts a process, and returns a connection to probe it.
-    fn start_process(&mut self, now: Moment, id: ServerId, program: &Handler) -> Result<OwnedFd, StartError> {
+    /// Starts a process, and returns a connection to probe it. `lends`: it may borrow connections.
+    fn start_process(
+        &mut self,
+        now: Moment,
+        id: ServerId,
+        program: &Handler,
+        lends: bool,
+    ) -> Result<OwnedFd, StartError> {
         let sockets = self.prepare_socket(id);
         let (listener, path, connection) =
             sockets.map_err(|error| format!("cannot create the socket of the server: {error}"))?;
-        let framing = self.servers.lock().entries.get(&id).map(|entry| entry.server.framing);
-        let lends = framing == Some(SocketFraming::Zhit);
         // Without the memory, the requests pass the worker.
-        let memory = lends.then(|| Memory::new(self.servers.context.slots).ok());
-        let (memory, file) = memory.flatten().unzip();
+        let memory = lends.then(|| Memory::new(self.servers.context.slots).ok()).flatten();
         let (number, slots) = {
             let state = self.servers.lock();
             (state.fleet.number_of(id), state.fleet.policy().slots)
@@ -279,34 +299,28 @@ impl Supervisor {
         let equipment = Equipment {
             listener,
             path,
-            memory: file,
+            memory,
             group_record: ahead.flatten().unwrap_or_else(|| self.file.server_group(id)),
             number,
             slots,
         };
         let mut process = Process::start(&self.servers.context, program, equipment)?;
-        {
-            let mut state = self.servers.lock();
-            process.start_lines = state.fleet.is_only_attempt(id).then_some(0);
-            state.attempt.on_start();
-            state.history.on_start();
-        }
-        let pid = process.leader.pid();
-        info!("server {} started (pid {pid})", handler::name_of(program));
-        if let Some(entry) = self.servers.lock().entries.get_mut(&id) {
-            entry.process = (pid, start_ticks(pid).unwrap_or(0));
-            entry.debugger = Some(Arc::clone(&process.debugger));
-            entry.memory = memory.map(Arc::new);
-            let reports = &self.servers.reports;
-            entry
-                .memory
-                .iter()
-                .for_each(|memory| reports.on_start(pid, Arc::clone(memory)));
+        info!(
+            "server {} started (pid {})",
+            handler::name_of(program),
+            process.record.pid
+        );
+        let mut state = self.servers.lock();
+        process.start_lines = state.fleet.is_only_attempt(id).then_some(0);
+        state.attempt.on_start();
+        state.history.on_start();
+        if let Some(entry) = state.entries.get_mut(&id) {
+            entry.process = Some(Arc::clone(&process.record));
             entry.waiting_since = (now, entry.connected);
             entry.silence = Silence::default();
             entry.unended.clear();
         }
-        self.processes.insert(id, process);
+        self.watched.entry(id).or_default().process = Some(process);
         Ok(connection)
     }
 
@@ -330,20 +344,17 @@ impl Supervisor {
     fn remove_ended(&mut self) {
         let mut ended = Vec::new();
         let servers = &self.servers;
-        self.lingering.clear();
-        for (id, process) in &mut self.processes {
-            let mut exit = process.leader.exit();
-            if exit.take_if(|_| process.leaves_group()).is_some() {
-                self.lingering.insert(*id);
-            }
+        for (id, process) in processes(&mut self.watched) {
+            let exit = process.exit();
             let Process {
                 leader,
                 lines,
                 program,
                 start_lines,
+                record,
                 ..
             } = process;
-            let pid = leader.pid();
+            let pid = record.pid;
             program.update(pid);
             // After the end of the process, this is all that it has written.
             lines.read(|line| {
@@ -354,8 +365,8 @@ impl Supervisor {
                 program.on_line(line);
             });
             if let Some(exit) = exit {
-                let report = servers.reports.on_end(pid, exit, program, process.ending);
-                (servers.lock().history).on_end(clock::now(), pid, exit.status, process.ending, report.as_deref());
+                let report = servers.reports.on_end(record, exit, program, process.ending);
+                (servers.lock().history).on_end(clock::now(), record, exit.status, process.ending, report.as_deref());
                 let how = match process.ending {
                     Ending::Aborted => {
                         format!("the server (pid {pid}) was killed, because it did not end its Hit in time")
@@ -368,15 +379,14 @@ impl Supervisor {
                 } else {
                     info!("{how}");
                 }
-                servers.report_end(*id, exit.status, how);
+                record.end.get_or_init(|| (exit.status, how));
                 let pipe = lines.outlet().fd();
                 leader.kill_group_and_reap(pipe.as_slice());
-                ended.push((*id, exit.status));
+                ended.push((id, exit.status));
             }
         }
         for (id, status) in ended {
-            self.processes.remove(&id);
-            self.probes.remove(&id);
+            self.watched.remove(&id);
             self.servers.treat(id, None, Symptom::Exited(status));
         }
     }
@@ -388,11 +398,11 @@ impl Supervisor {
         }
         let limit = (self.servers.lock().wanted.as_ref()).and_then(|server| server.upkeep().max_memory);
         self.measure_at = now + limit.map_or(MEMORY_EVERY, |_| LIMITED_MEMORY_EVERY);
-        for (id, process) in &mut self.processes {
-            let bytes = resident_bytes(process.leader.pid());
+        for (id, process) in processes(&mut self.watched) {
+            let bytes = process.leader.resident_bytes();
             process.memory_bytes = bytes;
             if limit.is_some_and(|limit| bytes > limit) {
-                self.servers.treat(*id, None, Symptom::Grown { bytes });
+                self.servers.treat(id, None, Symptom::Grown { bytes });
             }
         }
     }
@@ -402,7 +412,7 @@ impl Supervisor {
     fn check_addresses(&mut self, now: Moment) {
         let mut state = self.servers.lock();
         let state = &mut *state;
-        for entry in state.entries.values_mut() {
+        for (id, entry) in &mut state.entries {
             if let Some(ServerAddress::Tcp(name)) = entry.address() {
                 // This begins a lookup if the last one is old. The next connection reports an error.
                 let _ = name.addresses();
@@ -412,19 +422,13 @@ impl Supervisor {
             if let Some(last) = entry.broadcast.as_ref().filter(|last| last.is_over) {
                 dial::discard(&last.connection);
             }
-        }
-        for id in std::mem::take(&mut state.doubted) {
-            if state.fleet.current_beside(id) == Some(id)
-                && let Some(entry) = state.entries.get_mut(&id)
-            {
+            if std::mem::take(&mut entry.is_doubted) && state.fleet.position(*id).current() == Some(*id) {
                 let probe = match entry.address() {
                     Some(_) => Some(Probe::of_address(now, false)),
-                    None => entry
-                        .connect()
-                        .ok()
-                        .map(|connection| Probe::of_process(now, connection, false)),
+                    None => entry.connect().ok().map(|one| Probe::of_process(now, one, false)),
                 };
-                self.probes.extend(probe.map(|probe| (id, probe)));
+                let watched = self.watched.entry(*id).or_default();
+                watched.probe = probe.or(watched.probe.take());
             }
         }
     }
@@ -432,7 +436,8 @@ impl Supervisor {
     /// Drops the output of Hits that are over, and notices a process that does not end one. Such a Hit keeps its place for ever.
     fn check_unended(&self, now: Moment) {
         let mut state = self.servers.lock();
-        state.free_places();
+        state.stuck.iter().for_each(|connection| dial::discard(connection));
+        state.free_places(now);
         let mut stuck = Vec::new();
         for (id, entry) in &mut state.entries {
             entry
@@ -450,21 +455,26 @@ impl Supervisor {
     }
 
     fn continue_probes(&mut self, now: Moment) {
-        for (id, probe) in std::mem::take(&mut self.probes) {
+        let probes = self
+            .watched
+            .iter_mut()
+            .filter_map(|(id, one)| Some((*id, one.probe.take()?)));
+        for (id, probe) in probes.collect::<Vec<_>>() {
             let (server, has_waiting) = {
                 let state = self.servers.lock();
                 let Some(entry) = state.entries.get(&id) else { continue };
                 let has_waiting = entry.socket.as_ref().is_some_and(ServerSocket::has_waiting);
                 (Arc::clone(&entry.server), has_waiting)
             };
-            let context = &self.servers.context;
+            let servers = Arc::clone(&self.servers);
+            let context = &servers.context;
             let symptom = match probe.check(now, server.address(), has_waiting, context.wait_max()) {
                 Ok(probe) => {
                     let (waited, must_close) = probe.waits_for(now);
-                    self.probes.insert(id, probe);
+                    self.watched.entry(id).or_default().probe = Some(probe);
                     // A look takes milliseconds, and most servers start within the patience.
-                    let slow = self.processes.get(&id).filter(|_| waited >= context.timing.patience);
-                    let is_held = slow.is_some_and(|process| process.debugger.look(now) == Debugged::Held);
+                    let slow = self.process(id).filter(|_| waited >= context.timing.patience);
+                    let is_held = slow.is_some_and(|process| process.record.debugger.look(now) == Debugged::Held);
                     Symptom::ProbeWaits {
                         waited,
                         must_close,
@@ -478,9 +488,8 @@ impl Supervisor {
                 // The next turn reports the end of the process.
                 Err(_)
                     if self
-                        .processes
-                        .get_mut(&id)
-                        .is_some_and(|process| process.ending != Ending::No || process.leader.exit().is_some()) =>
+                        .process_mut(id)
+                        .is_some_and(|one| one.ending != Ending::No || one.leader.exit().is_some()) =>
                 {
                     continue;
                 }
@@ -493,17 +502,33 @@ impl Supervisor {
 
     /// A probe has found that a server works, and has left this connection open.
     fn on_works(&mut self, now: Moment, id: ServerId, connection: Option<OwnedFd>) {
-        if let Some(process) = self.processes.get_mut(&id) {
-            process.debugger.on_works();
-            process.start_lines = None;
-            process.memory_bytes = resident_bytes(process.leader.pid());
-        }
-        let mut state = self.servers.lock();
+        let bytes = self.process_mut(id).map_or(0, |process| {
+            process.record.debugger.on_works();
+            (process.start_lines, process.memory_bytes) = (None, process.leader.resident_bytes());
+            process.memory_bytes
+        });
+        let mut guard = self.servers.lock();
+        let state = &mut *guard;
         let Some(entry) = state.entries.get_mut(&id) else {
             return;
         };
+        if state.fleet.position(id).is_starting(id) {
+            let limit = entry
+                .server
+                .upkeep()
+                .max_memory
+                .filter(|limit| bytes > *limit)
+                .map(size);
+            let text = limit.map(|limit| {
+                format!("a new server already has more than --max-memory ({limit}), so each one is replaced after its first Hit; raise the limit")
+            });
+            text.iter()
+                .filter(|_| state.oversize != text)
+                .for_each(|text| warn!("{text} above {}", size(bytes)));
+            state.oversize = text;
+        }
         let pid = if self.servers.context.processes > 1 {
-            entry.process.0
+            entry.pid()
         } else {
             0
         };
@@ -511,8 +536,13 @@ impl Supervisor {
         // Some servers refuse hosts that connect and send nothing. So the next Hit uses this connection.
         let spare = connection.filter(|_| entry.address().is_some());
         entry.spare = spare.map(|connection| (connection, now));
-        let has_old_header = entry.memory.as_ref().is_some_and(|memory| memory.has_old_header());
-        if self.servers.tell(state, |fleet, now, out| fleet.on_works(now, id, out)) {
+        let has_old_header = entry
+            .process
+            .iter()
+            .flat_map(|one| &one.memory)
+            .any(Memory::has_old_header);
+        drop(guard);
+        if self.servers.on(id, Event::Works) {
             info!("{name} works");
             self.servers.report_restarted();
         }
@@ -527,17 +557,12 @@ impl Supervisor {
     /// Notices processes that take no connections.
     fn check_queues(&mut self, now: Moment) {
         let servers = &self.servers;
-        for (
-            id,
-            Process {
-                debugger, held_since, ..
-            },
-        ) in &mut self.processes
-        {
+        for (id, Process { record, held_since, .. }) in processes(&mut self.watched) {
+            let debugger = &record.debugger;
             let waited = {
                 let mut state = servers.lock();
-                let is_starting = state.fleet.is_starting(*id);
-                let entry = state.entries.get_mut(id);
+                let is_starting = state.fleet.position(id).is_starting(id);
+                let entry = state.entries.get_mut(&id);
                 entry.map_or(Duration::ZERO, |entry| entry.waiting_for(now, is_starting))
             };
             let is_held = waited >= LOOK_EVERY && debugger.look(now) == Debugged::Held;
@@ -554,7 +579,12 @@ impl Supervisor {
                     held_ago: debugger.held_at(now).map(|at| now.since(at)),
                 },
             };
-            servers.treat(*id, None, symptom);
+            servers.treat(id, None, symptom);
         }
     }
+}
+
+fn processes(watched: &mut BTreeMap<ServerId, Watched>) -> impl Iterator<Item = (ServerId, &mut Process)> {
+    let all = watched.iter_mut();
+    all.filter_map(|(id, one)| Some((*id, one.process.as_mut()?)))
 }

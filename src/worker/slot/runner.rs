@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tracing::warn;
 use zhit_core::protocol::message::{State, WorkState};
-use zhit_core::protocol::{Moment, SlotId, Status};
+use zhit_core::protocol::{Moment, SlotId, SocketFraming, Status};
 use zhit_core::slot::page::Reserved;
 use zhit_core::slot::{Action, End, Hit, Next};
 use zhit_core::state::Step;
@@ -161,7 +161,7 @@ impl Runner {
                 if !matches!(self.options.handler, Handler::Server(_)) {
                     return Reserved::NotNeeded;
                 }
-                self.worker.servers.connect()
+                self.worker.servers.connect(self.slot.number)
             }
             handler => {
                 self.handler = handler;
@@ -368,12 +368,18 @@ impl Runner {
     }
 
     /// Reports to the Hit that its handler has ended the request, or itself.
-    fn end(&mut self, hit: &mut Hit, end: End, out: &mut Vec<Action>) {
+    fn end(&mut self, hit: &mut Hit, mut end: End, out: &mut Vec<Action>) {
         let now = clock::now();
         self.hang_check.on_request_end(now);
         self.file.set_hung(false);
         if let Some(journal) = &mut self.journal {
             journal.on_end(now, hit, &end, &self.file);
+        }
+        let has_frames =
+            matches!(&self.options.handler, Handler::Server(server) if server.framing == SocketFraming::Zhit);
+        if has_frames && hit.lease().tell && matches!(end.next, Next::Nothing(_)) {
+            // To a page, a failed request means that the Hit goes on.
+            end.reply.take_if(|(status, _)| *status == Status::Deadline);
         }
         if end.next != Next::Same
             && let HitHandler::Own(ended) = std::mem::take(&mut self.handler)

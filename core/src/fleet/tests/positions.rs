@@ -2,14 +2,14 @@
 
 use super::*;
 
-const OWN: Policy = Policy {
+pub(super) const OWN: Policy = Policy {
     slots: 1,
     belongs_to_hit: true,
     ..POLICY
 };
 
 /// Both processes work since 0 ms.
-fn two(policy: Policy) -> Bench {
+pub(super) fn two(policy: Policy) -> Bench {
     let mut bench = Bench {
         fleet: Fleet::new(2),
         out: Vec::new(),
@@ -63,7 +63,7 @@ fn a_failed_reply_neither_proves_nor_blames_a_new_version() {
     bench.works(20, 4);
     bench.tick(1020);
     assert_eq!(bench.claim(1021), Some(4));
-    assert_eq!(bench.does(|fleet, out| fleet.on_reply(at(1022), 4, out)), []);
+    assert_eq!(bench.does(|fleet, out| fleet.on(at(1022), 4, Event::Replied, out)), []);
     assert_eq!((bench.releases(1023, 4), bench.tick(1023)), (vec![], vec![]));
     assert_eq!([1024, 1024].map(|now| bench.claim(now)), [Some(2), Some(3)]);
     assert_eq!(bench.tick(11_021), []);
@@ -77,11 +77,14 @@ fn a_crash_in_a_request_causes_no_pause_whoever_notices_it_first() {
         let now = round * 2 + 1;
         assert_eq!(bench.claim(now), Some(2));
         if round % 2 == 0 {
-            bench.fleet.on_lost_request(at(now), 2);
+            bench.fleet.on(at(now), 2, Event::LostRequest, &mut Vec::new());
         }
-        assert!(!bench.fleet.on_failed(at(now), 2, &mut Vec::new()), "no trouble");
+        assert!(
+            !bench.fleet.on(at(now), 2, Event::Failed, &mut Vec::new()),
+            "no trouble"
+        );
         if round % 2 == 1 {
-            bench.fleet.on_lost_request(at(now), 2);
+            bench.fleet.on(at(now), 2, Event::LostRequest, &mut Vec::new());
         }
         bench.releases(now, 2);
         assert_eq!(bench.tick(now), [Action::Start(2)]);
@@ -102,7 +105,7 @@ fn an_overdue_process_is_aborted_alone_and_its_successor_starts_at_once() {
     let mut bench = two(OWN);
     bench.claim(1);
     assert_eq!(
-        bench.does(|fleet, out| fleet.on_overdue(at(2), 2, out)),
+        bench.does(|fleet, out| fleet.on(at(2), 2, Event::Overdue, out)),
         [Action::Abort(2)]
     );
     assert_eq!(bench.tick(2), [Action::Start(4)]);
@@ -125,9 +128,9 @@ fn a_process_that_belongs_to_its_hit_gets_exactly_max_hits() {
 #[test]
 fn a_process_that_is_too_large_from_its_start_is_not_replaced_again_and_again() {
     let mut bench = two(OWN);
-    assert!(!bench.fleet.on_worn_out(at(1), 2, &mut bench.out));
+    assert!(!bench.fleet.on(at(1), 2, Event::WornOut, &mut bench.out));
     bench.claim(2);
-    assert!(bench.fleet.on_worn_out(at(3), 2, &mut bench.out));
+    assert!(bench.fleet.on(at(3), 2, Event::WornOut, &mut bench.out));
     assert_eq!(bench.tick(3), [Action::Start(4)]);
 }
 
@@ -164,9 +167,51 @@ fn no_position_serves_an_unproven_version_while_an_old_process_works() {
         bench.works(5002, 4);
         bench.tick(6002);
         assert_eq!(bench.claim(6003), Some(4));
-        bench.does(|fleet, out| fleet.on_reply(at(6004), 4, out));
+        bench.does(|fleet, out| fleet.on(at(6004), 4, Event::Replied, out));
         bench.releases(6005, 4);
         assert_eq!(bench.tick(6006), []);
         assert_eq!([6007, 6007].map(|now| bench.claim(now)), [Some(3), None]);
     }
+}
+
+#[test]
+fn the_successor_of_a_slow_starter_is_ready_when_that_has_had_its_last_hit() {
+    let max_hits = Some(16);
+    let mut bench = Bench {
+        fleet: Fleet::new(1),
+        out: Vec::new(),
+    };
+    bench.renews(0, Policy { max_hits, ..OWN });
+    bench.tick(0);
+    bench.works(5000, 1);
+    let (mut served, mut works_at) = (Vec::new(), None);
+    for now in (5000..45_000).step_by(1000) {
+        if let Some((_, id)) = works_at.take_if(|(at, _)| *at <= now) {
+            bench.works(now, id);
+        }
+        let id = bench.claim(now).expect("a server");
+        served.push(id);
+        bench.releases(now, id);
+        if let [Action::Start(next)] = bench.tick(now)[..] {
+            works_at = Some((now + 5000, next));
+        }
+    }
+    assert_eq!(served, [&[1; 16][..], &[2; 16], &[3; 8]].concat());
+}
+
+#[test]
+fn processes_that_must_stop_first_retire_at_different_times() {
+    let (max_hits, stops_first) = (Some(6), true);
+    let mut bench = two(Policy {
+        max_hits,
+        stops_first,
+        ..OWN
+    });
+    let mut stopped = Vec::new();
+    for round in 1..=6 {
+        for id in [bench.claim(round), bench.claim(round)].into_iter().flatten() {
+            stopped.extend(bench.releases(round, id).into_iter().map(|action| (round, action)));
+        }
+    }
+    assert_eq!(stopped, [(3, Action::Stop(2)), (6, Action::Stop(3))]);
 }

@@ -17,7 +17,8 @@ use crate::os::Words;
 
 const PAGE_WORDS: usize = FAILURE + 64;
 
-/// The first page: a mark by which the server knows the memory, and the version of loans that the server takes.
+/// The first page: a mark by which the server knows the memory, and the version of loans that the server takes. Servers in
+/// Python take none, and write all ones.
 const MARK: u64 = 0x3464_6e65_6c74_697a;
 const VERSION: usize = 1;
 /// Not 0: the server asks to be replaced. Servers in Python write this word, too.
@@ -85,6 +86,11 @@ impl Memory {
     /// Whether the server takes loans.
     pub fn is_used(&self) -> bool {
         self.words.load(VERSION) == LOANS
+    }
+
+    /// Whether the server has found this memory, so it uses a library of zhit.
+    pub fn is_known(&self) -> bool {
+        self.words.load(VERSION) != 0
     }
 
     /// Whether the server asks to be replaced.

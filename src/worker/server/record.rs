@@ -1,0 +1,55 @@
+//! The facts about one server process that its supervisor, its Hits and its reports share. The next process has another record.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+
+use zhit_core::protocol::{Moment, Status};
+
+use super::debugger::Debugger;
+use super::lend::Memory;
+use crate::os::{clock, start_ticks};
+
+pub(super) struct ProcessRecord {
+    pub(super) pid: u32,
+    pub(super) start_ticks: u64,
+    pub(super) debugger: Debugger,
+    /// Through which it borrows connections. It says which requests run there.
+    pub(super) memory: Option<Memory>,
+    /// The slots that have Hits there.
+    slots: Mutex<BTreeSet<u32>>,
+    /// Whether it has counted as hung.
+    pub(super) has_hung: AtomicBool,
+    /// Until when its stacks are being read, or were read last.
+    read_until: Mutex<Option<Moment>>,
+    /// How it has ended, and the same for people.
+    pub(super) end: OnceLock<(Status, String)>,
+}
+
+impl ProcessRecord {
+    pub(super) fn new(pid: u32, memory: Option<Memory>) -> Self {
+        Self {
+            pid,
+            start_ticks: start_ticks(pid).unwrap_or(0),
+            debugger: Debugger::new(pid),
+            memory,
+            slots: Mutex::default(),
+            has_hung: AtomicBool::new(false),
+            read_until: Mutex::default(),
+            end: OnceLock::new(),
+        }
+    }
+
+    pub(super) fn slots(&self) -> MutexGuard<'_, BTreeSet<u32>> {
+        self.slots.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn read_until(&self) -> MutexGuard<'_, Option<Moment>> {
+        self.read_until.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether zhit's own debugger reads its stacks. It must not be ended meanwhile.
+    pub(super) fn is_being_read(&self) -> bool {
+        self.read_until().is_some_and(|until| clock::now() < until)
+    }
+}
