@@ -20,6 +20,8 @@ pub(super) fn trouble(worker: &PongWorker) -> Option<(&'static str, String)> {
         let (span, pid) = (span(stopped), worker.pid);
         let text = format!("hung: its loop has stopped for {span}; if a signal has stopped it: kill -CONT {pid}");
         ("hung", text)
+    } else if worker.processes.stuck > 0 {
+        ("hung", worker.trouble.clone())
     } else if worker.hung > 0 {
         let slots = count(worker.hung.into(), "slot");
         (

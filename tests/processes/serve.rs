@@ -283,3 +283,68 @@ fn python_writes_no_cache_that_could_hide_an_edit() {
     serve.end_by(Signal::TERM).code(0);
     host.stop();
 }
+
+#[test]
+fn after_the_first_signal_the_worker_is_not_ready_although_pages_go_on() {
+    let host = Host::new();
+    save_version(&host, "a", 1);
+    let mut serve = serve(&host, "a", &["--grace", NEVER]);
+    let (mut open, mut waiting) = (connect(&host, "a"), connect(&host, "a"));
+    assert_eq!(version(&mut open), 1);
+    waiting.send(b"N");
+    host.wait_for("a waiting page", |pong| pong.queued == 1);
+    serve.signal(Signal::TERM);
+    host.wait_for("the exit", |pong| pong.workers[0].processes.is_exiting);
+    host.zhit(&["ping", "--wait-ready", "100ms"]).run().code(5);
+    drop(open);
+    assert!(text(waiting.reply()).starts_with("process 1"));
+    drop(waiting);
+    serve.wait().code(0);
+    host.stop();
+}
+
+#[test]
+fn the_module_of_a_class_is_watched() {
+    let host = Host::new();
+    save_version(&host, "a", 1);
+    let dir = host.room().join("a");
+    fs::write(dir.join("shop.py"), "1").unwrap();
+    let script = r#"cd "$ROOM/a" && exec "$0" serve --listen app.sock --reload -- sh server -m zhit.host "$1""#;
+    let command = |class| host.run_program("sh", &["-c", script, env!("CARGO_BIN_EXE_zhit"), class]);
+    command("shops:Basket")
+        .run()
+        .code(2)
+        .says("cannot watch the module shops");
+    for class in ["shop:Basket", "shop.py:Basket"] {
+        let mut serve = command(class).env("ZHIT_LOG", "").start();
+        serve.wait_for_stderr("ready on");
+        let before = text(connect(&host, "a").ask(b"i"));
+        fs::write(dir.join("shop.py"), class).unwrap();
+        assert_ne!(text(connect(&host, "a").ask(b"i")), before);
+        serve.end_by(Signal::TERM).code(0);
+    }
+    host.stop();
+}
+
+#[test]
+fn waiting_pages_leave_the_worker_enough_files_to_replace_its_server() {
+    let host = Host::new();
+    save(&host, "a", "echo \"$LISTEN_PIDFDID.\" >$ROOM/inherited");
+    let script = r#"ulimit -n 200; exec "$0" serve --listen "$ROOM/a/app.sock" --wait 1h -- sh "$ROOM/a/server""#;
+    let command = host.run_program("sh", &["-c", script, env!("CARGO_BIN_EXE_zhit")]);
+    let mut serve = command.env("ZHIT_LOG", "").env("LISTEN_PIDFDID", "7").start();
+    serve.wait_for_stderr("ready on");
+    assert_eq!(host.wait_for_file("inherited"), ".");
+    let mut first = connect(&host, "a");
+    version(&mut first);
+    let mut waiting: Vec<Client> = (0..250).map(|_| connect(&host, "a")).collect();
+    waiting.iter_mut().for_each(|page| page.send(b"N"));
+    assert!(matches!(first.ask(b"x"), Reply::Over(_)));
+    std::thread::scope(|scope| {
+        for mut page in waiting {
+            scope.spawn(move || text(page.reply()));
+        }
+    });
+    serve.end_by(Signal::TERM).code(0);
+    host.stop();
+}

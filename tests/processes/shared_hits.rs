@@ -349,3 +349,13 @@ fn a_holder_reports_why_its_hit_has_ended() {
     holder.wait().code(6).says("its worker was asked to end");
     host.stop();
 }
+
+#[test]
+fn a_hit_whose_key_cannot_be_printed_ends() {
+    let host = Host::serving(1, &["--builtin", "whoami"]);
+    let script = r#"exec "$0" client --open >/dev/full"#;
+    let open = host.run_program("sh", &["-c", script, env!("CARGO_BIN_EXE_zhit")]);
+    open.run().code(2);
+    host.patient_client(&["x"]).run().code(0);
+    host.stop();
+}

@@ -24,6 +24,7 @@ pools:
     on_broadcast: cat VERSION
     listen: {address: '127.0.0.1:7000', tls_cert: a.pem, tls_key: a.key, tls_clients: /ca.pem, server_speaks_first: true}
   raw: {handler: {server: [./db]}, framing: raw, slots: 8}
+  slow: {handler: {server: [./db]}, limits: {timeout: 5m}}
   sort: {handler: [sort], listen: sort.sock}";
 
 fn serve(line: &str) -> ServeOptions {
@@ -67,6 +68,9 @@ fn serve_has_limits_and_one_process_by_default() {
         (options.is_private, options.listen.framing),
         (false, SocketFraming::Raw)
     );
+    assert_eq!(seconds(&serve("--pool slow --listen s").listen)[1], Some(300));
+    let ServeOptions { worker, listen, .. } = serve("--listen s --grace 4s -- app");
+    assert_eq!([worker.grace.as_secs(), listen.grace.as_secs()], [4, 4]);
 }
 
 #[test]

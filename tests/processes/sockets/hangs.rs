@@ -48,7 +48,7 @@ fn pages_avoid_a_stopped_server_until_it_answers_again() {
     }
     let ping = site.host.zhit(&["ping"]).run().code(3).text();
     assert!(
-        ping.contains("counts as hung: it has not ended a Hit for 200ms"),
+        ping.contains("still runs calls that were given up, so 2 slots cannot serve"),
         "{ping}"
     );
     other.signal(Signal::CONT);

@@ -38,8 +38,7 @@ fn no_hit_enters_a_process_that_still_reads_a_request_after_its_deadline() {
     let mut late = site.connect();
     late.choose(&format!("timeout={AMPLE}"));
     late.write_raw(b"D\0\0\0\x01gZ\0\0\0\0");
-    assert!(matches!(late.reply(), Reply::Failed(124, _)));
-    late.over();
+    assert!(late.over().text.contains("passed before the request was complete"));
     let mut next = site.connect();
     next.send(b"m");
     site.host.wait_for("a client in the queue", |pong| pong.queued == 1);

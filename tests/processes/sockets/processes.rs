@@ -200,10 +200,62 @@ fn a_new_version_is_proven_only_by_a_request_that_succeeds() {
             is_tried.then_some(())
         });
         assert_eq!(page(&site).1, old);
-        let screen = site.host.zhit(&["ping"]).run().text();
+        let screen = eventually("the trouble", || {
+            Some(site.host.zhit(&["ping"]).run().text()).filter(|screen| screen.contains("has failed 1 page"))
+        });
         assert!(screen.contains("a new server is on trial"), "{screen}");
+        site.host.zhit(&["ping"]).run().code(3);
         site.stop();
     }
+}
+
+#[test]
+fn a_new_version_that_has_lost_three_pages_is_refused_until_the_next_reload() {
+    let script = r#"[ ! -e "$ROOM/broken" ] || export BROKEN=1; exec "$0""#;
+    let flags = ["--grace", "300ms", "--server", "--", "sh", "-c", script, server()];
+    let mut site = Site::of(Host::serving(2, &flags), &[]);
+    let old = page(&site).1;
+    site.host.make_file("broken");
+    site.host.worker().signal(Signal::HUP);
+    let mut lost = 0;
+    eventually("the refusal", || {
+        lost += u32::from(matches!(site.connect().ask(b"i"), Reply::Over(_)));
+        let trouble = site.host.pong_now()?.workers.pop()?.trouble;
+        trouble.contains("refused until the next reload").then_some(())
+    });
+    assert_eq!(lost, 3);
+    assert_eq!(page(&site).1, old);
+    site.host.zhit(&["ping"]).run().code(3);
+    fs::remove_file(site.host.room().join("broken")).unwrap();
+    site.host.worker().signal(Signal::HUP);
+    eventually("the next version", || (page(&site).1 != old).then_some(()));
+    site.host
+        .wait_for("no trouble", |pong| pong.workers[0].trouble.is_empty());
+    site.stop();
+}
+
+#[test]
+fn a_memory_limit_below_the_size_of_a_new_server_is_a_trouble() {
+    let flags = ["--max-memory", "64KiB", "--server", "--", server()];
+    let mut site = Site::of(Host::serving(1, &flags), &[]);
+    let why = "a new server already has more than --max-memory";
+    site.host.worker().wait_for_stderr(why);
+    site.host.wait_for(why, |pong| pong.workers[0].trouble.contains(why));
+    page(&site);
+    site.stop();
+}
+
+#[test]
+fn the_memory_of_a_helper_counts_after_it_has_left_the_tree() {
+    // `tail` keeps all that it has read until its input ends.
+    let script =
+        r#"((until [ -e "$ROOM/go" ]; do sleep 0.01; done; head -c 50M /dev/zero; sleep 1000) | tail &); exec "$0""#;
+    let flags = ["--max-memory", "40MiB", "--server", "--", "sh", "-c", script, server()];
+    let mut site = Site::of(Host::serving(1, &flags), &[]);
+    page(&site);
+    site.host.make_file("go");
+    site.host.worker().wait_for_stderr("has grown to");
+    site.stop();
 }
 
 #[test]

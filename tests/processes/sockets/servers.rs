@@ -198,11 +198,9 @@ fn an_incomplete_request_never_runs() {
     let part = b"D\0\0\0\x06lwrong";
     let mut late = site.connect();
     late.write_raw(part);
-    assert_eq!(
-        late.reply(),
-        Reply::Failed(124, format!("the deadline of {AMPLE} passed"))
-    );
-    assert_eq!(late.over().code, 6);
+    let over = late.over();
+    let why = format!("the deadline of {AMPLE} passed before the request was complete");
+    assert!(over.code == 6 && over.text.contains(&why), "{over:?}");
     let mut disconnected = site.connect();
     disconnected.write_raw(part);
     drop(disconnected);

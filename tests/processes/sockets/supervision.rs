@@ -360,3 +360,23 @@ fn ping_names_no_thread_of_a_server_that_the_worker_has_not_started() {
     drop(client);
     site.stop();
 }
+
+#[test]
+fn a_slot_of_an_address_stays_taken_while_its_call_runs() {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = listener.local_addr().expect("a port").to_string();
+    let host = Host::serving(1, &["--grace", "200ms", "--connect", &address]);
+    let mut first = host.client(&["--timeout", "200ms", "x"]).start();
+    let (running, _) = listener.accept().expect("a connection");
+    first.wait_for_stderr("deadline");
+    host.wait_for("a hung slot", |pong| {
+        pong.workers[0].hung == 1 && pong.workers[0].trouble.contains("still runs calls")
+    });
+    host.client(&["--wait", "200ms", "x"]).run().code(5);
+    running.shutdown(Shutdown::Both).expect("a connection");
+    let second = host.patient_client(&["x"]).start();
+    answer(listener.accept().expect("a connection").0);
+    second.wait().code(0);
+    first.wait();
+    host.stop();
+}

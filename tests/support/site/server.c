@@ -71,6 +71,7 @@ static void call(void *state, zhit_hit *hit) {
     size_t length;
     char what = 0;
     ssize_t count = zhit_read(hit, &what, 1);
+    if (getenv("BROKEN")) _exit(4); /* a release that serves no page */
     if (what == 'q') { /* reply before the request is read */
         zhit_write(hit, "early", 5);
         return;

@@ -46,7 +46,7 @@ fn a_version_that_crashes_gets_one_hit_in_each_grace_and_is_refused_after_three(
     bench.renews(50_000, OWN);
     assert_eq!(
         (bench.tick(50_000), bench.trouble()),
-        (vec![Action::Start(6)], String::new())
+        (vec![Action::Start(6), Action::Start(5)], String::new())
     );
 }
 
