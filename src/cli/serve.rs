@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Arg, Args};
+use clap::{Arg, ArgGroup, Args};
 use zhit_core::protocol::{SocketFraming, Timing};
 
 use super::flags::{ListenerArgs, SlotArgs, TimingArgs, absolute};
@@ -28,7 +28,7 @@ const PROCESSES: u32 = 1;
 
 #[derive(Debug, Args)]
 #[command(after_help = texts::after_help("serve"), after_long_help = texts::after_long_help("serve"))]
-#[command(mut_args = with_own_defaults)]
+#[command(mut_args = with_own_defaults, group = ArgGroup::new("source").args(["cmd", "connect"]))]
 pub(super) struct ServeArgs {
     /// Unix socket to create for the pages, or HOST:PORT
     ///
@@ -51,8 +51,14 @@ pub(super) struct ServeArgs {
     /// You can use --watch several times.
     #[arg(long, value_name = "PATH")]
     watch: Vec<PathBuf>,
+    /// Use a server that already runs, instead of CMD: its Unix socket, or HOST:PORT
+    ///
+    /// Pages wait until this server answers. Set --slots to the number of pages that it can serve at the same time.
+    #[arg(hide_short_help = true, long, value_name = "ADDRESS", value_parser = ServerAddress::read)]
+    #[arg(conflicts_with_all = ["cmd", "reload", "watch"], conflicts_with_all = &worker::OF_STARTED_SERVER[1..])]
+    connect: Option<ServerAddress>,
     /// What the sockets of the server and the pages carry [default: zhit]
-    #[arg(hide_short_help = true, long, value_name = "HOW", value_parser = values::socket_framing(), requires = "cmd")]
+    #[arg(hide_short_help = true, long, value_name = "HOW", value_parser = values::socket_framing(), requires = "source")]
     framing: Option<SocketFraming>,
     /// For the keeper of a `zhit.Pool`: finish when stdin ends, and stay apart from a cluster
     #[arg(long, hide = true, conflicts_with = "pool")]
@@ -64,7 +70,7 @@ pub(super) struct ServeArgs {
     #[command(flatten)]
     pub(super) timing: TimingArgs,
     /// The server, and its arguments
-    #[arg(last = true, value_name = "CMD", required_unless_present = "pool")]
+    #[arg(last = true, value_name = "CMD", required_unless_present_any = ["pool", "connect"])]
     pub(super) cmd: Vec<OsString>,
 }
 
@@ -95,7 +101,11 @@ pub(super) fn options(
     layout: &Layout,
     is_reload: bool,
 ) -> Result<ServeOptions, String> {
-    let (program, server) = server(args.cmd, args.framing, args.pool.as_deref(), layout)?;
+    let named = match args.connect {
+        Some(address) => Some(Handler::connected(address)),
+        None => worker::program(args.cmd)?.map(|program| Handler::started(program, Upkeep::default())),
+    };
+    let server = server(named, args.framing, args.pool.as_deref(), layout)?;
     let is_private = args.pool.is_none();
     if !is_private {
         worker::warn_if_unreachable(&place, layout);
@@ -106,6 +116,7 @@ pub(super) fn options(
     let mut listen = args.listener.options(place.clone(), pool, keys, timing, layout)?;
     listen.hit.wait.get_or_insert(WAIT);
     let watches = args.reload || !args.watch.is_empty();
+    let watched = watches.then(|| watched(&server, &args.watch, is_reload)).transpose()?;
     let handler = Handler::Server(server);
     let worker = args
         .slots
@@ -119,22 +130,20 @@ pub(super) fn options(
         listen,
         is_private,
         is_kept: args.kept,
-        watched: watches.then(|| watched(&program, &args.watch, is_reload)).transpose()?,
+        watched,
     })
 }
 
-/// The program and the server of the command line, or else of the pool.
+/// The server of the command line, or else of the pool.
 fn server(
-    cmd: Vec<OsString>,
+    named: Option<Handler>,
     framing: Option<SocketFraming>,
     pool: Option<&str>,
     layout: &Layout,
-) -> Result<(Handler, Server), String> {
+) -> Result<Server, String> {
     let pool = pool.unwrap_or_default();
-    let mut handler = match worker::program(cmd)? {
-        Some(program) => {
-            Handler::started(program, Upkeep::default()).framed(framing.map(AnyFraming::Socket), None, None)?
-        }
+    let mut handler = match named {
+        Some(handler) => handler.framed(framing.map(AnyFraming::Socket), None, None)?,
         None if layout.pools.is_empty() => {
             return Err(format!(
                 "cannot choose a server for pool {pool}: no layout has pools; name the server with -- CMD, or the layout with --layout"
@@ -146,20 +155,20 @@ fn server(
         processes: handler.upkeep().processes.or(Some(PROCESSES)),
         ..Upkeep::default()
     });
-    if let Handler::Server(server) = handler
-        && let ServerSource::Started { program, .. } = &server.source
-    {
-        return Ok(((**program).clone(), server));
+    if let Handler::Server(server) = handler {
+        return Ok(server);
     }
     Err(format!(
-        "cannot serve pool {pool}: its handler is not a server that zhit starts; write handler: {{server: [PROGRAM]}}, or use zhit \
-         worker and zhit listen"
+        "cannot serve pool {pool}: its handler is not a server; write handler: {{server: [PROGRAM]}}, or use zhit worker and zhit listen"
     ))
 }
 
 /// The files among the words of the program, and the `named` paths.
-fn watched(program: &Handler, named: &[PathBuf], is_reload: bool) -> Result<Vec<PathBuf>, String> {
-    let words: Vec<PathBuf> = match program {
+fn watched(server: &Server, named: &[PathBuf], is_reload: bool) -> Result<Vec<PathBuf>, String> {
+    let ServerSource::Started { program, .. } = &server.source else {
+        return Err("cannot restart a server that zhit only connects to; remove --reload and --watch".to_owned());
+    };
+    let words: Vec<PathBuf> = match &**program {
         Handler::Command(words) => words.iter().map(PathBuf::from).collect(),
         Handler::Shell(text) => text.to_string_lossy().split_whitespace().map(PathBuf::from).collect(),
         _ => Vec::new(),

@@ -15,7 +15,7 @@ use crate::layout::{
 use crate::worker::WorkerOptions;
 
 /// The flags that need a server that the worker starts.
-const OF_STARTED_SERVER: [&str; 7] = [
+pub(super) const OF_STARTED_SERVER: [&str; 7] = [
     "server",
     "processes",
     "kill_after",

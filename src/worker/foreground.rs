@@ -8,6 +8,7 @@ use tracing::info;
 use zhit_core::protocol::Moment;
 
 use super::WorkerOptions;
+use crate::layout::Handler;
 use crate::os::watched::WatchedFiles;
 use crate::os::{clock, notify};
 use crate::term::log::FOREGROUND;
@@ -73,9 +74,16 @@ impl Foreground {
     /// Tells the user and the service manager that pages can come.
     pub(super) fn report_ready(&self, options: &WorkerOptions) {
         self.is_ready.store(true, Ordering::Release);
-        let processes = options.processes();
-        let noun = if processes == 1 { "process" } else { "processes" };
-        info!(target: FOREGROUND, "ready on {} with {processes} {noun} (pool {})", self.address, options.pool);
+        let address = match &options.handler {
+            Handler::Server(server) => server.address(),
+            _ => None,
+        };
+        let servers = match (address, options.processes()) {
+            (Some(address), _) => format!("the server at {address}"),
+            (None, 1) => "1 process".to_owned(),
+            (None, processes) => format!("{processes} processes"),
+        };
+        info!(target: FOREGROUND, "ready on {} with {servers} (pool {})", self.address, options.pool);
         notify::ready();
     }
 }

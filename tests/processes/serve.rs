@@ -348,3 +348,26 @@ fn waiting_pages_leave_the_worker_enough_files_to_replace_its_server() {
     serve.end_by(Signal::TERM).code(0);
     host.stop();
 }
+
+#[test]
+fn a_server_that_runs_elsewhere_may_start_later() {
+    let host = Host::new();
+    let [layout, socket, other] = ["layout.yaml", "app.sock", "other.sock"].map(|name| host.room().join(name));
+    let pool = format!("{{handler: {{connect: {}}}, slots: 2}}", other.display());
+    fs::write(&layout, format!("cluster: default\npools:\n  dll: {pool}\n")).unwrap();
+    let other = other.to_str().unwrap();
+    for flags in [["--pool", "dll"], ["--connect", other]] {
+        let words = [&["serve", "--wait", NEVER], &flags[..], &["--listen"]].concat();
+        let command = host.zhit(&words).arg(&socket).env("ZHIT_LAYOUT", &layout);
+        let mut serve = command.env("ZHIT_LOG", "").start();
+        serve.wait_for_stderr("with the server at");
+        let mut page = Client::connect(&socket);
+        page.send(b"t");
+        let server = host.run_program(server(), &[other]).start();
+        assert!(text(page.reply()).ends_with("request 1"));
+        drop(page);
+        serve.end_by(Signal::TERM).code(0);
+        server.end_by(Signal::KILL);
+    }
+    host.stop();
+}

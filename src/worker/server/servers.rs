@@ -87,7 +87,7 @@ impl Servers {
             belongs_to_hit: upkeep.processes.is_some() && slots == 1,
             grace,
         };
-        if self.0.has_one_attempt() {
+        if server.address().is_none() && self.0.has_one_attempt() {
             return self.0.restart(state, policy, Duration::ZERO);
         }
         self.0.tell(state, |fleet, now, out| fleet.renew(now, policy, out));
@@ -140,10 +140,10 @@ impl Servers {
         self.0.lock().fleet.keep_trying()
     }
 
-    /// Whether each process of the latest version has worked, or the handler needs no server.
+    /// Whether each process of the latest version has worked, or the worker starts none.
     pub fn have_started(&self) -> bool {
         let state = self.0.lock();
-        state.wanted.is_none() || state.fleet.is_renewed()
+        state.wanted.as_ref().is_none_or(|server| server.address().is_some()) || state.fleet.is_renewed()
     }
 
     /// Whether no server is left.
