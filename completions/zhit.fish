@@ -50,6 +50,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l layout -d 'File that
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l listen -d 'Unix socket to create for the pages, or HOST:PORT' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l pool -d 'Join this pool, and use its keys in the layout [default: a private pool]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l watch -d 'Like --reload, and also watch this file or directory' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l connect -d 'Use a server that already runs, instead of CMD: its Unix socket, or HOST:PORT' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l framing -d 'What the sockets of the server and the pages carry [default: zhit]' -r -f -a "zhit\t'for sockets: the frames of docs/sockets.md'
 raw\t'for sockets: unchanged bytes'"
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l wait -d 'How long a page waits for a slot [default: the layout\'s, or 10s]' -r

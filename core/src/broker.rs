@@ -226,6 +226,7 @@ impl Machine {
             uptime_ms: self.shared.now.since(self.shared.started_at).as_millis() as u64,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             trouble: trouble
+                .or_else(|| self.shared.totals.trouble())
                 .or_else(|| self.leasing.trouble(&self.shared))
                 .unwrap_or_default(),
             queued: held.fold(self.leasing.counts().1 as u32, |sum, queue| {

@@ -41,7 +41,7 @@ pub(super) fn options(
         doubts.extend(layout::sample_keys(layout));
         Ok(doubts)
     };
-    let (layouts, doubts) = layout::parse_checked(&name, &layout::read_file(file)?, check)?;
+    let (layouts, doubts) = layout::parse_checked(&name, &layout::read_file(file, "correct the path")?, check)?;
     for doubt in doubts {
         crate::term::note(&format_args!("check: {doubt}"));
     }

@@ -150,7 +150,8 @@ impl Site {
 /// Reads the layout of this cluster from a file. `None`: the file is the configured one, and has other clusters.
 fn read(file: &Path, args: &PlaceArgs, notes: &mut Vec<String>) -> Result<Option<Layout>, String> {
     let name = layout::name_of(file);
-    let (mut layouts, doubt) = layout::parse_stored(&name, &layout::read_file(file)?)?;
+    let (mut layouts, doubt) =
+        layout::parse_stored(&name, &layout::read_file(file, "check --layout or $ZHIT_LAYOUT")?)?;
     let layout = match args.cluster.as_deref() {
         Some(cluster) if args.layout.is_none() => {
             let known: Vec<&str> = layouts.keys().map(String::as_str).collect();

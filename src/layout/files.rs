@@ -93,14 +93,14 @@ fn is_misnamed(name: &str) -> bool {
 }
 
 /// Reads the text of a layout. The path can also be a pipe, such as `/dev/fd/63`, or `-` for stdin. Their text is kept for
-/// the next call.
-pub fn read_file(path: &Path) -> Result<String, String> {
+/// the next call. `advice`: what to do if there is no such file.
+pub fn read_file(path: &Path, advice: &str) -> Result<String, String> {
     let name = name_of(path);
     if let Some(text) = streams().get(&absolute(path.to_owned())) {
         return Ok(text.clone());
     }
-    let (bytes, is_stream) =
-        read_bytes(path).map_err(|error| format!("cannot read the layout {name}: {}", cause_of(path, &error)))?;
+    let (bytes, is_stream) = read_bytes(path)
+        .map_err(|error| format!("cannot read the layout {name}: {}", cause_of(path, &error, advice)))?;
     if bytes.len() > LAYOUT_BYTES_MAX {
         return Err(format!(
             "{name}: the file has more than 1 MiB, the most that a layout can have: name the right file"
@@ -160,7 +160,7 @@ fn read_bytes(path: &Path) -> io::Result<(Vec<u8>, bool)> {
 }
 
 /// Why a file cannot be read, and what to do.
-fn cause_of(path: &Path, error: &io::Error) -> String {
+fn cause_of(path: &Path, error: &io::Error, advice: &str) -> String {
     match (error.kind(), fs::read_link(path)) {
         (io::ErrorKind::NotFound, Ok(target)) => format!(
             "it is a link to {}, which does not exist: restore that file, or remove the link",
@@ -171,7 +171,7 @@ fn cause_of(path: &Path, error: &io::Error) -> String {
             None => "it is a directory: replace it by the file. Docker creates a directory if the file to mount does not exist"
                 .to_owned(),
         },
-        _ => format!("{error}; check --layout or $ZHIT_LAYOUT"),
+        _ => format!("{error}; {advice}"),
     }
 }
 

@@ -88,10 +88,10 @@ fn unreadable_files_are_refused() {
     let room = tempfile::tempdir().unwrap();
     let path = room.path().join("layout.yaml");
     let refused = |expected: &str| {
-        let error = read_file(&path).unwrap_err();
+        let error = read_file(&path, "correct it").unwrap_err();
         assert!(error.contains(expected), "{error}");
     };
-    refused("No such file or directory (os error 2); check --layout or $ZHIT_LAYOUT");
+    refused("No such file or directory (os error 2); correct it");
     std::os::unix::fs::symlink("/mnt/gone/layout.yaml", &path).unwrap();
     refused("it is a link to /mnt/gone/layout.yaml, which does not exist");
     fs::remove_file(&path).unwrap();
@@ -103,7 +103,7 @@ fn unreadable_files_are_refused() {
     fs::write(&path, vec![b'#'; LAYOUT_BYTES_MAX + 1]).unwrap();
     refused("more than 1 MiB");
     fs::write(&path, vec![b'#'; LAYOUT_BYTES_MAX]).unwrap();
-    assert!(read_file(&path).is_ok());
+    assert!(read_file(&path, "correct it").is_ok());
 }
 
 /// Earlier releases opened all these files. Only their size is limited.
@@ -150,7 +150,7 @@ fn the_text_of_a_pipe_is_kept() {
     drop(writer);
     let path = PathBuf::from(format!("/dev/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&reader)));
     for _ in 0..2 {
-        assert_eq!(read_file(&path).as_deref(), Ok("cluster: a\n"));
+        assert_eq!(read_file(&path, "correct it").as_deref(), Ok("cluster: a\n"));
     }
     let copy = copy_of_stream(&path).unwrap().unwrap();
     assert_eq!(std::io::read_to_string(copy).unwrap(), "cluster: a\n");

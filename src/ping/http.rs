@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use zhit_core::protocol::ids::is_name;
+use zhit_core::text::choice::nearest;
 
 /// Most bytes in the head of a request.
 pub(super) const HEAD_BYTES_MAX: usize = 8 * 1024;
@@ -57,7 +58,7 @@ pub(super) fn read(bytes: &[u8]) -> Option<Result<Request, Bytes>> {
     let pools: Vec<&str> = query.split('&').filter_map(|part| part.strip_prefix("pool=")).collect();
     let page = match (path, &pools[..]) {
         ("/metrics", _) => Page::Metrics,
-        ("/healthz", []) => Page::Health(None),
+        ("/healthz", []) if !query.split('&').any(is_like_pool) => Page::Health(None),
         ("/healthz", [pool]) if is_name(pool) => Page::Health(Some((*pool).to_owned())),
         ("/healthz", _) => {
             let text = "cannot check this pool: it is not the name of one pool; ask for /healthz?pool=NAME";
@@ -73,6 +74,12 @@ pub(super) fn read(bytes: &[u8]) -> Option<Result<Request, Bytes>> {
         Some("HEAD") => Ok(Request { page, is_head: true }),
         _ => Err(refusal("405 Method Not Allowed", "Allow: GET, HEAD\r\n", "use GET")),
     })
+}
+
+/// Load balancers add keys of their own, but with `pol=web`, any pool would count.
+fn is_like_pool(part: &str) -> bool {
+    let key = part.split('=').next().unwrap_or_default().to_ascii_lowercase();
+    key.contains("pool") || nearest(&key, &["pool"]).is_some()
 }
 
 fn refusal(status: &str, headers: &str, text: &str) -> Bytes {
@@ -136,9 +143,18 @@ mod tests {
             Some(Ok(Page::Metrics))
         );
         assert_eq!(page("HEAD /healthz HTTP/1.0\r\n\r\n"), Some(Ok(Page::Health(None))));
+        assert_eq!(page("GET /healthz?t=7 HTTP/1.0\r\n\r\n"), Some(Ok(Page::Health(None))));
         let web = Page::Health(Some("web".to_owned()));
         assert_eq!(page("GET /healthz?x=1&pool=web HTTP/1.0\r\n\r\n"), Some(Ok(web)));
-        for query in ["pool=", "pool=a&pool=b", "pool=a%0A"] {
+        for query in [
+            "pool=",
+            "pool=a&pool=b",
+            "pool=a%0A",
+            "pol=a",
+            "Pool=a",
+            "pools=a",
+            "x=1&pool",
+        ] {
             let (status, _) = refused(&format!("GET /healthz?{query} HTTP/1.1\r\n\r\n"));
             assert_eq!(status, "HTTP/1.1 400 Bad Request", "{query}");
         }

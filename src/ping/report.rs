@@ -15,7 +15,7 @@ use zhit_core::text::one_line;
 
 use super::hosts::{SlotCounts, idle_slots, object, problem};
 use super::inquiry::Answer;
-use super::troubles::{self, PoolState, trouble};
+use super::troubles::{self, PoolState, dead_pools, trouble};
 use crate::leadership::incident::Incident;
 use crate::term::{Cell, Format, Paint, Screen, Statistics, Table, json, paragraph};
 
@@ -142,8 +142,10 @@ impl Report {
             troubles.insert(0, Cell::painted(&pong.trouble, Paint::Warn));
         }
         text.extend(troubles.iter().map(|line| paragraph(line, self.screen)));
-        if !pong.workers.is_empty() {
+        if !pong.workers.is_empty() || dead_pools(pong).next().is_some() {
             text += &pools(pong, self.screen);
+        }
+        if !pong.workers.is_empty() {
             text += &table(pong).render(self.screen);
         }
         if pong
@@ -195,7 +197,7 @@ impl Report {
 
 /// The pools, each in a row, and the reports of their last crashes. Pools with a problem come first.
 fn pools(pong: &Pong, screen: Screen) -> String {
-    let mut pools: BTreeMap<&str, PoolState> = BTreeMap::new();
+    let mut pools: BTreeMap<&str, PoolState> = dead_pools(pong).collect();
     for worker in &pong.workers {
         pools.entry(&worker.pool).or_default().add(&PoolState::of(worker));
     }

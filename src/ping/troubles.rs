@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
-use zhit_core::protocol::message::{PongWorker, ProcessState, ServerState};
+use zhit_core::protocol::message::{Pong, PongWorker, ProcessState, ServerState};
 use zhit_core::text::human::{count, span};
 
 use super::hosts::idle_slots;
@@ -132,6 +132,16 @@ pub(super) struct PoolState {
     pub(super) crash: Option<LastCrash>,
 }
 
+/// The pools whose last worker on this host has died.
+pub(super) fn dead_pools(pong: &Pong) -> impl Iterator<Item = (&str, PoolState)> {
+    let state = PoolState {
+        trouble: Some("dead"),
+        ..PoolState::default()
+    };
+    let dead = pong.pools.iter().filter(|totals| totals.is_dead);
+    dead.map(move |totals| (totals.pool.as_str(), state.clone()))
+}
+
 impl PoolState {
     pub(super) fn of(worker: &PongWorker) -> Self {
         Self {
@@ -156,7 +166,7 @@ impl PoolState {
     /// The columns STATE and LAST CRASH of a pool.
     pub(super) fn cells(&self) -> [Cell; 2] {
         let state = match self.trouble {
-            Some("broken") if self.serves => Cell::painted("trouble", Paint::Bad),
+            Some("broken" | "dead") if self.serves => Cell::painted("trouble", Paint::Bad),
             Some(word) => Cell::painted(word, Paint::Bad),
             None if self.slots == 0 => Cell::painted("no worker", Paint::Bad),
             None if !self.serves => Cell::painted("not ready", Paint::Warn),

@@ -177,7 +177,7 @@ pub fn other_brokers(place: &RuntimePath) -> Option<String> {
         how_to_join(&other.base).unwrap_or_else(|| format!("{} …", other.command(place, owner, us)))
     };
     let commands: Vec<String> = usable.iter().take(SHOWN_MAX).map(command).collect();
-    let advice = "give the service and its clients the same ZHIT_RUNTIME_DIR, such as /run/zhit";
+    let advice = "set ZHIT_RUNTIME_DIR to a RuntimeDirectory= of this service, there and here";
     let text = if commands.is_empty() {
         let (hidden, _) = hidden.first()?;
         let base = hidden.base.display();

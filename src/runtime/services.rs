@@ -151,8 +151,8 @@ pub(super) fn how_to_join(base: &Path) -> Option<String> {
     let group = Group::from_gid(Gid::from_raw(found.gid())).ok().flatten()?;
     let user = User::from_uid(Uid::from_raw(geteuid().as_raw())).ok().flatten()?;
     Some(format!(
-        "sudo usermod -aG {} {}, and log in again (this makes you an operator; a web server needs only a socket that the user of \
-         the services creates: zhit listen PATH --mode 660 --group GROUP)",
+        "sudo usermod -aG {0} {1}, and log in again, or in a unit, SupplementaryGroups={0} (this makes you an operator; a web server \
+         needs only a socket that the user of the services creates: zhit listen PATH --mode 660 --group GROUP)",
         shell::quote(group.name),
         shell::quote(user.name)
     ))

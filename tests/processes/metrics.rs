@@ -254,3 +254,33 @@ fn the_hit_of_a_killed_worker_counts_as_lost() {
     wait_for_metrics(&host, &["zhit_hits_lost_total{pool=\"default\",worker=\"ended\"} 1"]);
     drop(client);
 }
+
+#[test]
+fn a_pool_whose_last_worker_has_died_stays_as_a_trouble_until_it_has_another() {
+    let mut host = Host::new();
+    host.start_broker(&[]);
+    for _ in 0..2 {
+        host.start_worker(&["--pool", "web"]);
+    }
+    host.wait_for("two workers", |pong| pong.workers.len() == 2);
+    host.take_worker().end_by(Signal::KILL);
+    host.wait_for("one worker", |pong| pong.workers.len() == 1);
+    host.zhit(&["ping"]).run().code(0);
+    host.take_worker().end_by(Signal::KILL);
+    host.wait_for("no worker", |pong| pong.workers.is_empty());
+    for (command, code) in [("ping", 3), ("top", 0)] {
+        let screen = host.zhit(&[command, "--count", "1"]).run().code(code).text();
+        let has_row = screen
+            .lines()
+            .any(|line| line.starts_with("web") && line.contains("dead"));
+        assert!(
+            has_row && screen.contains("last worker of pool web has died"),
+            "{screen}"
+        );
+    }
+    host.start_worker(&["--pool", "web"]);
+    host.wait_for("a worker", |pong| pong.workers.len() == 1);
+    host.take_worker().end_by(Signal::TERM).code(0);
+    host.zhit(&["ping"]).run().code(0);
+    host.stop();
+}

@@ -371,3 +371,33 @@ fn a_server_that_runs_elsewhere_may_start_later() {
     }
     host.stop();
 }
+
+#[test]
+fn a_service_keeps_crash_reports_in_its_state_directory() {
+    let host = Host::new();
+    save_version(&host, "a", 1);
+    let mut serve = command(&host, "a", &[]).env("STATE_DIRECTORY", host.room()).start();
+    assert!(matches!(
+        eventually("the socket", || host
+            .room()
+            .join("a/app.sock")
+            .exists()
+            .then(|| connect(&host, "a")))
+        .ask(b"x"),
+        Reply::Over(_)
+    ));
+    serve.wait_for_stderr(&format!("see the report {}/crashes/", host.room().display()));
+    serve.end_by(Signal::TERM).code(0);
+    host.stop();
+}
+
+#[test]
+fn a_port_alone_and_a_missing_layout_get_the_right_advice() {
+    let host = Host::new();
+    let script = r#"cd "$ROOM" && exec "$0" serve --listen 8000 -- false"#;
+    let serve = host.run_program("sh", &["-c", script, env!("CARGO_BIN_EXE_zhit")]);
+    serve.run().code(2).says("for TCP, write 127.0.0.1:8000");
+    let check = host.zhit(&["check", "missing.yaml"]);
+    check.run().code(2).says("(os error 2); correct the path");
+    host.stop();
+}

@@ -589,6 +589,7 @@ fn pong() -> Pong {
             micros: 150,
             waits: vec![0, 1],
             lost: 4,
+            is_dead: false,
         }],
     }
 }

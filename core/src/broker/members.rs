@@ -188,6 +188,7 @@ impl Members {
         // An earlier worker with the same number stays registered, because it may still live.
         if shared.registry.register(shared.now, from, register) {
             self.expected.remove(&id);
+            shared.totals.set_dead(&register.pool, false);
             let process = (register.pid, register.start_ticks);
             shared.actions.push(Action::Watch(id, process));
         }
@@ -247,8 +248,14 @@ impl Members {
         {
             self.ended.remove(&oldest);
         }
+        // A private pool belongs to its command, and ends with it.
+        let pool = shared.registry.worker(id).map(|worker| worker.pool.clone());
+        let pool = pool.filter(|pool| !has_left && !shared.registry.is_private(pool));
         if shared.registry.remove_worker(id) {
             shared.actions.push(Action::Unwatch(id));
+        }
+        if let Some(pool) = pool.filter(|pool| shared.registry.workers().all(|(_, worker)| worker.pool != *pool)) {
+            shared.totals.set_dead(&pool, true);
         }
         leasing.on_worker_ended(shared, id, has_left, state);
     }

@@ -43,6 +43,22 @@ impl Totals {
         self.of(pool, true).lost += 1;
     }
 
+    /// The last worker of a pool has died, or a worker has registered.
+    pub(super) fn set_dead(&mut self, pool: &str, is_dead: bool) {
+        if is_dead || self.0.contains_key(pool) {
+            let totals = self.of(pool, true);
+            totals.is_dead = is_dead && totals.pool == pool;
+        }
+    }
+
+    /// Names a pool whose last worker has died.
+    pub(super) fn trouble(&self) -> Option<String> {
+        let pool = &self.iter().find(|totals| totals.is_dead)?.pool;
+        Some(format!(
+            "the last worker of pool {pool} has died; see its log, and start it again"
+        ))
+    }
+
     /// The totals, sorted by pool.
     pub(super) fn iter(&self) -> impl Iterator<Item = &PoolTotals> {
         self.0.values()

@@ -81,6 +81,9 @@ pub struct PoolTotals {
     /// Number of Hits that have ended with their worker.
     #[n(4)]
     pub lost: u64,
+    /// Whether its last worker on this host has died, and no other one has come.
+    #[cbor(n(5), skip_if = "fields::is_default")]
+    pub is_dead: bool,
 }
 
 impl PoolTotals {

@@ -147,6 +147,13 @@ impl ListenerArgs {
         place: &Place,
         layout: &Layout,
     ) -> Listen {
+        if let Some(ServerAddress::Path(path)) = &address
+            && let Some(port) = path.to_str().and_then(|path| path.parse::<u16>().ok())
+        {
+            crate::term::note(&format_args!(
+                "warning: {port} is the path of a Unix socket here; for TCP, write 127.0.0.1:{port}, and for a file, ./{port}"
+            ));
+        }
         let keys = pool.and_then(|pool| layout.pools.get(pool)?.listen.clone());
         let keys = keys.unwrap_or_default().below(place.layout_directory());
         Listen {

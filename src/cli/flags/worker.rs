@@ -103,7 +103,7 @@ struct JournalArgs {
     /// Directory for reports about a server that crashes or hangs [default: crashes in the runtime directory]
     ///
     /// A report has the stacks of all threads and the Hits that the server served. It can contain data of users. zhit keeps
-    /// 100 reports for 90 days.
+    /// 100 reports for 90 days. Under systemd, the default is crashes in the unit's StateDirectory, if it has one.
     #[arg(hide_short_help = true, long, value_name = "DIR", help_heading = RECORDS)]
     crashes: Option<PathBuf>,
 }
@@ -151,7 +151,7 @@ impl SlotArgs {
             timeout_max: pool.and_then(|pool| pool.timeout),
             record: journals.record,
             access_log: journals.access_log,
-            crashes: journals.crashes,
+            crashes: journals.crashes.or_else(crashes_of_service),
             on_broadcast,
             elects: true,
         })
@@ -227,4 +227,11 @@ impl JournalArgs {
 /// The absolute path, for messages to people who are elsewhere.
 pub(in crate::cli) fn absolute(path: &Path) -> Result<PathBuf, String> {
     std::path::absolute(path).map_err(|error| format!("cannot use the path {}: {error}", path.display()))
+}
+
+/// systemd names the directories of `StateDirectory=`, which survive a reboot.
+fn crashes_of_service() -> Option<PathBuf> {
+    let state = std::env::split_paths(&std::env::var_os("STATE_DIRECTORY")?).next()?;
+    let is_writable = rustix::fs::access(&state, rustix::fs::Access::WRITE_OK).is_ok();
+    is_writable.then(|| state.join("crashes"))
 }

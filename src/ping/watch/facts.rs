@@ -147,6 +147,9 @@ fn troubles_of(pongs: &[Pong]) -> Vec<Cell> {
 impl Host {
     fn describe(&mut self, pong: &Pong, rates: &Rates) {
         (self.is_reached, self.queued, self.problem) = (true, pong.queued, short_problem(pong));
+        for (pool, state) in troubles::dead_pools(pong) {
+            self.pools.entry(pool.to_owned()).or_default().state = state;
+        }
         for worker in &pong.workers {
             self.pools.entry(worker.pool.clone()).or_default().add(&Load {
                 state: PoolState::of(worker),

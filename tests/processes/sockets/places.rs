@@ -1,7 +1,7 @@
 //! A Hit that is over keeps its place in the server's process for as long as it may run there.
 
 use crate::support::host::{AMPLE, Host, NEVER};
-use crate::support::site::{Reply, Site, server, text};
+use crate::support::site::{Site, server, text};
 
 #[test]
 fn no_hit_enters_a_process_in_which_the_only_slot_is_stuck() {
