@@ -236,7 +236,8 @@ fn a_new_version_that_has_lost_three_pages_is_refused_until_the_next_reload() {
 
 #[test]
 fn a_memory_limit_below_the_size_of_a_new_server_is_a_trouble() {
-    let flags = ["--max-memory", "64KiB", "--server", "--", server()];
+    let script = r#"model=$(head -c 5M /dev/zero | tr '\0' x); "$0"; exit"#;
+    let flags = ["--max-memory", "4MiB", "--server", "--", "sh", "-c", script, server()];
     let mut site = Site::of(Host::serving(1, &flags), &[]);
     let why = "a new server already has more than --max-memory";
     site.host.worker().wait_for_stderr(why);
