@@ -122,7 +122,7 @@ pub struct Fleet {
     renewed: Vec<Option<ServerId>>,
     /// The position whose turn has come last, and its first server of that version.
     turn: Option<(usize, ServerId)>,
-    /// `None`: a request has succeeded on the latest version, or no older one serves.
+    /// `None`: a request has succeeded on the latest version, or it needs no trial.
     trial: Option<Trial>,
     attempts: Attempts,
 }
@@ -222,19 +222,20 @@ impl Fleet {
             self.leave(now, out);
         }
         let is_tried = self.trial.is_some() && self.renewed_as(id).is_some();
-        if is_tried && event == Event::Succeeded {
+        let is_alone = self.trial.is_some_and(|trial| trial.is_alone);
+        if is_tried && (event == Event::Succeeded || (is_alone && event == Event::Replied)) {
             self.trial = None;
         }
         if let Some(trial) = self.trial.as_mut().filter(|_| is_tried && is_news) {
             trial.on(event);
         }
-        if is_tried || event == Event::Works {
+        if is_tried || matches!(event, Event::Works | Event::Failed) {
             self.go_on_renewing(now, out);
         }
         is_news || gives_up
     }
 
-    /// What is wrong with a new version, while an older one serves.
+    /// What is wrong with a new version.
     pub fn trouble(&self) -> Option<String> {
         self.trial?.trouble(self.policy.grace)
     }
@@ -259,9 +260,12 @@ impl Fleet {
         }
         let mut all = self.positions.iter().zip(&self.renewed);
         let has_old = all.any(|(position, first)| position.serves_before(first.unwrap_or(ServerId::MAX)));
-        self.trial = self.trial.filter(|_| has_old);
+        if !has_old {
+            self.trial = self.trial.and_then(Trial::left_alone);
+        }
+        let trial = self.trial.filter(|trial| !trial.is_alone);
         for (position, first) in self.positions.iter_mut().zip(&self.renewed) {
-            position.follow_trial(now, first.zip(self.trial));
+            position.follow_trial(now, first.zip(trial), out);
         }
     }
 

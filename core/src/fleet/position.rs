@@ -576,7 +576,12 @@ impl Position {
     }
 
     /// Learns for which of its servers the trial holds, and how it stands.
-    pub(super) fn follow_trial(&mut self, now: Moment, trial: Option<(ServerId, Trial)>) {
+    pub(super) fn follow_trial(&mut self, now: Moment, trial: Option<(ServerId, Trial)>, out: &mut Vec<Action>) {
+        // If an old server started again, it could run the new program, without a trial.
+        let first = trial.map_or(0, |(first, _)| first);
+        for id in self.ids(|id, state| id < first && matches!(state, State::Waiting { .. })) {
+            self.step(now, id, Step::Replaced, out);
+        }
         let before = std::mem::replace(&mut self.trial, trial);
         let Some((first, _)) = before.filter(|_| before != trial) else {
             return;

@@ -6,6 +6,7 @@
 //! | a request succeeds | the trial is over, and the new version replaces the old one |
 //! | a Hit ends with failed requests only | the trial goes on, because that may be the fault of the visitor |
 //! | the server crashes or hangs in a Hit | the same, until this has happened [`LOST_MAX`] times; then the version is refused |
+//! | no older server is left | it gets all Hits. If it has lost some, that stays a trouble until it replies |
 
 use std::time::Duration;
 
@@ -25,12 +26,19 @@ pub(super) struct Trial {
     has_reply: bool,
     failed: u32,
     lost: u32,
+    /// Whether no older server is left.
+    pub(super) is_alone: bool,
 }
 
 impl Trial {
     /// When the new version gets its next Hit; `None`: it is refused.
     pub(super) fn next_hit_at(self) -> Option<Moment> {
         (self.lost < LOST_MAX).then_some(self.next_hit_at)
+    }
+
+    /// No older server is left. `None`: nothing remains to report.
+    pub(super) fn left_alone(self) -> Option<Self> {
+        (self.lost > 0).then_some(Self { is_alone: true, ..self })
     }
 
     pub(super) const fn on_hit(&mut self, next_hit_at: Moment) {
@@ -58,6 +66,11 @@ impl Trial {
             (_, 0) => format!("lost {lost}"),
             _ => format!("lost {lost}, failed {failed}"),
         };
+        if self.is_alone {
+            return Some(format!(
+                "the new server has {what} and served none, and no old server is left"
+            ));
+        }
         let next = match self.next_hit_at() {
             Some(_) => format!("it gets one page every {}", format_duration(grace)),
             None => "it is refused until the next reload".to_owned(),

@@ -58,8 +58,17 @@ fn a_refused_version_starts_if_no_old_server_is_left() {
     }
     bench.fails(30_000, 4);
     bench.fails(30_000, 2);
-    bench.fails(30_000, 3);
-    assert!(bench.tick(31_000).contains(&Action::Start(4)));
+    assert_eq!(bench.tick(30_500), [], "the old server could run the new program");
+    bench.fails(30_500, 3);
+    assert!(bench.tick(31_500).contains(&Action::Start(4)));
+    assert!(
+        bench
+            .trouble()
+            .contains("lost 3 pages and served none, and no old server is left")
+    );
+    bench.works(31_500, 4);
+    assert_eq!(bench.claim(31_500), Some(4));
+    bench.does(|fleet, out| fleet.on(at(31_500), 4, Event::Replied, out));
     assert_eq!(bench.trouble(), "");
 }
 
