@@ -10,3 +10,4 @@ cluster: default
 #    handler: {server: [/usr/local/bin/tcl]}
 #    slots: 16
 #    listen: {wait: 10s, timeout: 30s}
+#    access_log: /var/log/zhit/pages.log    # optional: a line for each request
