@@ -6,6 +6,7 @@
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, IsTerminal as _};
+use std::ops::RangeInclusive;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, Once, PoisonError};
@@ -24,6 +25,9 @@ use crate::os::clock;
 use crate::term::shell;
 
 const BASE: &str = "/run/zhit";
+
+/// The user ids that systemd gives to services with `DynamicUser=yes`.
+const DYNAMIC_USERS: RangeInclusive<u32> = 61_184..=65_519;
 
 /// A file in the base directory of a user. Workers and brokers lock it until other processes can see their role.
 const STARTING: &str = ".starting";
@@ -149,11 +153,38 @@ impl RuntimeDir {
 pub(super) fn how_to_join(base: &Path) -> Option<String> {
     let found = found(base).filter(|found| serves_group(found) && !is_ours(found) && !may_enter(base))?;
     let group = Group::from_gid(Gid::from_raw(found.gid())).ok().flatten()?;
-    let user = User::from_uid(Uid::from_raw(geteuid().as_raw())).ok().flatten()?;
-    Some(format!(
-        "sudo usermod -aG {0} {1}, and log in again, or in a unit, SupplementaryGroups={0} (this makes you an operator; a web server \
-         needs only a socket that the user of the services creates: zhit listen PATH --mode 660 --group GROUP)",
-        shell::quote(group.name),
-        shell::quote(user.name)
-    ))
+    let uid = geteuid().as_raw();
+    let user = User::from_uid(Uid::from_raw(uid)).ok().flatten();
+    Some(advice_to_join(&group.name, uid, user.map(|user| user.name)))
+}
+
+/// usermod cannot change a dynamic user of systemd. Without libnss-systemd, such a user has no name.
+fn advice_to_join(group: &str, uid: u32, user: Option<String>) -> String {
+    let group = shell::quote(group);
+    let step = match user.filter(|_| !DYNAMIC_USERS.contains(&uid)) {
+        Some(user) => format!(
+            "sudo usermod -aG {group} {}, and log in again, or in a unit, SupplementaryGroups={group}",
+            shell::quote(user)
+        ),
+        None => format!("add SupplementaryGroups={group} to the unit of this service, and restart it"),
+    };
+    format!(
+        "{step} (this makes you an operator; a web server needs only a socket that the user of the services creates: \
+         zhit listen PATH --mode 660 --group GROUP)"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::advice_to_join;
+
+    #[test]
+    fn a_dynamic_user_gets_only_the_advice_for_its_unit() {
+        let advice = advice_to_join("zhit", 1000, Some("ann".to_owned()));
+        assert!(advice.starts_with("sudo usermod -aG zhit ann,"), "{advice}");
+        for name in [None, Some("shop".to_owned())] {
+            let advice = advice_to_join("zhit", 61_657, name);
+            assert!(advice.starts_with("add SupplementaryGroups=zhit "), "{advice}");
+        }
+    }
 }
