@@ -9,7 +9,58 @@ use crate::support::host::Host;
 use crate::test;
 
 pub(crate) fn trials() -> Vec<Test> {
-    vec![test(&["systemd-analyze"], systemd_accepts_the_units)]
+    vec![
+        test(&["systemd-analyze"], systemd_accepts_the_units),
+        test(&["systemd-analyze"], systemd_accepts_the_units_for_python),
+        test(&[], the_units_of_servers_keep_crash_reports),
+        test(&[], the_scripts_of_the_package_name_each_service),
+    ]
+}
+
+fn read(path: &str) -> String {
+    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).expect(path)
+}
+
+fn the_units_of_servers_keep_crash_reports() {
+    for name in ["zhit-serve@.service", "zhit-worker@.service"] {
+        let unit = read(&format!("packaging/systemd/{name}"));
+        for line in [
+            "StateDirectory=zhit",
+            "WorkingDirectory=/var/lib/zhit",
+            "LogsDirectory=zhit",
+        ] {
+            assert!(unit.lines().any(|found| found == line), "{name} lacks {line}");
+        }
+        // With a limit of the unit, zhit would neither rename core files nor limit their size.
+        assert!(!unit.contains("LimitCORE="), "{name}");
+    }
+}
+
+/// Otherwise a service keeps the old version after an upgrade, or still runs after the package is removed.
+fn the_scripts_of_the_package_name_each_service() {
+    let units = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/systemd");
+    for entry in fs::read_dir(units).expect("the units") {
+        let file = entry.expect("a unit").file_name();
+        let name = file.to_str().and_then(|name| name.split(['@', '.']).next());
+        let name = name.expect("a name");
+        for script in ["postinst", "prerm", "postrm"] {
+            let text = read(&format!("packaging/debian/{script}"));
+            let mut commands = text.lines().filter(|line| !line.trim_start().starts_with('#'));
+            assert!(commands.any(|line| line.contains(name)), "{script} lacks {name}");
+        }
+    }
+}
+
+fn systemd_accepts_the_units_for_python() {
+    let host = Host::new();
+    for name in ["own-servers.service", "with-address.service"] {
+        let text = read(&format!("examples/systemd/{name}"));
+        let unit = host.room().join(name);
+        fs::write(&unit, text.replace("=/srv/env/bin/python", "=/bin/true")).expect("a copy");
+        let words = ["verify", "--man=no", unit.to_str().expect("a path")];
+        let ended = host.run_program("systemd-analyze", &words).run().code(0);
+        assert_eq!(ended.stderr, "");
+    }
 }
 
 /// Also checks that zhit accepts their commands, with `pages` as the name of the pool.
@@ -37,7 +88,7 @@ fn systemd_accepts_the_units() {
         fs::write(&unit, text).expect("a copy");
         units.push(unit.to_str().expect("a path").to_owned());
     }
-    assert!(units.len() >= 7, "{units:?}");
+    assert!(units.len() >= 8, "{units:?}");
     let words = ["verify", "--man=no"]
         .into_iter()
         .chain(units.iter().map(String::as_str));
