@@ -65,6 +65,12 @@ typedef struct zhit_server {
     int (*setup)(void *context, void **thread_context);
     /** Once on each thread when the server stops, unless `setup` has failed there: frees what `setup` has created. */
     void (*teardown)(void *thread_context);
+    /**
+     * For a server that zhit has not started, and so cannot replace. If a call goes on for this many milliseconds after
+     * its page is lost, the process prints the reason, and ends at once with the exit code 70. A service manager can then
+     * restart it. 0 means never.
+     */
+    int exit_after_lost_ms;
 } zhit_server;
 
 /**
