@@ -131,6 +131,29 @@ def check_method(cls: type, name: str, hooks: tuple[str, ...] = ()) -> None:
         raise AttributeError(f"cannot call {cls.__name__}.{name[:100]}: {problem}")
 
 
+def signatures(cls: type) -> list[str]:
+    """Returns a text for each method that a page may call, such as "render(page, dpi=...)". The methods of handles follow."""
+    own = [_signature(cls, name) for name in _public_methods(cls) if name not in HOOKS]
+    return own + [f"{kind.__name__}.{_signature(kind, name)}" for kind in getattr(cls, "handles", ()) for name in _public_methods(kind)]
+
+
+def _public_methods(cls: type) -> list[str]:
+    return [name for name in dir(cls) if not name.startswith("_") and is_method(cls, name)]
+
+
+def _signature(cls: type, name: str) -> str:
+    """Leaves out the defaults, because they may be secret."""
+    import inspect
+
+    try:
+        parameters = list(inspect.signature(getattr(cls, name)).parameters.values())
+    except (TypeError, ValueError):  # A function in C may have no signature.
+        return f"{name}(...)"
+    has_self = inspect.isfunction(_member(cls, name)) or [each.name for each in parameters[:1]] == ["self"]
+    bare = [each.replace(annotation=each.empty, default=each.empty if each.default is each.empty else ...) for each in parameters]
+    return name + str(inspect.Signature(bare[has_self:])).replace("=Ellipsis", "=...")
+
+
 def special_methods(cls: type) -> list[str]:
     """Returns the methods of SPECIAL that the class defines."""
     return [name for name in SPECIAL if _member(cls, name) not in (None, vars(object).get(name))]

@@ -173,6 +173,8 @@ def _simple(name: str, content: Any, marker: Marker) -> Any:
         if min(numerator.bit_length(), denominator.bit_length()) > FRACTION_BITS:
             raise ValueError(f"both of its parts have more than {FRACTION_BITS} bits (FRACTION_BITS)")
         return fractions.Fraction(numerator, denominator)
+    if name == "stream":
+        raise ValueError("a call may have one stream, with v = 0, as an argument of its own; send other data as bytes")
     raise ValueError("it is unknown; send data with the key $ as the marker dict")
 
 

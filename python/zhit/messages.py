@@ -168,10 +168,15 @@ class Reader:
             if not piece:
                 return
             if not self._missing:
-                raise ValueError("cannot read the message: it is longer than its buffers")
+                self._add_excess(piece)
+                return
             written = self._buffers[-1].write(piece[: self._missing])
             self._missing -= written
             piece = piece[written:]
+
+    def _add_excess(self, piece: memoryview) -> None:
+        """Gets the bytes that follow the buffers."""
+        raise ValueError("cannot read the message: it is longer than its buffers")
 
 
 def _sizes(message: Message) -> list[int]:

@@ -5,24 +5,27 @@ from __future__ import annotations
 import binascii
 import contextlib
 import hmac
-import itertools
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
+from operator import length_hint
 from types import GeneratorType
-from typing import Any
+from typing import Any, Union
 
 from zhit import classes, pickles
 from zhit.classes import HOOKS
 from zhit.client import Lost
 from zhit.errors import only_builtin, pack_error, rebuild
 from zhit.handles import Handles, refuse_async
-from zhit.messages import Message, Packed, Reader, collect, decode, pack, read
+from zhit.messages import Message, Packed, Reader, decode, pack, read
 from zhit.server import _exit_if_child
+from zhit.streams import Request, Stream, as_pieces, may_have_stream
 from zhit.values import Encoder, LimitError, Refer
 
 ANY_KEY = ""  # The key of a server that loads pickles for every page that asks.
 
-_REQUEST = {"do": str, "method": str, "name": str, "object": int, "args": list, "kwargs": dict, "key": str, "handles": list}
+_REQUEST = {"do": str, "method": str, "name": str, "object": int, "args": list, "kwargs": dict, "key": str, "handles": list, "accept": list}
 _NEEDS_PICKLE = "pass pickle=True to the Pool, and --pickle to zhit.host"
+
+Parts = Iterator[Union[bytes, memoryview]]  # A reply whose method runs while the parts are sent.
 
 
 class Session:
@@ -37,7 +40,7 @@ class Session:
         self._pickles = False  # Whether the page has sent the key.
         self._handles = Handles(cls)
 
-    def answer(self, source: bytes | Reader) -> Packed:
+    def answer(self, source: bytes | Reader, stream: Stream | None = None) -> Packed | Parts:
         """Returns the reply, which may be an exception."""
         try:
             request, buffers = read(source)
@@ -46,16 +49,23 @@ class Session:
             if "key" in request:
                 _check_key(request.pop("key"), self._key)
                 self._pickles = self._handles.is_trusted = True
-            return self._run(_checked(decode(request, buffers, self._handles.resolve, pickles.load if self._pickles else None)))
+            return self._run(_checked(decode(request, buffers, self._handles.resolve, pickles.load if self._pickles else None)), stream)
         except KeyboardInterrupt:
             raise
         except BaseException as error:  # noqa: BLE001 - the page gets it
-            _exit_if_child(error)
-            return pack_error(error, Encoder(self._handles.refuse), self._pickles)
+            return self._error_reply(error)
 
-    def answer_pieces(self, pieces: Iterator[bytes]) -> Packed:
-        first, second = next(pieces, b""), next(pieces, None)
-        return self.answer(first if second is None else collect(itertools.chain((first, second), pieces)))
+    def answer_pieces(self, pieces: Iterator[bytes]) -> Packed | Parts:
+        first = next(pieces, b"")
+        is_whole = not length_hint(pieces, 1)  # To ask for a second piece would delay the method of a stream.
+        if is_whole and not may_have_stream(first, 0, first.find(b"\n")):
+            return self.answer(first)
+        request = Request(first, pieces)
+        return self.answer(request, request.stream)
+
+    def _error_reply(self, error: BaseException) -> Packed:
+        _exit_if_child(error)
+        return pack_error(error, Encoder(self._handles.refuse), self._pickles)
 
     def close(self) -> None:
         """Call this when the page has disconnected."""
@@ -85,10 +95,12 @@ class Session:
                 if error is not failure:  # The page has the original.
                     raise
 
-    def _run(self, request: Message) -> Packed:
+    def _run(self, request: Message, stream: Stream | None) -> Packed | Parts:
         action = request.get("do", "call")
         if self._is_closed:
             raise ValueError("cannot run the request: the page has closed its instance")
+        if stream or ("accept" in request and action == "call" and "pieces" in request["accept"]):
+            return self._run_large(request, stream)
         if action == "call" and request.get("last"):
             return self._run_last(request)
         if action == "call":
@@ -102,22 +114,60 @@ class Session:
         if action == "close":
             self._close(self._failure(request["raised"]) if "raised" in request else None)
             return b'{"value":null}\n'
-        raise ValueError(f"cannot do {action!r:.50}: write open, call, get, next or close")
+        if action == "list":
+            return self._reply({}, classes.signatures(self._cls), note="")
+        raise ValueError(f"cannot do {action!r:.50}: write open, call, get, next, list or close")
 
-    def _run_last(self, request: Message) -> Packed:
-        """Calls the method, and closes the instance. The result may lie in memory that `close` frees, so it is copied before."""
+    def _run_large(self, request: Message, stream: Stream | None) -> Parts:
+        """Answers a call that has a stream, or accepts pieces. After a cut stream, it sends no reply."""
+        try:
+            reply = yield from self._call_large(request, stream)
+        except (KeyboardInterrupt, GeneratorExit):
+            raise
+        except BaseException as error:  # noqa: BLE001 - the page gets it
+            reply = self._error_reply(error)
+        if stream:
+            stream.raise_if_cut()
+        yield from [reply] if isinstance(reply, bytes) else reply
+
+    def _call_large(self, request: Message, stream: Stream | None) -> Generator[bytes, None, Packed]:
+        """Yields the pieces, and returns the rest of the reply."""
         failure = None
         try:
             value = self._method(request)(*request.get("args", ()), **request.get("kwargs", {}))
-            reply = _pack_result({}, value, self._handles.refuse, self._pickles)
-            has_end = hasattr(self._cls, "close") or classes.is_context_manager(self._cls)
-            return [bytes(part) for part in reply] if has_end and isinstance(reply, list) else reply
+            if type(value) is GeneratorType and "pieces" in request.get("accept", ()):
+                value = yield from as_pieces(value)
+            _exit_if_child()
+            if stream:
+                stream.raise_if_cut()
+            return self._last_reply(value) if request.get("last") else self._reply({}, value)
+        except BaseException as error:
+            _exit_if_child(error)
+            failure = error
+            raise
+        finally:
+            if stream:
+                stream.end_call()
+            if request.get("last"):
+                self._close(failure)
+
+    def _run_last(self, request: Message) -> Packed:
+        """Calls the method, and closes the instance."""
+        failure = None
+        try:
+            return self._last_reply(self._method(request)(*request.get("args", ()), **request.get("kwargs", {})))
         except BaseException as error:
             _exit_if_child(error)
             failure = error
             raise
         finally:
             self._close(failure)
+
+    def _last_reply(self, value: object) -> Packed:
+        """The result may lie in memory that `close` frees, so this copies it."""
+        reply = _pack_result({}, value, self._handles.refuse, self._pickles)
+        has_end = hasattr(self._cls, "close") or classes.is_context_manager(self._cls)
+        return [bytes(part) for part in reply] if has_end and isinstance(reply, list) else reply
 
     def _open(self, request: Message) -> Packed:
         if self._instance is not None:

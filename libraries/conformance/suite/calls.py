@@ -4,19 +4,21 @@ from __future__ import annotations
 
 import contextlib
 import json
+import threading
 from typing import Any
 
 from .client import ClientPlayer
 from .driver import START_SECONDS
 from .notation import WORD, NotationError, Step, Variant, body, show
-from .server import ServerPlayer
-from .wire import Connection, Mismatch
+from .server import ServerPlayer, send_quietly
+from .wire import Mismatch, Silence
 
 WITH_BUFFER = ("bytes", "bytearray", "str", "ndarray", "npscalar")
 NUMBERED = ("handle", "generator")
-DEFAULTS = {"do": "call", "args": [], "kwargs": {}, "close": False, "done": False}
+DEFAULTS = {"do": "call", "args": [], "kwargs": {}, "close": False, "done": False, "pieces": None, "stream": b""}
 DECISIVE = ("do", "method", "object", "args", "kwargs", "value", "error", "close", "done")  # Other keys may be added freely.
 SHOWN_BYTES = 400
+ABILITIES = {"ndarray", "stream", "pieces"}  # A server has no command that lists them, so it must have all.
 
 # The steps that stand for several others, for a client and for a server. VALUE is JSON, and BUFFERS are the words behind it.
 OPEN = ["start", 'page {"do":"open"}', 'server {"value":null}', "< ok"]
@@ -59,33 +61,52 @@ def _split(text: str) -> tuple[str, str]:
 
 
 def message(text: str) -> bytes:
-    """Returns the bytes of `JSON BYTES...` or `raw BYTES`."""
+    """Returns the bytes of `JSON BYTES... stream=BYTES piece=BYTES...` or `raw BYTES`."""
     if text.startswith("raw "):
         return body(text[4:])
     line, rest = _split(text)
-    buffers = [body(word) for word in WORD.findall(rest)]
+    words = WORD.findall(rest)
+    stream, pieces = ([body(word.removeprefix(name)) for word in words if word.startswith(name)] for name in ("stream=", "piece="))
+    buffers = [body(word) for word in words if not word.startswith(("stream=", "piece="))]
     if buffers:
         line = f'{line[:-1]},"buffers":{[len(buffer) for buffer in buffers]}}}'
-    return b"".join([line.encode(), b"\n", *buffers])
+    return b"".join([*(b'{"piece":%d}\n%b' % (len(piece), piece) for piece in pieces), line.encode(), b"\n", *buffers, *stream])
 
 
 def meaning(data: bytes) -> dict[str, Any]:
     """Returns a message in one form for all ways to write it. Raises `Mismatch` if it is invalid."""
+    try:
+        pieces, head, rest = _parts(data)
+        buffers, start = {}, 0
+        for index, size in enumerate(head.get("buffers", [])):
+            buffers[index] = rest[start : (start := start + size)]
+        found = {**DEFAULTS, **{key: _value(head[key], buffers) for key in DECISIVE if key in head}}
+        if start > len(rest) or (start < len(rest) and ("stream", 0, {}) not in [*found["args"], *found["kwargs"].values()]):
+            raise ValueError("the buffers have other sizes")
+        if not isinstance(accept := head.get("accept", []), list):
+            raise TypeError("accept must be an array")
+        return {**found, "accept": set(accept), "stream": rest[start:], "pieces": b"".join(pieces) if pieces else None}
+    except (ValueError, LookupError, TypeError, AttributeError) as error:
+        raise Mismatch(f"the invalid message {show(data, SHOWN_BYTES)}: {error!r}") from None
+
+
+def _parts(data: bytes) -> tuple[list[bytes], dict[str, Any], bytes]:
+    """Returns the pieces of a message, its line, and the bytes behind the line."""
 
     def refuse(constant: str) -> None:
         raise ValueError(f"JSON has no {constant}")
 
-    try:
-        line, rest = data.split(b"\n", 1)
-        head = json.loads(line.decode(), parse_constant=refuse)
-        buffers, start = {}, 0
-        for index, size in enumerate(head.get("buffers", [])):
-            buffers[index] = rest[start : (start := start + size)]
-        if start != len(rest):
-            raise ValueError("the buffers have other sizes")
-        return {**DEFAULTS, **{key: _value(head[key], buffers) for key in DECISIVE if key in head}}
-    except (ValueError, LookupError, TypeError, AttributeError) as error:
-        raise Mismatch(f"the invalid message {show(data, SHOWN_BYTES)}: {error!r}") from None
+    pieces: list[bytes] = []
+    start = 0
+    while True:
+        end = data.index(b"\n", start) + 1
+        head = json.loads(data[start:end].decode(), parse_constant=refuse)
+        if "piece" not in head:
+            return pieces, head, data[end:]
+        if type(head["piece"]) is not int or head["piece"] < 0:
+            raise ValueError("the size of a piece must be an integer from 0")
+        start = end + head["piece"]
+        pieces.append(data[end:start])
 
 
 def _value(value: Any, buffers: dict[int, bytes]) -> Any:
@@ -102,6 +123,8 @@ def _value(value: Any, buffers: dict[int, bytes]) -> Any:
         return content.decode()
     if kind == "dict" and all(isinstance(key, str) for key, _ in content):
         return dict(content)
+    if kind == "ndarray":
+        details = {key: details[key] for key in ("dtype", "shape")}
     return kind, content, {} if kind in NUMBERED else details
 
 
@@ -113,21 +136,25 @@ class Side:
         self.numbers: dict[int, int] = {}  # Its number for each one of the conversation.
         self.frame_bytes = 0
 
-    def send(self, connection: Connection, text: str) -> None:
+    def frames(self, text: str, last_kind: bytes = b"E") -> bytes:
         if self.numbers and not text.startswith("raw "):
             line, rest = _split(text)
             text = json.dumps(json.loads(line, object_hook=self._renumber)) + rest
         data = message(text)
         size = self.frame_bytes or max(1, len(data))
         *pieces, last = [data[start : start + size] for start in range(0, len(data), size)] or [b""]
-        frames = [*((b"D", piece) for piece in pieces), (b"E", last)]
-        connection.send(b"".join(kind + len(piece).to_bytes(4, "big") + piece for kind, piece in frames))
+        frames = [*((b"D", piece) for piece in pieces), (last_kind, last)]
+        return b"".join(kind + len(piece).to_bytes(4, "big") + piece for kind, piece in frames)
 
     def expect(self, text: str, data: bytes) -> None:
         expected, got = meaning(message(text)), meaning(data)
         if isinstance(expected.get("error"), dict) and isinstance(got.get("error"), dict):
             got["error"] = {key: item for key, item in got["error"].items() if key in expected["error"]}
-        if not self._matches(expected, got):
+        if expected["pieces"] is not None:  # A server need not send empty pieces, nor those that an error makes invalid.
+            got["pieces"] = expected["pieces"] if "error" in expected else got["pieces"] or b""
+        # A client may always accept arrays. But `pieces` changes what a generator does.
+        needed, accepted = expected.pop("accept"), got.pop("accept")
+        if not needed <= accepted or "pieces" in accepted - needed or not self._matches(expected, got):
             raise Mismatch(show(data, SHOWN_BYTES))
 
     def _renumber(self, part: dict[str, Any]) -> dict[str, Any]:
@@ -149,6 +176,8 @@ class Side:
             return expected.keys() == got.keys() and all(self._matches(item, got[key]) for key, item in expected.items())
         if isinstance(expected, str) and expected.startswith("~"):
             return expected[1:] in got
+        if isinstance(expected, bytes):
+            return bool(expected == got)
         return repr(expected) == repr(got)  # This tells -0.0 from 0.0.
 
 
@@ -167,14 +196,15 @@ class CallsClientPlayer(ClientPlayer):
                 self.side.frame_bytes = int(rest)
             elif verb == "page":
                 self.side.expect(rest, self.connection().request())
-            elif verb == "server":
-                self.side.send(self.connection(), rest)
+            elif verb in ("server", "server-start"):
+                self.connection().send(self.side.frames(rest, b"E" if verb == "server" else b"D"))
             else:
                 self.play(step.words)
 
 
 class CallsServerPlayer(ServerPlayer):
     def greet(self) -> None:
+        self.abilities = ABILITIES
         with contextlib.closing(self._connect(START_SECONDS)) as server:
             server.shut_down()
             server.end()
@@ -182,19 +212,61 @@ class CallsServerPlayer(ServerPlayer):
     def begin(self, variant: Variant, verbs: set[str]) -> None:
         super().begin(variant, verbs)
         self.side = Side(may_number=True)
+        self.sender: threading.Thread | None = None
+
+    def finish(self) -> None:
+        self._join_sender()
+        super().finish()
 
     def play_step(self, whole: Step) -> None:
         for step in expand(whole, SERVER_STEPS):
             verb, _, rest = step.text.partition(" ")
             self.transcript.note("step", step.text)
+            if verb != "server":
+                self._join_sender()
             if verb == "frames":
                 self.side.frame_bytes = int(rest)
-            elif verb == "page":
-                self.side.send(self.connection(), rest)
+            elif verb in ("page", "page-start"):
+                self._send(self.side.frames(rest, b"E" if verb == "page" else b"D"))
+            elif step.text == "server fails":
+                self._expect_no_value()
             elif verb == "server":
-                frame = self.connection().until("EFX")
-                if frame.kind != "E":
-                    raise Mismatch(str(frame))
-                self.side.expect(rest, frame.data)
+                self.side.expect(rest, self._reply())
+            elif verb == "list":
+                self._expect_signatures(rest.split())
             elif verb not in ("start", ">", "<"):
                 self.play(step.words)
+
+    def _send(self, frames: bytes) -> None:
+        """A server may send pieces before it reads on, so the next step must read meanwhile."""
+        self.sender = threading.Thread(target=send_quietly, args=(self.connection(), frames), daemon=True)
+        self.sender.start()
+
+    def _join_sender(self) -> None:
+        if self.sender:
+            self.sender.join(self.patience)
+            if self.sender.is_alive():
+                raise Silence(f"a server that has not read the whole request in {self.patience:g} s")
+
+    def _reply(self) -> bytes:
+        frame = self.connection().until("EFX")
+        if frame.kind != "E":
+            raise Mismatch(str(frame))
+        return frame.data
+
+    def _expect_no_value(self) -> None:
+        """Waits for the end of the connection. Only an error may come before it."""
+        reply = b""
+        while frame := self.connection().frame():
+            reply += frame.data if frame.kind in "DE" else b""
+            if frame.kind == "E" and "error" not in meaning(reply):
+                raise Mismatch(show(reply, SHOWN_BYTES))
+
+    def _expect_signatures(self, names: list[str]) -> None:
+        self._send(self.side.frames('{"do":"list"}'))
+        texts = meaning(reply := self._reply()).get("value")
+        if not isinstance(texts, list) or not all(isinstance(text, str) for text in texts):
+            raise Mismatch(show(reply, SHOWN_BYTES))
+        for name in names:
+            if any(name.lstrip("!") in text for text in texts) == name.startswith("!"):
+                raise Mismatch(f"the signatures {texts}")

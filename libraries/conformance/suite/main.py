@@ -28,12 +28,13 @@ PLAYERS: dict[str, Callable[[Sequence[str], Path, float], Player]] = {
     "server": ServerPlayer,
     "calls-client": CallsClientPlayer,
     "calls-server": CallsServerPlayer,
+    "methods-server": CallsServerPlayer,
 }
 
-USAGE = "%(prog)s {client,server,calls-client,calls-server} [OPTIONS] -- COMMAND..."
+USAGE = "%(prog)s {client,server,calls-client,calls-server,methods-server} [OPTIONS] -- COMMAND..."
 DESCRIPTION = """\
 Tests whether a client or server follows the protocol of zhit (docs/sockets.md),
-or the format for calls of a class (docs/calls.md).
+or the format for calls (docs/calls.md).
 COMMAND starts a driver: a small program around your library, as described in the
 README.md beside this program."""
 EPILOG = """\

@@ -93,7 +93,7 @@ class ServerPlayer(Player):
             self.transcript.note("sent", "the end of the stream")
             self.connection().shut_down()
         elif verb == "send-meanwhile":
-            threading.Thread(target=_send_quietly, args=(self.connection(), frames(rest)), daemon=True).start()
+            threading.Thread(target=send_quietly, args=(self.connection(), frames(rest)), daemon=True).start()
         elif verb == "counters":
             self._expect_counters(int(rest[0]), int(rest[1]), may_wait=rest[2:] == ["eventually"])
         elif words == ["receive", "end"]:
@@ -150,6 +150,6 @@ class ServerPlayer(Player):
             time.sleep(POLL_SECONDS)
 
 
-def _send_quietly(server: Server, data: bytes) -> None:
+def send_quietly(server: Server, data: bytes) -> None:
     with contextlib.suppress(Mismatch):  # The step that waits for the reply reports it.
         server.send(data)

@@ -4,9 +4,13 @@ from __future__ import annotations
 
 import enum
 import math
-from collections.abc import Iterator
+import zlib
+from collections.abc import Generator, Iterator
 from dataclasses import dataclass
 from datetime import datetime, timezone
+from typing import BinaryIO
+
+PIECE = 251 * 256  # Each piece of the pattern begins with the byte 0.
 
 SAMPLES: dict[str, object] = {
     "plain": [None, True, False, 0, -7, 1.5, "", [], {"a": [{"b": 1}]}],
@@ -67,6 +71,31 @@ class Sample:
 
     def count(self, end: int) -> Iterator[int]:
         yield from range(end)
+
+    def digest(self, stream: BinaryIO) -> str:
+        length, adler = 0, 1
+        while piece := stream.read(PIECE):
+            length, adler = length + len(piece), zlib.adler32(piece, adler)
+        return f"{length} {adler}"
+
+    def pattern(self, length: int) -> Iterator[bytes]:
+        piece = bytes(range(251)) * (PIECE // 251)
+        for start in range(0, length, PIECE):
+            yield piece[: length - start]
+
+    def upper(self, stream: BinaryIO) -> Generator[bytes, None, int]:
+        length = 0
+        while piece := stream.read(PIECE):
+            length += len(piece)
+            yield piece.upper()
+        return length
+
+    def ignore(self, *values: object) -> str:
+        return "ignored"
+
+    def break_off(self) -> Iterator[bytes]:
+        yield b"partial"
+        raise IndexError("no more")
 
     def _secret(self) -> None:
         pass

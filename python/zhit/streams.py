@@ -1,0 +1,126 @@
+"""The large objects of a call: the stream of a request, and the pieces of a reply (docs/calls.md)."""
+
+from __future__ import annotations
+
+import io
+import re
+from collections.abc import Generator, Iterator
+from typing import Any
+
+from zhit.messages import JOIN_BYTES, Message, Reader
+from zhit.server import PIECE, Disconnected, bytes_of
+
+may_have_stream = re.compile(rb'"stream"|\\u00').search
+
+_ENDED = (
+    "cannot read the stream: its call has ended; read it before the method returns, "
+    "or let the page accept pieces, so that a generator runs during the call"
+)
+
+
+class Stream(io.RawIOBase):
+    """The rest of a request. It reports its end only after the frame E."""
+
+    def __init__(self, pieces: Iterator[bytes]) -> None:
+        self.unread = memoryview(b"")  # The rest of the last piece.
+        self._pieces: Iterator[bytes] | None = pieces  # None after the call.
+        self._is_whole = False
+        self._cut: Disconnected | None = None
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        while not self.unread and not self._is_whole:
+            self._receive()
+        size = min(len(buffer), len(self.unread))
+        buffer[:size], self.unread = self.unread[:size], self.unread[size:]
+        return size
+
+    def _receive(self) -> None:
+        self.raise_if_cut()
+        if self._pieces is None:
+            raise ValueError(_ENDED)
+        try:
+            self.unread = memoryview(next(self._pieces))
+        except StopIteration:
+            self._is_whole = True
+        except BaseException as error:  # After any exception, the iterator would seem to be at its end.
+            self._cut = error if isinstance(error, Disconnected) else Disconnected(f"cannot read the stream: {error!r}")
+            raise
+
+    def raise_if_cut(self) -> None:
+        """A method may have caught the first exception."""
+        if self._cut:
+            raise self._cut
+
+    def end_call(self) -> None:
+        """From now on, the connection belongs to later requests."""
+        self._pieces = None
+        if not self._is_whole:
+            self.unread = memoryview(b"")
+
+
+class Request(Reader):
+    """Reads a request up to its end, or up to the start of its stream. The marker of the stream becomes a file."""
+
+    def __init__(self, first: bytes, pieces: Iterator[bytes]) -> None:
+        super().__init__()
+        self.stream: Stream | None = None
+        self._pieces = pieces
+        self.feed(first)
+        while (not self.stream or self._missing) and (piece := next(pieces, None)) is not None:
+            self.feed(piece)
+
+    def _read_line(self, line: bytes) -> None:
+        super()._read_line(line)
+        if self._message and self._has_markers and may_have_stream(line):
+            for holder, key in _arguments(self._message):
+                if type(marker := holder[key]) is dict and marker.get("$") == "stream" and repr(marker.get("v")) == "0":
+                    self.stream = Stream(self._pieces)
+                    holder[key] = io.BufferedReader(self.stream, PIECE)
+                    break
+
+    def _add_excess(self, piece: memoryview) -> None:
+        if self.stream:
+            self.stream.unread = piece
+        elif self._has_markers:
+            raise ValueError("cannot read the message: it is longer than its buffers, and no argument of a call is a stream")
+        else:
+            super()._add_excess(piece)
+
+
+def _arguments(request: Message) -> Iterator[tuple[Any, int | str]]:
+    """Yields the list or dict that holds each argument of a call, and its key there."""
+    if request.get("do", "call") != "call":
+        return
+    args, kwargs = request.get("args"), request.get("kwargs")
+    if type(args) is list:
+        yield from ((args, index) for index in range(len(args)))
+    if type(kwargs) is dict and "$" not in kwargs:
+        yield from ((kwargs, name) for name in kwargs)
+    elif type(kwargs) is dict and kwargs["$"] == "dict" and type(kwargs.get("v")) is list:
+        yield from ((pair, 1) for pair in kwargs["v"] if type(pair) is list and len(pair) == 2)
+
+
+def as_pieces(generator: Generator[Any, None, Any]) -> Generator[bytes, None, Any]:
+    """Yields the items of a method's generator as pieces, and returns its result."""
+    try:
+        while True:
+            try:
+                data = _bytes(next(generator))
+            except StopIteration as end:
+                return end.value
+            line = b'{"piece":%d}\n' % len(data)
+            yield from [line + data] if len(data) <= JOIN_BYTES else [line, data]
+    finally:
+        generator.close()
+
+
+def _bytes(item: object) -> bytes:
+    """Copies other buffers, because the generator may resize them for its next item."""
+    if isinstance(item, bytes):
+        return item
+    if (view := bytes_of(item)) is None:
+        raise TypeError(f"cannot send {type(item).__name__} as a piece: yield bytes, or call the method without accepting pieces")
+    return bytes(view)
