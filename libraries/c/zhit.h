@@ -66,9 +66,14 @@ typedef struct zhit_server {
     /** Once on each thread when the server stops, unless `setup` has failed there: frees what `setup` has created. */
     void (*teardown)(void *thread_context);
     /**
-     * For a server that zhit has not started, and so cannot replace. If a call goes on for this many milliseconds after
-     * its page is lost, the process prints the reason, and ends at once with the exit code 70. A service manager can then
-     * restart it. 0 means never.
+     * For a server that zhit has not started, and so cannot replace. If `open`, `call` or `close` still runs this many
+     * milliseconds after the page is lost, the process prints the reason, and ends with the exit code 70. A service
+     * manager can then restart it. No exit handlers run, and all other pages are lost, too. 0 means never.
+     *
+     * A page is lost when the worker closes its connection or shuts it down, for example after the deadline and the
+     * `--grace`. The time begins then also for a page that ends normally, so allow enough for `close`. If a call hangs
+     * in the middle of a large request, TCP can show the loss only as a reset, because the end waits behind the data.
+     * The field has no effect if `zhit serve` or `zhit worker` has started the server.
      */
     int exit_after_lost_ms;
 } zhit_server;
@@ -1065,6 +1070,16 @@ struct zhit_hit {
     int offered;        /* the connection that the worker offers, or -1 */
     int has_ended_loan; /* the thread had the loan until the end of the Hit */
 
+    /* The watchdog. */
+    zhit_hit *next_watched;
+    int is_lost; /* the watchdog has seen the end of the connection */
+    int64_t lost_for_ms;
+    char *ahead; /* on Windows: input that the watchdog has read, in memory of the size of `in`; or NULL */
+#ifdef _WIN32
+    size_t ahead_length;
+    SRWLOCK input_lock; /* with `ahead`: guards these bytes, and reading from `fd` */
+#endif
+
     /* The current request. */
     uint64_t request;    /* its number */
     uint64_t frame_left; /* how many bytes of the current frame are still to be read */
@@ -1186,6 +1201,7 @@ struct zhit_service_ {
     size_t busy;    /* the lasting threads that have a connection */
     size_t hits;    /* the Hits that have a lasting thread, or wait for one */
     zhit_hit *queue;
+    zhit_hit *watched; /* the Hits that the watchdog checks */
 };
 
 static inline int zhit_is_stopping_(const zhit_service_ *service) {
@@ -1307,6 +1323,75 @@ static inline int zhit_begin_(zhit_hit *hit) {
 static inline int zhit_retire(zhit_hit *hit) {
     (void)hit;
     return -1;
+}
+
+/* ======== watchdog_windows.h ======== */
+
+/**
+ * What the watchdog needs on Windows. watchdog_linux.h describes the last three functions.
+ *
+ * Unread bytes can hide the end of a connection, and a hung call never reads the frame that cancels it. So the watchdog
+ * reads ahead, and the Hit's thread takes these bytes before it reads the socket again.
+ */
+
+/** Without memory, the watchdog relies on WSAPoll alone. */
+static inline void zhit_allow_read_ahead_(zhit_hit *hit) {
+    hit->ahead = (char *)malloc(sizeof hit->in);
+}
+
+static inline void zhit_lock_input_(zhit_hit *hit) {
+    if (hit->ahead) {
+        AcquireSRWLockExclusive(&hit->input_lock);
+    }
+}
+
+static inline void zhit_unlock_input_(zhit_hit *hit) {
+    if (hit->ahead) {
+        ReleaseSRWLockExclusive(&hit->input_lock);
+    }
+}
+
+/** Fills the empty `in` with the bytes that the watchdog has read. Returns 0 if there are none. */
+static inline int zhit_take_read_ahead_(zhit_hit *hit) {
+    if (hit->ahead_length == 0) {
+        return 0;
+    }
+    memcpy(hit->in, hit->ahead, hit->ahead_length);
+    hit->in_start = 0;
+    hit->in_end = hit->ahead_length;
+    hit->ahead_length = 0;
+    return 1;
+}
+
+/** Returns whether the input has ended. If the Hit's thread waits for input, it reads nothing, and returns 0. */
+static inline int zhit_read_ahead_(zhit_hit *hit) {
+    if (!hit->ahead || !TryAcquireSRWLockExclusive(&hit->input_lock)) {
+        return 0;
+    }
+    ssize_t count = 1;
+    while (count > 0 && hit->ahead_length < sizeof hit->in) {
+        count = zhit_receive_some_(hit->fd, hit->ahead + hit->ahead_length, sizeof hit->in - hit->ahead_length, 0);
+        hit->ahead_length += count > 0 ? (size_t)count : 0;
+    }
+    ReleaseSRWLockExclusive(&hit->input_lock);
+    return count <= 0 && count != ZHIT_WOULD_WAIT_;
+}
+
+static inline int zhit_is_lost_(zhit_hit *hit) {
+    WSAPOLLFD end = {hit->fd, POLLRDNORM, 0};
+    return (WSAPoll(&end, 1, 0) > 0 && (end.revents & (POLLHUP | POLLERR))) || zhit_read_ahead_(hit);
+}
+
+static inline void zhit_pause_(int milliseconds) {
+    Sleep((DWORD)milliseconds);
+}
+
+/* ExitProcess and _Exit would run the DllMain of each DLL. */
+__attribute__((noreturn)) static inline void zhit_exit_at_once_(int code, const char *text) {
+    DWORD count = 0;
+    WriteFile(GetStdHandle(STD_ERROR_HANDLE), text, (DWORD)strlen(text), &count, NULL);
+    TerminateProcess(GetCurrentProcess(), (UINT)code);
+    _Exit(code); /* not reached */
 }
 
 #else
@@ -2028,7 +2113,119 @@ static inline int zhit_retire(zhit_hit *hit) {
     return 0;
 }
 
+/* ======== watchdog_linux.h ======== */
+
+/* What the watchdog needs on Linux. */
+
+#ifdef POLLRDHUP
+#define ZHIT_INPUT_ENDS_ POLLRDHUP
+#else /* without _GNU_SOURCE, only epoll has a name for this event */
+#define ZHIT_INPUT_ENDS_ EPOLLRDHUP
 #endif
+
+/* Linux reports the end of a connection also behind unread bytes, so the watchdog never reads ahead. */
+#define zhit_allow_read_ahead_(hit) (void)0
+#define zhit_lock_input_(hit) (void)0
+#define zhit_unlock_input_(hit) (void)0
+#define zhit_take_read_ahead_(hit) 0
+
+/** Whether the other end has closed the connection, or has shut down its writing side. */
+static inline int zhit_is_lost_(zhit_hit *hit) {
+    struct pollfd end = {hit->fd, ZHIT_INPUT_ENDS_, 0};
+    return poll(&end, 1, 0) > 0;
+}
+
+/** Sleeps for at least this time. */
+static inline void zhit_pause_(int milliseconds) {
+    while (poll(NULL, 0, milliseconds) < 0 && errno == EINTR) {
+    }
+}
+
+/** Prints a text, and ends the process. Avoids stdio and the exit handlers, because a hung call may have their locks.
+ */
+__attribute__((noreturn)) static inline void zhit_exit_at_once_(int code, const char *text) {
+    if (zhit_wait_(STDERR_FILENO, ZHIT_WRITABLE_, 0)) { /* a full pipe must not prevent the exit */
+        ssize_t count = write(STDERR_FILENO, text, strlen(text));
+        (void)count;
+    }
+    _Exit(code);
+}
+
+#endif
+
+/* ======== watchdog.h ======== */
+
+/* The watchdog: a thread that ends the process if a Hit goes on for `exit_after_lost_ms` after its page is lost. */
+
+#define ZHIT_WATCHDOG_EVERY_ 100 /* milliseconds between two checks */
+#define ZHIT_HUNG_EXIT_CODE_ 70  /* EX_SOFTWARE */
+
+static inline int zhit_needs_watchdog_(const zhit_hit *hit) {
+    return hit->server.exit_after_lost_ms > 0 && !hit->is_broadcast;
+}
+
+/** Lets the watchdog check a Hit, if the server has one. */
+static inline void zhit_add_watched_(zhit_hit *hit) {
+    if (!zhit_needs_watchdog_(hit)) {
+        return;
+    }
+    zhit_allow_read_ahead_(hit);
+    zhit_acquire_(&hit->service->system);
+    hit->next_watched = hit->service->watched;
+    hit->service->watched = hit;
+    zhit_release_(&hit->service->system);
+}
+
+static inline void zhit_remove_watched_(zhit_hit *hit) {
+    if (!zhit_needs_watchdog_(hit)) {
+        return;
+    }
+    zhit_acquire_(&hit->service->system);
+    zhit_hit **link = &hit->service->watched;
+    while (*link != hit) {
+        link = &(*link)->next_watched;
+    }
+    *link = hit->next_watched;
+    zhit_release_(&hit->service->system);
+    free(hit->ahead);
+}
+
+/** Checks a Hit once. It counts pauses instead of reading a clock, so that time in a debugger does not count. */
+static inline int zhit_is_overdue_(zhit_hit *hit) {
+    if (hit->is_lost) {
+        hit->lost_for_ms += ZHIT_WATCHDOG_EVERY_;
+    } else {
+        hit->is_lost = zhit_is_lost_(hit);
+    }
+    return hit->lost_for_ms >= hit->service->server.exit_after_lost_ms;
+}
+
+static inline int zhit_has_overdue_hit_(zhit_service_ *service) {
+    zhit_acquire_(&service->system);
+    zhit_hit *hit = service->watched;
+    while (hit && !zhit_is_overdue_(hit)) {
+        hit = hit->next_watched;
+    }
+    zhit_release_(&service->system);
+    return hit != NULL;
+}
+
+/** Runs until the process ends, also while the server stops. So a stop must not wait for this thread. */
+__attribute__((noreturn)) static inline void *zhit_watchdog_thread_(void *argument) {
+    zhit_service_ *service = (zhit_service_ *)argument;
+    char reason[256];
+    snprintf(reason, sizeof reason,
+             "the server exits with code %d: a call still runs %d ms after its page was lost (exit_after_lost_ms)\n",
+             ZHIT_HUNG_EXIT_CODE_, service->server.exit_after_lost_ms);
+    zhit_acquire_(&service->system);
+    service->threads--;
+    zhit_announce_change_(&service->system);
+    zhit_release_(&service->system);
+    while (!zhit_has_overdue_hit_(service)) {
+        zhit_pause_(ZHIT_WATCHDOG_EVERY_);
+    }
+    zhit_exit_at_once_(ZHIT_HUNG_EXIT_CODE_, reason);
+}
 
 /* ======== server.h ======== */
 
@@ -2058,25 +2255,35 @@ static inline void zhit_add_text_(zhit_hit *hit, size_t size, const char *text, 
     hit->out_length = size + length;
 }
 
+/** Fills the empty `in` from the socket. It stays empty at the end of the input, or if no byte has arrived. */
+static inline void zhit_fill_input_(zhit_hit *hit, int may_wait) {
+    if (hit->is_idle && !zhit_await_input_(hit->service, hit->fd, -1)) {
+        hit->is_input_closed = 1;
+        return;
+    }
+    size_t most = hit->options_left ? hit->options_left : sizeof hit->in;
+    ssize_t received = zhit_may_get_offer_(hit) ? zhit_receive_offer_(hit, most, may_wait)
+                                                : zhit_receive_some_(hit->fd, hit->in, most, may_wait);
+    if (received == ZHIT_WOULD_WAIT_) {
+        return;
+    }
+    hit->is_input_closed = received <= 0;
+    hit->in_start = 0;
+    hit->in_end = received > 0 ? (size_t)received : 0;
+    if (hit->options_left) {
+        hit->options_left -= hit->in_end;
+    }
+    zhit_count_input_(hit);
+}
+
 /** Receives up to `size` bytes. Returns 0 at the end of the input; unless `may_wait`, also if no byte has arrived. */
 static inline size_t zhit_receive_(zhit_hit *hit, char *to, size_t size, int may_wait) {
-    if (hit->in_start == hit->in_end && !hit->is_input_closed && hit->is_idle) {
-        hit->is_input_closed = !zhit_await_input_(hit->service, hit->fd, -1);
-    }
     if (hit->in_start == hit->in_end && !hit->is_input_closed) {
-        size_t most = hit->options_left ? hit->options_left : sizeof hit->in;
-        ssize_t received = zhit_may_get_offer_(hit) ? zhit_receive_offer_(hit, most, may_wait)
-                                                    : zhit_receive_some_(hit->fd, hit->in, most, may_wait);
-        if (received == ZHIT_WOULD_WAIT_) {
-            return 0;
+        zhit_lock_input_(hit);
+        if (!zhit_take_read_ahead_(hit)) {
+            zhit_fill_input_(hit, may_wait);
         }
-        hit->is_input_closed = received <= 0;
-        hit->in_start = 0;
-        hit->in_end = received > 0 ? (size_t)received : 0;
-        if (hit->options_left) {
-            hit->options_left -= hit->in_end;
-        }
-        zhit_count_input_(hit);
+        zhit_unlock_input_(hit);
     }
     size_t count = zhit_min_(hit->in_end - hit->in_start, size);
     memcpy(to, hit->in + hit->in_start, count);
@@ -2366,6 +2573,7 @@ static inline void zhit_run_hit_(zhit_hit *hit) {
     if (hit->slot_name) {
         zhit_take_slot_(hit, hit->slot_name);
     }
+    zhit_add_watched_(hit);
     long process = zhit_process_();
     void *context = hit->thread_context ? *hit->thread_context : hit->server.context;
     void *state = hit->server.open ? hit->server.open(context) : context;
@@ -2378,6 +2586,7 @@ static inline void zhit_run_hit_(zhit_hit *hit) {
     if (hit->server.close) {
         hit->server.close(state);
     }
+    zhit_remove_watched_(hit);
 }
 
 /** Closes the connection, and frees `hit`. */
@@ -2422,8 +2631,14 @@ static inline int zhit_init_service_(zhit_service_ *service, const zhit_server *
     if (!service->server.call) {
         fputs("cannot serve: the zhit_server has no function `call`; set it, and set `size` to sizeof(zhit_server)\n",
               stderr);
+        return 0;
     }
-    return service->server.call != NULL;
+    if (service->server.exit_after_lost_ms < 0) {
+        fputs("cannot serve: `exit_after_lost_ms` is negative; set it to a time in milliseconds, or to 0 for never\n",
+              stderr);
+        return 0;
+    }
+    return 1;
 }
 
 /** Returns a socket that listens at an address. On failure, it prints the reason. */
@@ -2475,6 +2690,12 @@ static inline void zhit_start_thread_(zhit_service_ *service, void *(*function)(
     zhit_release_(&service->system);
     while (!zhit_start_task_(task)) {
         zhit_retry_later_("cannot start a thread");
+    }
+}
+
+static inline void zhit_start_watchdog_(zhit_service_ *service) {
+    if (service->server.exit_after_lost_ms > 0) {
+        zhit_start_thread_(service, zhit_watchdog_thread_, service);
     }
 }
 
@@ -2714,6 +2935,7 @@ static inline int zhit_serve(const zhit_server *server, const char *address) {
     if (service.listener == ZHIT_NO_FD_) {
         return 1;
     }
+    zhit_start_watchdog_(&service);
     if (zhit_has_lasting_threads_(&service.server)) {
         zhit_stop_at_signal_(&service);
         zhit_serve_lasting_(&service);
@@ -2945,7 +3167,11 @@ static inline int zhit_serve(const zhit_server *server, const char *address) {
         perror("cannot serve");
         return 1;
     }
+    if (service.slots || (!address && getenv("ZHIT_SERVER_SOCKET"))) {
+        service.server.exit_after_lost_ms = 0; /* the worker replaces a hung server, and lets its other Hits finish */
+    }
     zhit_stop_at_signal_(&service);
+    zhit_start_watchdog_(&service);
     if (zhit_has_lasting_threads_(&service.server)) {
         zhit_serve_lasting_(&service);
     } else {

@@ -58,11 +58,17 @@
 #include "threads_windows.h"
 
 #include "loan_windows.h"
+
+#include "watchdog_windows.h"
 #else
 #include "threads_linux.h"
 
 #include "loan.h"
+
+#include "watchdog_linux.h"
 #endif
+
+#include "watchdog.h"
 
 #include "server.h"
 

@@ -24,25 +24,35 @@ static inline void zhit_add_text_(zhit_hit *hit, size_t size, const char *text, 
     hit->out_length = size + length;
 }
 
+/** Fills the empty `in` from the socket. It stays empty at the end of the input, or if no byte has arrived. */
+static inline void zhit_fill_input_(zhit_hit *hit, int may_wait) {
+    if (hit->is_idle && !zhit_await_input_(hit->service, hit->fd, -1)) {
+        hit->is_input_closed = 1;
+        return;
+    }
+    size_t most = hit->options_left ? hit->options_left : sizeof hit->in;
+    ssize_t received = zhit_may_get_offer_(hit) ? zhit_receive_offer_(hit, most, may_wait)
+                                                : zhit_receive_some_(hit->fd, hit->in, most, may_wait);
+    if (received == ZHIT_WOULD_WAIT_) {
+        return;
+    }
+    hit->is_input_closed = received <= 0;
+    hit->in_start = 0;
+    hit->in_end = received > 0 ? (size_t)received : 0;
+    if (hit->options_left) {
+        hit->options_left -= hit->in_end;
+    }
+    zhit_count_input_(hit);
+}
+
 /** Receives up to `size` bytes. Returns 0 at the end of the input; unless `may_wait`, also if no byte has arrived. */
 static inline size_t zhit_receive_(zhit_hit *hit, char *to, size_t size, int may_wait) {
-    if (hit->in_start == hit->in_end && !hit->is_input_closed && hit->is_idle) {
-        hit->is_input_closed = !zhit_await_input_(hit->service, hit->fd, -1);
-    }
     if (hit->in_start == hit->in_end && !hit->is_input_closed) {
-        size_t most = hit->options_left ? hit->options_left : sizeof hit->in;
-        ssize_t received = zhit_may_get_offer_(hit) ? zhit_receive_offer_(hit, most, may_wait)
-                                                    : zhit_receive_some_(hit->fd, hit->in, most, may_wait);
-        if (received == ZHIT_WOULD_WAIT_) {
-            return 0;
+        zhit_lock_input_(hit);
+        if (!zhit_take_read_ahead_(hit)) {
+            zhit_fill_input_(hit, may_wait);
         }
-        hit->is_input_closed = received <= 0;
-        hit->in_start = 0;
-        hit->in_end = received > 0 ? (size_t)received : 0;
-        if (hit->options_left) {
-            hit->options_left -= hit->in_end;
-        }
-        zhit_count_input_(hit);
+        zhit_unlock_input_(hit);
     }
     size_t count = zhit_min_(hit->in_end - hit->in_start, size);
     memcpy(to, hit->in + hit->in_start, count);

@@ -36,6 +36,7 @@ static inline void zhit_run_hit_(zhit_hit *hit) {
     if (hit->slot_name) {
         zhit_take_slot_(hit, hit->slot_name);
     }
+    zhit_add_watched_(hit);
     long process = zhit_process_();
     void *context = hit->thread_context ? *hit->thread_context : hit->server.context;
     void *state = hit->server.open ? hit->server.open(context) : context;
@@ -48,6 +49,7 @@ static inline void zhit_run_hit_(zhit_hit *hit) {
     if (hit->server.close) {
         hit->server.close(state);
     }
+    zhit_remove_watched_(hit);
 }
 
 /** Closes the connection, and frees `hit`. */
@@ -92,8 +94,14 @@ static inline int zhit_init_service_(zhit_service_ *service, const zhit_server *
     if (!service->server.call) {
         fputs("cannot serve: the zhit_server has no function `call`; set it, and set `size` to sizeof(zhit_server)\n",
               stderr);
+        return 0;
     }
-    return service->server.call != NULL;
+    if (service->server.exit_after_lost_ms < 0) {
+        fputs("cannot serve: `exit_after_lost_ms` is negative; set it to a time in milliseconds, or to 0 for never\n",
+              stderr);
+        return 0;
+    }
+    return 1;
 }
 
 /** Returns a socket that listens at an address. On failure, it prints the reason. */

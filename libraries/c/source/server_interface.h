@@ -34,9 +34,14 @@ typedef struct zhit_server {
     /** Once on each thread when the server stops, unless `setup` has failed there: frees what `setup` has created. */
     void (*teardown)(void *thread_context);
     /**
-     * For a server that zhit has not started, and so cannot replace. If a call goes on for this many milliseconds after
-     * its page is lost, the process prints the reason, and ends at once with the exit code 70. A service manager can then
-     * restart it. 0 means never.
+     * For a server that zhit has not started, and so cannot replace. If `open`, `call` or `close` still runs this many
+     * milliseconds after the page is lost, the process prints the reason, and ends with the exit code 70. A service
+     * manager can then restart it. No exit handlers run, and all other pages are lost, too. 0 means never.
+     *
+     * A page is lost when the worker closes its connection or shuts it down, for example after the deadline and the
+     * `--grace`. The time begins then also for a page that ends normally, so allow enough for `close`. If a call hangs
+     * in the middle of a large request, TCP can show the loss only as a reset, because the end waits behind the data.
+     * The field has no effect if `zhit serve` or `zhit worker` has started the server.
      */
     int exit_after_lost_ms;
 } zhit_server;

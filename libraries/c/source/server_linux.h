@@ -135,7 +135,11 @@ static inline int zhit_serve(const zhit_server *server, const char *address) {
         perror("cannot serve");
         return 1;
     }
+    if (service.slots || (!address && getenv("ZHIT_SERVER_SOCKET"))) {
+        service.server.exit_after_lost_ms = 0; /* the worker replaces a hung server, and lets its other Hits finish */
+    }
     zhit_stop_at_signal_(&service);
+    zhit_start_watchdog_(&service);
     if (zhit_has_lasting_threads_(&service.server)) {
         zhit_serve_lasting_(&service);
     } else {

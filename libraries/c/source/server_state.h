@@ -35,6 +35,16 @@ struct zhit_hit {
     int offered;        /* the connection that the worker offers, or -1 */
     int has_ended_loan; /* the thread had the loan until the end of the Hit */
 
+    /* The watchdog. */
+    zhit_hit *next_watched;
+    int is_lost; /* the watchdog has seen the end of the connection */
+    int64_t lost_for_ms;
+    char *ahead; /* on Windows: input that the watchdog has read, in memory of the size of `in`; or NULL */
+#ifdef _WIN32
+    size_t ahead_length;
+    SRWLOCK input_lock; /* with `ahead`: guards these bytes, and reading from `fd` */
+#endif
+
     /* The current request. */
     uint64_t request;    /* its number */
     uint64_t frame_left; /* how many bytes of the current frame are still to be read */

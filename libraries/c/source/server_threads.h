@@ -38,6 +38,12 @@ static inline void zhit_start_thread_(zhit_service_ *service, void *(*function)(
     }
 }
 
+static inline void zhit_start_watchdog_(zhit_service_ *service) {
+    if (service->server.exit_after_lost_ms > 0) {
+        zhit_start_thread_(service, zhit_watchdog_thread_, service);
+    }
+}
+
 /** Waits until the other threads have left the user's code. Then runs the exit handlers, and ends the process. */
 __attribute__((noreturn)) static inline void zhit_exit_in_order_(zhit_service_ *service) {
     zhit_acquire_(&service->system);

@@ -58,6 +58,7 @@ static inline int zhit_serve(const zhit_server *server, const char *address) {
     if (service.listener == ZHIT_NO_FD_) {
         return 1;
     }
+    zhit_start_watchdog_(&service);
     if (zhit_has_lasting_threads_(&service.server)) {
         zhit_stop_at_signal_(&service);
         zhit_serve_lasting_(&service);

@@ -19,6 +19,7 @@ struct zhit_service_ {
     size_t busy;    /* the lasting threads that have a connection */
     size_t hits;    /* the Hits that have a lasting thread, or wait for one */
     zhit_hit *queue;
+    zhit_hit *watched; /* the Hits that the watchdog checks */
 };
 
 static inline int zhit_is_stopping_(const zhit_service_ *service) {
