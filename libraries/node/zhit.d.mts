@@ -155,7 +155,7 @@ export class Hit {
     [Symbol.asyncDispose](): Promise<void>;
     #private;
 }
-/** The Python class has raised an exception. The instance goes on. */
+/** The Python class has raised an exception, or the method of a C server has failed. The instance goes on. */
 export class Raised extends Failed {
     /**
      * @param {string} message
@@ -197,7 +197,7 @@ export class Value {
     details: Record<string, any>;
 }
 /**
- * This page's instance of a Python class.
+ * This page's instance of a Python class, or its part of a C server with methods.
  *
  *     await using doc = await Instance.open("pdf.sock", [data]);
  *     const png = await doc.call("render", [], { page: 3 });
@@ -214,6 +214,15 @@ export class Instance {
      * @throws {Raised | Failed | Busy | Lost}
      */
     static open(hit: Hit | string, args?: readonly unknown[], kwargs?: Record<string, unknown>, options?: AskOptions): Promise<Instance>;
+    /**
+     * Like `open` without arguments, but arrays of numbers arrive as typed arrays. Use this for a C server.
+     *
+     * @param {Hit | string} hit A new Hit, or the addresses for one.
+     * @param {AskOptions} [options]
+     * @returns {Promise<Instance>}
+     * @throws {Raised | Failed | Busy | Lost}
+     */
+    static connect(hit: Hit | string, options?: AskOptions): Promise<Instance>;
     /**
      * @private
      * @param {Hit} hit
@@ -244,7 +253,7 @@ export class Instance {
 }
 /** An object that stays in the server until you release it or close the instance. Only calls return handles. */
 export class Handle {
-    /** The Python class, as "module:Name". */
+    /** The Python class, as "module:Name", or the type of a C server, as "native:Name". */
     class: string;
     /**
      * Like `call` of an instance.

@@ -3,7 +3,7 @@
 //     await using hit = new Hit("tcl.sock", { label: path, wait: 2000 });
 //     const reply = await hit.ask("set x 20");
 //
-// To call a Python class, use Instance.
+// To call a Python class or the methods of a C server, use Instance.
 //
 // Copy this file into your application, with zhit.d.mts for TypeScript, or install the npm package.
 //
@@ -15,6 +15,7 @@
 import { Buffer } from "node:buffer";
 import fs from "node:fs";
 import net from "node:net";
+import os from "node:os";
 import process from "node:process";
 import tls from "node:tls";
 import { fileURLToPath } from "node:url";
@@ -47,6 +48,19 @@ const BUFFERS = 1_000_000;
 const DEPTH = 100;
 const PIECE_LENGTH = 65536; // The encoder counts the bytes of its line after so many characters.
 const BUFFER_TYPES = ["bytes", "bytearray", "str", "ndarray", "npscalar"];
+const BYTE_ORDER = os.endianness() === "LE" ? "<" : ">";
+/** The typed array for each dtype. A Uint8Array travels as bytes. */
+const TYPED_ARRAYS = Object.entries({
+  "|i1": Int8Array,
+  [`${BYTE_ORDER}i2`]: Int16Array,
+  [`${BYTE_ORDER}u2`]: Uint16Array,
+  [`${BYTE_ORDER}i4`]: Int32Array,
+  [`${BYTE_ORDER}u4`]: Uint32Array,
+  [`${BYTE_ORDER}i8`]: BigInt64Array,
+  [`${BYTE_ORDER}u8`]: BigUint64Array,
+  [`${BYTE_ORDER}f4`]: Float32Array,
+  [`${BYTE_ORDER}f8`]: Float64Array,
+});
 const OTHER_TYPES = ["complex", "fraction", "decimal", "uuid", "date", "time", "datetime", "timedelta", "path", "enum"];
 const FLOATS = new Map(Object.entries({ nan: NaN, inf: Infinity, "-inf": -Infinity }));
 
@@ -482,7 +496,7 @@ export class Hit {
   }
 }
 
-/** The Python class has raised an exception. The instance goes on. */
+/** The Python class has raised an exception, or the method of a C server has failed. The instance goes on. */
 export class Raised extends Failed {
   name = "Raised";
 
@@ -530,7 +544,7 @@ export class Value {
 }
 
 /**
- * This page's instance of a Python class.
+ * This page's instance of a Python class, or its part of a C server with methods.
  *
  *     await using doc = await Instance.open("pdf.sock", [data]);
  *     const png = await doc.call("render", [], { page: 3 });
@@ -560,6 +574,20 @@ export class Instance {
   static async open(hit, args, kwargs, options) {
     const instance = new Instance(typeof hit === "string" ? new Hit(hit) : hit);
     await instance.#calls.open(args, kwargs, options);
+    return instance;
+  }
+
+  /**
+   * Like `open` without arguments, but arrays of numbers arrive as typed arrays. Use this for a C server.
+   *
+   * @param {Hit | string} hit A new Hit, or the addresses for one.
+   * @param {AskOptions} [options]
+   * @returns {Promise<Instance>}
+   * @throws {Raised | Failed | Busy | Lost}
+   */
+  static async connect(hit, options) {
+    const instance = await Instance.open(hit, [], {}, options);
+    instance.#calls.hasTypedArrays = true;
     return instance;
   }
 
@@ -599,7 +627,7 @@ const held = new WeakMap();
 
 /** An object that stays in the server until you release it or close the instance. Only calls return handles. */
 export class Handle {
-  /** The Python class, as "module:Name". */
+  /** The Python class, as "module:Name", or the type of a C server, as "native:Name". */
   class = "";
 
   /**
@@ -635,6 +663,8 @@ export class Handle {
 class Calls {
   /** @type {number[]} The next request releases these handles and generators. */
   released = [];
+  /** Whether an `ndarray` arrives as a typed array. Otherwise it is a Value. */
+  hasTypedArrays = false;
   #hit;
   #mustClose = false;
 
@@ -697,7 +727,8 @@ class Calls {
     }
     options.signal?.throwIfAborted();
     const release = this.released.length > 0 ? this.released : undefined;
-    const request = new Encoder(this).request({ ...head, release }, args, kwargs);
+    const accept = this.hasTypedArrays ? ["ndarray"] : undefined;
+    const request = new Encoder(this).request({ ...head, release, accept }, args, kwargs);
     this.released = [];
     return new Decoder(this, await this.#hit.ask(request, options)).reply();
   }
@@ -785,6 +816,8 @@ class Encoder {
     if (value instanceof Handle) return this.#write(marker("handle", this.#numberOf(value)));
     if (types.isUint8Array(value) || types.isAnyArrayBuffer(value))
       return this.#write(marker("bytes", this.#buffer(value)));
+    const array = types.isTypedArray(value) && ndarrayOf(value);
+    if (array) return this.#marker(array, depth);
     if (types.isSet(value)) return this.#marker(new Value("set", value), depth);
     if (types.isMap(value)) return this.#marker(new Value("dict", value), depth);
     if (types.isDate(value))
@@ -971,6 +1004,7 @@ class Decoder {
     if (details.attributes) details.attributes = this.#fields(details.attributes, depth);
     if (type === "bytes" || type === "bytearray") return this.#buffer(content);
     if (type === "str") return decodeText(this.#buffer(content));
+    if (type === "ndarray" && this.#calls.hasTypedArrays) return typedArrayOf(this.#buffer(content), details);
     if (BUFFER_TYPES.includes(type)) return new Value(type, this.#buffer(content), details);
     if (type === "int") return decodeInteger(content);
     if (type === "float") return FLOATS.get(content) ?? checkReply(false, "a float is invalid");
@@ -1059,6 +1093,32 @@ function entriesOf(object) {
   if (!order) return Object.entries(object);
   const keys = new Set(Object.keys(object));
   return [...order.filter((key) => keys.delete(key)), ...keys].map((key) => [key, object[key]]);
+}
+
+/**
+ * Returns undefined if this kind of array has no dtype. The name also identifies an array from another context of `node:vm`.
+ *
+ * @param {NodeJS.TypedArray} array
+ */
+function ndarrayOf(array) {
+  const [dtype] = TYPED_ARRAYS.find(([, type]) => type.name === array[Symbol.toStringTag]) ?? [];
+  return dtype ? new Value("ndarray", array, { dtype, shape: [array.length] }) : undefined;
+}
+
+/**
+ * Returns a Value if no typed array has this dtype and shape. It copies the items, because they may not be aligned.
+ *
+ * @param {Buffer} items
+ * @param {Record<string, any>} details
+ * @returns {unknown}
+ */
+function typedArrayOf(items, details) {
+  const [, Type] = TYPED_ARRAYS.find(([dtype]) => dtype === details.dtype) ?? [];
+  if (!Type || details.shape?.length !== 1) return new Value("ndarray", items, details);
+  const length = details.shape[0];
+  const isWhole = Number.isInteger(length) && length * Type.BYTES_PER_ELEMENT === items.length;
+  checkReply(isWhole, "the shape of an array does not match the size of its buffer");
+  return new Type(new Uint8Array(items).buffer);
 }
 
 /** @param {string} name */

@@ -453,7 +453,7 @@ class Hit
     }
 }
 
-/** The Python class has raised an exception. The instance goes on. */
+/** The Python class has raised an exception, or the method of a C server has failed. The instance goes on. */
 final class Raised extends Failed
 {
     private const CODE = 70;
@@ -492,7 +492,7 @@ final class Raised extends Failed
     }
 }
 
-/** Sends a string as Python's bytes. Other strings arrive as text. */
+/** Sends a string as bytes. Other strings arrive as text. */
 final class Bytes
 {
     public function __construct(public string $data)
@@ -510,7 +510,7 @@ final class Value
 }
 
 /**
- * This page's instance of a Python class.
+ * This page's instance of a Python class, or its part of a C server with methods.
  *
  *     $doc = Instance::open('pdf.sock', new Bytes($data));
  *     echo $doc->call('render', page: 3);
@@ -565,7 +565,7 @@ final class Handle
 {
     /**
      * @internal
-     * @param string $class The Python class, as module:Name.
+     * @param string $class The Python class, as module:Name, or the type of a C server, as native:Name.
      */
     public function __construct(private Calls $calls, private int $number, public string $class)
     {

@@ -24,6 +24,7 @@ __all__ = [
     "Hit",
     "Lost",
     "Pool",
+    "Raised",
     "Timeout",
     "ask_all_servers",
     "cancelled",
@@ -34,11 +35,13 @@ __all__ = [
 ]
 
 if TYPE_CHECKING:
+    from zhit.errors import Raised
     from zhit.everywhere import Answers
     from zhit.pool import Pool
     from zhit.proxies import AsyncProxy
 else:
-    _LATER = {"Answers": "everywhere", "AsyncProxy": "proxies", "Pool": "pool"}  # Users of `Hit` need not wait for these imports.
+    # Users of `Hit` need not wait for these imports.
+    _LATER = {"Answers": "everywhere", "AsyncProxy": "proxies", "Pool": "pool", "Raised": "errors"}
 
     def __getattr__(name):
         if name not in _LATER:

@@ -1,10 +1,32 @@
-"""The bytes and the dtype of a numpy array, for both formats. A sender of an array has imported numpy already."""
+"""The bytes and the dtype of an `array.array`, and of a numpy array for both formats. A sender of the latter has imported numpy already."""
 
 from __future__ import annotations
 
 import math
 import sys
+from array import array as PlainArray
 from typing import Any
+
+
+def _dtype_of(typecode: str) -> str:
+    size = PlainArray(typecode).itemsize
+    order = "|" if size == 1 else "<" if sys.byteorder == "little" else ">"
+    return f"{order}{'f' if typecode in 'fd' else 'i' if typecode.islower() else 'u'}{size}"
+
+
+DTYPES = {typecode: _dtype_of(typecode) for typecode in "bBhHiIqQlLfd"}  # Of each `array.array` of numbers.
+
+
+def rebuild_plain(items: memoryview, dtype: object, shape: list[int], typecode: object) -> PlainArray[Any] | None:
+    """Returns None if no `array.array` has this dtype and shape. If several have, it prefers the sender's typecode."""
+    typecodes = [each for each in DTYPES if DTYPES[each] == dtype]
+    if not typecodes or len(shape) != 1:
+        return None
+    array: PlainArray[Any] = PlainArray(str(typecode) if typecode in typecodes else typecodes[0])
+    if shape[0] * array.itemsize != len(items):
+        raise ValueError("its shape does not match the size of its buffer")
+    array.frombytes(items)
+    return array
 
 
 def flat_bytes(array: Any) -> Any:

@@ -26,6 +26,7 @@ class Served:
     name: str
     uses_pickle: bool
     handles: list[str]  # The names of the classes in the argument `handles`.
+    is_classless: bool = False  # As for a C server. Then calls accept `ndarray`, and get it as `array.array`.
     methods: set[tuple[str, str]] = field(default_factory=set)  # Classes and names of which a server has said that they are methods.
 
     @functools.cached_property
@@ -68,6 +69,8 @@ class _Caller:
         return proxies.make(self, None, self.served.name, reply)
 
     def _request(self, message: Message, args: tuple[Any, ...], kwargs: dict[str, Any], encoder: Encoder | None = None) -> Packed:
+        if self.served.is_classless:
+            message["accept"] = ["ndarray"]
         if count := len(self.released):
             message["release"] = self.released[:count]
         request = pickles.pack_call(message, args, kwargs, encoder or Encoder(self._refer), self.served.uses_pickle)
@@ -76,7 +79,7 @@ class _Caller:
 
     def _reply(self, source: bytes | Reader) -> Message:
         try:
-            reply = unpack(source, self._resolve, self.served.load)
+            reply = unpack(source, self._resolve, self.served.load, self.served.is_classless)
         except TypeError as error:
             raise TypeError(f"{error}. The method has run") from None
         return self.served.checked(reply)

@@ -9,6 +9,7 @@ import weakref
 from collections.abc import Callable, Sequence
 from typing import Any
 
+NATIVE = "native:"  # The names of the handles and errors of a C server begin with this.
 HOOKS = ("setup", "close")  # zhit calls these methods of the class, and pages cannot.
 SPECIAL = ("__bool__", "__len__", "__iter__", "__next__", "__getitem__", "__setitem__", "__delitem__", "__contains__", "__eq__", "__call__")
 

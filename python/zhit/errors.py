@@ -8,7 +8,7 @@ import traceback
 from typing import Any, NoReturn
 
 from zhit import exceptions, pickles
-from zhit.classes import exact_name_of, find_class
+from zhit.classes import NATIVE, exact_name_of, find_class
 from zhit.client import Busy, Failed, Lost
 from zhit.markers import Load
 from zhit.messages import Message, Packed, pack, unpack
@@ -25,6 +25,14 @@ _ARGS, _WHOLE = "__args__", "__self__"  # Keys of parts. No attribute that is se
 
 class ServerTraceback(Exception):
     """The `__cause__` of an exception from a server. Its text is the traceback there."""
+
+
+class Raised(Failed):
+    """A method of a C server has failed with this `name`, such as "GlpkError". The page goes on."""
+
+    def __init__(self, name: str, message: str) -> None:
+        super().__init__(BAD_SERVER, f"{name}: {message}")
+        self.name, self.message = self.args = name, message
 
 
 def pack_error(error: BaseException, encoder: Encoder | None = None, may_pickle: bool = False) -> Packed:
@@ -103,9 +111,12 @@ def rebuild(description: Any, load: Load | None = None) -> Exception:
                 error = _unpickled(cls, description, load) or error
             if error is not None:
                 break
+    if error is None and names and names[0].startswith(NATIVE):
+        error = Raised(names[0].removeprefix(NATIVE), description["message"])
     if error is None:
         error = Failed(BAD_SERVER, f"{names[0].partition(':')[2] if names else 'BaseException'}: {description['message']}")
-    vars(BaseException)["__cause__"].__set__(error, ServerTraceback("\n" + description["traceback"].rstrip()))
+    if description["traceback"]:  # A C server has none.
+        vars(BaseException)["__cause__"].__set__(error, ServerTraceback("\n" + description["traceback"].rstrip()))
     return error
 
 

@@ -63,7 +63,7 @@ def _add_replies(answers: Answers[T], worker: dict[str, Any], decode: Callable[[
     for line in worker["reply"].splitlines():
         if not (parts := re.fullmatch(r"(\d+) ([\w+/=]+)", line)):
             answers.failed[worker["member"]] = Lost(
-                f"cannot read the answer of {worker['member']}: start it with --broadcast-to-server, and with a server of a class"
+                f"cannot read the answer of {worker['member']}: start it with --broadcast-to-server, and with a server of a class or of methods"
             )
             return
         name = f"{worker['member']}/{parts[1]}"

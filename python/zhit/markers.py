@@ -26,12 +26,13 @@ class CannotReceive(TypeError):
 
 
 class Decoder:
-    """Rebuilds the values of one message. Without `load`, it refuses pickles."""
+    """Rebuilds the values of one message. Without `load`, it refuses pickles. With `plain_arrays`, it prefers `array.array` to numpy."""
 
-    __slots__ = ("_buffers", "_load", "_resolve", "problem")
+    __slots__ = ("_buffers", "_load", "_plain_arrays", "_resolve", "problem")
 
-    def __init__(self, buffers: list[io.BytesIO], resolve: Resolve | None, load: Load | None) -> None:
+    def __init__(self, buffers: list[io.BytesIO], resolve: Resolve | None, load: Load | None, plain_arrays: bool = False) -> None:
         self._buffers, self._resolve, self._load = dict(enumerate(buffers)), resolve, load
+        self._plain_arrays = plain_arrays
         self.problem: Exception | None = None  # Of the first marker that has failed. Such a marker becomes None.
 
     def decode(self, part: Any) -> Any:
@@ -74,8 +75,7 @@ class Decoder:
         if name == "bytearray":
             return bytearray(self._take(content).getvalue())
         if name in ("ndarray", "npscalar"):
-            array = _array(self._take(content), self._dtype(marker["dtype"]), _numbers(marker["shape"], int))
-            return array if name == "ndarray" else array[()]
+            return self._array(name, self._take(content), marker)
         if name in ("handle", "generator") and self._resolve:
             _expect(content, int)
             return self._resolve(marker)
@@ -90,6 +90,14 @@ class Decoder:
         if type(index) is not int or index not in self._buffers:
             raise ValueError("its buffer is missing, or another marker has used it")
         return self._buffers.pop(index)
+
+    def _array(self, name: str, buffer: io.BytesIO, marker: Marker) -> Any:
+        dtype, shape = self._dtype(marker["dtype"]), _numbers(marker["shape"], int)
+        if name == "npscalar":
+            return _numpy_array(buffer, dtype, shape)[()]
+        may_be_plain = self._plain_arrays or "typecode" in marker
+        plain = arrays.rebuild_plain(buffer.getbuffer(), dtype, shape, marker.get("typecode")) if may_be_plain else None
+        return _numpy_array(buffer, dtype, shape) if plain is None else plain
 
     def _dtype(self, part: Any) -> Any:
         """The only markers in a dtype are tuples."""
@@ -190,7 +198,7 @@ def _with_zone(value: Any, marker: Marker) -> Any:
     return value.replace(fold=1) if marker.get("fold") else value
 
 
-def _array(buffer: io.BytesIO, description: object, shape: list[int]) -> Any:
+def _numpy_array(buffer: io.BytesIO, description: object, shape: list[int]) -> Any:
     try:
         return arrays.rebuild(buffer.getbuffer(), description, shape)
     except ImportError:

@@ -56,9 +56,9 @@ def pack(message: Message, buffers: Sequence[bytes | memoryview] = ()) -> Packed
     return [line, *buffers]
 
 
-def unpack(source: bytes | Reader, resolve: Resolve | None = None, load: Load | None = None) -> Message:
+def unpack(source: bytes | Reader, resolve: Resolve | None = None, load: Load | None = None, plain_arrays: bool = False) -> Message:
     """Returns a message with its values."""
-    return decode(*read(source), resolve, load)
+    return decode(*read(source), resolve, load, plain_arrays)
 
 
 def read(source: bytes | Reader) -> tuple[Message, Buffers]:
@@ -78,10 +78,12 @@ def read(source: bytes | Reader) -> tuple[Message, Buffers]:
     return message, buffers if _has_markers(line) else None
 
 
-def decode(message: Message, buffers: Buffers, resolve: Resolve | None = None, load: Load | None = None) -> Message:
+def decode(
+    message: Message, buffers: Buffers, resolve: Resolve | None = None, load: Load | None = None, plain_arrays: bool = False
+) -> Message:
     """Replaces the markers by their values. An exception arrives without the parts that fail."""
     if buffers is not None:
-        decoder = Decoder(buffers, resolve, load)
+        decoder = Decoder(buffers, resolve, load, plain_arrays)
         buffers.clear()  # So the decoder can free each buffer that it has used.
         try:
             decoder.decode(message)

@@ -15,7 +15,7 @@ from zhit import classes, jobs, pickles, settings, setups
 from zhit.callers import AsyncCaller, Caller, Served
 from zhit.client import Duration, Progress
 from zhit.life import START_SECONDS
-from zhit.messages import unpack
+from zhit.messages import Message, unpack
 from zhit.pages import Page
 from zhit.places import Elsewhere, Here, Nowhere, Options, Place
 from zhit.proxies import method_name
@@ -74,6 +74,7 @@ class Pool(Generic[P, T]):
             png = doc.render(page=3)
 
     `target` is the class, or a name such as "pdf:Pdf". The pool starts at its first use, and the processes of an application share it.
+    Without it, the pool calls the methods of a C server at `address`, and gets arrays of numbers as `array.array`.
 
     - `processes` is the number of servers (1). `slots` is the number of pages that they serve at a time (one each).
     - `wait` is how long a page waits for a slot before `Busy` (10 s). `timeout` is the deadline of each call before `Timeout` (30 s).
@@ -93,9 +94,11 @@ class Pool(Generic[P, T]):
     def __init__(self, target: Callable[P, T], **arguments: Unpack[_Arguments]) -> None: ...
     @overload
     def __init__(self: Pool[..., Any], target: str, **arguments: Unpack[_Arguments]) -> None: ...
+    @overload
+    def __init__(self: Pool[..., Any], target: None = None, **arguments: Unpack[_Arguments]) -> None: ...
     def __init__(
         self,
-        target: Any,
+        target: Any = None,
         *,
         processes: int | None = None,
         slots: int | None = None,
@@ -117,14 +120,9 @@ class Pool(Generic[P, T]):
         pickle: bool | None = None,
         in_process: bool = False,
     ) -> None:
-        if isinstance(target, type):
-            classes.check(target)
-        elif isinstance(target, str):
-            classes.split_target(target)
-        else:
-            raise TypeError(f"cannot make a pool of {target!r:.100}: pass a class, or a name such as 'pdf:Pdf'")
+        name = _checked_name(target, is_elsewhere=address is not None and not in_process)
         uses_pickle = in_process or address is None if pickle is None else pickle
-        self._served = Served(target if isinstance(target, str) else classes.name_of(target), uses_pickle, _names_of(handles))
+        self._served = Served(name, uses_pickle, _names_of(handles), is_classless=target is None)
         if self._served.handles and not uses_pickle:
             raise ValueError("cannot use handles= without pickle: pass pickle=True, or list the types in `handles` of the class")
         self._options = Options()  # A pool that runs by itself has its own defaults.
@@ -258,10 +256,27 @@ class Pool(Generic[P, T]):
         served, name = self._served, method_name(method, self._class)
 
         def request(key: str) -> bytes:
-            message = {"method": name, "key": key} if served.uses_pickle else {"method": name}
+            message: Message = {"method": name, "key": key} if served.uses_pickle else {"method": name}
+            if served.is_classless:
+                message["accept"] = ["ndarray"]
             return to_base64(pickles.pack_call(message, args, kwargs, Encoder(), served.uses_pickle))
 
-        return self._place.ask_all(request, lambda reply: served.checked(unpack(binascii.a2b_base64(reply), load=served.load))["value"])
+        def result(reply: bytes) -> Any:
+            return served.checked(unpack(binascii.a2b_base64(reply), None, served.load, served.is_classless))["value"]
+
+        return self._place.ask_all(request, result)
+
+
+def _checked_name(target: object, is_elsewhere: bool) -> str:
+    if isinstance(target, type):
+        classes.check(target)
+        return classes.name_of(target)
+    if isinstance(target, str):
+        classes.split_target(target)
+        return target
+    if target is None and is_elsewhere:
+        return "methods"
+    raise TypeError(f"cannot make a pool of {target!r:.100}: pass a class, or a name such as 'pdf:Pdf'; for a C server, pass only address=")
 
 
 def _names_of(handles: Iterable[type | str]) -> list[str]:

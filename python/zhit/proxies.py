@@ -7,11 +7,11 @@ import functools
 from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterator
 from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar, overload
 
-from zhit.classes import SPECIAL, find_class, is_method
+from zhit.classes import NATIVE, SPECIAL, find_class, is_method
 from zhit.messages import Message
 
 if TYPE_CHECKING:
-    from typing_extensions import Concatenate, ParamSpec
+    from typing_extensions import Concatenate, ParamSpec, Self
 
     P = ParamSpec("P")
 
@@ -120,6 +120,8 @@ class _Awaitable(_Unknown):
 
 def make(caller: Any, number: int | None, name: str, description: Message) -> Proxy:
     """Returns a proxy that has the special methods of the object. For the others, Python's defaults apply."""
+    if number is not None and caller.served.is_classless and name.startswith(NATIVE):
+        return NativeHandle(caller, number, name)
     cls = _proxy_class(caller.is_async, tuple(description.get("special", ())))
     return cls(caller, number, name, description.get("id"))
 
@@ -178,6 +180,40 @@ class AsyncProxy(Proxy, Generic[T]):
     def __call__(self, method: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> Awaitable[R]: ...
     def __call__(self, method: Any, /, *args: Any, **kwargs: Any) -> Any:
         return (method if isinstance(method, _Method) else getattr(self, method_name(method)))(*args, **kwargs)
+
+
+class NativeHandle(Proxy):
+    """A handle of a C server. After its `with` block or its last reference, the next request releases it.
+
+    The handles of a class have no block, because it would not run their own `__enter__` and `__exit__`."""
+
+    __slots__ = ("_is_released",)
+
+    def __init__(self, caller: Any, number: int, name: str) -> None:
+        super().__init__(caller, number, name)
+        self._is_released = False
+
+    def __del__(self) -> None:
+        self.__exit__()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        if not self._is_released:
+            self._is_released = True
+            self._caller.released.append(self._number)
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        self.__exit__()
+
+    def _message(self, message: Message) -> Message:
+        if self._is_released:
+            raise ValueError(f"cannot use {self!r}: its with block has released it")
+        return super()._message(message)
 
 
 def method_name(method: object, cls: type | None = None) -> str:

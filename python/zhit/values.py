@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import array
 import contextlib
 import dataclasses
 import datetime
@@ -145,6 +146,9 @@ class Encoder:
             return marker
         if kind is bytearray:
             return self.add_buffer("bytearray", memoryview(value))
+        if kind is array.array and value.typecode in arrays.DTYPES:
+            marker = self.add_buffer("ndarray", memoryview(value).cast("B"))
+            return {**marker, "dtype": arrays.DTYPES[value.typecode], "shape": [len(value)], "typecode": value.typecode}
         if marker := self._simple(value, kind):
             return marker
         if isinstance(value, enum.Enum):

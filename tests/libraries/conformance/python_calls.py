@@ -2,4 +2,4 @@
 
 from support import conformance
 
-conformance("calls-client", "python-calls")
+conformance("calls-client", "python-calls", "ndarray")

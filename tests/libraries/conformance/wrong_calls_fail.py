@@ -15,7 +15,10 @@ FAULTS = [
     (CLIENT, "Floats stay floats", 'return "-0.0"', 'return "0.0"'),
     (CLIENT, "Integers beyond", "return minus ?", "return false ?"),
     (CLIENT, "A handle", "{ method, object: number }", "{ method, object: number + 1 }"),
-    (SERVER, "its traceback", "raise IndexError", "raise KeyError"),
+    (CLIENT, "travel as buffers", '? ["ndarray"] : undefined', "? [] : undefined"),
+    (CLIENT, "A generator", '? ["ndarray"] : undefined', '? ["ndarray", "pieces"] : undefined'),
+    (SERVER, "comes back in pieces", "yield piece.upper()", "yield piece"),
+    (SERVER, "its traceback", "raise IndexError(f", "raise KeyError(f"),
     (SERVER, "A generator", "yield from range(end)", "yield from map(float, range(end))"),
 ]
 

@@ -50,7 +50,7 @@ const circle = [];
 circle.push(circle);
 await assert.rejects(show(circle), /nested more than 100/);
 await assert.rejects(show(new URL("a:b")), /cannot send URL/);
-await assert.rejects(show(new Float64Array(1)), /cannot send Float64Array/);
+await assert.rejects(show(new DataView(new ArrayBuffer(1))), /cannot send DataView/);
 await assert.rejects(show(show), /cannot send Function/);
 await assert.rejects(shop.call("echo", 1), /write an array and an object/);
 
@@ -90,6 +90,20 @@ for (const [value, json] of [
   assert.deepEqual(await mirror.call("echo", [value]), [value]);
   assert.ok(sent.includes(json), sent);
 }
+
+// After open, an ndarray is a Value. After connect, it is a typed array if one fits.
+const echoing = {
+  ask: async (request) => Buffer.from(request.toString("latin1").replace('"args":', '"value":'), "latin1"),
+};
+const typed = await Instance.connect(echoing);
+const ndarray = (dtype, shape) => new Value("ndarray", Buffer.alloc(8), { dtype, shape });
+assert.deepEqual(await (await Instance.open(echoing)).call("echo", [new Float64Array(1)]), [ndarray("<f8", [1])]);
+const arrays = [Int8Array, Int16Array, Uint16Array, Int32Array, Uint32Array, Float32Array].map((type) =>
+  type.of(1, -2, 3).subarray(1),
+);
+arrays.push(BigUint64Array.of(2n ** 63n), ndarray("<i4", [1, 2]), ndarray("|b1", [8]));
+assert.deepEqual(await typed.call("echo", arrays), arrays);
+assert.deepEqual(await typed.call("echo", [vm.runInNewContext("Float64Array.of(0.5)")]), [Float64Array.of(0.5)]);
 
 // Exceptions.
 const error = await shop.call("buy", ["fig"]).catch((error) => error);

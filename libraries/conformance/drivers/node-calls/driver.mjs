@@ -13,15 +13,17 @@ const SAMPLES = {
   forged: { $: "handle", v: 1 },
   keys: new Map().set(5, "a").set("b", 6),
   time: new Date("2026-12-24T18:00:00.250Z"),
+  arrays: [Int32Array.of(1, -2), BigInt64Array.of(2n ** 62n), Float64Array.of(0.5, -0)],
 };
 
 const toHex = (text) => Buffer.from(text).toString("hex") || "-";
 let instance;
 
 const commands = {
-  abilities: () => "abilities",
+  abilities: () => "abilities ndarray",
   async open(hex, withArguments) {
-    instance = await Instance.open(Buffer.from(hex, "hex").toString(), ...(withArguments ? [["a"], { size: 2 }] : []));
+    const address = Buffer.from(hex, "hex").toString();
+    instance = await (withArguments ? Instance.open(address, ["a"], { size: 2 }) : Instance.connect(address));
     return "ok";
   },
   send: (name) => instance.call("is_sample", [name], { value: SAMPLES[name] }),

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import contextlib
 import sys
+from array import array
 from typing import Any
 
+import sample
 import zhit
-from sample import SAMPLES, Sample
 from zhit.errors import ServerTraceback
+
+SAMPLES = {**sample.SAMPLES, "arrays": [array("i", [1, -2]), array("q", [2**62]), array("d", [0.5, -0.0])]}
 
 
 def to_hex(text: str) -> str:
@@ -21,10 +24,10 @@ class Driver:
         self.instance: Any = None
 
     def abilities(self) -> str:
-        return "abilities"
+        return "abilities ndarray"
 
     def open(self, address: str, with_arguments: str = "") -> str:
-        pool = zhit.Pool(Sample, address=bytes.fromhex(address).decode())
+        pool = zhit.Pool(sample.Sample if with_arguments else None, address=bytes.fromhex(address).decode())
         self.instance = self.stack.enter_context(pool.open("a", size=2) if with_arguments else pool.open())
         return "ok"
 

@@ -1,0 +1,152 @@
+"""A class takes streams and sends pieces through zhit, in little memory. It never takes a cut stream for a whole one."""
+
+# needs: python3
+
+import itertools
+import json
+import sys
+import threading
+import zlib
+from array import array
+
+from support import PATIENCE, ROOT, Site, equal, eventually, raises
+
+sys.path.insert(0, str(ROOT / "python"))
+
+import zhit
+
+SOURCE = """
+import io, resource, shutil
+
+def note(text):
+    with open("notes", "a") as notes:
+        print(text, file=notes)
+
+class Files:
+    def __enter__(self):
+        pass
+    def __exit__(self, kind, *_):
+        if getattr(self, "is_watched", False):
+            note(f"exit {kind and issubclass(kind, ConnectionError)}")
+    def lines(self, stream):
+        start, rest = bytearray(2), io.BytesIO()
+        stream.readinto(start)
+        line = next(iter(stream))
+        shutil.copyfileobj(stream, rest)
+        return [start.decode(), line.decode(), rest.getvalue().decode(), stream.read().decode()]
+    def mirror(self, stream):
+        buffer = bytearray()
+        while piece := stream.read1():
+            buffer += piece
+            yield buffer
+            buffer.clear()
+        return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
+    def stubborn(self, stream):
+        self.is_watched = True
+        note(stream.read(5).decode())
+        for _ in range(2):
+            try:
+                note(f"whole {stream.read()}")
+            except ConnectionError:
+                note("cut")
+    def keep(self, stream):
+        self.kept = stream
+    def read_kept(self):
+        return self.kept.read()
+    def echo(self, value, password="secret"):
+        return value
+"""
+STREAM = {"$": "stream", "v": 0}
+BLOCK, BLOCKS = bytes(range(256)) * 4096, 150
+
+
+def line(method, *args, **more):
+    return json.dumps({"method": method, "args": args, **more}).encode() + b"\n"
+
+
+def pieces_of(reply, last_line):
+    """Yields the bytes of the pieces as they arrive, and adds the line after them to a dict."""
+    rest, missing = b"", 0
+    for data in reply:
+        rest += data
+        while rest and (missing or b"\n" in rest):
+            if missing:
+                part, rest = rest[:missing], rest[missing:]
+                missing -= len(part)
+                yield part
+            else:
+                text, rest = rest.split(b"\n", 1)
+                last_line.update(json.loads(text))
+                missing = last_line.pop("piece", 0)
+
+
+def notes():
+    path = site.folder / "notes"
+    return path.read_text().splitlines() if path.exists() else []
+
+
+def expect_cut():
+    eventually("the instance is closed", lambda: any(note.startswith("exit") for note in notes()))
+    equal(notes(), ["begun", "cut", "cut", "exit True"])
+    (site.folder / "notes").unlink()
+
+
+def upload(then):
+    yield line("stubborn", STREAM, last=True) + b"begun"
+    eventually("the method has begun", notes)
+    yield from then
+
+
+def broken_source():
+    yield b"more"
+    raise KeyError("broken source")
+
+
+with Site() as site:
+    site.write("files.py", SOURCE)
+    site.worker(
+        "--processes", "1", "--server", "--", sys.executable, "-m", "zhit.host", "files:Files", env={"PYTHONPATH": str(ROOT / "python")}
+    )
+    address = site.listener("--wait", "30s")
+
+    with zhit.Hit(address) as hit:
+        equal(json.loads(hit.ask([line("lines", STREAM), b"a", b"bc", b"\nd\n", b"e"])), {"value": ["ab", "c\n", "d\ne", ""]})
+
+        # A stream that outlives its call gets no bytes of later requests.
+        hit.ask([line("keep", STREAM), b"abc"])
+        assert "its call has ended" in json.loads(hit.ask(line("read_kept")))["error"]["message"]
+
+        signatures = json.loads(hit.ask('{"do":"list"}\n'))["value"]
+        equal(signatures[:2], ["echo(value, password=...)", "keep(stream)"])
+
+        # The first piece arrives while the stream is still open.
+        has_arrived = threading.Event()
+
+        def blocks():
+            yield line("mirror", STREAM, accept=["pieces"])
+            yield from itertools.repeat(BLOCK, BLOCKS - 1)
+            assert has_arrived.wait(PATIENCE)
+            yield BLOCK
+
+        result, got, expected = {}, 0, 0
+        for piece in pieces_of(hit.stream(blocks()), result):
+            has_arrived.set()
+            got = zlib.crc32(piece, got)
+        for _ in range(BLOCKS):
+            expected = zlib.crc32(BLOCK, expected)
+        equal(got, expected)
+        assert result["value"] < 80_000, f"the server has needed {result['value']} KiB"
+
+    with zhit.Hit(address) as hit, raises(KeyError, "broken source"):
+        hit.ask(upload(broken_source()))
+    expect_cut()
+
+    # The deadline passes during an endless upload.
+    with zhit.Hit(address, timeout=1) as hit, raises(zhit.Error):
+        hit.ask(upload(itertools.repeat(b"x")))
+    expect_cut()
+
+    # An array.array keeps its type in JSON, without numpy.
+    with zhit.Pool("files:Files", address=address).open() as files:
+        arrays = [array("d"), *(array(typecode, [1, 127]) for typecode in "bBhHiIlLqQfd")]
+        equal(repr(files.echo(arrays)), repr(arrays))
