@@ -8,15 +8,25 @@ import java.io.EOFException;
 import java.io.IOException;
 import java.io.InputStream;
 import java.io.OutputStream;
+import java.io.UncheckedIOException;
+import java.lang.reflect.Array;
+import java.lang.reflect.Constructor;
+import java.lang.reflect.InvocationTargetException;
+import java.lang.reflect.ParameterizedType;
+import java.lang.reflect.Type;
+import java.math.BigDecimal;
+import java.math.BigInteger;
 import java.net.ConnectException;
 import java.net.InetAddress;
 import java.net.InetSocketAddress;
+import java.net.ProtocolException;
 import java.net.Socket;
 import java.net.SocketAddress;
 import java.net.SocketException;
 import java.net.SocketOption;
 import java.net.SocketTimeoutException;
 import java.nio.ByteBuffer;
+import java.nio.ByteOrder;
 import java.nio.CharBuffer;
 import java.nio.channels.SocketChannel;
 import java.nio.charset.CodingErrorAction;
@@ -29,18 +39,37 @@ import java.security.KeyStore;
 import java.security.cert.Certificate;
 import java.security.cert.CertificateFactory;
 import java.security.spec.PKCS8EncodedKeySpec;
+import java.time.DateTimeException;
 import java.time.Duration;
+import java.time.Instant;
+import java.time.LocalDate;
+import java.time.LocalDateTime;
+import java.time.OffsetDateTime;
+import java.time.ZoneOffset;
+import java.time.format.DateTimeFormatter;
+import java.time.temporal.TemporalAccessor;
+import java.util.AbstractList;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Base64;
+import java.util.Collection;
 import java.util.Collections;
 import java.util.Deque;
+import java.util.Iterator;
 import java.util.LinkedHashMap;
+import java.util.LinkedHashSet;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
+import java.util.NoSuchElementException;
 import java.util.Objects;
+import java.util.Queue;
+import java.util.Set;
+import java.util.UUID;
 import java.util.concurrent.CancellationException;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Future;
@@ -48,7 +77,10 @@ import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.SynchronousQueue;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.locks.ReentrantLock;
+import java.util.function.Function;
+import java.util.function.IntFunction;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import javax.net.ssl.KeyManager;
@@ -69,6 +101,15 @@ import jdk.net.ExtendedSocketOptions;
  * <pre>{@code
  * try (var hit = Zhit.builder("tcl.sock").label(path).timeout(Duration.ofSeconds(10)).connect()) {
  *     byte[] reply = hit.ask("set x 20".getBytes(StandardCharsets.UTF_8));
+ * }
+ * }</pre>
+ *
+ * <p>If the server has methods, in C or in a Python class, {@link #call(Class, String, Object...) call} them by name:
+ *
+ * <pre>{@code
+ * try (var hit = Zhit.connect("glpk.sock"); var lp = hit.call(Zhit.Handle.class, "create")) {
+ *     lp.call("load", 1, 1, rows, columns, values);
+ *     double profit = lp.call(Zhit.Tuple.class, "solve").get(1, double.class);
  * }
  * }</pre>
  *
@@ -99,6 +140,15 @@ public final class Zhit implements Closeable {
     private static final int NO_BROKER = 4;
     private static final int NO_SLOT = 5;
     private static final int CONNECTION_FAILED = 6;
+    private static final int RAISED = 1;
+    private static final int CANCELLED = 125;
+
+    // The limits of calls, with their names in docs/calls.md.
+    private static final int LINE_BYTES = 64 << 20;
+    private static final long MESSAGE_BYTES = 2L << 30;
+    private static final int BUFFERS = 1_000_000;
+    private static final int DEPTH = 100;
+    private static final int LINE_DEPTH = 310;
 
     /**
      * The key that lets another page continue this Hit: see {@link Builder#hit}. It is null until the first reply, and without the option
@@ -108,20 +158,25 @@ public final class Zhit implements Closeable {
 
     private final Deque<Address> addresses;
     private final byte[] options;
+    private final boolean keepsSession;
     private final boolean endsSession;
     private final SSLSocketFactory tls;
     private final Duration deadline;
     private final ReentrantLock turn = new ReentrantLock();
+    private final Queue<Long> released = new ConcurrentLinkedQueue<>(); // The next call tells the server to drop these objects.
+    private volatile boolean mustCloseInstance;
     private volatile Connection connection;
     private volatile String abortReason;
     private volatile Future<?> awaitedSender;
     private long asked;
+    private boolean isAsking;
     private IOException over;
 
     private Zhit(String addresses, String options, SSLSocketFactory tls, Duration deadline) throws IOException {
         this.addresses = Address.parseAll(addresses);
         this.options = options.getBytes(StandardCharsets.UTF_8);
-        this.endsSession = ("\n" + options).contains("\nhit=") && !("\n" + options).contains("\nttl=");
+        this.keepsSession = ("\n" + options).contains("\nttl=");
+        this.endsSession = ("\n" + options).contains("\nhit=") && !keepsSession;
         this.tls = tls;
         this.deadline = deadline;
         if (this.options.length > MAX_CONTROL_BYTES) {
@@ -181,6 +236,76 @@ public final class Zhit implements Closeable {
     }
 
     /**
+     * Creates this page's instance of a Python class. Without it, the first call creates one without arguments.
+     *
+     * @param args the arguments of the class, as for {@link #call(Class, String, Object...)}
+     * @return this Hit. Its {@link #close} waits until the instance is closed
+     * @throws IOException as for a call. Any exception also closes the Hit
+     */
+    public Zhit open(Object... args) throws IOException {
+        try {
+            mustCloseInstance = Boolean.TRUE.equals(new Call("open", null).with("open", args).run().head.get("close"));
+            return this;
+        } catch (IOException | RuntimeException error) {
+            abort("the Hit is closed, because open has failed");
+            throw error;
+        }
+    }
+
+    /**
+     * Calls a method of the server, like {@link #call(Class, String, Object...)} with {@code Object.class}.
+     *
+     * @param method its name
+     * @param args its arguments
+     * @return null, a Boolean, Long, BigInteger, Double, String, array of bytes or numbers, List, Set, Map, {@link Handle},
+     *     {@link Generator} or {@link Value}
+     * @throws IOException as for the other form
+     */
+    public Object call(String method, Object... args) throws IOException {
+        return call(Object.class, method, args);
+    }
+
+    /**
+     * Calls a method of the server, and converts its result.
+     *
+     * @param <T> the type of the result
+     * @param type such as {@code int.class}, {@code double[].class} or {@code Handle.class}; for several results, a record or {@link Tuple}
+     * @param method the name of the method
+     * @param args its arguments. They may include {@link #named} ones, one {@link InputStream}, one {@link Into} and one {@link Control}
+     * @return the result
+     * @throws Raised if the method has failed, or the server has refused an argument. The Hit goes on
+     * @throws ZhitException as for {@link #ask(byte[])}
+     * @throws ProtocolException if the reply is invalid. The Hit goes on
+     * @throws IOException if one of the streams throws it. This ends the Hit
+     * @throws IllegalArgumentException if the client cannot send an argument. Nothing ran
+     * @throws ClassCastException if the type cannot hold the result exactly. The method has run
+     */
+    public <T> T call(Class<T> type, String method, Object... args) throws IOException {
+        return new Call("call", null).invoke(type, method, args);
+    }
+
+    /**
+     * Lists the methods of the server.
+     *
+     * @return the signature of each method, as text for people
+     * @throws IOException as for a call
+     */
+    public List<String> signatures() throws IOException {
+        return List.of(new Call("list", null).run().value(String[].class, "list"));
+    }
+
+    /**
+     * Gives a name to an argument of a call.
+     *
+     * @param name the name of the parameter
+     * @param value the argument
+     * @return an argument for {@code call} and {@link #open}
+     */
+    public static Named named(String name, Object value) {
+        return new Named(Objects.requireNonNull(name, "name"), value);
+    }
+
+    /**
      * Sends a request, and returns its reply.
      *
      * @param request the bytes of the request
@@ -197,6 +322,20 @@ public final class Zhit implements Closeable {
     }
 
     /**
+     * Like {@link #ask(byte[])}, for a request that you want to watch or cancel.
+     *
+     * @param request the bytes of the request
+     * @param control gets the progress, and may cancel the request
+     * @return the whole reply
+     * @throws IOException as for {@link #ask(byte[])}
+     */
+    public byte[] ask(byte[] request, Control control) throws IOException {
+        var reply = new WholeReply();
+        ask(new Request(List.of(Objects.requireNonNull(request, "request")), null, control), reply);
+        return reply.toByteArray();
+    }
+
+    /**
      * Sends a request, and writes its reply to a stream as it arrives.
      *
      * @param request the bytes of the request
@@ -205,7 +344,7 @@ public final class Zhit implements Closeable {
      * @throws IOException if the stream throws it. This ends the Hit
      */
     public void ask(byte[] request, OutputStream reply) throws IOException {
-        ask(new Request(Objects.requireNonNull(request, "request"), null), reply);
+        ask(new Request(List.of(Objects.requireNonNull(request, "request")), null, null), reply);
     }
 
     /**
@@ -217,7 +356,19 @@ public final class Zhit implements Closeable {
      * @throws IOException if one of the streams throws it. This ends the Hit
      */
     public void ask(InputStream request, OutputStream reply) throws IOException {
-        ask(new Request(null, Objects.requireNonNull(request, "request")), reply);
+        ask(request, reply, null);
+    }
+
+    /**
+     * Like {@link #ask(InputStream, OutputStream)}, for a request that you want to watch or cancel.
+     *
+     * @param request is read to its end on another thread, and stays open
+     * @param reply gets the reply, and stays open. After an exception, its bytes are invalid
+     * @param control gets the progress, and may cancel the request
+     * @throws IOException as for {@link #ask(InputStream, OutputStream)}
+     */
+    public void ask(InputStream request, OutputStream reply, Control control) throws IOException {
+        ask(new Request(List.of(), Objects.requireNonNull(request, "request"), control), reply);
     }
 
     private void ask(Request request, OutputStream reply) throws IOException {
@@ -227,8 +378,11 @@ public final class Zhit implements Closeable {
             if (over != null) {
                 throw over;
             }
-            if (abortReason != null || turn.getHoldCount() > 1) {
+            if (abortReason != null || isAsking) {
                 throw new Lost(abortReason != null ? abortReason : "cannot send a request within another one", asked, asked);
+            }
+            if (request.control != null && request.control.isCancelled()) {
+                throw new Failed(CANCELLED, "the request was cancelled before it was sent");
             }
             askInTurn(request, reply);
         } finally {
@@ -249,6 +403,7 @@ public final class Zhit implements Closeable {
      * Ends the Hit, and frees its slot. With the option {@code ttl}, the Hit waits for the next page instead. If another thread waits for a
      * reply, it gets {@link Lost}.
      *
+     * @throws Raised if the instance of {@link #open} fails to close. The Hit ends nevertheless
      * @throws IOException if this page should end a session without a request, and cannot send its options
      */
     @Override
@@ -257,7 +412,9 @@ public final class Zhit implements Closeable {
         try {
             if (isIdle && asked == 0 && endsSession && abortReason == null) {
                 // The listener knows the session only from the options, which usually precede the first request.
-                connection.sendLast(frame('H', options, 0, options.length));
+                connection.sendLast(frame('H', options));
+            } else if (isIdle && over == null && abortReason == null) {
+                finishCalls();
             }
         } finally {
             abort("the Hit is closed");
@@ -282,6 +439,15 @@ public final class Zhit implements Closeable {
                 System.out.write(hit.ask(words[i].getBytes(StandardCharsets.UTF_8)));
                 System.out.println();
             }
+        }
+    }
+
+    /** Closes the instance. A session keeps it for the next page, and only drops the objects that this page has closed. */
+    private void finishCalls() throws IOException {
+        if (!keepsSession && mustCloseInstance) {
+            new Call("close", null).run();
+        } else if (keepsSession && !released.isEmpty()) {
+            new Call("list", null).send(); // This request has no other effect, so its reply does not matter.
         }
     }
 
@@ -319,6 +485,7 @@ public final class Zhit implements Closeable {
         asked++;
         Future<?> timer = deadline == null ? null : Threads.TIMER.schedule(this::passDeadline, deadline.toNanos(), TimeUnit.NANOSECONDS);
         boolean goesOn = false;
+        isAsking = true;
         try {
             Failed failure = askAnyListener(request, reply);
             goesOn = true;
@@ -326,6 +493,7 @@ public final class Zhit implements Closeable {
                 throw failure;
             }
         } finally {
+            isAsking = false;
             if (timer != null) {
                 timer.cancel(false);
             }
@@ -365,8 +533,8 @@ public final class Zhit implements Closeable {
         }
     }
 
-    private static byte[] frame(char type, byte[] payload, int offset, int length) {
-        return ByteBuffer.allocate(HEAD_BYTES + length).put((byte) type).putInt(length).put(payload, offset, length).array();
+    private static ByteBuffer frame(char type, byte[] payload) {
+        return ByteBuffer.allocate(HEAD_BYTES + payload.length).put((byte) type).putInt(payload.length).put(payload).flip();
     }
 
     /** One request and its reply, on one connection. */
@@ -374,10 +542,17 @@ public final class Zhit implements Closeable {
         private final Connection link = connection;
         private final Request request;
         private final OutputStream reply;
+        private final long number = asked;
         private Future<?> sender;
         private volatile boolean hasSent;
         private volatile Throwable requestError;
         private boolean hasReplyBegun;
+        private byte[] piece = {};
+
+        // The lock of this object guards these fields, because any thread may cancel.
+        private Stage stage = Stage.SENDING;
+        private boolean isCancelled;
+        private Future<?> cancelSender;
 
         Exchange(Request request, OutputStream reply) {
             this.request = request;
@@ -388,6 +563,23 @@ public final class Zhit implements Closeable {
             if (abortReason != null) {
                 throw lose(abortReason);
             }
+            if (request.control == null) {
+                return sendAndReceive();
+            }
+            Failed failure;
+            try {
+                request.control.watch(this);
+                failure = sendAndReceive();
+            } finally {
+                request.control.exchanges.remove(this);
+                enter(Stage.OVER);
+            }
+            sender = cancelSender; // The frame C must not get between the bytes of the next request.
+            awaitSender();
+            return failure;
+        }
+
+        private Failed sendAndReceive() throws IOException {
             if (request.isShort()) {
                 send();
             } else { // The server may answer before it has read the whole request.
@@ -397,6 +589,28 @@ public final class Zhit implements Closeable {
             Failed failure = receive();
             awaitSender();
             return failure;
+        }
+
+        synchronized void cancel() {
+            isCancelled = true;
+            if (stage == Stage.SENDING && request.stream != null) {
+                abort("the request was cancelled before the end of its stream");
+            } else if (stage == Stage.SENT && cancelSender == null) {
+                // On another thread, because the write may block, and an interrupted thread would close the socket.
+                cancelSender = Threads.SENDERS.submit(() -> write(frame('C', ByteBuffer.allocate(Long.BYTES).putLong(number).array())));
+            }
+        }
+
+        private synchronized void enter(Stage next) {
+            if (next == Stage.LAST_FRAME && request.control != null && request.control.isCancelled()) {
+                cancel(); // The stream may have ended because it has seen the cancellation first.
+            }
+            if (stage != Stage.OVER) {
+                stage = next;
+            }
+            if (isCancelled) {
+                cancel();
+            }
         }
 
         void awaitSender() throws IOException {
@@ -421,18 +635,23 @@ public final class Zhit implements Closeable {
 
         private void send() {
             try {
-                boolean isOpen = asked > 1 || options.length == 0 || write(frame('H', options, 0, options.length));
+                boolean isOpen = number > 1 || options.length == 0 || write(frame('H', options));
                 while (isOpen && !request.isComplete) {
-                    isOpen = write(request.nextFrame());
+                    ByteBuffer frame = request.nextFrame();
+                    if (request.isComplete) {
+                        enter(Stage.LAST_FRAME);
+                    }
+                    isOpen = write(frame);
                     hasSent |= isOpen;
                 }
+                enter(Stage.SENT);
             } catch (IOException | RuntimeException | Error error) {
                 requestError = error;
                 link.close(); // Without the frame E, the server does not run the request.
             }
         }
 
-        private boolean write(byte[] frame) {
+        private boolean write(ByteBuffer frame) {
             try {
                 link.write(frame);
                 return true;
@@ -471,7 +690,9 @@ public final class Zhit implements Closeable {
             if (reply instanceof WholeReply && length > MAX_REPLY_BYTES - ((WholeReply) reply).size()) {
                 throw lose("the reply has more than " + MAX_REPLY_BYTES + " bytes (MAX_REPLY_BYTES); read it into a stream");
             }
-            byte[] piece = new byte[Math.min(length, PIECE_BYTES)];
+            if (piece.length < Math.min(length, PIECE_BYTES)) {
+                piece = new byte[Math.min(length, PIECE_BYTES)];
+            }
             for (int left = length; left > 0;) {
                 int count = read(piece, 0, Math.min(left, piece.length));
                 reply.write(piece, 0, count);
@@ -490,6 +711,9 @@ public final class Zhit implements Closeable {
                     return new Failed(payload.getInt(), text(payload));
                 case 'P':
                     require(type, payload, 2 * Long.BYTES);
+                    if (request.control != null) {
+                        request.control.progress.report(payload.getLong(), payload.getLong(), text(payload));
+                    }
                     return null;
                 case 'X':
                     require(type, payload, Integer.BYTES + 2 * Long.BYTES);
@@ -557,66 +781,1229 @@ public final class Zhit implements Closeable {
         }
     }
 
-    /** Cuts an array or a stream into frames. */
+    /** How far a request has come. This decides what cancelling does. */
+    private enum Stage { SENDING, LAST_FRAME, SENT, OVER }
+
+    /** Cuts arrays, and then a stream, into frames. */
     private static final class Request {
-        private final byte[] bytes;
-        private final InputStream stream;
-        private final byte[] piece;
-        private final List<byte[]> kept = new ArrayList<>(0); // The frames of a stream, for the next listener.
+        private final List<byte[]> arrays;
+        private final long arrayBytes;
+        private final InputStream stream; // May be null.
+        private final Control control; // May be null.
+        private final ByteBuffer frame; // All frames use this memory, so that a large request leaves no garbage.
+        private final List<byte[]> kept = new ArrayList<>(0); // The frames of the stream, for the next listener.
         private boolean keepsPieces;
         private long keptBytes;
-        private int position; // In `bytes`, or in `kept`.
+        private int arrayIndex;
+        private int arrayOffset;
+        private int keptIndex;
         private boolean isComplete;
 
-        Request(byte[] bytes, InputStream stream) {
-            this.bytes = bytes;
+        Request(List<byte[]> arrays, InputStream stream, Control control) {
+            long bytes = 0;
+            for (byte[] array : arrays) {
+                bytes += array.length;
+            }
+            this.arrays = arrays;
+            this.arrayBytes = bytes;
             this.stream = stream;
-            this.piece = stream == null ? null : new byte[PIECE_BYTES];
+            this.control = control;
+            this.frame = ByteBuffer.allocate(HEAD_BYTES + (isShort() ? (int) arrayBytes : PIECE_BYTES));
         }
 
         boolean isShort() {
-            return bytes != null && bytes.length <= PIECE_BYTES;
+            return stream == null && arrayBytes <= PIECE_BYTES;
         }
 
-        byte[] nextFrame() throws IOException {
-            byte[] frame = bytes != null ? nextOfArray() : nextOfStream();
-            isComplete = frame[0] == 'E';
-            return frame;
+        /** The frame is valid until the next one is made. */
+        ByteBuffer nextFrame() throws IOException {
+            ByteBuffer next = arrayIndex < arrays.size() ? nextOfArrays() : nextOfStream();
+            isComplete = next.get(0) == 'E';
+            return next;
         }
 
         /** Returns false if the request cannot be sent again. */
         boolean rewind() {
-            position = 0;
+            arrayIndex = 0;
+            arrayOffset = 0;
+            keptIndex = 0;
             isComplete = false;
             return keepsPieces;
         }
 
-        private byte[] nextOfArray() {
-            int count = Math.min(bytes.length - position, PIECE_BYTES);
-            position += count;
-            return frame(position == bytes.length ? 'E' : 'D', bytes, position - count, count);
+        private ByteBuffer nextOfArrays() {
+            frame.clear().position(HEAD_BYTES);
+            do {
+                byte[] array = arrays.get(arrayIndex);
+                int count = Math.min(array.length - arrayOffset, frame.remaining());
+                frame.put(array, arrayOffset, count);
+                arrayOffset += count;
+                if (arrayOffset == array.length) {
+                    arrayIndex++;
+                    arrayOffset = 0;
+                }
+            } while (arrayIndex < arrays.size() && frame.hasRemaining());
+            return seal(arrayIndex == arrays.size() && stream == null, frame.position() - HEAD_BYTES);
         }
 
-        private byte[] nextOfStream() throws IOException {
-            if (position < kept.size()) {
-                return kept.get(position++);
+        private ByteBuffer nextOfStream() throws IOException {
+            if (keptIndex < kept.size()) {
+                return ByteBuffer.wrap(kept.get(keptIndex++));
             }
-            int count = stream.read(piece);
-            byte[] frame = frame(count < 0 ? 'E' : 'D', piece, 0, Math.max(count, 0));
-            keptBytes += frame.length - HEAD_BYTES;
+            int count = stream.read(frame.array(), HEAD_BYTES, PIECE_BYTES);
+            seal(count < 0, Math.max(count, 0));
+            keptBytes += frame.limit() - HEAD_BYTES;
             keepsPieces &= keptBytes <= MAX_REPLAY_BYTES;
             if (keepsPieces) {
-                kept.add(frame);
-                position++;
+                kept.add(Arrays.copyOf(frame.array(), frame.limit()));
+                keptIndex++;
             } else {
                 kept.clear();
             }
             return frame;
         }
+
+        /** Writes the head before the payload. */
+        private ByteBuffer seal(boolean isLast, int length) {
+            return frame.clear().put(0, (byte) (isLast ? 'E' : 'D')).putInt(1, length).limit(HEAD_BYTES + length);
+        }
     }
 
     /** A reply that is returned as an array, and so has a limit. */
     private static final class WholeReply extends ByteArrayOutputStream {
+    }
+
+    /** The number of a handle or a generator in the server. */
+    private final class Reference {
+        private final long number;
+        private final String kind;
+        private final AtomicBoolean isReleased = new AtomicBoolean();
+
+        Reference(long number, String kind) {
+            this.number = number;
+            this.kind = kind;
+        }
+
+        Call begin(String action) {
+            return new Call(action, numberFor(Zhit.this));
+        }
+
+        long numberFor(Zhit user) {
+            if (user != Zhit.this) {
+                throw new IllegalArgumentException(this + " belongs to another Hit");
+            }
+            if (isReleased.get()) {
+                throw new IllegalStateException("cannot use " + this + ": it is closed");
+            }
+            return number;
+        }
+
+        void release() {
+            if (!isReleased.getAndSet(true)) {
+                released.add(number);
+            }
+        }
+
+        @Override
+        public String toString() {
+            return kind + " #" + number;
+        }
+    }
+
+    /** One request in the format of docs/calls.md. */
+    private final class Call {
+        private final Encoder encoder = new Encoder(Zhit.this);
+        private final List<Object> positional = new ArrayList<>();
+        private final Map<String, Object> named = new LinkedHashMap<>();
+        private InputStream stream;
+        private Into into;
+        private Control control;
+
+        Call(String action, Long object) {
+            encoder.key("do").value(action, 0);
+            if (object != null) {
+                encoder.key("object").value(object, 0);
+            }
+        }
+
+        <T> T invoke(Class<T> type, String method, Object[] args) throws IOException {
+            Objects.requireNonNull(type, "type");
+            encoder.key("method").quote(Objects.requireNonNull(method, "method"));
+            return with(method, args).run().value(type, method);
+        }
+
+        Call with(String method, Object[] args) {
+            // Java passes a single null or String[] as the array of all arguments.
+            for (Object argument : args == null || args.getClass() != Object[].class ? new Object[] {args} : args) {
+                sort(method, argument);
+            }
+            encoder.arguments(method, positional, named);
+            return this;
+        }
+
+        Reply run() throws IOException {
+            Reply reply = send();
+            reply.decode(Zhit.this);
+            return reply;
+        }
+
+        Reply send() throws IOException {
+            encoder.key("accept").value(into == null ? List.of("ndarray") : List.of("ndarray", "pieces"), 0);
+            List<Long> numbers = new ArrayList<>();
+            for (Long number = released.poll(); number != null; number = released.poll()) {
+                numbers.add(number);
+            }
+            if (!numbers.isEmpty()) {
+                encoder.key("release").value(numbers, 0);
+            }
+            var reply = new Reply(into);
+            try {
+                ask(new Request(encoder.finish(), stream, control), reply);
+            } catch (IOException | RuntimeException error) {
+                released.addAll(numbers); // The server may not have got them. It ignores numbers that it has dropped.
+                throw error;
+            }
+            return reply;
+        }
+
+        private void sort(String method, Object argument) {
+            Object value = argument instanceof Named ? ((Named) argument).value : argument;
+            if (value instanceof InputStream) {
+                stream = only(method, "InputStream", stream, (InputStream) value);
+            }
+            if (argument instanceof Into) {
+                into = only(method, "Into", into, (Into) argument);
+            } else if (argument instanceof Control) {
+                control = only(method, "Control", control, (Control) argument);
+            } else if (argument instanceof Named) {
+                String name = ((Named) argument).name;
+                if (named.containsKey(name) || name.equals("$")) {
+                    throw new IllegalArgumentException("cannot call " + method + ": the name \"" + name + "\" is invalid, or is used twice");
+                }
+                named.put(name, value);
+            } else {
+                positional.add(argument);
+            }
+        }
+
+        private <T> T only(String method, String kind, T earlier, T argument) {
+            if (earlier != null) {
+                throw new IllegalArgumentException("cannot call " + method + ": a call takes at most one " + kind);
+            }
+            return argument;
+        }
+    }
+
+    /** Writes the line of a request, and collects its buffers. It throws IllegalArgumentException for a value that it cannot send. */
+    private static final class Encoder {
+        private static final int EXACT_BITS = 53; // Every reader of JSON keeps an integer with this many bits.
+        private static final int LONG_TEXT_CHARS = 65536; // Longer text goes into a buffer.
+        private static final DateTimeFormatter LOCAL_TIME = DateTimeFormatter.ofPattern("uuuu-MM-dd'T'HH:mm:ss.SSSSSS", Locale.ROOT);
+        private static final DateTimeFormatter OFFSET_TIME = DateTimeFormatter.ofPattern("uuuu-MM-dd'T'HH:mm:ss.SSSSSSxxxxx", Locale.ROOT);
+
+        private final Zhit hit;
+        private final StringBuilder line = new StringBuilder("{");
+        private final List<byte[]> buffers = new ArrayList<>();
+        private long bufferBytes;
+
+        Encoder(Zhit hit) {
+            this.hit = hit;
+        }
+
+        Encoder key(String key) {
+            separate();
+            quote(key);
+            line.append(':');
+            return this;
+        }
+
+        void arguments(String method, List<Object> positional, Map<String, Object> named) {
+            key("args").line.append('[');
+            for (int i = 0; i < positional.size(); i++) {
+                separate();
+                argument(method, i + 1, positional.get(i));
+            }
+            line.append(']');
+            if (!named.isEmpty()) {
+                key("kwargs").line.append('{');
+                named.forEach((name, value) -> key(name).argument(method, name, value));
+                line.append('}');
+            }
+        }
+
+        /** Returns the line, and then the buffers. */
+        List<byte[]> finish() {
+            if (!buffers.isEmpty()) {
+                key("buffers").list(view(buffers.size(), index -> buffers.get(index).length), 0);
+            }
+            byte[] bytes = line.append("}\n").toString().getBytes(StandardCharsets.UTF_8);
+            if (bytes.length > LINE_BYTES) {
+                throw new IllegalArgumentException("cannot send the call: " + tooLong());
+            }
+            buffers.add(0, bytes);
+            return buffers;
+        }
+
+        void value(Object value, int depth) {
+            if (depth > DEPTH) {
+                throw new IllegalArgumentException("it contains itself, or is nested more than " + DEPTH + " deep (DEPTH)");
+            } else if (line.length() > LINE_BYTES) {
+                throw new IllegalArgumentException(tooLong());
+            } else if (value == null || value instanceof Boolean || value instanceof Integer || value instanceof Short || value instanceof Byte) {
+                line.append(value);
+            } else if (value instanceof Long || value instanceof BigInteger) {
+                integer(value instanceof Long ? BigInteger.valueOf((Long) value) : (BigInteger) value);
+            } else if (value instanceof Double || value instanceof Float) {
+                real(((Number) value).doubleValue());
+            } else if (value instanceof CharSequence || value instanceof Character) {
+                text(value.toString());
+            } else if (value.getClass().isArray()) {
+                array(value, depth);
+            } else if (value instanceof Tuple || value instanceof Set) {
+                marker(value instanceof Tuple ? "tuple" : "set").list((Collection<?>) value, depth);
+                line.append('}');
+            } else if (value instanceof Collection) {
+                list((Collection<?>) value, depth);
+            } else if (value instanceof Map) {
+                map((Map<?, ?>) value, depth);
+            } else if (value instanceof Handle) {
+                marker("handle").line.append(((Handle) value).reference.numberFor(hit)).append('}');
+            } else {
+                foreign(value instanceof Value ? (Value) value : toValue(value), depth);
+            }
+        }
+
+        void quote(String text) {
+            line.append('"');
+            for (int at = 0; at < text.length();) {
+                int point = text.codePointAt(at);
+                at += Character.charCount(point);
+                if (point == '"' || point == '\\') {
+                    line.append('\\').append((char) point);
+                } else if (point < ' ' || isSurrogate(point)) {
+                    line.append("\\u").append(Integer.toHexString(0x10000 | point), 1, 5);
+                } else {
+                    line.appendCodePoint(point);
+                }
+            }
+            line.append('"');
+        }
+
+        private void argument(String method, Object name, Object value) {
+            try {
+                if (value instanceof InputStream) {
+                    marker("stream").line.append("0}");
+                } else {
+                    value(value, 0);
+                }
+            } catch (IllegalArgumentException error) {
+                throw new IllegalArgumentException("cannot send argument " + name + " of " + method + ": " + error.getMessage(), error);
+            }
+        }
+
+        private void integer(BigInteger number) {
+            if (number.abs().bitLength() <= EXACT_BITS) {
+                line.append(number.longValue());
+            } else {
+                marker("int").quote(number.toString(16));
+                line.append('}');
+            }
+        }
+
+        private void real(double number) {
+            if (Double.isFinite(number)) {
+                line.append(number);
+            } else {
+                marker("float").quote(Double.isNaN(number) ? "nan" : number > 0 ? "inf" : "-inf");
+                line.append('}');
+            }
+        }
+
+        private void text(String text) {
+            if (text.length() <= LONG_TEXT_CHARS || text.codePoints().anyMatch(Encoder::isSurrogate)) {
+                quote(text);
+            } else {
+                marker("str").buffer(text.getBytes(StandardCharsets.UTF_8));
+                line.append('}');
+            }
+        }
+
+        private void array(Object array, int depth) {
+            if (array instanceof byte[]) {
+                marker("bytes").buffer((byte[]) array);
+                line.append('}');
+            } else if (Ndarray.DTYPES.containsKey(array.getClass())) {
+                foreign(Ndarray.pack(array), 0);
+            } else {
+                list(view(Array.getLength(array), index -> Array.get(array, index)), depth);
+            }
+        }
+
+        private void list(Collection<?> items, int depth) {
+            line.append('[');
+            for (Object item : items) {
+                separate();
+                value(item, depth + 1);
+            }
+            line.append(']');
+        }
+
+        private void map(Map<?, ?> map, int depth) {
+            if (map.keySet().stream().allMatch(key -> key instanceof String && !key.equals("$"))) {
+                line.append('{');
+                map.forEach((key, item) -> key((String) key).value(item, depth + 1));
+                line.append('}');
+                return;
+            }
+            marker("dict").line.append('[');
+            map.forEach((key, item) -> {
+                separate();
+                list(Arrays.asList(key, item), depth);
+            });
+            line.append("]}");
+        }
+
+        private void foreign(Value value, int depth) {
+            marker(value.type);
+            if (value.content instanceof byte[]) {
+                buffer((byte[]) value.content);
+            } else if (value.content instanceof String) {
+                quote((String) value.content);
+            } else {
+                value(value.content, value.content instanceof Value ? depth + 1 : depth);
+            }
+            value.details.forEach((key, detail) -> key(key).value(detail, detail instanceof Value ? depth + 1 : depth));
+            line.append('}');
+        }
+
+        /** Begins a marker. The caller adds the content and the closing brace. */
+        private Encoder marker(String type) {
+            line.append("{\"$\":\"").append(type).append("\",\"v\":");
+            return this;
+        }
+
+        private void buffer(byte[] bytes) {
+            bufferBytes += bytes.length;
+            if (bufferBytes > MESSAGE_BYTES) {
+                throw new IllegalArgumentException("the call has more than " + MESSAGE_BYTES + " bytes (MESSAGE_BYTES); send an InputStream");
+            }
+            if (buffers.size() == BUFFERS) {
+                throw new IllegalArgumentException("the call has more than " + BUFFERS + " arrays (BUFFERS); join them");
+            }
+            line.append(buffers.size());
+            buffers.add(bytes);
+        }
+
+        private void separate() {
+            char last = line.charAt(line.length() - 1);
+            if (last != '[' && last != '{') {
+                line.append(',');
+            }
+        }
+
+        private static Value toValue(Object value) {
+            if (value instanceof BigDecimal || value instanceof UUID || value instanceof LocalDate) {
+                return new Value(value instanceof UUID ? "uuid" : value instanceof LocalDate ? "date" : "decimal", value.toString(), Map.of());
+            } else if (value instanceof Instant) {
+                return toValue(((Instant) value).atOffset(ZoneOffset.UTC));
+            } else if (value instanceof LocalDateTime || value instanceof OffsetDateTime) {
+                String text = (value instanceof LocalDateTime ? LOCAL_TIME : OFFSET_TIME).format((TemporalAccessor) value);
+                return new Value("datetime", text.replace(".000000", ""), Map.of());
+            }
+            throw new IllegalArgumentException("calls have no value for " + value.getClass().getName() + "; " + advice(value));
+        }
+
+        private static String advice(Object value) {
+            if (value instanceof InputStream || value instanceof Into || value instanceof Control || value instanceof Named) {
+                return "pass it as an argument of its own";
+            } else if (value instanceof OutputStream) {
+                return "write new Zhit.Into(stream)";
+            } else if (value instanceof Progress) {
+                return "write new Zhit.Control().onProgress(progress)";
+            }
+            return "send numbers, text, arrays, lists, maps or handles";
+        }
+
+        private static String tooLong() {
+            return "the line has more than " + LINE_BYTES + " bytes (LINE_BYTES); send large data as an array or an InputStream";
+        }
+
+        private static boolean isSurrogate(int point) {
+            return point >= Character.MIN_SURROGATE && point <= Character.MAX_SURROGATE;
+        }
+    }
+
+    /** Returns a list that computes each item when it is read. */
+    private static List<Object> view(int size, IntFunction<Object> items) {
+        return new AbstractList<>() {
+            @Override
+            public Object get(int index) {
+                return items.apply(Objects.checkIndex(index, size));
+            }
+
+            @Override
+            public int size() {
+                return size;
+            }
+        };
+    }
+
+    private static ProtocolException invalid(String cause) {
+        return new ProtocolException("cannot read the reply: " + cause);
+    }
+
+    /** Returns a part of a reply, which must have this type. */
+    private static <T> T expect(Class<T> type, Object part, String name) throws ProtocolException {
+        if (!type.isInstance(part)) {
+            throw invalid(name + " is missing, or has a wrong type");
+        }
+        return type.cast(part);
+    }
+
+    /** Takes the bytes of a reply to a call as they arrive. It passes pieces on, and keeps the line and the buffers. */
+    private static final class Reply extends OutputStream {
+        private final Into into; // May be null.
+        private final ByteArrayOutputStream line = new ByteArrayOutputStream();
+        private final List<byte[]> buffers = new ArrayList<>();
+        private Map<?, ?> head; // Null until the line is complete.
+        private long pieceBytes; // What is missing of the current piece.
+        private int bufferIndex;
+        private int bufferOffset;
+        private ProtocolException defect; // It is thrown only after the end of the reply, so that the Hit can go on.
+        private Object value;
+        private List<Reference> references;
+
+        Reply(Into into) {
+            this.into = into;
+        }
+
+        @Override
+        public void write(int one) throws IOException {
+            write(new byte[] {(byte) one}, 0, 1);
+        }
+
+        @Override
+        public void write(byte[] bytes, int offset, int length) throws IOException {
+            for (int at = offset, end = offset + length; at < end && defect == null;) {
+                if (pieceBytes > 0) {
+                    int count = (int) Math.min(pieceBytes, end - at);
+                    into.stream.write(bytes, at, count);
+                    pieceBytes -= count;
+                    at += count;
+                    continue;
+                }
+                try {
+                    at = head == null ? takeLine(bytes, at, end) : takeBuffer(bytes, at, end);
+                } catch (ProtocolException error) {
+                    defect = error;
+                }
+            }
+        }
+
+        /** Reads the complete reply. It throws the error of the method, if there is one. */
+        void decode(Zhit hit) throws IOException {
+            if (defect != null) {
+                throw defect;
+            } else if (head == null) {
+                throw invalid("it has no complete line of JSON; if the server has no methods, use ask");
+            } else if (bufferIndex < buffers.size()) {
+                throw invalid("it ends within buffer " + bufferIndex);
+            }
+            var decoder = new Decoder(hit, buffers);
+            references = decoder.references;
+            try {
+                if (head.containsKey("error")) {
+                    throw decoder.error(expect(Map.class, head.get("error"), "the error"));
+                } else if (!head.containsKey("value")) {
+                    throw invalid("it has neither a value nor an error");
+                }
+                value = decoder.value(head.get("value"), 0);
+            } catch (ProtocolException error) {
+                references.forEach(Reference::release);
+                throw error;
+            }
+        }
+
+        <T> T value(Class<T> type, String source) {
+            try {
+                return Converter.convert(value, type, "the result of " + source);
+            } catch (RuntimeException error) {
+                references.forEach(Reference::release); // The caller never gets them.
+                throw error;
+            }
+        }
+
+        boolean isDone() {
+            return Boolean.TRUE.equals(head.get("done"));
+        }
+
+        /** Returns the position of the first byte that it has not taken. */
+        private int takeLine(byte[] bytes, int start, int end) throws ProtocolException {
+            int at = start;
+            while (at < end && bytes[at] != '\n') {
+                at++;
+            }
+            if (at - start > LINE_BYTES - line.size()) {
+                throw invalid("its line has more than " + LINE_BYTES + " bytes (LINE_BYTES)");
+            }
+            line.write(bytes, start, at - start);
+            if (at == end) {
+                return end;
+            }
+            Map<?, ?> object = expect(Map.class, Json.parse(Decoder.text(line.toByteArray())), "the object in its line");
+            line.reset();
+            if (into != null && object.containsKey("piece")) {
+                pieceBytes = size(object.get("piece"));
+            } else {
+                allocate(object.containsKey("buffers") ? expect(List.class, object.get("buffers"), "the list of buffers") : List.of());
+                head = object;
+            }
+            return at + 1;
+        }
+
+        /** Returns the position of the first byte that it has not taken. */
+        private int takeBuffer(byte[] bytes, int start, int end) throws ProtocolException {
+            if (bufferIndex == buffers.size()) {
+                throw invalid("it has more bytes than its line announces");
+            }
+            byte[] buffer = buffers.get(bufferIndex);
+            int count = Math.min(buffer.length - bufferOffset, end - start);
+            System.arraycopy(bytes, start, buffer, bufferOffset, count);
+            bufferOffset += count;
+            skipFullBuffers();
+            return start + count;
+        }
+
+        private void allocate(List<?> sizes) throws ProtocolException {
+            if (sizes.size() > BUFFERS) {
+                throw invalid("it has more than " + BUFFERS + " buffers (BUFFERS)");
+            }
+            long room = MESSAGE_BYTES;
+            for (Object size : sizes) {
+                if (size(size) > Math.min(room, MAX_REPLY_BYTES)) {
+                    throw invalid("its buffers are too large (MESSAGE_BYTES, MAX_REPLY_BYTES); take pieces with Zhit.Into");
+                }
+                room -= size(size);
+            }
+            for (Object size : sizes) {
+                buffers.add(new byte[(int) size(size)]);
+            }
+            skipFullBuffers();
+        }
+
+        private void skipFullBuffers() {
+            while (bufferIndex < buffers.size() && bufferOffset == buffers.get(bufferIndex).length) {
+                bufferIndex++;
+                bufferOffset = 0;
+            }
+        }
+
+        private static long size(Object size) throws ProtocolException {
+            if (expect(Long.class, size, "a size") < 0) {
+                throw invalid("it has the negative size " + size);
+            }
+            return (Long) size;
+        }
+    }
+
+    /** Parses JSON into null, Boolean, Long, BigInteger, Double, String, List and Map. */
+    private static final class Json {
+        private static final int NUMBER_CHARS = 4300; // The time to parse an integer grows with the square of its length.
+        private static final int LONG_CHARS = 18; // Every integer of this length fits into a long.
+        private static final Pattern NUMBER = Pattern.compile("-?(?:0|[1-9][0-9]*+)((?:\\.[0-9]++)?(?:[eE][-+]?[0-9]++)?)");
+
+        private final String text;
+        private Matcher number;
+        private int at;
+
+        private Json(String text) {
+            this.text = text;
+        }
+
+        static Object parse(String text) throws ProtocolException {
+            var json = new Json(text);
+            Object value = json.value(0);
+            json.skipSpace();
+            if (json.at < text.length()) {
+                throw json.unexpected();
+            }
+            return value;
+        }
+
+        /** Returns a Long if the number fits into one. */
+        static Number narrow(BigInteger number) {
+            return number.bitLength() < Long.SIZE ? Long.valueOf(number.longValue()) : number;
+        }
+
+        private Object value(int depth) throws ProtocolException {
+            if (depth > LINE_DEPTH) {
+                throw invalid("its line has more than " + LINE_DEPTH + " levels of brackets (LINE_DEPTH)");
+            } else if (take("{")) {
+                return object(depth);
+            } else if (take("[")) {
+                return array(depth);
+            } else if (take("\"")) {
+                return string();
+            } else if (take("true")) {
+                return true;
+            } else if (take("false")) {
+                return false;
+            }
+            return take("null") ? null : number();
+        }
+
+        private Map<String, Object> object(int depth) throws ProtocolException {
+            Map<String, Object> object = new LinkedHashMap<>();
+            if (!take("}")) {
+                do {
+                    require("\"");
+                    String key = string();
+                    require(":");
+                    object.put(key, value(depth + 1));
+                } while (take(","));
+                require("}");
+            }
+            return object;
+        }
+
+        private List<Object> array(int depth) throws ProtocolException {
+            List<Object> array = new ArrayList<>();
+            if (!take("]")) {
+                do {
+                    array.add(value(depth + 1));
+                } while (take(","));
+                require("]");
+            }
+            return array;
+        }
+
+        private String string() throws ProtocolException {
+            var string = new StringBuilder();
+            for (char next = next(); next != '"'; next = next()) {
+                string.append(next == '\\' ? escaped() : next);
+            }
+            return string.toString();
+        }
+
+        private char escaped() throws ProtocolException {
+            char letter = next();
+            if (letter != 'u') {
+                return "\"\\/\b\f\n\r\t".charAt(indexIn("\"\\/bfnrt", letter));
+            }
+            int unit = 0;
+            for (int i = 0; i < 4; i++) {
+                unit = unit << 4 | indexIn("0123456789abcdef", Character.toLowerCase(next()));
+            }
+            return (char) unit;
+        }
+
+        private Object number() throws ProtocolException {
+            number = number == null ? NUMBER.matcher(text) : number;
+            if (!number.region(at, text.length()).lookingAt()) {
+                throw unexpected();
+            }
+            String digits = number.group();
+            at = number.end();
+            if (digits.length() > NUMBER_CHARS) {
+                throw invalid("a number has more than " + NUMBER_CHARS + " characters (NUMBER_CHARS)");
+            } else if (number.start(1) < at) {
+                return Double.valueOf(digits);
+            }
+            return digits.length() <= LONG_CHARS ? Long.valueOf(digits) : narrow(new BigInteger(digits));
+        }
+
+        private int indexIn(String letters, char letter) throws ProtocolException {
+            if (letters.indexOf(letter) < 0) {
+                throw unexpected();
+            }
+            return letters.indexOf(letter);
+        }
+
+        private char next() throws ProtocolException {
+            if (at == text.length()) {
+                throw unexpected();
+            }
+            return text.charAt(at++);
+        }
+
+        private void require(String word) throws ProtocolException {
+            if (!take(word)) {
+                throw unexpected();
+            }
+        }
+
+        private boolean take(String word) {
+            skipSpace();
+            boolean isThere = text.startsWith(word, at);
+            at += isThere ? word.length() : 0;
+            return isThere;
+        }
+
+        private void skipSpace() {
+            while (at < text.length() && " \t\r".indexOf(text.charAt(at)) >= 0) {
+                at++;
+            }
+        }
+
+        private ProtocolException unexpected() {
+            return invalid("invalid JSON at character " + at + "; if the server has no methods, use ask");
+        }
+    }
+
+    /** Turns the JSON of a reply, with its markers and buffers, into values of Java. */
+    private static final class Decoder {
+        private static final Pattern HEXADECIMAL = Pattern.compile("-?[0-9a-fA-F]++");
+        private static final Map<String, Double> FLOATS =
+                Map.of("nan", Double.NaN, "inf", Double.POSITIVE_INFINITY, "-inf", Double.NEGATIVE_INFINITY);
+
+        private final Zhit hit;
+        private final List<byte[]> buffers;
+        private final List<Reference> references = new ArrayList<>(0);
+
+        Decoder(Zhit hit, List<byte[]> buffers) {
+            this.hit = hit;
+            this.buffers = buffers;
+        }
+
+        /** Decodes UTF-8 in which a lone surrogate has three bytes. */
+        static String text(byte[] bytes) {
+            var text = new StringBuilder();
+            int start = 0;
+            for (int at = 0; at + 2 < bytes.length; at++) {
+                if (bytes[at] == (byte) 0xed && (bytes[at + 1] & 0xe0) == 0xa0 && (bytes[at + 2] & 0xc0) == 0x80) {
+                    text.append(new String(bytes, start, at - start, StandardCharsets.UTF_8));
+                    text.append((char) (0xd000 | (bytes[at + 1] & 0x3f) << 6 | bytes[at + 2] & 0x3f));
+                    start = at + 3;
+                }
+            }
+            String rest = new String(bytes, start, bytes.length - start, StandardCharsets.UTF_8);
+            return start == 0 ? rest : text.append(rest).toString();
+        }
+
+        Object value(Object json, int depth) throws ProtocolException {
+            if (depth > DEPTH) {
+                throw invalid("its value is nested more than " + DEPTH + " deep (DEPTH)");
+            } else if (json instanceof List) {
+                return list(json, depth);
+            } else if (json instanceof Map) {
+                Map<?, ?> object = (Map<?, ?>) json;
+                return object.containsKey("$") ? marker(expect(String.class, object.get("$"), "a marker"), object, depth) : fields(object, depth + 1);
+            }
+            return json;
+        }
+
+        Raised error(Map<?, ?> error) throws ProtocolException {
+            List<String> classes = new ArrayList<>();
+            for (Object name : expect(List.class, error.get("classes"), "the classes of the error")) {
+                classes.add(expect(String.class, name, "a class of the error"));
+            }
+            if (classes.isEmpty()) {
+                throw invalid("its error has no class");
+            }
+            String message = expect(String.class, value(error.get("message"), 0), "the message of the error");
+            String traceback = expect(String.class, value(error.get("traceback"), 0), "the traceback of the error");
+            List<?> args = error.containsKey("args") ? list(error.get("args"), -1) : List.of();
+            Object attributes = error.containsKey("attributes") ? value(error.get("attributes"), -1) : Map.of();
+            return new Raised(classes.toArray(new String[0]), message, traceback, new Tuple(args), expect(Map.class, attributes, "attributes"));
+        }
+
+        private Object marker(String type, Map<?, ?> marker, int depth) throws ProtocolException {
+            Object content = marker.get("v");
+            switch (type) {
+                case "bytes":
+                case "bytearray":
+                    return buffer(content);
+                case "str":
+                    return text(buffer(content));
+                case "int":
+                    return integer(expect(String.class, content, "the content of an int"));
+                case "float":
+                    return expect(Double.class, FLOATS.get(String.valueOf(content)), "the content of a float");
+                case "tuple":
+                    return new Tuple(list(content, depth));
+                case "set":
+                    return new LinkedHashSet<>(list(content, depth));
+                case "dict":
+                    return pairs(content, depth);
+                case "handle":
+                    return new Handle(reference(content, marker.get("class") instanceof String ? (String) marker.get("class") : type));
+                case "generator":
+                    return new Generator(reference(content, type));
+                case "ndarray":
+                case "npscalar":
+                    return Ndarray.unpack(foreign(type, buffer(content), marker, 0));
+                default:
+                    return foreign(type, value(content, depth), marker, depth);
+            }
+        }
+
+        private Value foreign(String type, Object content, Map<?, ?> marker, int depth) throws ProtocolException {
+            if (!Value.isValid(type, content)) {
+                throw invalid("the marker \"" + type + "\" is unknown, or has a wrong content");
+            }
+            marker.keySet().removeAll(Set.of("$", "v"));
+            return new Value(type, content, fields(marker, depth));
+        }
+
+        private List<Object> list(Object json, int depth) throws ProtocolException {
+            List<Object> items = new ArrayList<>();
+            for (Object item : expect(List.class, json, "an array")) {
+                items.add(value(item, depth + 1));
+            }
+            return items;
+        }
+
+        private Map<String, Object> fields(Map<?, ?> json, int fieldDepth) throws ProtocolException {
+            Map<String, Object> fields = new LinkedHashMap<>();
+            for (Map.Entry<?, ?> field : json.entrySet()) {
+                fields.put((String) field.getKey(), value(field.getValue(), fieldDepth));
+            }
+            return fields;
+        }
+
+        private Map<Object, Object> pairs(Object json, int depth) throws ProtocolException {
+            Map<Object, Object> map = new LinkedHashMap<>();
+            for (Object item : expect(List.class, json, "the content of a dict")) {
+                List<Object> pair = list(item, depth);
+                if (pair.size() != 2) {
+                    throw invalid("a pair of a dict has " + pair.size() + " items");
+                }
+                map.put(pair.get(0), pair.get(1));
+            }
+            return map;
+        }
+
+        private byte[] buffer(Object json) throws ProtocolException {
+            long index = expect(Long.class, json, "the index of a buffer");
+            if (index < 0 || index >= buffers.size() || buffers.get((int) index) == null) {
+                throw invalid("buffer " + index + " is missing, or is used twice");
+            }
+            return buffers.set((int) index, null);
+        }
+
+        private Reference reference(Object json, String kind) throws ProtocolException {
+            Reference reference = hit.new Reference(expect(Long.class, json, "the number of an object"), kind);
+            references.add(reference);
+            return reference;
+        }
+
+        private static Number integer(String digits) throws ProtocolException {
+            if (!HEXADECIMAL.matcher(digits).matches()) {
+                throw invalid("an int is not hexadecimal");
+            }
+            return Json.narrow(new BigInteger(digits, 16));
+        }
+    }
+
+    /** Converts between the buffers of the markers ndarray and npscalar, and the numbers of Java. */
+    private static final class Ndarray {
+        private static final Map<Class<?>, String> DTYPES = Map.of(int[].class, "<i4", long[].class, "<i8", double[].class, "<f8");
+        private static final Pattern NUMERIC = Pattern.compile("[<>|](?:b1|[iu][1248]|f[48])");
+
+        private final ByteBuffer bytes;
+        private final char kind;
+        private final int itemBytes;
+        private final List<?> shape;
+
+        private Ndarray(Value value, String dtype, List<?> shape) {
+            this.bytes = ByteBuffer.wrap((byte[]) value.content).order(dtype.startsWith(">") ? ByteOrder.BIG_ENDIAN : ByteOrder.LITTLE_ENDIAN);
+            this.kind = dtype.charAt(1);
+            this.itemBytes = dtype.charAt(2) - '0';
+            this.shape = shape;
+        }
+
+        /** Returns null unless the value has numbers or booleans. */
+        static Ndarray of(Value value) {
+            Object dtype = value.details.get("dtype");
+            Object shape = value.details.getOrDefault("shape", List.of());
+            boolean isNumeric = value.content instanceof byte[] && dtype instanceof String && NUMERIC.matcher((String) dtype).matches();
+            return isNumeric && shape instanceof List ? new Ndarray(value, (String) dtype, (List<?>) shape) : null;
+        }
+
+        /** Takes an array with a class of DTYPES. */
+        static Value pack(Object array) {
+            int length = Array.getLength(array);
+            long size = (long) length * (array instanceof int[] ? Integer.BYTES : Long.BYTES);
+            if (size > MAX_REPLY_BYTES) {
+                throw new IllegalArgumentException("the array has " + size + " bytes, too many for a call (MESSAGE_BYTES); send an InputStream");
+            }
+            ByteBuffer bytes = ByteBuffer.allocate((int) size).order(ByteOrder.LITTLE_ENDIAN);
+            if (array instanceof int[]) {
+                bytes.asIntBuffer().put((int[]) array);
+            } else if (array instanceof long[]) {
+                bytes.asLongBuffer().put((long[]) array);
+            } else {
+                bytes.asDoubleBuffer().put((double[]) array);
+            }
+            return new Value("ndarray", bytes.array(), Map.of("dtype", DTYPES.get(array.getClass()), "shape", List.of(length)));
+        }
+
+        /** Returns an array if {@link #pack} would turn it into the same value, and otherwise the value. */
+        static Object unpack(Value value) throws ProtocolException {
+            Ndarray numbers = of(value);
+            if (numbers != null && !numbers.fitsShape()) {
+                throw invalid("the shape of an " + value.type + " does not match its buffer");
+            }
+            boolean isVector = numbers != null && value.type.equals("ndarray") && numbers.shape.size() == 1;
+            return isVector && DTYPES.containsValue(value.details.get("dtype")) ? numbers.toArray() : value;
+        }
+
+        /** Returns a number, or one level of lists for each dimension. */
+        Object toItems() {
+            return slice(0, 0);
+        }
+
+        private Object toArray() {
+            int length = length(0);
+            if (kind == 'f') {
+                double[] doubles = new double[length];
+                bytes.asDoubleBuffer().get(doubles);
+                return doubles;
+            } else if (itemBytes == Long.BYTES) {
+                long[] longs = new long[length];
+                bytes.asLongBuffer().get(longs);
+                return longs;
+            }
+            int[] ints = new int[length];
+            bytes.asIntBuffer().get(ints);
+            return ints;
+        }
+
+        private boolean fitsShape() {
+            long size = itemBytes;
+            for (Object length : shape) {
+                if (!(length instanceof Long) || (Long) length < 0 || (Long) length > Integer.MAX_VALUE) {
+                    return false;
+                }
+                size = Math.min(size * (Long) length, MESSAGE_BYTES); // No buffer has this size, and the product cannot overflow.
+            }
+            return size == bytes.capacity();
+        }
+
+        private int length(int dimension) {
+            return ((Number) shape.get(dimension)).intValue();
+        }
+
+        private Object slice(int dimension, int position) {
+            if (dimension == shape.size()) {
+                return item(position * itemBytes);
+            }
+            return view(length(dimension), index -> slice(dimension + 1, position * length(dimension) + index));
+        }
+
+        private Object item(int at) {
+            switch (kind) {
+                case 'b':
+                    return bytes.get(at) != 0;
+                case 'f':
+                    return itemBytes == Float.BYTES ? bytes.getFloat(at) : bytes.getDouble(at);
+                case 'u':
+                    BigInteger allBits = BigInteger.ONE.shiftLeft(itemBytes * Byte.SIZE).subtract(BigInteger.ONE);
+                    return Json.narrow(BigInteger.valueOf(signed(at)).and(allBits));
+                default:
+                    return signed(at);
+            }
+        }
+
+        private long signed(int at) {
+            switch (itemBytes) {
+                case Byte.BYTES:
+                    return bytes.get(at);
+                case Short.BYTES:
+                    return bytes.getShort(at);
+                case Integer.BYTES:
+                    return bytes.getInt(at);
+                default:
+                    return bytes.getLong(at);
+            }
+        }
+    }
+
+    /** Converts a value to the type that the caller wants. It throws ClassCastException instead of changing the value. */
+    private static final class Converter {
+        private static final Map<Class<?>, Class<?>> BOXES = Map.of(boolean.class, Boolean.class, byte.class, Byte.class, short.class, Short.class,
+                int.class, Integer.class, long.class, Long.class, float.class, Float.class, double.class, Double.class);
+        private static final Map<Class<?>, Function<BigInteger, Object>> FROM_INTEGER = Map.of(
+                Byte.class, BigInteger::byteValueExact, Short.class, BigInteger::shortValueExact, Integer.class, BigInteger::intValueExact,
+                Long.class, BigInteger::longValueExact, BigInteger.class, number -> number, BigDecimal.class, BigDecimal::new,
+                Double.class, Converter::exactDouble, Float.class, number -> exactFloat(exactDouble(number)));
+        private static final Map<String, Map<Class<?>, Function<String, Object>>> FROM_TEXT = Map.of(
+                "decimal", Map.of(BigDecimal.class, BigDecimal::new),
+                "uuid", Map.of(UUID.class, UUID::fromString),
+                "date", Map.of(LocalDate.class, LocalDate::parse),
+                "datetime", Map.of(LocalDateTime.class, LocalDateTime::parse, OffsetDateTime.class, OffsetDateTime::parse,
+                        Instant.class, text -> OffsetDateTime.parse(text).toInstant()));
+
+        @SuppressWarnings("unchecked") // Class.cast refuses primitive types.
+        static <T> T convert(Object value, Class<T> type, String place) {
+            try {
+                return (T) to(type, value);
+            } catch (ClassCastException error) {
+                var explained = new ClassCastException("cannot convert " + place + " to " + type.getSimpleName() + ": " + error.getMessage());
+                explained.initCause(error.getCause());
+                throw explained;
+            }
+        }
+
+        private static Object to(Type type, Object value) {
+            Class<?> target = rawClass(type);
+            Class<?> box = BOXES.getOrDefault(target, target);
+            if (value == null && !target.isPrimitive()) {
+                return null;
+            } else if (type instanceof ParameterizedType && (target == List.class || target == Set.class || target == Map.class)) {
+                return container(target, ((ParameterizedType) type).getActualTypeArguments(), value);
+            } else if (box.isInstance(value)) {
+                return value;
+            } else if (value instanceof Value && Ndarray.of((Value) value) != null) {
+                return to(type, Ndarray.of((Value) value).toItems());
+            } else if (target.isArray()) {
+                return array(target, items(value, target));
+            } else if (target == Tuple.class || target == List.class) {
+                return target == Tuple.class ? new Tuple(items(value, target)) : new ArrayList<>(items(value, target));
+            } else if (target.getSuperclass() != null && target.getSuperclass().getName().equals("java.lang.Record")) {
+                return record(target, value);
+            }
+            try {
+                return scalar(box, value);
+            } catch (ArithmeticException | IllegalArgumentException | DateTimeException error) {
+                throw new ClassCastException(target.getSimpleName() + " cannot hold " + describe(value) + " exactly");
+            }
+        }
+
+        private static Object scalar(Class<?> box, Object value) {
+            if (FROM_INTEGER.containsKey(box) && (value instanceof Integer || value instanceof Long || value instanceof BigInteger)) {
+                return FROM_INTEGER.get(box).apply(value instanceof BigInteger ? (BigInteger) value : BigInteger.valueOf(((Number) value).longValue()));
+            } else if (box == Float.class && value instanceof Double) {
+                return exactFloat((Double) value);
+            } else if (value instanceof Value && FROM_TEXT.getOrDefault(((Value) value).type, Map.of()).containsKey(box)) {
+                return FROM_TEXT.get(((Value) value).type).get(box).apply((String) ((Value) value).content);
+            }
+            throw mismatch(value, box);
+        }
+
+        private static Object container(Class<?> target, Type[] parameters, Object value) {
+            if (target == Map.class) {
+                if (!(value instanceof Map)) {
+                    throw mismatch(value, target);
+                }
+                Map<Object, Object> map = new LinkedHashMap<>();
+                ((Map<?, ?>) value).forEach((key, item) -> map.put(part(parameters[0], key, key), part(parameters[1], item, key)));
+                return map;
+            }
+            Collection<Object> converted = target == Set.class ? new LinkedHashSet<>() : new ArrayList<>();
+            for (Object item : items(value, target)) {
+                converted.add(part(parameters[0], item, converted.size()));
+            }
+            return converted;
+        }
+
+        private static Object array(Class<?> target, List<?> items) {
+            Object array = Array.newInstance(target.getComponentType(), items.size());
+            for (int i = 0; i < items.size(); i++) {
+                Array.set(array, i, part(target.getComponentType(), items.get(i), i));
+            }
+            return array;
+        }
+
+        /** With reflection, this file also compiles and runs before Java 16, which has brought records. */
+        private static Object record(Class<?> target, Object value) {
+            try {
+                Object[] components = (Object[]) Class.class.getMethod("getRecordComponents").invoke(target);
+                Class<?>[] classes = new Class<?>[components.length];
+                Object[] arguments = new Object[components.length];
+                for (int i = 0; i < components.length; i++) {
+                    String name = (String) ask(components[i], "getName");
+                    classes[i] = (Class<?>) ask(components[i], "getType");
+                    arguments[i] = part((Type) ask(components[i], "getGenericType"), field(target, value, name, i, components.length), name);
+                }
+                Constructor<?> constructor = target.getDeclaredConstructor(classes);
+                constructor.trySetAccessible();
+                return constructor.newInstance(arguments);
+            } catch (ReflectiveOperationException error) {
+                Throwable cause = error instanceof InvocationTargetException ? error.getCause() : error;
+                var refused = new ClassCastException("cannot create the record: " + cause);
+                refused.initCause(cause);
+                throw refused;
+            }
+        }
+
+        private static Object ask(Object component, String getter) throws ReflectiveOperationException {
+            return component.getClass().getMethod(getter).invoke(component);
+        }
+
+        /** Finds a component of a record: by its name in a dict, a dataclass or a named tuple, and by its position in a list. */
+        private static Object field(Class<?> target, Object value, String name, int index, int count) {
+            Object fields = value instanceof Value ? ((Value) value).content : value;
+            if (fields instanceof Map) {
+                if (!((Map<?, ?>) fields).containsKey(name)) {
+                    throw new ClassCastException("it has no field " + name);
+                }
+                return ((Map<?, ?>) fields).get(name);
+            }
+            List<?> items = items(value, target);
+            if (items.size() != count) {
+                throw new ClassCastException("it has " + items.size() + " items, and " + target.getSimpleName() + " has " + count);
+            }
+            return items.get(index);
+        }
+
+        private static Object part(Type type, Object item, Object key) {
+            try {
+                return to(type, item);
+            } catch (ClassCastException error) {
+                var explained = new ClassCastException("in item " + key + ", " + error.getMessage());
+                explained.initCause(error.getCause());
+                throw explained;
+            }
+        }
+
+        private static List<?> items(Object value, Class<?> target) {
+            if (value instanceof Collection) {
+                return value instanceof List ? (List<?>) value : new ArrayList<>((Collection<?>) value);
+            } else if (value != null && Ndarray.DTYPES.containsKey(value.getClass())) {
+                return view(Array.getLength(value), index -> Array.get(value, index));
+            } else if (value instanceof Value && ((Value) value).type.equals("namedtuple")) {
+                return new ArrayList<>(((Map<?, ?>) ((Value) value).content).values());
+            } else if (value instanceof Value && ((Value) value).type.equals("frozenset")) {
+                return (List<?>) ((Value) value).content;
+            } else if (value instanceof Value && Ndarray.of((Value) value) != null) {
+                return items(Ndarray.of((Value) value).toItems(), target);
+            }
+            throw mismatch(value, target);
+        }
+
+        private static Class<?> rawClass(Type type) {
+            Type raw = type instanceof ParameterizedType ? ((ParameterizedType) type).getRawType() : type;
+            return raw instanceof Class ? (Class<?>) raw : Object.class;
+        }
+
+        private static double exactDouble(BigInteger number) {
+            double converted = number.doubleValue();
+            if (!new BigDecimal(converted).toBigInteger().equals(number)) {
+                throw new ArithmeticException();
+            }
+            return converted;
+        }
+
+        private static float exactFloat(double number) {
+            if (Double.compare((float) number, number) != 0) {
+                throw new ArithmeticException();
+            }
+            return (float) number;
+        }
+
+        private static ClassCastException mismatch(Object value, Class<?> target) {
+            return new ClassCastException("expected " + target.getSimpleName() + ", got " + describe(value));
+        }
+
+        private static String describe(Object value) {
+            if (value == null || value instanceof Value) {
+                return value == null ? "null" : "a " + ((Value) value).type;
+            } else if (value instanceof Number && !(value instanceof BigInteger)) {
+                return "the " + (value instanceof Double ? "double " : "integer ") + value;
+            }
+            return value instanceof List ? "a list" : value instanceof Map ? "a map" : "a " + value.getClass().getSimpleName();
+        }
     }
 
     /** A Unix socket, or a host and a port. */
@@ -750,10 +2137,10 @@ public final class Zhit implements Closeable {
             this.socket = socket;
         }
 
-        abstract void write(byte[] bytes) throws IOException;
+        abstract void write(ByteBuffer bytes) throws IOException;
 
         /** Writes the last bytes, so that closing the connection cannot lose them. */
-        void sendLast(byte[] bytes) throws IOException {
+        void sendLast(ByteBuffer bytes) throws IOException {
             write(bytes);
         }
 
@@ -787,9 +2174,9 @@ public final class Zhit implements Closeable {
         }
 
         @Override
-        void write(byte[] bytes) throws IOException {
-            for (var buffer = ByteBuffer.wrap(bytes); buffer.hasRemaining();) {
-                channel.write(buffer);
+        void write(ByteBuffer bytes) throws IOException {
+            while (bytes.hasRemaining()) {
+                channel.write(bytes);
             }
         }
     }
@@ -806,16 +2193,16 @@ public final class Zhit implements Closeable {
         }
 
         @Override
-        void write(byte[] bytes) throws IOException {
+        void write(ByteBuffer bytes) throws IOException {
             if (Thread.currentThread().isInterrupted()) { // As a Unix socket does.
                 close();
             }
-            output.write(bytes);
+            output.write(bytes.array(), 0, bytes.limit());
         }
 
         /** With TLS, it waits for the listener: closing with unread session tickets would reset the connection. */
         @Override
-        void sendLast(byte[] bytes) throws IOException {
+        void sendLast(ByteBuffer bytes) throws IOException {
             write(bytes);
             if (!(outer instanceof SSLSocket)) {
                 return;
@@ -1118,6 +2505,321 @@ public final class Zhit implements Closeable {
         }
     }
 
+    /** An argument with a name, from {@link Zhit#named}. */
+    public static final class Named {
+        private final String name;
+        private final Object value;
+
+        private Named(String name, Object value) {
+            this.name = name;
+            this.value = value;
+        }
+    }
+
+    /** Among the arguments of a call, it takes the pieces that the method sends. */
+    public static final class Into {
+        private final OutputStream stream;
+
+        /**
+         * Chooses the target of the pieces.
+         *
+         * @param stream gets each piece as it arrives, and stays open. After an exception, its bytes are invalid
+         */
+        public Into(OutputStream stream) {
+            this.stream = Objects.requireNonNull(stream, "stream");
+        }
+    }
+
+    /** Gets the progress of a request, on the thread that waits for the reply. */
+    @FunctionalInterface
+    public interface Progress {
+        /**
+         * Takes one report.
+         *
+         * @param done how much of the work is done
+         * @param total all of the work, or 0 if it is unknown
+         * @param text what the server is doing
+         * @throws IOException to end the Hit. The request then throws the same exception
+         */
+        void report(long done, long total, String text) throws IOException;
+    }
+
+    /** Watches and cancels requests. Pass it to {@code ask}, or among the arguments of a call. Many requests may share one. */
+    public static final class Control {
+        private final Set<Exchange> exchanges = ConcurrentHashMap.newKeySet();
+        private volatile Progress progress = (done, total, text) -> { };
+        private volatile boolean isCancelled;
+
+        /** Creates a control that ignores progress. */
+        public Control() {
+        }
+
+        /**
+         * Chooses the receiver of progress.
+         *
+         * @param receiver gets each report. It may call {@link #cancel}, but cannot send a request on the same Hit
+         * @return this control
+         */
+        public Control onProgress(Progress receiver) {
+            progress = Objects.requireNonNull(receiver, "receiver");
+            return this;
+        }
+
+        /**
+         * Asks the server to stop, and returns at once. Any thread may call this. The request waits for the server's answer, which is
+         * usually {@link Failed} with the code 125, and the Hit goes on. But if a stream is still being sent, the Hit ends with
+         * {@link Lost}. Later requests with this control fail without running.
+         */
+        public void cancel() {
+            isCancelled = true;
+            exchanges.forEach(Exchange::cancel);
+        }
+
+        /**
+         * Tests for a cancellation.
+         *
+         * @return whether {@link #cancel} was called
+         */
+        public boolean isCancelled() {
+            return isCancelled;
+        }
+
+        private void watch(Exchange exchange) {
+            exchanges.add(exchange);
+            if (isCancelled) {
+                exchange.cancel();
+            }
+        }
+    }
+
+    /** An object that stays in the server until you close it or its Hit. It can be an argument of calls on the same Hit. */
+    public static final class Handle implements AutoCloseable {
+        private final Reference reference;
+
+        private Handle(Reference reference) {
+            this.reference = reference;
+        }
+
+        /**
+         * Calls a method of this object, like {@link Zhit#call(String, Object...)}.
+         *
+         * @param method its name
+         * @param args its arguments
+         * @return its result
+         * @throws IOException as for {@link Zhit#call(Class, String, Object...)}
+         */
+        public Object call(String method, Object... args) throws IOException {
+            return call(Object.class, method, args);
+        }
+
+        /**
+         * Calls a method of this object, like {@link Zhit#call(Class, String, Object...)}.
+         *
+         * @param <T> the type of the result
+         * @param type the class of the result
+         * @param method the name of the method
+         * @param args its arguments
+         * @return its result
+         * @throws IOException as for {@link Zhit#call(Class, String, Object...)}
+         * @throws IllegalStateException if this handle is closed
+         */
+        public <T> T call(Class<T> type, String method, Object... args) throws IOException {
+            return reference.begin("call").invoke(type, method, args);
+        }
+
+        /** Lets the server drop the object before the next call. It does not wait. */
+        @Override
+        public void close() {
+            reference.release();
+        }
+
+        @Override
+        public String toString() {
+            return reference.toString();
+        }
+    }
+
+    /** A generator of Python. Each item takes one request. Its iterators throw {@link UncheckedIOException} with the error of a call. */
+    public static final class Generator implements Iterable<Object>, AutoCloseable {
+        private final Reference reference;
+        private Reply ahead; // The reply with the next item, or with the result.
+
+        private Generator(Reference reference) {
+            this.reference = reference;
+        }
+
+        @Override
+        public Iterator<Object> iterator() {
+            return items(Object.class).iterator();
+        }
+
+        /**
+         * Converts the items, as a call converts its result.
+         *
+         * @param <T> the type of the items
+         * @param type the class of the items
+         * @return the items that have not been read yet
+         */
+        public <T> Iterable<T> items(Class<T> type) {
+            return () -> new Iterator<>() {
+                @Override
+                public boolean hasNext() {
+                    return !lookAhead().isDone();
+                }
+
+                @Override
+                public T next() {
+                    if (!hasNext()) {
+                        throw new NoSuchElementException("cannot read an item: the generator has ended");
+                    }
+                    Reply reply = ahead;
+                    ahead = null;
+                    return reply.value(type, "the generator");
+                }
+            };
+        }
+
+        /**
+         * Returns the value of the generator's {@code return}.
+         *
+         * @param <T> the type of the result
+         * @param type the class of the result
+         * @return the result
+         * @throws IllegalStateException if the iteration has not reached the end
+         */
+        public <T> T result(Class<T> type) {
+            if (ahead == null || !ahead.isDone()) {
+                throw new IllegalStateException("cannot get the result of the generator: it has not ended; read all its items first");
+            }
+            return ahead.value(type, "the generator");
+        }
+
+        /** Lets the server close the generator before the next call. You need this only if you do not read all items. */
+        @Override
+        public void close() {
+            reference.release();
+        }
+
+        private Reply lookAhead() {
+            if (ahead == null) {
+                try {
+                    ahead = reference.begin("next").run();
+                } catch (IOException error) {
+                    throw new UncheckedIOException(error.getMessage(), error);
+                }
+                if (ahead.isDone()) {
+                    close();
+                }
+            }
+            return ahead;
+        }
+    }
+
+    /** Several results of a method, or a tuple of Python. This list cannot be changed. */
+    public static final class Tuple extends AbstractList<Object> {
+        private final Object[] items;
+
+        /**
+         * Creates a tuple, for example for the key of a dict.
+         *
+         * @param items its items
+         */
+        public Tuple(Collection<?> items) {
+            this.items = items.toArray();
+        }
+
+        @Override
+        public Object get(int index) {
+            return items[index];
+        }
+
+        /**
+         * Converts an item, as a call converts its result.
+         *
+         * @param <T> the type of the item
+         * @param index its position, from 0
+         * @param type such as {@code int.class}
+         * @return the item
+         */
+        public <T> T get(int index, Class<T> type) {
+            return Converter.convert(get(index), type, "item " + index);
+        }
+
+        @Override
+        public int size() {
+            return items.length;
+        }
+    }
+
+    /** A value of Python that has no exact counterpart in Java. If you send it back, it arrives unchanged. */
+    public static final class Value {
+        private static final Map<String, Class<?>> CONTENTS = Map.ofEntries(
+                Map.entry("complex", List.class), Map.entry("fraction", List.class), Map.entry("timedelta", List.class),
+                Map.entry("frozenset", List.class), Map.entry("decimal", String.class), Map.entry("uuid", String.class),
+                Map.entry("date", String.class), Map.entry("time", String.class), Map.entry("datetime", String.class),
+                Map.entry("path", String.class), Map.entry("ndarray", byte[].class), Map.entry("npscalar", byte[].class),
+                Map.entry("enum", Object.class), Map.entry("dataclass", Map.class), Map.entry("namedtuple", Map.class));
+
+        /** The marker in docs/calls.md, such as {@code "decimal"}. */
+        public final String type;
+
+        /** The marker's {@code v}, such as {@code "1.50"}, or the bytes of its buffer. */
+        public final Object content;
+
+        /** The other keys of the marker, such as {@code class}. */
+        public final Map<String, Object> details;
+
+        /**
+         * Creates a value, such as {@code new Value("enum", "RED", Map.of("class", "paint:Colour"))}.
+         *
+         * @param type the marker
+         * @param content its content
+         * @param details its other keys
+         */
+        public Value(String type, Object content, Map<String, ?> details) {
+            if (!isValid(type, content) || details.containsKey("$") || details.containsKey("v")) {
+                throw new IllegalArgumentException("cannot create a Value \"" + type + "\": invalid type, content or details; see docs/calls.md");
+            }
+            this.type = type;
+            this.content = content;
+            this.details = Collections.unmodifiableMap(new LinkedHashMap<>(details));
+        }
+
+        /**
+         * Converts this value, as a call converts its result.
+         *
+         * @param <T> the new type
+         * @param target such as {@code BigDecimal.class}
+         * @return the converted value
+         */
+        public <T> T as(Class<T> target) {
+            return Converter.convert(this, target, "the value");
+        }
+
+        @Override
+        public boolean equals(Object other) {
+            if (!(other instanceof Value)) {
+                return false;
+            }
+            var value = (Value) other;
+            return type.equals(value.type) && Objects.deepEquals(content, value.content) && details.equals(value.details);
+        }
+
+        @Override
+        public int hashCode() {
+            return Arrays.deepHashCode(new Object[] {type, content, details});
+        }
+
+        @Override
+        public String toString() {
+            return type + "(" + (content instanceof byte[] ? details : content) + ")";
+        }
+
+        private static boolean isValid(String type, Object content) {
+            return CONTENTS.containsKey(type) && CONTENTS.get(type).isInstance(content);
+        }
+    }
+
     /** The base class of {@link Failed}, {@link Busy} and {@link Lost}. */
     public abstract static class ZhitException extends IOException {
         private static final long serialVersionUID = 1L;
@@ -1147,6 +2849,52 @@ public final class Zhit implements Closeable {
          */
         public Failed(int code, String reason) {
             super(code, reason);
+        }
+    }
+
+    /** The method has failed, or the server has refused the call. The Hit goes on. */
+    public static final class Raised extends Failed {
+        private static final long serialVersionUID = 1L;
+
+        /** The name of the error without its module, such as {@code "KeyError"} or the name from {@code zhit_raise}. */
+        public final String name;
+
+        /** The message, without the name. */
+        public final String message;
+
+        /** Python's traceback. It may be empty. */
+        public final String traceback;
+
+        /** The arguments of Python's exception. */
+        public final transient Tuple args;
+
+        /** The attributes of Python's exception. */
+        public final transient Map<?, ?> attributes;
+
+        private final String[] classes;
+
+        private Raised(String[] classes, String message, String traceback, Tuple args, Map<?, ?> attributes) {
+            super(RAISED, withoutModule(classes[0]) + ": " + message);
+            this.name = withoutModule(classes[0]);
+            this.message = message;
+            this.traceback = traceback;
+            this.args = args;
+            this.attributes = attributes;
+            this.classes = classes;
+        }
+
+        /**
+         * Tests the class of the error, and its base classes.
+         *
+         * @param kind a name such as {@code "LookupError"} or {@code "builtins:LookupError"}
+         * @return whether the error is of this kind
+         */
+        public boolean is(String kind) {
+            return Arrays.stream(classes).anyMatch(own -> own.equals(kind) || withoutModule(own).equals(kind));
+        }
+
+        private static String withoutModule(String name) {
+            return name.substring(name.indexOf(':') + 1);
         }
     }
 

@@ -4,4 +4,4 @@
 
 from support import conformance
 
-conformance("client", "java", "tls")
+conformance("client", "java", "tls", "progress", "cancel")

@@ -40,7 +40,7 @@ final class Driver {
         var sum = new Sum();
         switch (words[0]) {
             case "abilities":
-                return "abilities tls";
+                return "abilities tls progress cancel";
             case "open":
                 hit = open(words);
                 return "ok";
@@ -52,6 +52,11 @@ final class Driver {
             case "stream":
                 hit.ask(new Pieces(Long.parseLong(words[1]), Integer.parseInt(words[2])), sum);
                 return sum.toString();
+            case "watch":
+                return "reply " + hex(hit.ask(bytes(words[1]), new Zhit.Control().onProgress(Driver::printProgress)));
+            case "cancel":
+                var control = new Zhit.Control();
+                return "reply " + hex(hit.ask(bytes(words[1]), control.onProgress((done, total, text) -> control.cancel())));
             case "key":
                 return "key " + hex(hit.getKey());
             case "close":
@@ -62,6 +67,10 @@ final class Driver {
             default:
                 throw new IllegalStateException("unknown command " + words[0]);
         }
+    }
+
+    private static void printProgress(long done, long total, String text) {
+        System.out.println("progress " + Long.toUnsignedString(done) + " " + Long.toUnsignedString(total) + " " + hex(text));
     }
 
     private static Zhit open(String[] words) throws IOException {
@@ -104,11 +113,11 @@ final class Driver {
         return bytes;
     }
 
-    private static String text(String hex) {
+    static String text(String hex) {
         return new String(bytes(hex), StandardCharsets.UTF_8);
     }
 
-    private static String hex(String text) {
+    static String hex(String text) {
         return text == null ? "-" : hex(text.getBytes(StandardCharsets.UTF_8));
     }
 
@@ -121,7 +130,7 @@ final class Driver {
     }
 
     /** The pattern, in pieces of a given size. */
-    private static final class Pieces extends InputStream {
+    static final class Pieces extends InputStream {
         private final long length;
         private final int size;
         private long position;
@@ -143,7 +152,7 @@ final class Driver {
     }
 
     /** The length and the Adler-32 of a reply. */
-    private static final class Sum extends OutputStream {
+    static final class Sum extends OutputStream {
         private final Adler32 adler = new Adler32();
         private long length;
 
