@@ -1872,7 +1872,8 @@ public final class Zhit implements Closeable {
 
         private static Object scalar(Class<?> box, Object value) {
             if (FROM_INTEGER.containsKey(box) && (value instanceof Integer || value instanceof Long || value instanceof BigInteger)) {
-                return FROM_INTEGER.get(box).apply(value instanceof BigInteger ? (BigInteger) value : BigInteger.valueOf(((Number) value).longValue()));
+                BigInteger number = value instanceof BigInteger ? (BigInteger) value : BigInteger.valueOf(((Number) value).longValue());
+                return FROM_INTEGER.get(box).apply(number);
             } else if (box == Float.class && value instanceof Double) {
                 return exactFloat((Double) value);
             } else if (value instanceof Value && FROM_TEXT.getOrDefault(((Value) value).type, Map.of()).containsKey(box)) {
@@ -1912,9 +1913,9 @@ public final class Zhit implements Closeable {
                 Class<?>[] classes = new Class<?>[components.length];
                 Object[] arguments = new Object[components.length];
                 for (int i = 0; i < components.length; i++) {
-                    String name = (String) ask(components[i], "getName");
-                    classes[i] = (Class<?>) ask(components[i], "getType");
-                    arguments[i] = part((Type) ask(components[i], "getGenericType"), field(target, value, name, i, components.length), name);
+                    String name = (String) property(components[i], "getName");
+                    classes[i] = (Class<?>) property(components[i], "getType");
+                    arguments[i] = part((Type) property(components[i], "getGenericType"), field(target, value, name, i, components.length), name);
                 }
                 Constructor<?> constructor = target.getDeclaredConstructor(classes);
                 constructor.trySetAccessible();
@@ -1927,7 +1928,7 @@ public final class Zhit implements Closeable {
             }
         }
 
-        private static Object ask(Object component, String getter) throws ReflectiveOperationException {
+        private static Object property(Object component, String getter) throws ReflectiveOperationException {
             return component.getClass().getMethod(getter).invoke(component);
         }
 
