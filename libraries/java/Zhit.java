@@ -662,8 +662,9 @@ public final class Zhit implements Closeable {
         }
 
         private Failed receive() throws IOException {
+            ByteBuffer head = ByteBuffer.allocate(HEAD_BYTES);
             while (true) {
-                ByteBuffer head = readFully(HEAD_BYTES);
+                readFully(head);
                 char type = (char) (head.get() & 0xff);
                 long length = Integer.toUnsignedLong(head.getInt());
                 boolean isBody = type == 'D' || type == 'E';
@@ -672,7 +673,7 @@ public final class Zhit implements Closeable {
                     throw lose("invalid frame: it has " + length + " bytes, and the limit is " + limit);
                 }
                 if (!isBody) {
-                    Failed failure = handle(type, readFully((int) length));
+                    Failed failure = handle(type, readFully(ByteBuffer.allocate((int) length)));
                     if (failure != null) {
                         return failure;
                     }
@@ -738,12 +739,11 @@ public final class Zhit implements Closeable {
             return StandardCharsets.UTF_8.decode(payload).toString();
         }
 
-        private ByteBuffer readFully(int length) throws IOException {
-            byte[] bytes = new byte[length];
-            for (int at = 0; at < length;) {
-                at += read(bytes, at, length - at);
+        private ByteBuffer readFully(ByteBuffer target) throws IOException {
+            for (int at = 0; at < target.capacity();) {
+                at += read(target.array(), at, target.capacity() - at);
             }
-            return ByteBuffer.wrap(bytes);
+            return target.clear();
         }
 
         private int read(byte[] bytes, int offset, int length) throws IOException {
@@ -1262,6 +1262,8 @@ public final class Zhit implements Closeable {
 
     /** Takes the bytes of a reply to a call as they arrive. It passes pieces on, and keeps the line and the buffers. */
     private static final class Reply extends OutputStream {
+        private static final byte[] PIECE_START = "{\"piece\":".getBytes(StandardCharsets.US_ASCII);
+
         private final Into into; // May be null.
         private final ByteArrayOutputStream line = new ByteArrayOutputStream();
         private final List<byte[]> buffers = new ArrayList<>();
@@ -1346,6 +1348,11 @@ public final class Zhit implements Closeable {
             if (at - start > LINE_BYTES - line.size()) {
                 throw invalid("its line has more than " + LINE_BYTES + " bytes (LINE_BYTES)");
             }
+            long piece = into != null && line.size() == 0 && at < end ? plainPiece(bytes, start, at) : -1;
+            if (piece >= 0) {
+                pieceBytes = piece;
+                return at + 1;
+            }
             line.write(bytes, start, at - start);
             if (at == end) {
                 return end;
@@ -1396,6 +1403,24 @@ public final class Zhit implements Closeable {
                 bufferIndex++;
                 bufferOffset = 0;
             }
+        }
+
+        /** Returns N of a line {"piece":N}, and otherwise -1. The garbage of the general parser would let the heap grow with a download. */
+        private static long plainPiece(byte[] bytes, int start, int end) {
+            int first = start + PIECE_START.length;
+            int digits = end - 1 - first;
+            if (digits < 1 || digits > Json.LONG_CHARS || bytes[end - 1] != '}'
+                    || !Arrays.equals(bytes, start, first, PIECE_START, 0, PIECE_START.length)) {
+                return -1;
+            }
+            long size = 0;
+            for (int at = first; at < end - 1; at++) {
+                if (bytes[at] < '0' || bytes[at] > '9') {
+                    return -1;
+                }
+                size = size * 10 + bytes[at] - '0';
+            }
+            return size;
         }
 
         private static long size(Object size) throws ProtocolException {
