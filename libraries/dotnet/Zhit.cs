@@ -10,6 +10,8 @@
 #endif
 
 using System;
+using System.Collections;
+using System.Collections.Concurrent;
 using System.Collections.Generic;
 using System.Globalization;
 using System.IO;
@@ -17,6 +19,7 @@ using System.Linq;
 using System.Net;
 using System.Net.Security;
 using System.Net.Sockets;
+using System.Reflection;
 using System.Runtime.ExceptionServices;
 using System.Security.Authentication;
 using System.Security.Cryptography;
@@ -32,7 +35,7 @@ using System.Threading.Tasks;
 /// <code>
 /// using (var hit = new Zhit("tcp://alpha:7000,tcp://beta:7000", label: path, wait: "2s"))
 /// {
-///     byte[] reply = await hit.AskAsync(Encoding.UTF8.GetBytes("set x 20"), cancellationToken);
+///     double sum = await hit.CallAsync&lt;double&gt;("add", 20, 22, cancellationToken);
 /// }
 /// </code>
 /// </example>
@@ -59,22 +62,38 @@ public sealed class Zhit : IDisposable
     /// <summary>How long the client waits for the end of a request that it has cancelled. Then it ends the Hit.</summary>
     public const int CancelMilliseconds = 5000;
 
+    /// <summary>The most bytes of JSON in a call or its reply. Buffers and streams do not count.</summary>
+    public const int MaxLineBytes = 64 << 20;
+
+    /// <summary>The most bytes in all buffers of a call or its reply: byte[], int[], long[], double[] and long text.</summary>
+    public const int MaxBufferBytes = MaxReplyBytes;
+
+    /// <summary>The most buffers in a call or its reply.</summary>
+    public const int MaxBuffers = 1000000;
+
+    /// <summary>How deep arguments and results may be nested.</summary>
+    public const int MaxDepth = 100;
+
     private const int MaxControlBytes = 65536; // The payload of all frames but D and E.
     private const int HeadBytes = 5;
     private const int PieceBytes = 65536; // A socket takes this much even if the other side does not read.
     private const int NoBroker = 4;
     private const int NoSlot = 5;
     private const int ConnectionFailed = 6;
+    private const int MethodFailed = 70;
     private const int Cancelled = 125;
 
     private readonly string _addressList;
     private readonly byte[] _options;
+    private readonly bool _keepsSession;
     private readonly bool _endsSession;
     private readonly Credentials _credentials;
     private readonly TimeSpan? _deadline;
     private readonly SemaphoreSlim _turn = new SemaphoreSlim(1);
     private readonly TaskCompletionSource<bool> _aborted = new TaskCompletionSource<bool>(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly Releases _released = new Releases();
     private Queue<Address> _addresses;
+    private volatile bool _mustClose;
     private volatile Connection _connection;
     private volatile string _abortReason;
     private long _asked;
@@ -128,7 +147,8 @@ public sealed class Zhit : IDisposable
             + Option("wait", wait) + Option("timeout", timeout);
         _addressList = NotNull(addresses, "addresses");
         _options = Encoding.UTF8.GetBytes(text.TrimStart('\n'));
-        _endsSession = ("\n" + text).Contains("\nhit=") && !("\n" + text).Contains("\nttl=");
+        _keepsSession = ("\n" + text).Contains("\nttl=");
+        _endsSession = ("\n" + text).Contains("\nhit=") && !_keepsSession;
         _credentials = credentials ?? new Credentials(certificate, null, ca == null ? null : new X509Certificate2Collection(ca));
         _deadline = deadline;
         if (_options.Length > MaxControlBytes)
@@ -172,7 +192,7 @@ public sealed class Zhit : IDisposable
     /// </exception>
     public byte[] AskWith(byte[] request, IProgress<Progress> progress, CancellationToken cancellationToken = default(CancellationToken))
     {
-        return RunAsync(new Call(NotNull(request, "request"), progress, false, cancellationToken)).GetAwaiter().GetResult();
+        return RunAsync(new Transfer(NotNull(request, "request"), progress, false, cancellationToken)).GetAwaiter().GetResult();
     }
 
     /// <summary>Sends a request in pieces, and writes its reply to a stream as it arrives. If a stream throws, the Hit ends.</summary>
@@ -183,7 +203,7 @@ public sealed class Zhit : IDisposable
     public void AskStream(
         Stream request, Stream reply, IProgress<Progress> progress = null, CancellationToken cancellationToken = default(CancellationToken))
     {
-        RunAsync(new Call(NotNull(request, "request"), NotNull(reply, "reply"), progress, false, cancellationToken)).GetAwaiter().GetResult();
+        RunAsync(new Transfer(NotNull(request, "request"), NotNull(reply, "reply"), progress, false, cancellationToken)).GetAwaiter().GetResult();
     }
 
     /// <summary>Like <see cref="Ask(byte[])"/>, but blocks no thread.</summary>
@@ -202,7 +222,7 @@ public sealed class Zhit : IDisposable
     /// <returns>The whole reply.</returns>
     public Task<byte[]> AskAsync(byte[] request, IProgress<Progress> progress, CancellationToken cancellationToken = default(CancellationToken))
     {
-        return RunAsync(new Call(NotNull(request, "request"), progress, true, cancellationToken));
+        return RunAsync(new Transfer(NotNull(request, "request"), progress, true, cancellationToken));
     }
 
     /// <summary>Like <see cref="AskStream(Stream, Stream, IProgress{Progress}, CancellationToken)"/>, but blocks no thread.</summary>
@@ -214,21 +234,110 @@ public sealed class Zhit : IDisposable
     public Task AskAsync(
         Stream request, Stream reply, IProgress<Progress> progress = null, CancellationToken cancellationToken = default(CancellationToken))
     {
-        return RunAsync(new Call(NotNull(request, "request"), NotNull(reply, "reply"), progress, true, cancellationToken));
+        return RunAsync(new Transfer(NotNull(request, "request"), NotNull(reply, "reply"), progress, true, cancellationToken));
     }
 
-    /// <summary>Does the same as <see cref="Dispose"/>.</summary>
+    /// <summary>Calls a method of a C server, or of a Python class.</summary>
+    /// <param name="method">The name of the method.</param>
+    /// <param name="arguments">
+    /// Its arguments. These may include <see cref="Named"/> arguments and one <see cref="Stream"/>, which is sent in pieces. A
+    /// <see cref="CancellationToken"/>, an <see cref="IProgress{Progress}"/> and an <see cref="Into"/> may stand anywhere, and are not sent.
+    /// </param>
+    /// <returns>The result. Integers are <see cref="long"/>, and several results make a list.</returns>
+    /// <exception cref="Raised">The method has failed, or has refused its arguments. The Hit goes on.</exception>
+    /// <exception cref="ArgumentException">An argument cannot be sent. Nothing ran.</exception>
+    /// <exception cref="InvalidDataException">The reply does not have the format of calls.</exception>
+    /// <remarks>It also has the errors of <see cref="AskWith(byte[], IProgress{Progress}, CancellationToken)"/>.</remarks>
+    public object Call(string method, params object[] arguments)
+    {
+        return Call<object>(method, arguments);
+    }
+
+    /// <summary>Like <see cref="Call(string, object[])"/>, and converts the result with <see cref="As{T}"/>.</summary>
+    /// <typeparam name="T">The type of the result. Use a tuple for several results.</typeparam>
+    /// <param name="method">The name of the method.</param>
+    /// <param name="arguments">As for <see cref="Call(string, object[])"/>.</param>
+    /// <returns>The result.</returns>
+    /// <exception cref="InvalidCastException">The method ran, but its result does not fit into this type.</exception>
+    public T Call<T>(string method, params object[] arguments)
+    {
+        return CallMethodAsync<T>(null, method, arguments, false).GetAwaiter().GetResult();
+    }
+
+    /// <summary>Like <see cref="Call(string, object[])"/>, but blocks no thread.</summary>
+    /// <param name="method">The name of the method.</param>
+    /// <param name="arguments">As for <see cref="Call(string, object[])"/>.</param>
+    /// <returns>The result.</returns>
+    public Task<object> CallAsync(string method, params object[] arguments)
+    {
+        return CallAsync<object>(method, arguments);
+    }
+
+    /// <summary>Like <see cref="Call{T}(string, object[])"/>, but blocks no thread.</summary>
+    /// <typeparam name="T">The type of the result.</typeparam>
+    /// <param name="method">The name of the method.</param>
+    /// <param name="arguments">As for <see cref="Call(string, object[])"/>.</param>
+    /// <returns>The result.</returns>
+    public Task<T> CallAsync<T>(string method, params object[] arguments)
+    {
+        return CallMethodAsync<T>(null, method, arguments, true);
+    }
+
+    /// <summary>
+    /// Creates this page's instance of a Python class. Call it before the first method if the class takes arguments, or if the page must
+    /// wait for the end of its <c>close</c>.
+    /// </summary>
+    /// <param name="arguments">As for <see cref="Call(string, object[])"/>, but without streams.</param>
+    /// <exception cref="Raised">The class has refused. This ends the Hit, like every other error of this request.</exception>
+    public void Open(params object[] arguments)
+    {
+        OpenInstanceAsync(arguments, false).GetAwaiter().GetResult();
+    }
+
+    /// <summary>Like <see cref="Open"/>, but blocks no thread.</summary>
+    /// <param name="arguments">As for <see cref="Open"/>.</param>
+    /// <returns>A task that ends when the instance exists.</returns>
+    public Task OpenAsync(params object[] arguments)
+    {
+        return OpenInstanceAsync(arguments, true);
+    }
+
+    /// <summary>Converts a result, or a part of one. It never rounds a number.</summary>
+    /// <typeparam name="T">A number, text, handle, array, list, dictionary or tuple, among others.</typeparam>
+    /// <param name="value">A value from a server.</param>
+    /// <returns>The same value in this type.</returns>
+    /// <exception cref="InvalidCastException">The value does not fit into this type.</exception>
+    public static T As<T>(object value)
+    {
+        return Conversion.To<T>(value, "the value", "");
+    }
+
+    /// <summary>
+    /// Ends the Hit like <see cref="Dispose"/>, as a success. After <see cref="Open"/>, it throws the error of the class's <c>close</c> or
+    /// <c>__exit__</c>.
+    /// </summary>
     public void Close()
     {
-        Dispose();
+        EndAsync(true, false).GetAwaiter().GetResult();
+    }
+
+    /// <summary>Like <see cref="Close"/>, but blocks no thread.</summary>
+    /// <returns>A task that ends when the connection is closed.</returns>
+    public Task CloseAsync()
+    {
+        return EndAsync(true, true);
     }
 
     /// <summary>
     /// Ends the Hit, and frees its slot. With a ttl, the Hit waits for the next page instead. A request that still runs gets <see cref="Lost"/>.
     /// </summary>
+    /// <remarks>
+    /// After <see cref="Open"/>, it waits for the class's <c>close</c>, and ignores its error. It cannot know whether the page has
+    /// succeeded, so <c>__exit__</c> gets an exception unless <see cref="Close"/> came first.
+    /// </remarks>
     public void Dispose()
     {
-        CloseAsync(false).GetAwaiter().GetResult();
+        EndAsync(false, false).GetAwaiter().GetResult();
     }
 
 #if NET
@@ -236,7 +345,7 @@ public sealed class Zhit : IDisposable
     /// <returns>A task that ends when the connection is closed.</returns>
     public ValueTask DisposeAsync()
     {
-        return new ValueTask(CloseAsync(true));
+        return new ValueTask(EndAsync(false, true));
     }
 #endif
 
@@ -306,17 +415,79 @@ public sealed class Zhit : IDisposable
         return Regex.Replace(Encoding.UTF8.GetString(bytes, 0, end), @"[\p{Cc}\p{Zl}\p{Zp}]", " ");
     }
 
-    private static byte[] Frame(char type, byte[] payload, int offset, int length)
+    private static ArraySegment<byte> Frame(char type, byte[] payload)
     {
-        var frame = new byte[HeadBytes + length];
+        var frame = new byte[HeadBytes + payload.Length];
+        WriteHead(frame, type, payload.Length);
+        Buffer.BlockCopy(payload, 0, frame, HeadBytes, payload.Length);
+        return new ArraySegment<byte>(frame);
+    }
+
+    private static void WriteHead(byte[] frame, char type, int length)
+    {
         frame[0] = (byte)type;
         for (var i = 1; i < HeadBytes; i++)
         {
             frame[i] = unchecked((byte)(length >> (8 * (HeadBytes - 1 - i))));
         }
+    }
 
-        Buffer.BlockCopy(payload, offset, frame, HeadBytes, length);
-        return frame;
+    private static byte[] Slice(byte[] bytes, int offset, int count)
+    {
+        var slice = new byte[count];
+        Buffer.BlockCopy(bytes, offset, slice, 0, count);
+        return slice;
+    }
+
+    private static byte[] Join(List<byte[]> pieces, int count)
+    {
+        if (pieces.Count == 1)
+        {
+            return pieces[0];
+        }
+
+        var whole = new byte[count];
+        var at = 0;
+        foreach (var piece in pieces)
+        {
+            Buffer.BlockCopy(piece, 0, whole, at, piece.Length);
+            at += piece.Length;
+        }
+
+        return whole;
+    }
+
+    // Returns a long if the number fits, or else a ulong, or else null.
+    private static object ParseInteger(bool isNegative, string digits, NumberStyles style)
+    {
+        ulong size;
+        if (!ulong.TryParse(digits, style, CultureInfo.InvariantCulture, out size) || (isNegative && size > 1UL << 63))
+        {
+            return null;
+        }
+
+        return isNegative ? unchecked(-(long)size) : size <= long.MaxValue ? (long)size : (object)size;
+    }
+
+    private static object Member(IReadOnlyDictionary<string, object> members, string key)
+    {
+        object value;
+        return members.TryGetValue(key, out value) ? value : null;
+    }
+
+    private static T Expect<T>(object json, string what)
+    {
+        if (!(json is T))
+        {
+            throw InvalidReply(what + " is missing, or has a wrong type");
+        }
+
+        return (T)json;
+    }
+
+    private static InvalidDataException InvalidReply(string cause)
+    {
+        return new InvalidDataException("cannot read the reply: " + cause + "; check that the server has methods, or is a Python class");
     }
 
     private static long Number(byte[] bytes, int offset, int length)
@@ -336,15 +507,15 @@ public sealed class Zhit : IDisposable
     }
 
     // All methods with a parameter or field `isAsync` serve both kinds of calls. If it is false, they block, and return a finished task.
-    private async Task<byte[]> RunAsync(Call call)
+    private async Task<byte[]> RunAsync(Transfer transfer)
     {
-        if (call.IsAsync)
+        if (transfer.IsAsync)
         {
-            await _turn.WaitAsync(call.Token).ConfigureAwait(false);
+            await _turn.WaitAsync(transfer.Token).ConfigureAwait(false);
         }
         else
         {
-            _turn.Wait(call.Token);
+            _turn.Wait(transfer.Token);
         }
 
         var isOver = true;
@@ -353,11 +524,12 @@ public sealed class Zhit : IDisposable
         {
             ThrowIfOver();
             _asked++;
-            var failure = await AskAnyListenerAsync(call).ConfigureAwait(false);
+            transfer.HasBegun = true;
+            var failure = await AskAnyListenerAsync(transfer).ConfigureAwait(false);
             isOver = false;
-            if (failure != null && failure.Code == Cancelled && call.Token.IsCancellationRequested)
+            if (failure != null && failure.Code == Cancelled && transfer.Token.IsCancellationRequested)
             {
-                throw new OperationCanceledException(failure.Reason, failure, call.Token);
+                throw new OperationCanceledException(failure.Reason, failure, transfer.Token);
             }
 
             if (failure != null)
@@ -365,7 +537,7 @@ public sealed class Zhit : IDisposable
                 throw failure;
             }
 
-            return call.WholeReply();
+            return transfer.Reply.Whole();
         }
         finally
         {
@@ -399,19 +571,19 @@ public sealed class Zhit : IDisposable
     }
 
     // Returns null after a complete reply.
-    private Task<Failed> AskAnyListenerAsync(Call call)
+    private Task<Failed> AskAnyListenerAsync(Transfer transfer)
     {
-        return _asked == 1 ? AskFirstAsync(call) : new Exchange(this, call).RunAsync();
+        return _asked == 1 ? AskFirstAsync(transfer) : new Exchange(this, transfer).RunAsync();
     }
 
     // After Busy, nothing ran. So another listener gets the request.
-    private async Task<Failed> AskFirstAsync(Call call)
+    private async Task<Failed> AskFirstAsync(Transfer transfer)
     {
         while (true)
         {
-            await ConnectNextAsync(call.IsAsync, call.Token).ConfigureAwait(false);
-            call.KeepsPieces = _addresses.Count > 0;
-            var exchange = new Exchange(this, call);
+            await ConnectNextAsync(transfer.IsAsync, transfer.Token).ConfigureAwait(false);
+            transfer.Request.KeepsPieces = _addresses.Count > 0;
+            var exchange = new Exchange(this, transfer);
             try
             {
                 return await exchange.RunAsync().ConfigureAwait(false);
@@ -426,7 +598,7 @@ public sealed class Zhit : IDisposable
             }
 
             await exchange.AwaitSenderAsync().ConfigureAwait(false);
-            if (!call.Rewind())
+            if (!transfer.Request.Rewind())
             {
                 throw _over;
             }
@@ -467,7 +639,114 @@ public sealed class Zhit : IDisposable
         throw _over = first;
     }
 
-    private async Task CloseAsync(bool isAsync)
+    private async Task<T> CallMethodAsync<T>(Lease target, string method, object[] arguments, bool isAsync)
+    {
+        var request = new RequestWriter(this, "method", NotNull(method, "method"), target);
+        request.AddArguments(arguments);
+        var reply = await ExchangeAsync(request, isAsync).ConfigureAwait(false);
+        var value = reply.Decode("value");
+        try
+        {
+            if (request.Into != null && value is Generator)
+            {
+                throw new NotSupportedException("cannot use Into for " + method + ": the server sends no pieces; upgrade its zhit");
+            }
+
+            return Conversion.To<T>(value, "the result of ", method);
+        }
+        catch
+        {
+            reply.ReleaseHandles();
+            throw;
+        }
+    }
+
+    private async Task OpenInstanceAsync(object[] arguments, bool isAsync)
+    {
+        var request = new RequestWriter(this, "do", "open", null);
+        request.AddArguments(arguments);
+        if (request.Source != null || request.Into != null)
+        {
+            throw new ArgumentException("cannot open a class with a Stream or an Into: pass it to a method");
+        }
+
+        try
+        {
+            var reply = await ExchangeAsync(request, isAsync).ConfigureAwait(false);
+            _mustClose = reply.IsSet("close") && !_keepsSession;
+        }
+        catch
+        {
+            Abort("the class could not be opened"); // Otherwise the next call would create an instance without arguments.
+            throw;
+        }
+    }
+
+    private async Task<ReplyReader> ExchangeAsync(RequestWriter request, bool isAsync)
+    {
+        var released = _released.TakeAll();
+        var reply = new ReplyReader(this, request.Into);
+        Transfer transfer = null;
+        try
+        {
+            transfer = new Transfer(request.Finish(released), reply, request.Progress, isAsync, request.Token);
+            await RunAsync(transfer).ConfigureAwait(false);
+        }
+        catch
+        {
+            if (transfer == null || !transfer.HasBegun)
+            {
+                _released.Add(released);
+            }
+
+            throw;
+        }
+
+        reply.Finish();
+        return reply;
+    }
+
+    private async Task EndAsync(bool isSuccess, bool isAsync)
+    {
+        var mustClose = _mustClose && (isSuccess || _turn.CurrentCount > 0); // Dispose does not wait for a call that still runs.
+        _mustClose = false;
+        try
+        {
+            if (mustClose)
+            {
+                await CloseInstanceAsync(isSuccess, isAsync).ConfigureAwait(false);
+            }
+        }
+        catch (Exception error)
+        {
+            if (isSuccess || !(error is ZhitException || error is InvalidDataException))
+            {
+                throw;
+            }
+        }
+
+        await DisconnectAsync(isAsync).ConfigureAwait(false);
+    }
+
+    private async Task CloseInstanceAsync(bool isSuccess, bool isAsync)
+    {
+        var request = new RequestWriter(this, "do", "close", null);
+        if (!isSuccess)
+        {
+            request.AddRaised("the page has ended without Close");
+        }
+
+        try
+        {
+            await ExchangeAsync(request, isAsync).ConfigureAwait(false);
+        }
+        finally
+        {
+            Abort("the Hit is closed");
+        }
+    }
+
+    private async Task DisconnectAsync(bool isAsync)
     {
         var isIdle = _turn.Wait(0);
         try
@@ -476,7 +755,7 @@ public sealed class Zhit : IDisposable
             {
                 // The listener knows the session only from the options, which usually precede the first request.
                 await ConnectNextAsync(isAsync, CancellationToken.None).ConfigureAwait(false);
-                await _connection.SendLastAsync(Frame('H', _options, 0, _options.Length), isAsync).ConfigureAwait(false);
+                await _connection.SendLastAsync(Frame('H', _options), isAsync).ConfigureAwait(false);
             }
         }
         catch (IOException)
@@ -788,89 +1067,2125 @@ public sealed class Zhit : IDisposable
         public long MayHaveRun;
     }
 
-    // The arguments of one call. Cuts its request into frames, and collects its reply.
-    private sealed class Call
+    /// <summary>A method has failed with an error that has a name. The Hit goes on. The code is 70.</summary>
+    public sealed class Raised : Failed
     {
+        internal Raised(string[] names, string text, string traceback)
+            : base(MethodFailed, text.Length == 0 ? names[0] : names[0] + ": " + text)
+        {
+            Names = Array.AsReadOnly(names);
+            Text = text;
+            Traceback = traceback;
+        }
+
+        /// <summary>Gets the name of the error without its module, such as "KeyError".</summary>
+        public string Name
+        {
+            get { return Names[0]; }
+        }
+
+        /// <summary>Gets this name and the names of its base classes, nearest first.</summary>
+        public IReadOnlyList<string> Names { get; private set; }
+
+        /// <summary>Gets the server's message. <see cref="Exception.Message"/> has the name and this text.</summary>
+        public string Text { get; private set; }
+
+        /// <summary>Gets Python's traceback. It is empty for a C server.</summary>
+        public string Traceback { get; private set; }
+
+        /// <summary>Describes the error for a log.</summary>
+        /// <returns>The message, the page's stack, and the server's traceback.</returns>
+        public override string ToString()
+        {
+            return Traceback.Length == 0 ? base.ToString() : base.ToString() + Environment.NewLine + "In the server: " + Traceback;
+        }
+    }
+
+    /// <summary>An argument with the name of its parameter.</summary>
+    public sealed class Named
+    {
+        internal readonly string Name;
+        internal readonly object Value;
+
+        /// <summary>Names an argument.</summary>
+        /// <param name="name">The name of the parameter.</param>
+        /// <param name="value">The argument.</param>
+        public Named(string name, object value)
+        {
+            Name = NotNull(name, "name");
+            Value = value;
+        }
+    }
+
+    /// <summary>Among the arguments of a call, this names the stream for the pieces that the method sends.</summary>
+    public sealed class Into
+    {
+        internal readonly Stream Stream;
+
+        /// <summary>Names the stream.</summary>
+        /// <param name="stream">Gets the pieces as they arrive, and stays open. After an exception, its bytes are invalid.</param>
+        public Into(Stream stream)
+        {
+            Stream = NotNull(stream, "stream");
+            if (!stream.CanWrite)
+            {
+                throw new ArgumentException("cannot use this stream for Into: it is closed or read-only", "stream");
+            }
+        }
+    }
+
+    /// <summary>An object that stays in the server, until you dispose of it or the page ends. It can be an argument in the same Hit.</summary>
+    public sealed class Handle : IDisposable
+    {
+        internal readonly Lease Lease;
+
+        internal Handle(Lease lease, string name)
+        {
+            Lease = lease;
+            Name = name;
+        }
+
+        /// <summary>Gets the name of the object's type without its module.</summary>
+        public string Name { get; private set; }
+
+        /// <summary>Like <see cref="Zhit.Call(string, object[])"/>, for a method of this object.</summary>
+        /// <param name="method">The name of the method.</param>
+        /// <param name="arguments">Its arguments.</param>
+        /// <returns>The result.</returns>
+        public object Call(string method, params object[] arguments)
+        {
+            return Call<object>(method, arguments);
+        }
+
+        /// <summary>Like <see cref="Zhit.Call{T}(string, object[])"/>, for a method of this object.</summary>
+        /// <typeparam name="T">The type of the result.</typeparam>
+        /// <param name="method">The name of the method.</param>
+        /// <param name="arguments">Its arguments.</param>
+        /// <returns>The result.</returns>
+        public T Call<T>(string method, params object[] arguments)
+        {
+            return Lease.Hit.CallMethodAsync<T>(Lease, method, arguments, false).GetAwaiter().GetResult();
+        }
+
+        /// <summary>Like <see cref="Call(string, object[])"/>, but blocks no thread.</summary>
+        /// <param name="method">The name of the method.</param>
+        /// <param name="arguments">Its arguments.</param>
+        /// <returns>The result.</returns>
+        public Task<object> CallAsync(string method, params object[] arguments)
+        {
+            return CallAsync<object>(method, arguments);
+        }
+
+        /// <summary>Like <see cref="Call{T}(string, object[])"/>, but blocks no thread.</summary>
+        /// <typeparam name="T">The type of the result.</typeparam>
+        /// <param name="method">The name of the method.</param>
+        /// <param name="arguments">Its arguments.</param>
+        /// <returns>The result.</returns>
+        public Task<T> CallAsync<T>(string method, params object[] arguments)
+        {
+            return Lease.Hit.CallMethodAsync<T>(Lease, method, arguments, true);
+        }
+
+        /// <summary>Releases the object with the next call. It sends nothing itself, and never blocks.</summary>
+        public void Dispose()
+        {
+            Lease.Release();
+        }
+    }
+
+    /// <summary>A generator of Python that stays in the server. Each item takes one request. You can read it only once.</summary>
+    public sealed class Generator : IDisposable
+    {
+        private readonly Lease _lease;
+        private bool _isDone;
+
+        internal Generator(Lease lease)
+        {
+            _lease = lease;
+        }
+
+        /// <summary>Gets the last item. After the end, it gets the value that the generator has returned.</summary>
+        public object Current { get; private set; }
+
+        /// <summary>Reads the remaining items. The end of the loop disposes of the generator.</summary>
+        /// <typeparam name="T">The type of the items.</typeparam>
+        /// <param name="cancellationToken">Asks the server to stop.</param>
+        /// <returns>The items.</returns>
+        public IEnumerable<T> Items<T>(CancellationToken cancellationToken = default(CancellationToken))
+        {
+            using (this)
+            {
+                while (StepAsync(false, cancellationToken).GetAwaiter().GetResult())
+                {
+                    yield return CurrentAs<T>();
+                }
+            }
+        }
+
+#if NET
+        /// <summary>Like <see cref="Items{T}"/>, for <c>await foreach</c>. Pass a token with <c>WithCancellation</c>.</summary>
+        /// <typeparam name="T">The type of the items.</typeparam>
+        /// <returns>The items.</returns>
+        public IAsyncEnumerable<T> ItemsAsync<T>()
+        {
+            return new AsyncItems<T>(this, CancellationToken.None);
+        }
+#endif
+
+        /// <summary>Reads the next item into <see cref="Current"/>, and blocks no thread.</summary>
+        /// <param name="cancellationToken">Asks the server to stop.</param>
+        /// <returns>False at the end.</returns>
+        public Task<bool> MoveNextAsync(CancellationToken cancellationToken = default(CancellationToken))
+        {
+            return StepAsync(true, cancellationToken);
+        }
+
+        /// <summary>Releases the generator with the next call.</summary>
+        public void Dispose()
+        {
+            _lease.Release();
+        }
+
+        private T CurrentAs<T>()
+        {
+            return Conversion.To<T>(Current, "the item of a generator", "");
+        }
+
+        private async Task<bool> StepAsync(bool isAsync, CancellationToken token)
+        {
+            if (_isDone)
+            {
+                return false;
+            }
+
+            var request = new RequestWriter(_lease.Hit, "do", "next", _lease) { Token = token };
+            var reply = await _lease.Hit.ExchangeAsync(request, isAsync).ConfigureAwait(false);
+            _isDone = reply.IsSet("done");
+            if (_isDone)
+            {
+                Dispose();
+            }
+
+            Current = reply.Decode("value");
+            return !_isDone;
+        }
+
+#if NET
+        private sealed class AsyncItems<T> : IAsyncEnumerable<T>, IAsyncEnumerator<T>
+        {
+            private readonly Generator _generator;
+            private readonly CancellationToken _token;
+
+            public AsyncItems(Generator generator, CancellationToken token)
+            {
+                _generator = generator;
+                _token = token;
+            }
+
+            public T Current
+            {
+                get { return _generator.CurrentAs<T>(); }
+            }
+
+            public IAsyncEnumerator<T> GetAsyncEnumerator(CancellationToken cancellationToken)
+            {
+                return new AsyncItems<T>(_generator, cancellationToken);
+            }
+
+            public ValueTask<bool> MoveNextAsync()
+            {
+                return new ValueTask<bool>(_generator.MoveNextAsync(_token));
+            }
+
+            public ValueTask DisposeAsync()
+            {
+                _generator.Dispose();
+                return default(ValueTask);
+            }
+        }
+#endif
+    }
+
+    /// <summary>A value of Python that has no exact type in .NET, such as a tuple or a dataclass. As an argument, it goes back unchanged.</summary>
+    public sealed class Marker
+    {
+        internal Marker(string kind, object value, Dictionary<string, object> details)
+        {
+            Kind = kind;
+            Value = value;
+            Details = details;
+        }
+
+        /// <summary>Gets the name of the marker in the format of calls, such as "date".</summary>
+        public string Kind { get; private set; }
+
+        /// <summary>Gets its content.</summary>
+        public object Value { get; private set; }
+
+        /// <summary>Gets its other keys, such as "class" or "shape".</summary>
+        public IReadOnlyDictionary<string, object> Details { get; private set; }
+    }
+
+    // The number of a handle or generator in its Hit.
+    internal sealed class Lease
+    {
+        public readonly Zhit Hit;
+
+        private readonly long _number;
+        private int _isReleased;
+
+        public Lease(Zhit hit, long number)
+        {
+            Hit = hit;
+            _number = number;
+        }
+
+        public long NumberIn(Zhit hit)
+        {
+            if (hit != Hit)
+            {
+                throw new ArgumentException("cannot send this handle: it belongs to another Hit");
+            }
+
+            if (_isReleased != 0)
+            {
+                throw new ObjectDisposedException(null, "cannot use this handle or generator after its Dispose");
+            }
+
+            return _number;
+        }
+
+        public void Release()
+        {
+            if (Interlocked.Exchange(ref _isReleased, 1) == 0)
+            {
+                Hit._released.Add(new[] { _number });
+            }
+        }
+    }
+
+    // The numbers that the next call releases.
+    private sealed class Releases
+    {
+        private readonly List<long> _numbers = new List<long>();
+
+        public void Add(long[] numbers)
+        {
+            lock (_numbers)
+            {
+                _numbers.AddRange(numbers);
+            }
+        }
+
+        public long[] TakeAll()
+        {
+            lock (_numbers)
+            {
+                var all = _numbers.Count == 0 ? Array.Empty<long>() : _numbers.ToArray();
+                _numbers.Clear();
+                return all;
+            }
+        }
+    }
+
+    // The line of a request, as JSON in UTF-8.
+    private sealed class JsonWriter
+    {
+        private const int FirstBytes = 128;
+
+        private byte[] _bytes = new byte[FirstBytes];
+        private int _count;
+
+        public ArraySegment<byte> Bytes
+        {
+            get { return new ArraySegment<byte>(_bytes, 0, _count); }
+        }
+
+        public JsonWriter Raw(string ascii)
+        {
+            Reserve(ascii.Length);
+            foreach (var letter in ascii)
+            {
+                _bytes[_count++] = (byte)letter;
+            }
+
+            return this;
+        }
+
+        // Writes a comma, unless an array or object has just begun.
+        public JsonWriter Next()
+        {
+            return _bytes[_count - 1] == '[' || _bytes[_count - 1] == '{' ? this : Raw(",");
+        }
+
+        public JsonWriter Integer(long number)
+        {
+            return Raw(number.ToString(CultureInfo.InvariantCulture));
+        }
+
+        public JsonWriter Finite(double number)
+        {
+            if (number == 0)
+            {
+                return Raw(BitConverter.DoubleToInt64Bits(number) < 0 ? "-0.0" : "0.0"); // .NET Framework omits this sign.
+            }
+#if NET
+            var text = number.ToString("R", CultureInfo.InvariantCulture);
+#else
+            var text = number.ToString("G17", CultureInfo.InvariantCulture); // Here, "R" can lose the last bit.
+#endif
+            return Raw(text).Raw(text.IndexOf('.') < 0 && text.IndexOf('E') < 0 ? ".0" : "");
+        }
+
+        public JsonWriter Text(string text)
+        {
+            Raw("\"");
+            var start = 0;
+            for (var i = 0; i < text.Length; i++)
+            {
+                var letter = text[i];
+                if (char.IsSurrogatePair(text, i))
+                {
+                    i++;
+                }
+                else if (letter < ' ' || letter == '"' || letter == '\\' || char.IsSurrogate(letter))
+                {
+                    Utf8(text, start, i - start);
+                    Raw("\\u").Raw(((int)letter).ToString("x4", CultureInfo.InvariantCulture));
+                    start = i + 1;
+                }
+            }
+
+            Utf8(text, start, text.Length - start);
+            return Raw("\"");
+        }
+
+        private void Utf8(string text, int start, int count)
+        {
+            Reserve(3L * count);
+            _count += Encoding.UTF8.GetBytes(text, start, count, _bytes, _count);
+        }
+
+        private void Reserve(long count)
+        {
+            if (_count + count > MaxLineBytes)
+            {
+                throw new ArgumentException(
+                    "cannot send the arguments: their JSON exceeds " + MaxLineBytes + " bytes (MaxLineBytes); use byte[], double[] or a Stream");
+            }
+
+            if (_count + count > _bytes.Length)
+            {
+                Array.Resize(ref _bytes, (int)Math.Min(2 * (_count + count), MaxLineBytes));
+            }
+        }
+    }
+
+    // Turns the arguments of a call into a request.
+    private sealed class RequestWriter
+    {
+        private const long MaxPlainInteger = (1L << 53) - 1;
+        private const int LongTextChars = 16384; // Longer text travels in a buffer.
+
+        private readonly Zhit _hit;
+        private readonly string _name;
+        private readonly JsonWriter _json = new JsonWriter();
+        private List<Array> _buffers;
+        private long _bufferBytes;
+        private bool _hasToken;
+        private int _position; // Of the argument that is being written, from 1.
+
+        public RequestWriter(Zhit hit, string key, string name, Lease target)
+        {
+            _hit = hit;
+            _name = name;
+            _json.Raw("{\"").Raw(key).Raw("\":").Text(name);
+            if (target != null)
+            {
+                _json.Raw(",\"object\":").Integer(target.NumberIn(hit));
+            }
+        }
+
+        public Stream Source { get; private set; }
+
+        public Into Into { get; private set; }
+
+        public IProgress<Progress> Progress { get; private set; }
+
+        public CancellationToken Token { get; set; }
+
+        public void AddArguments(object[] arguments)
+        {
+            if (arguments == null || arguments.GetType() != typeof(object[]))
+            {
+                arguments = new object[] { arguments }; // `params` has spread a single null or string[].
+            }
+
+            var hasNames = false;
+            _json.Raw(",\"args\":[");
+            for (_position = 1; _position <= arguments.Length; _position++)
+            {
+                var argument = arguments[_position - 1];
+                hasNames |= argument is Named;
+                if (!(argument is Named) && !TakeOption(argument))
+                {
+                    _json.Next();
+                    WriteArgument(argument);
+                }
+            }
+
+            _json.Raw("]");
+            if (hasNames)
+            {
+                AddNamed(arguments);
+            }
+        }
+
+        public void AddRaised(string message)
+        {
+            _json.Raw(",\"raised\":{\"classes\":[\"builtins:RuntimeError\",\"builtins:Exception\"],\"traceback\":\"\",\"attributes\":{}");
+            _json.Raw(",\"message\":").Text(message).Raw(",\"args\":[").Text(message).Raw("]}");
+        }
+
+        public Outgoing Finish(long[] released)
+        {
+            _json.Raw(Into == null ? ",\"accept\":[\"ndarray\"]" : ",\"accept\":[\"ndarray\",\"pieces\"]");
+            if (released.Length > 0)
+            {
+                AddNumbers("release", released);
+            }
+
+            if (_buffers != null)
+            {
+                AddNumbers("buffers", _buffers.Select(buffer => (long)Buffer.ByteLength(buffer)));
+            }
+
+            return new Outgoing(_json.Raw("}\n").Bytes, _buffers, Source, Source != null);
+        }
+
+        private void AddNumbers(string key, IEnumerable<long> numbers)
+        {
+            _json.Next().Text(key).Raw(":[");
+            foreach (var number in numbers)
+            {
+                _json.Next().Integer(number);
+            }
+
+            _json.Raw("]");
+        }
+
+        private void AddNamed(object[] arguments)
+        {
+            var names = new HashSet<string>();
+            _json.Raw(",\"kwargs\":{");
+            for (_position = 1; _position <= arguments.Length; _position++)
+            {
+                var named = arguments[_position - 1] as Named;
+                if (named == null)
+                {
+                    continue;
+                }
+
+                if (named.Name == "$" || !names.Add(named.Name))
+                {
+                    throw Refusal("the name " + named.Name + " is invalid, or appears twice");
+                }
+
+                _json.Next().Text(named.Name).Raw(":");
+                WriteArgument(named.Value);
+            }
+
+            _json.Raw("}");
+        }
+
+        // Returns whether the argument is meant for this client, and not for the method.
+        private bool TakeOption(object argument)
+        {
+            if (argument is CancellationToken)
+            {
+                RefuseSecond(_hasToken, "CancellationToken");
+                _hasToken = true;
+                Token = (CancellationToken)argument;
+            }
+            else if (argument is Into)
+            {
+                RefuseSecond(Into != null, "Into");
+                Into = (Into)argument;
+            }
+            else if (!(argument is ValueType || argument is string) && argument is IProgress<Progress>)
+            {
+                RefuseSecond(Progress != null, "IProgress");
+                Progress = (IProgress<Progress>)argument;
+            }
+            else
+            {
+                return false;
+            }
+
+            return true;
+        }
+
+        private void RefuseSecond(bool hasFirst, string type)
+        {
+            if (hasFirst)
+            {
+                throw Refusal("a call takes only one " + type);
+            }
+        }
+
+        private void WriteArgument(object argument)
+        {
+            var stream = argument as Stream;
+            if (stream == null)
+            {
+                Write(argument, 0);
+                return;
+            }
+
+            RefuseSecond(Source != null, "Stream to send; to receive into a stream, pass new Zhit.Into(stream)");
+            if (!stream.CanRead)
+            {
+                throw Refusal("the stream is closed or write-only; to receive into it, pass new Zhit.Into(stream)");
+            }
+
+            Source = stream;
+            Begin("stream").Raw("0}");
+        }
+
+        private void Write(object value, int depth)
+        {
+            var culture = CultureInfo.InvariantCulture;
+            switch (value is DBNull ? TypeCode.Empty : Convert.GetTypeCode(value))
+            {
+                case TypeCode.Empty:
+                    _json.Raw("null");
+                    break;
+                case TypeCode.Boolean:
+                    _json.Raw(Convert.ToBoolean(value, culture) ? "true" : "false");
+                    break;
+                case TypeCode.Char:
+                case TypeCode.String:
+                    WriteText(Convert.ToString(value, culture));
+                    break;
+                case TypeCode.Single:
+                case TypeCode.Double:
+                    WriteDouble(Convert.ToDouble(value, culture));
+                    break;
+                case TypeCode.UInt64:
+                    WriteInteger(false, Convert.ToUInt64(value, culture));
+                    break;
+                case TypeCode.Decimal:
+                    Begin("decimal").Text(Convert.ToString(value, culture)).Raw("}");
+                    break;
+                case TypeCode.DateTime:
+                    Begin("datetime").Text(Times.Format(Convert.ToDateTime(value, culture))).Raw("}");
+                    break;
+                case TypeCode.Object:
+                    WriteObject(value, depth);
+                    break;
+                default:
+                    var number = Convert.ToInt64(value, culture);
+                    WriteInteger(number < 0, unchecked((ulong)(number < 0 ? -number : number)));
+                    break;
+            }
+        }
+
+        private void WriteObject(object value, int depth)
+        {
+            var type = value.GetType(); // For `is`, a uint[] would count as an int[].
+            if (type == typeof(byte[]))
+            {
+                Begin("bytes").Integer(AddBuffer((Array)value, 1)).Raw("}");
+            }
+            else if (type == typeof(Handle))
+            {
+                Begin("handle").Integer(((Handle)value).Lease.NumberIn(_hit)).Raw("}");
+            }
+            else if (Dtype.OfArray(type) != null)
+            {
+                WriteNumbers((Array)value, Dtype.OfArray(type));
+            }
+            else if (type == typeof(Marker))
+            {
+                WriteMarker((Marker)value, depth);
+            }
+            else if (type == typeof(Guid))
+            {
+                Begin("uuid").Text(value.ToString()).Raw("}");
+            }
+            else if (type == typeof(DateTimeOffset))
+            {
+                Begin("datetime").Text(Times.Format((DateTimeOffset)value)).Raw("}");
+            }
+            else if (type == typeof(TimeSpan))
+            {
+                WriteMarker(Times.ToMarker((TimeSpan)value), depth);
+            }
+            else
+            {
+                WriteCollection(value, depth);
+            }
+        }
+
+        private void WriteCollection(object value, int depth)
+        {
+            if (value is IDictionary)
+            {
+                WriteDictionary(Conversion.PairsOf(value), depth);
+            }
+            else if (value is ArraySegment<byte>)
+            {
+                Write(((ArraySegment<byte>)value).ToArray(), depth);
+            }
+            else if (value is Array && ((Array)value).Rank > 1)
+            {
+                throw Refusal("the array has several dimensions; use an array of arrays");
+            }
+            else if (value is IEnumerable)
+            {
+                WriteList((IEnumerable)value, depth);
+            }
+            else if (TupleType.Of(value.GetType()) != null)
+            {
+                Begin("tuple");
+                WriteList(TupleType.Of(value.GetType()).ItemsOf(value), depth);
+                _json.Raw("}");
+            }
+            else if (value is Stream || value is Into || value is Named || value is CancellationToken)
+            {
+                throw Refusal("a " + value.GetType().Name + " cannot be a part of another value; pass it as an argument of its own");
+            }
+            else
+            {
+                throw Refusal("its type is " + value.GetType() + "; use numbers, text, byte[], handles, lists, dictionaries or tuples");
+            }
+        }
+
+        private void WriteInteger(bool isNegative, ulong size)
+        {
+            if (size <= MaxPlainInteger)
+            {
+                _json.Integer(isNegative ? -(long)size : (long)size);
+            }
+            else
+            {
+                Begin("int").Text((isNegative ? "-" : "") + size.ToString("x", CultureInfo.InvariantCulture)).Raw("}");
+            }
+        }
+
+        private void WriteDouble(double number)
+        {
+            if (double.IsNaN(number) || double.IsInfinity(number))
+            {
+                Begin("float").Text(double.IsNaN(number) ? "nan" : number > 0 ? "inf" : "-inf").Raw("}");
+            }
+            else
+            {
+                _json.Finite(number);
+            }
+        }
+
+        private void WriteText(string text)
+        {
+            if (text.Length > LongTextChars)
+            {
+                Begin("str").Integer(AddBuffer(LooseUtf8.Encode(text), 1)).Raw("}");
+            }
+            else
+            {
+                _json.Text(text);
+            }
+        }
+
+        private void WriteNumbers(Array numbers, Dtype dtype)
+        {
+            Begin("ndarray").Integer(AddBuffer(numbers, dtype.Size));
+            _json.Raw(",\"dtype\":").Text(dtype.Name).Raw(",\"shape\":[").Integer(numbers.Length).Raw("]}");
+        }
+
+        private void WriteList(IEnumerable items, int depth)
+        {
+            CheckDepth(depth);
+            _json.Raw("[");
+            foreach (var item in items)
+            {
+                _json.Next();
+                Write(item, depth + 1);
+            }
+
+            _json.Raw("]");
+        }
+
+        private void WriteDictionary(List<KeyValuePair<object, object>> pairs, int depth)
+        {
+            CheckDepth(depth);
+            if (pairs.TrueForAll(pair => pair.Key is string && (string)pair.Key != "$"))
+            {
+                _json.Raw("{");
+                foreach (var pair in pairs)
+                {
+                    _json.Next().Text((string)pair.Key).Raw(":");
+                    Write(pair.Value, depth + 1);
+                }
+
+                _json.Raw("}");
+                return;
+            }
+
+            Begin("dict").Raw("[");
+            foreach (var pair in pairs)
+            {
+                _json.Next();
+                WriteList(new[] { pair.Key, pair.Value }, depth);
+            }
+
+            _json.Raw("]}");
+        }
+
+        private void WriteMarker(Marker marker, int depth)
+        {
+            if (marker.Kind == "dict")
+            {
+                WriteDictionary(Conversion.PairsOf(marker), depth);
+                return;
+            }
+
+            Begin(marker.Kind);
+            if (marker.Value is byte[])
+            {
+                _json.Integer(AddBuffer((byte[])marker.Value, 1));
+            }
+            else if (marker.Value is string)
+            {
+                _json.Text((string)marker.Value);
+            }
+            else
+            {
+                Write(marker.Value, depth);
+            }
+
+            foreach (var detail in marker.Details)
+            {
+                _json.Next().Text(detail.Key).Raw(":");
+                Write(detail.Value, depth);
+            }
+
+            _json.Raw("}");
+        }
+
+        // Writes a marker up to its content.
+        private JsonWriter Begin(string kind)
+        {
+            return _json.Raw("{\"$\":\"").Raw(kind).Raw("\",\"v\":");
+        }
+
+        // Returns the index of the buffer.
+        private int AddBuffer(Array items, int itemBytes)
+        {
+            _buffers = _buffers ?? new List<Array>();
+            _buffers.Add(items);
+            _bufferBytes += items.LongLength * itemBytes;
+            if (_bufferBytes > MaxBufferBytes || _buffers.Count > MaxBuffers)
+            {
+                throw Refusal(
+                    "a call has at most " + MaxBuffers + " arrays (MaxBuffers) with " + MaxBufferBytes + " bytes (MaxBufferBytes); use a Stream");
+            }
+
+            return _buffers.Count - 1;
+        }
+
+        private void CheckDepth(int depth)
+        {
+            if (depth >= MaxDepth)
+            {
+                throw Refusal("it contains itself, or is nested more than " + MaxDepth + " deep (MaxDepth)");
+            }
+        }
+
+        private ArgumentException Refusal(string cause)
+        {
+            return new ArgumentException("cannot send argument " + _position + " of " + _name + ": " + cause);
+        }
+    }
+
+    // Parses the line of a reply into null, bool, long, ulong, double, string, List<object> and Dictionary<string, object>.
+    private struct JsonReader
+    {
+        private const int MaxLineDepth = (3 * MaxDepth) + 10; // A marker needs up to three levels of brackets.
+        private const int SafeDigits = 18; // So many digits always fit into a long.
+
+        private readonly byte[] _bytes;
+        private readonly int _start;
+        private readonly int _end;
+        private int _at;
+
+        private JsonReader(byte[] bytes, int start, int count)
+        {
+            _bytes = bytes;
+            _start = _at = start;
+            _end = start + count;
+        }
+
+        private int Current
+        {
+            get { return _at < _end ? _bytes[_at] : -1; }
+        }
+
+        public static Dictionary<string, object> ReadLine(byte[] bytes, int start, int count)
+        {
+            var reader = new JsonReader(bytes, start, count);
+            reader.Expect('{');
+            var line = reader.ReadObject(1);
+            reader.SkipSpace();
+            if (reader.Current >= 0)
+            {
+                throw reader.Unexpected();
+            }
+
+            return line;
+        }
+
+        private object Read(int depth)
+        {
+            if (depth > MaxLineDepth)
+            {
+                throw InvalidReply("it has more than " + MaxLineDepth + " levels of brackets");
+            }
+
+            SkipSpace();
+            switch (Current)
+            {
+                case '{':
+                    _at++;
+                    return ReadObject(depth + 1);
+                case '[':
+                    _at++;
+                    return ReadArray(depth + 1);
+                case '"':
+                    return ReadText();
+                case 't':
+                    return ReadWord("true", true);
+                case 'f':
+                    return ReadWord("false", false);
+                case 'n':
+                    return ReadWord("null", null);
+                default:
+                    return ReadNumber();
+            }
+        }
+
+        private Dictionary<string, object> ReadObject(int depth)
+        {
+            var members = new Dictionary<string, object>();
+            for (var isFirst = true; HasItem('}', isFirst); isFirst = false)
+            {
+                var key = ReadText();
+                Expect(':');
+                members[key] = Read(depth);
+            }
+
+            return members;
+        }
+
+        private List<object> ReadArray(int depth)
+        {
+            var items = new List<object>();
+            while (HasItem(']', items.Count == 0))
+            {
+                items.Add(Read(depth));
+            }
+
+            return items;
+        }
+
+        // Reads the closing bracket, or else the comma before the next item.
+        private bool HasItem(char closing, bool isFirst)
+        {
+            SkipSpace();
+            if (Skip(closing))
+            {
+                return false;
+            }
+
+            if (!isFirst)
+            {
+                Expect(',');
+            }
+
+            return true;
+        }
+
+        private object ReadWord(string word, object value)
+        {
+            foreach (var letter in word)
+            {
+                if (!Skip(letter))
+                {
+                    throw Unexpected();
+                }
+            }
+
+            return value;
+        }
+
+        private string ReadText()
+        {
+            Expect('"');
+            var run = ReadUnescaped();
+            if (Skip('"'))
+            {
+                return run;
+            }
+
+            var text = new StringBuilder(run);
+            while (Skip('\\'))
+            {
+                text.Append(ReadEscape()).Append(ReadUnescaped());
+            }
+
+            if (!Skip('"'))
+            {
+                throw Unexpected();
+            }
+
+            return text.ToString();
+        }
+
+        private string ReadUnescaped()
+        {
+            var start = _at;
+            while (Current >= ' ' && Current != '"' && Current != '\\')
+            {
+                _at++;
+            }
+
+            return LooseUtf8.Decode(_bytes, start, _at - start);
+        }
+
+        private char ReadEscape()
+        {
+            if (!Skip('u'))
+            {
+                return "\"\\/\b\f\n\r\t"[ReadOneOf("\"\\/bfnrt")];
+            }
+
+            var code = 0;
+            for (var i = 0; i < 4; i++)
+            {
+                var digit = ReadOneOf("0123456789abcdefABCDEF");
+                code = (16 * code) + (digit < 16 ? digit : digit - 6);
+            }
+
+            return (char)code;
+        }
+
+        private int ReadOneOf(string letters)
+        {
+            var index = Current < 0 ? -1 : letters.IndexOf((char)Current);
+            if (index < 0)
+            {
+                throw Unexpected();
+            }
+
+            _at++;
+            return index;
+        }
+
+        private object ReadNumber()
+        {
+            var isNegative = Skip('-');
+            var start = _at;
+            var size = ReadDigits();
+            var endOfInteger = _at;
+            if (Skip('.'))
+            {
+                ReadDigits();
+            }
+
+            if (Skip('e') || Skip('E'))
+            {
+                _at += Current == '+' || Current == '-' ? 1 : 0;
+                ReadDigits();
+            }
+
+            if (_at == endOfInteger && _at - start <= SafeDigits)
+            {
+                return isNegative ? -size : size;
+            }
+
+            var text = Encoding.ASCII.GetString(_bytes, start, _at - start);
+            object number = null;
+            double real;
+            if (_at == endOfInteger)
+            {
+                number = ParseInteger(isNegative, text, NumberStyles.None);
+            }
+            else if (double.TryParse(text, NumberStyles.Float, CultureInfo.InvariantCulture, out real) && !double.IsInfinity(real))
+            {
+                number = isNegative ? -real : real; // Mono would parse -0.0 as 0.
+            }
+
+            if (number == null)
+            {
+                throw InvalidReply("the number at byte " + (start - _start) + " is too large");
+            }
+
+            return number;
+        }
+
+        // Returns the value of the digits, which is right for up to SafeDigits.
+        private long ReadDigits()
+        {
+            var start = _at;
+            long value = 0;
+            while (Current >= '0' && Current <= '9')
+            {
+                value = unchecked((10 * value) + (_bytes[_at++] - '0'));
+            }
+
+            if (_at == start)
+            {
+                throw Unexpected();
+            }
+
+            return value;
+        }
+
+        private void SkipSpace()
+        {
+            while (Current == ' ' || Current == '\t' || Current == '\r')
+            {
+                _at++;
+            }
+        }
+
+        private bool Skip(char letter)
+        {
+            var isThere = Current == letter;
+            _at += isThere ? 1 : 0;
+            return isThere;
+        }
+
+        private void Expect(char letter)
+        {
+            SkipSpace();
+            if (!Skip(letter))
+            {
+                throw Unexpected();
+            }
+        }
+
+        private InvalidDataException Unexpected()
+        {
+            return InvalidReply("its line is not a JSON object, at byte " + (_at - _start));
+        }
+    }
+
+    // UTF-8 in which a lone surrogate has three bytes, as with Python's surrogatepass.
+    private static class LooseUtf8
+    {
+        private static readonly UTF8Encoding Strict = new UTF8Encoding(false, true);
+
+        public static byte[] Encode(string text)
+        {
+            var bytes = Encoding.UTF8.GetBytes(text); // The replacement of a lone surrogate also has three bytes.
+            for (int i = 0, at = 0; i < text.Length && bytes.Length > text.Length; i++)
+            {
+                var letter = text[i];
+                if (char.IsSurrogatePair(text, i))
+                {
+                    i++;
+                    at += 4;
+                }
+                else if (char.IsSurrogate(letter))
+                {
+                    bytes[at++] = 0xED;
+                    bytes[at++] = (byte)(0x80 | ((letter >> 6) & 0x3F));
+                    bytes[at++] = (byte)(0x80 | (letter & 0x3F));
+                }
+                else
+                {
+                    at += letter < 0x80 ? 1 : letter < 0x800 ? 2 : 3;
+                }
+            }
+
+            return bytes;
+        }
+
+        public static string Decode(byte[] bytes, int start, int count)
+        {
+            StringBuilder text = null;
+            var end = start + count;
+            try
+            {
+                for (var at = start; at + 2 < end; at++)
+                {
+                    if (bytes[at] == 0xED && (bytes[at + 1] & 0xE0) == 0xA0 && (bytes[at + 2] & 0xC0) == 0x80)
+                    {
+                        text = (text ?? new StringBuilder()).Append(Strict.GetString(bytes, start, at - start));
+                        text.Append((char)(0xD000 | ((bytes[at + 1] & 0x3F) << 6) | (bytes[at + 2] & 0x3F)));
+                        start = at + 3;
+                    }
+                }
+
+                var rest = Strict.GetString(bytes, start, end - start);
+                return text == null ? rest : text.Append(rest).ToString();
+            }
+            catch (DecoderFallbackException)
+            {
+                throw InvalidReply("its text is not UTF-8");
+            }
+        }
+    }
+
+    // Reads the reply to a call as it arrives: any pieces, then the line, and then its buffers.
+    private sealed class ReplyReader : Incoming
+    {
+        private readonly Zhit _hit;
+        private readonly Into _into;
+        private List<byte[]> _lineParts; // The start of a line that is incomplete.
+        private int _lineBytes;
+        private long _pieceBytes; // The rest of the current piece.
+        private Dictionary<string, object> _line;
+        private byte[][] _buffers = Array.Empty<byte[]>();
+        private int _fullBuffers;
+        private int _filledBytes; // In the first buffer that is not full.
+        private InvalidDataException _error; // The rest of an invalid reply is skipped, so that the Hit can go on.
+        private ValueReader _values;
+
+        public ReplyReader(Zhit hit, Into into)
+        {
+            _hit = hit;
+            _into = into;
+        }
+
+        public override async Task AddAsync(byte[] bytes, int offset, int count, Transfer transfer)
+        {
+            for (int taken; count > 0 && _error == null; offset += taken, count -= taken)
+            {
+                if (_pieceBytes == 0)
+                {
+                    taken = AddToMessage(bytes, offset, count);
+                    continue;
+                }
+
+                taken = (int)Math.Min(_pieceBytes, count);
+                _pieceBytes -= taken;
+                await transfer.WriteAsync(_into.Stream, bytes, offset, taken).ConfigureAwait(false);
+            }
+        }
+
+        // Throws if the reply is invalid, or has an error.
+        public void Finish()
+        {
+            if (_error != null)
+            {
+                throw _error;
+            }
+
+            if (_line == null || _fullBuffers < _buffers.Length)
+            {
+                throw InvalidReply("it ends too early");
+            }
+
+            _values = new ValueReader(_hit, _buffers);
+            if (_line.ContainsKey("error"))
+            {
+                throw _values.ReadError(_line["error"]);
+            }
+        }
+
+        public bool IsSet(string key)
+        {
+            return true.Equals(Member(_line, key));
+        }
+
+        public object Decode(string key)
+        {
+            try
+            {
+                if (!_line.ContainsKey(key))
+                {
+                    throw InvalidReply("it has no key " + key);
+                }
+
+                return _values.Read(_line[key], 0);
+            }
+            catch (InvalidDataException)
+            {
+                ReleaseHandles();
+                throw;
+            }
+        }
+
+        public void ReleaseHandles()
+        {
+            _values.ReleaseHandles();
+        }
+
+        // Returns how many bytes it has taken.
+        private int AddToMessage(byte[] bytes, int offset, int count)
+        {
+            try
+            {
+                return _line == null ? AddToLine(bytes, offset, count) : AddToBuffer(bytes, offset, count);
+            }
+            catch (InvalidDataException error)
+            {
+                _error = error;
+                return count;
+            }
+        }
+
+        private int AddToLine(byte[] bytes, int offset, int count)
+        {
+            var feed = Array.IndexOf(bytes, (byte)'\n', offset, count);
+            var length = feed < 0 ? count : feed - offset;
+            if (feed >= 0 && _lineParts == null)
+            {
+                Begin(JsonReader.ReadLine(bytes, offset, length));
+                return length + 1;
+            }
+
+            _lineBytes += length;
+            if (_lineBytes > MaxLineBytes)
+            {
+                throw InvalidReply("its line has more than " + MaxLineBytes + " bytes (MaxLineBytes)");
+            }
+
+            _lineParts = _lineParts ?? new List<byte[]>();
+            _lineParts.Add(Slice(bytes, offset, length));
+            if (feed < 0)
+            {
+                return count;
+            }
+
+            Begin(JsonReader.ReadLine(Join(_lineParts, _lineBytes), 0, _lineBytes));
+            _lineParts = null;
+            _lineBytes = 0;
+            return length + 1;
+        }
+
+        // Prepares for the bytes that follow a line.
+        private void Begin(Dictionary<string, object> line)
+        {
+            if (_into != null && line.ContainsKey("piece"))
+            {
+                _pieceBytes = Size(line["piece"]);
+                return;
+            }
+
+            _line = line;
+            if (!line.ContainsKey("buffers"))
+            {
+                return;
+            }
+
+            var sizes = Expect<List<object>>(line["buffers"], "the list of buffers").ConvertAll(Size);
+            if (sizes.Count > MaxBuffers || sizes.Sum(size => (decimal)size) > MaxBufferBytes)
+            {
+                throw InvalidReply("it exceeds " + MaxBuffers + " buffers (MaxBuffers) or " + MaxBufferBytes + " bytes (MaxBufferBytes); use Into");
+            }
+
+            _buffers = sizes.Select(size => new byte[size]).ToArray();
+            SkipFullBuffers();
+        }
+
+        private static long Size(object size)
+        {
+            if (!(size is long) || (long)size < 0)
+            {
+                throw InvalidReply("the size of a piece or buffer is invalid");
+            }
+
+            return (long)size;
+        }
+
+        private int AddToBuffer(byte[] bytes, int offset, int count)
+        {
+            if (_fullBuffers == _buffers.Length)
+            {
+                throw InvalidReply("it has more bytes than its line announces");
+            }
+
+            var taken = Math.Min(count, _buffers[_fullBuffers].Length - _filledBytes);
+            Buffer.BlockCopy(bytes, offset, _buffers[_fullBuffers], _filledBytes, taken);
+            _filledBytes += taken;
+            SkipFullBuffers();
+            return taken;
+        }
+
+        private void SkipFullBuffers()
+        {
+            while (_fullBuffers < _buffers.Length && _filledBytes == _buffers[_fullBuffers].Length)
+            {
+                _fullBuffers++;
+                _filledBytes = 0;
+            }
+        }
+    }
+
+    // Replaces the markers in the JSON of one reply with their values.
+    private sealed class ValueReader
+    {
+        private static readonly HashSet<string> OtherKinds = new HashSet<string>(
+            "complex fraction decimal uuid date time datetime timedelta path enum dataclass namedtuple".Split(' '));
+
+        private readonly Zhit _hit;
+        private readonly byte[][] _buffers;
+        private List<Lease> _leases;
+
+        public ValueReader(Zhit hit, byte[][] buffers)
+        {
+            _hit = hit;
+            _buffers = buffers;
+        }
+
+        public object Read(object json, int depth)
+        {
+            var items = json as List<object>;
+            var members = json as Dictionary<string, object>;
+            if (members != null && members.ContainsKey("$"))
+            {
+                return ReadMarker(members, depth);
+            }
+
+            if ((items != null || members != null) && depth >= MaxDepth)
+            {
+                throw InvalidReply("a value is nested more than " + MaxDepth + " deep (MaxDepth)");
+            }
+
+            for (var i = 0; items != null && i < items.Count; i++)
+            {
+                items[i] = Read(items[i], depth + 1);
+            }
+
+            return members == null ? json : ReadMembers(members, depth + 1);
+        }
+
+        public Raised ReadError(object json)
+        {
+            var error = Expect<Dictionary<string, object>>(json, "the error");
+            var classes = Expect<List<object>>(Member(error, "classes"), "the list of the error's classes");
+            if (classes.Count == 0)
+            {
+                throw InvalidReply("the error has no class");
+            }
+
+            return new Raised(
+                classes.Select(WithoutModule).ToArray(),
+                Expect<string>(Read(Member(error, "message") ?? "", 0), "the error's message"),
+                Expect<string>(Read(Member(error, "traceback") ?? "", 0), "the traceback"));
+        }
+
+        // The caller never gets these handles, so it cannot dispose of them.
+        public void ReleaseHandles()
+        {
+            if (_leases != null)
+            {
+                _leases.ForEach(lease => lease.Release());
+            }
+        }
+
+        private static string WithoutModule(object json)
+        {
+            var name = Expect<string>(json, "the name of a class");
+            return name.Substring(name.IndexOf(':') + 1);
+        }
+
+        private static object ReadInteger(string text)
+        {
+            if (!Regex.IsMatch(text, @"\A-?[0-9a-fA-F]+\z"))
+            {
+                throw InvalidReply("the marker int is not hexadecimal");
+            }
+
+            return ParseInteger(text[0] == '-', text.TrimStart('-'), NumberStyles.AllowHexSpecifier)
+                ?? new Marker("int", text, new Dictionary<string, object>());
+        }
+
+        private static double ReadFloat(string text)
+        {
+            if (text != "nan" && text != "inf" && text != "-inf")
+            {
+                throw InvalidReply("the marker float is not nan, inf or -inf");
+            }
+
+            return text == "nan" ? double.NaN : text == "inf" ? double.PositiveInfinity : double.NegativeInfinity;
+        }
+
+        private Dictionary<string, object> ReadMembers(Dictionary<string, object> members, int depth)
+        {
+            return members.ToDictionary(member => member.Key, member => Read(member.Value, depth));
+        }
+
+        private object ReadMarker(Dictionary<string, object> marker, int depth)
+        {
+            var kind = Expect<string>(marker["$"], "the name of a marker");
+            var content = Member(marker, "v");
+            if (content == null)
+            {
+                throw InvalidReply("the marker " + kind + " has no content");
+            }
+
+            marker.Remove("$");
+            marker.Remove("v");
+            switch (kind)
+            {
+                case "bytes":
+                case "bytearray":
+                    return TakeBuffer(content);
+                case "str":
+                    var bytes = TakeBuffer(content);
+                    return LooseUtf8.Decode(bytes, 0, bytes.Length);
+                case "int":
+                    return ReadInteger(Expect<string>(content, "the marker int"));
+                case "float":
+                    return ReadFloat(Expect<string>(content, "the marker float"));
+                case "handle":
+                    return new Handle(TakeLease(content), WithoutModule(Member(marker, "class") ?? ""));
+                case "generator":
+                    return new Generator(TakeLease(content));
+                case "dict":
+                    return ReadPairs(Expect<List<object>>(content, "the marker dict"), depth);
+                case "ndarray":
+                case "npscalar":
+                    return Dtype.Read(new Marker(kind, TakeBuffer(content), ReadMembers(marker, depth)));
+                case "tuple":
+                case "set":
+                case "frozenset":
+                    return new Marker(kind, Read(Expect<List<object>>(content, "a tuple or set"), depth), ReadMembers(marker, depth));
+                default:
+                    if (!OtherKinds.Contains(kind))
+                    {
+                        throw InvalidReply("the marker " + kind + " is unknown");
+                    }
+
+                    return new Marker(kind, Read(content, depth), ReadMembers(marker, depth));
+            }
+        }
+
+        private object ReadPairs(List<object> json, int depth)
+        {
+            var pairs = json.ConvertAll(item => ReadPair(item, depth));
+            if (pairs.Exists(pair => pair.Key == null))
+            {
+                return new Marker("dict", pairs, new Dictionary<string, object>()); // A Dictionary cannot have the key null.
+            }
+
+            var dictionary = new Dictionary<object, object>();
+            pairs.ForEach(pair => dictionary[pair.Key] = pair.Value);
+            return dictionary;
+        }
+
+        private KeyValuePair<object, object> ReadPair(object json, int depth)
+        {
+            var pair = Read(json, depth) as List<object>;
+            if (pair == null || pair.Count != 2)
+            {
+                throw InvalidReply("an item of the marker dict is not a pair");
+            }
+
+            return new KeyValuePair<object, object>(pair[0], pair[1]);
+        }
+
+        private byte[] TakeBuffer(object json)
+        {
+            var index = Expect<long>(json, "the index of a buffer");
+            if (index < 0 || index >= _buffers.Length || _buffers[index] == null)
+            {
+                throw InvalidReply("the buffer " + index + " is missing, or is used twice");
+            }
+
+            var buffer = _buffers[index];
+            _buffers[index] = null;
+            return buffer;
+        }
+
+        private Lease TakeLease(object json)
+        {
+            var lease = new Lease(_hit, Expect<long>(json, "the number of a handle"));
+            _leases = _leases ?? new List<Lease>();
+            _leases.Add(lease);
+            return lease;
+        }
+    }
+
+    // A type of the items in the markers ndarray and npscalar.
+    private sealed class Dtype
+    {
+        public readonly string Name;
+        public readonly int Size;
+
+        private static readonly Dtype[] All =
+        {
+            new Dtype("<i4", typeof(int[])), new Dtype("<i8", typeof(long[])), new Dtype("<f8", typeof(double[])),
+            new Dtype("|i1", typeof(sbyte[])), new Dtype("<i2", typeof(short[])), new Dtype("<f4", typeof(float[])),
+            new Dtype("|u1", typeof(byte[])), new Dtype("<u2", typeof(ushort[])), new Dtype("<u4", typeof(uint[])),
+            new Dtype("<u8", typeof(ulong[])), new Dtype("|b1", typeof(bool[])),
+        };
+
+        private readonly Type _array;
+
+        private Dtype(string name, Type array)
+        {
+            Name = name;
+            Size = name[2] - '0';
+            _array = array;
+        }
+
+        // Returns null unless arrays of this type travel as raw buffers.
+        public static Dtype OfArray(Type type)
+        {
+            var isRaw = BitConverter.IsLittleEndian && (type == typeof(int[]) || type == typeof(long[]) || type == typeof(double[]));
+            return isRaw ? Array.Find(All, dtype => dtype._array == type) : null;
+        }
+
+        // Returns an array if this would go back as the same marker. Otherwise it returns the marker.
+        public static object Read(Marker marker)
+        {
+            var dtype = Of(marker);
+            return dtype != null && marker.Kind == "ndarray" && OfArray(dtype._array) != null ? dtype.Copy(marker) : (object)marker;
+        }
+
+        // Returns the number or array in a marker, or else the marker.
+        public static object Unpack(Marker marker)
+        {
+            var dtype = Of(marker);
+            return dtype == null ? marker : marker.Kind == "ndarray" ? dtype.Copy(marker) : dtype.Copy(marker).GetValue(0);
+        }
+
+        // Returns null for other types of items, and for several dimensions.
+        private static Dtype Of(Marker marker)
+        {
+            var name = Member(marker.Details, "dtype");
+            var dtype = Array.Find(All, one => one.Name.Equals(name as string, StringComparison.Ordinal));
+            var shape = marker.Kind == "ndarray" ? Expect<List<object>>(Member(marker.Details, "shape"), "the shape of an array") : null;
+            if (dtype == null || (shape != null && shape.Count != 1))
+            {
+                return null;
+            }
+
+            var count = shape == null ? 1 : Expect<long>(shape[0], "the length of an array");
+            if (((byte[])marker.Value).Length != (decimal)count * dtype.Size)
+            {
+                throw InvalidReply("the buffer of an array does not match its shape");
+            }
+
+            return dtype;
+        }
+
+        private Array Copy(Marker marker)
+        {
+            var bytes = (byte[])marker.Value;
+            if (!BitConverter.IsLittleEndian)
+            {
+                bytes = bytes.Select((unused, at) => bytes[at ^ (Size - 1)]).ToArray();
+            }
+
+            var items = Array.CreateInstance(_array.GetElementType(), bytes.Length / Size);
+            Buffer.BlockCopy(bytes, 0, items, 0, bytes.Length);
+            return items;
+        }
+    }
+
+    // A Tuple or ValueTuple. .NET Framework 4.6.2 has ValueTuple only in a package, so this class knows both by their names.
+    private sealed class TupleType
+    {
+        public readonly Type[] ItemTypes;
+
+        private const int DirectItems = 7; // Further items are in the tuple Rest.
+
+        private static readonly ConcurrentDictionary<Type, TupleType> Known = new ConcurrentDictionary<Type, TupleType>();
+
+        private readonly Type _type;
+        private readonly ConstructorInfo _constructor;
+        private readonly TupleType _rest;
+
+        private TupleType(Type type)
+        {
+            var parts = type.GetGenericArguments();
+            _type = type;
+            _constructor = type.GetConstructor(parts);
+            _rest = parts.Length > DirectItems ? Of(parts[DirectItems]) : null;
+            ItemTypes = _rest == null ? parts : parts.Take(DirectItems).Concat(_rest.ItemTypes).ToArray();
+        }
+
+        // Returns null for other types.
+        public static TupleType Of(Type type)
+        {
+            return Known.GetOrAdd(type, one => Regex.IsMatch(one.FullName, @"\ASystem\.(Value)?Tuple`\d\[.*\]\]\z") ? new TupleType(one) : null);
+        }
+
+        public object Create(object[] items)
+        {
+            if (_rest != null)
+            {
+                items = items.Take(DirectItems).Concat(new[] { _rest.Create(items.Skip(DirectItems).ToArray()) }).ToArray();
+            }
+
+            return _constructor.Invoke(items);
+        }
+
+        public IEnumerable<object> ItemsOf(object tuple)
+        {
+            var items = Enumerable.Range(1, Math.Min(ItemTypes.Length, DirectItems)).Select(number => Get(tuple, "Item" + number));
+            return _rest == null ? items : items.Concat(_rest.ItemsOf(Get(tuple, "Rest")));
+        }
+
+        private object Get(object tuple, string name)
+        {
+            return _type.IsValueType ? _type.GetField(name).GetValue(tuple) : _type.GetProperty(name).GetValue(tuple);
+        }
+    }
+
+    // The markers datetime, date and timedelta. Python has only microseconds, so a sender drops the last digit of the ticks.
+    private static class Times
+    {
+        private const long TicksPerMicrosecond = 10;
+        private const string Seconds = "yyyy-MM-dd'T'HH:mm:ss";
+
+        private static readonly string[] WithOffset = { Seconds + ".FFFFFFzzz" };
+        private static readonly string[] WithoutOffset = { Seconds + ".FFFFFF", "yyyy-MM-dd" };
+
+        public static string Format(DateTime time)
+        {
+            if (time.Kind != DateTimeKind.Unspecified)
+            {
+                return Format(new DateTimeOffset(time));
+            }
+
+            var hasFraction = time.Ticks % TimeSpan.TicksPerSecond >= TicksPerMicrosecond;
+            return time.ToString(hasFraction ? Seconds + ".ffffff" : Seconds, CultureInfo.InvariantCulture);
+        }
+
+        public static string Format(DateTimeOffset time)
+        {
+            return Format(time.DateTime) + time.ToString("zzz", CultureInfo.InvariantCulture);
+        }
+
+        public static Marker ToMarker(TimeSpan time)
+        {
+            var rest = time.Ticks % TimeSpan.TicksPerDay;
+            var days = (time.Ticks / TimeSpan.TicksPerDay) - (rest < 0 ? 1 : 0);
+            rest += rest < 0 ? TimeSpan.TicksPerDay : 0;
+            var parts = new List<long> { days, rest / TimeSpan.TicksPerSecond, rest % TimeSpan.TicksPerSecond / TicksPerMicrosecond };
+            return new Marker("timedelta", parts, new Dictionary<string, object>());
+        }
+
+        public static TimeSpan ToTimeSpan(long[] parts)
+        {
+            return new TimeSpan(checked((parts[0] * TimeSpan.TicksPerDay) + (parts[1] * TimeSpan.TicksPerSecond) + (parts[2] * TicksPerMicrosecond)));
+        }
+
+        // Returns null if the text does not fit. A time with an offset becomes a DateTime in UTC.
+        public static object Parse(string text, Type type)
+        {
+            var culture = CultureInfo.InvariantCulture;
+            DateTimeOffset moment;
+            if (DateTimeOffset.TryParseExact(text, WithOffset, culture, DateTimeStyles.None, out moment))
+            {
+                return type == typeof(DateTime) ? moment.UtcDateTime : (object)moment;
+            }
+
+            DateTime time;
+            return type == typeof(DateTime) && DateTime.TryParseExact(text, WithoutOffset, culture, DateTimeStyles.None, out time) ? (object)time : null;
+        }
+    }
+
+    // Converts results to the types that the caller has asked for.
+    private static class Conversion
+    {
+        public static T To<T>(object value, string what, string name)
+        {
+            try
+            {
+                return value is T ? (T)value : (T)To(value, typeof(T));
+            }
+            catch (InvalidCastException error)
+            {
+                throw new InvalidCastException("cannot convert " + what + name + ": " + error.Message);
+            }
+        }
+
+        // Returns null unless the value is a dictionary, or has fields.
+        public static List<KeyValuePair<object, object>> PairsOf(object value)
+        {
+            var content = value is Marker ? ((Marker)value).Value : value;
+            var dictionary = content as IDictionary;
+            if (dictionary == null)
+            {
+                return content as List<KeyValuePair<object, object>>;
+            }
+
+            var pairs = new List<KeyValuePair<object, object>>(dictionary.Count);
+            foreach (DictionaryEntry entry in dictionary)
+            {
+                pairs.Add(new KeyValuePair<object, object>(entry.Key, entry.Value));
+            }
+
+            return pairs;
+        }
+
+        private static object To(object value, Type type)
+        {
+            if (value == null && (!type.IsValueType || Nullable.GetUnderlyingType(type) != null))
+            {
+                return null;
+            }
+
+            object converted;
+            try
+            {
+                converted = value == null ? null : TryTo(value, Nullable.GetUnderlyingType(type) ?? type);
+            }
+            catch (OverflowException)
+            {
+                converted = null;
+            }
+
+            if (converted == null)
+            {
+                throw new InvalidCastException(Describe(value) + " does not fit into " + type);
+            }
+
+            return converted;
+        }
+
+        // This and the following methods return null if the value does not fit.
+        private static object TryTo(object value, Type type)
+        {
+            var from = value.GetType();
+            if (from == type || (!type.IsValueType && !from.IsArray && type.IsAssignableFrom(from)) || type == typeof(object))
+            {
+                return value;
+            }
+
+            if (value is Marker)
+            {
+                return FromMarker((Marker)value, type);
+            }
+
+            if (value is IList)
+            {
+                return FromList((IList)value, type);
+            }
+
+            return value is IDictionary ? FromPairs(PairsOf(value), type) : from.IsPrimitive && !(value is bool) ? FromNumber(value, type) : null;
+        }
+
+        private static object FromNumber(object number, Type type)
+        {
+            var culture = CultureInfo.InvariantCulture;
+            var code = Type.GetTypeCode(type);
+            var isInteger = !(number is double || number is float);
+            if (code == TypeCode.Double || code == TypeCode.Single)
+            {
+                var real = Convert.ToDouble(number, culture);
+                var isExact = (!isInteger || IsExact(real, Convert.ToDecimal(number, culture)))
+                    && (code == TypeCode.Double || real.Equals((double)(float)real));
+                return isExact ? Convert.ChangeType(real, code, culture) : null;
+            }
+
+            if (!isInteger || !((code >= TypeCode.SByte && code <= TypeCode.UInt64) || code == TypeCode.Decimal))
+            {
+                return null;
+            }
+
+            var integer = Convert.ChangeType(number, code, culture);
+            return type.IsEnum ? Enum.ToObject(type, integer) : integer;
+        }
+
+        private static bool IsExact(double real, decimal integer)
+        {
+            return real < 0 ? checked((long)real) == integer : checked((ulong)real) == integer;
+        }
+
+        private static object FromMarker(Marker marker, Type type)
+        {
+            var text = marker.Value as string;
+            var items = marker.Value as List<object>;
+            switch (marker.Kind)
+            {
+                case "tuple":
+                case "set":
+                case "frozenset":
+                    return TryTo(items, type);
+                case "dict":
+                case "dataclass":
+                case "namedtuple":
+                    return FromFields(marker, type);
+                case "ndarray":
+                case "npscalar":
+                    var numbers = Dtype.Unpack(marker);
+                    return numbers == marker ? null : TryTo(numbers, type);
+                case "decimal":
+                    return type == typeof(decimal) && text != null ? ParseDecimal(text) : null;
+                case "uuid":
+                    Guid guid;
+                    return type == typeof(Guid) && Guid.TryParse(text, out guid) ? (object)guid : null;
+                case "date":
+                case "datetime":
+                    return type == typeof(DateTime) || type == typeof(DateTimeOffset) ? Times.Parse(text, type) : null;
+                case "timedelta":
+                    var isSpan = type == typeof(TimeSpan) && items != null && items.Count == 3;
+                    return isSpan ? (object)Times.ToTimeSpan((long[])To(items, typeof(long[]))) : null;
+                case "path":
+                    return type == typeof(string) ? text : null;
+                default:
+                    return null;
+            }
+        }
+
+        private static object ParseDecimal(string text)
+        {
+            Func<string, string> digits = written => Regex.Replace(written, "[eE].*|[^0-9]", "").Trim('0');
+            decimal number;
+            var isExact = decimal.TryParse(text, NumberStyles.Float, CultureInfo.InvariantCulture, out number)
+                && digits(number.ToString(CultureInfo.InvariantCulture)) == digits(text);
+            return isExact ? (object)number : null;
+        }
+
+        private static object FromFields(Marker marker, Type type)
+        {
+            var pairs = PairsOf(marker);
+            if (pairs == null)
+            {
+                return null;
+            }
+
+            return FromPairs(pairs, type) ?? (marker.Kind == "dict" ? null : FromList(pairs.ConvertAll(pair => pair.Value), type));
+        }
+
+        private static object FromList(IList items, Type type)
+        {
+            if (type.IsArray)
+            {
+                return type.GetArrayRank() == 1 ? ToArray(items, type.GetElementType()) : null;
+            }
+
+            var tuple = TupleType.Of(type);
+            if (tuple != null)
+            {
+                return items.Count == tuple.ItemTypes.Length ? ToTuple(items, tuple) : null;
+            }
+
+            var list = Implement(type, typeof(List<>)) ?? Implement(type, typeof(HashSet<>));
+            return list == null ? null : Activator.CreateInstance(list, new object[] { ToArray(items, type.GetGenericArguments()[0]) });
+        }
+
+        private static Array ToArray(IList items, Type itemType)
+        {
+            var array = Array.CreateInstance(itemType, items.Count);
+            for (var i = 0; i < items.Count; i++)
+            {
+                array.SetValue(ToItem(items[i], itemType, i), i);
+            }
+
+            return array;
+        }
+
+        private static object ToTuple(IList items, TupleType tuple)
+        {
+            var converted = new object[items.Count];
+            for (var i = 0; i < items.Count; i++)
+            {
+                converted[i] = ToItem(items[i], tuple.ItemTypes[i], i);
+            }
+
+            return tuple.Create(converted);
+        }
+
+        private static IDictionary FromPairs(List<KeyValuePair<object, object>> pairs, Type type)
+        {
+            var concrete = Implement(type, typeof(Dictionary<,>));
+            if (concrete == null)
+            {
+                return null;
+            }
+
+            var types = type.GetGenericArguments();
+            var dictionary = (IDictionary)Activator.CreateInstance(concrete);
+            foreach (var pair in pairs)
+            {
+                var key = To(pair.Key, types[0]);
+                if (key == null || dictionary.Contains(key))
+                {
+                    return null;
+                }
+
+                dictionary.Add(key, ToItem(pair.Value, types[1], key));
+            }
+
+            return dictionary;
+        }
+
+        private static object ToItem<TKey>(object item, Type type, TKey key)
+        {
+            try
+            {
+                return To(item, type);
+            }
+            catch (InvalidCastException error)
+            {
+                throw new InvalidCastException("in item " + key + ", " + error.Message);
+            }
+        }
+
+        // Returns the collection with the type arguments of `wanted`, if it is a `wanted`.
+        private static Type Implement(Type wanted, Type collection)
+        {
+            var arguments = wanted.GetGenericArguments();
+            var concrete = arguments.Length == collection.GetGenericArguments().Length ? collection.MakeGenericType(arguments) : null;
+            return wanted.IsAssignableFrom(concrete) ? concrete : null;
+        }
+
+        private static string Describe(object value)
+        {
+            if (value is Marker)
+            {
+                return "this " + ((Marker)value).Kind;
+            }
+
+            if (value is ICollection)
+            {
+                return (value is IDictionary ? "a dictionary of " : "a list of ") + ((ICollection)value).Count + " items";
+            }
+
+            var number = value is ValueType ? " " + Convert.ToString(value, CultureInfo.InvariantCulture) : "";
+            return value == null ? "null" : "the " + value.GetType().Name + number;
+        }
+    }
+
+    // One request, the receiver of its reply, and the caller's options.
+    private sealed class Transfer
+    {
+        public readonly Outgoing Request;
+        public readonly Incoming Reply;
         public readonly IProgress<Progress> Progress;
         public readonly CancellationToken Token;
         public readonly bool IsAsync;
 
-        private readonly byte[] _bytes;
-        private readonly Stream _source;
-        private readonly Stream _sink;
-        private readonly byte[] _piece;
-        private readonly List<byte[]> _kept; // The frames of a stream, for the next listener.
-        private readonly List<byte[]> _replyPieces;
-        private long _keptBytes;
-        private int _position; // In _bytes, or in _kept.
-        private int _replyBytes;
-
-        public Call(byte[] request, IProgress<Progress> progress, bool isAsync, CancellationToken token)
-            : this(progress, isAsync, token)
+        public Transfer(Outgoing request, Incoming reply, IProgress<Progress> progress, bool isAsync, CancellationToken token)
         {
-            _bytes = request;
-            _replyPieces = new List<byte[]>(1);
-        }
-
-        public Call(Stream request, Stream reply, IProgress<Progress> progress, bool isAsync, CancellationToken token)
-            : this(progress, isAsync, token)
-        {
-            _source = request;
-            _sink = reply;
-            _piece = new byte[PieceBytes];
-            _kept = new List<byte[]>();
-        }
-
-        private Call(IProgress<Progress> progress, bool isAsync, CancellationToken token)
-        {
+            Request = request;
+            Reply = reply;
             Progress = progress;
             IsAsync = isAsync;
             Token = token;
+        }
+
+        public Transfer(byte[] request, IProgress<Progress> progress, bool isAsync, CancellationToken token)
+            : this(new Outgoing(new ArraySegment<byte>(request), null, null, false), new ArrayReply(), progress, isAsync, token)
+        {
+        }
+
+        public Transfer(Stream request, Stream reply, IProgress<Progress> progress, bool isAsync, CancellationToken token)
+            : this(new Outgoing(default(ArraySegment<byte>), null, request, false), new StreamReply(reply), progress, isAsync, token)
+        {
+        }
+
+        public bool HasBegun { get; set; }
+
+        public Task WriteAsync(Stream sink, byte[] bytes, int offset, int count)
+        {
+            if (IsAsync)
+            {
+                return sink.WriteAsync(bytes, offset, count, Token);
+            }
+
+            sink.Write(bytes, offset, count);
+            return Task.CompletedTask;
+        }
+    }
+
+    // Cuts a request into frames: its first bytes, then its buffers, and then its stream. Each frame is valid until the next one.
+    private sealed class Outgoing
+    {
+        private readonly ArraySegment<byte> _first;
+        private readonly List<Array> _buffers;
+        private readonly Stream _source;
+        private readonly long _arrayBytes;
+        private readonly byte[] _frame;
+        private readonly List<byte[]> _kept; // The frames of a stream, for the next listener.
+        private long _keptBytes;
+        private int _keptPosition;
+        private long _sentArrayBytes;
+        private int _part; // 0 for the first bytes, and from 1 for the buffers.
+        private int _position; // In this part.
+        private volatile bool _isCutByCancel;
+
+        public Outgoing(ArraySegment<byte> first, List<Array> buffers, Stream source, bool isCutByCancel)
+        {
+            _first = first;
+            _buffers = buffers;
+            _source = source;
+            _isCutByCancel = isCutByCancel;
+            _arrayBytes = first.Count + (buffers == null ? 0 : buffers.Sum(buffer => (long)Buffer.ByteLength(buffer)));
+            _frame = new byte[HeadBytes + (IsShort ? _arrayBytes : PieceBytes)];
+            _kept = source == null ? null : new List<byte[]>();
         }
 
         public bool KeepsPieces { get; set; }
 
         public bool IsShort
         {
-            get { return _bytes != null && _bytes.Length <= PieceBytes; }
+            get { return _source == null && _arrayBytes <= PieceBytes; }
         }
 
-        public bool IsStreamed
+        public bool IsAtStream
         {
-            get { return _source != null; }
+            get { return _source != null && _sentArrayBytes == _arrayBytes; }
+        }
+
+        // True for the stream of a call, until it has been read to its end.
+        public bool IsCutByCancel
+        {
+            get { return _isCutByCancel; }
         }
 
         // Returns false if the request cannot be sent again.
         public bool Rewind()
         {
-            _position = 0;
+            _sentArrayBytes = _keptPosition = _part = _position = 0;
             return KeepsPieces;
         }
 
-        public byte[] NextFrameOfArray()
+        public ArraySegment<byte> NextFrameOfArrays()
         {
-            var count = Math.Min(_bytes.Length - _position, PieceBytes);
-            _position += count;
-            return Frame(_position == _bytes.Length ? 'E' : 'D', _bytes, _position - count, count);
-        }
-
-        public async Task<byte[]> NextFrameOfStreamAsync()
-        {
-            if (_position < _kept.Count)
+            var count = (int)Math.Min(_arrayBytes - _sentArrayBytes, PieceBytes);
+            for (var filled = 0; filled < count;)
             {
-                return _kept[_position++];
+                filled += CopyFromPart(HeadBytes + filled, count - filled);
             }
 
-            var count = IsAsync
-                ? await _source.ReadAsync(_piece, 0, _piece.Length, Token).ConfigureAwait(false)
-                : _source.Read(_piece, 0, _piece.Length);
-            var frame = Frame(count == 0 ? 'E' : 'D', _piece, 0, count);
+            _sentArrayBytes += count;
+            return Seal(_source == null && _sentArrayBytes == _arrayBytes ? 'E' : 'D', count);
+        }
+
+        public async Task<ArraySegment<byte>> NextFrameOfStreamAsync(bool isAsync, CancellationToken token)
+        {
+            if (_keptPosition < _kept.Count)
+            {
+                return new ArraySegment<byte>(_kept[_keptPosition++]);
+            }
+
+            var count = isAsync
+                ? await _source.ReadAsync(_frame, HeadBytes, PieceBytes, token).ConfigureAwait(false)
+                : _source.Read(_frame, HeadBytes, PieceBytes);
+            if (_isCutByCancel)
+            {
+                token.ThrowIfCancellationRequested(); // The stream may have ended only because the page is cancelled.
+                _isCutByCancel = count > 0;
+            }
+
+            var frame = Seal(count == 0 ? 'E' : 'D', count);
             _keptBytes += count;
             KeepsPieces &= _keptBytes <= MaxReplayBytes;
             if (KeepsPieces)
             {
-                _kept.Add(frame);
-                _position++;
+                _kept.Add(Slice(_frame, 0, frame.Count));
+                _keptPosition++;
             }
             else
             {
@@ -880,48 +3195,77 @@ public sealed class Zhit : IDisposable
             return frame;
         }
 
-        public bool HasRoomFor(long count)
+        // Returns how many bytes it has copied into the frame.
+        private int CopyFromPart(int offset, int room)
         {
-            return count <= MaxReplyBytes - _replyBytes || IsStreamed;
+            var part = _part == 0 ? _first.Array : _buffers[_part - 1];
+            var left = (_part == 0 ? _first.Count : Buffer.ByteLength(part)) - _position;
+            var count = Math.Min(left, room);
+            Buffer.BlockCopy(part, _position, _frame, offset, count);
+            _position = count == left ? 0 : _position + count;
+            _part += count == left ? 1 : 0;
+            return count;
         }
 
-        public Task AddToReplyAsync(byte[] bytes, int offset, int count)
+        private ArraySegment<byte> Seal(char type, int length)
         {
-            if (!IsStreamed)
-            {
-                var piece = new byte[count];
-                Buffer.BlockCopy(bytes, offset, piece, 0, count);
-                _replyPieces.Add(piece);
-                _replyBytes += count;
-            }
-            else if (IsAsync)
-            {
-                return _sink.WriteAsync(bytes, offset, count, Token);
-            }
-            else
-            {
-                _sink.Write(bytes, offset, count);
-            }
+            WriteHead(_frame, type, length);
+            return new ArraySegment<byte>(_frame, 0, HeadBytes + length);
+        }
+    }
 
+    // Takes the bytes of a reply as they arrive.
+    private abstract class Incoming
+    {
+        public abstract Task AddAsync(byte[] bytes, int offset, int count, Transfer transfer);
+
+        public virtual bool HasRoomFor(long count)
+        {
+            return true;
+        }
+
+        // Returns null unless the caller wants an array.
+        public virtual byte[] Whole()
+        {
+            return null;
+        }
+    }
+
+    private sealed class ArrayReply : Incoming
+    {
+        private readonly List<byte[]> _pieces = new List<byte[]>(1);
+        private int _count;
+
+        public override Task AddAsync(byte[] bytes, int offset, int count, Transfer transfer)
+        {
+            _pieces.Add(Slice(bytes, offset, count));
+            _count += count;
             return Task.CompletedTask;
         }
 
-        public byte[] WholeReply()
+        public override bool HasRoomFor(long count)
         {
-            if (IsStreamed || _replyPieces.Count == 1)
-            {
-                return IsStreamed ? null : _replyPieces[0];
-            }
+            return count <= MaxReplyBytes - _count;
+        }
 
-            var whole = new byte[_replyBytes];
-            var at = 0;
-            foreach (var piece in _replyPieces)
-            {
-                Buffer.BlockCopy(piece, 0, whole, at, piece.Length);
-                at += piece.Length;
-            }
+        public override byte[] Whole()
+        {
+            return Join(_pieces, _count);
+        }
+    }
 
-            return whole;
+    private sealed class StreamReply : Incoming
+    {
+        private readonly Stream _sink;
+
+        public StreamReply(Stream sink)
+        {
+            _sink = sink;
+        }
+
+        public override Task AddAsync(byte[] bytes, int offset, int count, Transfer transfer)
+        {
+            return transfer.WriteAsync(_sink, bytes, offset, count);
         }
     }
 
@@ -929,17 +3273,17 @@ public sealed class Zhit : IDisposable
     private sealed class Exchange
     {
         private readonly Zhit _hit;
-        private readonly Call _call;
+        private readonly Transfer _transfer;
         private readonly Connection _link;
         private readonly long _number;
         private Task _sender = Task.CompletedTask; // Writes the request, and then the frame C if there is one.
         private volatile ExceptionDispatchInfo _requestError;
         private bool _hasSent;
 
-        public Exchange(Zhit hit, Call call)
+        public Exchange(Zhit hit, Transfer transfer)
         {
             _hit = hit;
-            _call = call;
+            _transfer = transfer;
             _link = hit._connection;
             _number = hit._asked;
         }
@@ -959,10 +3303,10 @@ public sealed class Zhit : IDisposable
                 _sender = StartSender();
             }
 
-            using (var limit = _call.Token.CanBeCanceled ? new Timer(GiveUp) : null)
+            using (var limit = _transfer.Token.CanBeCanceled ? new Timer(GiveUp) : null)
             {
                 Failed failure;
-                using (limit == null ? default(CancellationTokenRegistration) : _call.Token.Register(Cancel, limit))
+                using (limit == null ? default(CancellationTokenRegistration) : _transfer.Token.Register(Cancel, limit))
                 {
                     failure = await ReceiveAsync().ConfigureAwait(false);
                     await AwaitSenderAsync().ConfigureAwait(false);
@@ -977,7 +3321,7 @@ public sealed class Zhit : IDisposable
         public async Task AwaitSenderAsync()
         {
             var sender = _sender;
-            if (!sender.IsCompleted && _call.IsAsync)
+            if (!sender.IsCompleted && _transfer.IsAsync)
             {
                 await Task.WhenAny(sender, _hit._aborted.Task).ConfigureAwait(false);
             }
@@ -993,12 +3337,12 @@ public sealed class Zhit : IDisposable
         // The server may answer before it has read the whole request. So a long request is written while the reply is read.
         private Task StartSender()
         {
-            if (_call.IsShort)
+            if (_transfer.Request.IsShort)
             {
                 return SendAsync();
             }
 
-            var options = _call.IsAsync ? TaskCreationOptions.None : TaskCreationOptions.LongRunning;
+            var options = _transfer.IsAsync ? TaskCreationOptions.None : TaskCreationOptions.LongRunning;
             return Task.Factory.StartNew<Task>(SendAsync, CancellationToken.None, options, TaskScheduler.Default).Unwrap();
         }
 
@@ -1008,11 +3352,13 @@ public sealed class Zhit : IDisposable
             {
                 var options = _hit._options;
                 var goesOn = _number > 1 || options.Length == 0
-                    || await _link.TryWriteAsync(Frame('H', options, 0, options.Length), _call.IsAsync).ConfigureAwait(false);
+                    || await _link.TryWriteAsync(Frame('H', options), _transfer.IsAsync).ConfigureAwait(false);
                 while (goesOn)
                 {
-                    var frame = _call.IsStreamed ? await _call.NextFrameOfStreamAsync().ConfigureAwait(false) : _call.NextFrameOfArray();
-                    goesOn = await _link.TryWriteAsync(frame, _call.IsAsync).ConfigureAwait(false) && frame[0] != 'E';
+                    var frame = _transfer.Request.IsAtStream
+                        ? await _transfer.Request.NextFrameOfStreamAsync(_transfer.IsAsync, _transfer.Token).ConfigureAwait(false)
+                        : _transfer.Request.NextFrameOfArrays();
+                    goesOn = await _link.TryWriteAsync(frame, _transfer.IsAsync).ConfigureAwait(false) && frame.Array[0] != 'E';
                 }
             }
             catch (Exception error)
@@ -1024,9 +3370,15 @@ public sealed class Zhit : IDisposable
 
         private void Cancel(object limit)
         {
+            if (_transfer.Request.IsCutByCancel)
+            {
+                _hit.Abort("the call was cancelled during its upload"); // C may only follow E, and E would make the stream whole.
+                return;
+            }
+
             ((Timer)limit).Change(CancelMilliseconds, Timeout.Infinite);
-            var frame = Frame('C', BitConverter.GetBytes(IPAddress.HostToNetworkOrder(_number)), 0, sizeof(long));
-            _sender = _sender.ContinueWith(sent => _link.TryWriteAsync(frame, _call.IsAsync), TaskScheduler.Default).Unwrap();
+            var frame = Frame('C', BitConverter.GetBytes(IPAddress.HostToNetworkOrder(_number)));
+            _sender = _sender.ContinueWith(sent => _link.TryWriteAsync(frame, _transfer.IsAsync), TaskScheduler.Default).Unwrap();
         }
 
         private void GiveUp(object unused)
@@ -1038,15 +3390,15 @@ public sealed class Zhit : IDisposable
         {
             while (true)
             {
-                Check(await _link.FillAsync(HeadBytes, _call.IsAsync).ConfigureAwait(false));
+                Check(await _link.FillAsync(HeadBytes, _transfer.IsAsync).ConfigureAwait(false));
                 var head = _link.Take(HeadBytes);
                 var type = (char)_link.Buffer[head];
                 var length = Number(_link.Buffer, head + 1, sizeof(int));
                 CheckLength(type, length);
                 if (type != 'D' && type != 'E')
                 {
-                    Check(await _link.FillAsync((int)length, _call.IsAsync).ConfigureAwait(false));
-                    var failure = Handle(type, _link.Take((int)length), (int)length);
+                    Check(await _link.FillAsync((int)length, _transfer.IsAsync).ConfigureAwait(false));
+                    var failure = HandleControl(type, _link.Take((int)length), (int)length);
                     if (failure != null)
                     {
                         return failure;
@@ -1059,9 +3411,9 @@ public sealed class Zhit : IDisposable
                 while (length > 0)
                 {
                     _link.Expect((int)length);
-                    Check(await _link.FillAsync(1, _call.IsAsync).ConfigureAwait(false));
+                    Check(await _link.FillAsync(1, _transfer.IsAsync).ConfigureAwait(false));
                     var count = (int)Math.Min(length, _link.Count);
-                    await _call.AddToReplyAsync(_link.Buffer, _link.Take(count), count).ConfigureAwait(false);
+                    await _transfer.Reply.AddAsync(_link.Buffer, _link.Take(count), count, _transfer).ConfigureAwait(false);
                     length -= count;
                 }
 
@@ -1082,14 +3434,14 @@ public sealed class Zhit : IDisposable
                 throw Lose("invalid frame: it has " + length + " bytes, and must have " + least + " to " + limit);
             }
 
-            if (isBody && !_call.HasRoomFor(length))
+            if (isBody && !_transfer.Reply.HasRoomFor(length))
             {
                 throw Lose("the reply has more than " + MaxReplyBytes + " bytes (MaxReplyBytes); read it into a stream");
             }
         }
 
         // Handles a frame other than D and E. Returns null if the reply goes on.
-        private Failed Handle(char type, int start, int length)
+        private Failed HandleControl(char type, int start, int length)
         {
             var bytes = _link.Buffer;
             Func<int, string> text = at => Encoding.UTF8.GetString(bytes, start + at, length - at);
@@ -1099,9 +3451,9 @@ public sealed class Zhit : IDisposable
             {
                 _hit.Key = text(0);
             }
-            else if (type == 'P' && _call.Progress != null)
+            else if (type == 'P' && _transfer.Progress != null)
             {
-                _call.Progress.Report(new Progress(number(0), number(8), text(16)));
+                _transfer.Progress.Report(new Progress(number(0), number(8), text(16)));
             }
             else if (type == 'X' && (code() == NoBroker || code() == NoSlot))
             {
@@ -1124,9 +3476,9 @@ public sealed class Zhit : IDisposable
 
             ThrowRequestError();
             var lost = Lose(_hit._abortReason ?? "the connection ended");
-            if (_call.Token.IsCancellationRequested)
+            if (_transfer.Token.IsCancellationRequested)
             {
-                throw new OperationCanceledException(lost.Reason, lost, _call.Token);
+                throw new OperationCanceledException(lost.Reason, lost, _transfer.Token);
             }
 
             throw lost;
@@ -1196,17 +3548,17 @@ public sealed class Zhit : IDisposable
         }
 
         // If this fails, the socket holds the reason.
-        public async Task<bool> TryWriteAsync(byte[] bytes, bool isAsync)
+        public async Task<bool> TryWriteAsync(ArraySegment<byte> bytes, bool isAsync)
         {
             try
             {
                 if (isAsync)
                 {
-                    await _stream.WriteAsync(bytes, 0, bytes.Length).ConfigureAwait(false);
+                    await _stream.WriteAsync(bytes.Array, bytes.Offset, bytes.Count).ConfigureAwait(false);
                 }
                 else
                 {
-                    _stream.Write(bytes, 0, bytes.Length);
+                    _stream.Write(bytes.Array, bytes.Offset, bytes.Count);
                 }
 
                 return true;
@@ -1223,7 +3575,7 @@ public sealed class Zhit : IDisposable
         }
 
         // Writes the last bytes, so that closing the connection cannot lose them.
-        public async Task SendLastAsync(byte[] bytes, bool isAsync)
+        public async Task SendLastAsync(ArraySegment<byte> bytes, bool isAsync)
         {
             await TryWriteAsync(bytes, isAsync).ConfigureAwait(false);
             if (!(_stream is SslStream))
