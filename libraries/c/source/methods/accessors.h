@@ -1,0 +1,86 @@
+/* What a method can ask about its call. */
+
+static inline const zhitm_parameter_ *zhitm_parameter_at_(const zhit_call *call, int index) {
+    if (index < 0 || index >= call->signature->count) {
+        zhitm_abort_(call, "it reads the argument %d, which the signature lacks; the first one has the index 0", index);
+    }
+    return &call->signature->parameters[index];
+}
+
+static inline const zhitm_argument_ *zhitm_argument_at_(const zhit_call *call, int index, zhitm_kind_ kind,
+                                                        int is_array) {
+    const zhitm_parameter_ *parameter = zhitm_parameter_at_(call, index);
+    if (parameter->kind != kind || parameter->is_array != is_array) {
+        zhitm_abort_(call, "it reads %s with zhit_%s%s, which contradicts the signature", parameter->name,
+                     zhitm_kind_name_(kind), is_array ? "s" : "");
+    }
+    return &call->arguments[index];
+}
+
+static inline int zhit_int(zhit_call *call, int index) {
+    return zhitm_argument_at_(call, index, ZHITM_INT_, 0)->as.integer;
+}
+
+static inline int64_t zhit_int64(zhit_call *call, int index) {
+    return zhitm_argument_at_(call, index, ZHITM_INT64_, 0)->as.integer64;
+}
+
+static inline double zhit_double(zhit_call *call, int index) {
+    return zhitm_argument_at_(call, index, ZHITM_DOUBLE_, 0)->as.real;
+}
+
+static inline int zhit_bool(zhit_call *call, int index) {
+    return zhitm_argument_at_(call, index, ZHITM_BOOL_, 0)->as.integer;
+}
+
+static inline const char *zhit_text(zhit_call *call, int index) {
+    return (const char *)zhitm_argument_at_(call, index, ZHITM_TEXT_, 0)->as.pointer;
+}
+
+static inline void *zhit_bytes(zhit_call *call, int index) {
+    return zhitm_argument_at_(call, index, ZHITM_BYTES_, 0)->as.pointer;
+}
+
+static inline int *zhit_ints(zhit_call *call, int index) {
+    return (int *)zhitm_argument_at_(call, index, ZHITM_INT_, 1)->as.pointer;
+}
+
+static inline int64_t *zhit_int64s(zhit_call *call, int index) {
+    return (int64_t *)zhitm_argument_at_(call, index, ZHITM_INT64_, 1)->as.pointer;
+}
+
+static inline double *zhit_doubles(zhit_call *call, int index) {
+    return (double *)zhitm_argument_at_(call, index, ZHITM_DOUBLE_, 1)->as.pointer;
+}
+
+static inline void *zhit_handle(zhit_call *call, int index) {
+    return zhitm_argument_at_(call, index, ZHITM_HANDLE_, 0)->as.pointer;
+}
+
+static inline size_t zhit_length(zhit_call *call, int index) {
+    const zhitm_parameter_ *parameter = zhitm_parameter_at_(call, index);
+    if (!parameter->is_array && parameter->kind != ZHITM_TEXT_ && parameter->kind != ZHITM_BYTES_) {
+        zhitm_abort_(call, "it calls zhit_length for %s, but only arrays, text and bytes have one", parameter->name);
+    }
+    return call->arguments[index].length;
+}
+
+static inline void *zhit_self(zhit_call *call) {
+    if (!call->signature->owner) {
+        zhitm_abort_(call, "it calls zhit_self, so its signature must begin with a type and a dot");
+    }
+    return call->self;
+}
+
+static inline void *zhit_state(zhit_call *call) {
+    return call->page->state;
+}
+
+static inline zhit_hit *zhit_hit_of(zhit_call *call) {
+    return call->hit;
+}
+
+static inline void *zhit_alloc(zhit_call *call, size_t size) {
+    void *memory = zhitm_new_(call, size, 1);
+    return memory ? memset(memory, 0, size) : NULL;
+}

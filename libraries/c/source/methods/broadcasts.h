@@ -1,0 +1,67 @@
+/* Answers a broadcast. Its messages are in Base64, unless the request is plain JSON, such as {"method":"count"}. */
+
+#define ZHITM_BASE64_ "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/"
+
+/** Returns 0 if the text is invalid. */
+static inline int zhitm_decode_base64_(zhitm_buffer_ *to, const char *text, size_t length) {
+    static const char digits[] = ZHITM_BASE64_;
+    uint32_t bits = 0;
+    int count = 0;
+    const char *at = text;
+    for (const char *digit; *at && (digit = strchr(digits, *at)); at++) {
+        bits = (bits & 0xff) << 6 | (uint32_t)(digit - digits);
+        count += 6;
+        if (count >= 8) {
+            count -= 8;
+            unsigned char byte = (unsigned char)(bits >> count);
+            zhitm_add_(to, &byte, 1);
+        }
+    }
+    return at + strspn(at, "=\r\n") == text + length;
+}
+
+static inline void zhitm_write_base64_(zhit_hit *hit, const char *bytes, size_t length) {
+    for (size_t done = 0; done < length; done += 3) {
+        char group[3] = {0};
+        char digits[] = "====";
+        size_t count = zhit_min_(length - done, sizeof group);
+        memcpy(group, bytes + done, count);
+        uint64_t bits = zhit_get_number_(group, 3);
+        for (size_t i = 0; i <= count; i++) {
+            digits[i] = ZHITM_BASE64_[bits >> (18 - 6 * i) & 63];
+        }
+        zhit_write(hit, digits, 4);
+    }
+}
+
+/** Puts the message into `line`. Returns why it cannot, or NULL. */
+static inline const char *zhitm_decode_broadcast_(zhitm_buffer_ *line, const char *text, size_t length) {
+    if (*text == '{') {
+        zhitm_add_(line, text, length);
+        zhitm_add_plain_(line, memchr(text, '\n', length) ? "" : "\n");
+    } else if (!zhitm_decode_base64_(line, text, length)) {
+        return "cannot read the broadcast: write a call, such as {\"method\":\"count\"}";
+    }
+    return line->room == ZHITM_HAS_ROOM_ ? NULL : "cannot read the broadcast: it exceeds ZHIT_LINE_MAX, or the memory";
+}
+
+static inline void zhitm_answer_broadcast_(zhitm_page_ *page, zhit_hit *hit, const char *text, size_t length) {
+    const char *problem = zhitm_decode_broadcast_(&page->line, text, length);
+    if (problem) {
+        zhit_fail(hit, 2, problem);
+        return;
+    }
+    page->is_broadcast = 1;
+    zhitm_answer_(page, hit);
+    if (page->reply.room != ZHITM_HAS_ROOM_) {
+        zhit_fail(hit, 1, "cannot answer the broadcast: the server is out of memory");
+        return;
+    }
+    char process[24];
+    zhit_write(hit, process, (size_t)snprintf(process, sizeof process, "%ld ", zhit_process_()));
+    if (*text == '{') {
+        zhit_write(hit, page->reply.bytes, page->reply.length);
+    } else {
+        zhitm_write_base64_(hit, page->reply.bytes, page->reply.length);
+    }
+}

@@ -1,0 +1,163 @@
+#ifdef __MINGW_PRINTF_FORMAT
+#define ZHITM_PRINTF_(text, first) __attribute__((format(__MINGW_PRINTF_FORMAT, text, first)))
+#else
+#define ZHITM_PRINTF_(text, first) __attribute__((format(printf, text, first)))
+#endif
+
+/** One call of a method. It is valid until the method returns, and only on its thread. */
+typedef struct zhit_call zhit_call;
+
+/** A row of a table of methods. The last row is {0}. */
+typedef struct zhit_method {
+    /**
+     * Such as "create(text name)", or "Problem.load(int rows[n], double values[n])" for a method of a handle.
+     *
+     * The types are int, int64, double, bool, text, bytes, stream, and the names in your table of types. The first
+     * three can be arrays: `a[]` has any length, and `a[3]` has three items. All arrays with `[n]` are equally long; if
+     * `n` is also a parameter, that is their length. A method has at most one stream.
+     *
+     * The method runs only if all arguments fit. Pages may pass them by their names.
+     */
+    const char *signature;
+    void (*run)(zhit_call *call);
+} zhit_method;
+
+/** A row of the table of types, for objects that stay in the server. The last row is {0}. */
+typedef struct zhit_type {
+    const char *name;
+    /** Frees an object, on the thread of its page. It must not throw. NULL if the page does not own such objects. */
+    void (*destroy)(void *object);
+} zhit_type;
+
+/** Your server. Only `methods` is required. zhit_server in zhit.h describes the fields that have no comment here. */
+typedef struct zhit_methods {
+    /** Always sizeof(zhit_methods), because later versions add fields at the end. */
+    size_t size;
+    const zhit_method *methods;
+    const zhit_type *types;
+    /**
+     * The methods that answer broadcasts. They have no handles, and their zhit_state is `context`.
+     * They run at the same time as other calls, so lock the data that both use.
+     */
+    const zhit_method *broadcasts;
+    /**
+     * Runs instead of each of `methods`, and must call zhit_run. Here you can lock, call setjmp, or catch your
+     * library's exceptions. If the method does not return, call zhit_raise; otherwise the page gets the error Aborted.
+     */
+    void (*around)(zhit_call *call);
+    void *context;
+    /** At the start of a page: creates and returns its zhit_state. */
+    void *(*open)(void *context);
+    /** At the end of a page, after its objects have been destroyed: frees the state. */
+    void (*close)(void *state);
+    int (*setup)(void *context, void **thread_context);
+    void (*teardown)(void *thread_context);
+    int exit_after_lost_ms;
+} zhit_methods;
+
+/** Like zhit_serve. If a table is invalid, it prints the reason and returns 1. */
+static inline int zhit_serve_methods(const zhit_methods *server, const char *address);
+
+/*
+ * Arguments. `index` counts the parameters of the signature, from 0. If the signature has another type there, the
+ * process aborts with a message. Text, bytes and arrays are never NULL, and are valid until the method returns. You may
+ * change bytes and arrays.
+ */
+
+static inline int zhit_int(zhit_call *call, int index);
+static inline int64_t zhit_int64(zhit_call *call, int index);
+static inline double zhit_double(zhit_call *call, int index);
+static inline int zhit_bool(zhit_call *call, int index);
+
+/** Valid UTF-8. Its only 0 byte is at its end. */
+static inline const char *zhit_text(zhit_call *call, int index);
+
+static inline void *zhit_bytes(zhit_call *call, int index);
+static inline int *zhit_ints(zhit_call *call, int index);
+static inline int64_t *zhit_int64s(zhit_call *call, int index);
+static inline double *zhit_doubles(zhit_call *call, int index);
+
+/** The number of items of an array, or the number of bytes of text or bytes. */
+static inline size_t zhit_length(zhit_call *call, int index);
+
+/** The object of an argument that is a handle. */
+static inline void *zhit_handle(zhit_call *call, int index);
+
+/** The object of a method such as "Problem.solve()". */
+static inline void *zhit_self(zhit_call *call);
+
+/*
+ * Results. Each of these functions copies one result, and the method goes on. Without a result, the page gets null.
+ * Several results make a list.
+ */
+
+static inline void zhit_return_null(zhit_call *call);
+static inline void zhit_return_int(zhit_call *call, int value);
+static inline void zhit_return_int64(zhit_call *call, int64_t value);
+static inline void zhit_return_double(zhit_call *call, double value);
+static inline void zhit_return_bool(zhit_call *call, int value);
+
+/** NULL becomes null, and each byte that is invalid in UTF-8 becomes U+FFFD. */
+static inline void zhit_return_text(zhit_call *call, const char *text);
+
+static inline void zhit_return_bytes(zhit_call *call, const void *bytes, size_t length);
+static inline void zhit_return_ints(zhit_call *call, const int *items, size_t count);
+static inline void zhit_return_int64s(zhit_call *call, const int64_t *items, size_t count);
+static inline void zhit_return_doubles(zhit_call *call, const double *items, size_t count);
+
+/**
+ * Returns a handle for an object of one of your types. NULL becomes null.
+ *
+ * The object is destroyed when the page has released all its handles, or ends. So you may return it several times.
+ * A new object may point into zhit_self and the handles among the arguments: these parents live as long as it does.
+ */
+static inline void zhit_return_handle(zhit_call *call, const char *type, void *object);
+
+/** Makes the results a list, even if there is only one, or none. */
+static inline void zhit_return_list(zhit_call *call);
+
+/**
+ * Fails the call with an error, such as zhit_raise(call, "NotFound", "no row %d", row). The method goes on, and the
+ * first error counts. The page gets no result, and the new objects of zhit_return_handle are destroyed after the
+ * method.
+ *
+ * An exception of C++ that leaves the method becomes the error CppException, with the text of what().
+ */
+ZHITM_PRINTF_(3, 4) static inline void zhit_raise(zhit_call *call, const char *name, const char *format, ...);
+
+/* Large objects. */
+
+/**
+ * Reads up to `size` bytes of the argument `stream`, and returns their number. `size` must not be 0.
+ * Returns 0 only if the whole stream has arrived. Returns -1 from then on if it is cut: the call has failed, so undo
+ * its work and return.
+ */
+__attribute__((warn_unused_result)) static inline ssize_t zhit_receive(zhit_call *call, void *bytes, size_t size);
+
+/**
+ * Sends a piece to the page, before the results. Returns -1 if the call has failed or the page no longer waits,
+ * otherwise 0.
+ *
+ * Up to 100 pieces in 100 ms leave at once. Further small ones wait for later pieces, for zhit_progress, or for the
+ * end. If the page does not take pieces, it gets all of them as one last result. Send an empty piece if that result
+ * must always exist.
+ */
+static inline int zhit_send(zhit_call *call, const void *bytes, size_t length);
+
+/* The surroundings of a call. */
+
+/** Returns zeroed memory that is freed after the call, also after a longjmp. If it returns NULL, the call has failed.
+ */
+static inline void *zhit_alloc(zhit_call *call, size_t size);
+
+/** The result of `open`. Without `open`, it is the context. */
+static inline void *zhit_state(zhit_call *call);
+
+/** The Hit, for zhit_progress, zhit_cancelled, zhit_retire and zhit_broadcast. Do not read from it or write to it. */
+static inline zhit_hit *zhit_hit_of(zhit_call *call);
+
+/** In `around`: runs the method. It may leave with longjmp or an exception. */
+static inline void zhit_run(zhit_call *call);
+
+/** Makes all handles of this page invalid, and destroys nothing. Call it if your library has freed their objects. */
+static inline void zhit_forget_handles(zhit_call *call);

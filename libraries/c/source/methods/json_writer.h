@@ -1,0 +1,93 @@
+/* Writes JSON, whatever the locale is. */
+
+#define ZHITM_EXACT_MAX_ (((int64_t)1 << 53) - 1) /* beyond this, an integer needs a marker */
+#define ZHITM_INFINITY_ ((uint64_t)0x7ff << 52)   /* the bits of doubles. They also work with -ffast-math */
+#define ZHITM_NAN_ ((uint64_t)0xfff << 51)
+#define ZHITM_SIGN_ ((uint64_t)1 << 63)
+
+static inline uint64_t zhitm_bits_of_(double value) {
+    uint64_t bits;
+    memcpy(&bits, &value, sizeof bits);
+    return bits;
+}
+
+static inline void zhitm_add_digits_(zhitm_buffer_ *buffer, uint64_t number, unsigned base) {
+    char digits[20];
+    size_t start = sizeof digits;
+    do {
+        digits[--start] = "0123456789abcdef"[number % base];
+        number /= base;
+    } while (number > 0);
+    zhitm_add_(buffer, digits + start, sizeof digits - start);
+}
+
+static inline void zhitm_add_integer_(zhitm_buffer_ *buffer, int64_t value) {
+    uint64_t magnitude = value < 0 ? 0 - (uint64_t)value : (uint64_t)value;
+    int is_exact = magnitude <= ZHITM_EXACT_MAX_;
+    zhitm_add_plain_(buffer, is_exact ? "" : "{\"$\":\"int\",\"v\":\"");
+    zhitm_add_plain_(buffer, value < 0 ? "-" : "");
+    zhitm_add_digits_(buffer, magnitude, is_exact ? 10 : 16);
+    zhitm_add_plain_(buffer, is_exact ? "" : "\"}");
+}
+
+static inline void zhitm_add_finite_(zhitm_buffer_ *buffer, double value) {
+    char text[48];
+    snprintf(text, sizeof text, "%.17g", value);
+    size_t whole = strspn(text, "-0123456789");
+    const char *rest = text + whole;
+    zhitm_add_(buffer, text, whole);
+    if (*rest != 'e') { /* the locale's separator may have several bytes */
+        zhitm_add_plain_(buffer, *rest ? "." : ".0");
+        rest += strcspn(rest, "0123456789");
+    }
+    zhitm_add_plain_(buffer, rest);
+}
+
+static inline void zhitm_add_double_(zhitm_buffer_ *buffer, double value) {
+    uint64_t bits = zhitm_bits_of_(value);
+    uint64_t magnitude = bits & ~ZHITM_SIGN_;
+    if (magnitude < ZHITM_INFINITY_) {
+        zhitm_add_finite_(buffer, value);
+        return;
+    }
+    const char *infinity = bits & ZHITM_SIGN_ ? "-inf" : "inf";
+    zhitm_add_plain_(buffer, "{\"$\":\"float\",\"v\":\"");
+    zhitm_add_plain_(buffer, magnitude == ZHITM_INFINITY_ ? infinity : "nan");
+    zhitm_add_plain_(buffer, "\"}");
+}
+
+/** Returns the number of bytes at the start of a text that need no escape. */
+static inline size_t zhitm_plain_length_(const char *text) {
+    const char *at = text;
+    for (size_t step = 1; step > 0 && (unsigned char)*at >= ' ' && *at != '"' && *at != '\\'; at += step) {
+        step = zhitm_character_length_(at);
+    }
+    return (size_t)(at - text);
+}
+
+static inline void zhitm_add_escape_(zhitm_buffer_ *buffer, unsigned char byte) {
+    if (byte >= 0x80) {
+        zhitm_add_plain_(buffer, "\\ufffd");
+    } else if (byte >= ' ' || byte == '\n') {
+        zhitm_add_plain_(buffer, "\\");
+        zhitm_add_(buffer, byte == '\n' ? (const void *)"n" : &byte, 1);
+    } else {
+        zhitm_add_plain_(buffer, byte < 16 ? "\\u000" : "\\u00");
+        zhitm_add_digits_(buffer, byte, 16);
+    }
+}
+
+/** Adds a string that consists of a `prefix`, which needs no escapes, and any text. */
+static inline void zhitm_add_string_(zhitm_buffer_ *buffer, const char *prefix, const char *text) {
+    zhitm_add_plain_(buffer, "\"");
+    zhitm_add_plain_(buffer, prefix);
+    while (*text && buffer->room == ZHITM_HAS_ROOM_) {
+        size_t length = zhitm_plain_length_(text);
+        zhitm_add_(buffer, text, length);
+        text += length;
+        if (*text) {
+            zhitm_add_escape_(buffer, (unsigned char)*text++);
+        }
+    }
+    zhitm_add_plain_(buffer, "\"");
+}

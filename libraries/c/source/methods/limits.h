@@ -1,0 +1,18 @@
+/** The most bytes of all buffers of a request or reply. Streams and pieces do not count. You may define less. */
+#ifndef ZHIT_MESSAGE_MAX
+#define ZHIT_MESSAGE_MAX ((size_t)2 << 30)
+#endif
+
+/** The most bytes of the JSON of a request or reply. You may define less, but at least 65,536. */
+#ifndef ZHIT_LINE_MAX
+#define ZHIT_LINE_MAX ((size_t)64 << 20)
+#endif
+
+#define ZHIT_BUFFERS_MAX 1000000 /* of a request or reply */
+#define ZHIT_DEPTH_MAX 310       /* levels of brackets in a request */
+#define ZHIT_NUMBER_MAX 1100     /* characters of a number. That is enough for the exact value of each double */
+#define ZHIT_NAME_MAX 63         /* bytes of the name of a method, parameter, type or error */
+#define ZHIT_PARAMETERS_MAX 32   /* of a method */
+#define ZHIT_HANDLES_MAX 10000   /* that a page holds at a time */
+#define ZHIT_OBJECTS_MAX 100000  /* of a page, including the parents that only their children keep alive */
+#define ZHIT_ERROR_MAX 4000      /* bytes of the message of an error. A longer one is cut */

@@ -1,0 +1,77 @@
+/*
+ * zhit_methods.h: a server of zhit with named methods, in C99 or C++. Copy this file and zhit.h into your program.
+ * On Linux, compile with -pthread. On Windows, link with -lws2_32.
+ *
+ *     static void add(zhit_call *c) { zhit_return_double(c, zhit_double(c, 0) + zhit_double(c, 1)); }
+ *
+ *     static const zhit_method methods[] = {{"add(double a, double b)", add}, {0}};
+ *
+ *     int main(void) {
+ *         zhit_methods server = {.size = sizeof server, .methods = methods};
+ *         return zhit_serve_methods(&server, NULL);
+ *     }
+ *
+ * Start it with `zhit serve --listen page.sock -- ./server`. Pages call it in the format of docs/calls.md.
+ */
+#ifndef ZHIT_METHODS_H
+#define ZHIT_METHODS_H
+
+#include "zhit.h"
+
+#include <limits.h>
+#include <stdarg.h>
+
+#if defined(__cplusplus) && defined(__cpp_exceptions)
+#define ZHITM_CATCHES_
+#include <exception>
+#endif
+
+#include "limits.h"
+
+#include "interface.h"
+
+/* The implementation follows. Do not use names that end in an underscore, or the fields of a zhit_call. */
+
+#include "memory.h"
+
+#include "utf8.h"
+
+#include "json_reader.h"
+
+#include "json_writer.h"
+
+#include "numbers.h"
+
+#include "signatures.h"
+
+#include "tables.h"
+
+#include "handles.h"
+
+#include "state.h"
+
+#include "errors.h"
+
+#include "request.h"
+
+#include "values.h"
+
+#include "conversions.h"
+
+#include "arguments.h"
+
+#include "accessors.h"
+
+#include "results.h"
+
+#include "streams.h"
+
+#include "reply.h"
+
+#include "page.h"
+
+#include "broadcasts.h"
+
+#include "serve.h"
+
+#endif /* ZHIT_METHODS_H */

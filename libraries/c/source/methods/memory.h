@@ -1,0 +1,117 @@
+/* Memory for one call. After the first calls of a page, a small call needs no malloc. */
+
+#define ZHITM_ALIGNMENT_ 16 /* enough for all numbers */
+#define ZHITM_BLOCK_ 16384  /* small allocations share a block of this size */
+#define ZHITM_KEPT_ 65536   /* a larger buffer is freed after its call */
+#ifndef ZHITM_SMALL_        /* the fuzzer defines 0, so that its sanitizer sees each allocation */
+#define ZHITM_SMALL_ 4096
+#endif
+
+typedef union zhitm_block_ {
+    union zhitm_block_ *next;
+    char padding[ZHITM_ALIGNMENT_];
+} zhitm_block_;
+
+/** Allocations that are freed together. */
+typedef struct zhitm_arena_ {
+    zhitm_block_ *blocks;
+    zhitm_block_ *kept; /* the first shared block, which zhitm_clear_arena_ keeps */
+    char *unused;       /* the rest of the newest shared block */
+    size_t left;
+} zhitm_arena_;
+
+static inline void *zhitm_add_block_(zhitm_arena_ *arena, size_t size) {
+    zhitm_block_ *block = size < PTRDIFF_MAX - sizeof *block ? (zhitm_block_ *)malloc(sizeof *block + size) : NULL;
+    if (!block) {
+        return NULL;
+    }
+    block->next = arena->blocks;
+    arena->blocks = block;
+    return block + 1;
+}
+
+/** Returns NULL only without memory, not for the size 0. */
+static inline void *zhitm_allocate_(zhitm_arena_ *arena, size_t size) {
+    if (size >= ZHITM_SMALL_) {
+        return zhitm_add_block_(arena, size);
+    }
+    size = (size / ZHITM_ALIGNMENT_ + 1) * ZHITM_ALIGNMENT_;
+    if (!arena->unused || size > arena->left) {
+        if (!(arena->unused = (char *)zhitm_add_block_(arena, ZHITM_BLOCK_))) {
+            return NULL;
+        }
+        arena->left = ZHITM_BLOCK_;
+        arena->kept = arena->kept ? arena->kept : arena->blocks;
+    }
+    arena->unused += size;
+    arena->left -= size;
+    return arena->unused - size;
+}
+
+static inline void zhitm_clear_arena_(zhitm_arena_ *arena) {
+    for (zhitm_block_ *block = arena->blocks, *next; block; block = next) {
+        next = block->next;
+        if (block != arena->kept) {
+            free(block);
+        }
+    }
+    arena->blocks = arena->kept;
+    arena->unused = NULL;
+    if (arena->kept) {
+        arena->kept->next = NULL;
+        arena->unused = (char *)(arena->kept + 1);
+        arena->left = ZHITM_BLOCK_;
+    }
+}
+
+static inline void zhitm_free_arena_(zhitm_arena_ *arena) {
+    arena->kept = NULL;
+    zhitm_clear_arena_(arena);
+}
+
+typedef enum zhitm_room_ {
+    ZHITM_HAS_ROOM_,
+    ZHITM_TOO_LONG_,
+    ZHITM_NO_MEMORY_
+} zhitm_room_;
+
+/** Bytes that grow up to `most`. After a failure it takes no more, so one check of `room` at the end is enough. */
+typedef struct zhitm_buffer_ {
+    char *bytes;
+    size_t length;
+    size_t size;
+    size_t most;
+    zhitm_room_ room;
+} zhitm_buffer_;
+
+/** Makes room for `count` further bytes, or returns 0. */
+static inline int zhitm_grow_(zhitm_buffer_ *buffer, size_t count) {
+    if (buffer->room == ZHITM_HAS_ROOM_ && count > buffer->most - buffer->length) {
+        buffer->room = ZHITM_TOO_LONG_;
+    }
+    if (buffer->room == ZHITM_HAS_ROOM_ && !zhit_reserve_(&buffer->bytes, &buffer->size, buffer->length + count)) {
+        buffer->room = ZHITM_NO_MEMORY_;
+    }
+    return buffer->room == ZHITM_HAS_ROOM_;
+}
+
+static inline void zhitm_add_(zhitm_buffer_ *buffer, const void *bytes, size_t length) {
+    if (length > 0 && zhitm_grow_(buffer, length)) {
+        memcpy(buffer->bytes + buffer->length, bytes, length);
+        buffer->length += length;
+    }
+}
+
+static inline void zhitm_add_plain_(zhitm_buffer_ *buffer, const char *text) {
+    zhitm_add_(buffer, text, strlen(text));
+}
+
+static inline void zhitm_clear_buffer_(zhitm_buffer_ *buffer) {
+    if (buffer->size > ZHITM_KEPT_) {
+        free(buffer->bytes);
+        buffer->bytes = NULL;
+        buffer->size = 0;
+    }
+    buffer->length = 0;
+    buffer->room = ZHITM_HAS_ROOM_;
+}

@@ -1,0 +1,211 @@
+/* The life of a page, and of each of its requests. */
+
+/** Returns NULL without memory. */
+static inline zhitm_page_ *zhitm_new_page_(const zhitm_context_ *context) {
+    zhitm_page_ *page = (zhitm_page_ *)calloc(1, sizeof *page);
+    if (page) {
+        page->service = context->service;
+        page->context = context->own;
+        page->state = context->own;
+        page->line.most = ZHIT_LINE_MAX + 1; /* with its line feed */
+        page->results.most = ZHIT_LINE_MAX - strlen(ZHITM_VALUE_START_);
+        page->collected.most = ZHIT_MESSAGE_MAX;
+        page->reply.most = ZHIT_LINE_MAX + ZHIT_MESSAGE_MAX;
+    }
+    return page;
+}
+
+static inline void zhitm_open_page_(zhitm_page_ *page) {
+    if (!page->is_open && page->service->user.open) {
+        page->state = page->service->user.open(page->context);
+    }
+    page->is_open = 1;
+}
+
+static inline void zhitm_close_page_(zhitm_page_ *page) {
+    zhitm_drop_handles_(&page->handles, 0, 1);
+    if (page->is_open && page->service->user.close) {
+        page->service->user.close(page->state);
+    }
+    page->is_open = 0;
+}
+
+static inline void zhitm_free_page_(zhitm_page_ *page) {
+    zhitm_close_page_(page);
+    zhitm_free_arena_(&page->arena);
+    free(page->handles.handles);
+    free(page->line.bytes);
+    free(page->results.bytes);
+    free(page->collected.bytes);
+    free(page->reply.bytes);
+    free(page);
+}
+
+/* It holds nothing that a longjmp could leak. */
+static inline void zhit_run(zhit_call *call) {
+    call->is_running = 1;
+    call->signature->method->run(call);
+    call->is_running = 0;
+}
+
+static inline void zhitm_run_around_(zhit_call *call) {
+    if (call->page->service->user.around && !call->page->is_broadcast) {
+        call->page->service->user.around(call);
+    } else {
+        zhit_run(call);
+    }
+    if (call->is_running) {
+        zhit_raise(call, "Aborted", "%s has not returned", call->signature->method->signature);
+    }
+}
+
+static inline void zhitm_run_guarded_(zhit_call *call) {
+#ifdef ZHITM_CATCHES_
+    try {
+        zhitm_run_around_(call);
+    } catch (const std::exception &exception) {
+        zhit_raise(call, "CppException", "%s", exception.what());
+    } catch (...) {
+        if (!std::current_exception()) { /* pthread_exit unwinds the stack, and must go on */
+            throw;
+        }
+        zhit_raise(call, "CppException", "an exception that is no std::exception");
+    }
+#else
+    zhitm_run_around_(call);
+#endif
+}
+
+static inline const zhitm_table_ *zhitm_table_of_(const zhitm_page_ *page) {
+    return page->is_broadcast ? &page->service->broadcasts : &page->service->methods;
+}
+
+/** Sets the signature of the call, and the object that has the method, if there is one. */
+static inline int zhitm_choose_method_(zhit_call *call, zhitm_object_ **self) {
+    zhitm_name_ name;
+    if (!zhitm_begins_(call->request[ZHITM_KEY_METHOD_], '"')) {
+        return zhitm_invalid_request_(call, "`method` must be text");
+    }
+    zhitm_read_name_(call->request[ZHITM_KEY_METHOD_], name);
+    const char *object = call->request[ZHITM_KEY_OBJECT_];
+    if (object && !(*self = zhitm_find_object_(call, object))) {
+        return ZHITM_REFUSE_(call, ZHITM_VALUE_ERROR_,
+                             "cannot call %s: its handle is released or belongs to another page", name);
+    }
+    const zhit_type *owner = *self ? (*self)->type : NULL;
+    call->signature = zhitm_find_method_(zhitm_table_of_(call->page), owner, name);
+    if (!call->signature) {
+        const char *table = call->page->is_broadcast ? "the table `broadcasts`" : "the server";
+        return ZHITM_REFUSE_(call, "AttributeError", "cannot call %s: %s has no such method", name,
+                             owner ? owner->name : table);
+    }
+    return 1;
+}
+
+static inline void zhitm_do_call_(zhit_call *call) {
+    zhitm_object_ *self = NULL;
+    if (!call->page->is_open && !call->page->is_broadcast) {
+        zhitm_fail_(call, ZHITM_VALUE_ERROR_, "cannot run the request: the page has closed its instance");
+        return;
+    }
+    if (!zhitm_choose_method_(call, &self) || !zhitm_take_arguments_(call, self)) {
+        return;
+    }
+    if (!call->has_stream_marker) {
+        if (!zhitm_read_end_(call)) {
+            return;
+        }
+        call->ahead = call->stream_bytes;
+    }
+    zhitm_read_accept_(call);
+    zhitm_run_guarded_(call);
+}
+
+/** The reply never asks for `close`, so that the state and the handles of a session outlive its pages. */
+static inline void zhitm_do_open_(zhit_call *call) {
+    const char *kwargs = call->request[ZHITM_KEY_KWARGS_];
+    if (zhitm_first_(call->request[ZHITM_KEY_ARGS_]) || (kwargs && (*kwargs != '{' || zhitm_first_(kwargs)))) {
+        zhitm_fail_(call, ZHITM_TYPE_ERROR_,
+                    "cannot open the page: a server in C takes no arguments here; pass them to a method");
+    } else {
+        zhitm_open_page_(call->page);
+    }
+}
+
+static inline void zhitm_do_list_(zhit_call *call) {
+    const zhitm_table_ *table = zhitm_table_of_(call->page);
+    zhit_return_list(call);
+    for (size_t i = 0; i < table->count; i++) {
+        zhit_return_text(call, table->signatures[i].method->signature);
+    }
+}
+
+/** Runs a request that is no call. */
+static inline void zhitm_do_other_(zhit_call *call, const char *action) {
+    if (strcmp(action, "list") == 0) {
+        zhitm_do_list_(call);
+    } else if (call->page->is_broadcast) {
+        zhitm_fail_(call, ZHITM_VALUE_ERROR_, "cannot do %s in a broadcast: write call or list", action);
+    } else if (strcmp(action, "open") == 0) {
+        zhitm_do_open_(call);
+    } else if (strcmp(action, "close") == 0) {
+        zhitm_close_page_(call->page);
+    } else {
+        zhitm_fail_(call, ZHITM_VALUE_ERROR_, "cannot do %s: write open, call, list or close", action);
+    }
+}
+
+/** Ignores unknown numbers, because the server may have forgotten their handles. */
+static inline int zhitm_release_(zhit_call *call) {
+    for (const char *item = zhitm_first_(call->request[ZHITM_KEY_RELEASE_]); item; item = zhitm_next_(item)) {
+        uint64_t number;
+        if (!zhitm_read_natural_(item, &number)) {
+            return zhitm_invalid_request_(call, "`release` must have the numbers of handles");
+        }
+        zhitm_handle_ *handle = zhitm_find_handle_(&call->page->handles, number);
+        if (handle) {
+            zhitm_drop_handle_(&call->page->handles, handle, 1);
+        }
+    }
+    return 1;
+}
+
+static inline void zhitm_do_request_(zhit_call *call) {
+    zhitm_name_ action = "call";
+    if (!zhitm_read_keys_(call) || !zhitm_release_(call) || !zhitm_read_buffers_(call)) {
+        return;
+    }
+    if (call->request[ZHITM_KEY_DO_]) {
+        zhitm_read_name_(call->request[ZHITM_KEY_DO_], action);
+    }
+    if (call->request[ZHITM_KEY_PICKLE_]) {
+        zhitm_fail_(call, ZHITM_VALUE_ERROR_,
+                    "cannot use pickle: the server is written in C; remove pickle=True from the Pool");
+    } else if (strcmp(action, "call") == 0) {
+        call->is_last = zhitm_begins_(call->request[ZHITM_KEY_LAST_], 't');
+        zhitm_do_call_(call);
+    } else if (zhitm_read_end_(call)) {
+        zhitm_do_other_(call, action);
+    }
+}
+
+/** Answers one request. That of a broadcast is already in the page's `line`. */
+static inline void zhitm_answer_(zhitm_page_ *page, zhit_hit *hit) {
+    zhit_call call;
+    memset(&call, 0, sizeof call);
+    call.page = page;
+    call.hit = hit;
+    call.has_more = !page->is_broadcast;
+    zhitm_do_request_(&call);
+    zhitm_reply_(&call);
+    if (call.first_handle && (call.error_module || !zhit_may_write_(hit))) { /* the page never learns of these */
+        zhitm_drop_handles_(&page->handles, call.first_handle, 1);
+    }
+    if (call.is_last) {
+        zhitm_close_page_(page);
+    }
+    zhitm_clear_arena_(&page->arena);
+    zhitm_clear_buffer_(&page->line);
+    zhitm_clear_buffer_(&page->results);
+    zhitm_clear_buffer_(&page->collected);
+}

@@ -1,0 +1,77 @@
+/* Writes the results or the error of a call. */
+
+#define ZHITM_VALUE_START_ "{\"value\":["
+
+static inline void zhitm_write_(zhit_call *call, const void *bytes, size_t length) {
+    if (call->page->is_broadcast) {
+        zhitm_add_(&call->page->reply, bytes, length);
+    } else {
+        zhit_write(call->hit, bytes, length);
+    }
+}
+
+static inline void zhitm_return_collected_(zhit_call *call) {
+    const zhitm_buffer_ *collected = &call->page->collected;
+    if (call->has_collected && zhitm_has_room_for_(call, collected->length, 1)) {
+        zhitm_add_part_(call, "bytes", collected->bytes, collected->length);
+        zhitm_add_plain_(&call->page->results, "}");
+    }
+}
+
+/** Completes the line behind the results. */
+static inline void zhitm_end_results_(zhit_call *call) {
+    zhitm_buffer_ *line = &call->page->results;
+    zhitm_return_collected_(call);
+    call->is_list |= call->result_count > 1;
+    if (call->is_list) {
+        zhitm_add_plain_(line, "]");
+    } else if (call->result_count == 0) {
+        zhitm_add_plain_(line, "null");
+    }
+    for (const zhitm_part_ *part = call->parts; part; part = part->next) {
+        zhitm_add_plain_(line, part == call->parts ? ",\"buffers\":[" : ",");
+        zhitm_add_digits_(line, part->length, 10);
+    }
+    zhitm_add_plain_(line, call->parts ? "]}\n" : "}\n");
+    if (line->room == ZHITM_TOO_LONG_) {
+        zhitm_fail_(call, ZHITM_VALUE_ERROR_,
+                    "its results are longer than ZHIT_LINE_MAX; return bytes, or use zhit_send. The method has run");
+    } else if (line->room == ZHITM_NO_MEMORY_) {
+        zhitm_out_of_memory_(call);
+    }
+}
+
+static inline void zhitm_write_results_(zhit_call *call) {
+    zhitm_write_(call, ZHITM_VALUE_START_, strlen(ZHITM_VALUE_START_) - (call->is_list ? 0 : 1));
+    zhitm_write_(call, call->page->results.bytes, call->page->results.length);
+    for (const zhitm_part_ *part = call->parts; part; part = part->next) {
+        zhitm_write_(call, part->bytes, part->length);
+    }
+}
+
+/** The error has no base class, because Python would then raise that one and lose the name. */
+static inline void zhitm_write_error_(zhit_call *call) {
+    zhitm_buffer_ *line = &call->page->results;
+    zhitm_clear_buffer_(line);
+    zhitm_add_plain_(line, "{\"error\":{\"classes\":[");
+    zhitm_add_string_(line, call->error_module, call->page->error_name);
+    zhitm_add_plain_(line, "],\"message\":");
+    zhitm_add_string_(line, "", call->page->error_message);
+    zhitm_add_plain_(line, ",\"traceback\":\"\"}}\n");
+    if (line->room == ZHITM_HAS_ROOM_) {
+        zhitm_write_(call, line->bytes, line->length);
+    } else {
+        zhit_fail(call->hit, 1, call->page->error_message);
+    }
+}
+
+static inline void zhitm_reply_(zhit_call *call) {
+    if (!call->error_module) {
+        zhitm_end_results_(call);
+    }
+    if (call->error_module) {
+        zhitm_write_error_(call);
+    } else {
+        zhitm_write_results_(call);
+    }
+}

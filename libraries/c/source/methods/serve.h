@@ -1,0 +1,106 @@
+/* The functions of the zhit_server that serves the methods. */
+
+static inline void *zhitm_on_open_(void *context) {
+    zhitm_page_ *page = zhitm_new_page_((const zhitm_context_ *)context);
+    if (page) {
+        zhitm_open_page_(page);
+    }
+    return page;
+}
+
+static inline void zhitm_on_call_(void *page, zhit_hit *hit) {
+    if (page) {
+        zhitm_answer_((zhitm_page_ *)page, hit);
+    } else {
+        zhit_fail(hit, 1, "cannot serve the page: the server is out of memory");
+    }
+}
+
+static inline void zhitm_on_close_(void *page) {
+    if (page) {
+        zhitm_free_page_((zhitm_page_ *)page);
+    }
+}
+
+static inline void zhitm_on_broadcast_(void *context, zhit_hit *hit) {
+    size_t length;
+    const char *text = zhit_read_all(hit, &length);
+    if (!text) {
+        return;
+    }
+    zhitm_page_ *page = zhitm_new_page_((const zhitm_context_ *)context);
+    if (!page) {
+        zhit_fail(hit, 1, "cannot answer the broadcast: the server is out of memory");
+        return;
+    }
+    zhitm_answer_broadcast_(page, hit, text, length);
+    zhitm_free_page_(page);
+}
+
+static inline int zhitm_on_setup_(void *context, void **thread_context) {
+    const zhitm_context_ *shared = (const zhitm_context_ *)context;
+    zhitm_context_ *thread = (zhitm_context_ *)malloc(sizeof *thread);
+    if (!thread) {
+        return ENOMEM;
+    }
+    *thread = *shared;
+    int code = shared->service->user.setup ? shared->service->user.setup(shared->own, &thread->own) : 0;
+    if (code == 0) {
+        *thread_context = thread;
+    } else {
+        free(thread);
+    }
+    return code;
+}
+
+static inline void zhitm_on_teardown_(void *thread_context) {
+    zhitm_context_ *thread = (zhitm_context_ *)thread_context;
+    if (thread->service->user.teardown) {
+        thread->service->user.teardown(thread->own);
+    }
+    free(thread);
+}
+
+/** On failure, it prints the reason and returns 0. Free the arena in either case. */
+static inline int zhitm_init_service_(zhitm_service_ *service, const zhit_methods *server) {
+    const zhit_methods *user = &service->user;
+    memset(service, 0, sizeof *service);
+    zhit_copy_fields_(&service->user, sizeof service->user, server);
+    service->context.service = service;
+    service->context.own = user->context;
+    /* Other processes of the pool count from other numbers. All stay below 2^53, which each language can hold. */
+    service->last_handle = ((uint64_t)zhit_process_() & 0xfffff) << 32;
+    if (!user->methods) {
+        fputs("cannot serve: the zhit_methods has no table `methods`; set it, and set `size` to sizeof(zhit_methods)\n",
+              stderr);
+        return 0;
+    }
+    return zhitm_check_types_(user->types) &&
+           zhitm_parse_table_(&service->methods, user->methods, user->types, &service->arena) &&
+           zhitm_parse_table_(&service->broadcasts, user->broadcasts, user->types, &service->arena) &&
+           zhitm_check_broadcasts_(&service->broadcasts);
+}
+
+static inline int zhitm_serve_(zhitm_service_ *service, const char *address) {
+    zhit_server server;
+    memset(&server, 0, sizeof server);
+    server.size = sizeof server;
+    server.context = &service->context;
+    server.open = zhitm_on_open_;
+    server.call = zhitm_on_call_;
+    server.close = zhitm_on_close_;
+    server.broadcast = zhitm_on_broadcast_;
+    if (service->user.setup || service->user.teardown) {
+        server.setup = zhitm_on_setup_;
+        server.teardown = zhitm_on_teardown_;
+    }
+    server.exit_after_lost_ms = service->user.exit_after_lost_ms;
+    return zhit_serve(&server, address);
+}
+
+static inline int zhit_serve_methods(const zhit_methods *server, const char *address) {
+    zhitm_service_ service;
+    int code = zhitm_init_service_(&service, server) ? zhitm_serve_(&service, address) : 1;
+    zhitm_free_arena_(&service.arena);
+    return code;
+}

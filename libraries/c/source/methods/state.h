@@ -1,0 +1,115 @@
+/* The state of the server, of a thread, of a page and of a call. */
+
+typedef struct zhitm_service_ zhitm_service_;
+
+/** What zhit.h passes on as its context, and as the context of a thread. */
+typedef struct zhitm_context_ {
+    zhitm_service_ *service;
+    void *own; /* the user's context */
+} zhitm_context_;
+
+struct zhitm_service_ {
+    zhit_methods user;
+    zhitm_context_ context;
+    zhitm_table_ methods;
+    zhitm_table_ broadcasts;
+    zhitm_arena_ arena;
+    uint64_t last_handle __attribute__((aligned(8))); /* of all pages, so that one's numbers are invalid in another */
+};
+
+/** A Hit, or a broadcast. */
+typedef struct zhitm_page_ {
+    zhitm_service_ *service;
+    void *context;
+    void *state;
+    int is_open;
+    int is_broadcast;
+    zhitm_handles_ handles;
+
+    /* The memory that its calls reuse. */
+    zhitm_arena_ arena;
+    zhitm_buffer_ line;      /* of the request, and the bytes that have arrived with it */
+    zhitm_buffer_ results;   /* the line of the reply, from its first result on */
+    zhitm_buffer_ collected; /* the pieces, if the page does not take them one by one */
+    zhitm_buffer_ reply;     /* only of a broadcast */
+    zhitm_name_ error_name;
+    char error_message[ZHIT_ERROR_MAX + 1];
+} zhitm_page_;
+
+/** Bytes of the request that are in memory. */
+typedef struct zhitm_span_ {
+    char *bytes;
+    size_t length;
+} zhitm_span_;
+
+typedef struct zhitm_argument_ {
+    const char *json;
+    union {
+        int integer; /* also a bool */
+        int64_t integer64;
+        double real;
+        void *pointer;
+    } as;
+    size_t length;
+} zhitm_argument_;
+
+/** A buffer of the reply. */
+typedef struct zhitm_part_ {
+    struct zhitm_part_ *next;
+    const void *bytes;
+    size_t length;
+} zhitm_part_;
+
+/** The keys of a request. */
+enum {
+    ZHITM_KEY_DO_,
+    ZHITM_KEY_METHOD_,
+    ZHITM_KEY_OBJECT_,
+    ZHITM_KEY_ARGS_,
+    ZHITM_KEY_KWARGS_,
+    ZHITM_KEY_BUFFERS_,
+    ZHITM_KEY_RELEASE_,
+    ZHITM_KEY_ACCEPT_,
+    ZHITM_KEY_LAST_,
+    ZHITM_KEY_PICKLE_,
+    ZHITM_KEYS_
+};
+
+struct zhit_call {
+    zhitm_page_ *page;
+    zhit_hit *hit;
+
+    /* The request. */
+    const char *request[ZHITM_KEYS_]; /* the value of each key, or NULL */
+    zhitm_span_ ahead;                /* the next bytes of the request or stream */
+    int has_more;                     /* whether the Hit has further bytes behind these */
+    int is_cut;
+    zhitm_span_ *buffers; /* `bytes` is NULL after a marker has used one */
+    size_t buffer_count;
+    int accepts_ndarray;
+    int accepts_pieces;
+    int is_last;
+
+    /* The method. */
+    const zhitm_signature_ *signature;
+    void *self;
+    zhitm_argument_ *arguments;
+    int has_stream_marker;
+    zhitm_span_ stream_bytes; /* if the page has passed bytes as the stream */
+    zhitm_object_ **parents;  /* of new objects */
+    size_t parent_count;
+    int is_running;
+
+    /* The reply. */
+    const char *error_module; /* "native:" or "builtins:"; NULL until the call fails */
+    size_t result_count;
+    int is_list;
+    uint64_t first_handle; /* that this call has returned, or 0 */
+    zhitm_part_ *parts;
+    zhitm_part_ *last_part;
+    size_t part_count;
+    size_t part_bytes;
+    int has_collected;
+    int64_t period_start; /* for the limit of pieces that leave at once */
+    int period_pieces;
+};

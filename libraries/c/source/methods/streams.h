@@ -1,0 +1,68 @@
+/* The stream from the page, and the pieces to it. */
+
+#define ZHITM_PIECE_MAX_ ((size_t)1 << 20) /* larger ones are split, because a page may hold a whole piece in memory   \
+                                            */
+#define ZHITM_PERIOD_MS_ 100
+#define ZHITM_PERIOD_PIECES_ 100 /* so many pieces of a period leave at once, each with a system call */
+
+static inline ssize_t zhit_receive(zhit_call *call, void *bytes, size_t size) {
+    if (!call->signature->has_stream) {
+        zhitm_abort_(call, "it calls zhit_receive, so its signature needs a stream");
+    }
+    if (size == 0) { /* the result 0 would look like the end */
+        zhitm_fail_(call, ZHITM_VALUE_ERROR_, "it calls zhit_receive with the size 0");
+        call->is_cut = 1;
+    }
+    return call->is_cut ? -1 : zhitm_read_(call, bytes, size);
+}
+
+/** Sends what zhit_write has collected, unless many pieces have just left. */
+static inline void zhitm_flush_(zhit_call *call) {
+    int64_t now = zhit_milliseconds_();
+    if (now - call->period_start >= ZHITM_PERIOD_MS_) {
+        call->period_start = now;
+        call->period_pieces = 0;
+    }
+    if (call->period_pieces == ZHITM_PERIOD_PIECES_) {
+        return;
+    }
+    call->period_pieces++;
+    if (!zhit_cancelled(call->hit) && zhit_may_write_(call->hit) && call->hit->out_length > 0) {
+        zhit_send_frame_(call->hit, 'D');
+    }
+}
+
+static inline void zhitm_send_pieces_(zhit_call *call, const char *bytes, size_t length) {
+    for (size_t done = 0, count; done < length && zhit_may_write_(call->hit); done += count) {
+        char line[32];
+        count = zhit_min_(length - done, ZHITM_PIECE_MAX_);
+        zhit_write(call->hit, line, (size_t)snprintf(line, sizeof line, "{\"piece\":%lu}\n", (unsigned long)count));
+        zhit_write(call->hit, bytes + done, count);
+    }
+    zhitm_flush_(call);
+}
+
+static inline void zhitm_collect_piece_(zhit_call *call, const void *bytes, size_t length) {
+    zhitm_buffer_ *collected = &call->page->collected;
+    call->has_collected = 1;
+    zhitm_add_(collected, bytes, length);
+    if (collected->room == ZHITM_TOO_LONG_) {
+        zhitm_fail_(call, ZHITM_VALUE_ERROR_,
+                    "it sends more than ZHIT_MESSAGE_MAX, so the page must take its pieces one by one");
+    } else if (collected->room == ZHITM_NO_MEMORY_) {
+        zhitm_out_of_memory_(call);
+    }
+}
+
+static inline int zhit_send(zhit_call *call, const void *bytes, size_t length) {
+    if (call->error_module) {
+        return -1;
+    }
+    if (call->accepts_pieces) {
+        zhitm_send_pieces_(call, (const char *)bytes, length);
+    } else {
+        zhitm_collect_piece_(call, bytes, length);
+        zhitm_flush_(call); /* nothing waits, but this notices a page that has cancelled or disconnected */
+    }
+    return !call->error_module && zhit_may_write_(call->hit) ? 0 : -1;
+}

@@ -1,0 +1,139 @@
+/* Finds out what a value of a request is, and reads the content of markers. */
+
+typedef enum zhitm_form_ {
+    ZHITM_IS_OTHER_,
+    ZHITM_IS_BOOL_,
+    ZHITM_IS_NUMBER_,
+    ZHITM_IS_STRING_,
+    ZHITM_IS_LIST_,
+    ZHITM_IS_OBJECT_,
+    ZHITM_IS_PAIRS_,
+    ZHITM_IS_BYTES_,
+    ZHITM_IS_LONG_TEXT_,
+    ZHITM_IS_HEX_,
+    ZHITM_IS_NONFINITE_,
+    ZHITM_IS_NDARRAY_,
+    ZHITM_IS_NPSCALAR_,
+    ZHITM_IS_HANDLE_,
+    ZHITM_IS_STREAM_
+} zhitm_form_;
+
+typedef struct zhitm_value_ {
+    zhitm_form_ form;
+    const char *description; /* for errors; NULL for a marker, which has its name */
+    zhitm_name_ marker;
+    const char *content; /* the value itself, or `v` of a marker */
+    const char *dtype;
+    const char *shape;
+} zhitm_value_;
+
+static inline zhitm_form_ zhitm_form_of_marker_(const char *name, const char *content) {
+    static const struct {
+        const char *name;
+        zhitm_form_ form;
+    } markers[] = {{"handle", ZHITM_IS_HANDLE_}, {"bytes", ZHITM_IS_BYTES_},     {"ndarray", ZHITM_IS_NDARRAY_},
+                   {"stream", ZHITM_IS_STREAM_}, {"bytearray", ZHITM_IS_BYTES_}, {"str", ZHITM_IS_LONG_TEXT_},
+                   {"int", ZHITM_IS_HEX_},       {"float", ZHITM_IS_NONFINITE_}, {"npscalar", ZHITM_IS_NPSCALAR_},
+                   {"tuple", ZHITM_IS_LIST_},    {"dict", ZHITM_IS_PAIRS_}};
+    for (size_t i = 0; content && i < sizeof markers / sizeof *markers; i++) {
+        if (strcmp(name, markers[i].name) == 0) {
+            int needs_array = markers[i].form == ZHITM_IS_LIST_ || markers[i].form == ZHITM_IS_PAIRS_;
+            return needs_array && *content != '[' ? ZHITM_IS_OTHER_ : markers[i].form;
+        }
+    }
+    return ZHITM_IS_OTHER_;
+}
+
+static inline void zhitm_set_form_(zhitm_value_ *value, zhitm_form_ form, const char *description) {
+    value->form = form;
+    value->description = description;
+}
+
+static inline void zhitm_inspect_object_(const char *json, zhitm_value_ *value) {
+    static const char *const keys[] = {"$", "v", "dtype", "shape"};
+    const char *members[4];
+    zhitm_find_members_(json, keys, members, 4);
+    if (!members[0]) {
+        zhitm_set_form_(value, ZHITM_IS_OBJECT_, "a dict");
+        return;
+    }
+    zhitm_read_name_(members[0], value->marker);
+    zhitm_set_form_(value, zhitm_form_of_marker_(value->marker, members[1]), NULL);
+    value->content = members[1];
+    value->dtype = members[2];
+    value->shape = members[3];
+}
+
+static inline void zhitm_inspect_(const char *json, zhitm_value_ *value) {
+    value->content = json;
+    value->dtype = NULL;
+    value->shape = NULL;
+    switch (*json) {
+    case '{':
+        zhitm_inspect_object_(json, value);
+        break;
+    case '[':
+        zhitm_set_form_(value, ZHITM_IS_LIST_, "an array");
+        break;
+    case '"':
+        zhitm_set_form_(value, ZHITM_IS_STRING_, "text");
+        break;
+    case 't':
+    case 'f':
+        zhitm_set_form_(value, ZHITM_IS_BOOL_, "a bool");
+        break;
+    case 'n':
+        zhitm_set_form_(value, ZHITM_IS_OTHER_, "null");
+        break;
+    default:
+        zhitm_set_form_(value, ZHITM_IS_NUMBER_, "a number");
+    }
+}
+
+/** Takes the buffer of a marker. Returns 0 if there is none, or if another marker has used it. */
+static inline int zhitm_take_buffer_(zhit_call *call, const zhitm_value_ *value, zhitm_span_ *buffer) {
+    uint64_t index;
+    if (!zhitm_read_natural_(value->content, &index) || index >= call->buffer_count || !call->buffers[index].bytes) {
+        return zhitm_invalid_request_(call, "each marker needs the index of a buffer of its own");
+    }
+    *buffer = call->buffers[index];
+    call->buffers[index].bytes = NULL;
+    return 1;
+}
+
+/** Takes the buffer of an `ndarray` or `npscalar`, which must have so many items. */
+static inline int zhitm_take_items_(zhit_call *call, const zhitm_value_ *value, const zhitm_dtype_ *dtype,
+                                    uint64_t count, zhitm_span_ *buffer) {
+    if (!zhitm_take_buffer_(call, value, buffer)) {
+        return 0;
+    }
+    int fits = count <= buffer->length && count * dtype->size == buffer->length;
+    return fits || zhitm_invalid_request_(call, "the size of a buffer differs from its dtype and shape");
+}
+
+static inline zhitm_number_ zhitm_read_npscalar_(zhit_call *call, const zhitm_value_ *value) {
+    zhitm_dtype_ dtype;
+    zhitm_span_ buffer;
+    if (!zhitm_read_dtype_(value->dtype, &dtype) || !zhitm_take_items_(call, value, &dtype, 1, &buffer)) {
+        return zhitm_new_number_(ZHITM_NO_NUMBER_, 0, 0);
+    }
+    return zhitm_read_item_(buffer.bytes, &dtype);
+}
+
+/** Reads a number or a bool in any of their forms. */
+static inline zhitm_number_ zhitm_number_of_(zhit_call *call, const zhitm_value_ *value) {
+    if (value->form == ZHITM_IS_NUMBER_) {
+        return zhitm_read_json_number_(value->content);
+    }
+    if (value->form == ZHITM_IS_BOOL_) {
+        return zhitm_new_number_(ZHITM_TRUTH_, *value->content == 't', 0);
+    }
+    if (value->form == ZHITM_IS_HEX_) {
+        return zhitm_read_hex_(value->content);
+    }
+    if (value->form == ZHITM_IS_NONFINITE_) {
+        return zhitm_read_nonfinite_(value->content);
+    }
+    return value->form == ZHITM_IS_NPSCALAR_ ? zhitm_read_npscalar_(call, value)
+                                             : zhitm_new_number_(ZHITM_NO_NUMBER_, 0, 0);
+}
