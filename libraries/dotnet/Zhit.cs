@@ -2289,9 +2289,10 @@ public sealed class Zhit : IDisposable
             }
 
             _values = new ValueReader(_hit, _buffers);
-            if (_line.ContainsKey("error"))
+            object error;
+            if (_line.TryGetValue("error", out error))
             {
-                throw _values.ReadError(_line["error"]);
+                throw _values.ReadError(error);
             }
         }
 
@@ -2304,12 +2305,13 @@ public sealed class Zhit : IDisposable
         {
             try
             {
-                if (!_line.ContainsKey(key))
+                object json;
+                if (!_line.TryGetValue(key, out json))
                 {
                     throw InvalidReply("it has no key " + key);
                 }
 
-                return _values.Read(_line[key], 0);
+                return _values.Read(json, 0);
             }
             catch (InvalidDataException)
             {
@@ -2369,19 +2371,20 @@ public sealed class Zhit : IDisposable
         // Prepares for the bytes that follow a line.
         private void Begin(Dictionary<string, object> line)
         {
-            if (_into != null && line.ContainsKey("piece"))
+            object json;
+            if (_into != null && line.TryGetValue("piece", out json))
             {
-                _pieceBytes = Size(line["piece"]);
+                _pieceBytes = Size(json);
                 return;
             }
 
             _line = line;
-            if (!line.ContainsKey("buffers"))
+            if (!line.TryGetValue("buffers", out json))
             {
                 return;
             }
 
-            var sizes = Expect<List<object>>(line["buffers"], "the list of buffers").ConvertAll(Size);
+            var sizes = Expect<List<object>>(json, "the list of buffers").ConvertAll(Size);
             if (sizes.Count > MaxBuffers || sizes.Sum(size => (decimal)size) > MaxBufferBytes)
             {
                 throw InvalidReply("it exceeds " + MaxBuffers + " buffers (MaxBuffers) or " + MaxBufferBytes + " bytes (MaxBufferBytes); use Into");
@@ -2800,7 +2803,7 @@ public sealed class Zhit : IDisposable
         {
             try
             {
-                return value is T ? (T)value : (T)To(value, typeof(T));
+                return value is T && !(value is Array) ? (T)value : (T)To(value, typeof(T));
             }
             catch (InvalidCastException error)
             {
@@ -2856,7 +2859,8 @@ public sealed class Zhit : IDisposable
         private static object TryTo(object value, Type type)
         {
             var from = value.GetType();
-            if (from == type || (!type.IsValueType && !from.IsArray && type.IsAssignableFrom(from)) || type == typeof(object))
+            var mayChangeSigns = from.IsArray && (type.IsArray || type.IsGenericType); // .NET would cast an int[] to a uint[].
+            if (from == type || (!mayChangeSigns && type.IsAssignableFrom(from)))
             {
                 return value;
             }
