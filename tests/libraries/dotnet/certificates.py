@@ -1,0 +1,31 @@
+"""A page on mono connects with the certificates that the commands of docs/security.md make."""
+# needs: mono mcs openssl
+
+import re
+
+from support import LIBRARIES, ROOT, Site, equal, free_port
+
+PAGE = """
+class Page
+{
+    static void Main(string[] words)
+    {
+        using (var hit = new Zhit(words[0], credentials: Zhit.Credentials.FromFiles("web1.pfx", "ca.pem")))
+            System.Console.WriteLine(hit.Ask(new byte[3]).Length);
+    }
+}
+"""
+
+manual = (ROOT / "docs/security.md").read_text(encoding="utf-8")
+(commands,) = re.findall(r"```sh openssl\n(.*?)```", manual, re.DOTALL)
+(export,) = re.findall(r"`(openssl pkcs12 .*?)`", manual, re.DOTALL)
+
+with Site() as site:
+    site.run("sh", "-ec", commands.replace("lib1", "localhost") + " ".join(export.split()))
+    port = free_port()
+    site.worker("--builtin", "echo")
+    tls = ["--tls-cert", "localhost.pem", "--tls-key", "localhost.key", "--tls-clients", "ca.pem"]
+    site.listener("--wait", "30s", *tls, address=f"127.0.0.1:{port}")
+    sources = [LIBRARIES / "dotnet/Zhit.cs", site.write("Page.cs", PAGE)]
+    site.run("mcs", "-define:ZHIT_NO_MAIN", "-out:page.exe", *sources)
+    equal(site.run("mono", "page.exe", f"tls://localhost:{port}"), "3\n")
