@@ -82,7 +82,10 @@ typedef struct zhit_type {
     void (*destroy)(void *object);
 } zhit_type;
 
-/** Your server. Only `methods` is required. zhit_server in zhit.h describes the fields that have no comment here. */
+/**
+ * Your server. Only `methods` is required. zhit_server in zhit.h describes the fields that have no comment here.
+ * In C++, only methods and `around` may throw.
+ */
 typedef struct zhit_methods {
     /** Always sizeof(zhit_methods), because later versions add fields at the end. */
     size_t size;
@@ -199,8 +202,7 @@ static inline int zhit_send(zhit_call *call, const void *bytes, size_t length);
 
 /* The surroundings of a call. */
 
-/** Returns zeroed memory that is freed after the call, also after a longjmp. If it returns NULL, the call has failed.
- */
+/** Returns zeroed memory that is freed after the call, also after a longjmp. NULL means that the call has failed. */
 static inline void *zhit_alloc(zhit_call *call, size_t size);
 
 /** The result of `open`. Without `open`, it is the context. */
@@ -1230,8 +1232,7 @@ static inline int zhitm_check_broadcasts_(const zhitm_table_ *table) {
 
 /* ======== handles.h ======== */
 
-/* The handles of a page, and the objects that they keep alive. A parent is older than its child, so there is no cycle.
- */
+/* The handles of a page, and the objects they keep alive. A parent is older than its child, so no cycle forms. */
 
 #define ZHITM_BUCKET_BITS_ 9
 
@@ -1463,7 +1464,7 @@ struct zhit_call {
     zhitm_span_ stream_bytes; /* if the page has passed bytes as the stream */
     zhitm_object_ **parents;  /* of new objects */
     size_t parent_count;
-    int is_running;
+    int has_returned;
 
     /* The reply. */
     const char *error_module; /* "native:" or "builtins:"; NULL until the call fails */
@@ -2475,8 +2476,7 @@ static inline void zhit_forget_handles(zhit_call *call) {
 
 /* The stream from the page, and the pieces to it. */
 
-#define ZHITM_PIECE_MAX_ ((size_t)1 << 20) /* larger ones are split, because a page may hold a whole piece in memory   \
-                                            */
+#define ZHITM_PIECE_MAX_ ((size_t)1 << 20) /* larger ones are split, because a page may hold a whole piece */
 #define ZHITM_PERIOD_MS_ 100
 #define ZHITM_PERIOD_PIECES_ 100 /* so many pieces of a period leave at once, each with a system call */
 
@@ -2669,9 +2669,9 @@ static inline void zhitm_free_page_(zhitm_page_ *page) {
 
 /* It holds nothing that a longjmp could leak. */
 static inline void zhit_run(zhit_call *call) {
-    call->is_running = 1;
+    call->has_returned = 0;
     call->signature->method->run(call);
-    call->is_running = 0;
+    call->has_returned = 1;
 }
 
 static inline void zhitm_run_around_(zhit_call *call) {
@@ -2680,7 +2680,7 @@ static inline void zhitm_run_around_(zhit_call *call) {
     } else {
         zhit_run(call);
     }
-    if (call->is_running) {
+    if (!call->has_returned) {
         zhit_raise(call, "Aborted", "%s has not returned", call->signature->method->signature);
     }
 }

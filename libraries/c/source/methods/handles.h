@@ -1,5 +1,4 @@
-/* The handles of a page, and the objects that they keep alive. A parent is older than its child, so there is no cycle.
- */
+/* The handles of a page, and the objects they keep alive. A parent is older than its child, so no cycle forms. */
 
 #define ZHITM_BUCKET_BITS_ 9
 

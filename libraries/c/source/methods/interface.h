@@ -29,7 +29,10 @@ typedef struct zhit_type {
     void (*destroy)(void *object);
 } zhit_type;
 
-/** Your server. Only `methods` is required. zhit_server in zhit.h describes the fields that have no comment here. */
+/**
+ * Your server. Only `methods` is required. zhit_server in zhit.h describes the fields that have no comment here.
+ * In C++, only methods and `around` may throw.
+ */
 typedef struct zhit_methods {
     /** Always sizeof(zhit_methods), because later versions add fields at the end. */
     size_t size;
@@ -146,8 +149,7 @@ static inline int zhit_send(zhit_call *call, const void *bytes, size_t length);
 
 /* The surroundings of a call. */
 
-/** Returns zeroed memory that is freed after the call, also after a longjmp. If it returns NULL, the call has failed.
- */
+/** Returns zeroed memory that is freed after the call, also after a longjmp. NULL means that the call has failed. */
 static inline void *zhit_alloc(zhit_call *call, size_t size);
 
 /** The result of `open`. Without `open`, it is the context. */

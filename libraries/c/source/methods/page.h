@@ -43,9 +43,9 @@ static inline void zhitm_free_page_(zhitm_page_ *page) {
 
 /* It holds nothing that a longjmp could leak. */
 static inline void zhit_run(zhit_call *call) {
-    call->is_running = 1;
+    call->has_returned = 0;
     call->signature->method->run(call);
-    call->is_running = 0;
+    call->has_returned = 1;
 }
 
 static inline void zhitm_run_around_(zhit_call *call) {
@@ -54,7 +54,7 @@ static inline void zhitm_run_around_(zhit_call *call) {
     } else {
         zhit_run(call);
     }
-    if (call->is_running) {
+    if (!call->has_returned) {
         zhit_raise(call, "Aborted", "%s has not returned", call->signature->method->signature);
     }
 }

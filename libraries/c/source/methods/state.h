@@ -98,7 +98,7 @@ struct zhit_call {
     zhitm_span_ stream_bytes; /* if the page has passed bytes as the stream */
     zhitm_object_ **parents;  /* of new objects */
     size_t parent_count;
-    int is_running;
+    int has_returned;
 
     /* The reply. */
     const char *error_module; /* "native:" or "builtins:"; NULL until the call fails */

@@ -1,7 +1,6 @@
 /* The stream from the page, and the pieces to it. */
 
-#define ZHITM_PIECE_MAX_ ((size_t)1 << 20) /* larger ones are split, because a page may hold a whole piece in memory   \
-                                            */
+#define ZHITM_PIECE_MAX_ ((size_t)1 << 20) /* larger ones are split, because a page may hold a whole piece */
 #define ZHITM_PERIOD_MS_ 100
 #define ZHITM_PERIOD_PIECES_ 100 /* so many pieces of a period leave at once, each with a system call */
 
