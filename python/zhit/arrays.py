@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import math
 import sys
 from array import array as PlainArray
@@ -27,6 +28,14 @@ def rebuild_plain(items: memoryview, dtype: object, shape: list[int], typecode: 
         raise ValueError("its shape does not match the size of its buffer")
     array.frombytes(items)
     return array
+
+
+@functools.cache
+def has_numpy() -> bool:
+    """Returns whether numpy is installed, without importing it."""
+    import importlib.util
+
+    return sys.modules.get("numpy") is not None or importlib.util.find_spec("numpy") is not None
 
 
 def flat_bytes(array: Any) -> Any:

@@ -10,7 +10,7 @@ from operator import length_hint
 from types import GeneratorType
 from typing import Any, Union
 
-from zhit import classes, pickles
+from zhit import arrays, classes, pickles
 from zhit.classes import HOOKS
 from zhit.client import Lost
 from zhit.errors import only_builtin, pack_error, rebuild
@@ -49,7 +49,8 @@ class Session:
             if "key" in request:
                 _check_key(request.pop("key"), self._key)
                 self._pickles = self._handles.is_trusted = True
-            return self._run(_checked(decode(request, buffers, self._handles.resolve, pickles.load if self._pickles else None)), stream)
+            load, plain_arrays = pickles.load if self._pickles else None, _takes_plain_arrays(request) if buffers else False
+            return self._run(_checked(decode(request, buffers, self._handles.resolve, load, plain_arrays)), stream)
         except KeyboardInterrupt:
             raise
         except BaseException as error:  # noqa: BLE001 - the page gets it
@@ -268,6 +269,12 @@ def call_classmethod(cls: type, source: bytes, key: str | None = None) -> bytes:
     except BaseException as error:  # noqa: BLE001 - the page gets it
         _exit_if_child(error)
         return to_base64(pack_error(error, may_pickle=may_pickle))
+
+
+def _takes_plain_arrays(request: Message) -> bool:
+    """Without numpy, the arrays of a page that accepts `ndarray` become `array.array`. Other pages expect an exact copy, or an error."""
+    accept = request.get("accept")
+    return type(accept) is list and "ndarray" in accept and not arrays.has_numpy()
 
 
 def _check_key(sent: object, key: str | None) -> None:

@@ -17,6 +17,7 @@ FAULTS = [
     (CLIENT, "A handle", "{ method, object: number }", "{ method, object: number + 1 }"),
     (CLIENT, "travel as buffers", '? ["ndarray"] : undefined', "? [] : undefined"),
     (CLIENT, "A generator", '? ["ndarray"] : undefined', '? ["ndarray", "pieces"] : undefined'),
+    (SERVER, "public methods", "def digest(", "def _digest("),
     (SERVER, "comes back in pieces", "yield piece.upper()", "yield piece"),
     (SERVER, "its traceback", "raise IndexError(f", "raise KeyError(f"),
     (SERVER, "A generator", "yield from range(end)", "yield from map(float, range(end))"),

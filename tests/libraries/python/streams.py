@@ -4,6 +4,7 @@
 
 import itertools
 import json
+import struct
 import sys
 import threading
 import zlib
@@ -16,7 +17,9 @@ sys.path.insert(0, str(ROOT / "python"))
 import zhit
 
 SOURCE = """
-import io, resource, shutil
+import io, resource, shutil, sys
+
+sys.modules["numpy"] = None
 
 def note(text):
     with open("notes", "a") as notes:
@@ -55,6 +58,8 @@ class Files:
         return self.kept.read()
     def echo(self, value, password="secret"):
         return value
+    def show(self, value):
+        return repr(value)
 """
 STREAM = {"$": "stream", "v": 0}
 BLOCK, BLOCKS = bytes(range(256)) * 4096, 150
@@ -150,3 +155,14 @@ with Site() as site:
     with zhit.Pool("files:Files", address=address).open() as files:
         arrays = [array("d"), *(array(typecode, [1, 127]) for typecode in "bBhHiIlLqQfd")]
         equal(repr(files.echo(arrays)), repr(arrays))
+
+    # So do the arrays of .NET and Java. But a numpy array of a page in Python must not change its type.
+    with zhit.Hit(address) as hit:
+        doubles = {"$": "ndarray", "v": 0, "dtype": "<f8", "shape": [1]}
+
+        def show(marker, **more):
+            return json.loads(hit.ask(line("show", marker, buffers=[8], **more) + struct.pack("<d", 0.5)))
+
+        equal(show(doubles, accept=["ndarray"]), {"value": "array('d', [0.5])"})
+        assert "numpy is not installed" in show(doubles)["error"]["message"]
+        assert "numpy is not installed" in show({**doubles, "shape": [1, 1]}, accept=["ndarray"])["error"]["message"]
