@@ -12,25 +12,7 @@ use Zhit\Raised;
 use Zhit\Value;
 
 require __DIR__ . '/../../../libraries/php/zhit.php';
-
-function same(mixed $got, mixed $expected): void
-{
-    if ($got !== $expected) {
-        throw new LogicException('expected ' . var_export($expected, true) . ', got ' . var_export($got, true));
-    }
-}
-
-function thrown(string $class, string $text, callable $work): Exception
-{
-    try {
-        $work();
-    } catch (Exception $error) {
-        $message = $error->getMessage();
-        same([$error::class, str_contains($message, $text) ? $text : $message], [$class, $text]);
-        return $error;
-    }
-    throw new LogicException("expected $class");
-}
+require __DIR__ . '/checks.php';
 
 set_error_handler(fn (int $level, string $message) => throw new Error($message));
 $address = $argv[1];
