@@ -241,6 +241,13 @@ export class Instance {
      */
     call<T = any>(method: string, args?: readonly unknown[], kwargs?: Record<string, unknown>, options?: AskOptions): Promise<T>;
     /**
+     * Returns the signature of each method, as text for people.
+     *
+     * @returns {Promise<string[]>}
+     * @throws {Raised | Failed | Lost}
+     */
+    signatures(): Promise<string[]>;
+    /**
      * Waits for the method `close` of the class, if it has one, and closes the Hit.
      *
      * @returns {Promise<void>}

@@ -607,6 +607,16 @@ export class Instance {
   }
 
   /**
+   * Returns the signature of each method, as text for people.
+   *
+   * @returns {Promise<string[]>}
+   * @throws {Raised | Failed | Lost}
+   */
+  async signatures() {
+    return (await this.#calls.ask({ do: "list" })).value;
+  }
+
+  /**
    * Waits for the method `close` of the class, if it has one, and closes the Hit.
    *
    * @returns {Promise<void>}

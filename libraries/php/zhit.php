@@ -550,6 +550,17 @@ final class Instance
     }
 
     /**
+     * Returns the signature of each method, as text for people.
+     *
+     * @return list<string>
+     * @throws Raised|Failed|Lost
+     */
+    public function signatures(): array
+    {
+        return $this->calls->ask(['do' => 'list'])['value'];
+    }
+
+    /**
      * Waits for the method `close` of the class, if it has one, and closes the Hit.
      *
      * @throws Raised|Failed|Lost

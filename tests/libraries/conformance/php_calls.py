@@ -4,4 +4,4 @@
 
 from support import conformance
 
-conformance("calls-client", "php-calls")
+conformance("calls-client", "php-calls", "list")

@@ -6,6 +6,8 @@ import { Instance, Lost } from "../../../libraries/node/zhit.mjs";
 const address = process.argv[2];
 const server = await Instance.connect(address);
 
+assert.ok((await server.signatures()).includes("Thing.part(text name)"));
+
 // Values.
 assert.equal(await server.call("nothing"), null);
 assert.equal(await server.call("echo_int64", [-(2n ** 63n)]), -(2n ** 63n));

@@ -15,6 +15,8 @@ require __DIR__ . '/checks.php';
 set_error_handler(fn (int $level, string $message) => throw new Error($message));
 $server = Instance::open($argv[1]);
 
+same(in_array('Thing.part(text name)', $server->signatures(), true), true);
+
 // Values.
 same($server->call('nothing'), null);
 same($server->call('echo_int64', PHP_INT_MIN), PHP_INT_MIN);

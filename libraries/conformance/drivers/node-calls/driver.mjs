@@ -20,7 +20,7 @@ const toHex = (text) => Buffer.from(text).toString("hex") || "-";
 let instance;
 
 const commands = {
-  abilities: () => "abilities ndarray",
+  abilities: () => "abilities ndarray list",
   async open(hex, withArguments) {
     const address = Buffer.from(hex, "hex").toString();
     instance = await (withArguments ? Instance.open(address, ["a"], { size: 2 }) : Instance.connect(address));
@@ -42,6 +42,7 @@ const commands = {
     for await (const item of await instance.call("count", [2])) line += ` ${item}`;
     return line;
   },
+  signatures: async () => `text ${toHex((await instance.signatures()).join(";"))}`,
   async close() {
     await instance?.close();
     return "ok";

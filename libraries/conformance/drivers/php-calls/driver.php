@@ -35,7 +35,7 @@ function run(string $command, string $word = '', string $withArguments = ''): st
     static $instance;
     switch ($command) {
         case 'abilities':
-            return 'abilities';
+            return 'abilities list';
         case 'open':
             $instance = $withArguments ? Instance::open(hex2bin($word), 'a', size: 2) : Instance::open(hex2bin($word));
             return 'ok';
@@ -54,12 +54,16 @@ function run(string $command, string $word = '', string $withArguments = ''): st
             return 'text ' . toHex($thing->call('name') . $instance->call('name_of', $thing));
         case 'items':
             return implode(' ', ['items', ...$instance->call('count', 2)]);
+        case 'signatures':
+            return 'text ' . toHex(implode(';', $instance->signatures()));
         case 'close':
             $instance?->close();
             return 'ok';
     }
     throw new LogicException("unknown command $command");
 }
+
+setlocale(LC_ALL, '');
 
 // A warning must not pass as a refusal.
 set_error_handler(fn (int $level, string $message) => exit("warning $message\n"));

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import contextlib
 import enum
+import locale
 import math
 import zlib
 from collections.abc import Generator, Iterator
 from dataclasses import dataclass
 from datetime import datetime, timezone
 from typing import BinaryIO
+
+with contextlib.suppress(locale.Error):
+    locale.setlocale(locale.LC_ALL, "")  # Both drivers in Python run in the locale of their environment.
 
 PIECE = 251 * 256  # Each piece of the pattern begins with the byte 0.
 
