@@ -34,10 +34,11 @@ def ask(address: str, request: bytes, options: bytes = b"", is_last: bool = Fals
 
 
 def check_restarts(site: Site, server: list[str], connect: str) -> None:
-    """Runs the server in a loop, behind a worker with one slot. So the next page works only if the hung call has ended."""
+    """Runs the server in a loop, behind `zhit serve` with one slot. So the next page works only if the hung call has ended."""
     site.start("sh", "-c", SERVICE_MANAGER, "sh", *server, log="server")
-    site.worker("--slots", "1", "--grace", "300ms", "--connect", connect)
-    address = site.listener("--wait", f"{PATIENCE}s")
+    address, flags = str(site.folder / "page.sock"), ["--slots", "1", "--grace", "300ms", "--wait", f"{PATIENCE}s"]
+    site.start("zhit", "serve", "--listen", address, *flags, "--connect", connect, log="serve")
+    eventually("zhit accepts pages", lambda: "ready on" in site.log("serve"))
 
     # These pages still wait. The second request has more bytes than the watchdog of Windows reads ahead.
     equal(ask(address, b"s\1\2", is_last=True), (b"E", b"3"))
