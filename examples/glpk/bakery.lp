@@ -1,4 +1,4 @@
-\ How many trays of bread and cake bring the most profit? page.c changes the limit of the first row.
+\ How many trays of bread and cake bring the most profit? Page.cs changes the limit of the first row.
 Maximize
  profit: 30 bread + 50 cake
 Subject To

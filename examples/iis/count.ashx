@@ -1,12 +1,12 @@
 <%@ WebHandler Language="C#" Class="Count" %>
 using System.IO;
 using System.Security.Cryptography.X509Certificates;
-using System.Text;
 using System.Web;
 using System.Web.Configuration;
 using System.Web.Hosting;
 
-/// <summary>Counts the words of a text with the Tcl library on other machines. To try it: curl --data-binary @FILE http://localhost/count.ashx</summary>
+/// <summary>Counts the words of a text with server.c, which runs on other machines.</summary>
+/// <example>curl --data-binary @FILE http://localhost/count.ashx</example>
 public class Count : IHttpHandler
 {
     private static readonly string Addresses = WebConfigurationManager.AppSettings["zhit"];
@@ -28,17 +28,14 @@ public class Count : IHttpHandler
         context.Response.TrySkipIisCustomErrors = true;
         try
         {
-            var text = new StreamReader(context.Request.InputStream, Encoding.UTF8).ReadToEnd();
-
-            // One Hit for the whole page: all calls use the same interpreter, which keeps $text.
             using (var hit = new Zhit(Addresses, credentials: Credentials, label: context.Request.Path))
             {
-                // The Tcl server stores all bytes after the 0 byte in $data. So a visitor's text never becomes part of a script.
-                Ask(hit, "set text [encoding convertfrom utf-8 $data]\0" + text);
-                context.Response.Write(Ask(hit, "regexp -all {\\S+} $text") + " words, " + Ask(hit, "string length $text") + " characters\n");
+                // The body goes to the server while it arrives. With InputStream, ASP.NET would first store all of it.
+                long[] counts = hit.Call<long[]>("count", context.Request.GetBufferlessInputStream());
+                context.Response.Write(counts[0] + " words, " + counts[1] + " characters\n");
             }
         }
-        catch (Zhit.Failed error) // Code 124: the call took longer than the listener's --timeout.
+        catch (Zhit.Failed error) // Code 124: upload and call took longer than the listener's --timeout.
         {
             Fail(context, error.Code == 124 ? 504 : 500, "The server cannot count this text: " + error.Reason);
         }
@@ -54,11 +51,6 @@ public class Count : IHttpHandler
         {
             Fail(context, 503, "The server is busy. Please try again in a second.");
         }
-    }
-
-    private static string Ask(Zhit hit, string request)
-    {
-        return Encoding.UTF8.GetString(hit.Ask(Encoding.UTF8.GetBytes(request)));
     }
 
     private static void Fail(HttpContext context, int status, string text)

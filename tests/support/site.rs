@@ -15,7 +15,8 @@ pub(crate) use client::{Client, Reply};
 /// Compiles a C or C++ program, which includes no file of zhit but `zhit.h`. Returns its path.
 pub(crate) fn compile(compiler: &str, source: &str, flags: &[&str]) -> String {
     let top = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let texts = [source, "examples/c/zhit.h"].map(|file| fs::read(top.join(file)).expect("cannot read a source"));
+    let files = [source, "libraries/c/zhit.h", "libraries/c/zhit_methods.h"];
+    let texts = files.map(|file| fs::read(top.join(file)).expect("cannot read a source"));
     let build = |directory: &Path| {
         let language = if compiler.ends_with("++") { "c++" } else { "c" };
         let mut command = Command::new(compiler);

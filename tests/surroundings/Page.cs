@@ -8,11 +8,17 @@ using System.Web.Hosting;
 public class Page : MarshalByRefObject {
     class Post : SimpleWorkerRequest {
         readonly byte[] body;
+        int sent;
         public int Status;
         public Post(string page, string text, TextWriter output) : base(page, "", output) { body = Encoding.UTF8.GetBytes(text); }
         public override string GetHttpVerbName() { return "POST"; }
-        public override byte[] GetPreloadedEntityBody() { return body; }
-        public override bool IsEntireEntityBodyIsPreloaded() { return true; }
+        // The body arrives byte by byte, and only while the client of zhit reads it. So a page that stores it first fails.
+        public override int ReadEntityBody(byte[] buffer, int size) {
+            if (!Environment.StackTrace.Contains(" Zhit")) throw new InvalidOperationException("the page does not stream its body");
+            if (sent == body.Length) return 0;
+            buffer[0] = body[sent++];
+            return 1;
+        }
         public override string GetKnownRequestHeader(int index) {
             return index == HeaderContentLength ? body.Length.ToString() : base.GetKnownRequestHeader(index);
         }

@@ -16,7 +16,6 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, getsockname, soc
 use rustix::process::Signal;
 
 use self::programs::{CLIENTS, assert_reports, command, example};
-use crate::needs::TCL;
 use crate::support::host::{Ended, Host, Process, Start};
 use crate::support::site::{compile, server};
 use crate::{named, test};
@@ -62,10 +61,7 @@ pub(crate) fn trials() -> Vec<Test> {
         })
         .chain([
             test(&["python3", "php", "node"], pages_in_three_languages_share_a_session),
-            test(
-                &[TCL, "System.Web", "openssl"],
-                a_page_of_iis_counts_words_with_the_tcl_library,
-            ),
+            test(&["System.Web", "openssl"], a_page_of_iis_streams_its_body_to_a_method),
         ])
         .collect()
 }
@@ -251,9 +247,9 @@ fn install(source: &str, directory: &Path) {
     fs::copy(example(source), directory.join(name)).expect("a copy");
 }
 
-fn a_page_of_iis_counts_words_with_the_tcl_library() {
-    let tcl = compile("cc", "examples/c/tcl.c", &["-I/usr/include/tcl", "-ltcl"]);
-    let mut remote = Remote::new(&tcl);
+fn a_page_of_iis_streams_its_body_to_a_method() {
+    let counter = compile("cc", "examples/iis/server.c", &["-Ilibraries/c"]);
+    let mut remote = Remote::new(&counter);
     let working = remote.listen_as("host", &["--wait", "30s"]);
     let (_socket, dead) = dead();
     let site: PathBuf = remote.host.room().join("site");
