@@ -177,10 +177,11 @@ def slower_in_python(results: pool.Results) -> Iterator[str]:
 
 
 def slower_when_full(in_c: full.InC, in_python: full.InPython) -> Iterator[str]:
-    for load, turns in in_c.items():
-        yield from slower(f"C, {load}", 1 / turns["zhit"].rate, {c.HAPROXY: 1 / turns[c.HAPROXY].rate})
-    for load, rates in in_python.items():
-        yield from slower(f"Python, {load}", 1 / rates["zhit"], {"pebble": 1 / rates["pebble"]})
+    """Names only the worst case of each table, because the tables have all ratios."""
+    load, turns = min(in_c.items(), key=lambda row: row[1]["zhit"].rate / row[1][c.HAPROXY].rate)
+    yield from slower(f"C, at worst ({load})", 1 / turns["zhit"].rate, {c.HAPROXY: 1 / turns[c.HAPROXY].rate})
+    load, rates = min(in_python.items(), key=lambda row: row[1]["zhit"] / row[1]["pebble"])
+    yield from slower(f"Python, at worst ({load})", 1 / rates["zhit"], {"pebble": 1 / rates["pebble"]})
 
 
 def slower_in_rows(rows: dict[str, Figures]) -> Iterator[str]:

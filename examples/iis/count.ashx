@@ -35,11 +35,11 @@ public class Count : IHttpHandler
                 context.Response.Write(counts[0] + " words, " + counts[1] + " characters\n");
             }
         }
-        catch (Zhit.Failed error) // Code 124: upload and call took longer than the listener's --timeout.
+        catch (Zhit.Failed error) // Code 124: the call took longer than the listener's --timeout.
         {
             Fail(context, error.Code == 124 ? 504 : 500, "The server cannot count this text: " + error.Reason);
         }
-        catch (Zhit.Lost)
+        catch (Zhit.Lost) // Also if this time is over during the upload.
         {
             Fail(context, 502, "The server crashed while it counted. Please try again.");
         }

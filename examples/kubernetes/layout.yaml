@@ -1,5 +1,5 @@
 # The layout of all pods. After a change, run: zhit check layout.yaml
-cluster: shop
+cluster: default
 hosts:
   zhit:
     # The pods behind the service zhit. If web.yaml is in another namespace: _zhit._tcp.zhit.NAMESPACE.svc.cluster.local

@@ -115,8 +115,8 @@ pub(super) fn options(
     let pool = args.pool.or_else(|| keys.address.as_ref().map(private_pool));
     let mut listen = args.listener.options(place.clone(), pool, keys, timing, layout)?;
     listen.hit.wait.get_or_insert(WAIT);
-    let watches = args.reload || !args.watch.is_empty();
-    let watched = watches.then(|| watched(&server, &args.watch, is_reload)).transpose()?;
+    let reloads = args.reload || !args.watch.is_empty();
+    let watched = reloads.then(|| watched(&server, &args.watch, is_reload)).transpose()?;
     let handler = Handler::Server(server);
     let worker = args
         .slots

@@ -23,6 +23,7 @@ const PIECES_PER_WRITE_MAX: usize = 16;
 
 /// The socket, and the bytes to write.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts about the socket")]
 pub struct Stream {
     /// Shared with the [relay](super::relay) while that forwards the bytes.
     fd: Arc<OwnedFd>,

@@ -103,7 +103,7 @@ struct JournalArgs {
     /// Directory for reports about a server that crashes or hangs [default: crashes in the runtime directory]
     ///
     /// A report has the stacks of all threads and the Hits that the server served. It can contain data of users. zhit keeps
-    /// 100 reports for 90 days. Under systemd, the default is crashes in the unit's StateDirectory, if it has one.
+    /// 100 reports for 90 days. Under systemd, the default is crashes in the unit's state directory, if it has one.
     #[arg(hide_short_help = true, long, value_name = "DIR", help_heading = RECORDS)]
     crashes: Option<PathBuf>,
 }

@@ -185,7 +185,9 @@ impl Registry {
             .troubles
             .retain(|_, trouble| !state.fleet.position(trouble.id).is_settled());
         let trouble = state.fleet.trouble().filter(|new| Some(new) != trouble.as_ref());
-        trouble.iter().for_each(|text| warn!("{text}"));
+        if let Some(text) = &trouble {
+            warn!("{text}");
+        }
         if !state.actions.is_empty() || outline(state) != before || trouble.is_some() {
             self.waker.wake();
         }

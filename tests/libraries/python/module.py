@@ -103,7 +103,7 @@ def typed_replies(socket: str) -> None:
 def slow_upload(socket: str) -> None:
     """The deadline passes while the page still sends its request."""
     with zhit.Hit(socket, timeout=0.1) as hit:
-        assert error_of(hit, itertools.repeat(b"a"), zhit.Failed).code == 124
+        assert "passed before the request was complete" in str(error_of(hit, itertools.repeat(b"a"), zhit.Lost))
     with zhit.Hit(socket) as hit:
         assert hit.ask("whole").startswith(b"1 of 1,")
 
