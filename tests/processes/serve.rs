@@ -338,7 +338,9 @@ fn waiting_pages_leave_the_worker_enough_files_to_replace_its_server() {
     let mut first = connect(&host, "a");
     version(&mut first);
     let mut waiting: Vec<Client> = (0..250).map(|_| connect(&host, "a")).collect();
-    waiting.iter_mut().for_each(|page| page.send(b"N"));
+    for page in &mut waiting {
+        page.send(b"N");
+    }
     assert!(matches!(first.ask(b"x"), Reply::Over(_)));
     std::thread::scope(|scope| {
         for mut page in waiting {

@@ -83,7 +83,9 @@ fn waiting_pages_use_the_slots_of_a_new_worker() {
     let mut pages = fill(&site, 12);
     site.host
         .start_worker(&["--slots", "12", "--grace", "1s", "--server", "--", server()]);
-    pages.iter_mut().for_each(|page| _ = text(page.reply()));
+    for page in &mut pages {
+        text(page.reply());
+    }
     drop(pages);
     site.stop();
 }
