@@ -164,10 +164,18 @@ static inline void zhit_return_doubles(zhit_call *call, const double *items, siz
 /**
  * Returns a handle for an object of one of your types. NULL becomes null.
  *
- * The object is destroyed when the page has released all its handles, or ends. So you may return it several times.
+ * The object is destroyed when the page has released all its handles, or ends. So you may return it several times to
+ * one page. If several pages share it, give its type no `destroy`.
  * A new object may point into zhit_self and the handles among the arguments: these parents live as long as it does.
  */
 static inline void zhit_return_handle(zhit_call *call, const char *type, void *object);
+
+/** The same for an object that needs no parents, such as a resized copy of an image. */
+static inline void zhit_return_independent(zhit_call *call, const char *type, void *object);
+
+/** The method has freed this object, or the library owns it now. Its handles become invalid, and `destroy` never runs.
+ */
+static inline void zhit_forget(zhit_call *call, const char *type, void *object);
 
 /** Makes the results a list, even if there is only one, or none. */
 static inline void zhit_return_list(zhit_call *call);
@@ -1238,7 +1246,7 @@ static inline int zhitm_check_broadcasts_(const zhitm_table_ *table) {
 
 typedef struct zhitm_object_ {
     struct zhitm_object_ *next; /* in its bucket, or among the objects to destroy */
-    const zhit_type *type;
+    const zhit_type *type;      /* NULL: it is forgotten */
     void *pointer;
     size_t users; /* its handles and children */
     struct zhitm_object_ **parents;
@@ -1289,6 +1297,19 @@ static inline zhitm_object_ *zhitm_object_of_(zhitm_handles_ *all, const zhit_ty
     }
     all->object_count++;
     return *link = object;
+}
+
+/** The object stays for its handles and children, but under another key, because a new object can get its address. */
+static inline void zhitm_forget_object_(zhitm_handles_ *all, const zhit_type *type, const void *pointer) {
+    zhitm_object_ **link = zhitm_link_of_(all, type, pointer);
+    zhitm_object_ *object = *link;
+    if (object) {
+        *link = object->next;
+        object->next = NULL;
+        object->type = NULL;
+        object->pointer = object;
+        *zhitm_link_of_(all, NULL, object) = object;
+    }
 }
 
 /** Makes room for one more handle. Returns 0 without memory. */
@@ -1345,7 +1366,7 @@ static inline void zhitm_drop_handle_(zhitm_handles_ *all, zhitm_handle_ *handle
     while (unused) {
         zhitm_object_ *object = unused;
         unused = object->next;
-        if (destroys && object->type->destroy) {
+        if (destroys && object->type && object->type->destroy) {
             object->type->destroy(object->pointer);
         }
         for (size_t i = 0; i < object->parent_count; i++) {
@@ -1894,6 +1915,10 @@ static inline int zhitm_check_number_(const zhitm_place_ *place, const zhitm_num
     if (number->kind == ZHITM_REAL_ && kind != ZHITM_DOUBLE_) {
         return zhitm_must_be_(place, ZHITM_TYPE_ERROR_, zhitm_kind_name_(kind), "a float");
     }
+    if (kind == ZHITM_DOUBLE_ && number->kind == ZHITM_INTEGER_ &&
+        (number->real >= (double)INT64_MAX || (int64_t)number->real != number->integer)) {
+        return zhitm_must_be_(place, ZHITM_VALUE_ERROR_, "a float, or an integer that a double holds exactly", NULL);
+    }
     int fits = kind == ZHITM_DOUBLE_ ? number->kind != ZHITM_OVERFLOW_ : number->kind == ZHITM_INTEGER_;
     if (kind == ZHITM_INT_ && (number->integer < INT_MIN || number->integer > INT_MAX)) {
         fits = 0;
@@ -2041,7 +2066,7 @@ static inline zhitm_object_ *zhitm_find_object_(const zhit_call *call, const cha
     uint64_t number;
     const zhitm_handle_ *handle =
         zhitm_read_natural_(json, &number) ? zhitm_find_handle_(&call->page->handles, number) : NULL;
-    return handle ? handle->object : NULL;
+    return handle && handle->object->type ? handle->object : NULL;
 }
 
 static inline int zhitm_convert_handle_(const zhitm_place_ *place, const zhitm_value_ *value,
@@ -2449,11 +2474,16 @@ static inline void zhitm_check_new_handle_(zhit_call *call) {
     }
 }
 
-static inline void zhit_return_handle(zhit_call *call, const char *type, void *object) {
+static inline const zhit_type *zhitm_type_named_(zhit_call *call, const char *type) {
     const zhit_type *row = zhitm_find_type_(call->page->service->user.types, type);
     if (!row) {
-        zhitm_abort_(call, "it returns a handle of the type %s, which the table `types` lacks", type);
+        zhitm_abort_(call, "it names a handle of the type %s, which the table `types` lacks", type);
     }
+    return row;
+}
+
+static inline void zhit_return_handle(zhit_call *call, const char *type, void *object) {
+    const zhit_type *row = zhitm_type_named_(call, type);
     if (!object) {
         zhit_return_null(call);
         return;
@@ -2465,6 +2495,17 @@ static inline void zhit_return_handle(zhit_call *call, const char *type, void *o
     zhitm_add_string_(line, "native:", row->name);
     zhitm_add_plain_(line, "}");
     zhitm_check_new_handle_(call);
+}
+
+static inline void zhit_return_independent(zhit_call *call, const char *type, void *object) {
+    size_t parent_count = call->parent_count;
+    call->parent_count = 0;
+    zhit_return_handle(call, type, object);
+    call->parent_count = parent_count;
+}
+
+static inline void zhit_forget(zhit_call *call, const char *type, void *object) {
+    zhitm_forget_object_(&call->page->handles, zhitm_type_named_(call, type), object);
 }
 
 static inline void zhit_forget_handles(zhit_call *call) {

@@ -652,6 +652,11 @@ public sealed class Zhit : IDisposable
                 throw new NotSupportedException("cannot use Into for " + method + ": the server sends no pieces; upgrade its zhit");
             }
 
+            if (request.Into != null && value is byte[] && typeof(T) == typeof(object))
+            {
+                throw new InvalidCastException("cannot use Into for the result of " + method + ": it is bytes, not pieces; use Call<byte[]>");
+            }
+
             return Conversion.To<T>(value, "the result of ", method);
         }
         catch

@@ -1328,6 +1328,10 @@ public final class Zhit implements Closeable {
 
         <T> T value(Class<T> type, String source) {
             try {
+                if (into != null && value instanceof byte[] && type == Object.class) {
+                    throw new ClassCastException("cannot use Into for the result of " + source
+                        + ": it is bytes, not pieces; pass byte[].class as the type");
+                }
                 return Converter.convert(value, type, "the result of " + source);
             } catch (RuntimeException error) {
                 references.forEach(Reference::release); // The caller never gets them.

@@ -311,7 +311,7 @@ class _Server:
         if self.is_stopping:
             return None
         try:
-            # gevent may have replaced the class of the module socket by one that works on a single thread.
+            # gevent may have replaced socket.socket, and its own class works on a single thread.
             client = cast(socket.socket, _socket.socket(fileno=cast(Any, self.listener)._accept()[0]))
         except BlockingIOError:
             return None

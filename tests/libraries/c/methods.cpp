@@ -53,6 +53,15 @@ void self(zhit_call *c) {
     zhit_return_handle(c, "Node", zhit_self(c));
 }
 
+void copy(zhit_call *c) {
+    zhit_return_independent(c, "Node", new std::string(zhit_text(c, 0)));
+}
+
+void finish(zhit_call *c) {
+    zhit_forget(c, "Node", zhit_self(c));
+    destroy(zhit_self(c));
+}
+
 struct LibraryError {};
 
 void throw_it(zhit_call *c) {
@@ -130,6 +139,8 @@ int main(int count, char **words) {
     const zhit_method methods[] = {{"make(text name)", make},
                                    {"Node.child(text name)", make},
                                    {"Node.self()", self},
+                                   {"Node.copy(text name)", copy},
+                                   {"Node.finish()", finish},
                                    {"throw_it(text kind)", throw_it},
                                    {"skip_next()", skip_next},
                                    {"large(text kind, int length)", large},

@@ -99,6 +99,20 @@ def check_life(site: Site) -> None:
     equal(len(set(re.findall(r" on (\d+)>", site.log("life")))), 1)
 
 
+def check_ownership(site: Site) -> None:
+    """A copy does not keep its original alive, and an object that its method has freed is not destroyed again."""
+    process, page = serve(site, "ownership")
+    original = call(page, "make", "original")["value"]["v"]
+    copy = call(page, "copy", "copy", object=original)["value"]["v"]
+    call(page, "finish", object=copy, release=[original])
+    equal(events(site, "ownership")[-2:], ["destroy original", "destroy copy"])
+    successor = call(page, "make", "successor")["value"]["v"]
+    assert "its handle is released" in error_of(call(page, "self", object=copy))
+    call(page, "self", object=successor, release=[copy])
+    end(process, page)
+    equal([event for event in events(site, "ownership") if "destroy" in event][2:], ["destroy successor"])
+
+
 def check_exceptions(site: Site) -> None:
     process, page = serve(site, "exceptions")
     equal(error_of(call(page, "throw_it", "standard")), "native:CppException: 100% wrong")
@@ -175,6 +189,7 @@ with Site() as site:
     site.run("c++", "-std=c++11", "-pthread", "-Wall", "-Wextra", "-Werror", *SANITIZERS, f"-I{LIBRARIES}/c", source, "-o", "methods")
     check_invalid_tables(site)
     check_life(site)
+    check_ownership(site)
     check_exceptions(site)
     check_limits(site)
     check_wrong_accessor(site)

@@ -157,6 +157,7 @@ internal static class Calls
     {
         Equal(Call<(int, byte[])>(hit, "pattern", 300).Item2.Length, 300);
         var error = Fails<Raised>("Broken: after the pieces", () => Call<int>(hit, "pattern_and_fail", 70000, new Into(Stream.Null)));
+        Fails<InvalidCastException>("bytes, not pieces", () => Call<object>(hit, "echo_bytes", new byte[1], new Into(Stream.Null)));
         Equal((error.Name, error.Text, error.Traceback, error.Code), ("Broken", "after the pieces", "", 70));
         Same(Call<byte[]>(hit, "ignore", new byte[70000], new Letters(200000)), new byte[70000]);
         Upper(hit, 0);

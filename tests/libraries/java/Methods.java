@@ -63,6 +63,7 @@ final class Methods {
         var into = new Zhit.Into(new Calls.Counter('A'));
         Calls.equal(hit.call("upper", new Calls.Letters(MORE_THAN_THE_HEAP, () -> -1), into), MORE_THAN_THE_HEAP);
         Calls.equal(hit.call("ignore", new byte[] {7}, new Calls.Letters(3_000_000, () -> -1)), new byte[] {7});
+        Calls.fails(ClassCastException.class, "bytes, not pieces", () -> hit.call("echo_bytes", new byte[1], into));
         var pieces = new ByteArrayOutputStream();
         Calls.fails(Zhit.Raised.class, "after the pieces", () -> hit.call("pattern_and_fail", 3, new Zhit.Into(pieces)));
         Calls.equal(pieces.toByteArray(), new byte[] {0, 1, 2});

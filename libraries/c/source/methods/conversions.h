@@ -36,6 +36,10 @@ static inline int zhitm_check_number_(const zhitm_place_ *place, const zhitm_num
     if (number->kind == ZHITM_REAL_ && kind != ZHITM_DOUBLE_) {
         return zhitm_must_be_(place, ZHITM_TYPE_ERROR_, zhitm_kind_name_(kind), "a float");
     }
+    if (kind == ZHITM_DOUBLE_ && number->kind == ZHITM_INTEGER_ &&
+        (number->real >= (double)INT64_MAX || (int64_t)number->real != number->integer)) {
+        return zhitm_must_be_(place, ZHITM_VALUE_ERROR_, "a float, or an integer that a double holds exactly", NULL);
+    }
     int fits = kind == ZHITM_DOUBLE_ ? number->kind != ZHITM_OVERFLOW_ : number->kind == ZHITM_INTEGER_;
     if (kind == ZHITM_INT_ && (number->integer < INT_MIN || number->integer > INT_MAX)) {
         fits = 0;
@@ -183,7 +187,7 @@ static inline zhitm_object_ *zhitm_find_object_(const zhit_call *call, const cha
     uint64_t number;
     const zhitm_handle_ *handle =
         zhitm_read_natural_(json, &number) ? zhitm_find_handle_(&call->page->handles, number) : NULL;
-    return handle ? handle->object : NULL;
+    return handle && handle->object->type ? handle->object : NULL;
 }
 
 static inline int zhitm_convert_handle_(const zhitm_place_ *place, const zhitm_value_ *value,

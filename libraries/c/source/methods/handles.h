@@ -4,7 +4,7 @@
 
 typedef struct zhitm_object_ {
     struct zhitm_object_ *next; /* in its bucket, or among the objects to destroy */
-    const zhit_type *type;
+    const zhit_type *type;      /* NULL: it is forgotten */
     void *pointer;
     size_t users; /* its handles and children */
     struct zhitm_object_ **parents;
@@ -55,6 +55,19 @@ static inline zhitm_object_ *zhitm_object_of_(zhitm_handles_ *all, const zhit_ty
     }
     all->object_count++;
     return *link = object;
+}
+
+/** The object stays for its handles and children, but under another key, because a new object can get its address. */
+static inline void zhitm_forget_object_(zhitm_handles_ *all, const zhit_type *type, const void *pointer) {
+    zhitm_object_ **link = zhitm_link_of_(all, type, pointer);
+    zhitm_object_ *object = *link;
+    if (object) {
+        *link = object->next;
+        object->next = NULL;
+        object->type = NULL;
+        object->pointer = object;
+        *zhitm_link_of_(all, NULL, object) = object;
+    }
 }
 
 /** Makes room for one more handle. Returns 0 without memory. */
@@ -111,7 +124,7 @@ static inline void zhitm_drop_handle_(zhitm_handles_ *all, zhitm_handle_ *handle
     while (unused) {
         zhitm_object_ *object = unused;
         unused = object->next;
-        if (destroys && object->type->destroy) {
+        if (destroys && object->type && object->type->destroy) {
             object->type->destroy(object->pointer);
         }
         for (size_t i = 0; i < object->parent_count; i++) {

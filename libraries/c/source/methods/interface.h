@@ -111,10 +111,18 @@ static inline void zhit_return_doubles(zhit_call *call, const double *items, siz
 /**
  * Returns a handle for an object of one of your types. NULL becomes null.
  *
- * The object is destroyed when the page has released all its handles, or ends. So you may return it several times.
+ * The object is destroyed when the page has released all its handles, or ends. So you may return it several times to
+ * one page. If several pages share it, give its type no `destroy`.
  * A new object may point into zhit_self and the handles among the arguments: these parents live as long as it does.
  */
 static inline void zhit_return_handle(zhit_call *call, const char *type, void *object);
+
+/** The same for an object that needs no parents, such as a resized copy of an image. */
+static inline void zhit_return_independent(zhit_call *call, const char *type, void *object);
+
+/** The method has freed this object, or the library owns it now. Its handles become invalid, and `destroy` never runs.
+ */
+static inline void zhit_forget(zhit_call *call, const char *type, void *object);
 
 /** Makes the results a list, even if there is only one, or none. */
 static inline void zhit_return_list(zhit_call *call);

@@ -154,11 +154,16 @@ static inline void zhitm_check_new_handle_(zhit_call *call) {
     }
 }
 
-static inline void zhit_return_handle(zhit_call *call, const char *type, void *object) {
+static inline const zhit_type *zhitm_type_named_(zhit_call *call, const char *type) {
     const zhit_type *row = zhitm_find_type_(call->page->service->user.types, type);
     if (!row) {
-        zhitm_abort_(call, "it returns a handle of the type %s, which the table `types` lacks", type);
+        zhitm_abort_(call, "it names a handle of the type %s, which the table `types` lacks", type);
     }
+    return row;
+}
+
+static inline void zhit_return_handle(zhit_call *call, const char *type, void *object) {
+    const zhit_type *row = zhitm_type_named_(call, type);
     if (!object) {
         zhit_return_null(call);
         return;
@@ -170,6 +175,17 @@ static inline void zhit_return_handle(zhit_call *call, const char *type, void *o
     zhitm_add_string_(line, "native:", row->name);
     zhitm_add_plain_(line, "}");
     zhitm_check_new_handle_(call);
+}
+
+static inline void zhit_return_independent(zhit_call *call, const char *type, void *object) {
+    size_t parent_count = call->parent_count;
+    call->parent_count = 0;
+    zhit_return_handle(call, type, object);
+    call->parent_count = parent_count;
+}
+
+static inline void zhit_forget(zhit_call *call, const char *type, void *object) {
+    zhitm_forget_object_(&call->page->handles, zhitm_type_named_(call, type), object);
 }
 
 static inline void zhit_forget_handles(zhit_call *call) {
