@@ -1,11 +1,10 @@
 """zhit_methods.h compiles for Windows without a warning, and passes the conformance tests under wine."""
 # needs: x86_64-w64-mingw32-gcc wine wineserver
 
-import socket
 import sys
 
 from support import LIBRARIES, PATIENCE, eventually, free_port
-from wine import wine_site
+from wine import listens, wine_site
 
 FOLDER = LIBRARIES / "conformance"
 WARNINGS = ["-Wall", "-Wextra", "-Wpedantic", "-Wconversion", "-Wshadow", "-Wcast-qual", "-Wwrite-strings", "-Werror"]
@@ -18,12 +17,6 @@ address = "127.0.0.1", int(os.environ["PORT"])
 server.ServerPlayer._connect = lambda self, patience: server.Server(socket.create_connection(address), self.transcript, patience)
 sys.exit(main.main())
 """
-
-
-def listens(port: int) -> bool:
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0
-
 
 with wine_site() as site:
     driver = FOLDER / "drivers/c-methods/driver.c"

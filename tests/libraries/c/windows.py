@@ -1,7 +1,6 @@
 """Client and server of zhit.h compile for Windows without a warning, and work under wine with a real worker and listener."""
 # needs: x86_64-w64-mingw32-gcc wine wineserver
 
-import fcntl
 import re
 import socket
 import subprocess
@@ -9,7 +8,8 @@ import sys
 import zlib
 from pathlib import Path
 
-from support import LIBRARIES, PATIENCE, Site, cache, equal, eventually, free_port
+from support import LIBRARIES, PATIENCE, Site, equal, eventually, free_port
+from wine import listens, wine_site
 
 DRIVERS = LIBRARIES / "conformance/drivers"
 WARNINGS = ["-Wall", "-Wextra", "-Wpedantic", "-Wconversion", "-Wshadow", "-Wcast-qual", "-Wwrite-strings", "-Werror"]
@@ -23,21 +23,6 @@ kinds = {"unix": "tcp", "unix-missing": "tcp-refusing"}
 client.Address = lambda kind, *rest: addresses.Address(kinds.get(kind, kind), *rest)
 sys.exit(main.main())
 """
-
-
-def prepare_wine(site: Site) -> None:
-    """Creates wine's folder once. Without mscoree and mshtml, wine does not offer to download them."""
-    prefix = cache("wine") / "prefix"
-    site.env.update(WINEPREFIX=str(prefix), WINEDEBUG="-all", WINEDLLOVERRIDES="mscoree,mshtml,winemenubuilder.exe=", DISPLAY="")
-    if not (prefix / "ready").exists():
-        site.run("wine", "wineboot", "--init", seconds=300)
-        site.run("wineserver", "--wait")
-        (prefix / "ready").touch()
-
-
-def listens(port: int) -> bool:
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
 def sum_of(body: bytes) -> str:
@@ -119,9 +104,7 @@ def check_lasting_threads(site: Site, first: Page, second: Page) -> None:
     equal([*sorted(events[:2]), *events[2:]], ["teardown 1", "teardown 2", "exit 0"])
 
 
-with (cache("wine") / "lock").open("w") as lock, Site() as site:
-    fcntl.flock(lock, fcntl.LOCK_EX)  # The end of a site also ends the wineserver of this folder.
-    prepare_wine(site)
+with wine_site() as site:
     site.run("x86_64-w64-mingw32-gcc", "-std=c99", *WARNINGS, "-fsyntax-only", f"-I{LIBRARIES}/c", DRIVERS / "c-server/driver.c")
     client, server = (site.run(DRIVERS / "c/build", DRIVERS / name / "driver.c", "windows").strip() for name in ("c", "c-server"))
     page = Page(site, client)
@@ -134,19 +117,20 @@ with (cache("wine") / "lock").open("w") as lock, Site() as site:
     assert "a server on Windows needs an address" in site.log("run")
 
     port = free_port()
-    process = site.start("wine", server, f"tcp://127.0.0.1:{port}", log="server")
+    site.start("wine", server, f"tcp://127.0.0.1:{port}", log="server")
     eventually("the server listens", lambda: listens(port))
     site.worker("--slots", "1", "--connect", f"127.0.0.1:{port}")
     address = "tcp://" + site.listener("--wait", "50s", address=f"127.0.0.1:{free_port()}")
     check_server(page, address)
     check_client(page, address)
 
-    process.kill()
-    eventually("the server has exited", lambda: not listens(port))
-    assert page.ask("n").startswith("lost 6 1 ")
-
     # Requests and replies in pieces, against a server that mirrors them.
-    site.worker("--pool", "mirror", "--", "cat")
+    mirror = site.worker("--pool", "mirror", "--", "cat")
     equal(page.open(address, f"pool={hex_of('mirror')}"), "ok")
     pattern = (bytes(range(251)) * (LARGE // 251 + 1))[:LARGE]
     equal(page.do(f"stream {LARGE} 40000"), f"sum {sum_of(pattern)}")
+
+    # Killing the server for Windows instead can crash the wineserver of wine 8, and with it the page.
+    mirror.kill()
+    mirror.wait()
+    assert page.ask("n").startswith("lost 6 1 ")
