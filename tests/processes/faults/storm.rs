@@ -132,11 +132,16 @@ fn storm(route: &str) {
     for (number, client) in clients.into_iter().enumerate() {
         let ended = client.wait().code(0).wrote(&replies(number, scale.requests));
         // In the large storm, the last clients are in the queue for long enough to say so.
-        let mut notices = ended.stderr.lines();
-        assert!(
-            notices.all(|line| line.contains("still waiting for a slot")),
-            "{ended:?}"
-        );
+        // The notice names what is missing at that moment: after a kill, the broker and then its workers.
+        let is_notice = |line: &str| {
+            let missing = line.strip_prefix("zhit: client: still waiting for a ");
+            missing.is_some_and(|rest| {
+                ["slot ", "broker ", "worker "]
+                    .iter()
+                    .any(|what| rest.starts_with(what))
+            })
+        };
+        assert!(ended.stderr.lines().all(is_notice), "{}", ended.stderr);
     }
     let ran = each_ran_once(&notes(&host));
     assert_eq!(ran.len(), scale.hits);

@@ -91,12 +91,10 @@ pub(super) fn check_losses(records: &[Record]) -> Result<(), String> {
 
 /// Whether the page has caused its own `X`.
 fn has_ended_hit(record: &Record, over: &Over) -> bool {
-    let mut requests = record.page.steps.iter().zip(&record.requests).rev();
-    let act = requests.next().map(|(step, _)| step.act);
+    let act = record.page.steps.get(record.requests.len() - 1).map(|step| step.act);
     let blames_server = over.text.contains("closed the connection before it had replied");
-    let follows_deadline = requests.next().is_some_and(|(_, (_, end))| *end == End::LATE);
-    (act == Some(Act::LoseHit) && blames_server)
-        || (follows_deadline && over.text.contains("passed before the request was complete"))
+    let is_upload_late = record.page.deadline.is_some() && over.text.contains("passed before the request was complete");
+    (act == Some(Act::LoseHit) && blames_server) || is_upload_late
 }
 
 /// Whether the next page may find that the session has ended: it was lost, or the server may have only a part of the last request.
