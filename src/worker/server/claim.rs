@@ -11,7 +11,7 @@ use rustix::net::Shutdown;
 use zhit_core::diagnosis::{self, Symptom};
 use zhit_core::fleet::{Event, ServerId};
 use zhit_core::protocol::limits::KILL_AFTER;
-use zhit_core::protocol::{Moment, SlotId, SocketFraming};
+use zhit_core::protocol::{HitId, Moment, SlotId, SocketFraming};
 
 use super::debugger::Debugger;
 use super::lend::Memory;
@@ -263,10 +263,18 @@ impl Claim {
             .get_mut(&self.id)
             .filter(|entry| entry.pid() == self.process().0)
         {
-            entry.unended.push((connection, until));
+            entry.unended.push((connection, until, self.keep_for_report()));
             state.fleet.on(now, self.id, Event::PlaceKept, &mut state.actions);
         }
         servers.waker.wake();
+    }
+
+    /// Lets a later report about the process name this Hit, although its slot goes on. Returns the Hit's id.
+    fn keep_for_report(&self) -> Option<HitId> {
+        self.servers
+            .as_ref()?
+            .reports
+            .on_left(self.record.as_ref()?, self.slot?)
     }
 
     /// Whether a signal has stopped the server. A debugger stops it in another way.
@@ -369,6 +377,10 @@ impl Claim {
 
     /// The server has not ended the Hit within the grace. Returns the path of the report about it.
     pub fn report_hung(&self, now: Moment, grace: Duration) -> Option<PathBuf> {
+        // Such a process gets its report only when it has ended.
+        if self.kill_after.is_some() {
+            self.keep_for_report();
+        }
         let is_silent = self.silence.is_for(now, grace, self.held_at(now));
         self.report(Symptom::HitNotEnded { grace, is_silent })
     }

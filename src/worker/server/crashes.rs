@@ -26,7 +26,7 @@ use bytes::BytesMut;
 use humantime::format_rfc3339_seconds;
 use nix::sys::signal::Signal;
 use tracing::warn;
-use zhit_core::protocol::{Moment, SlotId, Status, WorkerId};
+use zhit_core::protocol::{HitId, Moment, SlotId, Status, WorkerId};
 use zhit_core::text::one_line;
 
 use self::stacks::Subject;
@@ -171,7 +171,7 @@ impl CrashReports {
         let asked = matches!(ending, Ending::Asked | Ending::Killed);
         if !exit.status.is_ok() {
             let ended = self.file.just_ended(pid, JUST_ENDED);
-            for (number, hit) in ended {
+            for (number, hit) in ended.filter(|(_, hit)| !is_listed(&process.left(), hit.hit)) {
                 // The slot may have ended this Hit since its record was read above.
                 hits.retain(|(_, served)| served.hit != hit.hit);
                 hits.push((self.slot(number), hit));
@@ -240,21 +240,25 @@ impl CrashReports {
         self.archive.path_of(&self.name_of(pid))
     }
 
+    /// A slot gives up its Hit, which the process has not ended. Keeps the Hit for a report, and returns its id.
+    pub(super) fn on_left(&self, process: &ProcessRecord, slot: u32) -> Option<HitId> {
+        let hit = with_thread(process, slot, self.file.slot(slot).served()?);
+        let (id, mut left) = (hit.hit, process.left());
+        if !is_listed(&left, id) {
+            left.push((slot, hit));
+        }
+        Some(id)
+    }
+
     /// The Hits that a process serves now. A slot writes into the file only after its Hit has moved there.
     fn hits_of(&self, process: &ProcessRecord) -> Vec<(SlotId, ServedHit)> {
-        let (slots, memory) = (process.slots().clone(), process.memory.as_ref());
-        let served = self.file.served();
-        let served = served.filter(|(number, hit)| hit.group == process.pid || slots.contains(number));
-        let served = served.map(|(number, mut hit)| {
-            hit.thread = memory.map_or(0, |memory| memory.thread_of(number));
-            if let Some(memory) = memory.filter(|_| hit.request == u64::MAX) {
-                let (request, is_running) = memory.request_of(number);
-                hit.request = request;
-                hit.stage = if is_running { HitStage::Runs } else { HitStage::Waits };
+        let (slots, mut hits) = (process.slots().clone(), process.left().clone());
+        for (number, hit) in self.file.served() {
+            if (hit.group == process.pid || slots.contains(&number)) && !is_listed(&hits, hit.hit) {
+                hits.push((number, with_thread(process, number, hit)));
             }
-            (self.slot(number), hit)
-        });
-        served.collect()
+        }
+        hits.into_iter().map(|(number, hit)| (self.slot(number), hit)).collect()
     }
 
     const fn slot(&self, number: u32) -> SlotId {
@@ -308,6 +312,22 @@ impl CrashReports {
             }
         }
     }
+}
+
+fn is_listed(hits: &[(u32, ServedHit)], id: HitId) -> bool {
+    hits.iter().any(|(_, hit)| hit.hit == id)
+}
+
+/// Adds what only the process knows about the Hit of a slot: its thread, and the request on a lent connection.
+fn with_thread(process: &ProcessRecord, slot: u32, mut hit: ServedHit) -> ServedHit {
+    let Some(memory) = &process.memory else { return hit };
+    hit.thread = memory.thread_of(slot);
+    if hit.request == u64::MAX {
+        let (request, is_running) = memory.request_of(slot);
+        hit.request = request;
+        hit.stage = if is_running { HitStage::Runs } else { HitStage::Waits };
+    }
+    hit
 }
 
 /// Writes the report that begins at `start` again, if its stacks show which Hit has crashed. Its head must not wait for the debugger.
@@ -399,7 +419,7 @@ pub(in crate::worker) fn with_report(text: String, report: Option<&Path>) -> Str
 
 #[cfg(test)]
 mod tests {
-    use zhit_core::protocol::{Attach, HitId, HitKey, Incarnation};
+    use zhit_core::protocol::{Attach, HitKey, Incarnation};
     use zhit_core::state::Step;
 
     use super::*;

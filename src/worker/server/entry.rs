@@ -5,7 +5,7 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
 
-use zhit_core::protocol::Moment;
+use zhit_core::protocol::{HitId, Moment};
 
 use super::dial;
 use super::record::ProcessRecord;
@@ -31,8 +31,8 @@ pub(super) struct Entry {
     pub(super) silence: Silence,
     /// An unused connection to the address, and since when it is unused.
     pub(super) spare: Option<(OwnedFd, Moment)>,
-    /// Connections of Hits that are over, and until when the process must close them.
-    pub(super) unended: Vec<(Arc<OwnedFd>, Moment)>,
+    /// Connections of Hits that are over, until when the process must close them, and the Hits.
+    pub(super) unended: Vec<(Arc<OwnedFd>, Moment, Option<HitId>)>,
     /// Since when connections wait, and the newest of them then.
     pub(super) waiting_since: (Moment, u64),
     pub(super) broadcast: Option<LastBroadcast>,

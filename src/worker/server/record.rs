@@ -9,6 +9,7 @@ use zhit_core::protocol::{Moment, Status};
 use super::debugger::Debugger;
 use super::lend::Memory;
 use crate::os::{clock, start_ticks};
+use crate::runtime::state::ServedHit;
 
 pub(super) struct ProcessRecord {
     pub(super) pid: u32,
@@ -18,6 +19,8 @@ pub(super) struct ProcessRecord {
     pub(super) memory: Option<Memory>,
     /// The slots that have Hits there.
     slots: Mutex<BTreeSet<u32>>,
+    /// The Hits that it has not ended, although their slots have gone on, with the numbers of these slots.
+    left: Mutex<Vec<(u32, ServedHit)>>,
     /// Whether it has counted as hung.
     pub(super) has_hung: AtomicBool,
     /// Until when its stacks are being read, or were read last.
@@ -34,6 +37,7 @@ impl ProcessRecord {
             debugger: Debugger::new(pid),
             memory,
             slots: Mutex::default(),
+            left: Mutex::default(),
             has_hung: AtomicBool::new(false),
             read_until: Mutex::default(),
             end: OnceLock::new(),
@@ -42,6 +46,10 @@ impl ProcessRecord {
 
     pub(super) fn slots(&self) -> MutexGuard<'_, BTreeSet<u32>> {
         self.slots.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn left(&self) -> MutexGuard<'_, Vec<(u32, ServedHit)>> {
+        self.left.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn read_until(&self) -> MutexGuard<'_, Option<Moment>> {

@@ -109,10 +109,13 @@ impl State {
     /// Frees the places of Hits that are over, if their servers have closed the connections.
     pub(super) fn free_places(&mut self, now: Moment) {
         for (id, entry) in &mut self.entries {
-            for _ in entry
+            for (_, _, hit) in entry
                 .unended
-                .extract_if(.., |(connection, _)| dial::is_closed(connection))
+                .extract_if(.., |(connection, ..)| dial::is_closed(connection))
             {
+                if let Some(process) = &entry.process {
+                    process.left().retain(|(_, left)| Some(left.hit) != hit);
+                }
                 self.fleet.on(now, *id, Event::PlaceFreed, &mut self.actions);
             }
         }

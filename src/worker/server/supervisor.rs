@@ -443,8 +443,8 @@ impl Supervisor {
             entry
                 .unended
                 .iter()
-                .for_each(|(connection, _)| dial::discard(connection));
-            if entry.unended.extract_if(.., |(_, until)| *until <= now).count() > 0 {
+                .for_each(|(connection, ..)| dial::discard(connection));
+            if entry.unended.extract_if(.., |(_, until, _)| *until <= now).count() > 0 {
                 stuck.push(*id);
             }
         }

@@ -62,6 +62,29 @@ fn a_hung_request_is_named_although_the_page_has_gone_on() {
     stop(site);
 }
 
+/// The report about a killed process comes after its slot has gone on.
+#[test]
+fn a_hung_page_is_named_although_its_slot_has_the_next_page() {
+    let host = Host::serving(1, &["--processes", "1", "--server", "--", server()]);
+    let pid = host.client(&["i"]).run().code(0).text();
+    let hung = host.client(&["--label", "/hung", "--timeout", "2s", "h"]).start();
+    eventually("the hung request", || {
+        let hits = host.zhit(&["ping", "--hits"]).run().text();
+        hits.contains("/hung").then_some(())
+    });
+    let next = host.client(&["--label", "/next", "--wait", "1m", "i"]).start();
+    hung.wait().code(124);
+    next.wait().code(0);
+    let report = host.runtime_dir().join(format!("crashes/w1-{}.zhit.txt", pid.trim()));
+    let report = wait_for_text(&report, "\n\n");
+    let hits: Vec<_> = report.lines().filter(|line| line.starts_with("Slot ")).collect();
+    assert!(
+        matches!(hits[..], [hit] if hit.starts_with("Slot w1/1 runs request 1 ") && hit.ends_with(": /hung")),
+        "{report}"
+    );
+    host.stop();
+}
+
 /// With `AddressSanitizer`, for example, the output has the stack.
 #[test]
 fn the_report_about_a_server_that_exits_has_its_last_output() {
