@@ -53,6 +53,7 @@ static int? StatusOf(Exception error) => error switch
     Zhit.Busy => 503,
     Zhit.Lost => 502,
     Zhit.ZhitException => 500,
+    BadHttpRequestException bad => bad.StatusCode, // An upload is too large, or cut.
     IOException => 503, // zhit is not running.
     _ => null,
 };
