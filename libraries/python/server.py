@@ -59,6 +59,7 @@ INVALID, FORBIDDEN = 2, 7  # Codes that end a Hit: the client has sent an invali
 HEAD = struct.Struct(">cI")  # The type of a frame, and the length of its payload.
 END = HEAD.pack(b"E", 0)  # The last frame of a reply.
 NO_SIGPIPE = getattr(socket, "MSG_NOSIGNAL", 0)  # Python ignores SIGPIPE, but a library may change that.
+PEEK_NOW = socket.MSG_PEEK | getattr(socket, "MSG_DONTWAIT", 0)
 
 State = TypeVar("State")  # Whatever your library keeps for one Hit.
 Resource = TypeVar("Resource")  # Whatever your library keeps for one thread: the result of `setup`.
@@ -621,7 +622,7 @@ class _Connection:
     def begins_hit(self) -> bool:
         """Reads the options and returns true if the bytes that have arrived prove that this is a Hit. Otherwise reads nothing."""
         try:
-            start = self.socket.recv(OPTIONS_BYTES, socket.MSG_PEEK | socket.MSG_DONTWAIT)
+            start = self.socket.recv(OPTIONS_BYTES, PEEK_NOW)
             if not start.startswith(b"H"):
                 return bool(start)
             end = HEAD.size + int.from_bytes(start[1 : HEAD.size], "big")
@@ -928,11 +929,13 @@ def _graph(root: Any, resource: object) -> tuple[dict[int, Any], dict[int, list[
         if type(item) in (dict, list, set, tuple) and len(item) > STATE_OBJECTS:
             continue
         found = [item.__closure__, item.__defaults__] if type(item) is FunctionType else gc.get_referents(item)
-        found = [part for part in found if gc.is_tracked(part) and part is not resource and not issubclass(type(part), (type, ModuleType))]
-        parts[key] = [id(part) for part in found]
-        new = {id(part): part for part in found if id(part) not in objects}
-        objects.update(new)
-        keys += new
+        parts[key] = []
+        for part in filter(gc.is_tracked, found):
+            if part is not resource and not issubclass(type(part), (type, ModuleType)):
+                parts[key].append(id(part))
+                if id(part) not in objects:
+                    objects[id(part)] = part
+                    keys.append(id(part))
     return objects, parts
 
 

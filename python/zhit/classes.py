@@ -157,7 +157,8 @@ def _signature(cls: type, name: str) -> str:
 
 def special_methods(cls: type) -> list[str]:
     """Returns the methods of SPECIAL that the class defines."""
-    return [name for name in SPECIAL if _member(cls, name) not in (None, vars(object).get(name))]
+    named = {name for base in cls.__mro__[:-1] for name in base.__dict__.keys() & SPECIAL}
+    return [name for name in SPECIAL if name in named and _member(cls, name) not in (None, vars(object).get(name))]
 
 
 def is_context_manager(cls: type) -> bool:

@@ -23,7 +23,7 @@ class Handles:
         self._objects: dict[int, Any] = {}
         self._is_kept: dict[type, bool] = {}
         self.last = INSTANCE  # The highest number so far.
-        self.instance: object = None
+        self.instance: Any = None  # A second reference in the session would make the search for cycles at each end slow.
         self.is_trusted = False  # Whether the page uses pickle.
         self.names: Sequence[str] = ()  # The classes that the page has added to `handles`.
 

@@ -31,11 +31,10 @@ Parts = Iterator[Union[bytes, memoryview]]  # A reply whose method runs while th
 class Session:
     """The instance of one page. `key` is what a page must send to use pickle, or None if no page may."""
 
-    __slots__ = ("_cls", "_handles", "_instance", "_is_closed", "_key", "_pickles")
+    __slots__ = ("_cls", "_handles", "_is_closed", "_key", "_pickles")
 
     def __init__(self, cls: type, key: str | None = None) -> None:
         self._cls, self._key = cls, key
-        self._instance: Any = None
         self._is_closed = False
         self._pickles = False  # Whether the page has sent the key.
         self._handles = Handles(cls)
@@ -75,7 +74,7 @@ class Session:
 
     def _close(self, failure: BaseException | None) -> None:
         """Closes the generators, the newest first, and then the instance. Each runs even if another one fails."""
-        if self._instance is None:
+        if self._handles.instance is None:
             return
         self._is_closed = True
         if not (generators := self._handles.generators()):
@@ -88,10 +87,10 @@ class Session:
 
     def _close_instance(self, failure: BaseException | None) -> None:
         if hasattr(self._cls, "close"):
-            self._instance.close()
+            self._handles.instance.close()
         elif classes.is_context_manager(self._cls):
             try:
-                self._instance.__exit__(*((None, None, None) if failure is None else (type(failure), failure, None)))
+                self._handles.instance.__exit__(*((None, None, None) if failure is None else (type(failure), failure, None)))
             except BaseException as error:
                 if error is not failure:  # The page has the original.
                     raise
@@ -171,12 +170,12 @@ class Session:
         return [bytes(part) for part in reply] if has_end and isinstance(reply, list) else reply
 
     def _open(self, request: Message) -> Packed:
-        if self._instance is not None:
+        if self._handles.instance is not None:
             raise ValueError("cannot open an instance: this page already has one")
         if self._pickles:
             self._handles.names = request.get("handles", ())
         self._create(request.get("args", ()), request.get("kwargs", {}))
-        reply: Message = {"value": None, **self._handles.describe(self._instance)}
+        reply: Message = {"value": None, **self._handles.describe(self._handles.instance)}
         if hasattr(self._cls, "close"):
             reply["close"] = True
         elif classes.is_context_manager(self._cls):
@@ -187,7 +186,7 @@ class Session:
         instance = self._cls(*args, **(kwargs or {}))
         if classes.is_context_manager(self._cls):
             instance.__enter__()
-        self._instance = self._handles.instance = instance
+        self._handles.instance = instance
 
     def _failure(self, raised: Any) -> Exception:
         """Returns the exception of the page's block. A page without the key can name only Python's own classes."""
@@ -196,13 +195,13 @@ class Session:
     def _target(self, request: Message) -> Any:
         if "object" in request:
             return self._handles.find(request["object"])
-        if self._instance is None:
+        if self._handles.instance is None:
             self._create()
-        return self._instance
+        return self._handles.instance
 
     def _method(self, request: Message) -> Any:
         name = _required(request, "method")
-        if self._instance is None and not self._pickles:
+        if self._handles.instance is None and not self._pickles:
             classes.check_method(self._cls, name, HOOKS)  # A wrong request creates no instance.
         target = self._target(request)
         if type(target) is GeneratorType and name != "close":
@@ -212,12 +211,12 @@ class Session:
         if self._pickles and name in classes.SPECIAL:
             return (lambda: (item for item in target)) if name == "__iter__" else getattr(target, name)
         check = classes.check_public if self._pickles else classes.check_method
-        check(type(target), name, HOOKS if target is self._instance else ())
+        check(type(target), name, HOOKS if target is self._handles.instance else ())
         return getattr(target, name)
 
     def _get(self, target: object, name: str) -> Packed:
         """A callable attribute stays here. The page may remember that it is a method of the class."""
-        classes.check_public(type(target), name, HOOKS if target is self._instance else ())
+        classes.check_public(type(target), name, HOOKS if target is self._handles.instance else ())
         is_method = classes.is_method(type(target), name)
         if not self._pickles and not is_method:
             raise AttributeError(f"cannot read the attribute {name:.100}: add a method that returns it; or {_NEEDS_PICKLE}")
