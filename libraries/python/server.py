@@ -921,7 +921,8 @@ def _leaves_garbage(root: list[Any], resource: object) -> bool:
 
 def _graph(root: Any, resource: object) -> tuple[dict[int, Any], dict[int, list[int]]]:
     """Returns the objects that are nearest to `root`, and the objects that each one refers to. Both have the `id` as their key."""
-    objects, parts, keys = {id(root): root}, {}, [id(root)]
+    objects, keys = {id(root): root}, [id(root)]
+    parts: dict[int, list[int]] = {}
     for key in keys:
         item = objects[key]
         if len(keys) > STATE_OBJECTS:
