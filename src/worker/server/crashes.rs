@@ -490,7 +490,7 @@ mod tests {
             let slot = file.slot(number);
             slot.set_group(group, 0);
             slot.write(Step::Leased {
-                key: HitKey::from_bytes([7; 16]),
+                key: HitKey::from_bytes([number as u8; 16]),
                 ttl: Duration::ZERO,
                 attach: Attach(1),
             });
