@@ -113,17 +113,20 @@ impl SlotFile {
 
     /// The Hit that the slot serves; `None`: it serves none.
     pub fn served(&self) -> Option<ServedHit> {
-        self.newest().filter(|hit| hit.stage != HitStage::Ended)
+        self.newest().filter(|_| self.0.load(STATE) == SERVES)
     }
 
     /// The slot's newest Hit, if this process group served it and it ended at most `span` ago.
     pub(super) fn just_ended(&self, group: u32, span: Duration) -> Option<ServedHit> {
         let ended_at = Moment::from_micros(self.0.load(ENDED_AT));
         let is_new = self.0.load(ENDED_GROUP) == u64::from(group) && clock::now().since(ended_at) <= span;
-        self.newest().filter(|hit| hit.stage == HitStage::Ended && is_new)
+        let stage = HitStage::Ended;
+        let hit = self.newest().filter(|_| is_new && self.0.load(STATE) >= OVER)?;
+        Some(ServedHit { stage, ..hit })
     }
 
-    fn newest(&self) -> Option<ServedHit> {
+    /// The slot's newest Hit, at the stage that it has reached in its handler, even if it has ended for the slot.
+    pub fn newest(&self) -> Option<ServedHit> {
         let state = read_slot(&self.0);
         let last = state.last?;
         // The server's thread is still in the first of these requests.
@@ -132,11 +135,10 @@ impl SlotFile {
             hit: last.key.id(),
             group: state.group.map_or(0, |(group, _)| group),
             request: last.started.saturating_sub(unfinished.saturating_sub(1)),
-            stage: match last.over {
-                Some(_) => HitStage::Ended,
-                None if unfinished > 0 => HitStage::Runs,
-                None if self.0.load(ENDED_AT) > 0 => HitStage::Ends,
-                None => HitStage::Waits,
+            stage: match unfinished {
+                1.. => HitStage::Runs,
+                0 if self.0.load(ENDED_AT) > 0 => HitStage::Ends,
+                0 => HitStage::Waits,
             },
             client: u32::try_from(self.0.load(CLIENT)).unwrap_or(0),
             label: self.0.text(LABEL, LABEL_WORDS),

@@ -242,7 +242,7 @@ impl CrashReports {
 
     /// A slot gives up its Hit, which the process has not ended. Keeps the Hit for a report, and returns its id.
     pub(super) fn on_left(&self, process: &ProcessRecord, slot: u32) -> Option<HitId> {
-        let hit = with_thread(process, slot, self.file.slot(slot).served()?);
+        let hit = with_thread(process, slot, self.file.slot(slot).newest()?);
         let (id, mut left) = (hit.hit, process.left());
         if !is_listed(&left, id) {
             left.push((slot, hit));

@@ -109,11 +109,12 @@ impl State {
     /// Frees the places of Hits that are over, if their servers have closed the connections.
     pub(super) fn free_places(&mut self, now: Moment) {
         for (id, entry) in &mut self.entries {
-            for (_, _, hit) in entry
+            for (_, until, hit) in entry
                 .unended
                 .extract_if(.., |(connection, ..)| dial::is_closed(connection))
             {
-                if let Some(process) = &entry.process {
+                // After this time, the process is killed because of the Hit, so its report needs the Hit.
+                if let Some(process) = entry.process.as_ref().filter(|_| now < until) {
                     process.left().retain(|(_, left)| Some(left.hit) != hit);
                 }
                 self.fleet.on(now, *id, Event::PlaceFreed, &mut self.actions);

@@ -65,7 +65,8 @@ fn a_hung_request_is_named_although_the_page_has_gone_on() {
 /// The report about a killed process comes after its slot has gone on.
 #[test]
 fn a_hung_page_is_named_although_its_slot_has_the_next_page() {
-    let host = Host::serving(1, &["--processes", "1", "--server", "--", server()]);
+    let script = r#"ulimit -S -c 0; exec "$0""#;
+    let host = Host::serving(1, &["--processes", "1", "--server", "--", "sh", "-c", script, server()]);
     let pid = host.client(&["i"]).run().code(0).text();
     let hung = host.client(&["--label", "/hung", "--timeout", "2s", "h"]).start();
     eventually("the hung request", || {
