@@ -376,6 +376,13 @@ impl Session {
         self.client == 0
     }
 
+    /// The user has not got the key of the Hit. If this client has opened the Hit, no other one can continue it, so it ends with this one.
+    pub const fn on_key_missed(&mut self) {
+        if self.is_opener() {
+            self.config.leave = Leave::Close;
+        }
+    }
+
     /// Whether this client may ask for another slot if the Hit ends before it has begun (rule O3). A server that speaks
     /// first may already have greeted the caller.
     fn may_start_over(&self) -> bool {

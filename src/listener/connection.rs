@@ -245,7 +245,7 @@ impl Connection {
                 let Relayed { caller, driver, .. } = &mut *relayed;
                 // Before its first request, a client is sent only the key.
                 if has_unread && driver.session.ledger().maybe == 0 {
-                    do_not_keep(&mut driver.session);
+                    driver.session.on_key_missed();
                 }
                 caller.on_hangup(now, &mut driver.session, &mut driver.outbox);
                 if !caller.is_over() {
@@ -422,7 +422,7 @@ impl Waiting {
             shared.brokers.turn(&mut self.driver, |_, _| {});
             shared.brokers.report_turned_away(&self.driver.session.config.pool);
         }
-        do_not_keep(&mut self.driver.session);
+        self.driver.session.on_key_missed();
         shared.brokers.abandon(&mut self.driver);
         self.fd
     }
@@ -434,13 +434,6 @@ fn with_rest_of_wait(config: Config, now: Moment, since: Moment) -> Config {
         .wait
         .map(|wait| wait.saturating_sub(now.since(since)).max(WAIT_MIN));
     Config { wait, ..config }
-}
-
-/// The client has not got the key of its Hit. If it has opened the Hit, no other client can continue it, so the Hit ends with this one.
-const fn do_not_keep(session: &mut Session) {
-    if session.is_opener() {
-        session.config.leave = Leave::Close;
-    }
 }
 
 fn log_loss(now: Moment, session: &Session, why: &str) {

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use rustix::io::Errno;
 use zhit_core::frame::{Decoder, Frame, Over};
 use zhit_core::protocol::limits::{CALLER_BYTES_MAX, GRACE, NOTE_BYTES_MAX, SOCKET_FRAME_BYTES_MAX, WINDOW_BYTES};
 use zhit_core::protocol::message::{Channel, Progress};
@@ -267,6 +268,10 @@ impl Caller {
     fn notice_end(&mut self, now: Moment, session: &mut Session, out: &mut Outbox) {
         if !self.stream.has_ended() || session.is_complete() || session.outcome().is_some() {
             return;
+        }
+        // The client has closed with unread bytes, and a poll no longer shows that. Before its first request, it is sent only the key.
+        if self.stream.error() == Some(Errno::CONNRESET) && session.ledger().maybe == 0 {
+            session.on_key_missed();
         }
         match self.framing {
             SocketFraming::Raw if session.room().is_some() => {
