@@ -121,8 +121,10 @@ fn ctrl_c_interrupts_only_the_command_of_a_holder() {
     let mut keys = terminal.stdin.take().expect("stdin is a pipe");
     host.wait_for_file("up");
     eventually("fifty signals", || {
-        keys.write_all(b"\x03").expect("the terminal reads");
-        host.room().join("counted").exists().then_some(())
+        let (written, is_counted) = (keys.write_all(b"\x03"), host.room().join("counted").exists());
+        // The script may have ended since the last look.
+        assert!(written.is_ok() || is_counted, "the terminal does not read: {written:?}");
+        is_counted.then_some(())
     });
     terminal.wait().code(0);
     let answer = std::fs::read_to_string(host.room().join("answer")).expect("a file");
