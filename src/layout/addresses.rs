@@ -56,11 +56,11 @@ impl Kind for Address {
             return port(address.port()).map(|_| address.into());
         }
         let invalid = || match text.parse::<IpAddr>() {
-            // The port may have been read as the last part of the address.
-            Ok(IpAddr::V6(_)) if let Some((ip, port)) = ipv6_and_port(text) => {
-                format!("the port is ambiguous: write \"[{ip}]:{port}\", with the quotes")
-            }
-            Ok(IpAddr::V6(_)) => format!("the port is missing: write \"[{text}]:7420\", with the quotes"),
+            Ok(IpAddr::V6(_)) => match ipv6_and_port(text) {
+                // The port may have been read as the last part of the address.
+                Some((ip, port)) => format!("the port is ambiguous: write \"[{ip}]:{port}\", with the quotes"),
+                None => format!("the port is missing: write \"[{text}]:7420\", with the quotes"),
+            },
             Ok(_) => format!("the port is missing: write {text}:7420"),
             Err(_) => format!(
                 "invalid address {}: write host and port, such as 10.0.0.1:7420, \"[fd00::1]:7420\" or db.example.com:7420",
