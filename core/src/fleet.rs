@@ -172,7 +172,9 @@ impl Fleet {
 
     /// Replaces the servers, because their program or address may be new.
     pub fn renew(&mut self, now: Moment, policy: Policy, out: &mut Vec<Action>) {
-        (self.policy, self.turn, self.trial) = (policy, None, Some(Trial::default()));
+        let has_predecessor = self.positions.iter().any(|position| position.has_served_since(0));
+        self.trial = has_predecessor.then(|| Trial::after(self.trial));
+        (self.policy, self.turn) = (policy, None);
         self.attempts = Attempts::Unlimited;
         self.renewed = vec![None; self.positions.len()];
         self.go_on_renewing(now, out);
@@ -222,12 +224,11 @@ impl Fleet {
             self.leave(now, out);
         }
         let is_tried = self.trial.is_some() && self.renewed_as(id).is_some();
-        let is_alone = self.trial.is_some_and(|trial| trial.is_alone);
-        if is_tried && (event == Event::Succeeded || (is_alone && event == Event::Replied)) {
+        if is_tried && event == Event::Succeeded {
             self.trial = None;
         }
-        if let Some(trial) = self.trial.as_mut().filter(|_| is_tried && is_news) {
-            trial.on(event);
+        if let Some(trial) = self.trial.as_mut().filter(|_| is_tried) {
+            trial.on(event, is_news);
         }
         if is_tried || matches!(event, Event::Works | Event::Failed) {
             self.go_on_renewing(now, out);
@@ -237,7 +238,7 @@ impl Fleet {
 
     /// What is wrong with a new version.
     pub fn trouble(&self) -> Option<String> {
-        self.trial?.trouble(self.policy.grace)
+        self.trial?.trouble(self.policy)
     }
 
     /// Renews the next position if the last one serves. A position that starts a process anyway gets the new version at once.
@@ -260,8 +261,8 @@ impl Fleet {
         }
         let mut all = self.positions.iter().zip(&self.renewed);
         let has_old = all.any(|(position, first)| position.serves_before(first.unwrap_or(ServerId::MAX)));
-        if !has_old {
-            self.trial = self.trial.and_then(Trial::left_alone);
+        if let Some(trial) = &mut self.trial {
+            trial.is_alone |= !has_old;
         }
         let trial = self.trial.filter(|trial| !trial.is_alone);
         for (position, first) in self.positions.iter_mut().zip(&self.renewed) {
@@ -302,7 +303,9 @@ impl Fleet {
     /// A Hit begins on the [vacant](Self::vacant) server, which this returns.
     pub fn claim(&mut self, now: Moment, left: Option<ServerId>, out: &mut Vec<Action>) -> Option<ServerId> {
         let id = self.vacant(left)?;
-        self.position_mut(id).claim(now, id, out);
+        let is_kept =
+            self.renewed_as(id).is_none() && self.trial.is_some_and(|trial| trial.suspends_max_hits(self.policy));
+        self.position_mut(id).claim(now, id, is_kept, out);
         if let (Some(_), Some(trial)) = (self.renewed_as(id), &mut self.trial) {
             trial.on_hit(now + self.policy.grace);
             self.go_on_renewing(now, out);

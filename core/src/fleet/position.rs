@@ -449,8 +449,8 @@ impl Position {
         older.any(|(_, server)| matches!(server.state, State::Serving { .. }))
     }
 
-    /// A Hit begins on this server.
-    pub(super) fn claim(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) {
+    /// A Hit begins on this server. `is_kept`: `--max-hits` does not hold for it.
+    pub(super) fn claim(&mut self, now: Moment, id: ServerId, is_kept: bool, out: &mut Vec<Action>) {
         let (policy, hits_max) = (self.policy, self.hits_max(id));
         let Some(server) = self.servers.get_mut(&id) else {
             return;
@@ -464,9 +464,10 @@ impl Position {
         let ends_soon = self
             .pace
             .is_some_and(|pace| pace.saturating_mul(left) <= self.start_time);
-        if policy.max_hits.is_some() && left == 0 {
+        let is_limited = policy.max_hits.is_some() && !is_kept;
+        if is_limited && left == 0 {
             self.on(now, id, Event::WornOut, out);
-        } else if policy.max_hits.is_some()
+        } else if is_limited
             && ends_soon
             && policy.belongs_to_hit
             && !policy.stops_first

@@ -1,4 +1,4 @@
-//! The trial of a new version while an older one serves. Pure.
+//! The trial of a new version. It lasts until one of its requests has succeeded. Pure.
 //!
 //! | on a server of the new version | then |
 //! |---|---|
@@ -6,65 +6,97 @@
 //! | a request succeeds | the trial is over, and the new version replaces the old one |
 //! | a Hit ends with failed requests only | the trial goes on, because that may be the fault of the visitor |
 //! | the server crashes or hangs in a Hit | the same, until this has happened [`LOST_MAX`] times; then the version is refused |
-//! | no older server is left | it gets all Hits. If it has lost some, that stays a trouble until it replies |
-
-use std::time::Duration;
+//! | no older server is left | it gets all Hits. Failed and lost ones are still a trouble |
+//!
+//! After a refusal, `--max-hits` retires no old server until a version has passed its trial.
 
 use humantime::format_duration;
 
-use super::Event;
+use super::{Event, Policy};
 use crate::protocol::Moment;
 use crate::text::human::count;
 
 /// A version is refused after it has lost so many Hits, and has served none.
 pub(super) const LOST_MAX: u32 = 3;
 
+/// If a version gets all Hits, its trouble counts only so many. Each new text is logged, and sent to the broker.
+const COUNTED_MAX: u32 = 10;
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Trial {
     next_hit_at: Moment,
-    /// Whether the open Hit has got a reply.
-    has_reply: bool,
+    /// Number of open Hits.
+    open: u32,
+    /// Number of Hits that have got a reply, and count neither as failed nor as lost yet.
+    replied: u32,
     failed: u32,
     lost: u32,
+    /// Whether an earlier version was refused, and none has passed its trial since.
+    follows_refusal: bool,
     /// Whether no older server is left.
     pub(super) is_alone: bool,
 }
 
 impl Trial {
+    /// The trial of the next version. `last`: the trial that it interrupts.
+    pub(super) fn after(last: Option<Self>) -> Self {
+        Self {
+            follows_refusal: last.is_some_and(Self::has_refusal),
+            ..Self::default()
+        }
+    }
+
     /// When the new version gets its next Hit; `None`: it is refused.
     pub(super) fn next_hit_at(self) -> Option<Moment> {
         (self.lost < LOST_MAX).then_some(self.next_hit_at)
     }
 
-    /// No older server is left. `None`: nothing remains to report.
-    pub(super) fn left_alone(self) -> Option<Self> {
-        (self.lost > 0).then_some(Self { is_alone: true, ..self })
+    /// Whether the old servers serve in place of a refused version.
+    const fn has_refusal(self) -> bool {
+        !self.is_alone && (self.follows_refusal || self.lost >= LOST_MAX)
+    }
+
+    /// Whether the old servers get more than `--max-hits`. The limit 1 always holds, because it promises a new process for each Hit.
+    pub(super) fn suspends_max_hits(self, policy: Policy) -> bool {
+        self.has_refusal() && policy.max_hits > Some(1)
     }
 
     pub(super) const fn on_hit(&mut self, next_hit_at: Moment) {
-        self.next_hit_at = next_hit_at;
+        (self.next_hit_at, self.open) = (next_hit_at, self.open + 1);
     }
 
-    /// Something new has happened to a server of the new version.
-    pub(super) fn on(&mut self, event: Event) {
+    /// Something has happened to a server of the new version. The events of a Hit count even if its server has ended before.
+    pub(super) fn on(&mut self, event: Event, is_news: bool) {
         match event {
-            Event::Replied => self.has_reply = true,
-            Event::Released => self.failed += u32::from(std::mem::take(&mut self.has_reply)),
-            Event::LostRequest | Event::Overdue | Event::Hung | Event::StuckHit => {
-                (self.lost, self.has_reply) = (self.lost + 1, false);
+            Event::Replied => self.replied += 1,
+            Event::Released => {
+                self.open = self.open.saturating_sub(1);
+                // Otherwise all replies may belong to open Hits, which can still succeed.
+                if self.replied > self.open {
+                    (self.replied, self.failed) = (self.open, self.failed.saturating_add(1));
+                }
             }
+            Event::LostRequest => self.on_lost(),
+            Event::Overdue | Event::Hung | Event::StuckHit if is_news => self.on_lost(),
             _ => {}
         }
     }
 
+    const fn on_lost(&mut self) {
+        (self.lost, self.replied) = (self.lost.saturating_add(1), self.replied.saturating_sub(1));
+    }
+
     /// What is wrong with the new version, for people; `None`: nothing so far.
-    pub(super) fn trouble(self, grace: Duration) -> Option<String> {
-        let [lost, failed] = [self.lost, self.failed].map(|pages| count(pages.into(), "page"));
+    pub(super) fn trouble(self, policy: Policy) -> Option<String> {
+        let pages = |pages: u32| match pages {
+            COUNTED_MAX.. if self.is_alone => format!("at least {COUNTED_MAX} pages"),
+            _ => count(pages.into(), "page"),
+        };
         let what = match (self.lost, self.failed) {
             (0, 0) => return None,
-            (0, _) => format!("failed {failed}"),
-            (_, 0) => format!("lost {lost}"),
-            _ => format!("lost {lost}, failed {failed}"),
+            (0, failed) => format!("failed {}", pages(failed)),
+            (lost, 0) => format!("lost {}", pages(lost)),
+            (lost, failed) => format!("lost {}, failed {}", pages(lost), pages(failed)),
         };
         if self.is_alone {
             return Some(format!(
@@ -72,11 +104,16 @@ impl Trial {
             ));
         }
         let next = match self.next_hit_at() {
-            Some(_) => format!("it gets one page every {}", format_duration(grace)),
+            Some(_) => format!("it gets one page every {}", format_duration(policy.grace)),
             None => "it is refused until the next reload".to_owned(),
         };
+        let limit = if self.suspends_max_hits(policy) {
+            ", and --max-hits does not retire it"
+        } else {
+            ""
+        };
         Some(format!(
-            "the new server has {what} and served none, so {next}; the old server stays in use"
+            "the new server has {what} and served none, so {next}; the old server stays in use{limit}"
         ))
     }
 }

@@ -210,6 +210,22 @@ fn a_new_version_is_proven_only_by_a_request_that_succeeds() {
 }
 
 #[test]
+fn a_new_version_that_only_fails_is_a_trouble_also_without_an_old_server() {
+    let mut site = site_with(1, &["--processes", "1", "--max-hits", "1"]);
+    site.host.worker().signal(Signal::HUP);
+    eventually("the trouble", || {
+        assert!(matches!(site.connect().ask(b"f"), Reply::Failed(..)));
+        let trouble = site.host.pong_now()?.workers.pop()?.trouble;
+        trouble.contains("served none, and no old server is left").then_some(())
+    });
+    site.host.zhit(&["ping"]).run().code(3);
+    page(&site);
+    site.host
+        .wait_for("no trouble", |pong| pong.workers[0].trouble.is_empty());
+    site.stop();
+}
+
+#[test]
 fn a_new_version_that_has_lost_three_pages_is_refused_until_the_next_reload() {
     let script = r#"[ ! -e "$ROOM/broken" ] || export BROKEN=1; exec "$0""#;
     let flags = ["--grace", "300ms", "--server", "--", "sh", "-c", script, server()];

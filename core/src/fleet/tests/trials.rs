@@ -5,23 +5,63 @@ use super::*;
 
 /// Server 4 has started beside the old servers 2 and 3.
 fn reloaded() -> Bench {
-    let mut bench = two(OWN);
-    bench.renews(10, OWN);
+    reloaded_with(OWN)
+}
+
+fn reloaded_with(policy: Policy) -> Bench {
+    let mut bench = two(policy);
+    bench.renews(10, policy);
     bench.tick(10);
     bench.works(20, 4);
     bench
 }
 
+const fn with_max_hits(hits: u32) -> Policy {
+    Policy {
+        max_hits: Some(hits),
+        ..OWN
+    }
+}
+
+const FAILS: &[Event] = &[Event::Replied, Event::Released];
+const SUCCEEDS: &[Event] = &[Event::Replied, Event::Succeeded, Event::Released];
+const CRASHES: &[Event] = &[Event::Failed, Event::LostRequest, Event::Released];
+
 impl Bench {
+    /// A Hit begins, and these events of its server follow. Returns the server.
+    fn page(&mut self, now: u64, events: &[Event]) -> ServerId {
+        let id = self.claim(now).expect("a vacant server");
+        for event in events {
+            self.does(|fleet, out| fleet.on(at(now), id, *event, out));
+        }
+        id
+    }
+
+    /// All servers that are due start, and work.
+    fn starts(&mut self, now: u64) {
+        for action in self.tick(now) {
+            if let Action::Start(id) = action {
+                self.works(now, id);
+            }
+        }
+    }
+
+    /// The new version loses three Hits.
+    fn refuses(&mut self) {
+        for now in [1020, 11_020, 21_020] {
+            self.tick(now);
+            assert!(self.page(now, CRASHES) > 3);
+            self.starts(now + 1000);
+        }
+        assert!(self.trouble().contains("it is refused"), "{}", self.trouble());
+    }
+
     /// Server 4 gets a Hit at this time, and not earlier. Then these events follow.
     fn tries(&mut self, now: u64, events: &[Event]) {
         self.tick(now - 1);
         assert_eq!(self.fleet.vacant(None), Some(2));
         self.tick(now);
-        assert_eq!(self.claim(now), Some(4));
-        for event in events {
-            self.does(|fleet, out| fleet.on(at(now), 4, *event, out));
-        }
+        assert_eq!(self.page(now, events), 4);
     }
 
     fn trouble(&self) -> String {
@@ -69,6 +109,8 @@ fn a_refused_version_starts_if_no_old_server_is_left() {
     bench.works(31_500, 4);
     assert_eq!(bench.claim(31_500), Some(4));
     bench.does(|fleet, out| fleet.on(at(31_500), 4, Event::Replied, out));
+    assert_ne!(bench.trouble(), "", "the request may fail");
+    bench.does(|fleet, out| fleet.on(at(31_500), 4, Event::Succeeded, out));
     assert_eq!(bench.trouble(), "");
 }
 
@@ -87,4 +129,97 @@ fn failed_pages_keep_the_trial_and_are_a_trouble_until_one_succeeds() {
     );
     bench.tries(61_020, &[Event::Replied, Event::Succeeded, Event::Released]);
     assert_eq!((bench.trouble(), bench.fleet.vacant(None)), (String::new(), Some(4)));
+}
+
+#[test]
+fn a_failing_version_stays_a_trouble_whatever_ends_the_old_servers() {
+    let ends = [
+        Event::Failed,
+        Event::Hung,
+        Event::Overdue,
+        Event::WornOut,
+        Event::Retired,
+    ];
+    for (end, failed_before) in ends.into_iter().flat_map(|end| [(end, 0), (end, 1)]) {
+        let mut bench = reloaded();
+        if failed_before > 0 {
+            bench.tries(1020, FAILS);
+        }
+        for id in [bench.claim(1500), bench.claim(1500)].map(Option::unwrap) {
+            bench.does(|fleet, out| fleet.on(at(1500), id, end, out));
+        }
+        bench.starts(2000);
+        for _ in failed_before..2 {
+            assert!(bench.page(2000, FAILS) > 3, "{end:?}");
+        }
+        let expected = "the new server has failed 2 pages and served none, and no old server is left";
+        assert_eq!(bench.trouble(), expected, "{end:?}");
+        bench.page(2001, SUCCEEDS);
+        bench.page(2002, FAILS);
+        assert_eq!(bench.trouble(), "", "{end:?}");
+    }
+}
+
+/// The old server has ended before the new one has started.
+fn replaced_by_stop_first() -> Bench {
+    let stops_first = true;
+    let policy = Policy { stops_first, ..POLICY };
+    let mut bench = Bench::working(policy);
+    bench.page(1, FAILS);
+    assert_eq!(bench.trouble(), "", "the first version has no trial");
+    bench.renews(10, policy);
+    bench.fails(10, 1);
+    bench.starts(10);
+    bench
+}
+
+#[test]
+fn the_trouble_of_a_version_that_gets_all_hits_stops_changing() {
+    let mut bench = replaced_by_stop_first();
+    let mut texts: Vec<_> = (20..120).map(|now| (bench.page(now, FAILS), bench.trouble())).collect();
+    texts.dedup();
+    assert_eq!(texts.len(), 10);
+    assert!(bench.trouble().contains("failed at least 10 pages and served none"));
+}
+
+#[test]
+fn the_reply_of_an_open_hit_is_no_failure() {
+    let mut bench = replaced_by_stop_first();
+    bench.page(20, &[Event::Replied]);
+    bench.page(21, &[Event::Released]);
+    assert_eq!(bench.trouble(), "");
+    bench.page(22, FAILS);
+    bench.releases(23, 2);
+    assert!(bench.trouble().contains("failed 2 pages"));
+}
+
+#[test]
+fn max_hits_retires_no_old_server_from_a_refusal_until_a_version_passes() {
+    let policy = with_max_hits(5);
+    let mut bench = reloaded_with(policy);
+    bench.refuses();
+    assert!(bench.trouble().ends_with("--max-hits does not retire it"));
+    for now in 30_000..30_020 {
+        assert_eq!((bench.page(now, SUCCEEDS), bench.tick(now)), (2, vec![]));
+    }
+    // The next version may be broken, too.
+    bench.renews(40_000, policy);
+    bench.starts(40_000);
+    assert_eq!([40_001, 40_002].map(|now| bench.page(now, SUCCEEDS)), [2, 2]);
+    bench.tick(41_000);
+    assert_eq!(bench.page(41_000, SUCCEEDS), 6);
+    bench.tick(41_000);
+    assert_eq!([41_001; 5].map(|now| bench.page(now, SUCCEEDS)), [6, 6, 6, 6, 5]);
+}
+
+/// Each process that crashes is retired already.
+#[test]
+fn one_hit_for_each_process_holds_also_while_a_version_is_refused() {
+    let mut bench = reloaded_with(with_max_hits(1));
+    bench.refuses();
+    assert!(bench.trouble().ends_with("the old server stays in use"));
+    assert_eq!([30_000, 30_001].map(|now| bench.page(now, SUCCEEDS)), [2, 3]);
+    bench.starts(30_002);
+    assert!(bench.page(30_002, CRASHES) > 3);
+    assert!(bench.trouble().contains("lost 4 pages and served none, and no old"));
 }
