@@ -105,7 +105,6 @@ pub fn listen_on(
 fn run(mut listener: Listener<'_>, options: &ListenOptions, stop: &Stop) -> Result<Option<Exit>, Failure> {
     let waker = Waker::new()?;
     stop.register(&waker);
-    crate::os::prefer_short_slices();
     let mut command = match &options.command[..] {
         [] => None,
         words => Some(Command::start(words, &[], stop)?),

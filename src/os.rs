@@ -1,6 +1,6 @@
 //! The operating system: processes, signals, the clock, and the user's configuration. It knows nothing of the runtime directory.
 //!
-//! All unsafe code of this crate is in `mapped`, `spawn`, `exec` and `slice`. Each block says why it is sound.
+//! All unsafe code of this crate is in `mapped`, `spawn` and `exec`. Each block says why it is sound.
 
 mod archive;
 mod cgroup;
@@ -24,7 +24,6 @@ mod process;
 mod random;
 mod role_thread;
 pub mod signals;
-mod slice;
 pub mod spawn;
 mod waker;
 pub mod watched;
@@ -43,5 +42,4 @@ pub use process::{
 };
 pub use random::random_key;
 pub use role_thread::RoleThread;
-pub use slice::prefer_short_slices;
 pub use waker::{NoEventfd, Waker};

@@ -1,5 +1,5 @@
 //! zhit on old kernels, and in containers whose seccomp profile does not know new system calls. A filter refuses these
-//! calls here.
+//! calls here. Also the kernel's scheduling policies.
 
 use std::fs;
 
@@ -14,6 +14,10 @@ pub(crate) fn trials() -> Vec<Test> {
     vec![
         test(&["python3"], a_host_serves_without_the_system_calls_after_linux_4_18),
         test(&["python3"], a_host_serves_if_a_container_forbids_pidfds),
+        test(
+            &["root", "setpriv", "chrt"],
+            a_user_can_change_the_scheduling_policy_of_a_worker,
+        ),
         test(
             &["python3", "curl", "root", "nsenter", "bridges"],
             the_probe_of_a_pod_answers_with_and_without_ipv6,
@@ -107,4 +111,21 @@ fn the_probe_of_a_pod_answers_with_and_without_ipv6() {
         }
         server.end_by(Signal::TERM).code(0);
     }
+}
+
+fn a_user_can_change_the_scheduling_policy_of_a_worker() {
+    let mut host = Host::new();
+    let as_user = |host: &Host, words: &[&str]| {
+        let limits = ["--bounding-set", "-sys_nice", "--inh-caps", "-sys_nice"];
+        host.run_program("setpriv", &[&limits, words].concat())
+    };
+    let zhit = env!("CARGO_BIN_EXE_zhit");
+    let worker = as_user(&host, &[zhit, "worker", "--slots", "1", "--", "sh", "-c", "chrt -p $$"]).start();
+    let pid = host.add_worker(worker).pid().to_string();
+    host.wait_for_slots(1);
+    let chrt = ["chrt", "--all-tasks", "--batch", "--pid", "0", &pid];
+    as_user(&host, &chrt).run().code(0);
+    let policy = host.patient_client(&["x"]).run().code(0).text();
+    assert!(policy.contains("SCHED_BATCH"), "{policy}");
+    host.stop();
 }

@@ -23,7 +23,7 @@ use super::runner::Runner;
 use super::served::Served;
 use crate::net::spin::Spin;
 use crate::net::{Interest, NetError, Poll, Sent};
-use crate::os::{HeldProcess, Waker, clock, has_ended, prefer_short_slices, program_name, user_name, user_of};
+use crate::os::{HeldProcess, Waker, clock, has_ended, program_name, user_name, user_of};
 use crate::sockets::relay::{self, Relayed};
 use crate::worker::journal::HitClient;
 use crate::worker::shared::{Order, Worker};
@@ -99,7 +99,6 @@ impl SlotThread {
 
     /// Runs until the slot has deregistered and its pages have read their last replies.
     pub(in crate::worker) fn run(mut self) -> Result<(), NetError> {
-        prefer_short_slices();
         loop {
             let now = clock::now();
             self.io.runner.file.record_turn(now);
