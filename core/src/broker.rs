@@ -8,6 +8,8 @@
 //! | `registry` | lists registered workers, their slots, and which slots are idle |
 //! | `members` | lists workers that have not registered yet, and workers that have died or left |
 //! | `leasing` | leases slots to Hits, and keeps the queue |
+//! | `permits` | knows which listeners may hold pages |
+//! | `other_hosts`, `wants` | know the idle slots of other hosts, and which hosts need the idle slots of this one |
 //! | `totals` | counts clients without a slot, and waits |
 //! | `mesh` | knows the brokers of other hosts |
 //! | `guests` | checks the permissions of guests |
@@ -19,7 +21,9 @@ mod lease;
 mod leasing;
 mod members;
 mod mesh;
+mod other_hosts;
 mod owners;
+mod permits;
 mod queue;
 mod recovery;
 mod registry;
@@ -29,6 +33,7 @@ mod testing;
 #[cfg(test)]
 mod tests;
 mod totals;
+mod wants;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,7 +41,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use backlogs::Backlogs;
 use leasing::Leasing;
 use members::Members;
-use mesh::{Mesh, Offers};
+use mesh::Mesh;
+use other_hosts::OtherHosts;
 use registry::Registry;
 use shared::Shared;
 use totals::Totals;
@@ -50,7 +56,8 @@ use crate::protocol::limits::{
 };
 use crate::protocol::mesh::{LayoutDigest, Relay};
 use crate::protocol::message::{
-    Direction, Disconnect, Message, Open, Ping, Pong, PoolQueue, Probe, RefusalReason, Usage, Withdraw,
+    BacklogReport, Direction, Disconnect, Message, Open, Ping, Pong, PoolQueue, Probe, Recall, RefusalReason, Usage,
+    Withdraw,
 };
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::{Attach, HitKey, Member, Moment, Peer, SlotId, Term};
@@ -92,7 +99,7 @@ impl Machine {
                 started_at: now,
                 config,
                 registry: Registry::default(),
-                offers: Offers::default(),
+                other_hosts: OtherHosts::default(),
                 totals: Totals::default(),
                 backlogs: Backlogs::default(),
                 actions: Vec::new(),
@@ -165,11 +172,15 @@ impl Machine {
                 backlog: Some(report),
                 ..
             }) => {
-                if from.side() == Side::Local {
-                    report.waits.iter().for_each(|waits| shared.totals.add_waits(waits));
-                    shared.backlogs.set(shared.now, hit, *report);
-                }
+                let listener = if report.listener == 0 {
+                    hit.number()
+                } else {
+                    report.listener
+                };
+                self.on_backlog(from, BacklogReport { listener, ..*report });
             }
+            Message::Backlog(report) => self.on_backlog(from, report),
+            Message::Recall(Recall { pool }) => self.leasing.on_recalled(shared, from, &pool),
             Message::Withdraw(withdraw) => self.leasing.on_withdraw(shared, from, &withdraw),
             Message::Declined(declined) => self.leasing.on_declined(shared, from, &declined),
             Message::Ping(Ping { nonce }) => self.on_ping(from, nonce),
@@ -203,6 +214,16 @@ impl Machine {
         }
         let open = Open { owner, ..open };
         self.leasing.on_open(&mut self.shared, from, open);
+    }
+
+    fn on_backlog(&mut self, from: Peer, report: BacklogReport) {
+        if from.side() == Side::Local {
+            report
+                .waits
+                .iter()
+                .for_each(|waits| self.shared.totals.add_waits(waits));
+            self.shared.backlogs.set(self.shared.now, report);
+        }
     }
 
     fn on_ping(&mut self, from: Peer, nonce: u64) {
@@ -370,6 +391,7 @@ impl Machine {
         let shared = &mut self.shared;
         match message {
             Message::Greet(greeting) => self.mesh.on_greet(shared, from, &greeting),
+            Message::Want(want) => self.leasing.on_want(shared, from, &want),
             Message::Relay(relay) if relay.host == shared.config.host => {
                 if let Some(sender) = self.mesh.sender_behind(shared.now, from, &relay.path) {
                     self.dispatch_relayed(from, sender, &relay);
@@ -391,8 +413,11 @@ impl Machine {
             {
                 shared.refuse(from, &open, RefusalReason::Leaving);
             }
-            // This client is on another host, so workers here cannot watch its process.
-            Message::Open(open) => self.on_open(from, owner, Open { process: None, ..open }),
+            // This client is on another host, so workers here can neither watch its process nor make offers to it.
+            Message::Open(mut open) => {
+                (open.process, open.listener) = (None, 0);
+                self.on_open(from, owner, open);
+            }
             Message::Withdraw(_) => self.dispatch(from, message),
             // Workers must be on the broker's host.
             _ => shared.send(from, Message::Disconnect(Disconnect::Unexpected)),
@@ -411,10 +436,12 @@ impl Machine {
     /// Handles a message from another host's broker, on the connection that this broker made.
     pub fn on_host_message(&mut self, now: Moment, host: &str, message: Message, out: &mut Vec<Action>) {
         self.handle(now, out, |machine| {
-            for pool in machine.mesh.on_host_message(&mut machine.shared, host, message) {
-                machine
-                    .leasing
-                    .redirect_waiting(&mut machine.shared, &pool.pool, pool.idle);
+            let (shared, leasing) = (&mut machine.shared, &mut machine.leasing);
+            if let Message::Room(room) = &message {
+                return leasing.on_room_of(shared, host, room);
+            }
+            for pool in machine.mesh.on_host_message(shared, host, message) {
+                leasing.on_news(shared, host, &pool);
             }
         });
     }
@@ -464,6 +491,7 @@ impl Machine {
     pub fn on_tick(&mut self, now: Moment, out: &mut Vec<Action>) {
         self.handle(now, out, |machine| {
             machine.mesh.tick(&mut machine.shared);
+            machine.leasing.end_waits(&mut machine.shared);
             if now < machine.tick_at {
                 return;
             }
@@ -479,8 +507,8 @@ impl Machine {
 
     /// When the next tick is due.
     pub fn next_deadline(&self) -> Moment {
-        let mesh = self.mesh.next_deadline();
-        mesh.map_or(self.tick_at, |at| at.min(self.tick_at))
+        let parts = [self.mesh.next_deadline(), self.leasing.next_deadline()];
+        parts.into_iter().flatten().fold(self.tick_at, Moment::min)
     }
 
     /// The configuration.

@@ -20,7 +20,7 @@ pub enum AccessRole {
 }
 
 /// Messages that a broker accepts from other hosts, each with the lowest role that may send it, and its purpose.
-pub const TABLE: [(Command, AccessRole, &str); 14] = [
+pub const TABLE: [(Command, AccessRole, &str); 15] = [
     (Command::Open, AccessRole::Client, "lease a slot"),
     (Command::Withdraw, AccessRole::Client, "cancel this"),
     (
@@ -63,6 +63,7 @@ pub const TABLE: [(Command, AccessRole, &str); 14] = [
         "broadcast: ask why an answer is missing",
     ),
     (Command::Greet, AccessRole::Host, "introduce the broker of a host"),
+    (Command::Want, AccessRole::Host, "hear of idle slots at once"),
 ];
 
 impl AccessRole {

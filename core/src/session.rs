@@ -77,6 +77,8 @@ pub struct Config {
     /// Whether this process is a listener that can pass its client's connection to the slot. The slot then also sends OPENED
     /// directly to it.
     pub is_listener: bool,
+    /// The random number of this listener, if the page can take an offer (rule O7); otherwise 0.
+    pub listener: u64,
     /// The first request starts before its first byte, because its server speaks first.
     pub server_speaks_first: bool,
     /// Whether the user counts its own requests from 1, also in a Hit that earlier clients have used.
@@ -100,6 +102,7 @@ impl Default for Config {
             hosts: Hosts::default(),
             replies_max: WINDOW_BYTES,
             is_listener: false,
+            listener: 0,
             server_speaks_first: false,
             counts_from_one: false,
         }
@@ -247,6 +250,23 @@ impl Session {
         }));
         session.send_at = now + session.config.keep_alive_interval();
         session
+    }
+
+    /// The client has waited so long for an earlier slot, so it keeps its place in the queue. Call this before the first message.
+    pub fn add_earlier_wait(&mut self, now: Moment, waited: Duration) {
+        self.phase = Phase::Asking(Asking::new(now, waited));
+    }
+
+    /// The client waits in its listener, so its time counts as a wait in a queue.
+    pub const fn on_held(&mut self) {
+        if let Phase::Asking(asking) = &mut self.phase {
+            asking.was_queued = true;
+        }
+    }
+
+    /// Whether the client has no slot yet, and has been in the queue of a broker or a listener.
+    pub fn was_queued(&self) -> bool {
+        self.phase.asking().is_some_and(|asking| asking.was_queued)
     }
 
     /// Why the client still waits for a slot; `None`: it does not wait.

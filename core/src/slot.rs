@@ -89,8 +89,6 @@ pub struct Slot {
     last_hit: Option<Box<Hit>>,
     /// When to report its end. The slot repeats this each interval until the broker answers RELEASED.
     report_end_at: Option<Moment>,
-    /// Whether the slot has declined a lease because of its Hit. Then the broker decides who is next (rule O7).
-    owes_turn: bool,
     /// Each with the attach number of its last client. A client that starts again has a higher one (rule O3).
     ended_hits: VecDeque<(HitKey, Attach)>,
     /// Addresses of the slot's own socket, which OPENED names.
@@ -106,7 +104,6 @@ impl Slot {
             offer: None,
             last_hit: None,
             report_end_at: None,
-            owes_turn: false,
             ended_hits: VecDeque::new(),
             endpoints: Vec::new(),
         }
@@ -137,7 +134,8 @@ impl Slot {
     ///
     /// Call this only after the Hit of one of the listener's clients. The next one usually expects the same deadline.
     pub fn offer(&mut self, key: impl FnOnce() -> Option<HitKey>) -> Option<Message> {
-        let is_wanted = self.owes_turn && self.report_end_at.is_some() && !is_off(Rule::Starving);
+        // If the broker knows of the last Hit, it leases the slot to a waiting client before it sends RELEASED.
+        let is_wanted = self.report_end_at.is_some() && !is_off(Rule::Starving);
         let is_idle = self.hit.is_none() && self.offer.is_none() && !is_wanted;
         if !is_idle || self.registration.is_draining() || self.registration.broker.is_none() {
             return None;
@@ -150,6 +148,7 @@ impl Slot {
             timeout_ms: last.map_or(0, |hit| hit.lease().timeout_ms),
             server_speaks_first: last.is_some_and(|hit| hit.lease().server_speaks_first),
             tell: true,
+            listener: last.map_or(0, |hit| hit.lease().listener),
             ..Open::default()
         };
         let offer = Offer {
@@ -191,7 +190,7 @@ impl Slot {
             let if_full = UNKNOWN_IF_FULL_MAX.min(self.registration.interval / 4);
             hit.unknown_to_broker_until = Some(now + if has_waited { if_full } else { UNKNOWN_TO_BROKER_MAX });
             // If the broker has missed the end of the last Hit, it asks.
-            (self.report_end_at, self.owes_turn) = (None, false);
+            self.report_end_at = None;
         }
         self.open_hit(key)
     }
@@ -311,7 +310,6 @@ impl Slot {
             // The broker learns of the Hit now, so it must learn the rest, too.
             self.register_again(now);
         }
-        self.owes_turn |= reason == DeclineReason::Busy;
         out.push(Action::Send(Message::Declined(Declined {
             hit: open.hit,
             attempt: open.attempt,
@@ -354,7 +352,7 @@ impl Slot {
             let why = format!("pool {} serves only its own host", self.registration.me.pool);
             return self.refuse(now, open, why, out);
         }
-        (self.offer, self.report_end_at, self.owes_turn) = (None, None, false);
+        (self.offer, self.report_end_at) = (None, None);
         let Open {
             attempt, process, tell, ..
         } = open;

@@ -67,7 +67,9 @@ fn log_missing(change: &str, one: &Layout, other: &Layout) {
 
 /// Whether members of the services' group may send this message. They have the rights of an operator.
 fn may_send(frames: &Frames) -> bool {
-    Head::peek(&frames.header).is_ok_and(|head| AccessRole::Operator.may_send(head.command))
+    let is_of_listener = |command| matches!(command, Command::Backlog | Command::Recall);
+    Head::peek(&frames.header)
+        .is_ok_and(|head| AccessRole::Operator.may_send(head.command) || is_of_listener(head.command))
 }
 
 /// The loop, with its sockets and files.
@@ -455,6 +457,8 @@ impl Loop {
         // A relayed question may take as long as its sender waits. A broker answers GREET at once.
         let wait = match message {
             Message::Relay(_) => config.patience,
+            // ROOM can come until the other broker forgets this.
+            Message::Want(_) => config.interval * 2,
             _ => config.interval / 4,
         };
         Ok(self.sockets.send_to_host(host, message.encode(), clock::now() + wait)?)

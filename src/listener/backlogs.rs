@@ -22,23 +22,37 @@ pub(super) struct Backlogs {
     pools: BTreeMap<String, Backlog<Ticket>>,
     /// How long held pages have waited for their offers, since the last report.
     waits: BTreeMap<String, PoolTotals>,
-    /// How the wait of the page that has its turn has ended, if a broker has ended it.
-    pub(super) outcome: Option<Standing>,
     /// Whether the last report is out of date.
     pub(super) is_changed: bool,
     reported_at: Moment,
 }
 
 impl Backlogs {
-    pub(super) fn of(&self, pool: &str) -> Option<&Backlog<Ticket>> {
-        self.pools.get(pool)
+    pub(super) fn of(&self, pool: &str) -> &Backlog<Ticket> {
+        static EMPTY: Backlog<Ticket> = Backlog::new();
+        self.pools.get(pool).unwrap_or(&EMPTY)
     }
 
-    pub(super) fn set(&mut self, now: Moment, pool: String, ticket: Ticket, standing: Standing) {
+    pub(super) fn set(&mut self, pool: String, ticket: Ticket, standing: Standing) {
         let backlog = self.pools.entry(pool).or_default();
         let before = backlog.held().len();
-        backlog.set(now, ticket, standing);
+        backlog.set(ticket, standing);
         self.is_changed |= backlog.held().len() != before;
+    }
+
+    /// The broker has answered a page of this pool, and lets the listener hold the next ones.
+    pub(super) fn on_permit(&mut self, now: Moment, pool: &str) {
+        self.pools
+            .get_mut(pool)
+            .into_iter()
+            .for_each(|backlog| backlog.on_permit(now));
+    }
+
+    /// All pages of this pool must ask the broker; `None`: of all pools.
+    pub(super) fn on_recall(&mut self, pool: Option<&str>) {
+        let pools = self.pools.iter_mut();
+        let recalled = pools.filter(|(name, _)| pool.is_none_or(|pool| pool == *name));
+        recalled.for_each(|(_, backlog)| backlog.on_recall());
     }
 
     /// A held page has taken an offer after this time.
@@ -52,13 +66,9 @@ impl Backlogs {
         }
     }
 
-    pub(super) fn on_slot_taken(&mut self) {
-        self.pools.values_mut().for_each(Backlog::on_slot_taken);
-    }
-
     /// A held page whose turn has come.
-    pub(super) fn next(&mut self, now: Moment, has_offer: impl Fn(&str) -> bool) -> Option<(Id, Turn)> {
-        let mut pools = self.pools.iter_mut();
+    pub(super) fn next(&self, now: Moment, has_offer: impl Fn(&str) -> bool) -> Option<(Id, Turn)> {
+        let mut pools = self.pools.iter();
         let ((_, id), turn) = pools.find_map(|(pool, backlog)| backlog.next(now, has_offer(pool)))?;
         Some((id, turn))
     }

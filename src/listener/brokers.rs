@@ -22,8 +22,10 @@ pub(super) struct SharedBrokers<'a> {
     others: Others,
     pub(super) clients: Vec<BrokerClient>,
     has_logged_others: bool,
-    /// The key of this listener's reports.
-    reporter: Option<HitKey>,
+    /// The random number by which brokers and slots know this listener; 0: none was available, so it holds no pages.
+    pub(super) number: u64,
+    /// Whether the broker of this host has shown that it knows BACKLOG. One of release 0.4.0 would log each as an unknown message.
+    pub(super) knows_backlog: bool,
 }
 
 impl Brokers for SharedBrokers<'_> {
@@ -55,7 +57,8 @@ impl<'a> SharedBrokers<'a> {
             others: options.others.clone(),
             clients: Vec::new(),
             has_logged_others: false,
-            reporter: random_key().ok(),
+            number: getrandom::u64().unwrap_or(0),
+            knows_backlog: false,
         };
         brokers.of(None)?;
         Ok(brokers)
@@ -142,14 +145,21 @@ impl<'a> SharedBrokers<'a> {
 
     /// Lets the broker of this host count the pages that wait in this process.
     pub(super) fn report_backlog(&mut self, report: BacklogReport) {
-        let Some(hit) = self.reporter else { return };
-        let message = Message::Withdraw(Withdraw {
-            hit,
-            backlog: Some(Box::new(report)),
-            ..Withdraw::default()
+        let listener = self.number;
+        self.tell(&if self.knows_backlog {
+            Message::Backlog(BacklogReport { listener, ..report })
+        } else {
+            Message::Withdraw(Withdraw {
+                hit: HitKey::from_bytes((u128::from(listener) << 64 | u128::from(listener)).to_be_bytes()),
+                backlog: Some(Box::new(BacklogReport { listener, ..report })),
+                ..Withdraw::default()
+            })
         });
-        // The next report replaces a lost one.
-        let _ = self.of(None).and_then(|broker| broker.say(&message));
+    }
+
+    /// Sends a message to the broker of this host, which goes on without it if it is lost.
+    pub(super) fn tell(&mut self, message: &Message) {
+        let _ = self.of(None).and_then(|broker| broker.say(message));
     }
 
     /// Ends a Hit because of an error of this process.

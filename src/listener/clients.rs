@@ -8,7 +8,7 @@ use bytes::Bytes;
 use rustix::event::epoll::EventFlags;
 use zhit_core::backlog::Standing;
 use zhit_core::passed_page::Event;
-use zhit_core::protocol::message::{ClosedReason, NO_OFFER};
+use zhit_core::protocol::message::ClosedReason;
 use zhit_core::protocol::route::Route;
 use zhit_core::protocol::{HitKey, Message, Moment};
 
@@ -67,7 +67,7 @@ impl<'a> Clients<'a> {
     pub(super) fn add(&mut self, now: Moment, fd: OwnedFd, guest: Guest) {
         let client = Connection::New(Newcomer::new(now, fd, guest, self.shared.options));
         let (id, next) = (self.table.new_id(), client.turn(now, &mut self.shared));
-        self.store(now, id, (None, None), next);
+        self.store(id, (None, None), next);
     }
 
     /// Lets a client go to its next phase.
@@ -78,24 +78,18 @@ impl<'a> Clients<'a> {
                 .map(|(config, since, _)| (config.pool.clone(), since));
             let (now, hit) = (clock::now(), connection.hit());
             let next = step(connection, now, &mut self.shared);
-            self.store(now, id, (hit, ticket), next);
+            self.store(id, (hit, ticket), next);
         }
     }
 
     /// Stores a client after each change, so that no count can miss one. Before the change, it had this Hit, and had waited for this pool
     /// since this time.
-    fn store(
-        &mut self,
-        now: Moment,
-        id: Id,
-        (before, waited): (Option<Hit>, Option<(String, Moment)>),
-        next: Connection,
-    ) {
-        let (outcome, backlogs) = (self.shared.backlogs.outcome.take(), &mut self.shared.backlogs);
+    fn store(&mut self, id: Id, (before, waited): (Option<Hit>, Option<(String, Moment)>), next: Connection) {
+        let backlogs = &mut self.shared.backlogs;
         if let Some((config, since, standing)) = next.standing() {
-            backlogs.set(now, config.pool.clone(), (since, id), standing);
+            backlogs.set(config.pool.clone(), (since, id), standing);
         } else if let Some((pool, since)) = waited {
-            backlogs.set(now, pool, (since, id), outcome.unwrap_or(Standing::Away));
+            backlogs.set(pool, (since, id), Standing::Gone);
         }
         if before != next.hit() {
             self.shared.hits.change(id, before, next.hit());
@@ -189,6 +183,10 @@ impl<'a> Clients<'a> {
             // The session may have left this host in the meantime.
             if driver.session.host() == host {
                 let (session, outbox) = (&mut driver.session, &mut driver.outbox);
+                if host.is_none() && matches!(&message, Message::Placement(placement) if placement.may_hold) {
+                    self.shared.backlogs.on_permit(clock::now(), &session.config.pool);
+                    self.shared.brokers.knows_backlog = true;
+                }
                 session.on_message(clock::now(), Route::Broker, message, outbox);
             }
             return id;
@@ -200,10 +198,17 @@ impl<'a> Clients<'a> {
                 if let Some(ended) = opened.offer.as_ref()?.ended {
                     self.on_passed_event(self.shared.hits.client_of(ended), Event::SlotEnded);
                 }
-                self.shared.offers.add(clock::now(), opened);
+                if let Some(pool) = self.shared.offers.add(clock::now(), opened) {
+                    // Only the broker still knows the slot of the forgotten offer.
+                    self.shared.backlogs.on_recall(Some(&pool));
+                }
             }
             Message::Closed(closed) => self.on_passed_event(id, Event::BrokerClosed(&closed)),
-            Message::Released(_) if key == NO_OFFER => self.shared.backlogs.on_slot_taken(),
+            Message::Recall(recall) => {
+                self.shared.backlogs.on_recall(Some(&recall.pool));
+                self.serve_backlogs();
+                self.shared.brokers.tell(&Message::Recall(recall));
+            }
             Message::Released(_) => self.on_passed_event(id, Event::SlotEnded),
             _ => {}
         }
@@ -239,6 +244,11 @@ impl<'a> Clients<'a> {
 
     /// The broker of this host has connected, so the sessions that need it can send now.
     pub(super) fn on_broker_connected(&mut self, now: Moment, host: Option<&str>) {
+        if host.is_none() {
+            // A new broker does not know what the last one has permitted.
+            self.shared.backlogs.on_recall(None);
+            self.shared.brokers.knows_backlog = false;
+        }
         for id in self.ids() {
             if let Some(driver) = self.table.get_mut(id).and_then(Connection::driver)
                 && driver.session.host() == host

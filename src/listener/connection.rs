@@ -57,6 +57,17 @@ pub(super) struct Waiting {
     held_until: Option<Moment>,
 }
 
+/// How a client begins to wait for a slot.
+#[derive(Clone, Copy)]
+enum Start {
+    /// It asks the broker for a new Hit, or for the Hit with this key.
+    Asks(Option<HitKey>),
+    /// It waits in the backlog.
+    Held,
+    /// It has waited so long for a slot that could not serve it, and asks for another one.
+    Moves(Duration),
+}
+
 impl Connection {
     /// Does what is possible now. Returns the next phase.
     pub(super) fn turn(self, now: Moment, shared: &mut Shared<'_>) -> Self {
@@ -102,21 +113,35 @@ impl Connection {
     }
 
     /// Passes a new client to a slot that waits for it, or lets it wait. `wanted`: the Hit that the client continues.
-    fn begin(now: Moment, client: Newcomer, config: Config, wanted: Option<HitKey>, shared: &mut Shared<'_>) -> Self {
+    fn begin(
+        now: Moment,
+        client: Newcomer,
+        mut config: Config,
+        wanted: Option<HitKey>,
+        shared: &mut Shared<'_>,
+    ) -> Self {
         let (fd, guest) = (client.fd, client.guest.count());
         let takes_offers = wanted.is_none() && config.leave != Leave::Keep && shared.hears_slots;
-        let backlog = shared.backlogs.of(&config.pool);
-        let (is_full, may_pass) = backlog.map_or((false, true), |one| (one.is_full(now), one.lets_pass(now)));
-        if takes_offers
-            && may_pass
-            && let Some((opened, worker)) = shared.pass_by_offer(now, fd.as_fd(), &config, Duration::ZERO)
-        {
-            return Self::Passed(Passed::new(now, (&opened, worker), fd, config, guest, shared.options));
+        let mut is_held = false;
+        if takes_offers {
+            config.listener = shared.brokers.number;
+            match shared
+                .backlogs
+                .of(&config.pool)
+                .arrival(now, shared.offers.has(now, &config.pool))
+            {
+                None => is_held = true,
+                Some(Turn::Offer) => {
+                    if let Some((opened, worker)) = shared.pass_by_offer(now, fd.as_fd(), &config, Duration::ZERO) {
+                        let slot = (&opened, worker);
+                        return Self::Passed(Passed::new((now, now), slot, fd, config, guest, shared.options));
+                    }
+                }
+                Some(Turn::Ask) => {}
+            }
         }
-        // In the end it asks the broker, to learn why it gets no slot.
-        let longest = config.wait.map_or(Duration::MAX, |wait| wait.saturating_sub(WAIT_MIN));
-        let held_until = (takes_offers && is_full).then(|| now + longest);
-        Self::wait_for_slot(now, (fd, Bytes::new()), guest, config, (wanted, held_until), shared)
+        let start = if is_held { Start::Held } else { Start::Asks(wanted) };
+        Self::wait_for_slot(now, (fd, Bytes::new()), guest, config, start, shared)
     }
 
     fn wait_for_slot(
@@ -124,25 +149,39 @@ impl Connection {
         (fd, read): (OwnedFd, Bytes),
         guest: Counted,
         config: Config,
-        (wanted, held_until): (Option<HitKey>, Option<Moment>),
+        start: Start,
         shared: &mut Shared<'_>,
     ) -> Self {
-        let session = match (random_key(), wanted) {
-            (Ok(key), None) => Session::open(now, key, config),
+        let mut session = match (random_key(), start) {
             // Any number but zero, which is for the client that has opened the Hit.
-            (Ok(random), Some(key)) => Session::attach(now, key, random.number().max(1), config),
+            (Ok(random), Start::Asks(Some(key))) => Session::attach(now, key, random.number().max(1), config),
+            (Ok(key), _) => Session::open(now, key, config),
             (Err(error), _) => {
                 let why = format!("{error}; nothing ran");
                 log_failure(now, None, &config.label, &why);
                 return Self::refuse(now, fd, Some(&Over::new(Exit::NoSlot, why)), shared);
             }
         };
+        let (mut since, mut held_until) = (now, None);
+        match start {
+            Start::Asks(_) => {}
+            Start::Held => {
+                session.on_held();
+                // In the end it asks the broker, to learn why it gets no slot.
+                let wait = session.config.wait;
+                held_until = Some(now + wait.map_or(Duration::MAX, |wait| wait.saturating_sub(WAIT_MIN)));
+            }
+            Start::Moves(waited) => {
+                session.config.wait = wait_after_move(session.config.wait, waited);
+                session.add_earlier_wait(now, waited);
+                since = now.before(waited);
+            }
+        }
         shared.expects_answer |= held_until.is_none();
-        let (driver, since) = (Driver::new(session), now);
         Box::new(Waiting {
             fd,
             read,
-            driver,
+            driver: Driver::new(session),
             guest,
             since,
             held_until,
@@ -158,11 +197,15 @@ impl Connection {
             && let Some((opened, worker)) = shared.pass_by_offer(now, page.fd.as_fd(), config, waited)
         {
             shared.backlogs.add_wait(&config.pool, waited);
-            let (config, slot) = (
-                with_rest_of_wait(page.driver.session.config, now, page.since),
-                (&opened, worker),
-            );
-            return Self::Passed(Passed::new(now, slot, page.fd, config, page.guest, shared.options));
+            let (config, slot) = (page.driver.session.config, (&opened, worker));
+            return Self::Passed(Passed::new(
+                (page.since, now),
+                slot,
+                page.fd,
+                config,
+                page.guest,
+                shared.options,
+            ));
         }
         page.held_until = None;
         page.turn(now, shared)
@@ -172,9 +215,10 @@ impl Connection {
     pub(super) fn standing(&self) -> Option<(&Config, Moment, Standing)> {
         let Self::Waiting(page) = self else { return None };
         let session = &page.driver.session;
+        let was_queued = session.was_queued();
         let standing = page
             .held_until
-            .map_or_else(|| Standing::of(session), |_| Standing::Held);
+            .map_or(Standing::Asking { was_queued }, |_| Standing::Held);
         session.is_opener().then_some((&session.config, page.since, standing))
     }
 
@@ -214,7 +258,18 @@ impl Connection {
                     return Self::Closed(None);
                 };
                 handover::set_begun(&client.0, false);
-                Self::wait_for_slot(now, client, passed.guest, passed.config, (None, None), shared)
+                if !client.1.is_empty() {
+                    // The listener will relay it, so its slot makes no offer afterwards.
+                    passed.config.listener = 0;
+                }
+                Self::wait_for_slot(
+                    now,
+                    client,
+                    passed.guest,
+                    passed.config,
+                    Start::Moves(passed.waited),
+                    shared,
+                )
             }
             Some(Action::TimeOut { has_started }) => passed
                 .time_out(now, has_started, &shared.options.place.host)
@@ -356,7 +411,6 @@ impl Waiting {
             let over = ending(session, &shared.brokers.home_socket());
             if *outcome == Outcome::NoBroker {
                 shared.brokers.log_others();
-                shared.backlogs.outcome = Some(Standing::Hopeless);
             }
             if let Some(over) = &over {
                 log_loss(now, session, &over.text);
@@ -366,12 +420,9 @@ impl Waiting {
         let Some(opened) = session.last_opened().filter(|_| session.is_open()) else {
             return Connection::Waiting(self);
         };
-        shared.backlogs.outcome = Some(match session.host() {
-            Some(_) => Standing::Spilled,
-            None => Standing::Leased {
-                was_offered: shared.offers.forget(opened.slot),
-            },
-        });
+        if session.host().is_none() {
+            shared.offers.forget(opened.slot);
+        }
         if !session.is_opener() && has_left(&self.fd, options.framing) {
             return Connection::close(self.give_up(shared));
         }
@@ -387,8 +438,15 @@ impl Waiting {
                 &passed::handover(opened, &session.config, Duration::ZERO, options),
             ) {
                 Ok(()) => {
-                    let config = with_rest_of_wait(session.config.clone(), now, self.since);
-                    return Connection::Passed(Passed::new(now, slot, self.fd, config, self.guest, options));
+                    let config = session.config.clone();
+                    return Connection::Passed(Passed::new(
+                        (self.since, now),
+                        slot,
+                        self.fd,
+                        config,
+                        self.guest,
+                        options,
+                    ));
                 }
                 // The slot has ended the Hit, or has exited. The session will hear of it, and ask for another slot.
                 Err(error) if handover::is_closed(&error) => {}
@@ -428,12 +486,9 @@ impl Waiting {
     }
 }
 
-/// The options for the next Hit of a client that has waited since this time. The time at a slot does not count as waiting.
-fn with_rest_of_wait(config: Config, now: Moment, since: Moment) -> Config {
-    let wait = config
-        .wait
-        .map(|wait| wait.saturating_sub(now.since(since)).max(WAIT_MIN));
-    Config { wait, ..config }
+/// The whole wait of a client that needs another slot after it has `waited` so long. The time at a slot does not count.
+fn wait_after_move(wait: Option<Duration>, waited: Duration) -> Option<Duration> {
+    wait.map(|wait| wait.max(waited + WAIT_MIN))
 }
 
 fn log_loss(now: Moment, session: &Session, why: &str) {
@@ -446,12 +501,10 @@ mod tests {
 
     #[test]
     fn a_client_that_moves_waits_for_the_rest_of_its_time() {
-        let config = Config {
-            wait: Some(Duration::from_secs(10)),
-            ..Config::default()
+        let rest = |second| {
+            let waited = Duration::from_secs(second);
+            wait_after_move(Some(Duration::from_secs(10)), waited)?.checked_sub(waited)
         };
-        let rest =
-            |second| with_rest_of_wait(config.clone(), Moment::ZERO + Duration::from_secs(second), Moment::ZERO).wait;
         assert_eq!([rest(4), rest(11)], [Some(Duration::from_secs(6)), Some(WAIT_MIN)]);
     }
 }

@@ -39,7 +39,8 @@ struct Route {
 }
 
 impl Offers {
-    pub(super) fn add(&mut self, now: Moment, opened: Opened) {
+    /// Adds an offer. If there are too many, forgets the oldest one, and returns its pool.
+    pub(super) fn add(&mut self, now: Moment, opened: Opened) -> Option<String> {
         if let Some(offer) = &opened.offer {
             self.workers
                 .entry(opened.slot.worker)
@@ -47,15 +48,14 @@ impl Offers {
                 .clone_from(&offer.pool);
         }
         self.forget(opened.slot);
-        if self.waiting.len() >= OFFERS_MAX {
-            self.waiting.remove(0);
-        }
         self.waiting.push((now, opened));
+        let (_, oldest) = (self.waiting.len() > OFFERS_MAX).then(|| self.waiting.remove(0))?;
+        Some(oldest.offer?.pool)
     }
 
-    /// Forgets the offer of a slot. Returns whether there was one.
-    pub(super) fn forget(&mut self, slot: SlotId) -> bool {
-        self.waiting.extract_if(.., |(_, opened)| opened.slot == slot).count() > 0
+    /// Forgets the offer of a slot.
+    pub(super) fn forget(&mut self, slot: SlotId) {
+        self.waiting.retain(|(_, opened)| opened.slot != slot);
     }
 
     /// Whether a slot of this pool waits.

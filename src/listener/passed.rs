@@ -25,6 +25,8 @@ pub(super) struct Passed {
     pub(super) copy: Option<OwnedFd>,
     /// The options for the next Hit, if the client needs another slot.
     pub(super) config: Config,
+    /// How long it has waited for this slot.
+    pub(super) waited: Duration,
     pub(super) guest: Counted,
     framing: SocketFraming,
 }
@@ -44,9 +46,10 @@ pub(super) fn handover(opened: &Opened, config: &Config, waited: Duration, optio
 }
 
 impl Passed {
-    /// The slot that has sent `opened` has got the connection. `worker`: its worker, if this process notices its death.
+    /// The slot that has sent `opened` has got the connection, which has waited `since` then. `worker`: its worker, if this process notices
+    /// its death.
     pub(super) fn new(
-        now: Moment,
+        (since, now): (Moment, Moment),
         (opened, worker): (&Opened, Option<Member>),
         connection: OwnedFd,
         config: Config,
@@ -57,6 +60,7 @@ impl Passed {
             page: PassedPage::new(now, opened, worker, options.framing, config.timeout, &options.timing),
             copy: Some(connection),
             config,
+            waited: now.since(since),
             guest,
             framing: options.framing,
         })

@@ -41,7 +41,7 @@ fn end_of_fields(header: &[u8]) -> usize {
 }
 
 /// More fields than any message has.
-const FIELDS_MAX: usize = 24;
+const FIELDS_MAX: usize = 32;
 
 /// Encodes a message, lets `change` edit the list of its encoded fields, and decodes the result.
 fn with_fields(message: &Message, change: impl FnOnce(&mut Vec<&[u8]>)) -> Result<Message, FrameError> {

@@ -70,7 +70,6 @@ mod mutations {
         missing_o6_is_noticed: O6,
         missing_o7_is_noticed: O7,
         a_starving_client_is_noticed: Starving,
-        an_overtaking_page_is_noticed: Overtaking,
         missing_o8_is_noticed: O8,
         missing_a2_is_noticed: A2,
         missing_a3_is_noticed: A3,

@@ -104,6 +104,7 @@ fn registry() -> Vec<Sample> {
         answered: u64::MAX,
         over: None,
         owner: String::new(),
+        listener: 9,
     };
     let slot = Register {
         slot: SLOT,
@@ -245,6 +246,8 @@ fn opening() -> Vec<Sample> {
         timeout_ms: 1000,
         owner: "web".into(),
         server_speaks_first: true,
+        listener: 9,
+        was_queued: true,
         ..one_shot.clone()
     };
     vec![
@@ -302,6 +305,7 @@ fn answers() -> Vec<Sample> {
                 ahead: Some(1),
                 slots: 4,
                 busy: 3,
+                may_hold: true,
                 trouble: "the server exited soon after its start (exit 1)".into(),
                 ..placement.clone()
             }),
@@ -334,6 +338,14 @@ fn answers() -> Vec<Sample> {
                 ..Withdraw::default()
             }),
         ),
+        sample(
+            "BACKLOG",
+            Message::Backlog(BacklogReport {
+                listener: 9,
+                ..BacklogReport::default()
+            }),
+        ),
+        sample("RECALL", Message::Recall(Recall { pool: "cad".into() })),
         sample("PLACEMENT.has-its-slot", Message::Placement(placement.clone())),
         sample("DECLINED.busy", declined(DeclineReason::Busy, Some(OTHER))),
         sample("DECLINED.draining", declined(DeclineReason::Draining, None)),

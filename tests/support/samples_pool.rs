@@ -4,7 +4,7 @@ use bytes::Bytes;
 use zhit_core::protocol::frame::Frames;
 use zhit_core::protocol::ids::{BroadcastId, Member, ReturnPath};
 use zhit_core::protocol::limits::{BROADCAST_BYTES_MAX, INLINE_BYTES_MAX, MEMBERS_LISTED_MAX, NAME_BYTES_MAX};
-use zhit_core::protocol::mesh::{Greeting, News, PoolNews, Relay};
+use zhit_core::protocol::mesh::{Greeting, News, PoolNews, Relay, Room, Want};
 use zhit_core::protocol::message::*;
 use zhit_core::protocol::message::{Message, Ping, Progress, WorkState};
 use zhit_core::protocol::{HitId, Incarnation, Status, Term, WorkerId};
@@ -274,7 +274,9 @@ fn mesh() -> Vec<Sample> {
         term: TERM,
         workers: 3,
         pools: vec![pool("cad", 8, 2), pool("default", 4, 4)],
+        knows_want: true,
     };
+    let cad = || "cad".to_owned();
     let ping = Message::Ping(Ping { nonce: 7 });
     let long = Message::Ask(ask(blob(vec![b'a'; INLINE_BYTES_MAX + 1])));
     let lost = Relay {
@@ -285,6 +287,14 @@ fn mesh() -> Vec<Sample> {
     vec![
         sample("GREET", Message::Greet(greeting())),
         sample("NEWS", Message::News(news)),
+        sample(
+            "WANT",
+            Message::Want(Want {
+                pool: cad(),
+                waits: true,
+            }),
+        ),
+        sample("ROOM", Message::Room(Room { pool: cad(), slots: 2 })),
         sample("RELAY.asked", relay(ReturnPath::default(), &ping)),
         sample("RELAY.passed-on", relay(path(), &ping)),
         sample("RELAY.second-frame", relay(path(), &long)),

@@ -6,17 +6,18 @@ use std::time::Duration;
 use crate::protocol::limits::BACKLOGS_MAX;
 use crate::protocol::message::{BacklogReport, PoolQueue, Waiting};
 use crate::protocol::time::milliseconds;
-use crate::protocol::{HitKey, Moment, SlotId};
+use crate::protocol::{Moment, SlotId};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Backlogs {
     /// The last report of each listener, and when it arrived.
-    reports: BTreeMap<HitKey, (Moment, BacklogReport)>,
+    reports: BTreeMap<u64, (Moment, BacklogReport)>,
     changes: u64,
 }
 
 impl Backlogs {
-    pub(super) fn set(&mut self, now: Moment, listener: HitKey, report: BacklogReport) {
+    pub(super) fn set(&mut self, now: Moment, report: BacklogReport) {
+        let listener = report.listener;
         self.changes += 1;
         self.reports.remove(&listener);
         if !report.usage.queues.is_empty() && self.reports.len() < BACKLOGS_MAX {

@@ -49,6 +49,8 @@ pub(super) struct Lease {
     /// Whether the last message to the client was the first OPENED, the OPEN had no request, and only this connection
     /// shows whether the client lives.
     is_new: bool,
+    /// The listener to which the slot offers itself after this Hit; 0: none.
+    listener: u64,
 }
 
 impl Lease {
@@ -64,6 +66,7 @@ impl Lease {
             ttl,
             owner: pending.open.owner.clone(),
             is_new: false,
+            listener: pending.open.listener,
             state: State::Asked(Box::new(pending)),
         }
     }
@@ -81,6 +84,7 @@ impl Lease {
             ttl,
             owner: last.owner.clone(),
             is_new: false,
+            listener: last.listener,
         }
     }
 
@@ -94,6 +98,18 @@ impl Lease {
         match &self.state {
             State::Asked(pending) => pending.may_run,
             State::Leased | State::Rechecking => true,
+        }
+    }
+
+    pub(super) const fn listener(&self) -> u64 {
+        self.listener
+    }
+
+    /// The OPEN that the slot has not accepted yet.
+    pub(super) fn unanswered(&self) -> Option<&Open> {
+        match &self.state {
+            State::Asked(pending) => Some(&pending.open),
+            State::Leased | State::Rechecking => None,
         }
     }
 
@@ -190,6 +206,10 @@ impl Lease {
     /// Handles a client's message for the slot. Returns whether to forward it. KEEPALIVE of an earlier client is not
     /// forwarded; the slot drops other messages of earlier clients (rule O8).
     pub(super) fn route_to_slot(&mut self, from: Peer, head: Head) -> bool {
+        if head.command == Command::Close {
+            // The slot may never have got the page's connection, and then makes no offer.
+            self.listener = 0;
+        }
         match self.client {
             _ if head.attach == Attach(0) => self.holder = Some(from),
             _ if head.command == Command::Attach => self.candidate = Some((head.attach, from)),

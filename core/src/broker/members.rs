@@ -185,6 +185,7 @@ impl Members {
             return;
         }
         self.refused.remove(&(id, number));
+        let was_responsive = shared.is_responsive(id);
         // An earlier worker with the same number stays registered, because it may still live.
         if shared.registry.register(shared.now, from, register) {
             self.expected.remove(&id);
@@ -194,8 +195,10 @@ impl Members {
         }
         if number > 0 {
             leasing.on_registered(shared, (id, number), register.last.as_ref());
+        } else if !was_responsive && shared.is_responsive(id) {
+            // The worker runs again, or its server takes connections again.
+            leasing.on_room(shared, &register.pool, 0);
         } else {
-            // The worker's server may take connections again.
             leasing.serve_queue(shared, &register.pool);
         }
     }

@@ -7,7 +7,6 @@
 
 mod callers;
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -16,9 +15,9 @@ use callers::Callers;
 use super::{Action, Config, Shared};
 use crate::protocol::frame::FrameError;
 use crate::protocol::ids::{Incarnation, Peer, ReturnPath, Side, Term};
-use crate::protocol::limits::{HINTS_MAX, MESH_NEWS_PER_INTERVAL, POOLS_LISTED_MAX};
+use crate::protocol::limits::{MESH_NEWS_PER_INTERVAL, POOLS_LISTED_MAX};
 use crate::protocol::mesh::{Greeting, LayoutDigest, News, PoolNews, Relay};
-use crate::protocol::message::{Disconnect, Hint, Message};
+use crate::protocol::message::{Disconnect, Message};
 use crate::protocol::time::{Moment, earliest, milliseconds};
 use crate::text::human::span;
 
@@ -107,36 +106,6 @@ pub(super) struct Mesh {
     last_news: Option<(Moment, News)>,
     /// The value of [`Registry::changes`](super::registry::Registry::changes) when the broker last compared its NEWS.
     seen_changes: u64,
-}
-
-/// The latest NEWS of each other host.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Offers(BTreeMap<String, News>);
-
-impl Offers {
-    /// Number of idle slots of a pool on all other hosts.
-    pub(super) fn idle(&self, pool: &str) -> u64 {
-        let pools = self.0.values().flat_map(|news| &news.pools);
-        pools
-            .filter(|one| one.pool == pool)
-            .map(|one| u64::from(one.idle))
-            .sum()
-    }
-
-    /// Hosts that serve a pool. The host with the most idle slots is first; if these are equal, the one with the most
-    /// slots.
-    pub(super) fn hints(&self, pool: &str) -> Vec<Hint> {
-        let serves = |one: &&PoolNews| one.pool == pool && one.slots > 0;
-        let serving = self.0.iter();
-        let serving = serving.filter_map(|(host, news)| Some((host, news.pools.iter().find(serves)?)));
-        let mut serving: Vec<(&String, &PoolNews)> = serving.collect();
-        serving.sort_by_key(|(_, pool)| Reverse((pool.idle, pool.slots)));
-        let hint = |(host, pool): (&String, &PoolNews)| Hint {
-            host: host.clone(),
-            idle: pool.idle,
-        };
-        serving.into_iter().take(HINTS_MAX).map(hint).collect()
-    }
 }
 
 impl Link {
@@ -271,7 +240,7 @@ impl Mesh {
             (host, link)
         });
         self.links = others.collect();
-        shared.offers.0.retain(|host, _| self.links.contains_key(host));
+        shared.other_hosts.retain(|host| self.links.contains_key(host));
         self.news_at = self.news_at.filter(|_| !has_news).or(Some(now));
         self.own_greeting = Some(Greeting {
             host: config.host.clone(),
@@ -411,7 +380,7 @@ impl Mesh {
             Message::News(news) if link.greeting.is_some() && news.term == link.term() => {
                 shared.log(host, link.mark_up(now));
                 served = news.pools.iter().filter(|pool| pool.slots > 0).cloned().collect();
-                shared.offers.0.insert(host.to_owned(), news);
+                shared.other_hosts.set_news(host, news);
             }
             Message::Relay(relayed)
                 if relayed.host == host && (relayed.term == Term(0) || relayed.term >= link.term()) =>
@@ -448,7 +417,7 @@ impl Mesh {
                 shared.log(host, Some(Notice::CannotConnect));
             }
             if let Some(silent) = link.expire(shared.now, &shared.config) {
-                shared.offers.0.remove(host);
+                shared.other_hosts.forget(host);
                 shared.log(host, Some(Notice::Expired(silent)));
             }
             let cannot_connect = link.is_unreachable(shared.now, &shared.config);
@@ -509,6 +478,7 @@ fn own_news(shared: &Shared) -> News {
         term: shared.config.term,
         workers: shared.registry.workers().count() as u32,
         pools: pools.take(POOLS_LISTED_MAX).collect(),
+        knows_want: true,
     }
 }
 

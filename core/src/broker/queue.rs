@@ -3,7 +3,7 @@
 //! The clients of each host and of each guest form a line, and the lines of a pool take turns. So a thousand requests of
 //! one host do not hold up a page of another one. In each line, the client is first that has waited longest.
 
-use std::cmp::Reverse;
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -135,6 +135,8 @@ type Place = (i64, Ticket, String);
 struct Lines {
     all: BTreeMap<String, Line>,
     order: BTreeSet<Place>,
+    /// How many pages of each listener wait. All other clients count for number 0.
+    listeners: BTreeMap<u64, usize>,
 }
 
 impl Lines {
@@ -193,27 +195,28 @@ impl Queue {
         self.pools.contains_key(pool)
     }
 
-    /// Adds an OPEN behind the clients of its line that have waited longer, or before all others if `first`.
-    pub(super) fn enqueue(&mut self, mut pending: PendingOpen, first: bool) {
+    /// Whether all clients that wait for this pool are pages of this listener.
+    pub(super) fn has_only(&self, pool: &str, listener: u64) -> bool {
+        let lines = self.pools.get(pool);
+        lines.is_some_and(|lines| lines.listeners.keys().eq([&listener]))
+    }
+
+    /// Adds an OPEN behind the clients of its line that have waited longer. `had_turn`: it has got a slot that did not take it, so its
+    /// line gets this turn back.
+    pub(super) fn enqueue(&mut self, mut pending: PendingOpen, had_turn: bool) {
         let lines = self.pools.entry(pending.open.pool.clone()).or_default();
-        self.next_number += 1;
-        (pending.ticket.1, pending.may_run) = (self.next_number, false);
-        let next = lines
-            .order
-            .first()
-            .filter(|_| first)
-            .map(|(round, ticket, _)| (*round, *ticket));
-        let origin = pending.origin().to_owned();
-        lines.change(&origin, |line| {
-            if let Some((round, ticket)) = next {
-                line.round = line.round.min(round);
-                let (since, number) = line.waiting.front().map_or(ticket, |(own, _)| ticket.min(*own));
-                pending.ticket = (since, number - 1);
-            }
+        if pending.ticket.1 == 0 {
+            self.next_number += 1;
+            pending.ticket.1 = self.next_number;
+        }
+        pending.may_run = false;
+        lines.change(pending.origin(), |line| {
+            line.round -= i64::from(had_turn);
             let entry = (pending.ticket, pending.open.hit);
             let at = line.waiting.partition_point(|other| *other < entry);
             line.waiting.insert(at, entry);
         });
+        *lines.listeners.entry(pending.open.listener).or_default() += 1;
         self.owners.add(&pending.open.owner);
         self.opens.insert(pending.open.hit, pending);
     }
@@ -226,8 +229,17 @@ impl Queue {
             std::mem::swap(&mut pending.open.pool, &mut old.open.pool);
             std::mem::swap(&mut pending.open.owner, &mut old.open.owner);
             std::mem::swap(&mut pending.open.host, &mut old.open.host);
+            pending.open.listener = old.open.listener;
+            pending.open.was_queued |= old.open.was_queued;
             *old = pending;
         }
+    }
+
+    /// The client has found no idle slot, so its time counts as a wait.
+    pub(super) fn mark_as_queued(&mut self, key: HitKey) {
+        self.opens
+            .entry(key)
+            .and_modify(|pending| pending.open.was_queued = true);
     }
 
     /// Removes the client of a pool whose turn it is.
@@ -250,6 +262,12 @@ impl Queue {
                     line.waiting.remove(at);
                 }
             });
+            if let Entry::Occupied(mut count) = lines.listeners.entry(pending.open.listener) {
+                *count.get_mut() -= 1;
+                if *count.get() == 0 {
+                    count.remove();
+                }
+            }
             if lines.all.is_empty() {
                 self.pools.remove(&pending.open.pool);
             }
@@ -281,17 +299,22 @@ impl Queue {
         taken
     }
 
-    /// Removes up to `count` OPENs of clients that would use another host, beginning with the clients that have waited
-    /// least.
-    pub(super) fn take_last(&mut self, pool: &str, count: usize) -> Vec<PendingOpen> {
-        let lines = self.pools.get(pool).filter(|_| count > 0);
-        let waiting = lines.into_iter().flat_map(|lines| lines.all.values());
-        let waiting = waiting.flat_map(|line| &line.waiting);
-        let moves = waiting.filter(|(_, key)| self.opens.get(key).is_some_and(|pending| pending.open.moves));
-        let mut moves: Vec<(Ticket, HitKey)> = moves.copied().collect();
-        moves.sort_unstable_by_key(|entry| Reverse(*entry));
-        let moves = moves.into_iter().take(count);
-        moves.filter_map(|(_, key)| self.remove(key)).collect()
+    /// The next client of a pool that would use another host.
+    pub(super) fn first_mover(&self, pool: &str) -> Option<&PendingOpen> {
+        let lines = self.pools.get(pool)?;
+        let in_turn = lines.order.iter().filter_map(|(.., origin)| lines.all.get(origin));
+        let waiting = in_turn.flat_map(|line| &line.waiting);
+        waiting
+            .filter_map(|(_, key)| self.opens.get(key))
+            .find(|pending| pending.open.moves)
+    }
+
+    /// Removes this client. It has had the turn of its line.
+    pub(super) fn dequeue_mover(&mut self, pool: &str) -> Option<PendingOpen> {
+        let mover = self.first_mover(pool)?;
+        let (key, origin) = (mover.open.hit, mover.origin().to_owned());
+        self.pools.get_mut(pool)?.change(&origin, |line| line.round += 1);
+        self.remove(key)
     }
 
     /// Number of clients that get a slot before this one. Behind more than [`LINES_COUNTED_MAX`] lines, this is an
@@ -464,6 +487,16 @@ mod tests {
             lengths.collect::<Vec<_>>(),
             [("cad".to_owned(), 1), ("web".to_owned(), 3)]
         );
+    }
+
+    #[test]
+    fn declined_clients_keep_their_order() {
+        let mut queue = Queue::default();
+        (1..=4).for_each(|hit| queue.enqueue(open(hit, "", 0), false));
+        for declined in [(); 3].map(|()| queue.dequeue("").unwrap()) {
+            queue.enqueue(declined, true);
+        }
+        assert_eq!(order(&mut queue), [1, 2, 3, 4]);
     }
 
     #[test]

@@ -130,7 +130,7 @@ impl Worker {
 
     /// Whether the slot would start a Hit at once: the worker's server works, the worker sends heartbeats,
     /// and the loops of the slot and of the control thread turn.
-    fn is_responsive(&self, now: Moment, number: u32, silence_max: Duration) -> bool {
+    pub(super) fn is_responsive(&self, now: Moment, number: u32, silence_max: Duration) -> bool {
         self.server.0 == ServerState::Working
             && now.since(self.last_message_at) < silence_max
             && self.loop_stopped_for(now, number) < silence_max
@@ -180,6 +180,14 @@ impl Worker {
             }
         }
         None
+    }
+
+    /// How many slots [`take_idle`](Self::take_idle) would take.
+    fn count_idle(&self, now: Moment, silence_max: Duration) -> usize {
+        let may_serve = |number: &&u32| self.threads.get(number).is_some_and(|slot| self.may_serve(slot));
+        let free = self.idle.iter().filter(may_serve);
+        free.filter(|number| self.is_responsive(now, **number, silence_max))
+            .count()
     }
 
     /// Number of slots that serve a Hit and hang.
@@ -436,6 +444,13 @@ impl Registry {
                 pool.idle.remove(&(worker.listed.take().unwrap_or(load), id));
             }
         }
+    }
+
+    /// How many slots [`take_idle`](Self::take_idle) would take.
+    pub(super) fn count_idle(&self, now: Moment, pool: &str, silence_max: Duration) -> usize {
+        let listed = self.pools.get(pool).into_iter().flat_map(|pool| &pool.idle);
+        let workers = listed.filter_map(|(_, id)| self.workers.get(id));
+        workers.map(|worker| worker.count_idle(now, silence_max)).sum()
     }
 
     /// Any slot of the pool, idle or not. Only for simulations that switch off a rule.

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::backlogs::Backlogs;
-use super::mesh::{Notice, Offers};
+use super::mesh::Notice;
+use super::other_hosts::OtherHosts;
 use super::registry::{Registry, SlotKey, Worker};
 use super::totals::Totals;
 use crate::protocol::message::{AckPoint, Ask, Close, CloseReason, Message, Open, Placement, Probe, RefusalReason};
@@ -67,7 +68,7 @@ pub(super) struct Shared {
     pub(super) started_at: Moment,
     pub(super) config: Config,
     pub(super) registry: Registry,
-    pub(super) offers: Offers,
+    pub(super) other_hosts: OtherHosts,
     pub(super) totals: Totals,
     pub(super) backlogs: Backlogs,
     pub(super) actions: Vec<Action>,
@@ -89,7 +90,7 @@ impl Shared {
             hit: open.hit,
             attempt: open.attempt,
             refusal: Some(reason),
-            hints: self.offers.hints(&open.pool),
+            hints: self.other_hosts.hints(&open.pool),
             trouble: if reason == RefusalReason::NoWorker {
                 self.registry.trouble_of(&open.pool)
             } else {
@@ -118,8 +119,14 @@ impl Shared {
     /// idle slots.
     pub(super) fn prefers_other_host(&self, open: &Open) -> bool {
         let (slots, busy) = self.registry.count(&open.pool);
-        let (here, others) = (u64::from(slots - busy), self.offers.idle(&open.pool));
+        let (here, others) = (u64::from(slots - busy), self.other_hosts.idle(&open.pool));
         others > 0 && open.hit.choose(SPREAD_TURN, here + others) >= here
+    }
+
+    /// Whether this worker would start a Hit at once, if it has an idle slot.
+    pub(super) fn is_responsive(&self, worker: Member) -> bool {
+        let worker = self.registry.worker(worker);
+        worker.is_some_and(|worker| worker.is_responsive(self.now, 0, self.config.silence_max()))
     }
 
     pub(super) fn take_idle(&mut self, pool: &str) -> Option<SlotKey> {

@@ -123,5 +123,11 @@ fn the_wait_of_a_client_lasts_until_it_gets_its_slot() {
         _ => None,
     });
     assert_eq!(leases.collect::<Vec<_>>(), [750]);
+    let opened = Message::Opened(crate::protocol::message::Opened {
+        hit: HitKey::from_bytes([1; 16]),
+        attach: Attach(1),
+        ..Default::default()
+    });
+    machine.route(later, peer("slot 2"), opened.head(), &mut Vec::new());
     assert!(machine.shared.totals.iter().map(|pool| pool.micros).eq([750_000]));
 }

@@ -116,6 +116,13 @@ pub struct Open {
         decode_with = "fields::text::<ORIGIN_BYTES_MAX, _>"
     )]
     pub origin: String,
+    /// From a listener, for a page that can take an offer: the random number of this listener; otherwise 0. The slot then offers itself
+    /// to this listener, and the broker may let it hold pages (rule O7).
+    #[cbor(n(24), skip_if = "fields::is_default")]
+    pub listener: u64,
+    /// The client has been in the queue of a broker or a listener, so `waited_ms` counts as a wait.
+    #[cbor(n(25), skip_if = "fields::is_default")]
+    pub was_queued: bool,
 }
 
 /// Identifies a process, even if its number is used again.
@@ -159,6 +166,10 @@ pub struct Placement {
     /// If the servers of all workers of the pool have failed: the problem of one of them, for people.
     #[cbor(n(5), with = "fields::note", skip_if = "fields::is_default")]
     pub trouble: String,
+    /// To a listener: only its pages wait for this pool, and no slot has room. It may hold its next pages until RECALL, for
+    /// [`HOLD_MAX`](super::limits::HOLD_MAX) at most (rule O7).
+    #[cbor(n(6), skip_if = "fields::is_default")]
+    pub may_hold: bool,
 }
 
 wire_enum! {
@@ -205,12 +216,12 @@ pub struct Withdraw {
     /// release 0.2.0, this is one more WITHDRAW.
     #[cbor(n(0), decode_with = "fields::optional_name")]
     pub turned_away: Option<String>,
-    /// From a listener, with the same key each time. The broker only counts it. To a broker of release 0.3.0, this is one more WITHDRAW.
+    /// BACKLOG in the form of release 0.4.0, with the same key each time.
     #[n(1)]
     pub backlog: Option<Box<BacklogReport>>,
 }
 
-/// The pages that wait in a listener (rule O7).
+/// BACKLOG: the pages that wait in a listener (rule O7). The broker only counts them.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub struct BacklogReport {
     /// These pages, and the slots that serve the listener meanwhile.
@@ -222,6 +233,17 @@ pub struct BacklogReport {
     /// The pools whose pages wait for a slot, and not because of a limit of the listener.
     #[cbor(n(2), decode_with = "fields::list::<POOLS_COUNTED_MAX, _, _>")]
     pub full: Vec<String>,
+    /// The number of the listener, as in OPEN.
+    #[cbor(n(3), skip_if = "fields::is_default")]
+    pub listener: u64,
+}
+
+/// RECALL: the listener must let all its pages of this pool ask the broker. When they have, it returns this message.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct Recall {
+    /// The pool.
+    #[cbor(n(0), decode_with = "fields::name")]
+    pub pool: String,
 }
 
 /// DECLINED: the slot refuses a lease.
@@ -259,13 +281,10 @@ wire_enum! {
 
 /// RELEASED: the broker has recorded the end of the Hit. The slot stops repeating CLOSED.
 ///
-/// From a slot to a listener: the Hit has ended in order. With [`NO_OFFER`]: another client has got the slot.
+/// From a slot to a listener: the Hit has ended in order. Slots of release 0.4.0 also send it with a key that names no Hit.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Released {
     /// Key of the Hit.
     #[cbor(skip)]
     pub hit: HitKey,
 }
-
-/// A key that names no Hit. To a listener of release 0.3.0, it is an unknown one.
-pub const NO_OFFER: HitKey = HitKey::from_bytes([0xff; 16]);

@@ -281,6 +281,22 @@ pub const FAILURE_TEXT_BYTES_MAX: usize = 4000;
 /// How long a slot waits for the next client of a listener. So an idle cluster stays quiet.
 pub const OFFER_MAX: Duration = Duration::from_secs(1);
 
+/// A listener may hold pages for so long after the broker has permitted it. No offer expires in this time, and the next answer of the
+/// broker repairs what a lost message has caused.
+pub const HOLD_MAX: Duration = OFFER_MAX;
+
+/// A broker waits this part of an interval for the answer to RECALL. The listener may be stopped or dead.
+pub const RECALLS_PER_INTERVAL: u32 = 20;
+
+/// A broker sends WANT to so many hosts at a time, for each pool. So large clusters need no more messages for a host than small ones.
+pub const WANTED_HOSTS_MAX: usize = 16;
+
+/// A broker remembers the WANT of so many hosts for each pool. The others learn of idle slots from NEWS.
+pub const WANTING_HOSTS_MAX: usize = 256;
+
+/// After ROOM, a broker expects a client for this part of an interval. Then it names the slot again.
+pub const PROMISES_PER_INTERVAL: u32 = 4;
+
 /// A broker counts the waiting pages of so many listeners.
 pub const BACKLOGS_MAX: usize = 256;
 

@@ -51,6 +51,31 @@ pub struct News {
     /// The pools of these workers.
     #[cbor(n(2), decode_with = "fields::list::<POOLS_LISTED_MAX, _, _>")]
     pub pools: Vec<PoolNews>,
+    /// Whether the broker knows WANT. Brokers of release 0.4.0 do not.
+    #[cbor(n(3), skip_if = "fields::is_default")]
+    pub knows_want: bool,
+}
+
+/// WANT: asks another broker for ROOM. The sender repeats it each interval while its clients wait.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct Want {
+    /// The pool.
+    #[cbor(n(0), decode_with = "fields::name")]
+    pub pool: String,
+    /// Whether clients wait. False answers a ROOM that has found too few of them.
+    #[n(1)]
+    pub waits: bool,
+}
+
+/// ROOM: the sender has idle slots for the receiver's clients.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct Room {
+    /// The pool.
+    #[cbor(n(0), decode_with = "fields::name")]
+    pub pool: String,
+    /// How many clients may come, in addition to those of earlier messages.
+    #[n(1)]
+    pub slots: u32,
 }
 
 /// One pool in NEWS.

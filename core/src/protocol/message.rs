@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::codec::{self, Payload, messages};
 use super::frame::{FrameError, Frames, Head};
-use super::mesh::{Greeting, News, Relay};
+use super::mesh::{Greeting, News, Relay, Room, Want};
 
 pub use super::broadcast::*;
 pub use super::hit::*;
@@ -30,7 +30,7 @@ messages! {
     Open(Open) = 0x10 { hit, attach, attempt } + packet;
     /// Broker to client: the OPEN has a slot, waits in the queue, or is refused.
     Placement(Placement) = 0x11 { hit, attempt };
-    /// Client to broker: cancels the OPEN, or reports that the client has got no slot, or which pages wait in a listener.
+    /// Client to broker: cancels the OPEN, or reports that the client has got no slot.
     Withdraw(Withdraw) = 0x13 { hit, attempt };
     /// Slot to broker: refuses a lease.
     Declined(Declined) = 0x21 { hit, attempt };
@@ -67,6 +67,10 @@ messages! {
     EndHit(EndHit) = 0x55;
     /// Broker to that process: whether the Hit ends.
     Ending(Ending) = 0x56;
+    /// Listener to broker: the pages that wait in the listener, and the slots that serve it.
+    Backlog(BacklogReport) = 0x57;
+    /// Broker to listener: all pages of a pool must ask the broker. Listener to broker: they have asked.
+    Recall(Recall) = 0x58;
     /// Issuer to broker: asks for the workers of a pool.
     Roll(Roll) = 0x60;
     /// Broker to issuer: lists these workers.
@@ -87,4 +91,8 @@ messages! {
     /// Any process to a broker, and broker to broker: carries a message to the broker of another host, or that broker's
     /// answer.
     Relay(Relay) = 0x73 + within;
+    /// Broker to broker: clients wait for a pool, or no longer do.
+    Want(Want) = 0x74;
+    /// Broker to that broker: slots of this pool are idle.
+    Room(Room) = 0x75;
 }

@@ -30,10 +30,16 @@ pub enum Rule {
     O6,
     /// A slot that has offered itself takes another Hit although a client has come.
     O7,
-    /// O7: a slot goes on offering itself although it has declined another client.
+    /// O7: a slot offers itself before the broker has chosen its next client.
     Starving,
     /// O7: a new page takes an offer although other pages wait.
     Overtaking,
+    /// Q1: a listener goes on holding pages although a slot is idle that makes no offer.
+    HoldsBesideRoom,
+    /// Q1: a broker sends no ROOM.
+    UntoldRoom,
+    /// Q2: a listener goes on holding pages although another client waits.
+    HoldsBesideOthers,
     /// Messages with an old attach number count.
     O8,
     /// A long computation counts as hung.

@@ -220,6 +220,9 @@ pub struct LastHit {
     /// Name of the guest that opened the Hit, as in OPEN.
     #[cbor(n(6), decode_with = "fields::text::<NAME_BYTES_MAX, _>")]
     pub owner: String,
+    /// The listener to which the slot offers itself after this Hit, as in OPEN.
+    #[cbor(n(7), skip_if = "fields::is_default")]
+    pub listener: u64,
 }
 
 /// REGISTERED: answers REGISTER.

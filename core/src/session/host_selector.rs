@@ -40,6 +40,10 @@ pub(super) struct HostSelector {
     hints: BTreeMap<String, u32>,
     /// The last host where the client's key may not use the pool.
     pub(super) forbidden_by: Option<String>,
+    /// Whether a broker has just taken the client out of its queue, because the chosen host has an idle slot.
+    is_moved: bool,
+    /// Whether such a host was of no use to this client, for example because it cannot connect there.
+    pub(super) is_misled: bool,
 }
 
 impl HostSelector {
@@ -88,6 +92,7 @@ impl HostSelector {
     pub(super) fn restart(&mut self) {
         *self = Self {
             forbidden_by: self.forbidden_by.take(),
+            is_misled: self.is_misled || self.is_moved,
             ..Self::new(std::mem::take(&mut self.hosts))
         };
     }
@@ -136,11 +141,19 @@ impl HostSelector {
             // The client was in a queue, or the queue was full. The other hosts may have idle slots by now.
             self.tried.clear();
         }
+        let is_busy = answer == Some(RefusalReason::Busy);
+        self.is_misled |= self.is_moved && !is_busy;
+        self.is_moved = queued && is_busy;
         self.tried.insert(self.chosen.clone(), answer);
         let is_untried = |host: &String| !self.tried.contains_key(host);
         let has_answer = self.tried.values().any(Option::is_some);
         let idle = |host: &String| self.hints.get(host).copied().filter(|_| is_untried(host));
         let mut next = self.choose(key, |host| idle(host).unwrap_or(0));
+        if next.is_none() && self.is_moved {
+            // The client does not know the host with the idle slot, so it returns to the queue.
+            (self.is_moved, self.is_misled, self.joins_queue) = (false, true, true);
+            return Next::Ask;
+        }
         if next.is_none() && !queued {
             // As long as no broker has answered, the client does not know where slots are idle.
             next = self.choose(key, |host| u32::from(!has_answer && is_untried(host)));

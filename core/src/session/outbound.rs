@@ -113,7 +113,8 @@ impl Session {
             term,
             dir,
             queue: self.selector.joins_queue,
-            moves: self.selector.has_others(),
+            // If the last move has led nowhere, the client stays in the queue until it repeats OPEN.
+            moves: self.selector.has_others() && !(self.selector.is_misled && self.phase.step() == Some(Step::Opening)),
             spreads: self.selector.spreads(),
             host: self.host().map_or_else(String::new, |_| config.hosts.here.clone()),
             wanted_host: wanted_host.unwrap_or_default().to_owned(),
@@ -124,6 +125,8 @@ impl Session {
             hold: config.leave == Leave::Hold,
             pool: config.pool.clone(),
             tell: config.is_listener,
+            listener: config.listener,
+            was_queued: self.was_queued(),
             process: config.process,
             label: config.label.clone(),
             origin: config.origin.clone(),

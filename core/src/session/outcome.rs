@@ -52,11 +52,6 @@ impl NoSlot {
         )
     }
 
-    /// Whether the client is in the queue of a broker.
-    pub(crate) const fn is_queued(&self) -> bool {
-        matches!(self, Self::Queued { .. })
-    }
-
     /// Whether the broker has reached a limit. The client then asks again soon.
     pub(super) const fn is_limit_reached(&self) -> bool {
         matches!(self, Self::Refused(RefusalReason::QueueFull | RefusalReason::Limit))

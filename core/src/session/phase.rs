@@ -41,6 +41,8 @@ pub(super) struct Asking {
     pub(super) last_hope_at: Moment,
     /// The last reason why there is no slot.
     pub(super) why: NoSlot,
+    /// Whether the client has been in the queue of a broker or a listener.
+    pub(super) was_queued: bool,
     /// `None`: no broker can have leased a slot, because nothing was sent, or no broker has the Hit any more.
     pub(super) sent: Option<Sent>,
 }
@@ -153,6 +155,7 @@ impl Asking {
             (before, NoSlot::Refused(RefusalReason::NoWorker)) => has_hints && *before != NoSlot::Unknown,
             _ => false,
         };
+        self.was_queued |= matches!(why, NoSlot::Queued { .. });
         if !says_less {
             self.why = why;
         }

@@ -231,6 +231,7 @@ pub(super) fn read_slot(slot: &Words) -> SlotState {
             // A later release may have more reasons. The Hit has ended anyway.
             .map(|reason| ClosedReason::from_number(reason).unwrap_or(ClosedReason::Done)),
         owner: String::new(),
+        listener: 0,
     };
     SlotState {
         last: Some(last).filter(|last| state != 0 && !last.key.is_none()),

@@ -4,7 +4,7 @@ use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use zhit_core::protocol::message::{ClosedReason, NO_OFFER, Open, Opened, Process, Released};
+use zhit_core::protocol::message::{ClosedReason, Opened, Process, Released};
 use zhit_core::protocol::{HitKey, Message, Moment};
 use zhit_core::slot::{Offering, Slot};
 
@@ -60,14 +60,6 @@ impl ListenerLink {
         self.process
             .take()
             .filter(|known| known.is(opener.pid, opener.start_ticks))
-    }
-
-    /// The broker has leased the slot, so no offer follows. The listener may have pages that wait for one.
-    pub(super) fn on_leased(&mut self, open: &Open) {
-        let is_other = |known: &HeldProcess| open.process.is_none_or(|opener| opener.pid != known.pid());
-        if std::mem::take(&mut self.offering) != Offering::No && self.process.as_ref().is_some_and(is_other) {
-            self.add_end(NO_OFFER, None);
-        }
     }
 
     /// Offers the slot if that is due and it `has_room` for another page, and reports the ends of Hits.

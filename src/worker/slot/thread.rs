@@ -483,7 +483,7 @@ impl SlotThread {
             true => self.io.runner.reserve(),
         };
         if is_new {
-            self.io.listener.on_leased(&open);
+            self.io.listener.offering = Offering::No;
         } else if self.page.is_none() {
             self.io.runner.cancel_reservation();
         }

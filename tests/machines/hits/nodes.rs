@@ -252,6 +252,7 @@ impl ClientNode {
                 Leave::Close
             },
             routing: self.plan.routing,
+            listener: u64::from(self.plan.is_page),
             ..Config::default()
         };
         self.machine = Some(if self.plan.attaches {

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use zhit_core::backlog::{Backlog, Standing, Turn};
 use zhit_core::protocol::frame::Frames;
-use zhit_core::protocol::limits::{INTERVAL, LIVENESS, OFFER_MAX};
+use zhit_core::protocol::limits::{HOLD_MAX, INTERVAL, LIVENESS, OFFER_MAX};
 use zhit_core::protocol::message::{Message, Opened};
 use zhit_core::protocol::route::{Route, Routing};
 use zhit_core::protocol::{HitKey, Moment, Peer};
@@ -39,6 +39,8 @@ pub(crate) struct Listener {
     backlogs: BTreeMap<usize, Backlog<Ticket>>,
     /// The pages without a slot. Those that are held have the time at which they ask.
     waiting: BTreeMap<Ticket, Option<Moment>>,
+    /// For each pool, when the last permit ends without RECALL.
+    permits: BTreeMap<usize, Moment>,
     wakes_at: Option<Moment>,
 }
 
@@ -113,14 +115,20 @@ impl World {
     pub(crate) fn page_comes(&mut self, client: usize) -> Verdict {
         let (now, ticket, plan) = (self.now, (self.now, client), &self.clients[client].plan);
         let held_until = now + plan.wait.saturating_sub(ASKS_BEFORE);
-        let backlog = self.listener.backlogs.entry(plan.pool).or_default();
-        let is_full = backlog.is_full(now);
-        if backlog.lets_pass(now) && self.pass_to_waiting_slot(ticket)? {
+        let has_offer = self.listener.offers.iter().any(|(.., pool)| *pool == plan.pool);
+        let turn = self
+            .listener
+            .backlogs
+            .entry(plan.pool)
+            .or_default()
+            .arrival(now, has_offer);
+        if turn == Some(Turn::Offer) && self.pass_to_waiting_slot(ticket)? {
             return Ok(());
         }
         self.clients[client].address = self.connect(Node::Client(client));
         self.clients[client].start(now);
-        if is_full {
+        if turn.is_none() {
+            self.clients[client].machine.iter_mut().for_each(Session::on_held);
             self.listener.waiting.insert(ticket, Some(held_until));
             self.set_standing(ticket, Standing::Held);
             self.push(held_until, Event::ListenerWakes);
@@ -131,14 +139,15 @@ impl World {
 
     fn ask_broker(&mut self, ticket: Ticket) -> Verdict {
         self.listener.waiting.insert(ticket, None);
-        self.set_standing(ticket, Standing::Asking);
+        let was_queued = self.clients[ticket.1].machine.as_ref().is_some_and(Session::was_queued);
+        self.set_standing(ticket, Standing::Asking { was_queued });
         self.with_client(ticket.1, |_, _, _| {})
     }
 
     fn set_standing(&mut self, ticket: Ticket, standing: Standing) {
         let backlog = self.listener.backlogs.entry(self.clients[ticket.1].plan.pool);
-        backlog.or_default().set(self.now, ticket, standing);
-        if matches!(standing, Standing::Leased { .. } | Standing::Away) {
+        backlog.or_default().set(ticket, standing);
+        if standing == Standing::Gone {
             self.listener.waiting.remove(&ticket);
         }
     }
@@ -148,23 +157,25 @@ impl World {
         for (ticket, held_until) in self.listener.waiting.clone() {
             let page = &self.clients[ticket.1];
             let standing = match (&page.machine, page.slot, held_until) {
-                _ if page.is_finished() => Standing::Away,
+                _ if page.is_finished() => Standing::Gone,
                 (_, Some(slot), _) => {
-                    let was_offered = self.listener.offers.extract_if(.., |(of, ..)| *of == slot).count() > 0;
-                    Standing::Leased { was_offered }
+                    self.listener.offers.retain(|(of, ..)| *of != slot);
+                    Standing::Gone
                 }
                 (_, _, Some(until)) if until <= self.now => {
                     self.ask_broker(ticket)?;
                     continue;
                 }
-                (Some(session), _, None) => Standing::of(session),
+                (Some(session), _, None) => Standing::Asking {
+                    was_queued: session.was_queued(),
+                },
                 _ => Standing::Held,
             };
             self.set_standing(ticket, standing);
         }
         while let Some((ticket, turn)) = self.next_held_page() {
             if turn == Turn::Offer && self.pass_to_waiting_slot(ticket)? {
-                self.set_standing(ticket, Standing::Away);
+                self.set_standing(ticket, Standing::Gone);
             } else {
                 self.ask_broker(ticket)?;
             }
@@ -177,10 +188,29 @@ impl World {
         Ok(())
     }
 
-    fn next_held_page(&mut self) -> Option<(Ticket, Turn)> {
-        let Listener { backlogs, offers, .. } = &mut self.listener;
+    /// Reads permits and RECALL from a message of the broker for this page. Each page has its own connection here.
+    pub(crate) fn listener_receives(&mut self, client: usize, message: &Message) -> Verdict {
+        let pool = self.clients[client].plan.pool;
+        let backlog = self.listener.backlogs.entry(pool).or_default();
+        match message {
+            Message::Placement(placement) if placement.may_hold => {
+                backlog.on_permit(self.now);
+                self.listener.permits.insert(pool, self.now + HOLD_MAX);
+            }
+            Message::Recall(_) => {
+                backlog.on_recall();
+                self.turn_listener()?;
+                self.send_to_broker(Node::Client(client), message)?;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn next_held_page(&self) -> Option<(Ticket, Turn)> {
+        let Listener { backlogs, offers, .. } = &self.listener;
         let has_offer = |pool: usize| offers.iter().any(|(.., of)| *of == pool);
-        let mut backlogs = backlogs.iter_mut();
+        let mut backlogs = backlogs.iter();
         backlogs.find_map(|(pool, backlog)| backlog.next(self.now, has_offer(*pool)))
     }
 
@@ -202,10 +232,13 @@ impl World {
 
     fn check_order(&self, ticket: Ticket) -> Verdict {
         let pool = self.clients[ticket.1].plan.pool;
+        // With a permit, an offer shows that the broker has leased slots to the pages in its queue.
+        let has_permit = self.listener.permits.get(&pool).is_some_and(|until| self.now < *until);
         let is_overtaken = |((_, earlier), held_until): &(&Ticket, &Option<Moment>)| {
             let page = &self.clients[*earlier];
             let why = page.machine.as_ref().and_then(Session::wait_reason);
-            page.plan.pool == pool && (held_until.is_some() || matches!(why, Some(NoSlot::Queued { slots: 1.., .. })))
+            let is_queued = matches!(why, Some(NoSlot::Queued { slots: 1.., .. })) && !has_permit;
+            page.plan.pool == pool && (held_until.is_some() || is_queued)
         };
         let overtaken = self.listener.waiting.range(..ticket).find(is_overtaken);
         require(
@@ -215,12 +248,9 @@ impl World {
         )
     }
 
-    /// The broker leases a slot to this Hit.
-    pub(crate) fn on_slot_leased(&mut self, slot: usize, hit: HitKey) {
-        let is_page = self.clients.iter().any(|one| one.key == hit && one.plan.is_page);
-        if std::mem::take(&mut self.slots[slot].offering) != Offering::No && !is_page {
-            self.listener.backlogs.values_mut().for_each(Backlog::on_slot_taken);
-        }
+    /// The broker leases this slot.
+    pub(crate) fn on_slot_leased(&mut self, slot: usize) {
+        self.slots[slot].offering = Offering::No;
         self.slots[slot].has_declined = false;
     }
 

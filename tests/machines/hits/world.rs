@@ -708,10 +708,11 @@ impl World {
             (Node::Slot(index), Message::Open(open)) if !open.resume => {
                 self.withdraw_offer(index)?;
                 if self.slots[index].machine.would_accept(open) {
-                    self.on_slot_leased(index, open.hit);
+                    self.on_slot_leased(index);
                 }
             }
             (Node::Slot(index), Message::Released(_)) => self.slots[index].has_declined = false,
+            (Node::Client(index), _) => self.listener_receives(index, &message)?,
             _ => {}
         }
         match node {

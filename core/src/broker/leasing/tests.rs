@@ -1,14 +1,19 @@
 use super::*;
 use crate::broker::lease::OWNER_READS;
 use crate::broker::testing::{INTERVAL, config, peer};
-use crate::broker::{Machine, testing};
+use crate::broker::{Action, EarlierState, Machine, testing};
 use crate::key::PublicKey;
 use crate::permissions::{AccessRole, Principal};
+use crate::protocol::frame::{Command, Head};
 use crate::protocol::limits::ENDED_KEYS_MAX;
-use crate::protocol::message::{AckPoint, Direction, Disconnect, Packet, Register, Released};
+use crate::protocol::message::{
+    self, AckPoint, DeclineReason, Declined, Direction, Disconnect, LastHit, Packet, Register, Released, Withdraw,
+};
 use crate::protocol::tables::{Table, cell};
-use crate::protocol::{Incarnation, SlotId, Term, WorkerId};
-use crate::state::SlotState;
+use crate::protocol::{Attempt, Incarnation, SlotId, Term, WorkerId};
+use crate::state::{LeaseRecord, SlotState, WorkerState};
+
+mod waiting;
 
 const TTL: Duration = Duration::from_secs(10);
 const WORKER: Member = Member::new(WorkerId(1), Incarnation(1));
@@ -217,6 +222,7 @@ fn last_hit(hit: HitKey, over: Option<ClosedReason>) -> LastHit {
         answered: 2,
         over,
         owner: String::new(),
+        listener: 0,
     }
 }
 

@@ -169,6 +169,7 @@ fn a_limited_broker_refuses_slots_and_counts_them() {
     machine.limit_slots(3);
     let mut register = |worker: u32, number: u32, has_hit: bool, leaves: bool| {
         let hit = LastHit {
+            listener: 0,
             key: HitKey::from_bytes([worker as u8; 16]),
             attach: Attach(1),
             ttl_ms: 15_000,

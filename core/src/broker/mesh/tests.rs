@@ -234,6 +234,7 @@ fn a_new_broker_is_noticed_and_late_messages_of_the_old_one_are_ignored() {
     // The old broker was stopped, and goes on now.
     for message in [
         Message::News(News {
+            knows_want: true,
             term: Term(10),
             workers: 1,
             pools: Vec::new(),
@@ -314,12 +315,12 @@ fn hints_name_the_host_with_the_most_idle_slots_first() {
     add_worker(&mut bench.machines[2], bench.now, 3);
     bench.advance(INTERVAL * 2);
     let hints = |bench: &Bench| {
-        let hints = bench.machines[0].shared.offers.hints("default").into_iter();
+        let hints = bench.machines[0].shared.other_hosts.hints("default").into_iter();
         hints.map(|hint| (hint.host, hint.idle)).collect::<Vec<_>>()
     };
     let both = |gamma, beta| [("gamma".to_owned(), gamma), ("beta".to_owned(), beta)];
     assert_eq!(hints(&bench), both(3, 1));
-    assert_eq!(bench.machines[0].shared.offers.hints("other"), []);
+    assert_eq!(bench.machines[0].shared.other_hosts.hints("other"), []);
     // A host without idle slots is named, too, because clients can wait there.
     let (now, open) = (bench.now, Message::Open(clients::open()));
     let out = receive(&mut bench.machines[1], now, peer("client").public(), open);

@@ -68,6 +68,7 @@ impl Hit {
             answered: self.answered,
             over: self.why_ended().map(|(reason, _)| *reason),
             owner: self.lease.owner.clone(),
+            listener: self.lease.listener,
         }
     }
 

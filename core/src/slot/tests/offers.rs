@@ -10,14 +10,9 @@ fn offers(bench: &mut Bench, hit: u8) -> bool {
 type Case = (fn(&mut Bench), &'static [&'static str]);
 
 #[test]
-fn a_slot_offers_itself_at_once_unless_it_has_declined_another_client() {
+fn a_slot_offers_itself_only_after_the_broker_has_had_its_choice() {
     let mut bench = Bench::serving();
     assert!(!offers(&mut bench, 2), "it serves a Hit");
-    bench.receive(close(1, CloseReason::Done));
-    assert!(offers(&mut bench, 2));
-
-    let mut bench = Bench::serving();
-    bench.receive(Message::Open(lease(3)));
     bench.receive(close(1, CloseReason::Done));
     assert!(!offers(&mut bench, 2), "the broker has not confirmed the end");
     bench.receive(Message::Released(Released { hit: key(1) }));
@@ -49,5 +44,10 @@ fn the_broker_learns_of_a_long_page_and_of_one_that_is_in_its_way() {
         bench.slot.on_direct(now, Peer::SAME_THREAD, &end, &mut bench.out);
         let closed: &[&str] = if told.is_empty() { &[] } else { &["CLOSED (Done)"] };
         assert_eq!(bench.done(), [&["*record end*", "CLOSED direct"], closed].concat());
+        assert_eq!(
+            offers(&mut bench, 2),
+            told.is_empty(),
+            "only after an unknown Hit does it offer itself at once"
+        );
     }
 }

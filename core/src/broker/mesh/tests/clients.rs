@@ -71,7 +71,7 @@ fn a_client_from_another_host_is_served() {
 
 /// Only clients that would use another host are sent there. The others keep their places.
 #[test]
-fn the_last_client_in_the_queue_is_sent_to_an_idle_slot_of_another_host() {
+fn a_client_in_the_queue_is_sent_to_an_idle_slot_of_another_host() {
     let mut bench = Bench::new();
     bench.advance(INTERVAL);
     let open_hit = |number: u8, moves: bool| {
@@ -83,7 +83,7 @@ fn the_last_client_in_the_queue_is_sent_to_an_idle_slot_of_another_host() {
         })
     };
     let now = bench.now;
-    for (number, moves) in [(1, true), (2, true), (3, false)] {
+    for (number, moves) in [(1, false), (2, true), (3, false)] {
         receive(&mut bench.machines[0], now, peer("client"), open_hit(number, moves));
     }
     add_worker(&mut bench.machines[1], now, 1);

@@ -1,0 +1,220 @@
+//! OPEN, WITHDRAW and DECLINED: looks up the key of a Hit, and leases a slot to it once (rules O1 and O4 to O6).
+
+use std::time::Duration;
+
+use super::{Leasing, ttl_of};
+use crate::broker::ended_hits::{End, Outcome};
+use crate::broker::lease::Lease;
+use crate::broker::queue::PendingOpen;
+use crate::broker::registry::SlotKey;
+use crate::broker::{Action, Shared};
+use crate::protocol::ids::Side;
+use crate::protocol::limits::{ENDED_KEYS_MAX, TTL};
+use crate::protocol::message::{
+    ClosedReason, DeclineReason, Declined, Message, Open, Placement, RefusalReason, Withdraw,
+};
+use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::{Attach, Attempt, DirId, HitKey, Moment, Peer};
+use crate::state::LeaseRecord;
+
+/// Tells a client that the slot of its Hit answers this attempt.
+fn leased_placement(hit: HitKey, attempt: Attempt) -> Message {
+    Message::Placement(Placement {
+        hit,
+        attempt,
+        ..Placement::default()
+    })
+}
+
+impl Leasing {
+    pub(in crate::broker) fn on_open(&mut self, shared: &mut Shared, from: Peer, open: Open) {
+        let (hit, now) = (open.hit, shared.now);
+        if !is_off(Rule::O1) {
+            // Rule O1: look up the key before leasing a slot.
+            if self.leases.get(hit).is_some() {
+                return self.repeat_open(shared, from, open);
+            }
+            if let Some(queued) = self.queue.get(hit) {
+                if open.attempt >= queued.open.attempt {
+                    self.queue.refresh(PendingOpen::new(now, from, &open));
+                    self.on_queued(shared, hit);
+                }
+                return;
+            }
+            match self.ended_hits.get(hit) {
+                Some(Outcome::Withdrawn(attempt)) if open.attempt <= attempt => return,
+                Some(Outcome::Ended(end)) if !end.admits(&open) => {
+                    return shared.send(from, end.closed(hit, open.attach, ""));
+                }
+                _ => {}
+            }
+        }
+        // Rule O5: the client's first OPEN went to an earlier runtime directory, or was sent before a reboot. This
+        // broker has no records of Hits from that time.
+        let is_from_other_dir = open.dir != DirId::default() && open.dir != shared.config.dir && !is_off(Rule::O5);
+        let is_repeated = open.resume || open.age_ms > 0;
+        let is_unconfirmed =
+            self.recovery.may_be_served(now, hit) || (is_from_other_dir && self.recovery.is_starting(now));
+        if is_repeated && is_unconfirmed && !is_off(Rule::O4) {
+            // The Hit may belong to a slot that has not registered yet.
+            return self.recovery.postpone(PendingOpen::new(now, from, &open));
+        }
+        let first_open_at = now.before(Duration::from_millis(open.age_ms.into()));
+        if open.resume || is_from_other_dir || self.may_have_run(now, first_open_at) {
+            // Rule O4: the Hit may have run.
+            let unknown = End::with_unknown_requests(ClosedReason::Unknown);
+            return shared.send(from, unknown.closed(hit, open.attach, ""));
+        }
+        if self.is_stopping {
+            return shared.refuse(from, &open, RefusalReason::Leaving);
+        }
+        self.lease_or_enqueue(shared, from, open);
+    }
+
+    /// Whether an unknown Hit may have run, because the broker's records do not reach back to its first OPEN (rule
+    /// L20).
+    fn may_have_run(&self, now: Moment, first_open_at: Moment) -> bool {
+        let forgotten_until = self.ended_hits.forgotten_until();
+        let is_forgotten = first_open_at < now && forgotten_until > Moment::ZERO && first_open_at <= forgotten_until;
+        (is_forgotten || self.recovery.may_have_missed_open(first_open_at)) && !is_off(Rule::O4)
+    }
+
+    /// Leases a slot. `pending` is `open` without its data, with the client's place in the queue in case the slot declines.
+    pub(super) fn lease(&mut self, shared: &mut Shared, slot: SlotKey, pending: PendingOpen, open: Open) {
+        let (hit, at, ttl) = (open.hit, shared.now, ttl_of(shared, &open));
+        self.ended_hits.remove(hit);
+        shared.registry.occupy(slot, hit);
+        self.leases.insert(hit, Lease::new(at, slot, ttl, pending));
+        let record = Action::Record(LeaseRecord {
+            key: hit,
+            slot: Some(slot),
+            at,
+            ttl,
+        });
+        if is_off(Rule::L16) {
+            self.forward_open(shared, open);
+            shared.actions.push(record);
+        } else {
+            shared.actions.push(record);
+            self.forward_open(shared, open);
+        }
+    }
+
+    /// Records that a slot has not accepted a lease. Otherwise the slot's next lease would look like the end of this
+    /// Hit.
+    pub(super) fn revoke(shared: &mut Shared, hit: HitKey) {
+        shared.actions.push(Action::Record(LeaseRecord {
+            key: hit,
+            slot: None,
+            at: shared.now,
+            ttl: TTL,
+        }));
+    }
+
+    /// Forwards a newer OPEN of a Hit to its slot, which answers with the state of the Hit.
+    pub(super) fn repeat_open(&mut self, shared: &mut Shared, from: Peer, mut open: Open) {
+        let (hit, attempt) = (open.hit, open.attempt);
+        let Some(lease) = self.leases.get_mut(hit) else { return };
+        if open.attach < lease.attach() {
+            let superseded = End::with_unknown_requests(ClosedReason::Superseded);
+            return shared.send(from, superseded.closed(hit, open.attach, ""));
+        }
+        // Rule O1: answer only the newest attempt, and only once.
+        if attempt <= lease.attempt() {
+            return;
+        }
+        // If the slot may have served the Hit, the Hit must not start anew.
+        open.resume |= lease.was_served();
+        lease.repeat_open(shared.now, PendingOpen::new(shared.now, from, &open));
+        self.forward_open(shared, open);
+        shared.send(from, leased_placement(hit, attempt));
+    }
+
+    /// Forwards an OPEN to the slot of its Hit.
+    fn forward_open(&self, shared: &mut Shared, open: Open) {
+        let Some(lease) = self.leases.get(open.hit) else {
+            return;
+        };
+        if let Some(slot) = shared.registry.peer_of(lease.slot()) {
+            let (term, owner) = (shared.config.term, lease.owner().to_owned());
+            shared.send(slot, Message::Open(Open { term, owner, ..open }));
+        }
+    }
+
+    pub(in crate::broker) fn on_withdraw(&mut self, shared: &mut Shared, from: Peer, withdraw: &Withdraw) {
+        let Withdraw { hit, attempt, .. } = *withdraw;
+        if let Some(lease) = self.leases.get_mut(hit) {
+            lease.withdraw(from, attempt);
+            self.recheck(shared, hit);
+            return shared.send(from, leased_placement(hit, attempt));
+        }
+        let newest = match self.ended_hits.get(hit) {
+            Some(Outcome::Ended(end)) => return shared.send(from, end.closed(hit, Attach(1), "")),
+            Some(Outcome::Withdrawn(before)) => before.max(attempt),
+            None => attempt,
+        };
+        let silence_max = shared.config.silence_max();
+        // Rule O6: if the Hit may belong to an unregistered slot, or its key may have been forgotten, the Hit may run.
+        // Then do not confirm.
+        let forgot_lately = shared.now.since(self.ended_hits.forgotten_until()) < silence_max;
+        let may_run = forgot_lately || self.recovery.may_be_served(shared.now, hit);
+        let queued = self.queue.get(hit);
+        if queued.map_or(may_run, |pending| pending.open.attempt > attempt) {
+            return;
+        }
+        // Clients of other hosts must not fill this memory with unknown keys. Otherwise the ends of real Hits would be
+        // forgotten.
+        let is_unknown = queued.is_none() && self.ended_hits.get(hit).is_none() && from.side() != Side::Local;
+        if is_unknown && self.ended_hits.len() >= ENDED_KEYS_MAX / 2 {
+            return;
+        }
+        // An OPEN of this attempt may still arrive, and must get no slot.
+        let pending = self.queue.give_up(shared.now, hit);
+        let ttl = pending.map_or(silence_max, |pending| ttl_of(shared, &pending.open));
+        self.ended_hits.insert(shared.now, ttl, hit, Outcome::Withdrawn(newest));
+        let open = Open {
+            hit,
+            attempt,
+            ..Open::default()
+        };
+        shared.refuse(from, &open, RefusalReason::Withdrawn);
+    }
+
+    /// Asks a slot again whether it serves a Hit.
+    pub(super) fn recheck(&mut self, shared: &mut Shared, hit: HitKey) {
+        let pool = self.pool_of(&shared.registry, hit).unwrap_or_default().to_owned();
+        if let Some(lease) = self.leases.get_mut(hit) {
+            let open = lease.recheck(shared.now);
+            self.forward_open(shared, Open { hit, pool, ..open });
+        }
+    }
+
+    pub(in crate::broker) fn on_declined(&mut self, shared: &mut Shared, from: Peer, declined: &Declined) {
+        let hit = declined.hit;
+        let Some(lease) = self.leases.get(hit) else { return };
+        let slot = lease.slot();
+        if shared.registry.key_of(from) != Some(slot) || lease.attempt() != declined.attempt {
+            return;
+        }
+        let reason = match declined.reason {
+            _ if lease.was_served() => Some(ClosedReason::Unknown),
+            DeclineReason::Ended | DeclineReason::Unknown => Some(ClosedReason::Done),
+            _ => None,
+        };
+        if let Some(reason) = reason {
+            for (attach, client) in lease.clients() {
+                shared.send(client, End::with_unknown_requests(reason).closed(hit, attach, ""));
+            }
+            return self.end_lease(shared, hit, reason, declined.serving);
+        }
+        let Some(pending) = self.leases.remove(hit).and_then(Lease::into_unanswered) else {
+            return;
+        };
+        match declined.serving {
+            Some(other) => shared.registry.occupy(slot, other),
+            // It registers again if it can serve later.
+            None => shared.registry.set_draining(slot),
+        }
+        self.lease_again(shared, pending);
+    }
+}

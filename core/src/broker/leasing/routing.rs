@@ -1,0 +1,90 @@
+//! Finds the receiver of each message of an open Hit, and notes what its head says about the lease.
+
+use std::time::Duration;
+
+use super::Leasing;
+use crate::broker::Shared;
+use crate::broker::ended_hits::{End, Outcome};
+use crate::protocol::frame::{Command, Head};
+use crate::protocol::limits::TTL;
+use crate::protocol::message::{self, ClosedReason, Message};
+use crate::protocol::{Attach, HitKey, Peer};
+
+impl Leasing {
+    /// Handles a slot's message for a client of its Hit. Returns the client's connection; `None`: drop the message.
+    pub(in crate::broker) fn route_to_client(&mut self, shared: &mut Shared, from: Peer, head: Head) -> Option<Peer> {
+        let Some(slot) = shared.registry.key_of(from).filter(|(_, number)| *number > 0) else {
+            shared.send(from, Message::Disconnect(message::Disconnect::NotRegistered));
+            return None;
+        };
+        let lease = self.leases.get_mut(head.hit).filter(|lease| lease.slot() == slot);
+        let is_leased = lease.is_some();
+        if head.command == Command::Opened
+            && let Some(open) = lease.as_ref().and_then(|lease| lease.unanswered())
+            && open.was_queued
+        {
+            // Only now is the wait over: other slots may have declined the Hit.
+            shared
+                .totals
+                .add_wait(&open.pool, Duration::from_millis(open.waited_ms.into()));
+        }
+        let to = lease.and_then(|lease| lease.route_to_client(head));
+        if head.command == Command::Opened && is_leased {
+            shared.registry.occupy(slot, head.hit);
+        } else if head.command == Command::Opened
+            && matches!(self.ended_hits.get(head.hit), Some(Outcome::Withdrawn(_)))
+        {
+            // The slot has declined an OPEN, and has accepted its repetition. No client will come.
+            shared.abandon(slot, head.hit, head.attach, String::new());
+        }
+        // A slot sends CLOSED to the holder first (attach number 0), and then to the attached client. The second one
+        // ends the lease.
+        if head.command == Command::Closed && head.attach != Attach(0) {
+            if is_leased {
+                self.end_lease(shared, head.hit, ClosedReason::Done, None);
+            } else if self.ended_hits.get(head.hit).is_none() {
+                // An earlier broker leased this Hit. If its client repeats OPEN, it must get no slot.
+                let end = End::with_unknown_requests(ClosedReason::Done).of(head.attach);
+                self.ended_hits.insert_end(shared.now, TTL, head.hit, end);
+            }
+            self.free_slot(shared, slot, head.hit);
+            shared.send(from, Message::Released(message::Released { hit: head.hit }));
+        }
+        to
+    }
+
+    /// OPENED has not reached this client, because its connection has ended. If the client has died in the queue, the Hit
+    /// ends at once. If it has a new connection, it learns that nothing ran, and asks again.
+    pub(in crate::broker) fn on_opened_undelivered(&self, shared: &mut Shared, client: Peer, hit: HitKey) {
+        if let Some(lease) = self.leases.get(hit)
+            && let Some(attach) = lease.is_unused_by(client)
+        {
+            shared.abandon(lease.slot(), hit, attach, String::new());
+        }
+    }
+
+    /// Handles a client's message for the slot of its Hit. Returns the slot's connection; `None`: drop the message.
+    pub(in crate::broker) fn route_to_slot(&mut self, shared: &mut Shared, from: Peer, head: Head) -> Option<Peer> {
+        let end = match self.leases.get_mut(head.hit) {
+            Some(lease) => {
+                if lease.route_to_slot(from, head) {
+                    return shared.registry.peer_of(lease.slot());
+                }
+                End::with_unknown_requests(ClosedReason::Superseded)
+            }
+            None => match self.ended_hits.get(head.hit) {
+                Some(Outcome::Ended(end)) => end,
+                _ if self.queue.get(head.hit).is_some() || self.recovery.may_be_served(shared.now, head.hit) => {
+                    return None;
+                }
+                None if self.recovery.is_starting(shared.now) => return None,
+                _ => End::with_unknown_requests(ClosedReason::Unknown),
+            },
+        };
+        // The sender of ATTACH or KEEPALIVE waits for an answer. The senders of other messages do not.
+        if matches!(head.command, Command::Attach | Command::KeepAlive) {
+            shared.send(from, end.closed(head.hit, head.attach, ""));
+        }
+        None
+    }
+}

@@ -1,0 +1,220 @@
+//! Learns what has happened to Hits from slots that register, from state files, and from the end of workers.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use super::Leasing;
+use crate::broker::Shared;
+use crate::broker::ended_hits::{End, Outcome};
+use crate::broker::lease::Lease;
+use crate::broker::queue::PendingOpen;
+use crate::broker::recovery::EarlierState;
+use crate::broker::registry::{SlotKey, slots_of};
+use crate::protocol::limits::TTL;
+use crate::protocol::message::{ClosedReason, LastHit};
+use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::{Attach, HitKey, Member, Moment};
+use crate::state::WorkerState;
+
+/// The reason that clients get if a worker has left or died.
+const fn reason_for_end(has_left: bool) -> ClosedReason {
+    if has_left {
+        ClosedReason::WorkerLeft
+    } else {
+        ClosedReason::WorkerDied
+    }
+}
+
+impl Leasing {
+    /// Handles REGISTER of a slot, which names the slot's newest Hit. The message may be old. So if it contradicts what
+    /// the broker knows, the broker asks the slot.
+    pub(in crate::broker) fn on_registered(&mut self, shared: &mut Shared, slot: SlotKey, last: Option<&LastHit>) {
+        let known = shared.registry.hit_of(slot);
+        match (last.filter(|last| last.over.is_none()), known) {
+            (Some(last), _) if self.leases.get(last.key).is_none_or(|lease| lease.slot() != slot) => {
+                self.adopt_lease(shared, slot, last);
+                let other = known.filter(|other| *other != last.key);
+                self.recheck_answered(shared, other);
+            }
+            (Some(_), _) => {}
+            // The OPEN of this Hit may not have reached the slot yet.
+            (None, Some(hit)) if self.leases.get(hit).is_some() => self.recheck_answered(shared, Some(hit)),
+            (None, Some(hit)) => self.free_slot(shared, slot, hit),
+            (None, None) => self.release(shared, slot, 0),
+        }
+        self.resolve_slot(shared, slot, last);
+    }
+
+    /// If a slot has confirmed that it serves the Hit, asks whether it still does.
+    fn recheck_answered(&mut self, shared: &mut Shared, hit: Option<HitKey>) {
+        if let Some(hit) = hit
+            && self.leases.get(hit).is_some_and(Lease::is_answered)
+        {
+            self.recheck(shared, hit);
+        }
+    }
+
+    /// Adds the lease of a Hit that a slot has reported.
+    fn adopt_lease(&mut self, shared: &mut Shared, slot: SlotKey, last: &LastHit) {
+        let hit = last.key;
+        if self.leases.get(hit).is_some_and(Lease::is_answered) {
+            // Another slot serves the Hit, so this message is old.
+            return;
+        }
+        let old = self.leases.remove(hit);
+        if let Some(old) = &old {
+            self.free_slot(shared, old.slot(), hit);
+        }
+        let ttl = Duration::from_millis(last.ttl_ms.into()).max(TTL);
+        let ttl = ttl.max(shared.config.silence_max());
+        let mut lease = Lease::reported(shared.now, slot, ttl, last, old);
+        // The client may already wait for the Hit. If it has named another pool, its permission for this pool was not
+        // checked, so it must not get the Hit.
+        let pool = shared.registry.worker(slot.0).map(|worker| worker.pool.clone());
+        let is_for_pool = |pending: &PendingOpen| pool.as_ref() == Some(&pending.open.pool);
+        if let Some(pending) = self.queue.remove(hit).filter(is_for_pool) {
+            lease.set_client(pending.open.attach, pending.client);
+        }
+        if shared.registry.hit_of(slot).is_none() {
+            shared.registry.occupy(slot, hit);
+        }
+        self.leases.insert(hit, lease);
+        match self.recovery.take_postponed(hit).filter(is_for_pool) {
+            Some(pending) => self.repeat_open(shared, pending.client, pending.open),
+            None => self.recheck(shared, hit),
+        }
+    }
+
+    /// Takes over the leases of earlier brokers.
+    pub(in crate::broker) fn recover(&mut self, now: Moment, earlier: &EarlierState<'_>) {
+        self.ended_hits.forget_until(earlier.known_since);
+        for lease in self.recovery.begin(now, earlier) {
+            let end = Outcome::Ended(End::with_unknown_requests(ClosedReason::Done));
+            self.ended_hits.insert(lease.at, lease.ttl.max(TTL), lease.key, end);
+        }
+    }
+
+    /// Finds out what happened to the Hits that may belong to this slot, and answers their clients. `last` is the
+    /// slot's newest Hit, from REGISTER or from the state file of a dead worker.
+    fn resolve_slot(&mut self, shared: &mut Shared, slot: SlotKey, last: Option<&LastHit>) {
+        // The client may have another slot by now (rule O3).
+        let is_current = |last: &&LastHit| self.leases.get(last.key).is_none_or(|lease| lease.slot() == slot);
+        if let Some(last) = last.filter(is_current)
+            && let Some(reason) = last.over
+        {
+            let ttl = Duration::from_millis(last.ttl_ms.into()).max(TTL);
+            self.ended_hits
+                .insert_end(shared.now, ttl, last.key, End::with_requests(reason, last));
+        }
+        for (hit, was_served) in self.recovery.resolve(slot..=slot) {
+            // If the slot still serves the Hit, the client resumes it there. A lease that is not the slot's newest Hit
+            // has never arrived, so the Hit may get another slot.
+            if last.is_none_or(|last| last.over.is_some() || last.key != hit) {
+                let end = was_served.then(|| End::with_unknown_requests(ClosedReason::Done));
+                if end.is_none() {
+                    Self::revoke(shared, hit);
+                }
+                self.resolve_hit(shared, hit, end);
+            }
+        }
+    }
+
+    /// Stores how a Hit has ended; `None`: it has never started. Then handles its postponed OPEN.
+    fn resolve_hit(&mut self, shared: &mut Shared, hit: HitKey, end: Option<End>) {
+        if let Some(end) = end {
+            self.ended_hits.insert_end(shared.now, TTL, hit, end);
+        }
+        if let Some(pending) = self.recovery.take_postponed(hit) {
+            let (client, open) = pending.into_open(shared.now);
+            self.on_open(shared, client, open);
+        }
+    }
+
+    /// Ends the Hits that may belong to a dead worker. It is unknown which of their requests ran.
+    pub(super) fn end_unconfirmed(&mut self, shared: &mut Shared, worker: Member) {
+        for (hit, _) in self.recovery.resolve(slots_of(worker)) {
+            self.resolve_hit(shared, hit, Some(End::with_unknown_requests(ClosedReason::WorkerDied)));
+        }
+    }
+
+    /// Handles the end of a worker, after the last process of its handlers has ended. Tells the clients of its Hits.
+    /// `state` is the worker's state file.
+    pub(in crate::broker) fn on_worker_ended(
+        &mut self,
+        shared: &mut Shared,
+        member: Member,
+        has_left: bool,
+        state: Option<&WorkerState>,
+    ) {
+        for (number, slot) in (1..).zip(state.iter().flat_map(|state| &state.slots)) {
+            // A running Hit has ended with its worker.
+            let last = slot.last.as_ref().map(|last| LastHit {
+                over: last.over.or(Some(reason_for_end(has_left))),
+                ..last.clone()
+            });
+            self.resolve_slot(shared, (member, number), last.as_ref());
+        }
+        if let Some(state) = state {
+            let hits = state.slots.iter().filter_map(|slot| slot.last.as_ref());
+            for _ in hits.filter(|last| last.over.is_none() && last.started > 0) {
+                shared.totals.add_lost(&state.pool);
+            }
+        }
+        // These Hits are not in the file.
+        self.end_unconfirmed(shared, member);
+        self.end_leases(shared, slots_of(member), has_left, state);
+    }
+
+    /// Handles the end of a slot whose worker goes on.
+    pub(in crate::broker) fn on_slot_left(&mut self, shared: &mut Shared, slot: SlotKey) {
+        if self.leases.has_unanswered(slot..=slot) {
+            // An OPEN is on its way to the slot, which will decline it.
+            return shared.registry.set_draining(slot);
+        }
+        shared.registry.remove_slot(slot);
+        self.end_leases(shared, slot..=slot, true, None);
+    }
+
+    /// Whether a slot of this worker has not answered an OPEN yet, or has not said what happened to a lease of an earlier broker.
+    pub(in crate::broker) fn awaits(&self, worker: Member) -> bool {
+        self.leases.has_unanswered(slots_of(worker)) || self.recovery.slots().any(|(of, _)| of == worker)
+    }
+
+    /// Ends the leases of slots that no longer exist. Hits that have not begun get another slot (rule O3).
+    fn end_leases(
+        &mut self,
+        shared: &mut Shared,
+        slots: RangeInclusive<SlotKey>,
+        has_left: bool,
+        state: Option<&WorkerState>,
+    ) {
+        let note = if has_left {
+            "the worker exited before the end of the Hit"
+        } else {
+            "its process ended unexpectedly"
+        };
+        for (hit, lease) in self.leases.remove_slots(slots) {
+            // Only the state file shows whether an unanswered OPEN has reached the slot.
+            let mut end = match self.ended_hits.get(hit).filter(|_| state.is_some()) {
+                // A lower attach number is from an earlier lease of the same Hit.
+                Some(Outcome::Ended(end)) if end.attach == Attach(0) || end.attach >= lease.attach() => end,
+                _ if !lease.may_run() || (state.is_some() && !lease.was_served()) => {
+                    End::without_requests(reason_for_end(has_left))
+                }
+                _ => End::with_unknown_requests(reason_for_end(has_left)),
+            };
+            if end.has_run_nothing() && !lease.was_served() && !is_off(Rule::O3) {
+                if let Some(pending) = lease.into_unanswered() {
+                    self.lease_again(shared, pending);
+                }
+                continue;
+            }
+            end.attach = end.attach.max(lease.attach());
+            self.ended_hits
+                .insert(shared.now, lease.ttl(), hit, Outcome::Ended(end));
+            for (attach, client) in lease.clients() {
+                shared.send(client, end.closed(hit, attach, note));
+            }
+        }
+    }
+}

@@ -1,0 +1,235 @@
+//! Decides who gets the next slot (rules Q1 and Q2): a client in the queue, a page that a listener holds, or a client of another host.
+
+use super::{Leasing, ttl_of};
+use crate::broker::Shared;
+use crate::broker::ended_hits::Outcome;
+use crate::broker::queue::PendingOpen;
+use crate::protocol::limits::WAITING_PER_BROKER_MAX;
+use crate::protocol::mesh::{PoolNews, Room, Want};
+use crate::protocol::message::{Hint, Message, Open, Placement, RefusalReason};
+use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::time::{earliest, milliseconds};
+use crate::protocol::{HitKey, Moment, Peer};
+
+impl Leasing {
+    /// Handles the OPEN of a Hit that has no slot, and is not in the queue.
+    pub(super) fn lease_or_enqueue(&mut self, shared: &mut Shared, from: Peer, open: Open) {
+        if open.spreads && !open.queue && shared.prefers_other_host(&open) {
+            return shared.refuse(from, &open, RefusalReason::Busy);
+        }
+        self.wants.on_client(&open.pool);
+        if !is_off(Rule::HoldsBesideOthers) {
+            self.permits.recall(shared, &open.pool, open.listener);
+        }
+        let slot = if is_off(Rule::DoubleLease) {
+            shared.registry.any_slot(&open.pool)
+        } else if self.permits.is_recalled(&open.pool) {
+            None
+        } else {
+            shared.take_idle(&open.pool)
+        };
+        if let Some(slot) = slot {
+            return self.lease(shared, slot, PendingOpen::new(shared.now, from, &open), open);
+        }
+        let reason = if self.queue.len() >= WAITING_PER_BROKER_MAX {
+            RefusalReason::QueueFull
+        } else if open.queue {
+            self.queue.enqueue(PendingOpen::new(shared.now, from, &open), false);
+            return self.on_queued(shared, open.hit);
+        } else if shared.registry.count(&open.pool).0 == 0 {
+            RefusalReason::NoWorker
+        } else {
+            RefusalReason::Busy
+        };
+        shared.refuse(from, &open, reason);
+    }
+
+    /// Finds another slot for a Hit that has never begun (rule O3). Its client keeps its place in the queue.
+    pub(super) fn lease_again(&mut self, shared: &mut Shared, pending: PendingOpen) {
+        let (hit, pool, queue) = (pending.open.hit, pending.open.pool.clone(), pending.open.queue);
+        Self::revoke(shared, hit);
+        self.ended_hits.remove(hit);
+        if pending.is_withdrawn {
+            // The client's CLOSE has gone to the first slot, so the next one would wait for the ttl.
+            return self.refuse(shared, &pending, RefusalReason::Withdrawn);
+        }
+        if self.is_stopping {
+            return self.refuse(shared, &pending, RefusalReason::Leaving);
+        }
+        self.permits.recall(shared, &pool, pending.open.listener);
+        self.queue.enqueue(pending, true);
+        self.serve_queue(shared, &pool);
+        if queue {
+            self.on_queued(shared, hit);
+        } else if let Some(pending) = self.queue.remove(hit) {
+            self.refuse(shared, &pending, RefusalReason::Busy);
+        }
+    }
+
+    /// If this client is in the queue, tells it its place, and asks other hosts for a slot.
+    pub(super) fn on_queued(&mut self, shared: &mut Shared, hit: HitKey) {
+        self.queue.mark_as_queued(hit);
+        let Some(pending) = self.queue.get(hit) else { return };
+        let Open { pool, listener, .. } = &pending.open;
+        let (slots, busy) = shared.registry.count(pool);
+        // Slots of other hosts make no offers.
+        let is_alone = *listener != 0
+            && slots > 0
+            && self.queue.has_only(pool, *listener)
+            && !self.wants.has(pool)
+            && !shared.other_hosts.serve(pool);
+        let placement = Placement {
+            hit,
+            attempt: pending.open.attempt,
+            ahead: Some(self.queue.ahead(pending)),
+            slots,
+            busy,
+            trouble: if slots == 0 {
+                shared.registry.trouble_of(pool)
+            } else {
+                String::new()
+            },
+            may_hold: is_alone && self.permits.grant(shared.now, pool, (*listener, pending.client)),
+            ..Placement::default()
+        };
+        shared.send(pending.client, Message::Placement(placement));
+        if pending.open.moves {
+            shared.other_hosts.want(shared.now, pool, &mut shared.actions);
+        }
+    }
+
+    /// A slot of this pool has become idle. If it gets no lease, it offers itself to this listener; 0: to none.
+    pub(in crate::broker) fn on_room(&mut self, shared: &mut Shared, pool: &str, listener: u64) {
+        if !is_off(Rule::HoldsBesideRoom) {
+            self.permits.recall(shared, pool, listener);
+        }
+        self.serve_queue(shared, pool);
+    }
+
+    /// Leases the idle slots of a pool to the clients in its queue, and promises the rest to other hosts.
+    pub(in crate::broker) fn serve_queue(&mut self, shared: &mut Shared, pool: &str) {
+        if self.permits.is_recalled(pool) {
+            return;
+        }
+        while self.queue.has(pool)
+            && let Some(slot) = shared.take_idle(pool)
+            && let Some(queued) = self.queue.dequeue(pool)
+        {
+            // The slot logs this time.
+            let waited_ms = milliseconds(queued.waited(shared.now));
+            let open = Open {
+                waited_ms,
+                ..queued.open.clone()
+            };
+            let pending = PendingOpen::new(shared.now, queued.client, &open).with_ticket_of(&queued);
+            self.lease(shared, slot, pending, open);
+        }
+        if !self.is_stopping {
+            self.wants.promise(shared, pool);
+        }
+    }
+
+    /// A listener has answered RECALL, so all its pages have asked.
+    pub(in crate::broker) fn on_recalled(&mut self, shared: &mut Shared, from: Peer, pool: &str) {
+        self.permits.on_answer(pool, from);
+        self.serve_queue(shared, pool);
+    }
+
+    /// Handles WANT of another host's broker.
+    pub(in crate::broker) fn on_want(&mut self, shared: &mut Shared, from: Peer, want: &Want) {
+        if shared.registry.count(&want.pool).0 > 0 && !shared.registry.hides(&want.pool, from) {
+            self.wants.set(shared, from, want);
+            self.on_room(shared, &want.pool, 0);
+        }
+    }
+
+    /// Handles ROOM of another host's broker.
+    pub(in crate::broker) fn on_room_of(&mut self, shared: &mut Shared, host: &str, room: &Room) {
+        let idle = room.slots - self.send_to(shared, host, &room.pool, room.slots);
+        if idle > 0 {
+            shared
+                .other_hosts
+                .stop_wanting(host, &room.pool, idle, &mut shared.actions);
+        }
+    }
+
+    /// Handles the NEWS of another host that serves this pool.
+    pub(in crate::broker) fn on_news(&mut self, shared: &mut Shared, host: &str, news: &PoolNews) {
+        let pool = &news.pool;
+        self.permits.recall(shared, pool, 0);
+        if shared.registry.count(pool).0 == 0 && !self.recovery.may_miss_workers(shared.now) {
+            // No worker of this host serves the pool, so all clients must ask other hosts.
+            while let Some(pending) = self.queue.dequeue_mover(pool) {
+                self.refuse(shared, &pending, RefusalReason::NoWorker);
+            }
+        }
+        self.want(shared, pool);
+        if !shared.other_hosts.is_wanted(host, pool) {
+            self.send_to(shared, host, pool, news.idle);
+        }
+    }
+
+    /// Asks other hosts for their idle slots, if a waiting client would use them.
+    fn want(&self, shared: &mut Shared, pool: &str) {
+        if self.queue.first_mover(pool).is_some() {
+            shared.other_hosts.want(shared.now, pool, &mut shared.actions);
+        }
+    }
+
+    /// Sends the first clients of the queue to another host, one for each of its `idle` slots. Returns their number.
+    fn send_to(&mut self, shared: &mut Shared, host: &str, pool: &str, idle: u32) -> u32 {
+        let mut count = 0;
+        while count < idle
+            && let Some(pending) = self.queue.dequeue_mover(pool)
+        {
+            count += 1;
+            self.withdraw(shared, &pending);
+            let host = host.to_owned();
+            let placement = Placement {
+                hit: pending.open.hit,
+                attempt: pending.open.attempt,
+                refusal: Some(RefusalReason::Busy),
+                hints: vec![Hint { host, idle }],
+                ..Placement::default()
+            };
+            shared.send(pending.client, Message::Placement(placement));
+        }
+        count
+    }
+
+    /// Refuses a client that has left the queue.
+    fn refuse(&mut self, shared: &mut Shared, pending: &PendingOpen, reason: RefusalReason) {
+        self.withdraw(shared, pending);
+        shared.refuse(pending.client, &pending.open, reason);
+    }
+
+    /// This client will ask another host. It may have repeated its OPEN in the meantime, and that one must get no slot here (rule O6).
+    fn withdraw(&mut self, shared: &Shared, pending: &PendingOpen) {
+        let (ttl, withdrawn) = (ttl_of(shared, &pending.open), Outcome::Withdrawn(pending.open.attempt));
+        self.ended_hits.insert(shared.now, ttl, pending.open.hit, withdrawn);
+    }
+
+    /// Does what is due once an interval.
+    pub(super) fn tick_waiting(&mut self, shared: &mut Shared) {
+        self.wants.expire(shared.now);
+        shared.other_hosts.forget_wants();
+        for pool in self.queue.pools() {
+            self.serve_queue(shared, &pool);
+            self.want(shared, &pool);
+        }
+    }
+
+    /// Stops waiting for listeners that have not answered RECALL, and for clients that have not come after ROOM.
+    pub(in crate::broker) fn end_waits(&mut self, shared: &mut Shared) {
+        let mut pools = self.permits.expire(shared.now);
+        pools.extend(self.wants.expire_promises(shared.now));
+        for pool in pools {
+            self.serve_queue(shared, &pool);
+        }
+    }
+
+    /// When to call [`end_waits`](Self::end_waits).
+    pub(in crate::broker) fn next_deadline(&self) -> Option<Moment> {
+        earliest(self.permits.next_deadline(), self.wants.next_deadline())
+    }
+}

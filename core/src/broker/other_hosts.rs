@@ -1,0 +1,110 @@
+//! The slots of other hosts: what their last NEWS has said, and which hosts this broker has asked to report idle slots at once (rule Q1).
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Action;
+use crate::protocol::Moment;
+use crate::protocol::limits::{HINTS_MAX, WANTED_HOSTS_MAX};
+use crate::protocol::mesh::{News, PoolNews, Want};
+use crate::protocol::message::{Hint, Message};
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct OtherHosts {
+    /// The last NEWS of each host.
+    news: BTreeMap<String, News>,
+    /// For each pool, the hosts that have got WANT in this interval.
+    wanted: BTreeMap<String, BTreeSet<String>>,
+}
+
+fn want_message(host: &str, pool: &str, waits: bool) -> Action {
+    let pool = pool.to_owned();
+    Action::SendToHost(host.to_owned(), Message::Want(Want { pool, waits }))
+}
+
+impl OtherHosts {
+    pub(super) fn set_news(&mut self, host: &str, news: News) {
+        self.news.insert(host.to_owned(), news);
+    }
+
+    pub(super) fn forget(&mut self, host: &str) {
+        self.news.remove(host);
+    }
+
+    pub(super) fn retain(&mut self, is_listed: impl Fn(&str) -> bool) {
+        self.news.retain(|host, _| is_listed(host));
+    }
+
+    /// The hosts that serve a pool, each with its NEWS and its slots of the pool.
+    fn serving(&self, pool: &str) -> impl Iterator<Item = (&String, &News, &PoolNews)> {
+        let serves = move |one: &&PoolNews| one.pool == pool && one.slots > 0;
+        let hosts = self.news.iter();
+        hosts.filter_map(move |(host, news)| Some((host, news, news.pools.iter().find(serves)?)))
+    }
+
+    /// Whether another host serves this pool.
+    pub(super) fn serve(&self, pool: &str) -> bool {
+        self.serving(pool).next().is_some()
+    }
+
+    /// Number of idle slots of a pool on all other hosts.
+    pub(super) fn idle(&self, pool: &str) -> u64 {
+        self.serving(pool).map(|(.., slots)| u64::from(slots.idle)).sum()
+    }
+
+    /// Hosts that serve a pool. The host with the most idle slots is first; if these are equal, the one with the most slots. The idle
+    /// slots of a [wanted](Self::is_wanted) host do not count, because they belong to the clients in the queue.
+    pub(super) fn hints(&self, pool: &str) -> Vec<Hint> {
+        let idle = |host, slots: &PoolNews| if self.is_wanted(host, pool) { 0 } else { slots.idle };
+        let serving = self
+            .serving(pool)
+            .map(|(host, _, slots)| (host, idle(host, slots), slots.slots));
+        let mut serving: Vec<_> = serving.collect();
+        serving.sort_by_key(|(_, idle, slots)| Reverse((*idle, *slots)));
+        let hint = |(host, idle, _): (&String, u32, u32)| Hint {
+            host: host.clone(),
+            idle,
+        };
+        serving.into_iter().take(HINTS_MAX).map(hint).collect()
+    }
+
+    /// Whether this host sends ROOM for this pool.
+    pub(super) fn is_wanted(&self, host: &str, pool: &str) -> bool {
+        self.wanted.get(pool).is_some_and(|hosts| hosts.contains(host))
+    }
+
+    /// Clients wait for this pool. Sends WANT to the hosts that serve it, unless they have got it in this interval.
+    pub(super) fn want(&mut self, now: Moment, pool: &str, out: &mut Vec<Action>) {
+        let places = WANTED_HOSTS_MAX - self.wanted.get(pool).map_or(0, BTreeSet::len);
+        if places == 0 {
+            return;
+        }
+        let new = self
+            .serving(pool)
+            .filter(|(host, news, _)| news.knows_want && !self.is_wanted(host, pool));
+        let new: Vec<&String> = new.map(|(host, ..)| host).collect();
+        // The time is as good as a random number: each broker asks other hosts, and in each interval others again.
+        let Some(first) = (now.as_micros() as usize).checked_rem(new.len()) else {
+            return;
+        };
+        let (before, from_first) = new.split_at(first);
+        let chosen: Vec<String> = from_first.iter().chain(before).take(places).copied().cloned().collect();
+        out.extend(chosen.iter().map(|host| want_message(host, pool, true)));
+        self.wanted.entry(pool.to_owned()).or_default().extend(chosen);
+    }
+
+    /// A host has so many more `idle` slots than clients wait here. Tells it so, and remembers the slots for the next clients.
+    pub(super) fn stop_wanting(&mut self, host: &str, pool: &str, idle: u32, out: &mut Vec<Action>) {
+        out.push(want_message(host, pool, false));
+        if let Some(hosts) = self.wanted.get_mut(pool) {
+            hosts.remove(host);
+        }
+        let pools = self.news.get_mut(host).into_iter().flat_map(|news| &mut news.pools);
+        pools.filter(|one| one.pool == pool).for_each(|one| one.idle = idle);
+    }
+
+    /// An interval has passed, so each WANT is due again.
+    pub(super) fn forget_wants(&mut self) {
+        self.wanted.clear();
+    }
+}

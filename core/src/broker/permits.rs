@@ -1,0 +1,73 @@
+//! Which listener may hold the pages of a pool (rule O7). The broker does not know these pages, so it recalls them before it gives a slot
+//! to anybody else.
+
+use std::collections::BTreeMap;
+
+use super::Shared;
+use crate::protocol::limits::{HOLD_MAX, RECALLS_PER_INTERVAL};
+use crate::protocol::message::{Message, Recall};
+use crate::protocol::{Moment, Peer};
+
+#[derive(Clone, Debug)]
+struct Permit {
+    /// The listener's number, as in OPEN, and its connection.
+    listener: (u64, Peer),
+    /// Whether the broker waits for the answer to RECALL.
+    is_recalled: bool,
+    /// When the broker forgets the permit.
+    until: Moment,
+}
+
+/// At most one permit for each pool of this host.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Permits(BTreeMap<String, Permit>);
+
+impl Permits {
+    /// Gives a permit to a listener, or renews it. Returns false if the pages of an earlier one are still on their way.
+    pub(super) fn grant(&mut self, now: Moment, pool: &str, listener: (u64, Peer)) -> bool {
+        let is_granted = !self.is_recalled(pool);
+        if is_granted {
+            let permit = Permit {
+                listener,
+                is_recalled: false,
+                // The listener counts from the time when it reads the message.
+                until: now + HOLD_MAX * 2,
+            };
+            self.0.insert(pool.to_owned(), permit);
+        }
+        is_granted
+    }
+
+    /// Sends RECALL if a listener has a permit for this pool, and its number is not `except`.
+    pub(super) fn recall(&mut self, shared: &mut Shared, pool: &str, except: u64) {
+        let permit = self.0.get_mut(pool);
+        if let Some(permit) = permit.filter(|permit| !permit.is_recalled && permit.listener.0 != except) {
+            permit.is_recalled = true;
+            permit.until = shared.now + shared.config.interval / RECALLS_PER_INTERVAL;
+            shared.send(permit.listener.1, Message::Recall(Recall { pool: pool.to_owned() }));
+        }
+    }
+
+    /// Whether held pages of this pool are on their way to the broker. They may have waited longest, so no slot is leased meanwhile.
+    pub(super) fn is_recalled(&self, pool: &str) -> bool {
+        self.0.get(pool).is_some_and(|permit| permit.is_recalled)
+    }
+
+    /// A listener has answered RECALL.
+    pub(super) fn on_answer(&mut self, pool: &str, from: Peer) {
+        let permit = self.0.get(pool);
+        if permit.is_some_and(|permit| permit.is_recalled && permit.listener.1 == from) {
+            self.0.remove(pool);
+        }
+    }
+
+    /// Forgets the permits whose time is over. Returns their pools.
+    pub(super) fn expire(&mut self, now: Moment) -> Vec<String> {
+        let over = self.0.extract_if(.., |_, permit| permit.until <= now);
+        over.map(|(pool, _)| pool).collect()
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Moment> {
+        self.0.values().map(|permit| permit.until).min()
+    }
+}

@@ -1,0 +1,101 @@
+//! The brokers whose clients wait for a pool of this host. Each idle slot is promised to one of them at once, with ROOM (rule Q1).
+//!
+//! A promise reserves nothing. It only keeps the broker from naming the slot twice while a client is on its way.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::Shared;
+use crate::protocol::limits::{PROMISES_PER_INTERVAL, WANTING_HOSTS_MAX};
+use crate::protocol::mesh::{Room, Want};
+use crate::protocol::message::Message;
+use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::{Moment, Peer};
+
+/// The connection of a broker, and when the entry expires.
+type Entry = (Peer, Moment);
+
+#[derive(Clone, Debug, Default)]
+struct Wanted {
+    /// The brokers take turns, and the first one is next.
+    brokers: VecDeque<Entry>,
+    /// One for each promised slot, the oldest first.
+    promises: VecDeque<Entry>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Wants(BTreeMap<String, Wanted>);
+
+impl Wants {
+    /// Whether clients of another host wait for this pool.
+    pub(super) fn has(&self, pool: &str) -> bool {
+        self.0.get(pool).is_some_and(|wanted| !wanted.brokers.is_empty())
+    }
+
+    /// Handles WANT for a pool that this host has.
+    pub(super) fn set(&mut self, shared: &Shared, from: Peer, want: &Want) {
+        let Wanted { brokers, promises } = self.0.entry(want.pool.clone()).or_default();
+        // The other broker repeats WANT each interval.
+        let until = shared.now + shared.config.interval * 3 / 2;
+        if !want.waits {
+            brokers.retain(|(broker, _)| *broker != from);
+            promises.retain(|(broker, _)| *broker != from);
+        } else if let Some(known) = brokers.iter_mut().find(|(broker, _)| *broker == from) {
+            known.1 = until;
+        } else if brokers.len() < WANTING_HOSTS_MAX {
+            brokers.push_back((from, until));
+        }
+    }
+
+    /// A client asks for this pool. It is the client of a promise, or takes the slot of one.
+    pub(super) fn on_client(&mut self, pool: &str) {
+        if let Some(wanted) = self.0.get_mut(pool) {
+            wanted.promises.pop_front();
+        }
+    }
+
+    /// Divides the idle slots of a pool that are not promised yet among the brokers that want them.
+    pub(super) fn promise(&mut self, shared: &mut Shared, pool: &str) {
+        let Some(Wanted { brokers, promises }) = self.0.get_mut(pool).filter(|_| !is_off(Rule::UntoldRoom)) else {
+            return;
+        };
+        let (now, config) = (shared.now, &shared.config);
+        let until = now + config.interval / PROMISES_PER_INTERVAL;
+        brokers.retain(|(_, until)| now < *until);
+        let idle = shared.registry.count_idle(now, pool, config.silence_max());
+        let mut free = idle.saturating_sub(promises.len());
+        let share = free.div_ceil(brokers.len().max(1));
+        while free > 0
+            && let Some((broker, _)) = brokers.front().copied()
+        {
+            let slots = share.min(free);
+            free -= slots;
+            brokers.rotate_left(1);
+            promises.extend(std::iter::repeat_n((broker, until), slots));
+            let (pool, slots) = (pool.to_owned(), slots as u32);
+            shared.send(broker, Message::Room(Room { pool, slots }));
+        }
+    }
+
+    /// Forgets the promises whose clients have not come. Returns their pools.
+    pub(super) fn expire_promises(&mut self, now: Moment) -> Vec<String> {
+        let mut pools = Vec::new();
+        for (pool, Wanted { promises, .. }) in &mut self.0 {
+            let over = promises.partition_point(|(_, until)| *until <= now);
+            promises.drain(..over);
+            pools.extend((over > 0).then(|| pool.clone()));
+        }
+        pools
+    }
+
+    /// Forgets the pools that no broker has asked for lately.
+    pub(super) fn expire(&mut self, now: Moment) {
+        self.0
+            .retain(|_, wanted| wanted.brokers.iter().any(|(_, until)| now < *until));
+    }
+
+    /// When the next promise expires.
+    pub(super) fn next_deadline(&self) -> Option<Moment> {
+        let oldest = self.0.values().filter_map(|wanted| wanted.promises.front());
+        oldest.map(|(_, until)| *until).min()
+    }
+}
