@@ -257,8 +257,10 @@ impl Session {
         self.phase = Phase::Asking(Asking::new(now, waited));
     }
 
-    /// The client waits in its listener, so its time counts as a wait in a queue.
+    /// The client waits in its listener, so its time counts as a wait in a queue. It joins the broker's queue with its first OPEN, because
+    /// the broker leases slots again right after a recall.
     pub const fn on_held(&mut self) {
+        self.selector.joins_queue = true;
         if let Phase::Asking(asking) = &mut self.phase {
             asking.was_queued = true;
         }

@@ -17,7 +17,7 @@ mod routing;
 mod slots;
 mod waiting;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::Shared;
@@ -39,6 +39,8 @@ pub(super) struct Leasing {
     ended_hits: EndedHits,
     recovery: Recovery,
     permits: Permits,
+    /// The ends that the broker has not confirmed yet, by the connection of their slot, with its pool.
+    unconfirmed_ends: BTreeMap<Peer, (String, HitKey)>,
     wants: Wants,
     is_stopping: bool,
 }

@@ -48,7 +48,7 @@ impl Leasing {
                 self.ended_hits.insert_end(shared.now, TTL, head.hit, end);
             }
             self.free_slot(shared, slot, head.hit);
-            shared.send(from, Message::Released(message::Released { hit: head.hit }));
+            self.confirm_end(shared, slot.0, (from, head.hit));
         }
         to
     }

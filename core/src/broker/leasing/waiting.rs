@@ -6,10 +6,10 @@ use crate::broker::ended_hits::Outcome;
 use crate::broker::queue::PendingOpen;
 use crate::protocol::limits::WAITING_PER_BROKER_MAX;
 use crate::protocol::mesh::{PoolNews, Room, Want};
-use crate::protocol::message::{Hint, Message, Open, Placement, RefusalReason};
+use crate::protocol::message::{Hint, Message, Open, Placement, RefusalReason, Released};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::time::{earliest, milliseconds};
-use crate::protocol::{HitKey, Moment, Peer};
+use crate::protocol::{HitKey, Member, Moment, Peer};
 
 impl Leasing {
     /// Handles the OPEN of a Hit that has no slot, and is not in the queue.
@@ -124,8 +124,21 @@ impl Leasing {
             let pending = PendingOpen::new(shared.now, queued.client, &open).with_ticket_of(&queued);
             self.lease(shared, slot, pending, open);
         }
+        for (slot, (_, hit)) in self.unconfirmed_ends.extract_if(.., |_, (of, _)| of == pool) {
+            shared.send(slot, Message::Released(Released { hit }));
+        }
         if !self.is_stopping {
             self.wants.promise(shared, pool);
+        }
+    }
+
+    /// Sends RELEASED to a slot of this worker. The slot then offers itself unless it has a new lease, so during a recall the message waits
+    /// for the leases. Otherwise a new page would pass the whole queue.
+    pub(super) fn confirm_end(&mut self, shared: &mut Shared, worker: Member, (slot, hit): (Peer, HitKey)) {
+        let pool = shared.registry.worker(worker).map(|worker| &worker.pool);
+        match pool.filter(|pool| self.permits.is_recalled(pool)) {
+            Some(pool) => _ = self.unconfirmed_ends.insert(slot, (pool.clone(), hit)),
+            None => shared.send(slot, Message::Released(Released { hit })),
         }
     }
 
