@@ -13,6 +13,7 @@ mod broadcasts;
 mod codec;
 mod hits;
 mod leadership;
+mod queues;
 mod recovery;
 mod scale;
 mod streams;

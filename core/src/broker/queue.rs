@@ -11,6 +11,7 @@ use super::owners::Owners;
 use crate::protocol::ids::Side;
 use crate::protocol::limits::{GONE_MAX, WAITING_LISTED_MAX};
 use crate::protocol::message::{Open, Packet, PoolQueue, Waiting};
+use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::time::milliseconds;
 use crate::protocol::{HitKey, Moment, Peer};
 
@@ -113,7 +114,8 @@ impl Line {
     /// Its place among the lines; `None`: the line is empty.
     fn place(&self, origin: &str) -> Option<Place> {
         let (ticket, _) = self.waiting.front()?;
-        Some((self.round, *ticket, origin.to_owned()))
+        let round = if is_off(Rule::NoTurns) { 0 } else { self.round };
+        Some((round, *ticket, origin.to_owned()))
     }
 
     /// How many of its clients get a slot before the client of another line with this round and ticket.

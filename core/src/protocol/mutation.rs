@@ -40,6 +40,8 @@ pub enum Rule {
     UntoldRoom,
     /// Q2: a listener goes on holding pages although another client waits.
     HoldsBesideOthers,
+    /// Q2: the client that has waited longest is next, even if its host has had the last turn.
+    NoTurns,
     /// Messages with an old attach number count.
     O8,
     /// A long computation counts as hung.

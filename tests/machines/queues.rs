@@ -1,0 +1,80 @@
+//! The simulator of queues: pages and shell clients keep one or two hosts under steady load, and a judge compares what happens with an
+//! ideal queue (rules Q1 and Q2). No message is lost, so the bounds are a few message delays. A worker may start late, or freeze.
+//!
+//! Brokers, slots, sessions and backlogs are the program's own state machines.
+
+mod brokers;
+mod clients;
+mod judge;
+mod listeners;
+mod plan;
+mod workers;
+mod world;
+
+use plan::Plan;
+use world::World;
+
+use crate::support::seeds::{BrokenPromise, Simulator, Summary};
+
+const SIMULATOR: Simulator = Simulator { name: "queues", run };
+
+fn run(seed: u64, is_traced: bool) -> Result<Summary, BrokenPromise> {
+    let plan = Plan::new(seed);
+    if is_traced {
+        println!("{plan:#?}");
+    }
+    World::new(plan, is_traced).run()
+}
+
+#[test]
+fn every_seed_keeps_slots_busy_and_clients_in_order() {
+    SIMULATOR.run_seeds(150);
+}
+
+#[test]
+fn a_seed_replays_identically() {
+    SIMULATOR.check_determinism(4);
+}
+
+/// These tests prove that each check can fail: if one rule is switched off, a seed breaks the promise that the rule serves.
+#[cfg(debug_assertions)]
+mod mutations {
+    use zhit_core::protocol::mutation::{Rule, switch_off};
+
+    use super::judge::{IN_ORDER, NOT_IDLE, TURNS};
+
+    const SEEDS: u64 = 150;
+
+    fn check(rule: Rule, promise: &str) {
+        switch_off(Some(rule));
+        let breaks = |seed| super::run(seed, false).is_err_and(|broken| broken.invariant == promise);
+        let is_noticed = (0..SEEDS).any(breaks);
+        switch_off(None);
+        assert!(is_noticed, "without {rule:?}, none of {SEEDS} seeds breaks {promise:?}");
+    }
+
+    #[test]
+    fn pages_that_are_held_beside_an_idle_slot_are_noticed() {
+        check(Rule::HoldsBesideRoom, NOT_IDLE);
+    }
+
+    #[test]
+    fn an_idle_slot_of_another_host_is_noticed() {
+        check(Rule::UntoldRoom, NOT_IDLE);
+    }
+
+    #[test]
+    fn pages_that_are_held_beside_other_clients_are_noticed() {
+        check(Rule::HoldsBesideOthers, IN_ORDER);
+    }
+
+    #[test]
+    fn a_starving_client_is_noticed() {
+        check(Rule::Starving, IN_ORDER);
+    }
+
+    #[test]
+    fn a_host_that_misses_its_turns_is_noticed() {
+        check(Rule::NoTurns, TURNS);
+    }
+}

@@ -1,0 +1,152 @@
+//! Shell clients, and the sessions of pages. Each client sends one request.
+
+use bytes::Bytes;
+use zhit_core::protocol::route::{Route, Routing};
+use zhit_core::protocol::{HitKey, Message, Moment};
+use zhit_core::session::{Config, Hosts, Outcome, Session};
+
+use super::judge::Ticket;
+use super::plan::{HOSTS, POOL, User};
+use super::world::{Event, Node, World};
+use crate::support::rng::Rng;
+use crate::support::seeds::{Verdict, require};
+
+/// One visit of a user.
+pub(super) struct Client {
+    pub(super) user: User,
+    /// `None`: it has not come yet.
+    came_at: Option<Moment>,
+    /// `None` while no broker is needed.
+    pub(super) session: Option<Session>,
+    /// How long its listener has held it.
+    pub(super) held_ms: Option<u32>,
+}
+
+pub(super) fn new_key(rng: &mut Rng) -> HitKey {
+    HitKey::from_bytes((u128::from(rng.next()) << 64 | u128::from(rng.next())).to_be_bytes())
+}
+
+impl World {
+    pub(super) fn plan_visit(&mut self, user: User, at: Moment) {
+        self.wake(Node::Client(self.clients.len()), at);
+        self.clients.push(Client {
+            user,
+            came_at: None,
+            session: None,
+            held_ms: None,
+        });
+    }
+
+    pub(super) fn come_again(&mut self, client: usize) {
+        let at = self.now + self.rng.micros(self.plan.pause_us.clone());
+        self.plan_visit(self.clients[client].user, at);
+    }
+
+    pub(super) fn ticket(&self, client: usize) -> Ticket {
+        (self.clients[client].came_at.expect("the client has come"), client)
+    }
+
+    pub(super) fn on_served(&mut self, client: usize, how: &'static str) {
+        let (host, ticket) = (self.clients[client].user.host, self.ticket(client));
+        if self.judge.on_served(self.now, host, ticket) {
+            self.note(client, how);
+        }
+    }
+
+    pub(super) fn turn_client(&mut self, client: usize, event: Event) -> Verdict {
+        let User { host, listener } = self.clients[client].user;
+        if self.clients[client].came_at.is_none() {
+            self.clients[client].came_at = Some(self.now);
+            self.judge.on_client_came(host, self.ticket(client));
+            self.note(client, if listener.is_some() { "pages" } else { "shell clients" });
+            match listener {
+                Some(listener) => return self.on_page_came(listener, client),
+                None => self.open_session(client),
+            }
+        }
+        let message = match event {
+            Event::Message(from, message) => Some((from, *message)),
+            _ => None,
+        };
+        self.turn_session(client, message)?;
+        listener.map_or(Ok(()), |listener| self.serve_backlog(listener))
+    }
+
+    /// The session counts the client's wait from when it has come.
+    pub(super) fn open_session(&mut self, client: usize) {
+        let User { host, listener } = self.clients[client].user;
+        let others = HOSTS[..self.plan.hosts].iter().filter(|other| **other != HOSTS[host]);
+        let config = Config {
+            pool: POOL.to_owned(),
+            routing: Routing::Broker,
+            hosts: Hosts {
+                here: HOSTS[host].to_owned(),
+                others: others.map(|other| (*other).to_owned()).collect(),
+                ..Hosts::default()
+            },
+            listener: listener.map_or(0, |listener| listener as u64 + 1),
+            ..Config::default()
+        };
+        let key = new_key(&mut self.rng);
+        self.hits.insert(key, client);
+        let mut session = Session::open(self.ticket(client).0, key, config);
+        if self.clients[client].held_ms.is_some() {
+            session.on_held();
+        }
+        self.clients[client].session = Some(session);
+    }
+
+    pub(super) fn turn_session(&mut self, client: usize, message: Option<(Node, Message)>) -> Verdict {
+        let (now, mut out) = (self.now, Vec::new());
+        if let Some((from, Message::Placement(placement))) = &message
+            && placement.refusal.is_some()
+            && *from != Node::Broker(self.clients[client].user.host)
+        {
+            self.judge.on_slot_missed(now, self.ticket(client));
+            self.note(client, "refusals of the other host");
+        }
+        let Client { user, session, .. } = &mut self.clients[client];
+        let (user, Some(session)) = (*user, session) else {
+            return Ok(());
+        };
+        let broker = |host: Option<&str>| Node::Broker(host.map_or(user.host, |_| 1 - user.host));
+        // A client ignores the hosts that it has asked before.
+        if let Some((_, message)) = message.filter(|(from, _)| *from == broker(session.host())) {
+            session.on_message(now, Route::Broker, message, &mut out);
+        }
+        let is_passed = user.listener.is_some() && session.is_open() && session.host().is_none();
+        // A listener reads the request only after the page has got a slot.
+        if (user.listener.is_none() || session.is_open()) && !is_passed && !session.is_complete() {
+            session.write(now, Bytes::from_static(b"x"), true);
+            session.complete();
+        }
+        while let Some(piece) = session.next_reply() {
+            session.consumed(piece.bytes.len() as u64, piece.end.is_some());
+        }
+        session.on_tick(now, &mut out);
+        let (me, to) = (
+            user.listener.map_or(Node::Client(client), Node::Listener),
+            broker(session.host()),
+        );
+        let (farewell, outcome) = (session.take_farewell(), session.outcome().cloned());
+        if let Some(at) = session.next_deadline() {
+            self.wake(Node::Client(client), at);
+        }
+        if let Some((host, messages)) = farewell {
+            let left = broker(host.as_deref());
+            messages.into_iter().for_each(|message| self.send(me, left, message));
+        }
+        out.into_iter().for_each(|(_, message)| self.send(me, to, message));
+        if outcome.is_some() {
+            self.clients[client].session = None;
+            self.come_again(client);
+        }
+        if let Some(listener) = user.listener {
+            self.after_session(listener, client);
+        }
+        let is_well = outcome.as_ref().is_none_or(|outcome| *outcome == Outcome::Done);
+        require(is_well, "each client gets its reply", || {
+            format!("client {client}: {outcome:?}")
+        })
+    }
+}

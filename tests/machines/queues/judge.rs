@@ -1,0 +1,140 @@
+//! Compares the run with an ideal queue. The judge only learns when clients come, and when slots begin, decline and end Hits.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use zhit_core::protocol::Moment;
+
+use super::plan::{DELAY_US, KNOWN_WITHIN, Plan};
+use crate::support::seeds::{Verdict, require};
+
+pub(super) const NOT_IDLE: &str = "Q1: no slot stays idle while a client waits";
+pub(super) const IN_ORDER: &str = "Q2: the clients of a host get slots in their order";
+pub(super) const TURNS: &str = "Q2: hosts take turns";
+
+/// The message delays that both rules allow, besides one round trip for each slot.
+const DELAYS: u64 = 12;
+
+/// A client has come at this time, and has this number.
+pub(super) type Ticket = (Moment, usize);
+
+/// A client that must have a slot soon, because another one has got a slot before it.
+struct Debt {
+    due_at: Moment,
+    host: usize,
+    client: Ticket,
+    promise: &'static str,
+    overtaker: Ticket,
+}
+
+pub(super) struct Judge {
+    /// Events that are closer than this count as simultaneous.
+    bound: Duration,
+    has_one_queue: bool,
+    /// Until the broker of a queue knows of a worker, new clients can get its slots before those in the queue.
+    surprise_at: Option<Moment>,
+    /// The clients of each host that have no slot.
+    waiting: [BTreeSet<Ticket>; 2],
+    /// The slots that could serve a client, and since when.
+    idle: BTreeMap<usize, Moment>,
+    /// How many slots the other host has got since the last turn of each host.
+    missed_turns: [u32; 2],
+    debts: VecDeque<Debt>,
+    /// When each client has last found its slot taken.
+    missed_at: BTreeMap<Ticket, Moment>,
+}
+
+impl Judge {
+    pub(super) fn new(plan: &Plan) -> Self {
+        let slots: u64 = plan.workers.iter().map(|worker| u64::from(worker.slots)).sum();
+        Self {
+            bound: Duration::from_micros(DELAY_US.end * (DELAYS + 2 * slots)),
+            has_one_queue: plan.has_one_queue(),
+            surprise_at: plan.surprise_at(),
+            waiting: Default::default(),
+            idle: BTreeMap::new(),
+            missed_turns: [0; 2],
+            debts: VecDeque::new(),
+            missed_at: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn on_client_came(&mut self, host: usize, client: Ticket) {
+        self.waiting[host].insert(client);
+    }
+
+    /// A client has got a slot. If that slot is frozen, the client stays there. Returns false if the judge knows that already.
+    pub(super) fn on_served(&mut self, now: Moment, host: usize, client: Ticket) -> bool {
+        if !self.waiting[host].remove(&client) {
+            return false;
+        }
+        if self
+            .surprise_at
+            .is_some_and(|at| (at..at + KNOWN_WITHIN).contains(&now))
+        {
+            self.missed_turns = [0; 2];
+            return true;
+        }
+        let (bound, other) = (self.bound, 1 - host);
+        let mut owe = |host, earlier: &Ticket, promise| {
+            self.debts.push_back(Debt {
+                due_at: now + bound,
+                host,
+                client: *earlier,
+                promise,
+                overtaker: client,
+            });
+        };
+        for earlier in self.waiting[host].range(..(client.0.before(bound), 0)) {
+            owe(host, earlier, IN_ORDER);
+        }
+        self.missed_turns[host] = 0;
+        let first = self.waiting[other].first();
+        if let Some(first) = first.filter(|(since, _)| self.has_one_queue && now.since(*since) > bound) {
+            self.missed_turns[other] += 1;
+            // Two leases can arrive in the wrong order.
+            if self.missed_turns[other] > 2 {
+                owe(other, first, TURNS);
+            }
+        }
+        true
+    }
+
+    /// The slot that a broker has chosen for this client has taken another one meanwhile. Later clients that are on their way to other
+    /// slots at this time pass the client, but no others.
+    pub(super) fn on_slot_missed(&mut self, now: Moment, client: Ticket) {
+        self.missed_at.insert(client, now);
+    }
+
+    /// A slot is idle from this time on; `None`: it is busy or frozen.
+    pub(super) fn set_idle(&mut self, slot: usize, since: Option<Moment>) {
+        match since {
+            Some(since) => _ = self.idle.entry(slot).or_insert(since),
+            None => _ = self.idle.remove(&slot),
+        }
+    }
+
+    /// Checks the time until `now`, in which nothing has happened.
+    pub(super) fn check(&mut self, now: Moment) -> Verdict {
+        while let Some(debt) = self.debts.pop_front_if(|debt| debt.due_at < now) {
+            let missed_at = self.missed_at.get(&debt.client);
+            let was_away = missed_at.is_some_and(|at| debt.due_at.since(*at) <= self.bound * 2);
+            require(
+                was_away || !self.waiting[debt.host].contains(&debt.client),
+                debt.promise,
+                || {
+                    let Debt { client, overtaker, .. } = debt;
+                    format!("{client:?} still waits at {now:?}, although {overtaker:?} has a slot")
+                },
+            )?;
+        }
+        let client = self.waiting.iter().filter_map(BTreeSet::first).min();
+        let slot = self.idle.iter().min_by_key(|(_, since)| **since);
+        let Some((client, (slot, since))) = client.zip(slot) else {
+            return Ok(());
+        };
+        require(now.since(client.0.max(*since)) <= self.bound, NOT_IDLE, || {
+            format!("{client:?} still waits at {now:?}, and slot {slot} is idle since {since:?}")
+        })
+    }
+}

@@ -1,0 +1,114 @@
+//! The loop of a listener. Its [`Backlog`] decides whether a page takes an offer, is held, or asks the broker.
+
+use zhit_core::backlog::{Backlog, Standing, Turn};
+use zhit_core::protocol::limits::OFFER_MAX;
+use zhit_core::protocol::message::Opened;
+use zhit_core::protocol::time::milliseconds;
+use zhit_core::protocol::{Message, Moment};
+
+use super::judge::Ticket;
+use super::world::{Event, Node, World};
+use crate::support::seeds::Verdict;
+
+#[derive(Default)]
+pub(super) struct Listener {
+    backlog: Backlog<Ticket>,
+    /// The offers of slots, the newest last, and when they have arrived.
+    offers: Vec<(Moment, Opened)>,
+}
+
+impl Listener {
+    fn has_offer(&mut self, now: Moment) -> bool {
+        self.offers.retain(|(at, _)| now.since(*at) < OFFER_MAX);
+        !self.offers.is_empty()
+    }
+}
+
+impl World {
+    pub(super) fn on_page_came(&mut self, listener: usize, page: usize) -> Verdict {
+        let (ticket, node) = (self.ticket(page), &mut self.listeners[listener]);
+        let has_offer = node.has_offer(self.now);
+        if let Some(turn) = node.backlog.arrival(self.now, has_offer) {
+            self.take_turn(listener, page, turn)?;
+        } else {
+            node.backlog.set(ticket, Standing::Held);
+            self.note(page, "pages held");
+        }
+        self.serve_backlog(listener)
+    }
+
+    pub(super) fn turn_listener(&mut self, listener: usize, event: Event) -> Verdict {
+        let Event::Message(from, message) = event else {
+            return self.serve_backlog(listener);
+        };
+        let node = &mut self.listeners[listener];
+        match *message {
+            Message::Opened(opened) if opened.offer.is_some() => {
+                node.offers.retain(|(_, earlier)| earlier.slot != opened.slot);
+                node.offers.push((self.now, opened));
+            }
+            Message::Recall(recall) => {
+                node.backlog.on_recall();
+                self.serve_backlog(listener)?;
+                self.send(Node::Listener(listener), from, Message::Recall(recall));
+            }
+            message => {
+                if let Some(&page) = self.hits.get(&message.head().hit) {
+                    let is_permit = matches!(&message, Message::Placement(placement) if placement.may_hold);
+                    if is_permit && self.clients[page].session.is_some() {
+                        node.backlog.on_permit(self.now);
+                    }
+                    self.turn_session(page, Some((from, message)))?;
+                }
+            }
+        }
+        self.serve_backlog(listener)
+    }
+
+    pub(super) fn serve_backlog(&mut self, listener: usize) -> Verdict {
+        loop {
+            let node = &mut self.listeners[listener];
+            let has_offer = node.has_offer(self.now);
+            let Some(((came_at, page), turn)) = node.backlog.next(self.now, has_offer) else {
+                break;
+            };
+            self.clients[page].held_ms = Some(milliseconds(self.now.since(came_at)));
+            self.take_turn(listener, page, turn)?;
+        }
+        if let Some(at) = self.listeners[listener].backlog.next_deadline() {
+            self.wake(Node::Listener(listener), at);
+        }
+        Ok(())
+    }
+
+    fn take_turn(&mut self, listener: usize, page: usize, turn: Turn) -> Verdict {
+        while turn == Turn::Offer
+            && let Some((_, offer)) = self.listeners[listener].offers.pop()
+        {
+            if self.pass(listener, page, offer.slot, offer.hit) {
+                self.after_session(listener, page);
+                return Ok(());
+            }
+        }
+        self.open_session(page);
+        self.turn_session(page, None)
+    }
+
+    /// Passes a page to its slot if that is on this host, and tells the backlog where the page stands.
+    pub(super) fn after_session(&mut self, listener: usize, page: usize) {
+        let standing = match &self.clients[page].session {
+            Some(session) if !session.is_open() => Standing::Asking {
+                was_queued: session.was_queued(),
+            },
+            Some(session) if session.host().is_none() => {
+                let (slot, key) = (*session.slot().expect("an open Hit has a slot").1, session.key());
+                self.listeners[listener].offers.retain(|(_, offer)| offer.slot != slot);
+                self.pass(listener, page, slot, key);
+                Standing::Gone
+            }
+            _ => Standing::Gone,
+        };
+        let ticket = self.ticket(page);
+        self.listeners[listener].backlog.set(ticket, standing);
+    }
+}

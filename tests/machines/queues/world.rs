@@ -1,0 +1,189 @@
+//! The clock and the network. Messages keep their order between two processes, and none is lost.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use zhit_core::broker::Machine;
+use zhit_core::protocol::{HitKey, Message, Moment, Peer};
+
+use super::clients::Client;
+use super::judge::Judge;
+use super::listeners::Listener;
+use super::plan::{DELAY_US, END, LOAD_FROM, Plan, START};
+use super::workers::SlotNode;
+use super::{brokers, workers};
+use crate::support::rng::{Rng, mix};
+use crate::support::seeds::{BrokenPromise, Summary, Tally, Verdict};
+
+/// A process or a thread.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Node {
+    Broker(usize),
+    /// The control thread of a worker.
+    Worker(usize),
+    Slot(usize),
+    Listener(usize),
+    /// The process of a shell client. A page has only its alarm here; its listener sends and receives for it.
+    Client(usize),
+}
+
+impl Node {
+    /// Its connection to a broker.
+    pub(super) fn peer(self) -> Peer {
+        let (kind, number) = match self {
+            Self::Broker(number) => (0, number),
+            Self::Worker(number) => (1, number),
+            Self::Slot(number) => (2, number),
+            Self::Listener(number) => (3, number),
+            Self::Client(number) => (4, number),
+        };
+        Peer::from_routing_id(&[kind, (number >> 8) as u8, number as u8]).expect("a short id")
+    }
+
+    pub(super) fn of(peer: Peer) -> Self {
+        let id = peer.routing_id();
+        let kind = [Self::Broker, Self::Worker, Self::Slot, Self::Listener, Self::Client][usize::from(id[0])];
+        kind(usize::from(u16::from_be_bytes([id[1], id[2]])))
+    }
+}
+
+#[derive(Debug)]
+pub(super) enum Event {
+    Message(Node, Box<Message>),
+    /// A message of another host's broker, on the connection that the receiver has made.
+    Answer(usize, Box<Message>),
+    Alarm,
+}
+
+pub(super) struct World {
+    pub(super) plan: Plan,
+    pub(super) now: Moment,
+    pub(super) rng: Rng,
+    pub(super) judge: Judge,
+    pub(super) brokers: Vec<Machine>,
+    pub(super) slots: Vec<SlotNode>,
+    pub(super) listeners: Vec<Listener>,
+    pub(super) clients: Vec<Client>,
+    /// The client of each Hit.
+    pub(super) hits: BTreeMap<HitKey, usize>,
+    agenda: Agenda,
+    tally: BTreeMap<&'static str, u64>,
+    is_traced: bool,
+}
+
+#[derive(Default)]
+struct Agenda {
+    events: BTreeMap<(Moment, u64), (Node, Event)>,
+    count: u64,
+    alarms: BTreeMap<Node, Moment>,
+    /// When the last message between two nodes arrives.
+    arrivals: BTreeMap<(Node, Node), Moment>,
+}
+
+impl Agenda {
+    fn push(&mut self, at: Moment, node: Node, event: Event) {
+        self.count += 1;
+        self.events.insert((at, self.count), (node, event));
+    }
+}
+
+impl World {
+    pub(super) fn new(plan: Plan, is_traced: bool) -> Self {
+        Self {
+            now: START,
+            rng: Rng::of([plan.seed, 6, 9]),
+            judge: Judge::new(&plan),
+            brokers: (0..plan.hosts).map(|host| brokers::start(host, plan.hosts)).collect(),
+            slots: workers::slots(&plan),
+            listeners: (0..Plan::LISTENERS).map(|_| Listener::default()).collect(),
+            clients: Vec::new(),
+            hits: BTreeMap::new(),
+            agenda: Agenda::default(),
+            tally: BTreeMap::new(),
+            is_traced,
+            plan,
+        }
+    }
+
+    pub(super) fn run(mut self) -> Result<Summary, BrokenPromise> {
+        (0..self.plan.hosts).for_each(|host| self.wake(Node::Broker(host), START));
+        self.start_workers();
+        for user in self.plan.users.clone() {
+            let at = LOAD_FROM + self.rng.millis(0..200);
+            self.plan_visit(user, at);
+        }
+        let mut hash = 0;
+        while let Some(((at, number), (node, event))) = self.agenda.events.pop_first()
+            && at < END
+        {
+            self.judge.check(at)?;
+            (self.now, hash) = (at, mix(hash ^ at.as_micros() ^ number));
+            self.happen(node, event)?;
+        }
+        let tally = self.tally.into_iter().map(|(what, times)| (what.to_owned(), times));
+        let tally = tally.collect::<Tally>();
+        Ok(Summary { tally, hash })
+    }
+
+    fn happen(&mut self, node: Node, event: Event) -> Verdict {
+        if let Some(thaws_at) = self.frozen_until(node) {
+            self.on_frozen(node, &event);
+            if matches!(event, Event::Alarm) {
+                self.agenda.alarms.remove(&node);
+                self.wake(node, thaws_at);
+            } else {
+                self.agenda.push(thaws_at, node, event);
+            }
+            return Ok(());
+        }
+        if matches!(event, Event::Alarm) {
+            if self.agenda.alarms.get(&node) != Some(&self.now) {
+                return Ok(());
+            }
+            self.agenda.alarms.remove(&node);
+        } else if self.is_traced {
+            println!("{:?} {node:?}: {event:?}", self.now);
+        }
+        match node {
+            Node::Broker(host) => self.turn_broker(host, event),
+            Node::Worker(worker) => self.turn_worker(worker, &event),
+            Node::Slot(slot) => self.turn_slot(slot, event),
+            Node::Listener(listener) => return self.turn_listener(listener, event),
+            Node::Client(client) => return self.turn_client(client, event),
+        }
+        Ok(())
+    }
+
+    /// When a message arrives that is sent now.
+    pub(super) fn arrival(&mut self, from: Node, to: Node) -> Moment {
+        let last = self.agenda.arrivals.entry((from, to)).or_default();
+        *last = (self.now + self.rng.micros(DELAY_US)).max(*last);
+        *last
+    }
+
+    pub(super) fn post(&mut self, from: Node, to: Node, event: Event) {
+        let at = self.arrival(from, to);
+        self.agenda.push(at, to, event);
+    }
+
+    pub(super) fn send(&mut self, from: Node, to: Node, message: Message) {
+        self.post(from, to, Event::Message(from, Box::new(message)));
+    }
+
+    /// Gives a node a turn at this time, unless it has an earlier one.
+    pub(super) fn wake(&mut self, node: Node, at: Moment) {
+        let at = at.max(self.now + Duration::from_micros(1));
+        if self.agenda.alarms.get(&node).is_none_or(|earlier| at < *earlier) {
+            self.agenda.alarms.insert(node, at);
+            self.agenda.push(at, node, Event::Alarm);
+        }
+    }
+
+    /// Counts and traces what has happened to a client.
+    pub(super) fn note(&mut self, client: usize, what: &'static str) {
+        *self.tally.entry(what).or_default() += 1;
+        if self.is_traced {
+            println!("{:?} client {client}: {what}", self.now);
+        }
+    }
+}
