@@ -10,6 +10,7 @@ mod idle;
 mod issuer_cost;
 mod members;
 mod table;
+mod waiting;
 mod world;
 
 use std::time::Duration;

@@ -57,7 +57,7 @@ const fn turn_of(other: usize, turns: u32) -> u32 {
 }
 
 /// Connects the broker to all others, as if the cluster had run for a long time. Returns the NEWS of a broker.
-fn connect_all(machine: &mut Machine, began: Moment, hosts: usize) -> Message {
+pub(crate) fn connect_all(machine: &mut Machine, began: Moment, hosts: usize) -> Message {
     let turns = TURNS * (news_interval(hosts).as_secs() / INTERVAL.as_secs()) as u32;
     let mut news = None;
     machine.set_other_hosts(began, greeting(0, hosts).layout, (1..hosts).map(host_name));

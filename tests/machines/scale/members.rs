@@ -83,16 +83,16 @@ pub(crate) fn broker(now: Moment, host: usize, workers: u32) -> Machine {
     };
     broker.recover(now, &found, &mut Vec::new());
     for worker in 1..=workers {
-        broker.on_message(now, worker_peer(worker), register(worker), &mut Vec::new());
+        broker.on_message(now, worker_peer(worker), register(worker, 0), &mut Vec::new());
     }
     broker
 }
 
-fn register(worker: u32) -> Message {
+fn register(worker: u32, number: u32) -> Message {
     Message::Register(Register {
         slot: SlotId {
             worker: WorkerId(worker),
-            number: 0,
+            number,
         },
         incarnation: member(worker).incarnation,
         pid: 1,
@@ -108,7 +108,15 @@ fn register(worker: u32) -> Message {
 /// Sends the heartbeats of all workers to the broker. They do not count, because they stay on their host.
 pub(crate) fn register_all(broker: &mut Machine, now: Moment, workers: u32) {
     for worker in 1..=workers {
-        broker.on_message(now, worker_peer(worker), register(worker), &mut Vec::new());
+        broker.on_message(now, worker_peer(worker), register(worker, 0), &mut Vec::new());
+    }
+}
+
+/// Registers the slot of each worker.
+pub(crate) fn register_slots(broker: &mut Machine, now: Moment, workers: u32) {
+    for worker in 1..=workers {
+        let from = peer(2 * FIRST_WORKER + u64::from(worker));
+        broker.on_message(now, from, register(worker, 1), &mut Vec::new());
     }
 }
 
