@@ -49,6 +49,7 @@ mod mesh;
 mod metrics;
 mod other_hosts;
 mod ping;
+mod queues;
 mod requests;
 mod serve;
 mod service;

@@ -1,0 +1,64 @@
+//! Rules Q1 and Q2 under steady load. `tests/machines/queues.rs` checks their bounds; this test only counts pages.
+
+use std::sync::Mutex;
+
+use rustix::process::Signal;
+
+use crate::support::cluster::Cluster;
+use crate::support::site::{Client, listen, text};
+
+/// The socket of each user; `None`: the user runs `zhit client`.
+const USERS: [Option<&str>; 16] = {
+    let mut users = [Some("first"); 16];
+    (users[0], users[1], users[2], users[3]) = (None, None, Some("second"), Some("second"));
+    users
+};
+
+const PAGES: usize = 192;
+
+/// Each user comes again after each reply. An ideal queue gives each user as many pages as the others, and each host half of them.
+#[test(alone)]
+fn all_users_and_both_hosts_get_their_share_of_the_pages() {
+    let mut cluster = Cluster::new(&["alpha", "beta"]);
+    let script = "sleep 0.06; echo $ZHIT_HOST";
+    for host in &mut cluster.hosts {
+        host.start_worker(&["--grace", "0s", "--slots", "2", "--", "sh", "-c", script]);
+        host.wait_for_slots(2);
+    }
+    cluster.wait_until_connected();
+    let alpha = &cluster.hosts[0];
+    let listeners = ["first", "second"].map(|name| listen(alpha, name, &["--wait", "1h"]));
+    let visit = |socket: Option<&str>| match socket {
+        Some(name) => text(Client::connect(&alpha.room().join(name)).ask(b"x")),
+        None => alpha.patient_client(&["x"]).run().code(0).text(),
+    };
+    // The user and the host of each page.
+    let pages = Mutex::new(Vec::new());
+    std::thread::scope(|scope| {
+        for (user, socket) in USERS.into_iter().enumerate() {
+            let (pages, visit) = (&pages, &visit);
+            scope.spawn(move || {
+                while pages.lock().unwrap().len() < PAGES {
+                    let reply = visit(socket);
+                    pages.lock().unwrap().push((user, reply));
+                }
+            });
+        }
+    });
+    let pages = pages.into_inner().unwrap();
+    let of_user = |user| pages.iter().filter(|(one, _)| *one == user).count();
+    let of_users: Vec<usize> = (0..USERS.len()).map(of_user).collect();
+    let of_hosts = ["alpha", "beta"].map(|host| pages.iter().filter(|(_, reply)| reply.trim_end() == host).count());
+    let counts = format!("pages of the users: {of_users:?}; of the hosts: {of_hosts:?}");
+    println!("{counts}");
+    assert!(of_hosts.iter().all(|count| *count >= PAGES / 3), "{counts}");
+    let share = PAGES / USERS.len();
+    assert!(
+        of_users.iter().all(|count| (share / 2..=share * 2).contains(count)),
+        "{counts}"
+    );
+    for listener in listeners {
+        listener.end_by(Signal::TERM).code(0);
+    }
+    cluster.stop();
+}
