@@ -1,4 +1,4 @@
-/* Generated from the files in libraries/c/source/ by libraries/c/join. Edit those files, not this one. */
+/* In zhit's repository, edit the files in libraries/c/source/. libraries/join writes zhit.h from them. */
 
 /*
  * zhit.h: a client and a server of zhit, in C99 or C++. Copy this file into your program.

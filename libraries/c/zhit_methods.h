@@ -1,4 +1,4 @@
-/* Generated from the files in libraries/c/source/methods/ by libraries/c/join. Edit those files, not this one. */
+/* In zhit's repository, edit the files in libraries/c/source/methods/. libraries/join writes zhit_methods.h from them. */
 
 /*
  * zhit_methods.h: a server of zhit with named methods, in C99 or C++. Copy this file and zhit.h into your program.

@@ -1,4 +1,5 @@
 // The client of zhit for Java 11 or later. Copy this file into your project, and add a line with your package if you use one.
+// In zhit's repository, edit the files in libraries/java/source/. libraries/join writes Zhit.java from them.
 
 import java.io.BufferedInputStream;
 import java.io.ByteArrayInputStream;

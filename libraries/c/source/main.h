@@ -1,3 +1,5 @@
+/* In zhit's repository, edit the files in libraries/c/source/. libraries/join writes zhit.h from them. */
+
 /*
  * zhit.h: a client and a server of zhit, in C99 or C++. Copy this file into your program.
  * On Linux, compile with -pthread. On Windows, link with -lws2_32.

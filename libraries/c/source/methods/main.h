@@ -1,3 +1,5 @@
+/* In zhit's repository, edit the files in libraries/c/source/methods/. libraries/join writes zhit_methods.h from them. */
+
 /*
  * zhit_methods.h: a server of zhit with named methods, in C99 or C++. Copy this file and zhit.h into your program.
  * On Linux, compile with -pthread. On Windows, link with -lws2_32.

@@ -1,0 +1,36 @@
+/// <summary>
+/// Ends the Hit like <see cref="Dispose"/>, as a success. After <see cref="Open"/>, it throws the error of the class's <c>close</c> or
+/// <c>__exit__</c>.
+/// </summary>
+public void Close()
+{
+    EndAsync(true, false).GetAwaiter().GetResult();
+}
+
+/// <summary>Like <see cref="Close"/>, but blocks no thread.</summary>
+/// <returns>A task that ends when the connection is closed.</returns>
+public Task CloseAsync()
+{
+    return EndAsync(true, true);
+}
+
+/// <summary>
+/// Ends the Hit, and frees its slot. With a ttl, the Hit waits for the next page instead. A request that still runs gets <see cref="Lost"/>.
+/// </summary>
+/// <remarks>
+/// After <see cref="Open"/>, it waits for the class's <c>close</c>, and ignores its error. It cannot know whether the page has
+/// succeeded, so <c>__exit__</c> gets an exception unless <see cref="Close"/> came first.
+/// </remarks>
+public void Dispose()
+{
+    EndAsync(false, false).GetAwaiter().GetResult();
+}
+
+#if NET
+/// <summary>Like <see cref="Dispose"/>, but blocks no thread.</summary>
+/// <returns>A task that ends when the connection is closed.</returns>
+public ValueTask DisposeAsync()
+{
+    return new ValueTask(EndAsync(false, true));
+}
+#endif

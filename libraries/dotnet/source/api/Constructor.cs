@@ -1,0 +1,76 @@
+private readonly string _addressList;
+private readonly byte[] _options;
+private readonly bool _keepsSession;
+private readonly bool _endsSession;
+private readonly Credentials _credentials;
+private readonly TimeSpan? _deadline;
+private readonly SemaphoreSlim _turn = new SemaphoreSlim(1);
+private readonly TaskCompletionSource<bool> _aborted = new TaskCompletionSource<bool>(TaskCreationOptions.RunContinuationsAsynchronously);
+private readonly Releases _released = new Releases();
+private Queue<Address> _addresses;
+private volatile bool _mustClose;
+private volatile Connection _connection;
+private volatile string _abortReason;
+private long _asked;
+private Exception _over;
+
+/// <summary>Prepares a Hit. It connects and takes a slot at its first request.</summary>
+/// <param name="addresses">
+/// <c>tcp://HOST:PORT</c>, <c>tls://HOST:PORT</c> or paths of Unix sockets, with commas between them. If a listener is unreachable or
+/// busy, the client tries the next one.
+/// </param>
+/// <param name="options">Options as text, one <c>key=value</c> on each line. Never put a visitor's text here: it could add options.</param>
+/// <param name="certificate">The client's certificate with its key. For a chain, use <paramref name="credentials"/>.</param>
+/// <param name="ca">The only CA that the client trusts. For several CAs, use <paramref name="credentials"/>.</param>
+/// <param name="label">Names the Hit in logs. It may be any text, such as the path of the page.</param>
+/// <param name="pool">The pool, unless the listener has a <c>--pool</c>.</param>
+/// <param name="ttl">Keeps the Hit for this long after this page, so that another page can continue it with its <see cref="Key"/>.</param>
+/// <param name="hit">Continues the Hit with this key. Without <paramref name="ttl"/>, that Hit ends with this page.</param>
+/// <param name="wait">How long to wait for a slot.</param>
+/// <param name="timeout">Lets each request fail with the code 124 if it takes longer. The Hit goes on.</param>
+/// <param name="credentials">The certificates for TLS, instead of <paramref name="certificate"/> and <paramref name="ca"/>.</param>
+/// <param name="deadline">
+/// Ends the Hit if a request takes longer, including its wait for a slot. The client itself measures this time, so it also works if the
+/// listener's host has died.
+/// </param>
+/// <exception cref="ArgumentException">An option is invalid.</exception>
+public Zhit(
+    string addresses,
+    string options = "",
+    X509Certificate2 certificate = null,
+    X509Certificate2 ca = null,
+    string label = null,
+    string pool = null,
+    Duration ttl = default(Duration),
+    string hit = null,
+    Duration wait = default(Duration),
+    Duration timeout = default(Duration),
+    Credentials credentials = null,
+    TimeSpan? deadline = null)
+{
+    if (credentials != null && (certificate != null || ca != null))
+    {
+        throw new ArgumentException("cannot use the option credentials together with certificate or ca: remove one of them");
+    }
+
+    if (deadline < TimeSpan.Zero || deadline > TimeSpan.FromMilliseconds(int.MaxValue))
+    {
+        throw new ArgumentException("cannot use the option deadline: it must be 0 to 2147483647 ms; use null for no limit", "deadline");
+    }
+
+    var text = options + Option("label", Clean(label)) + Option("pool", pool) + Option("ttl", ttl) + Option("hit", hit)
+        + Option("wait", wait) + Option("timeout", timeout);
+    _addressList = NotNull(addresses, "addresses");
+    _options = Encoding.UTF8.GetBytes(text.TrimStart('\n'));
+    _keepsSession = ("\n" + text).Contains("\nttl=");
+    _endsSession = ("\n" + text).Contains("\nhit=") && !_keepsSession;
+    _credentials = credentials ?? new Credentials(certificate, null, ca == null ? null : new X509Certificate2Collection(ca));
+    _deadline = deadline;
+    if (_options.Length > MaxControlBytes)
+    {
+        throw new ArgumentException("cannot use the options: they have " + _options.Length + " bytes, and the limit is " + MaxControlBytes);
+    }
+}
+
+/// <summary>The key that lets another page continue this Hit. It is null until the first reply, and without a ttl.</summary>
+public string Key;

@@ -1,0 +1,112 @@
+/// <summary>The base class of <see cref="Failed"/>, <see cref="Busy"/> and <see cref="Lost"/>.</summary>
+public abstract class ZhitException : Exception
+{
+    internal ZhitException(int code, string reason)
+        : base(reason)
+    {
+        Code = code;
+    }
+
+    /// <summary>The code of the server or of zhit. Codes from 2³¹ appear as negative numbers.</summary>
+    public int Code;
+
+    /// <summary>Gets what has happened, for people.</summary>
+    public string Reason
+    {
+        get { return Message; }
+    }
+}
+
+/// <summary>This request has failed. The Hit goes on. The code 124 means that the timeout has passed.</summary>
+public class Failed : ZhitException
+{
+    /// <summary>Creates the exception.</summary>
+    /// <param name="code">The code of the server or of zhit.</param>
+    /// <param name="reason">The message.</param>
+    public Failed(int code, string reason)
+        : base(code, reason)
+    {
+    }
+}
+
+/// <summary>No slot was free in time (code 5), or the listener found no broker (4). Nothing ran, so you may try again on a new Hit.</summary>
+public class Busy : ZhitException
+{
+    /// <summary>Creates the exception with the code 5.</summary>
+    /// <param name="reason">The message.</param>
+    public Busy(string reason)
+        : this(NoSlot, reason)
+    {
+    }
+
+    /// <summary>Creates the exception.</summary>
+    /// <param name="code">The code of zhit.</param>
+    /// <param name="reason">The message.</param>
+    public Busy(int code, string reason)
+        : base(code, reason)
+    {
+    }
+}
+
+/// <summary>The Hit has ended. Its requests are numbered from 1. You may send those after <see cref="MayHaveRun"/> again on a new Hit.</summary>
+public class Lost : ZhitException
+{
+    /// <summary>Creates the exception with the code 6, for a connection that has failed.</summary>
+    /// <param name="reason">The message.</param>
+    public Lost(string reason)
+        : this(ConnectionFailed, reason, 0, 0)
+    {
+    }
+
+    /// <summary>Creates the exception.</summary>
+    /// <param name="code">The code of zhit.</param>
+    /// <param name="reason">The message.</param>
+    /// <param name="answered">The last request with a reply.</param>
+    /// <param name="mayHaveRun">The last request that may have run.</param>
+    public Lost(int code, string reason, long answered, long mayHaveRun)
+        : base(code, reason)
+    {
+        Answered = answered;
+        MayHaveRun = mayHaveRun;
+    }
+
+    /// <summary>The number of the last request that has a reply.</summary>
+    public long Answered;
+
+    /// <summary>The number of the last request that ran, or may have run.</summary>
+    public long MayHaveRun;
+}
+
+/// <summary>A method has failed with an error that has a name. The Hit goes on. The code is 70.</summary>
+public sealed class Raised : Failed
+{
+    internal Raised(string[] names, string text, string traceback)
+        : base(MethodFailed, text.Length == 0 ? names[0] : names[0] + ": " + text)
+    {
+        Names = Array.AsReadOnly(names);
+        Text = text;
+        Traceback = traceback;
+    }
+
+    /// <summary>Gets the name of the error without its module, such as "KeyError".</summary>
+    public string Name
+    {
+        get { return Names[0]; }
+    }
+
+    /// <summary>Gets this name and the names of its base classes, nearest first.</summary>
+    public IReadOnlyList<string> Names { get; private set; }
+
+    /// <summary>Gets the server's message. <see cref="Exception.Message"/> has the name and this text.</summary>
+    public string Text { get; private set; }
+
+    /// <summary>Gets Python's traceback. It is empty for a C server.</summary>
+    public string Traceback { get; private set; }
+
+    /// <summary>Describes the error for a log.</summary>
+    /// <returns>The message, the page's stack, and the server's traceback.</returns>
+    public override string ToString()
+    {
+        return Traceback.Length == 0 ? base.ToString() : base.ToString() + Environment.NewLine + "In the server: " + Traceback;
+    }
+}

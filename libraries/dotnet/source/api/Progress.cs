@@ -1,0 +1,19 @@
+/// <summary>A server's report on a request that still runs.</summary>
+public sealed class Progress
+{
+    internal Progress(long done, long total, string text)
+    {
+        Done = done;
+        Total = total;
+        Text = text;
+    }
+
+    /// <summary>Gets the work that is done, in a unit that the server chooses.</summary>
+    public long Done { get; private set; }
+
+    /// <summary>Gets the whole work, or 0 if it is unknown.</summary>
+    public long Total { get; private set; }
+
+    /// <summary>Gets a text for people, which may be empty.</summary>
+    public string Text { get; private set; }
+}

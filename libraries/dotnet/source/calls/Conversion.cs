@@ -1,0 +1,264 @@
+// Converts results to the types that the caller has asked for.
+private static class Conversion
+{
+    public static T To<T>(object value, string what, string name)
+    {
+        try
+        {
+            return value is T && !(value is Array) ? (T)value : (T)To(value, typeof(T));
+        }
+        catch (InvalidCastException error)
+        {
+            throw new InvalidCastException("cannot convert " + what + name + ": " + error.Message);
+        }
+    }
+
+    // Returns null unless the value is a dictionary, or has fields.
+    public static List<KeyValuePair<object, object>> PairsOf(object value)
+    {
+        var content = value is Marker ? ((Marker)value).Value : value;
+        var dictionary = content as IDictionary;
+        if (dictionary == null)
+        {
+            return content as List<KeyValuePair<object, object>>;
+        }
+
+        var pairs = new List<KeyValuePair<object, object>>(dictionary.Count);
+        foreach (DictionaryEntry entry in dictionary)
+        {
+            pairs.Add(new KeyValuePair<object, object>(entry.Key, entry.Value));
+        }
+
+        return pairs;
+    }
+
+    private static object To(object value, Type type)
+    {
+        if (value == null && (!type.IsValueType || Nullable.GetUnderlyingType(type) != null))
+        {
+            return null;
+        }
+
+        object converted;
+        try
+        {
+            converted = value == null ? null : TryTo(value, Nullable.GetUnderlyingType(type) ?? type);
+        }
+        catch (OverflowException)
+        {
+            converted = null;
+        }
+
+        if (converted == null)
+        {
+            throw new InvalidCastException(Describe(value) + " does not fit into " + type);
+        }
+
+        return converted;
+    }
+
+    // This and the following methods return null if the value does not fit.
+    private static object TryTo(object value, Type type)
+    {
+        var from = value.GetType();
+        var mayChangeSigns = from.IsArray && (type.IsArray || type.IsGenericType); // .NET would cast an int[] to a uint[].
+        if (from == type || (!mayChangeSigns && type.IsAssignableFrom(from)))
+        {
+            return value;
+        }
+
+        if (value is Marker)
+        {
+            return FromMarker((Marker)value, type);
+        }
+
+        if (value is IList)
+        {
+            return FromList((IList)value, type);
+        }
+
+        return value is IDictionary ? FromPairs(PairsOf(value), type) : from.IsPrimitive && !(value is bool) ? FromNumber(value, type) : null;
+    }
+
+    private static object FromNumber(object number, Type type)
+    {
+        var culture = CultureInfo.InvariantCulture;
+        var code = Type.GetTypeCode(type);
+        var isInteger = !(number is double || number is float);
+        if (code == TypeCode.Double || code == TypeCode.Single)
+        {
+            var real = Convert.ToDouble(number, culture);
+            var isExact = (!isInteger || IsExact(real, Convert.ToDecimal(number, culture)))
+                && (code == TypeCode.Double || real.Equals((double)(float)real));
+            return isExact ? Convert.ChangeType(real, code, culture) : null;
+        }
+
+        if (!isInteger || !((code >= TypeCode.SByte && code <= TypeCode.UInt64) || code == TypeCode.Decimal))
+        {
+            return null;
+        }
+
+        var integer = Convert.ChangeType(number, code, culture);
+        return type.IsEnum ? Enum.ToObject(type, integer) : integer;
+    }
+
+    private static bool IsExact(double real, decimal integer)
+    {
+        return real < 0 ? checked((long)real) == integer : checked((ulong)real) == integer;
+    }
+
+    private static object FromMarker(Marker marker, Type type)
+    {
+        var text = marker.Value as string;
+        var items = marker.Value as List<object>;
+        switch (marker.Kind)
+        {
+            case "tuple":
+            case "set":
+            case "frozenset":
+                return TryTo(items, type);
+            case "dict":
+            case "dataclass":
+            case "namedtuple":
+                return FromFields(marker, type);
+            case "ndarray":
+            case "npscalar":
+                var numbers = Dtype.Unpack(marker);
+                return numbers == marker ? null : TryTo(numbers, type);
+            case "decimal":
+                return type == typeof(decimal) && text != null ? ParseDecimal(text) : null;
+            case "uuid":
+                Guid guid;
+                return type == typeof(Guid) && Guid.TryParse(text, out guid) ? (object)guid : null;
+            case "date":
+            case "datetime":
+                return type == typeof(DateTime) || type == typeof(DateTimeOffset) ? Times.Parse(text, type) : null;
+            case "timedelta":
+                var isSpan = type == typeof(TimeSpan) && items != null && items.Count == 3;
+                return isSpan ? (object)Times.ToTimeSpan((long[])To(items, typeof(long[]))) : null;
+            case "path":
+                return type == typeof(string) ? text : null;
+            default:
+                return null;
+        }
+    }
+
+    private static object ParseDecimal(string text)
+    {
+        Func<string, string> digits = written => Regex.Replace(written, "[eE].*|[^0-9]", "").Trim('0');
+        decimal number;
+        var isExact = decimal.TryParse(text, NumberStyles.Float, CultureInfo.InvariantCulture, out number)
+            && digits(number.ToString(CultureInfo.InvariantCulture)) == digits(text);
+        return isExact ? (object)number : null;
+    }
+
+    private static object FromFields(Marker marker, Type type)
+    {
+        var pairs = PairsOf(marker);
+        if (pairs == null)
+        {
+            return null;
+        }
+
+        return FromPairs(pairs, type) ?? (marker.Kind == "dict" ? null : FromList(pairs.ConvertAll(pair => pair.Value), type));
+    }
+
+    private static object FromList(IList items, Type type)
+    {
+        if (type.IsArray)
+        {
+            return type.GetArrayRank() == 1 ? ToArray(items, type.GetElementType()) : null;
+        }
+
+        var tuple = TupleType.Of(type);
+        if (tuple != null)
+        {
+            return items.Count == tuple.ItemTypes.Length ? ToTuple(items, tuple) : null;
+        }
+
+        var list = Implement(type, typeof(List<>)) ?? Implement(type, typeof(HashSet<>));
+        return list == null ? null : Activator.CreateInstance(list, new object[] { ToArray(items, type.GetGenericArguments()[0]) });
+    }
+
+    private static Array ToArray(IList items, Type itemType)
+    {
+        var array = Array.CreateInstance(itemType, items.Count);
+        for (var i = 0; i < items.Count; i++)
+        {
+            array.SetValue(ToItem(items[i], itemType, i), i);
+        }
+
+        return array;
+    }
+
+    private static object ToTuple(IList items, TupleType tuple)
+    {
+        var converted = new object[items.Count];
+        for (var i = 0; i < items.Count; i++)
+        {
+            converted[i] = ToItem(items[i], tuple.ItemTypes[i], i);
+        }
+
+        return tuple.Create(converted);
+    }
+
+    private static IDictionary FromPairs(List<KeyValuePair<object, object>> pairs, Type type)
+    {
+        var concrete = Implement(type, typeof(Dictionary<,>));
+        if (concrete == null)
+        {
+            return null;
+        }
+
+        var types = type.GetGenericArguments();
+        var dictionary = (IDictionary)Activator.CreateInstance(concrete);
+        foreach (var pair in pairs)
+        {
+            var key = To(pair.Key, types[0]);
+            if (key == null || dictionary.Contains(key))
+            {
+                return null;
+            }
+
+            dictionary.Add(key, ToItem(pair.Value, types[1], key));
+        }
+
+        return dictionary;
+    }
+
+    private static object ToItem<TKey>(object item, Type type, TKey key)
+    {
+        try
+        {
+            return To(item, type);
+        }
+        catch (InvalidCastException error)
+        {
+            throw new InvalidCastException("in item " + key + ", " + error.Message);
+        }
+    }
+
+    // Returns the collection with the type arguments of `wanted`, if it is a `wanted`.
+    private static Type Implement(Type wanted, Type collection)
+    {
+        var arguments = wanted.GetGenericArguments();
+        var concrete = arguments.Length == collection.GetGenericArguments().Length ? collection.MakeGenericType(arguments) : null;
+        return wanted.IsAssignableFrom(concrete) ? concrete : null;
+    }
+
+    private static string Describe(object value)
+    {
+        if (value is Marker)
+        {
+            return "this " + ((Marker)value).Kind;
+        }
+
+        if (value is ICollection)
+        {
+            return (value is IDictionary ? "a dictionary of " : "a list of ") + ((ICollection)value).Count + " items";
+        }
+
+        var number = value is ValueType ? " " + Convert.ToString(value, CultureInfo.InvariantCulture) : "";
+        return value == null ? "null" : "the " + value.GetType().Name + number;
+    }
+}

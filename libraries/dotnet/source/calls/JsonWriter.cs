@@ -1,0 +1,92 @@
+// The line of a request, as JSON in UTF-8.
+private sealed class JsonWriter
+{
+    private const int FirstBytes = 128;
+
+    private byte[] _bytes = new byte[FirstBytes];
+    private int _count;
+
+    public ArraySegment<byte> Bytes
+    {
+        get { return new ArraySegment<byte>(_bytes, 0, _count); }
+    }
+
+    public JsonWriter Raw(string ascii)
+    {
+        Reserve(ascii.Length);
+        foreach (var letter in ascii)
+        {
+            _bytes[_count++] = (byte)letter;
+        }
+
+        return this;
+    }
+
+    // Writes a comma, unless an array or object has just begun.
+    public JsonWriter Next()
+    {
+        return _bytes[_count - 1] == '[' || _bytes[_count - 1] == '{' ? this : Raw(",");
+    }
+
+    public JsonWriter Integer(long number)
+    {
+        return Raw(number.ToString(CultureInfo.InvariantCulture));
+    }
+
+    public JsonWriter Finite(double number)
+    {
+        if (number == 0)
+        {
+            return Raw(BitConverter.DoubleToInt64Bits(number) < 0 ? "-0.0" : "0.0"); // .NET Framework omits this sign.
+        }
+#if NET
+        var text = number.ToString("R", CultureInfo.InvariantCulture);
+#else
+        var text = number.ToString("G17", CultureInfo.InvariantCulture); // Here, "R" can lose the last bit.
+#endif
+        return Raw(text).Raw(text.IndexOf('.') < 0 && text.IndexOf('E') < 0 ? ".0" : "");
+    }
+
+    public JsonWriter Text(string text)
+    {
+        Raw("\"");
+        var start = 0;
+        for (var i = 0; i < text.Length; i++)
+        {
+            var letter = text[i];
+            if (char.IsSurrogatePair(text, i))
+            {
+                i++;
+            }
+            else if (letter < ' ' || letter == '"' || letter == '\\' || char.IsSurrogate(letter))
+            {
+                Utf8(text, start, i - start);
+                Raw("\\u").Raw(((int)letter).ToString("x4", CultureInfo.InvariantCulture));
+                start = i + 1;
+            }
+        }
+
+        Utf8(text, start, text.Length - start);
+        return Raw("\"");
+    }
+
+    private void Utf8(string text, int start, int count)
+    {
+        Reserve(3L * count);
+        _count += Encoding.UTF8.GetBytes(text, start, count, _bytes, _count);
+    }
+
+    private void Reserve(long count)
+    {
+        if (_count + count > MaxLineBytes)
+        {
+            throw new ArgumentException(
+                "cannot send the arguments: their JSON exceeds " + MaxLineBytes + " bytes (MaxLineBytes); use byte[], double[] or a Stream");
+        }
+
+        if (_count + count > _bytes.Length)
+        {
+            Array.Resize(ref _bytes, (int)Math.Min(2 * (_count + count), MaxLineBytes));
+        }
+    }
+}

@@ -1,0 +1,226 @@
+private void Write(object value, int depth)
+{
+    var culture = CultureInfo.InvariantCulture;
+    switch (value is DBNull ? TypeCode.Empty : Convert.GetTypeCode(value))
+    {
+        case TypeCode.Empty:
+            _json.Raw("null");
+            break;
+        case TypeCode.Boolean:
+            _json.Raw(Convert.ToBoolean(value, culture) ? "true" : "false");
+            break;
+        case TypeCode.Char:
+        case TypeCode.String:
+            WriteText(Convert.ToString(value, culture));
+            break;
+        case TypeCode.Single:
+        case TypeCode.Double:
+            WriteDouble(Convert.ToDouble(value, culture));
+            break;
+        case TypeCode.UInt64:
+            WriteInteger(false, Convert.ToUInt64(value, culture));
+            break;
+        case TypeCode.Decimal:
+            Begin("decimal").Text(Convert.ToString(value, culture)).Raw("}");
+            break;
+        case TypeCode.DateTime:
+            Begin("datetime").Text(Times.Format(Convert.ToDateTime(value, culture))).Raw("}");
+            break;
+        case TypeCode.Object:
+            WriteObject(value, depth);
+            break;
+        default:
+            var number = Convert.ToInt64(value, culture);
+            WriteInteger(number < 0, unchecked((ulong)(number < 0 ? -number : number)));
+            break;
+    }
+}
+
+private void WriteObject(object value, int depth)
+{
+    var type = value.GetType(); // For `is`, a uint[] would count as an int[].
+    if (type == typeof(byte[]))
+    {
+        Begin("bytes").Integer(AddBuffer((Array)value, 1)).Raw("}");
+    }
+    else if (type == typeof(Handle))
+    {
+        Begin("handle").Integer(((Handle)value).Lease.NumberIn(_hit)).Raw("}");
+    }
+    else if (Dtype.OfArray(type) != null)
+    {
+        WriteNumbers((Array)value, Dtype.OfArray(type));
+    }
+    else if (type == typeof(Marker))
+    {
+        WriteMarker((Marker)value, depth);
+    }
+    else if (type == typeof(Guid))
+    {
+        Begin("uuid").Text(value.ToString()).Raw("}");
+    }
+    else if (type == typeof(DateTimeOffset))
+    {
+        Begin("datetime").Text(Times.Format((DateTimeOffset)value)).Raw("}");
+    }
+    else if (type == typeof(TimeSpan))
+    {
+        WriteMarker(Times.ToMarker((TimeSpan)value), depth);
+    }
+    else
+    {
+        WriteCollection(value, depth);
+    }
+}
+
+private void WriteCollection(object value, int depth)
+{
+    if (value is IDictionary)
+    {
+        WriteDictionary(Conversion.PairsOf(value), depth);
+    }
+    else if (value is ArraySegment<byte>)
+    {
+        Write(((ArraySegment<byte>)value).ToArray(), depth);
+    }
+    else if (value is Array && ((Array)value).Rank > 1)
+    {
+        throw Refusal("the array has several dimensions; use an array of arrays");
+    }
+    else if (value is IEnumerable)
+    {
+        WriteList((IEnumerable)value, depth);
+    }
+    else if (TupleType.Of(value.GetType()) != null)
+    {
+        Begin("tuple");
+        WriteList(TupleType.Of(value.GetType()).ItemsOf(value), depth);
+        _json.Raw("}");
+    }
+    else if (value is Stream || value is Into || value is Named || value is CancellationToken)
+    {
+        throw Refusal("a " + value.GetType().Name + " cannot be a part of another value; pass it as an argument of its own");
+    }
+    else
+    {
+        throw Refusal("its type is " + value.GetType() + "; use numbers, text, byte[], handles, lists, dictionaries or tuples");
+    }
+}
+
+private void WriteInteger(bool isNegative, ulong size)
+{
+    if (size <= MaxPlainInteger)
+    {
+        _json.Integer(isNegative ? -(long)size : (long)size);
+    }
+    else
+    {
+        Begin("int").Text((isNegative ? "-" : "") + size.ToString("x", CultureInfo.InvariantCulture)).Raw("}");
+    }
+}
+
+private void WriteDouble(double number)
+{
+    if (double.IsNaN(number) || double.IsInfinity(number))
+    {
+        Begin("float").Text(double.IsNaN(number) ? "nan" : number > 0 ? "inf" : "-inf").Raw("}");
+    }
+    else
+    {
+        _json.Finite(number);
+    }
+}
+
+private void WriteText(string text)
+{
+    if (text.Length > LongTextChars)
+    {
+        Begin("str").Integer(AddBuffer(LooseUtf8.Encode(text), 1)).Raw("}");
+    }
+    else
+    {
+        _json.Text(text);
+    }
+}
+
+private void WriteNumbers(Array numbers, Dtype dtype)
+{
+    Begin("ndarray").Integer(AddBuffer(numbers, dtype.Size));
+    _json.Raw(",\"dtype\":").Text(dtype.Name).Raw(",\"shape\":[").Integer(numbers.Length).Raw("]}");
+}
+
+private void WriteList(IEnumerable items, int depth)
+{
+    CheckDepth(depth);
+    _json.Raw("[");
+    foreach (var item in items)
+    {
+        _json.Next();
+        Write(item, depth + 1);
+    }
+
+    _json.Raw("]");
+}
+
+private void WriteDictionary(List<KeyValuePair<object, object>> pairs, int depth)
+{
+    CheckDepth(depth);
+    if (pairs.TrueForAll(pair => pair.Key is string && (string)pair.Key != "$"))
+    {
+        _json.Raw("{");
+        foreach (var pair in pairs)
+        {
+            _json.Next().Text((string)pair.Key).Raw(":");
+            Write(pair.Value, depth + 1);
+        }
+
+        _json.Raw("}");
+        return;
+    }
+
+    Begin("dict").Raw("[");
+    foreach (var pair in pairs)
+    {
+        _json.Next();
+        WriteList(new[] { pair.Key, pair.Value }, depth);
+    }
+
+    _json.Raw("]}");
+}
+
+private void WriteMarker(Marker marker, int depth)
+{
+    if (marker.Kind == "dict")
+    {
+        WriteDictionary(Conversion.PairsOf(marker), depth);
+        return;
+    }
+
+    Begin(marker.Kind);
+    if (marker.Value is byte[])
+    {
+        _json.Integer(AddBuffer((byte[])marker.Value, 1));
+    }
+    else if (marker.Value is string)
+    {
+        _json.Text((string)marker.Value);
+    }
+    else
+    {
+        Write(marker.Value, depth);
+    }
+
+    foreach (var detail in marker.Details)
+    {
+        _json.Next().Text(detail.Key).Raw(":");
+        Write(detail.Value, depth);
+    }
+
+    _json.Raw("}");
+}
+
+// Writes a marker up to its content.
+private JsonWriter Begin(string kind)
+{
+    return _json.Raw("{\"$\":\"").Raw(kind).Raw("\",\"v\":");
+}

@@ -1,0 +1,201 @@
+// Turns the arguments of a call into a request.
+private sealed class RequestWriter
+{
+    private const long MaxPlainInteger = (1L << 53) - 1;
+    private const int LongTextChars = 16384; // Longer text travels in a buffer.
+
+    private readonly Zhit _hit;
+    private readonly string _name;
+    private readonly JsonWriter _json = new JsonWriter();
+    private List<Array> _buffers;
+    private long _bufferBytes;
+    private bool _hasToken;
+    private int _position; // Of the argument that is being written, from 1.
+
+    public RequestWriter(Zhit hit, string key, string name, Lease target)
+    {
+        _hit = hit;
+        _name = name;
+        _json.Raw("{\"").Raw(key).Raw("\":").Text(name);
+        if (target != null)
+        {
+            _json.Raw(",\"object\":").Integer(target.NumberIn(hit));
+        }
+    }
+
+    public Stream Source { get; private set; }
+
+    public Into Into { get; private set; }
+
+    public IProgress<Progress> Progress { get; private set; }
+
+    public CancellationToken Token { get; set; }
+
+    public void AddArguments(object[] arguments)
+    {
+        if (arguments == null || arguments.GetType() != typeof(object[]))
+        {
+            arguments = new object[] { arguments }; // `params` has spread a single null or string[].
+        }
+
+        var hasNames = false;
+        _json.Raw(",\"args\":[");
+        for (_position = 1; _position <= arguments.Length; _position++)
+        {
+            var argument = arguments[_position - 1];
+            hasNames |= argument is Named;
+            if (!(argument is Named) && !TakeOption(argument))
+            {
+                _json.Next();
+                WriteArgument(argument);
+            }
+        }
+
+        _json.Raw("]");
+        if (hasNames)
+        {
+            AddNamed(arguments);
+        }
+    }
+
+    public void AddRaised(string message)
+    {
+        _json.Raw(",\"raised\":{\"classes\":[\"builtins:RuntimeError\",\"builtins:Exception\"],\"traceback\":\"\",\"attributes\":{}");
+        _json.Raw(",\"message\":").Text(message).Raw(",\"args\":[").Text(message).Raw("]}");
+    }
+
+    public Outgoing Finish(long[] released)
+    {
+        _json.Raw(Into == null ? ",\"accept\":[\"ndarray\"]" : ",\"accept\":[\"ndarray\",\"pieces\"]");
+        if (released.Length > 0)
+        {
+            AddNumbers("release", released);
+        }
+
+        if (_buffers != null)
+        {
+            AddNumbers("buffers", _buffers.Select(buffer => (long)Buffer.ByteLength(buffer)));
+        }
+
+        return new Outgoing(_json.Raw("}\n").Bytes, _buffers, Source, Source != null);
+    }
+
+    private void AddNumbers(string key, IEnumerable<long> numbers)
+    {
+        _json.Next().Text(key).Raw(":[");
+        foreach (var number in numbers)
+        {
+            _json.Next().Integer(number);
+        }
+
+        _json.Raw("]");
+    }
+
+    private void AddNamed(object[] arguments)
+    {
+        var names = new HashSet<string>();
+        _json.Raw(",\"kwargs\":{");
+        for (_position = 1; _position <= arguments.Length; _position++)
+        {
+            var named = arguments[_position - 1] as Named;
+            if (named == null)
+            {
+                continue;
+            }
+
+            if (named.Name == "$" || !names.Add(named.Name))
+            {
+                throw Refusal("the name " + named.Name + " is invalid, or appears twice");
+            }
+
+            _json.Next().Text(named.Name).Raw(":");
+            WriteArgument(named.Value);
+        }
+
+        _json.Raw("}");
+    }
+
+    // Returns whether the argument is meant for this client, and not for the method.
+    private bool TakeOption(object argument)
+    {
+        if (argument is CancellationToken)
+        {
+            RefuseSecond(_hasToken, "CancellationToken");
+            _hasToken = true;
+            Token = (CancellationToken)argument;
+        }
+        else if (argument is Into)
+        {
+            RefuseSecond(Into != null, "Into");
+            Into = (Into)argument;
+        }
+        else if (!(argument is ValueType || argument is string) && argument is IProgress<Progress>)
+        {
+            RefuseSecond(Progress != null, "IProgress");
+            Progress = (IProgress<Progress>)argument;
+        }
+        else
+        {
+            return false;
+        }
+
+        return true;
+    }
+
+    private void RefuseSecond(bool hasFirst, string type)
+    {
+        if (hasFirst)
+        {
+            throw Refusal("a call takes only one " + type);
+        }
+    }
+
+    private void WriteArgument(object argument)
+    {
+        var stream = argument as Stream;
+        if (stream == null)
+        {
+            Write(argument, 0);
+            return;
+        }
+
+        RefuseSecond(Source != null, "Stream to send; to receive into a stream, pass new Zhit.Into(stream)");
+        if (!stream.CanRead)
+        {
+            throw Refusal("the stream is closed or write-only; to receive into it, pass new Zhit.Into(stream)");
+        }
+
+        Source = stream;
+        Begin("stream").Raw("0}");
+    }
+
+    // #include "calls/RequestWriter.Values.cs"
+
+    // Returns the index of the buffer.
+    private int AddBuffer(Array items, int itemBytes)
+    {
+        _buffers = _buffers ?? new List<Array>();
+        _buffers.Add(items);
+        _bufferBytes += items.LongLength * itemBytes;
+        if (_bufferBytes > MaxBufferBytes || _buffers.Count > MaxBuffers)
+        {
+            throw Refusal(
+                "a call has at most " + MaxBuffers + " arrays (MaxBuffers) with " + MaxBufferBytes + " bytes (MaxBufferBytes); use a Stream");
+        }
+
+        return _buffers.Count - 1;
+    }
+
+    private void CheckDepth(int depth)
+    {
+        if (depth >= MaxDepth)
+        {
+            throw Refusal("it contains itself, or is nested more than " + MaxDepth + " deep (MaxDepth)");
+        }
+    }
+
+    private ArgumentException Refusal(string cause)
+    {
+        return new ArgumentException("cannot send argument " + _position + " of " + _name + ": " + cause);
+    }
+}

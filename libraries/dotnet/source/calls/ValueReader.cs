@@ -1,0 +1,185 @@
+// Replaces the markers in the JSON of one reply with their values.
+private sealed class ValueReader
+{
+    private static readonly HashSet<string> OtherKinds = new HashSet<string>(
+        "complex fraction decimal uuid date time datetime timedelta path enum dataclass namedtuple".Split(' '));
+
+    private readonly Zhit _hit;
+    private readonly byte[][] _buffers;
+    private List<Lease> _leases;
+
+    public ValueReader(Zhit hit, byte[][] buffers)
+    {
+        _hit = hit;
+        _buffers = buffers;
+    }
+
+    public object Read(object json, int depth)
+    {
+        var items = json as List<object>;
+        var members = json as Dictionary<string, object>;
+        if (members != null && members.ContainsKey("$"))
+        {
+            return ReadMarker(members, depth);
+        }
+
+        if ((items != null || members != null) && depth >= MaxDepth)
+        {
+            throw InvalidReply("a value is nested more than " + MaxDepth + " deep (MaxDepth)");
+        }
+
+        for (var i = 0; items != null && i < items.Count; i++)
+        {
+            items[i] = Read(items[i], depth + 1);
+        }
+
+        return members == null ? json : ReadMembers(members, depth + 1);
+    }
+
+    public Raised ReadError(object json)
+    {
+        var error = Expect<Dictionary<string, object>>(json, "the error");
+        var classes = Expect<List<object>>(Member(error, "classes"), "the list of the error's classes");
+        if (classes.Count == 0)
+        {
+            throw InvalidReply("the error has no class");
+        }
+
+        return new Raised(
+            classes.Select(WithoutModule).ToArray(),
+            Expect<string>(Read(Member(error, "message") ?? "", 0), "the error's message"),
+            Expect<string>(Read(Member(error, "traceback") ?? "", 0), "the traceback"));
+    }
+
+    // The caller never gets these handles, so it cannot dispose of them.
+    public void ReleaseHandles()
+    {
+        if (_leases != null)
+        {
+            _leases.ForEach(lease => lease.Release());
+        }
+    }
+
+    private static string WithoutModule(object json)
+    {
+        var name = Expect<string>(json, "the name of a class");
+        return name.Substring(name.IndexOf(':') + 1);
+    }
+
+    private static object ReadInteger(string text)
+    {
+        if (!Regex.IsMatch(text, @"\A-?[0-9a-fA-F]+\z"))
+        {
+            throw InvalidReply("the marker int is not hexadecimal");
+        }
+
+        return ParseInteger(text[0] == '-', text.TrimStart('-'), NumberStyles.AllowHexSpecifier)
+            ?? new Marker("int", text, new Dictionary<string, object>());
+    }
+
+    private static double ReadFloat(string text)
+    {
+        if (text != "nan" && text != "inf" && text != "-inf")
+        {
+            throw InvalidReply("the marker float is not nan, inf or -inf");
+        }
+
+        return text == "nan" ? double.NaN : text == "inf" ? double.PositiveInfinity : double.NegativeInfinity;
+    }
+
+    private Dictionary<string, object> ReadMembers(Dictionary<string, object> members, int depth)
+    {
+        return members.ToDictionary(member => member.Key, member => Read(member.Value, depth));
+    }
+
+    private object ReadMarker(Dictionary<string, object> marker, int depth)
+    {
+        var kind = Expect<string>(marker["$"], "the name of a marker");
+        var content = Member(marker, "v");
+        if (content == null)
+        {
+            throw InvalidReply("the marker " + kind + " has no content");
+        }
+
+        marker.Remove("$");
+        marker.Remove("v");
+        switch (kind)
+        {
+            case "bytes":
+            case "bytearray":
+                return TakeBuffer(content);
+            case "str":
+                var bytes = TakeBuffer(content);
+                return LooseUtf8.Decode(bytes, 0, bytes.Length);
+            case "int":
+                return ReadInteger(Expect<string>(content, "the marker int"));
+            case "float":
+                return ReadFloat(Expect<string>(content, "the marker float"));
+            case "handle":
+                return new Handle(TakeLease(content), WithoutModule(Member(marker, "class") ?? ""));
+            case "generator":
+                return new Generator(TakeLease(content));
+            case "dict":
+                return ReadPairs(Expect<List<object>>(content, "the marker dict"), depth);
+            case "ndarray":
+            case "npscalar":
+                return Dtype.Read(new Marker(kind, TakeBuffer(content), ReadMembers(marker, depth)));
+            case "tuple":
+            case "set":
+            case "frozenset":
+                return new Marker(kind, Read(Expect<List<object>>(content, "a tuple or set"), depth), ReadMembers(marker, depth));
+            default:
+                if (!OtherKinds.Contains(kind))
+                {
+                    throw InvalidReply("the marker " + kind + " is unknown");
+                }
+
+                return new Marker(kind, Read(content, depth), ReadMembers(marker, depth));
+        }
+    }
+
+    private object ReadPairs(List<object> json, int depth)
+    {
+        var pairs = json.ConvertAll(item => ReadPair(item, depth));
+        if (pairs.Exists(pair => pair.Key == null))
+        {
+            return new Marker("dict", pairs, new Dictionary<string, object>()); // A Dictionary cannot have the key null.
+        }
+
+        var dictionary = new Dictionary<object, object>();
+        pairs.ForEach(pair => dictionary[pair.Key] = pair.Value);
+        return dictionary;
+    }
+
+    private KeyValuePair<object, object> ReadPair(object json, int depth)
+    {
+        var pair = Read(json, depth) as List<object>;
+        if (pair == null || pair.Count != 2)
+        {
+            throw InvalidReply("an item of the marker dict is not a pair");
+        }
+
+        return new KeyValuePair<object, object>(pair[0], pair[1]);
+    }
+
+    private byte[] TakeBuffer(object json)
+    {
+        var index = Expect<long>(json, "the index of a buffer");
+        if (index < 0 || index >= _buffers.Length || _buffers[index] == null)
+        {
+            throw InvalidReply("the buffer " + index + " is missing, or is used twice");
+        }
+
+        var buffer = _buffers[index];
+        _buffers[index] = null;
+        return buffer;
+    }
+
+    private Lease TakeLease(object json)
+    {
+        var lease = new Lease(_hit, Expect<long>(json, "the number of a handle"));
+        _leases = _leases ?? new List<Lease>();
+        _leases.Add(lease);
+        return lease;
+    }
+}

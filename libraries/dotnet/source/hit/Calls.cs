@@ -1,0 +1,71 @@
+private async Task<T> CallMethodAsync<T>(Lease target, string method, object[] arguments, bool isAsync)
+{
+    var request = new RequestWriter(this, "method", NotNull(method, "method"), target);
+    request.AddArguments(arguments);
+    var reply = await ExchangeAsync(request, isAsync).ConfigureAwait(false);
+    var value = reply.Decode("value");
+    try
+    {
+        if (request.Into != null && value is Generator)
+        {
+            throw new NotSupportedException("cannot use Into for " + method + ": the server sends no pieces; upgrade its zhit");
+        }
+
+        if (request.Into != null && value is byte[] && typeof(T) == typeof(object))
+        {
+            throw new InvalidCastException("cannot use Into for the result of " + method + ": it is bytes, not pieces; use Call<byte[]>");
+        }
+
+        return Conversion.To<T>(value, "the result of ", method);
+    }
+    catch
+    {
+        reply.ReleaseHandles();
+        throw;
+    }
+}
+
+private async Task OpenInstanceAsync(object[] arguments, bool isAsync)
+{
+    var request = new RequestWriter(this, "do", "open", null);
+    request.AddArguments(arguments);
+    if (request.Source != null || request.Into != null)
+    {
+        throw new ArgumentException("cannot open a class with a Stream or an Into: pass it to a method");
+    }
+
+    try
+    {
+        var reply = await ExchangeAsync(request, isAsync).ConfigureAwait(false);
+        _mustClose = reply.IsSet("close") && !_keepsSession;
+    }
+    catch
+    {
+        Abort("the class could not be opened"); // Otherwise the next call would create an instance without arguments.
+        throw;
+    }
+}
+
+private async Task<ReplyReader> ExchangeAsync(RequestWriter request, bool isAsync)
+{
+    var released = _released.TakeAll();
+    var reply = new ReplyReader(this, request.Into);
+    Transfer transfer = null;
+    try
+    {
+        transfer = new Transfer(request.Finish(released), reply, request.Progress, isAsync, request.Token);
+        await RunAsync(transfer).ConfigureAwait(false);
+    }
+    catch
+    {
+        if (transfer == null || !transfer.HasBegun)
+        {
+            _released.Add(released);
+        }
+
+        throw;
+    }
+
+    reply.Finish();
+    return reply;
+}

@@ -1,0 +1,84 @@
+private async Task EndAsync(bool isSuccess, bool isAsync)
+{
+    var mustClose = _mustClose && (isSuccess || _turn.CurrentCount > 0); // Dispose does not wait for a call that still runs.
+    _mustClose = false;
+    try
+    {
+        if (mustClose)
+        {
+            await CloseInstanceAsync(isSuccess, isAsync).ConfigureAwait(false);
+        }
+    }
+    catch (Exception error)
+    {
+        if (isSuccess || !(error is ZhitException || error is InvalidDataException))
+        {
+            throw;
+        }
+    }
+
+    await DisconnectAsync(isAsync).ConfigureAwait(false);
+}
+
+private async Task CloseInstanceAsync(bool isSuccess, bool isAsync)
+{
+    var request = new RequestWriter(this, "do", "close", null);
+    if (!isSuccess)
+    {
+        request.AddRaised("the page has ended without Close");
+    }
+
+    try
+    {
+        await ExchangeAsync(request, isAsync).ConfigureAwait(false);
+    }
+    finally
+    {
+        Abort("the Hit is closed");
+    }
+}
+
+private async Task DisconnectAsync(bool isAsync)
+{
+    var isIdle = _turn.Wait(0);
+    try
+    {
+        if (isIdle && _asked == 0 && _endsSession && _abortReason == null)
+        {
+            // The listener knows the session only from the options, which usually precede the first request.
+            await ConnectNextAsync(isAsync, CancellationToken.None).ConfigureAwait(false);
+            await _connection.SendLastAsync(Frame('H', _options), isAsync).ConfigureAwait(false);
+        }
+    }
+    catch (IOException)
+    {
+        // Dispose must not throw. The session ends after its ttl.
+    }
+    finally
+    {
+        Abort("the Hit is closed");
+        if (isIdle)
+        {
+            _turn.Release();
+        }
+    }
+}
+
+private void PassDeadline(object unused)
+{
+    Abort("no reply within the client's deadline of " + ((Duration)_deadline).Text);
+}
+
+// Closes the connection, which wakes the threads that use it.
+private void Abort(string reason)
+{
+    _abortReason = _abortReason ?? reason;
+    Thread.MemoryBarrier(); // A request that connects right now sees the reason, or this thread sees its connection.
+    var connection = _connection;
+    if (connection != null)
+    {
+        connection.Dispose();
+    }
+
+    _aborted.TrySetResult(true);
+}

@@ -1,0 +1,137 @@
+private static bool IsConnectionError(Exception error)
+{
+    return error is IOException || error is SocketException || error is ObjectDisposedException || error is AuthenticationException;
+}
+
+// All methods with a parameter or field `isAsync` serve both kinds of calls. If it is false, they block, and return a finished task.
+private async Task<byte[]> RunAsync(Transfer transfer)
+{
+    if (transfer.IsAsync)
+    {
+        await _turn.WaitAsync(transfer.Token).ConfigureAwait(false);
+    }
+    else
+    {
+        _turn.Wait(transfer.Token);
+    }
+
+    var isOver = true;
+    var timer = _deadline == null ? null : new Timer(PassDeadline, null, _deadline.Value, Timeout.InfiniteTimeSpan);
+    try
+    {
+        ThrowIfOver();
+        _asked++;
+        transfer.HasBegun = true;
+        var failure = await AskAnyListenerAsync(transfer).ConfigureAwait(false);
+        isOver = false;
+        if (failure != null && failure.Code == Cancelled && transfer.Token.IsCancellationRequested)
+        {
+            throw new OperationCanceledException(failure.Reason, failure, transfer.Token);
+        }
+
+        if (failure != null)
+        {
+            throw failure;
+        }
+
+        return transfer.Reply.Whole();
+    }
+    finally
+    {
+        if (timer != null)
+        {
+            timer.Dispose();
+        }
+
+        if (isOver) // A part of the reply may be unread, also after an exception such as ThreadAbortException.
+        {
+            var mayHaveRun = _connection == null ? _asked - 1 : _asked;
+            _over = _over ?? new Lost(ConnectionFailed, "the last request was interrupted before the end of its reply", _asked - 1, mayHaveRun);
+            Abort("the Hit is over");
+        }
+
+        _turn.Release();
+    }
+}
+
+private void ThrowIfOver()
+{
+    if (_over == null && _abortReason != null)
+    {
+        _over = new Lost(ConnectionFailed, _abortReason, _asked, _asked);
+    }
+
+    if (_over != null)
+    {
+        throw _over;
+    }
+}
+
+// Returns null after a complete reply.
+private Task<Failed> AskAnyListenerAsync(Transfer transfer)
+{
+    return _asked == 1 ? AskFirstAsync(transfer) : new Exchange(this, transfer).RunAsync();
+}
+
+// After Busy, nothing ran. So another listener gets the request.
+private async Task<Failed> AskFirstAsync(Transfer transfer)
+{
+    while (true)
+    {
+        await ConnectNextAsync(transfer.IsAsync, transfer.Token).ConfigureAwait(false);
+        transfer.Request.KeepsPieces = _addresses.Count > 0;
+        var exchange = new Exchange(this, transfer);
+        try
+        {
+            return await exchange.RunAsync().ConfigureAwait(false);
+        }
+        catch (Busy)
+        {
+            _connection.Dispose();
+            if (_addresses.Count == 0 || exchange.HasReplyBegun)
+            {
+                throw;
+            }
+        }
+
+        await exchange.AwaitSenderAsync().ConfigureAwait(false);
+        if (!transfer.Request.Rewind())
+        {
+            throw _over;
+        }
+    }
+}
+
+// If no address answers, this throws the last Busy, or else the first error.
+private async Task ConnectNextAsync(bool isAsync, CancellationToken token)
+{
+    var first = _over;
+    _over = null;
+    _connection = null;
+    try
+    {
+        _addresses = _addresses ?? Address.ParseAll(_addressList);
+    }
+    catch (IOException error)
+    {
+        throw _over = error;
+    }
+
+    while (_addresses.Count > 0)
+    {
+        token.ThrowIfCancellationRequested();
+        var address = _addresses.Dequeue();
+        try
+        {
+            _connection = await address.ConnectAsync(_credentials, isAsync, token).ConfigureAwait(false);
+            return;
+        }
+        catch (Exception error)
+        {
+            token.ThrowIfCancellationRequested();
+            first = first ?? new IOException("cannot connect to " + address + ": " + error.Message, error);
+        }
+    }
+
+    throw _over = first;
+}

@@ -1,0 +1,231 @@
+// One request and its reply, on one connection.
+private sealed class Exchange
+{
+    private readonly Zhit _hit;
+    private readonly Transfer _transfer;
+    private readonly Connection _link;
+    private readonly long _number;
+    private Task _sender = Task.CompletedTask; // Writes the request, and then the frame C if there is one.
+    private volatile ExceptionDispatchInfo _requestError;
+    private bool _hasSent;
+
+    public Exchange(Zhit hit, Transfer transfer)
+    {
+        _hit = hit;
+        _transfer = transfer;
+        _link = hit._connection;
+        _number = hit._asked;
+    }
+
+    public bool HasReplyBegun { get; private set; }
+
+    public async Task<Failed> RunAsync()
+    {
+        if (_hit._abortReason != null)
+        {
+            throw Lose(_hit._abortReason);
+        }
+
+        _hasSent = !_link.HasEnded();
+        if (_hasSent)
+        {
+            _sender = StartSender();
+        }
+
+        using (var limit = _transfer.Token.CanBeCanceled ? new Timer(GiveUp) : null)
+        {
+            Failed failure;
+            using (limit == null ? default(CancellationTokenRegistration) : _transfer.Token.Register(Cancel, limit))
+            {
+                failure = await ReceiveAsync().ConfigureAwait(false);
+                await AwaitSenderAsync().ConfigureAwait(false);
+            }
+
+            await AwaitSenderAsync().ConfigureAwait(false); // Cancel may have run meanwhile.
+            return failure;
+        }
+    }
+
+    // The sender may be stuck in the caller's stream. So the end of the Hit also ends this wait.
+    public async Task AwaitSenderAsync()
+    {
+        var sender = _sender;
+        if (!sender.IsCompleted && _transfer.IsAsync)
+        {
+            await Task.WhenAny(sender, _hit._aborted.Task).ConfigureAwait(false);
+        }
+        else if (!sender.IsCompleted)
+        {
+            Task.WaitAny(sender, _hit._aborted.Task);
+        }
+
+        Check(sender.IsCompleted);
+        ThrowRequestError();
+    }
+
+    // The server may answer before it has read the whole request. So a long request is written while the reply is read.
+    private Task StartSender()
+    {
+        if (_transfer.Request.IsShort)
+        {
+            return SendAsync();
+        }
+
+        var options = _transfer.IsAsync ? TaskCreationOptions.None : TaskCreationOptions.LongRunning;
+        return Task.Factory.StartNew<Task>(SendAsync, CancellationToken.None, options, TaskScheduler.Default).Unwrap();
+    }
+
+    private async Task SendAsync()
+    {
+        try
+        {
+            var options = _hit._options;
+            var goesOn = _number > 1 || options.Length == 0
+                || await _link.TryWriteAsync(Frame('H', options), _transfer.IsAsync).ConfigureAwait(false);
+            while (goesOn)
+            {
+                var frame = _transfer.Request.IsAtStream
+                    ? await _transfer.Request.NextFrameOfStreamAsync(_transfer.IsAsync, _transfer.Token).ConfigureAwait(false)
+                    : _transfer.Request.NextFrameOfArrays();
+                goesOn = await _link.TryWriteAsync(frame, _transfer.IsAsync).ConfigureAwait(false) && frame.Array[0] != 'E';
+            }
+        }
+        catch (Exception error)
+        {
+            _requestError = ExceptionDispatchInfo.Capture(error);
+            _link.Dispose(); // Without the frame E, the server does not run the request.
+        }
+    }
+
+    private void Cancel(object limit)
+    {
+        if (_transfer.Request.IsCutByCancel)
+        {
+            _hit.Abort("the call was cancelled during its upload"); // C may only follow E, and E would make the stream whole.
+            return;
+        }
+
+        ((Timer)limit).Change(CancelMilliseconds, Timeout.Infinite);
+        var frame = Frame('C', BitConverter.GetBytes(IPAddress.HostToNetworkOrder(_number)));
+        _sender = _sender.ContinueWith(sent => _link.TryWriteAsync(frame, _transfer.IsAsync), TaskScheduler.Default).Unwrap();
+    }
+
+    private void GiveUp(object unused)
+    {
+        _hit.Abort("a cancelled request did not end within " + CancelMilliseconds + " ms (CancelMilliseconds)");
+    }
+
+    private async Task<Failed> ReceiveAsync()
+    {
+        while (true)
+        {
+            Check(await _link.FillAsync(HeadBytes, _transfer.IsAsync).ConfigureAwait(false));
+            var head = _link.Take(HeadBytes);
+            var type = (char)_link.Buffer[head];
+            var length = Number(_link.Buffer, head + 1, sizeof(int));
+            CheckLength(type, length);
+            if (type != 'D' && type != 'E')
+            {
+                Check(await _link.FillAsync((int)length, _transfer.IsAsync).ConfigureAwait(false));
+                var failure = HandleControl(type, _link.Take((int)length), (int)length);
+                if (failure != null)
+                {
+                    return failure;
+                }
+
+                continue;
+            }
+
+            HasReplyBegun = true;
+            while (length > 0)
+            {
+                _link.Expect((int)length);
+                Check(await _link.FillAsync(1, _transfer.IsAsync).ConfigureAwait(false));
+                var count = (int)Math.Min(length, _link.Count);
+                await _transfer.Reply.AddAsync(_link.Buffer, _link.Take(count), count, _transfer).ConfigureAwait(false);
+                length -= count;
+            }
+
+            if (type == 'E')
+            {
+                return null;
+            }
+        }
+    }
+
+    private void CheckLength(char type, long length)
+    {
+        var isBody = type == 'D' || type == 'E';
+        var limit = isBody ? int.MaxValue : MaxControlBytes;
+        var least = type == 'F' ? 4 : type == 'P' ? 16 : type == 'X' ? 20 : 0; // The numbers before the text.
+        if (length < least || length > limit)
+        {
+            throw Lose("invalid frame: it has " + length + " bytes, and must have " + least + " to " + limit);
+        }
+
+        if (isBody && !_transfer.Reply.HasRoomFor(length))
+        {
+            throw Lose("the reply has more than " + MaxReplyBytes + " bytes (MaxReplyBytes); read it into a stream");
+        }
+    }
+
+    // Handles a frame other than D and E. Returns null if the reply goes on.
+    private Failed HandleControl(char type, int start, int length)
+    {
+        var bytes = _link.Buffer;
+        Func<int, string> text = at => Encoding.UTF8.GetString(bytes, start + at, length - at);
+        Func<int> code = () => unchecked((int)Number(bytes, start, sizeof(int)));
+        Func<int, long> number = at => Number(bytes, start + at, sizeof(long));
+        if (type == 'K')
+        {
+            _hit.Key = text(0);
+        }
+        else if (type == 'P' && _transfer.Progress != null)
+        {
+            _transfer.Progress.Report(new Progress(number(0), number(8), text(16)));
+        }
+        else if (type == 'X' && (code() == NoBroker || code() == NoSlot))
+        {
+            throw _hit._over = new Busy(code(), text(20));
+        }
+        else if (type == 'X')
+        {
+            throw _hit._over = new Lost(code(), text(20), number(4), number(12));
+        }
+
+        return type == 'F' ? new Failed(code(), text(4)) : null;
+    }
+
+    private void Check(bool isConnected)
+    {
+        if (isConnected)
+        {
+            return;
+        }
+
+        ThrowRequestError();
+        var lost = Lose(_hit._abortReason ?? "the connection ended");
+        if (_transfer.Token.IsCancellationRequested)
+        {
+            throw new OperationCanceledException(lost.Reason, lost, _transfer.Token);
+        }
+
+        throw lost;
+    }
+
+    private void ThrowRequestError()
+    {
+        if (_requestError != null)
+        {
+            _requestError.Throw();
+        }
+    }
+
+    private Lost Lose(string reason)
+    {
+        reason += _hasSent ? ": this request may have run" : ": this request did not run";
+        var lost = new Lost(ConnectionFailed, reason, _number - 1, _hasSent ? _number : _number - 1);
+        _hit._over = lost;
+        return lost;
+    }
+}

@@ -1,0 +1,54 @@
+// Takes the bytes of a reply as they arrive.
+private abstract class Incoming
+{
+    public abstract Task AddAsync(byte[] bytes, int offset, int count, Transfer transfer);
+
+    public virtual bool HasRoomFor(long count)
+    {
+        return true;
+    }
+
+    // Returns null unless the caller wants an array.
+    public virtual byte[] Whole()
+    {
+        return null;
+    }
+}
+
+private sealed class ArrayReply : Incoming
+{
+    private readonly List<byte[]> _pieces = new List<byte[]>(1);
+    private int _count;
+
+    public override Task AddAsync(byte[] bytes, int offset, int count, Transfer transfer)
+    {
+        _pieces.Add(Slice(bytes, offset, count));
+        _count += count;
+        return Task.CompletedTask;
+    }
+
+    public override bool HasRoomFor(long count)
+    {
+        return count <= MaxReplyBytes - _count;
+    }
+
+    public override byte[] Whole()
+    {
+        return Join(_pieces, _count);
+    }
+}
+
+private sealed class StreamReply : Incoming
+{
+    private readonly Stream _sink;
+
+    public StreamReply(Stream sink)
+    {
+        _sink = sink;
+    }
+
+    public override Task AddAsync(byte[] bytes, int offset, int count, Transfer transfer)
+    {
+        return transfer.WriteAsync(_sink, bytes, offset, count);
+    }
+}

@@ -1,0 +1,41 @@
+// One request, the receiver of its reply, and the caller's options.
+private sealed class Transfer
+{
+    public readonly Outgoing Request;
+    public readonly Incoming Reply;
+    public readonly IProgress<Progress> Progress;
+    public readonly CancellationToken Token;
+    public readonly bool IsAsync;
+
+    public Transfer(Outgoing request, Incoming reply, IProgress<Progress> progress, bool isAsync, CancellationToken token)
+    {
+        Request = request;
+        Reply = reply;
+        Progress = progress;
+        IsAsync = isAsync;
+        Token = token;
+    }
+
+    public Transfer(byte[] request, IProgress<Progress> progress, bool isAsync, CancellationToken token)
+        : this(new Outgoing(new ArraySegment<byte>(request), null, null, false), new ArrayReply(), progress, isAsync, token)
+    {
+    }
+
+    public Transfer(Stream request, Stream reply, IProgress<Progress> progress, bool isAsync, CancellationToken token)
+        : this(new Outgoing(default(ArraySegment<byte>), null, request, false), new StreamReply(reply), progress, isAsync, token)
+    {
+    }
+
+    public bool HasBegun { get; set; }
+
+    public Task WriteAsync(Stream sink, byte[] bytes, int offset, int count)
+    {
+        if (IsAsync)
+        {
+            return sink.WriteAsync(bytes, offset, count, Token);
+        }
+
+        sink.Write(bytes, offset, count);
+        return Task.CompletedTask;
+    }
+}

@@ -1,0 +1,24 @@
+/** An argument with a name, from {@link Zhit#named}. */
+public static final class Named {
+    private final String name;
+    private final Object value;
+
+    private Named(String name, Object value) {
+        this.name = name;
+        this.value = value;
+    }
+}
+
+/** Among the arguments of a call, it takes the pieces that the method sends. */
+public static final class Into {
+    private final OutputStream stream;
+
+    /**
+     * Chooses the target of the pieces.
+     *
+     * @param stream gets each piece as it arrives, and stays open. After an exception, its bytes are invalid
+     */
+    public Into(OutputStream stream) {
+        this.stream = Objects.requireNonNull(stream, "stream");
+    }
+}

@@ -1,0 +1,205 @@
+/**
+ * The options of a Hit. With null, an option is not set. A method throws {@link IllegalArgumentException} if a duration is negative, or
+ * if a value other than the label has a line break.
+ */
+public static final class Builder {
+    private static final Pattern CONTROL = Pattern.compile("[\\p{Cc}\\p{Zl}\\p{Zp}]");
+
+    private final String addresses;
+    private final Map<String, String> lines = new LinkedHashMap<>();
+    private String certificate;
+    private String ca;
+    private SSLContext sslContext;
+    private Duration deadline;
+
+    private Builder(String addresses) {
+        this.addresses = Objects.requireNonNull(addresses, "addresses");
+    }
+
+    /**
+     * Names the Hit in logs, and in {@code zhit ping --hits}.
+     *
+     * @param label any text, such as the path of the page. Control characters become spaces
+     * @return this builder
+     */
+    public Builder label(String label) {
+        if (label == null) {
+            return set("label", null);
+        }
+        var room = ByteBuffer.allocate(MAX_LABEL_BYTES); // The encoder omits a character that does not fit.
+        StandardCharsets.UTF_8.newEncoder().onMalformedInput(CodingErrorAction.REPLACE).encode(CharBuffer.wrap(label), room, true);
+        return set("label", CONTROL.matcher(StandardCharsets.UTF_8.decode(room.flip())).replaceAll(" "));
+    }
+
+    /**
+     * Chooses the pool, unless the listener has a {@code --pool}.
+     *
+     * @param pool its name
+     * @return this builder
+     */
+    public Builder pool(String pool) {
+        return set("pool", pool);
+    }
+
+    /**
+     * Continues a session. Without the option {@code ttl}, the session ends when this page closes the Hit.
+     *
+     * @param key the {@link Zhit#key} of an earlier page
+     * @return this builder
+     */
+    public Builder hit(String key) {
+        return set("hit", key);
+    }
+
+    /**
+     * Keeps the Hit after this page has closed it, so that another page can continue it.
+     *
+     * @param time at most 24 hours
+     * @return this builder
+     */
+    public Builder ttl(Duration time) {
+        return set("ttl", text(check("ttl", time)));
+    }
+
+    /**
+     * Like {@link #ttl(Duration)}.
+     *
+     * @param time a number with a unit, such as {@code "2s"}
+     * @return this builder
+     */
+    public Builder ttl(String time) {
+        return set("ttl", time);
+    }
+
+    /**
+     * Sets the option {@code wait}. Every object of Java already has a method with that name.
+     *
+     * @param time how long to wait for a slot
+     * @return this builder
+     */
+    public Builder waitFor(Duration time) {
+        return set("wait", text(check("wait", time)));
+    }
+
+    /**
+     * Like {@link #waitFor(Duration)}.
+     *
+     * @param time a number with a unit, such as {@code "2s"}
+     * @return this builder
+     */
+    public Builder waitFor(String time) {
+        return set("wait", time);
+    }
+
+    /**
+     * Lets each request fail with the code 124 if it takes longer. The Hit goes on.
+     *
+     * @param time how long a request may take
+     * @return this builder
+     */
+    public Builder timeout(Duration time) {
+        return set("timeout", text(check("timeout", time)));
+    }
+
+    /**
+     * Like {@link #timeout(Duration)}.
+     *
+     * @param time a number with a unit, such as {@code "2s"}
+     * @return this builder
+     */
+    public Builder timeout(String time) {
+        return set("timeout", time);
+    }
+
+    /**
+     * Ends the Hit with {@link Lost} if a call of {@code ask} takes longer. The client itself measures this time, so it also works if
+     * the listener's host has died. Without it, Linux needs 15 minutes to notice a host that died shortly before a request.
+     *
+     * @param time more than the options {@code wait} and {@code timeout} together
+     * @return this builder
+     */
+    public Builder deadline(Duration time) {
+        deadline = check("deadline", time);
+        return this;
+    }
+
+    /**
+     * Sets the client's certificate for {@code tls://}.
+     *
+     * @param path a PEM file with the certificate, its intermediate certificates if any, and its key in PKCS #8
+     * @return this builder
+     */
+    public Builder certificate(String path) {
+        certificate = path;
+        return this;
+    }
+
+    /**
+     * Trusts only these CAs for {@code tls://}, instead of Java's own list.
+     *
+     * @param path a PEM file with one or more certificates
+     * @return this builder
+     */
+    public Builder ca(String path) {
+        ca = path;
+        return this;
+    }
+
+    /**
+     * Sets the keys and CAs for {@code tls://}, instead of {@link #certificate} and {@link #ca}. Then a Hit reads no files.
+     *
+     * @param context an initialized context, which many Hits may share
+     * @return this builder
+     */
+    public Builder sslContext(SSLContext context) {
+        sslContext = context;
+        return this;
+    }
+
+    /**
+     * Opens a Hit. It needs no slot until its first request.
+     *
+     * @return the Hit
+     * @throws IOException if a file or an address is invalid, or no address answers
+     */
+    public Zhit connect() throws IOException {
+        return new Zhit(addresses, String.join("\n", lines.values()), socketFactory(), deadline);
+    }
+
+    private SSLSocketFactory socketFactory() throws IOException {
+        if (certificate == null && ca == null) {
+            return sslContext == null ? null : sslContext.getSocketFactory();
+        }
+        if (sslContext != null) {
+            throw new IllegalArgumentException("cannot use the option sslContext together with certificate or ca: remove one of them");
+        }
+        try {
+            return Pem.load(certificate, ca).getSocketFactory();
+        } catch (GeneralSecurityException error) {
+            throw new IOException("cannot use the certificates " + Arrays.asList(certificate, ca) + ": " + error.getMessage(), error);
+        }
+    }
+
+    private Builder set(String name, String value) {
+        if (value == null) {
+            lines.remove(name);
+        } else if (value.contains("\n") || value.contains("\r")) {
+            throw new IllegalArgumentException("cannot use the option " + name + ": it contains a line break");
+        } else {
+            lines.put(name, name + "=" + value);
+        }
+        return this;
+    }
+
+    private static Duration check(String name, Duration time) {
+        if (time != null && time.isNegative()) {
+            throw new IllegalArgumentException("cannot use the option " + name + ": " + time + " is negative; use null for no limit");
+        }
+        return time;
+    }
+
+    /** Rounds up, because 0 has a meaning of its own. */
+    private static String text(Duration time) {
+        return time == null ? null : time.plusMillis(1).minusNanos(1).toMillis() + "ms";
+    }
+}

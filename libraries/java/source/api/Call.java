@@ -1,0 +1,69 @@
+/**
+ * Creates this page's instance of a Python class. Without it, the first call creates one without arguments.
+ *
+ * @param args the arguments of the class, as for {@link #call(Class, String, Object...)}
+ * @return this Hit. Its {@link #close} waits until the instance is closed
+ * @throws IOException as for a call. Any exception also closes the Hit
+ */
+public Zhit open(Object... args) throws IOException {
+    try {
+        mustCloseInstance = Boolean.TRUE.equals(new Call("open", null).with("open", args).run().head.get("close"));
+        return this;
+    } catch (IOException | RuntimeException error) {
+        abort("the Hit is closed, because open has failed");
+        throw error;
+    }
+}
+
+/**
+ * Calls a method of the server, like {@link #call(Class, String, Object...)} with {@code Object.class}.
+ *
+ * @param method its name
+ * @param args its arguments
+ * @return null, a Boolean, Long, BigInteger, Double, String, array of bytes or numbers, List, Set, Map, {@link Handle},
+ *     {@link Generator} or {@link Value}
+ * @throws IOException as for the other form
+ */
+public Object call(String method, Object... args) throws IOException {
+    return call(Object.class, method, args);
+}
+
+/**
+ * Calls a method of the server, and converts its result.
+ *
+ * @param <T> the type of the result
+ * @param type such as {@code int.class}, {@code double[].class} or {@code Handle.class}; for several results, a record or {@link Tuple}
+ * @param method the name of the method
+ * @param args its arguments. They may include {@link #named} ones, one {@link InputStream}, one {@link Into} and one {@link Control}
+ * @return the result
+ * @throws Raised if the method has failed, or the server has refused an argument. The Hit goes on
+ * @throws ZhitException as for {@link #ask(byte[])}
+ * @throws ProtocolException if the reply is invalid. The Hit goes on
+ * @throws IOException if one of the streams throws it. This ends the Hit
+ * @throws IllegalArgumentException if the client cannot send an argument. Nothing ran
+ * @throws ClassCastException if the type cannot hold the result exactly. The method has run
+ */
+public <T> T call(Class<T> type, String method, Object... args) throws IOException {
+    return new Call("call", null).invoke(type, method, args);
+}
+
+/**
+ * Lists the methods of the server.
+ *
+ * @return the signature of each method, as text for people
+ * @throws IOException as for a call
+ */
+public List<String> signatures() throws IOException {
+    return List.of(new Call("list", null).run().value(String[].class, "list"));
+}
+
+/**
+ * Gives a name to an argument of a call.
+ *
+ * @param name the name of the parameter
+ * @param value the argument
+ * @return an argument for {@code call} and {@link #open}
+ */
+public static Named named(String name, Object value) {
+    return new Named(Objects.requireNonNull(name, "name"), value);
+}

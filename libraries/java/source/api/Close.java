@@ -1,0 +1,33 @@
+/**
+ * Returns the key of this Hit.
+ *
+ * @return the field {@link #key}
+ */
+public String getKey() {
+    return key;
+}
+
+/**
+ * Ends the Hit, and frees its slot. With the option {@code ttl}, the Hit waits for the next page instead. If another thread waits for a
+ * reply, it gets {@link Lost}.
+ *
+ * @throws Raised if the instance of {@link #open} fails to close. The Hit ends nevertheless
+ * @throws IOException if this page should end a session without a request, and cannot send its options
+ */
+@Override
+public void close() throws IOException {
+    boolean isIdle = !turn.isHeldByCurrentThread() && turn.tryLock();
+    try {
+        if (isIdle && asked == 0 && endsSession && abortReason == null) {
+            // The listener knows the session only from the options, which usually precede the first request.
+            connection.sendLast(frame('H', options));
+        } else if (isIdle && over == null && abortReason == null) {
+            finishCalls();
+        }
+    } finally {
+        abort("the Hit is closed");
+        if (isIdle) {
+            turn.unlock();
+        }
+    }
+}

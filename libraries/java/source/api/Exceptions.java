@@ -1,0 +1,137 @@
+/** The base class of {@link Failed}, {@link Busy} and {@link Lost}. */
+public abstract static class ZhitException extends IOException {
+    private static final long serialVersionUID = 1L;
+
+    /** The code of the server or of zhit. Its 32 bits have no sign. */
+    public final int code;
+
+    /** What has happened, for people. */
+    public final String reason;
+
+    ZhitException(int code, String reason) {
+        super(reason);
+        this.code = code;
+        this.reason = reason;
+    }
+}
+
+/** This request has failed. The Hit goes on. The code 124 means that the {@code timeout} has passed. */
+public static class Failed extends ZhitException {
+    private static final long serialVersionUID = 1L;
+
+    /**
+     * Creates the exception.
+     *
+     * @param code the code of the server or of zhit
+     * @param reason the message
+     */
+    public Failed(int code, String reason) {
+        super(code, reason);
+    }
+}
+
+/** The method has failed, or the server has refused the call. The Hit goes on. */
+public static final class Raised extends Failed {
+    private static final long serialVersionUID = 1L;
+
+    /** The name of the error without its module, such as {@code "KeyError"} or the name from {@code zhit_raise}. */
+    public final String name;
+
+    /** The message, without the name. */
+    public final String message;
+
+    /** Python's traceback. It may be empty. */
+    public final String traceback;
+
+    /** The arguments of Python's exception. */
+    public final transient Tuple args;
+
+    /** The attributes of Python's exception. */
+    public final transient Map<?, ?> attributes;
+
+    private final String[] classes;
+
+    private Raised(String[] classes, String message, String traceback, Tuple args, Map<?, ?> attributes) {
+        super(RAISED, withoutModule(classes[0]) + ": " + message);
+        this.name = withoutModule(classes[0]);
+        this.message = message;
+        this.traceback = traceback;
+        this.args = args;
+        this.attributes = attributes;
+        this.classes = classes;
+    }
+
+    /**
+     * Tests the class of the error, and its base classes.
+     *
+     * @param kind a name such as {@code "LookupError"} or {@code "builtins:LookupError"}
+     * @return whether the error is of this kind
+     */
+    public boolean is(String kind) {
+        return Arrays.stream(classes).anyMatch(own -> own.equals(kind) || withoutModule(own).equals(kind));
+    }
+
+    private static String withoutModule(String name) {
+        return name.substring(name.indexOf(':') + 1);
+    }
+}
+
+/** No slot was free in time (code 5), or the listener found no broker (4). Nothing ran, so you may try again on a new Hit. */
+public static class Busy extends ZhitException {
+    private static final long serialVersionUID = 1L;
+
+    /**
+     * Creates the exception with the code 5.
+     *
+     * @param reason the message
+     */
+    public Busy(String reason) {
+        this(NO_SLOT, reason);
+    }
+
+    /**
+     * Creates the exception.
+     *
+     * @param code the code of zhit
+     * @param reason the message
+     */
+    public Busy(int code, String reason) {
+        super(code, reason);
+    }
+}
+
+/** The Hit has ended. Its requests are numbered from 1. You may send those after {@link #mayHaveRun} again on a new Hit. */
+public static class Lost extends ZhitException {
+    private static final long serialVersionUID = 1L;
+
+    /** The requests up to this number have a reply. */
+    public final long answered;
+
+    /** The requests up to this number ran, or may have run. */
+    public final long mayHaveRun;
+
+    /**
+     * Creates the exception with the code 6, for a connection that has failed.
+     *
+     * @param reason the message
+     * @param answered the last request with a reply
+     * @param mayHaveRun the last request that may have run
+     */
+    public Lost(String reason, long answered, long mayHaveRun) {
+        this(CONNECTION_FAILED, reason, answered, mayHaveRun);
+    }
+
+    /**
+     * Creates the exception.
+     *
+     * @param code the code of zhit
+     * @param reason the message
+     * @param answered the last request with a reply
+     * @param mayHaveRun the last request that may have run
+     */
+    public Lost(int code, String reason, long answered, long mayHaveRun) {
+        super(code, reason);
+        this.answered = answered;
+        this.mayHaveRun = mayHaveRun;
+    }
+}

@@ -1,0 +1,83 @@
+/** One request in the format of docs/calls.md. */
+private final class Call {
+    private final Encoder encoder = new Encoder(Zhit.this);
+    private final List<Object> positional = new ArrayList<>();
+    private final Map<String, Object> named = new LinkedHashMap<>();
+    private InputStream stream;
+    private Into into;
+    private Control control;
+
+    Call(String action, Long object) {
+        encoder.key("do").value(action, 0);
+        if (object != null) {
+            encoder.key("object").value(object, 0);
+        }
+    }
+
+    <T> T invoke(Class<T> type, String method, Object[] args) throws IOException {
+        Objects.requireNonNull(type, "type");
+        encoder.key("method").quote(Objects.requireNonNull(method, "method"));
+        return with(method, args).run().value(type, method);
+    }
+
+    Call with(String method, Object[] args) {
+        // Java passes a single null or String[] as the array of all arguments.
+        for (Object argument : args == null || args.getClass() != Object[].class ? new Object[] {args} : args) {
+            sort(method, argument);
+        }
+        encoder.arguments(method, positional, named);
+        return this;
+    }
+
+    Reply run() throws IOException {
+        Reply reply = send();
+        reply.decode(Zhit.this);
+        return reply;
+    }
+
+    Reply send() throws IOException {
+        encoder.key("accept").value(into == null ? List.of("ndarray") : List.of("ndarray", "pieces"), 0);
+        List<Long> numbers = new ArrayList<>();
+        for (Long number = released.poll(); number != null; number = released.poll()) {
+            numbers.add(number);
+        }
+        if (!numbers.isEmpty()) {
+            encoder.key("release").value(numbers, 0);
+        }
+        var reply = new Reply(into);
+        try {
+            ask(new Request(encoder.finish(), stream, control), reply);
+        } catch (IOException | RuntimeException error) {
+            released.addAll(numbers); // The server may not have got them. It ignores numbers that it has dropped.
+            throw error;
+        }
+        return reply;
+    }
+
+    private void sort(String method, Object argument) {
+        Object value = argument instanceof Named ? ((Named) argument).value : argument;
+        if (value instanceof InputStream) {
+            stream = only(method, "InputStream", stream, (InputStream) value);
+        }
+        if (argument instanceof Into) {
+            into = only(method, "Into", into, (Into) argument);
+        } else if (argument instanceof Control) {
+            control = only(method, "Control", control, (Control) argument);
+        } else if (argument instanceof Named) {
+            String name = ((Named) argument).name;
+            if (named.containsKey(name) || name.equals("$")) {
+                throw new IllegalArgumentException("cannot call " + method + ": the name \"" + name + "\" is invalid, or is used twice");
+            }
+            named.put(name, value);
+        } else {
+            positional.add(argument);
+        }
+    }
+
+    private <T> T only(String method, String kind, T earlier, T argument) {
+        if (earlier != null) {
+            throw new IllegalArgumentException("cannot call " + method + ": a call takes at most one " + kind);
+        }
+        return argument;
+    }
+}

@@ -1,0 +1,187 @@
+/** Converts a value to the type that the caller wants. It throws ClassCastException instead of changing the value. */
+private static final class Converter {
+    private static final Map<Class<?>, Class<?>> BOXES = Map.of(boolean.class, Boolean.class, byte.class, Byte.class, short.class, Short.class,
+            int.class, Integer.class, long.class, Long.class, float.class, Float.class, double.class, Double.class);
+    private static final Map<Class<?>, Function<BigInteger, Object>> FROM_INTEGER = Map.of(
+            Byte.class, BigInteger::byteValueExact, Short.class, BigInteger::shortValueExact, Integer.class, BigInteger::intValueExact,
+            Long.class, BigInteger::longValueExact, BigInteger.class, number -> number, BigDecimal.class, BigDecimal::new,
+            Double.class, Converter::exactDouble, Float.class, number -> exactFloat(exactDouble(number)));
+    private static final Map<String, Map<Class<?>, Function<String, Object>>> FROM_TEXT = Map.of(
+            "decimal", Map.of(BigDecimal.class, BigDecimal::new),
+            "uuid", Map.of(UUID.class, UUID::fromString),
+            "date", Map.of(LocalDate.class, LocalDate::parse),
+            "datetime", Map.of(LocalDateTime.class, LocalDateTime::parse, OffsetDateTime.class, OffsetDateTime::parse,
+                    Instant.class, text -> OffsetDateTime.parse(text).toInstant()));
+
+    @SuppressWarnings("unchecked") // Class.cast refuses primitive types.
+    static <T> T convert(Object value, Class<T> type, String place) {
+        try {
+            return (T) to(type, value);
+        } catch (ClassCastException error) {
+            var explained = new ClassCastException("cannot convert " + place + " to " + type.getSimpleName() + ": " + error.getMessage());
+            explained.initCause(error.getCause());
+            throw explained;
+        }
+    }
+
+    private static Object to(Type type, Object value) {
+        Class<?> target = rawClass(type);
+        Class<?> box = BOXES.getOrDefault(target, target);
+        if (value == null && !target.isPrimitive()) {
+            return null;
+        } else if (type instanceof ParameterizedType && (target == List.class || target == Set.class || target == Map.class)) {
+            return container(target, ((ParameterizedType) type).getActualTypeArguments(), value);
+        } else if (box.isInstance(value)) {
+            return value;
+        } else if (value instanceof Value && Ndarray.of((Value) value) != null) {
+            return to(type, Ndarray.of((Value) value).toItems());
+        } else if (target.isArray()) {
+            return array(target, items(value, target));
+        } else if (target == Tuple.class || target == List.class) {
+            return target == Tuple.class ? new Tuple(items(value, target)) : new ArrayList<>(items(value, target));
+        } else if (target.getSuperclass() != null && target.getSuperclass().getName().equals("java.lang.Record")) {
+            return record(target, value);
+        }
+        try {
+            return scalar(box, value);
+        } catch (ArithmeticException | IllegalArgumentException | DateTimeException error) {
+            throw new ClassCastException(target.getSimpleName() + " cannot hold " + describe(value) + " exactly");
+        }
+    }
+
+    private static Object scalar(Class<?> box, Object value) {
+        if (FROM_INTEGER.containsKey(box) && (value instanceof Integer || value instanceof Long || value instanceof BigInteger)) {
+            BigInteger number = value instanceof BigInteger ? (BigInteger) value : BigInteger.valueOf(((Number) value).longValue());
+            return FROM_INTEGER.get(box).apply(number);
+        } else if (box == Float.class && value instanceof Double) {
+            return exactFloat((Double) value);
+        } else if (value instanceof Value && FROM_TEXT.getOrDefault(((Value) value).type, Map.of()).containsKey(box)) {
+            return FROM_TEXT.get(((Value) value).type).get(box).apply((String) ((Value) value).content);
+        }
+        throw mismatch(value, box);
+    }
+
+    private static Object container(Class<?> target, Type[] parameters, Object value) {
+        if (target == Map.class) {
+            if (!(value instanceof Map)) {
+                throw mismatch(value, target);
+            }
+            Map<Object, Object> map = new LinkedHashMap<>();
+            ((Map<?, ?>) value).forEach((key, item) -> map.put(part(parameters[0], key, key), part(parameters[1], item, key)));
+            return map;
+        }
+        Collection<Object> converted = target == Set.class ? new LinkedHashSet<>() : new ArrayList<>();
+        for (Object item : items(value, target)) {
+            converted.add(part(parameters[0], item, converted.size()));
+        }
+        return converted;
+    }
+
+    private static Object array(Class<?> target, List<?> items) {
+        Object array = Array.newInstance(target.getComponentType(), items.size());
+        for (int i = 0; i < items.size(); i++) {
+            Array.set(array, i, part(target.getComponentType(), items.get(i), i));
+        }
+        return array;
+    }
+
+    /** With reflection, this file also compiles and runs before Java 16, which has brought records. */
+    private static Object record(Class<?> target, Object value) {
+        try {
+            Object[] components = (Object[]) Class.class.getMethod("getRecordComponents").invoke(target);
+            Class<?>[] classes = new Class<?>[components.length];
+            Object[] arguments = new Object[components.length];
+            for (int i = 0; i < components.length; i++) {
+                String name = (String) property(components[i], "getName");
+                classes[i] = (Class<?>) property(components[i], "getType");
+                arguments[i] = part((Type) property(components[i], "getGenericType"), field(target, value, name, i, components.length), name);
+            }
+            Constructor<?> constructor = target.getDeclaredConstructor(classes);
+            constructor.trySetAccessible();
+            return constructor.newInstance(arguments);
+        } catch (ReflectiveOperationException error) {
+            Throwable cause = error instanceof InvocationTargetException ? error.getCause() : error;
+            var refused = new ClassCastException("cannot create the record: " + cause);
+            refused.initCause(cause);
+            throw refused;
+        }
+    }
+
+    private static Object property(Object component, String getter) throws ReflectiveOperationException {
+        return component.getClass().getMethod(getter).invoke(component);
+    }
+
+    /** Finds a component of a record: by its name in a dict, a dataclass or a named tuple, and by its position in a list. */
+    private static Object field(Class<?> target, Object value, String name, int index, int count) {
+        Object fields = value instanceof Value ? ((Value) value).content : value;
+        if (fields instanceof Map) {
+            if (!((Map<?, ?>) fields).containsKey(name)) {
+                throw new ClassCastException("it has no field " + name);
+            }
+            return ((Map<?, ?>) fields).get(name);
+        }
+        List<?> items = items(value, target);
+        if (items.size() != count) {
+            throw new ClassCastException("it has " + items.size() + " items, and " + target.getSimpleName() + " has " + count);
+        }
+        return items.get(index);
+    }
+
+    private static Object part(Type type, Object item, Object key) {
+        try {
+            return to(type, item);
+        } catch (ClassCastException error) {
+            var explained = new ClassCastException("in item " + key + ", " + error.getMessage());
+            explained.initCause(error.getCause());
+            throw explained;
+        }
+    }
+
+    private static List<?> items(Object value, Class<?> target) {
+        if (value instanceof Collection) {
+            return value instanceof List ? (List<?>) value : new ArrayList<>((Collection<?>) value);
+        } else if (value != null && Ndarray.DTYPES.containsKey(value.getClass())) {
+            return view(Array.getLength(value), index -> Array.get(value, index));
+        } else if (value instanceof Value && ((Value) value).type.equals("namedtuple")) {
+            return new ArrayList<>(((Map<?, ?>) ((Value) value).content).values());
+        } else if (value instanceof Value && ((Value) value).type.equals("frozenset")) {
+            return (List<?>) ((Value) value).content;
+        } else if (value instanceof Value && Ndarray.of((Value) value) != null) {
+            return items(Ndarray.of((Value) value).toItems(), target);
+        }
+        throw mismatch(value, target);
+    }
+
+    private static Class<?> rawClass(Type type) {
+        Type raw = type instanceof ParameterizedType ? ((ParameterizedType) type).getRawType() : type;
+        return raw instanceof Class ? (Class<?>) raw : Object.class;
+    }
+
+    private static double exactDouble(BigInteger number) {
+        double converted = number.doubleValue();
+        if (!new BigDecimal(converted).toBigInteger().equals(number)) {
+            throw new ArithmeticException();
+        }
+        return converted;
+    }
+
+    private static float exactFloat(double number) {
+        if (Double.compare((float) number, number) != 0) {
+            throw new ArithmeticException();
+        }
+        return (float) number;
+    }
+
+    private static ClassCastException mismatch(Object value, Class<?> target) {
+        return new ClassCastException("expected " + target.getSimpleName() + ", got " + describe(value));
+    }
+
+    private static String describe(Object value) {
+        if (value == null || value instanceof Value) {
+            return value == null ? "null" : "a " + ((Value) value).type;
+        } else if (value instanceof Number && !(value instanceof BigInteger)) {
+            return "the " + (value instanceof Double ? "double " : "integer ") + value;
+        }
+        return value instanceof List ? "a list" : value instanceof Map ? "a map" : "a " + value.getClass().getSimpleName();
+    }
+}

@@ -1,0 +1,36 @@
+/** The number of a handle or a generator in the server. */
+private final class Reference {
+    private final long number;
+    private final String kind;
+    private final AtomicBoolean isReleased = new AtomicBoolean();
+
+    Reference(long number, String kind) {
+        this.number = number;
+        this.kind = kind;
+    }
+
+    Call begin(String action) {
+        return new Call(action, numberFor(Zhit.this));
+    }
+
+    long numberFor(Zhit user) {
+        if (user != Zhit.this) {
+            throw new IllegalArgumentException(this + " belongs to another Hit");
+        }
+        if (isReleased.get()) {
+            throw new IllegalStateException("cannot use " + this + ": it is closed");
+        }
+        return number;
+    }
+
+    void release() {
+        if (!isReleased.getAndSet(true)) {
+            released.add(number);
+        }
+    }
+
+    @Override
+    public String toString() {
+        return kind + " #" + number;
+    }
+}

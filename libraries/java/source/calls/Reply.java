@@ -1,0 +1,174 @@
+/** Takes the bytes of a reply to a call as they arrive. It passes pieces on, and keeps the line and the buffers. */
+private static final class Reply extends OutputStream {
+    private static final byte[] PIECE_START = "{\"piece\":".getBytes(StandardCharsets.US_ASCII);
+
+    private final Into into; // May be null.
+    private final ByteArrayOutputStream line = new ByteArrayOutputStream();
+    private final List<byte[]> buffers = new ArrayList<>();
+    private Map<?, ?> head; // Null until the line is complete.
+    private long pieceBytes; // What is missing of the current piece.
+    private int bufferIndex;
+    private int bufferOffset;
+    private ProtocolException defect; // It is thrown only after the end of the reply, so that the Hit can go on.
+    private Object value;
+    private List<Reference> references;
+
+    Reply(Into into) {
+        this.into = into;
+    }
+
+    @Override
+    public void write(int one) throws IOException {
+        write(new byte[] {(byte) one}, 0, 1);
+    }
+
+    @Override
+    public void write(byte[] bytes, int offset, int length) throws IOException {
+        for (int at = offset, end = offset + length; at < end && defect == null;) {
+            if (pieceBytes > 0) {
+                int count = (int) Math.min(pieceBytes, end - at);
+                into.stream.write(bytes, at, count);
+                pieceBytes -= count;
+                at += count;
+                continue;
+            }
+            try {
+                at = head == null ? takeLine(bytes, at, end) : takeBuffer(bytes, at, end);
+            } catch (ProtocolException error) {
+                defect = error;
+            }
+        }
+    }
+
+    /** Reads the complete reply. It throws the error of the method, if there is one. */
+    void decode(Zhit hit) throws IOException {
+        if (defect != null) {
+            throw defect;
+        } else if (head == null) {
+            throw invalid("it has no complete line of JSON; if the server has no methods, use ask");
+        } else if (bufferIndex < buffers.size()) {
+            throw invalid("it ends within buffer " + bufferIndex);
+        }
+        var decoder = new Decoder(hit, buffers);
+        references = decoder.references;
+        try {
+            if (head.containsKey("error")) {
+                throw decoder.error(expect(Map.class, head.get("error"), "the error"));
+            } else if (!head.containsKey("value")) {
+                throw invalid("it has neither a value nor an error");
+            }
+            value = decoder.value(head.get("value"), 0);
+        } catch (ProtocolException error) {
+            references.forEach(Reference::release);
+            throw error;
+        }
+    }
+
+    <T> T value(Class<T> type, String source) {
+        try {
+            if (into != null && value instanceof byte[] && type == Object.class) {
+                throw new ClassCastException("cannot use Into for the result of " + source
+                    + ": it is bytes, not pieces; pass byte[].class as the type");
+            }
+            return Converter.convert(value, type, "the result of " + source);
+        } catch (RuntimeException error) {
+            references.forEach(Reference::release); // The caller never gets them.
+            throw error;
+        }
+    }
+
+    boolean isDone() {
+        return Boolean.TRUE.equals(head.get("done"));
+    }
+
+    /** Returns the position of the first byte that it has not taken. */
+    private int takeLine(byte[] bytes, int start, int end) throws ProtocolException {
+        int at = start;
+        while (at < end && bytes[at] != '\n') {
+            at++;
+        }
+        if (at - start > LINE_BYTES - line.size()) {
+            throw invalid("its line has more than " + LINE_BYTES + " bytes (LINE_BYTES)");
+        }
+        long piece = into != null && line.size() == 0 && at < end ? plainPiece(bytes, start, at) : -1;
+        if (piece >= 0) {
+            pieceBytes = piece;
+            return at + 1;
+        }
+        line.write(bytes, start, at - start);
+        if (at == end) {
+            return end;
+        }
+        Map<?, ?> object = expect(Map.class, Json.parse(Decoder.text(line.toByteArray())), "the object in its line");
+        line.reset();
+        if (into != null && object.containsKey("piece")) {
+            pieceBytes = size(object.get("piece"));
+        } else {
+            allocate(object.containsKey("buffers") ? expect(List.class, object.get("buffers"), "the list of buffers") : List.of());
+            head = object;
+        }
+        return at + 1;
+    }
+
+    /** Returns the position of the first byte that it has not taken. */
+    private int takeBuffer(byte[] bytes, int start, int end) throws ProtocolException {
+        if (bufferIndex == buffers.size()) {
+            throw invalid("it has more bytes than its line announces");
+        }
+        byte[] buffer = buffers.get(bufferIndex);
+        int count = Math.min(buffer.length - bufferOffset, end - start);
+        System.arraycopy(bytes, start, buffer, bufferOffset, count);
+        bufferOffset += count;
+        skipFullBuffers();
+        return start + count;
+    }
+
+    private void allocate(List<?> sizes) throws ProtocolException {
+        if (sizes.size() > BUFFERS) {
+            throw invalid("it has more than " + BUFFERS + " buffers (BUFFERS)");
+        }
+        long room = MESSAGE_BYTES;
+        for (Object size : sizes) {
+            if (size(size) > Math.min(room, MAX_REPLY_BYTES)) {
+                throw invalid("its buffers are too large (MESSAGE_BYTES, MAX_REPLY_BYTES); take pieces with Zhit.Into");
+            }
+            room -= size(size);
+        }
+        for (Object size : sizes) {
+            buffers.add(new byte[(int) size(size)]);
+        }
+        skipFullBuffers();
+    }
+
+    private void skipFullBuffers() {
+        while (bufferIndex < buffers.size() && bufferOffset == buffers.get(bufferIndex).length) {
+            bufferIndex++;
+            bufferOffset = 0;
+        }
+    }
+
+    /** Returns N of a line {"piece":N}, and otherwise -1. The garbage of the general parser would let the heap grow with a download. */
+    private static long plainPiece(byte[] bytes, int start, int end) {
+        int first = start + PIECE_START.length;
+        int digits = end - 1 - first;
+        if (digits < 1 || digits > Json.LONG_CHARS || bytes[end - 1] != '}'
+                || !Arrays.equals(bytes, start, first, PIECE_START, 0, PIECE_START.length)) {
+            return -1;
+        }
+        long size = 0;
+        for (int at = first; at < end - 1; at++) {
+            if (bytes[at] < '0' || bytes[at] > '9') {
+                return -1;
+            }
+            size = size * 10 + bytes[at] - '0';
+        }
+        return size;
+    }
+
+    private static long size(Object size) throws ProtocolException {
+        if (expect(Long.class, size, "a size") < 0) {
+            throw invalid("it has the negative size " + size);
+        }
+        return (Long) size;
+    }
+}

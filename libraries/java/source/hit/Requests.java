@@ -1,0 +1,94 @@
+/** Closes the instance. A session keeps it for the next page, and only drops the objects that this page has closed. */
+private void finishCalls() throws IOException {
+    if (!keepsSession && mustCloseInstance) {
+        new Call("close", null).run();
+    } else if (keepsSession && !released.isEmpty()) {
+        new Call("list", null).send(); // This request has no other effect, so its reply does not matter.
+    }
+}
+
+/** Connects to the next address that answers. Otherwise throws the first error, which is {@code earlier} unless that is null. */
+private void connectNext(IOException earlier) throws IOException {
+    IOException first = earlier;
+    while (!addresses.isEmpty()) {
+        try {
+            connection = addresses.remove().connect(tls);
+            return;
+        } catch (IOException error) {
+            if (first == null) {
+                first = error;
+            } else {
+                first.addSuppressed(error);
+            }
+        }
+    }
+    throw first;
+}
+
+/** Closes the connection, which wakes the threads that use it. */
+private void abort(String reason) {
+    if (abortReason == null) {
+        abortReason = reason;
+    }
+    connection.close();
+    Future<?> sender = awaitedSender;
+    if (sender != null) {
+        sender.cancel(false); // It may be stuck in the caller's stream.
+    }
+}
+
+private void askInTurn(Request request, OutputStream reply) throws IOException {
+    asked++;
+    Future<?> timer = deadline == null ? null : Threads.TIMER.schedule(this::passDeadline, deadline.toNanos(), TimeUnit.NANOSECONDS);
+    boolean goesOn = false;
+    isAsking = true;
+    try {
+        Failed failure = askAnyListener(request, reply);
+        goesOn = true;
+        if (failure != null) {
+            throw failure;
+        }
+    } finally {
+        isAsking = false;
+        if (timer != null) {
+            timer.cancel(false);
+        }
+        if (!goesOn) { // A part of the reply may be unread, also after an error such as OutOfMemoryError.
+            connection.close();
+            if (over == null) {
+                over = new Lost("the last request was interrupted before the end of its reply", asked - 1, asked);
+            }
+        }
+    }
+}
+
+private void passDeadline() {
+    abort("no reply within the client's deadline of " + Builder.text(deadline));
+}
+
+/** Returns null after a complete reply. */
+private Failed askAnyListener(Request request, OutputStream reply) throws IOException {
+    request.keepsPieces = asked == 1 && !addresses.isEmpty();
+    while (true) {
+        var exchange = new Exchange(request, reply);
+        try {
+            return exchange.run();
+        } catch (Busy busy) {
+            over = busy;
+            connection.close();
+            if (asked > 1 || addresses.isEmpty() || exchange.hasReplyBegun) {
+                throw busy;
+            }
+            exchange.awaitSender();
+            if (!request.rewind()) {
+                throw busy;
+            }
+            connectNext(busy); // Nothing ran, so another listener gets the request.
+            over = null;
+        }
+    }
+}
+
+private static ByteBuffer frame(char type, byte[] payload) {
+    return ByteBuffer.allocate(HEAD_BYTES + payload.length).put((byte) type).putInt(payload.length).put(payload).flip();
+}

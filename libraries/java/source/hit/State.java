@@ -1,0 +1,35 @@
+/**
+ * The key that lets another page continue this Hit: see {@link Builder#hit}. It is null until the first reply, and without the option
+ * {@link Builder#ttl(Duration) ttl}.
+ */
+public volatile String key;
+
+private final Deque<Address> addresses;
+private final byte[] options;
+private final boolean keepsSession;
+private final boolean endsSession;
+private final SSLSocketFactory tls;
+private final Duration deadline;
+private final ReentrantLock turn = new ReentrantLock();
+private final Queue<Long> released = new ConcurrentLinkedQueue<>(); // The next call tells the server to drop these objects.
+private volatile boolean mustCloseInstance;
+private volatile Connection connection;
+private volatile String abortReason;
+private volatile Future<?> awaitedSender;
+private long asked;
+private boolean isAsking;
+private IOException over;
+
+private Zhit(String addresses, String options, SSLSocketFactory tls, Duration deadline) throws IOException {
+    this.addresses = Address.parseAll(addresses);
+    this.options = options.getBytes(StandardCharsets.UTF_8);
+    this.keepsSession = ("\n" + options).contains("\nttl=");
+    this.endsSession = ("\n" + options).contains("\nhit=") && !keepsSession;
+    this.tls = tls;
+    this.deadline = deadline;
+    if (this.options.length > MAX_CONTROL_BYTES) {
+        throw new IllegalArgumentException(
+                "cannot use the options: they have " + this.options.length + " bytes, and the limit is " + MAX_CONTROL_BYTES);
+    }
+    connectNext(null);
+}

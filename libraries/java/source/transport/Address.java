@@ -1,0 +1,120 @@
+/** A Unix socket, or a host and a port. */
+private static final class Address {
+    private static final Pattern REMOTE = Pattern.compile("(?:tcp|tls)://(.+):(\\d{1,5})");
+    private static final int MAX_PORT = 65535;
+    private static final int KEEPALIVE_SECONDS = 15;
+    private static final int KEEPALIVE_PROBES = 3;
+
+    private final String text;
+    private final String host; // Null for a Unix socket.
+    private final int port;
+
+    private Address(String text) throws IOException {
+        Matcher parts = text.contains("://") ? REMOTE.matcher(text) : null;
+        if (text.isEmpty() || parts != null && (!parts.matches() || Integer.parseInt(parts.group(2)) > MAX_PORT)) {
+            throw new IOException("cannot connect to \"" + text + "\": write tcp://HOST:PORT or tls://HOST:PORT, or the path of a socket");
+        }
+        this.text = text;
+        this.host = parts == null ? null : parts.group(1);
+        this.port = parts == null ? 0 : Integer.parseInt(parts.group(2));
+    }
+
+    /** Returns the addresses in random order, which spreads the Hits over the listeners. */
+    static Deque<Address> parseAll(String texts) throws IOException {
+        List<Address> addresses = new ArrayList<>();
+        for (String text : texts.split(",")) {
+            addresses.add(new Address(text.strip()));
+        }
+        if (addresses.isEmpty()) {
+            addresses.add(new Address(""));
+        }
+        Collections.shuffle(addresses);
+        return new ArrayDeque<>(addresses);
+    }
+
+    Connection connect(SSLSocketFactory tls) throws IOException {
+        if (host == null) {
+            return connectLocal();
+        }
+        try {
+            return connectRemote(tls);
+        } catch (IOException error) {
+            throw new IOException("cannot connect to " + text + ": " + error.getMessage(), error);
+        }
+    }
+
+    private Connection connectLocal() throws IOException {
+        SocketAddress address;
+        try { // With reflection, this file also compiles and runs before Java 16.
+            address = (SocketAddress) Class.forName("java.net.UnixDomainSocketAddress").getMethod("of", String.class).invoke(null, text);
+        } catch (ClassNotFoundException error) {
+            throw new IOException("cannot connect to " + text + ": Unix sockets need Java 16; use tcp://HOST:PORT");
+        } catch (ReflectiveOperationException error) {
+            throw new IOException("cannot connect to " + text + ": invalid path", error);
+        }
+        try {
+            return new LocalConnection(SocketChannel.open(address));
+        } catch (ConnectException error) {
+            throw new ConnectException("cannot connect to " + text + ": " + error.getMessage());
+        } catch (SocketException error) {
+            throw new SocketException("cannot connect to " + text + ": " + error.getMessage());
+        }
+    }
+
+    private Connection connectRemote(SSLSocketFactory tls) throws IOException {
+        Socket socket = connectAnyIp();
+        try {
+            socket.setTcpNoDelay(true);
+            socket.setKeepAlive(true);
+            setIfSupported(socket, ExtendedSocketOptions.TCP_KEEPIDLE, KEEPALIVE_SECONDS);
+            setIfSupported(socket, ExtendedSocketOptions.TCP_KEEPINTERVAL, KEEPALIVE_SECONDS);
+            setIfSupported(socket, ExtendedSocketOptions.TCP_KEEPCOUNT, KEEPALIVE_PROBES);
+            return new RemoteConnection(socket, text.startsWith("tls") ? secure(socket, tls) : socket);
+        } catch (IOException | RuntimeException error) {
+            socket.close();
+            throw error;
+        }
+    }
+
+    private Socket connectAnyIp() throws IOException {
+        IOException first = null;
+        for (InetAddress ip : InetAddress.getAllByName(host)) {
+            var socket = new Socket();
+            try {
+                socket.connect(new InetSocketAddress(ip, port), CONNECT_MILLIS);
+                return socket;
+            } catch (IOException error) {
+                socket.close();
+                first = first == null ? explain(error) : first;
+            }
+        }
+        throw first;
+    }
+
+    private Socket secure(Socket socket, SSLSocketFactory tls) throws IOException {
+        SSLSocketFactory factory = tls != null ? tls : (SSLSocketFactory) SSLSocketFactory.getDefault();
+        var secure = (SSLSocket) factory.createSocket(socket, host, port, true);
+        SSLParameters checks = secure.getSSLParameters();
+        checks.setEndpointIdentificationAlgorithm("HTTPS");
+        secure.setSSLParameters(checks);
+        secure.setSoTimeout(CONNECT_MILLIS);
+        try {
+            secure.startHandshake();
+        } catch (IOException error) {
+            throw explain(error);
+        }
+        secure.setSoTimeout(0);
+        return secure;
+    }
+
+    private static IOException explain(IOException error) {
+        boolean isTimeout = error instanceof SocketTimeoutException;
+        return isTimeout ? new IOException("no answer within " + CONNECT_MILLIS + " ms (CONNECT_MILLIS)", error) : error;
+    }
+
+    private static void setIfSupported(Socket socket, SocketOption<Integer> option, int value) throws IOException {
+        if (socket.supportedOptions().contains(option)) {
+            socket.setOption(option, value);
+        }
+    }
+}

@@ -1,0 +1,246 @@
+/** One request and its reply, on one connection. */
+private final class Exchange {
+    private final Connection link = connection;
+    private final Request request;
+    private final OutputStream reply;
+    private final long number = asked;
+    private Future<?> sender;
+    private volatile boolean hasSent;
+    private volatile Throwable requestError;
+    private boolean hasReplyBegun;
+    private byte[] piece = {};
+
+    // The lock of this object guards these fields, because any thread may cancel.
+    private Stage stage = Stage.SENDING;
+    private boolean isCancelled;
+    private Future<?> cancelSender;
+
+    Exchange(Request request, OutputStream reply) {
+        this.request = request;
+        this.reply = reply;
+    }
+
+    Failed run() throws IOException {
+        if (abortReason != null) {
+            throw lose(abortReason);
+        }
+        if (request.control == null) {
+            return sendAndReceive();
+        }
+        Failed failure;
+        try {
+            request.control.watch(this);
+            failure = sendAndReceive();
+        } finally {
+            request.control.exchanges.remove(this);
+            enter(Stage.OVER);
+        }
+        sender = cancelSender; // The frame C must not get between the bytes of the next request.
+        awaitSender();
+        return failure;
+    }
+
+    private Failed sendAndReceive() throws IOException {
+        if (request.isShort()) {
+            send();
+        } else { // The server may answer before it has read the whole request.
+            hasSent = true;
+            sender = Threads.SENDERS.submit(this::send);
+        }
+        Failed failure = receive();
+        awaitSender();
+        return failure;
+    }
+
+    synchronized void cancel() {
+        isCancelled = true;
+        if (stage == Stage.SENDING && request.stream != null) {
+            abort("the request was cancelled before the end of its stream");
+        } else if (stage == Stage.SENT && cancelSender == null) {
+            // On another thread, because the write may block, and an interrupted thread would close the socket.
+            cancelSender = Threads.SENDERS.submit(() -> write(frame('C', ByteBuffer.allocate(Long.BYTES).putLong(number).array())));
+        }
+    }
+
+    private synchronized void enter(Stage next) {
+        if (next == Stage.LAST_FRAME && request.control != null && request.control.isCancelled()) {
+            cancel(); // The stream may have ended because it has seen the cancellation first.
+        }
+        if (stage != Stage.OVER) {
+            stage = next;
+        }
+        if (isCancelled) {
+            cancel();
+        }
+    }
+
+    void awaitSender() throws IOException {
+        try {
+            if (sender != null) {
+                awaitedSender = sender;
+                if (abortReason != null) {
+                    sender.cancel(false);
+                }
+                sender.get();
+            }
+        } catch (CancellationException error) {
+            throw lose(abortReason);
+        } catch (InterruptedException error) {
+            Thread.currentThread().interrupt();
+            throw lose("the thread was interrupted");
+        } catch (ExecutionException error) {
+            requestError = error.getCause();
+        }
+        throwRequestError();
+    }
+
+    private void send() {
+        try {
+            boolean isOpen = number > 1 || options.length == 0 || write(frame('H', options));
+            while (isOpen && !request.isComplete) {
+                ByteBuffer frame = request.nextFrame();
+                if (request.isComplete) {
+                    enter(Stage.LAST_FRAME);
+                }
+                isOpen = write(frame);
+                hasSent |= isOpen;
+            }
+            enter(Stage.SENT);
+        } catch (IOException | RuntimeException | Error error) {
+            requestError = error;
+            link.close(); // Without the frame E, the server does not run the request.
+        }
+    }
+
+    private boolean write(ByteBuffer frame) {
+        try {
+            link.write(frame);
+            return true;
+        } catch (IOException error) {
+            hasSent |= Thread.currentThread().isInterrupted() || abortReason != null; // The frame may have been written before that.
+            return false; // The socket holds the reason.
+        }
+    }
+
+    private Failed receive() throws IOException {
+        ByteBuffer head = ByteBuffer.allocate(HEAD_BYTES);
+        while (true) {
+            readFully(head);
+            char type = (char) (head.get() & 0xff);
+            long length = Integer.toUnsignedLong(head.getInt());
+            boolean isBody = type == 'D' || type == 'E';
+            long limit = isBody ? Integer.MAX_VALUE : MAX_CONTROL_BYTES;
+            if (length > limit) {
+                throw lose("invalid frame: it has " + length + " bytes, and the limit is " + limit);
+            }
+            if (!isBody) {
+                Failed failure = handle(type, readFully(ByteBuffer.allocate((int) length)));
+                if (failure != null) {
+                    return failure;
+                }
+                continue;
+            }
+            copyBody((int) length);
+            if (type == 'E') {
+                return null;
+            }
+        }
+    }
+
+    private void copyBody(int length) throws IOException {
+        hasReplyBegun = true;
+        if (reply instanceof WholeReply && length > MAX_REPLY_BYTES - ((WholeReply) reply).size()) {
+            throw lose("the reply has more than " + MAX_REPLY_BYTES + " bytes (MAX_REPLY_BYTES); read it into a stream");
+        }
+        if (piece.length < Math.min(length, PIECE_BYTES)) {
+            piece = new byte[Math.min(length, PIECE_BYTES)];
+        }
+        for (int left = length; left > 0;) {
+            int count = read(piece, 0, Math.min(left, piece.length));
+            reply.write(piece, 0, count);
+            left -= count;
+        }
+    }
+
+    /** Handles a frame other than D and E. Returns null if the reply goes on. */
+    private Failed handle(char type, ByteBuffer payload) throws IOException {
+        switch (type) {
+            case 'K':
+                key = text(payload);
+                return null;
+            case 'F':
+                require(type, payload, Integer.BYTES);
+                return new Failed(payload.getInt(), text(payload));
+            case 'P':
+                require(type, payload, 2 * Long.BYTES);
+                if (request.control != null) {
+                    request.control.progress.report(payload.getLong(), payload.getLong(), text(payload));
+                }
+                return null;
+            case 'X':
+                require(type, payload, Integer.BYTES + 2 * Long.BYTES);
+                int code = payload.getInt();
+                long answered = payload.getLong();
+                long mayHaveRun = payload.getLong();
+                String reason = text(payload);
+                over = code == NO_BROKER || code == NO_SLOT ? new Busy(code, reason) : new Lost(code, reason, answered, mayHaveRun);
+                throw over;
+            default:
+                return null;
+        }
+    }
+
+    private void require(char type, ByteBuffer payload, int least) throws Lost {
+        if (payload.remaining() < least) {
+            throw lose("invalid frame " + type + ": it has " + payload.remaining() + " bytes, and needs at least " + least);
+        }
+    }
+
+    private String text(ByteBuffer payload) {
+        return StandardCharsets.UTF_8.decode(payload).toString();
+    }
+
+    private ByteBuffer readFully(ByteBuffer target) throws IOException {
+        for (int at = 0; at < target.capacity();) {
+            at += read(target.array(), at, target.capacity() - at);
+        }
+        return target.clear();
+    }
+
+    private int read(byte[] bytes, int offset, int length) throws IOException {
+        try {
+            int count = link.input.read(bytes, offset, length);
+            if (count < 0) {
+                throw new EOFException();
+            }
+            return count;
+        } catch (IOException error) {
+            throwRequestError();
+            String reason = Thread.currentThread().isInterrupted() ? "the thread was interrupted" : "the connection ended";
+            Lost lost = lose(abortReason != null ? abortReason : reason);
+            lost.initCause(error);
+            throw lost;
+        }
+    }
+
+    private void throwRequestError() throws IOException {
+        if (requestError instanceof IOException) {
+            throw (IOException) requestError;
+        } else if (requestError instanceof RuntimeException) {
+            throw (RuntimeException) requestError;
+        } else if (requestError != null) {
+            throw (Error) requestError;
+        }
+    }
+
+    private Lost lose(String reason) {
+        boolean mayHaveRun = hasSent;
+        var lost = new Lost(reason + ": this request " + (mayHaveRun ? "may have run" : "did not run"),
+                asked - 1, mayHaveRun ? asked : asked - 1);
+        over = lost;
+        return lost;
+    }
+}
+
+/** How far a request has come. This decides what cancelling does. */
+private enum Stage { SENDING, LAST_FRAME, SENT, OVER }

@@ -1,0 +1,19 @@
+/** Threads that start only when a request needs them, and exit when they are idle. */
+private static final class Threads {
+    private static final long IDLE_SECONDS = 5;
+    private static final ExecutorService SENDERS =
+            new ThreadPoolExecutor(0, Integer.MAX_VALUE, IDLE_SECONDS, TimeUnit.SECONDS, new SynchronousQueue<>(), Threads::create);
+    private static final ScheduledThreadPoolExecutor TIMER = new ScheduledThreadPoolExecutor(1, Threads::create);
+
+    static {
+        TIMER.setKeepAliveTime(IDLE_SECONDS, TimeUnit.SECONDS);
+        TIMER.allowCoreThreadTimeOut(true);
+        TIMER.setRemoveOnCancelPolicy(true);
+    }
+
+    private static Thread create(Runnable work) {
+        var thread = new Thread(work, "zhit");
+        thread.setDaemon(true);
+        return thread;
+    }
+}
