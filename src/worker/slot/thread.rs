@@ -98,36 +98,51 @@ impl SlotThread {
     }
 
     /// Runs until the slot has deregistered and its pages have read their last replies.
+    ///
+    /// [`Self::wait`] receives the messages, and the turn after it does all that follows from them. Each step stands before the steps
+    /// that use its result. Otherwise that result could lie unused until the next event or timeout.
     pub(in crate::worker) fn run(mut self) -> Result<(), NetError> {
         loop {
             let now = clock::now();
             self.io.runner.file.record_turn(now);
+            // Orders come first, so that a draining slot neither accepts the waiting lease nor offers itself.
             self.apply_orders(now)?;
+            // A lease or a page may wait for the connection to a server. If that stands now, the steps below already serve the Hit.
             if let Some(open) = self.waiting_open.take() {
                 self.on_open(open)?;
             }
             self.connect_page()?;
+            // If the loan ends, this thread may have to serve the page, so the loan comes before the page.
             self.turn_loan(None)?;
+            // A request travels from the page through the state machine to the handler.
             self.turn_page()?;
             self.turn_handler()?;
+            // The handler's turn may have shown that no server works. A page must return to its listener before the Hit ends, because
+            // the listener forgets a Hit that has ended. Then the handler's second turn ends the Hit as not begun (rule O3).
             if self.page.move_if_stranded(&mut self.slot, &mut self.io) {
                 self.turn_handler()?;
             }
+            // The reply, or the end of the Hit, travels back to the page in the same turn.
             self.turn_page()?;
+            // Judge silence only now. The steps above have counted the signs of life of handler, page and loan.
             self.check_hang(false);
             self.act(Slot::on_tick)?;
+            // The steps above may have ended the Hit. The listener learns that before the wait, and can get an offer of the free slot.
             if self.io.listener.offering.is_over(now, &self.slot) {
                 self.withdraw_offer()?;
             }
             self.io.listener.turn(now, &mut self.slot, !self.io.leaving.is_full());
+            // Pages of ended Hits get their last replies. `is_finished` must see which of them remain.
             self.io.leaving.turn(now);
             if self.is_finished(now) {
                 debug!(slot = %self.slot.id(), "left");
                 return Ok(());
             }
+            // Starting a process takes time, so it comes after the replies, and never during a request.
             if !self.slot.is_running() {
                 self.io.runner.keep_warm();
             }
+            // A loan alone needs no turn. But the state file must show that the loop does not hang (rule A1).
             while self.wait()? == Woken::OnlyToLend {
                 self.io.runner.file.record_turn(clock::now());
             }
