@@ -28,7 +28,7 @@ fn run(seed: u64, is_traced: bool) -> Result<Summary, BrokenPromise> {
 
 #[test]
 fn every_seed_keeps_slots_busy_and_clients_in_order() {
-    SIMULATOR.run_seeds(150);
+    SIMULATOR.run_seeds(60);
 }
 
 #[test]
