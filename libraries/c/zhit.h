@@ -1,4 +1,4 @@
-/* In zhit's repository, edit the files in libraries/c/source/. libraries/join writes zhit.h from them. */
+/* In zhit's repository, edit libraries/c/source/. libraries/join writes zhit.h from it. */
 
 /*
  * zhit.h: a client and a server of zhit, in C99 or C++. Copy this file into your program.

@@ -1,4 +1,4 @@
-/* In zhit's repository, edit the files in libraries/c/source/methods/. libraries/join writes zhit_methods.h from them. */
+/* In zhit's repository, edit libraries/c/source/methods/. libraries/join writes zhit_methods.h from it. */
 
 /*
  * zhit_methods.h: a server of zhit with named methods, in C99 or C++. Copy this file and zhit.h into your program.
