@@ -1,0 +1,139 @@
+"""The package of the previous release and this one understand each other. Pickles and exceptions contain the names of zhit's modules."""
+
+# needs: python3 git
+
+import shutil
+import sys
+
+from support import ROOT, Site, equal
+
+LIB = """
+import collections, dataclasses, enum, pickle
+import zhit
+from zhit.errors import ServerTraceback
+
+class Color(enum.Enum):
+    RED = 1
+
+class Meters(float):
+    pass
+
+class Tally(collections.Counter):
+    pass
+
+@dataclasses.dataclass
+class Point:
+    __slots__ = ("x",)
+    x: int
+
+class Refusal(Exception):
+    def __init__(self, page, color):
+        super().__init__(f"page {page}")
+        self.color = color
+
+class Part:
+    def size(self):
+        return 3
+
+class Lib:
+    handles = (Part,)
+
+    def home(self): return zhit.__file__
+    def echo(self, value): return value
+    def parts(self): return [Part()]
+    def refuse(self): raise Refusal(7, Color.RED)
+    def native(self): raise zhit.Raised("GlpkError", "no basis")
+    def lazy(self): zhit.Pool(Lib, in_process=True).call("echo", map(str, [1]))
+    def answers(self): return zhit.Pool(Lib, in_process=True).ask_all(Lib.version)
+    def stored(self): return pickle.dumps([zhit.Raised("GlpkError", "no basis"), ServerTraceback("text"), self.answers()])
+
+    @classmethod
+    def version(cls): return 1
+"""
+
+PAGE = """
+import subprocess, sys
+import zhit
+from lib import *
+from support import equal, raises
+
+address, own, other = sys.argv[1:]
+with zhit.Pool(Lib, address=address, pickle=True).open() as lib:
+    assert zhit.__file__.startswith(own) and lib.home().startswith(other)
+    length, tally = Meters(2), Tally("aab")
+    length.unit = tally.unit = "m"
+    values = [Color.RED, length, tally, Point(1), bytes(100_000)]
+    *copies, error = lib.echo([*values, Refusal(7, Color.RED)])
+    equal([(type(copy), copy) for copy in copies], [(type(value), value) for value in values])
+    equal([copies[1].unit, copies[2].unit, type(error), str(error), error.color], ["m", "m", Refusal, "page 7", Color.RED])
+    equal(lib.echo(lib.parts())[0].size(), 3)
+    equal(type(lib.answers()), zhit.Answers)
+
+    with raises(Refusal, "page 7") as caught:
+        lib.refuse()
+    equal([caught[0].color, type(caught[0].__cause__)], [Color.RED, ServerTraceback])
+    assert other not in str(caught[0].__cause__), "the traceback begins in zhit"
+    with raises(zhit.Raised, "GlpkError: no basis"):
+        lib.native()
+    with raises(TypeError, "convert it to a list") as caught:
+        lib.lazy()
+    equal(type(caught[0]).__name__, "_Refused")
+
+    # A process that has not imported zhit opens what the other release has stored.
+    show = "import pickle, sys; print(*(type(item).__name__ for item in pickle.load(sys.stdin.buffer)))"
+    equal(subprocess.check_output([sys.executable, "-c", show], input=lib.stored()), b"Raised ServerTraceback Answers\\n")
+"""
+
+# These functions are in pickles only if numpy or cloudpickle is installed.
+NAMES = """
+import pickle, zhit
+zhit.Pool
+for name in "pickles._records copies.find copies._fill_once copies._cached_property copies._cache_wrapper".split():
+    lines = "zhit.{}\\n{}\\n".format(*name.split(".")).encode()
+    assert pickle.dumps(pickle.loads(b"c" + lines + b"."), 0).startswith(b"c" + lines), name
+"""
+
+# The package is replaced under a process that runs. Its keeper starts new servers, and it starts a new keeper.
+UPGRADE = """
+import os, shutil, sys
+import zhit
+from lib import Lib
+from support import equal, raises
+
+class Fresh(Lib):
+    def is_new(self): return os.path.exists(os.path.join(os.path.dirname(self.home()), "new"))
+    def crash(self): os._exit(1)
+
+if __name__ == "__main__":
+    running = zhit.Pool(Fresh, processes=1, wait=60)
+    equal(running.submit(Fresh.is_new).result(), False)
+    os.rename("site/zhit", "site/previous")
+    os.rename("next", "site/zhit")
+    with raises(zhit.Lost), running.open() as lib:
+        lib.crash()
+    for pool in running, zhit.Pool(Fresh, processes=1, isolated=True):
+        equal(pool.submit(Fresh.is_new).result(), True)
+        pool.close()
+"""
+
+with Site() as site:
+    commit = (ROOT / "tests/previous-release").read_text().split()[-1]
+    site.run("git", "-C", ROOT, "archive", "--output", site.folder / "previous.tar", commit, "python", "libraries/python")
+    site.run("tar", "-xf", "previous.tar")
+    previous, current = site.folder / "python", ROOT / "python"
+    site.write("lib.py", LIB)
+
+    def using(package):
+        return {"PYTHONPATH": f"{package}:{ROOT / 'tests/libraries'}"}
+
+    for name, page, server in ("old_page", previous, current), ("old_server", current, previous):
+        host = (sys.executable, "-m", "zhit.host", "--pickle", "lib:Lib")
+        site.worker("--pool", name, "--server", "--", *host, env=using(server))
+        address = site.listener("--pool", name, "--wait", "60s", address=f"{name}.sock")
+        site.run(sys.executable, site.write("page.py", PAGE), address, page, server, env=using(page))
+        equal(site.run(sys.executable, "-c", NAMES, env=using(page)), "")
+
+    shutil.copytree(previous / "zhit", site.folder / "site/zhit")
+    shutil.copytree(current / "zhit", site.folder / "next")
+    site.write("next/new", "")
+    site.run(sys.executable, site.write("upgrade.py", UPGRADE), env=using(site.folder / "site"))
