@@ -35,13 +35,13 @@ __all__ = [
 ]
 
 if TYPE_CHECKING:
+    from zhit._page.proxies import AsyncProxy
     from zhit.errors import Raised
     from zhit.everywhere import Answers
     from zhit.pool import Pool
-    from zhit.proxies import AsyncProxy
 else:
     # Users of `Hit` need not wait for these imports.
-    _LATER = {"Answers": "everywhere", "AsyncProxy": "proxies", "Pool": "pool", "Raised": "errors"}
+    _LATER = {"Answers": "everywhere", "AsyncProxy": "_page.proxies", "Pool": "pool", "Raised": "errors"}
 
     def __getattr__(name):
         if name not in _LATER:

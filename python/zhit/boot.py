@@ -1,13 +1,17 @@
-"""The program of each server of a pool that runs by itself. It gets the plan from the keeper, imitates the caller, and serves the class."""
+"""The program of each server of a pool that runs by itself. It gets the plan from the keeper, imitates the caller, and serves the class.
+
+A keeper that has outlived an upgrade of the package also starts it by this name."""
 
 from __future__ import annotations
 
 import socket
 import sys
 
-from zhit import errors, host, origins, setups, sources
-from zhit.peers import Peer
-from zhit.session import to_base64
+from zhit._keeper.peers import Peer
+from zhit._load import origins, recording, setup_arguments
+from zhit._serve import hosting
+from zhit._serve.session import to_base64
+from zhit._wire import failures
 
 _BUGS = (SyntaxError, ImportError, NameError, AttributeError, TypeError)  # No lock of an older pool causes these.
 
@@ -19,18 +23,18 @@ def main() -> None:
         pass
     if not lines:
         sys.exit("cannot serve: the pool has ended")
-    plan, recorder = lines[0], sources.Recorder(keeper)
+    plan, recorder = lines[0], recording.Recorder(keeper)
     sys.path[:], sys.argv[:] = plan["path"], plan["argv"]
     recorder.follow_imports()
     recorder.follow_settings()
 
     def report(error: BaseException) -> None:
-        failure = to_base64(errors.pack_error(error, may_pickle=True)).decode()
-        recorder.report({"failure": failure, "text": errors.summary(error), "is_bug": isinstance(error, _BUGS)})
+        failure = to_base64(failures.pack_error(error, may_pickle=True)).decode()
+        recorder.report({"failure": failure, "text": failures.summary(error), "is_bug": isinstance(error, _BUGS)})
 
-    host.serve_class(
+    hosting.serve_class(
         lambda: origins.load(plan["recipe"], plan["django"], recorder.add),
-        lambda: setups.load(plan["setup_args"]),
+        lambda: setup_arguments.load(plan["setup_args"]),
         plan["key"],
         report,
         finish_hits=True,

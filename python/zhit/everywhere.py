@@ -1,25 +1,11 @@
-"""Asks each server process of a pool, on all hosts, through `zhit broadcast`."""
+"""The result of `Pool.ask_all`. Stored pickles name this module."""
 
 from __future__ import annotations
 
-import json
-import re
-import subprocess
-from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Any, Generic, TypeVar
-
-from zhit.client import Busy, Error, Lost
-from zhit.server import program
-
-REQUEST_BYTES = 1 << 20  # The longest request of a broadcast. The replies of one worker have the same limit together.
-ASK_SECONDS = 600  # A silent server counts as hung after five seconds. This limits servers that go on reporting progress.
+from typing import Generic, TypeVar
 
 T = TypeVar("T")
-
-_SERVER = re.compile(r"(?:^|; |: )(?=the server \(pid \d+\))")  # A worker joins its notes about several processes.
-_IS_LATE = re.compile(r"the server \(pid \d+\) (is held by a debugger|(has not|has taken no) [^;]* for [\w ]+)$")
-_SILENT = ("hung", "held", "outstanding")  # Verdicts about a worker that may still answer.
 
 
 @dataclass
@@ -30,63 +16,3 @@ class Answers(Generic[T]):
     results: dict[str, T] = field(default_factory=dict)
     failed: dict[str, BaseException] = field(default_factory=dict)  # The exception of the method, or `Lost` if the process has died.
     hung: list[str] = field(default_factory=list)  # These have not answered in time, and may still run the method.
-
-
-def ask_all(pool_name: str, request: bytes, decode: Callable[[bytes], T], cluster: str | None = None) -> Answers[T]:
-    """Sends the request to all servers. Each replies with a line: its process ID, a space, and the argument of `decode`."""
-    if len(request) > REQUEST_BYTES:
-        raise ValueError(
-            f"cannot ask all servers: the request has {len(request)} bytes, and the limit is {REQUEST_BYTES} (REQUEST_BYTES); "
-            "pass the name of a file instead"
-        )
-    try:
-        command = [program(), "broadcast", f"--pool={pool_name}", "--format=json", "--progress=never", f"--timeout={ASK_SECONDS}s"]
-    except FileNotFoundError as error:
-        raise Busy(f"cannot ask all servers: this works only on a machine that runs zhit; {error}") from None
-    done = subprocess.run([*command, f"--cluster={cluster}"] if cluster else command, input=request, capture_output=True, check=False)
-    problem = done.stderr.decode(errors="replace").strip().rpartition("\n")[2] or f"zhit broadcast has exited with {done.returncode}"
-    try:
-        workers = json.loads(done.stdout)["members"]
-    except ValueError:
-        kind: type[Error] = Lost if done.returncode < 0 else Busy
-        raise kind(f"cannot ask the servers of the pool {pool_name}: {problem}") from None
-    if not workers:
-        raise Busy(f"cannot ask the servers of the pool {pool_name}: no worker serves it; `zhit ping` lists the pools")
-    answers: Answers[T] = Answers()
-    for worker in workers:
-        _add_replies(answers, worker, decode)
-        _add_problems(answers, worker)
-    return answers
-
-
-def _add_replies(answers: Answers[T], worker: dict[str, Any], decode: Callable[[bytes], T]) -> None:
-    for line in worker["reply"].splitlines():
-        if not (parts := re.fullmatch(r"(\d+) ([\w+/=]+)", line)):
-            answers.failed[worker["member"]] = Lost(
-                f"cannot read the answer of {worker['member']}: start it with --broadcast-to-server, and with a server of a class or of methods"
-            )
-            return
-        name = f"{worker['member']}/{parts[1]}"
-        try:
-            answers.results[name] = decode(parts[2].encode())
-        except Exception as error:  # noqa: BLE001 - the other answers still count
-            answers.failed[name] = error
-
-
-def _add_problems(answers: Answers[T], worker: dict[str, Any]) -> None:
-    verdict, evidence = worker["verdict"], worker["evidence"] or worker["verdict"]
-    if verdict == "ok":
-        return
-    notes = _SERVER.split(evidence)[1:]
-    for note in notes:
-        name = f"{worker['member']}/{re.findall('[0-9]+', note)[0]}"
-        if verdict in _SILENT and _IS_LATE.match(note):
-            answers.hung.append(name)
-        else:
-            answers.failed[name] = Lost(note)
-    if notes:
-        return
-    if verdict in _SILENT:
-        answers.hung.append(worker["member"])
-    else:
-        answers.failed[worker["member"]] = Lost(evidence)

@@ -6,17 +6,14 @@ from __future__ import annotations
 
 import argparse
 import contextlib
-import os
 import sys
-from collections.abc import Callable, Iterator, Sequence
-from typing import Any, NoReturn
+from collections.abc import Sequence
+from typing import NoReturn
 
-from zhit import classes, databases
-from zhit.errors import write_failure
-from zhit.server import serve
-from zhit.session import ANY_KEY, Session, call_classmethod
-
-Report = Callable[[BaseException], None]
+from zhit._serve.hosting import import_class, serve_class
+from zhit._serve.session import ANY_KEY
+from zhit._wire import classes
+from zhit._wire.failures import write_failure
 
 
 def main(arguments: Sequence[str] | None = None) -> NoReturn:
@@ -42,64 +39,6 @@ def main(arguments: Sequence[str] | None = None) -> NoReturn:
                 write_failure(options.failure, error)
 
     serve_class(lambda: import_class(options.target), lambda: options.words + words[end + 1 :], ANY_KEY if options.pickle else None, report)
-
-
-def serve_class(
-    load: Callable[[], type], setup_args: Callable[[], Sequence[Any]], key: str | None, report: Report, finish_hits: bool = False
-) -> NoReturn:
-    """`Session` gets `key`, and `serve` gets `finish_hits`. `report` gets the exception of a failed start."""
-    with _reporting(report):
-        cls = load()
-        classes.check(cls)
-        databases.renew_connections()
-
-    def setup() -> None:
-        with _reporting(report):
-            classes.set_up(cls, setup_args())
-            databases.renew_connections()
-
-    def open_page() -> Session:
-        databases.renew_connections()
-        return Session(cls, key)
-
-    def close_page(session: Session) -> None:
-        try:
-            session.close()
-        finally:
-            databases.renew_connections()
-
-    def answer_broadcast(request: bytes) -> bytes:
-        databases.renew_connections()
-        try:
-            return b"%d %b" % (os.getpid(), call_classmethod(cls, request, key))
-        finally:
-            databases.renew_connections()
-
-    serve(
-        open_page,
-        Session.answer_pieces,
-        close_page,
-        answer_broadcast,
-        setup=setup,
-        teardown=classes.teardown_of(cls),
-        stream=True,
-        finish_hits=finish_hits,
-    )
-
-
-@contextlib.contextmanager
-def _reporting(report: Report) -> Iterator[None]:
-    try:
-        yield
-    except BaseException as error:
-        report(error)
-        raise
-
-
-def import_class(target: str) -> type:
-    target = classes.add_to_path(target)
-    databases.set_up_django()
-    return classes.load(target)
 
 
 if __name__ == "__main__":

@@ -11,21 +11,23 @@ from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypedDict, TypeVar, overload
 
-from zhit import classes, jobs, pickles, settings, setups
-from zhit.callers import AsyncCaller, Caller, Served
+from zhit._keeper.life import START_SECONDS
+from zhit._load import setup_arguments
+from zhit._page import jobs, serve_flags
+from zhit._page.callers import AsyncCaller, Caller, Served
+from zhit._page.pages import Page
+from zhit._page.places import Elsewhere, Here, Nowhere, Options, Place
+from zhit._page.proxies import method_name
+from zhit._serve.session import to_base64
+from zhit._wire import classes, pickles
+from zhit._wire.messages import Message, unpack
+from zhit._wire.values import Encoder
 from zhit.client import Duration, Progress
-from zhit.life import START_SECONDS
-from zhit.messages import Message, unpack
-from zhit.pages import Page
-from zhit.places import Elsewhere, Here, Nowhere, Options, Place
-from zhit.proxies import method_name
-from zhit.session import to_base64
-from zhit.values import Encoder
 
 if sys.platform == "linux":  # A fork during a later import would leave its lock to the child.
-    from zhit.launched import Launched
-    from zhit.launcher import Launcher
-    from zhit.plan import Planner
+    from zhit._launch.launcher import Launcher
+    from zhit._launch.own_pool import Launched
+    from zhit._launch.plan import Planner
 
 if TYPE_CHECKING:
     from typing_extensions import Concatenate, ParamSpec, Self, Unpack
@@ -129,7 +131,7 @@ class Pool(Generic[P, T]):
         self._place: Place
         start_seconds: float = START_SECONDS
         if in_process:
-            self._place, at_a_time = Here(target, setups.checked(setup_args)), 1
+            self._place, at_a_time = Here(target, setup_arguments.checked(setup_args)), 1
         elif address is not None:
             # `processes` and the like are ignored, so that a setting alone can switch an application to production.
             self._place = Elsewhere(os.fspath(address), pool, certificate, ca)
@@ -138,12 +140,12 @@ class Pool(Generic[P, T]):
         elif pool or certificate or ca:
             raise ValueError("cannot use pool, certificate or ca without address: they describe the servers of zhit serve; add address=")
         else:
-            flags = settings.flags(processes, slots, max_hits, max_memory, stop_first, wait=wait, timeout=timeout, idle=idle)
+            flags = serve_flags.flags(processes, slots, max_hits, max_memory, stop_first, wait=wait, timeout=timeout, idle=idle)
             if start_wait is not None:
-                start_seconds = settings.seconds("start_wait", start_wait)
+                start_seconds = serve_flags.seconds("start_wait", start_wait)
             self._place, at_a_time = Nowhere(), slots or processes or 1
             if sys.platform == "linux":
-                planner = Planner(target, flags, settings.paths(watch), isolated, setups.checked(setup_args))
+                planner = Planner(target, flags, serve_flags.paths(watch), isolated, setup_arguments.checked(setup_args))
                 self._place = Launched(Launcher(planner, start_seconds))
         self._jobs = jobs.Jobs(at_a_time, start_seconds)
         self._class = target if isinstance(target, type) else None
@@ -205,7 +207,7 @@ class Pool(Generic[P, T]):
         The error of a job ends the iteration, and cancels the later jobs. With `return_exceptions`, the error is yielded instead."""
         if not iterables:
             raise TypeError("cannot map without items: write pool.map(method, items)")
-        ahead = jobs.AHEAD_PER_SLOT * self._jobs.slots if buffersize is None else settings.count("buffersize", buffersize)
+        ahead = jobs.AHEAD_PER_SLOT * self._jobs.slots if buffersize is None else serve_flags.count("buffersize", buffersize)
         return jobs.in_order(functools.partial(self.submit, method_name(method, self._class)), zip(*iterables), ahead, return_exceptions)
 
     def _connect(self, method: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Callable[[], Any]:

@@ -21,7 +21,7 @@ from PIL import Image
 
 sys.path.insert(0, str(ROOT / "python"))
 import zhit
-from zhit import messages
+from zhit._wire import messages
 
 
 class Person(pydantic.BaseModel):

@@ -14,7 +14,7 @@ from support import PATIENCE, ROOT, Site, equal, eventually, free_port, raises
 
 sys.path.insert(0, str(ROOT / "python"))
 import zhit
-from zhit.errors import read_failure
+from zhit._wire.failures import read_failure
 
 LIBRARY = """
 import ctypes, dataclasses, os, pathlib, resource, sys, threading, time

@@ -20,9 +20,10 @@ from support import PATIENCE, ROOT, equal
 
 sys.path.insert(0, str(ROOT / "python"))
 import zhit
-from zhit import client, places
-from zhit.links import AsyncHitLink, HitLink
-from zhit.messages import unpack
+from zhit import client
+from zhit._page import places
+from zhit._page.links import AsyncHitLink, HitLink
+from zhit._wire.messages import unpack
 
 LARGE = 16 << 20  # More than the buffers of a socket hold.
 NAMES = itertools.count()

@@ -8,8 +8,8 @@ import sys
 from support import ROOT, equal
 
 sys.path.insert(0, str(ROOT / "python"))
-from zhit import life
-from zhit.life import Action, Event, Life, State
+from zhit._keeper import life
+from zhit._keeper.life import Action, Event, Life, State
 
 START, TELL, DISMISS, CLOSE, STOP = Action.START, Action.TELL, Action.DISMISS, Action.CLOSE, Action.STOP
 

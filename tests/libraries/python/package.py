@@ -7,7 +7,7 @@ import sys
 import zipfile
 from pathlib import Path
 
-from support import LIBRARIES, Site, equal, free_port
+from support import LIBRARIES, ROOT, Site, equal, free_port
 
 SERVER = "import zhit; zhit.serve(dict, lambda state, request: request.upper())"
 PAGE = """
@@ -32,6 +32,8 @@ if sys.argv[2] == "windows":
 
 import zhit
 assert zhit.__file__.startswith(sys.prefix)
+if sys.argv[2] == "linux":
+    assert zhit.Pool(dict, in_process=True).call("get", "key", "default") == "default"
 
 async def page():
     async with zhit.AsyncHit(sys.argv[1]) as hit:
@@ -52,6 +54,8 @@ with Site() as site:
     assert wheel.name.endswith("-py3-none-any.whl") and wheel.read_bytes() == again.read_bytes()
     with zipfile.ZipFile(wheel) as archive:
         metadata = archive.read(next(name for name in archive.namelist() if name.endswith("/METADATA"))).decode()
+        modules = {name for name in archive.namelist() if name.endswith(".py")}
+    equal(modules, {str(path.relative_to(ROOT / "python")) for path in (ROOT / "python").rglob("*.py")})
     equal(re.findall(r"^Requires-Dist: (\w+)", metadata, re.MULTILINE), ["cloudpickle"])
 
     site.env.pop("PYTHONPATH", None)

@@ -26,7 +26,8 @@ from support import ROOT, equal
 
 sys.path.insert(0, str(ROOT / "python"))
 import zhit
-from zhit import errors, handles, messages, pickles, session, values
+from zhit._serve import handles, session
+from zhit._wire import failures, messages, pickles, values
 
 SEEDS = 400
 
@@ -389,7 +390,7 @@ server, modules = session.Session(Echo), set(sys.modules)
 server.answer(call(method="rows"))
 for request, text in HOSTILE:
     reply = server.answer(request)
-    error = errors.rebuild(messages.unpack(reply if isinstance(reply, bytes) else b"".join(reply))["error"])
+    error = failures.rebuild(messages.unpack(reply if isinstance(reply, bytes) else b"".join(reply))["error"])
     assert type(error) in (ValueError, TypeError, AttributeError) and text in str(error), f"{request[:80]}: {error!r}"
     equal(server.answer(call(1)), b'{"value":1}\n')
 
@@ -397,5 +398,5 @@ server.answer(call({"$": "other", "v": 0}, release=[1]))  # A refused request re
 assert b"no such handle" in server.answer(call(do="next", object=1))
 
 for names in ["os:system"], ["this:Zen"], ["lazy:Error"], ["builtins:SystemExit"], ["subprocess:Popen"], ["zhit.client:Busy"], []:
-    equal(type(errors.rebuild({"classes": names, "message": "true", "traceback": "", "args": ["true"]})), zhit.Failed)
+    equal(type(failures.rebuild({"classes": names, "message": "true", "traceback": "", "args": ["true"]})), zhit.Failed)
 assert "this" not in set(sys.modules) - modules

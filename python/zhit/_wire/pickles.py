@@ -18,10 +18,11 @@ from collections.abc import Callable, Iterator
 from types import FunctionType
 from typing import Any, NamedTuple, NoReturn
 
-from zhit import arrays, copies, exceptions, values
-from zhit.markers import CannotReceive
-from zhit.messages import Message, Packed, pack
-from zhit.values import DEPTH, Encoder, LimitError, Refer, full_name, imported
+from zhit._wire import arrays, copies, exception_parts, values
+from zhit._wire.aliases import travels_in
+from zhit._wire.markers import CannotReceive
+from zhit._wire.messages import Message, Packed, pack
+from zhit._wire.values import DEPTH, Encoder, LimitError, Refer, full_name, imported
 
 PROTOCOL = 5
 LARGE_BYTES = 1 << 16  # Larger arrays stay outside of the stream. pickle has the same limit for bytes and text.
@@ -69,6 +70,7 @@ def dump(value: object, encoder: Encoder) -> list[Any]:
     return stream.finish()
 
 
+@travels_in("zhit.pickles")
 class _Refused(TypeError):
     """The text needs no explanation."""
 
@@ -158,7 +160,7 @@ class _Pickler(pickle.Pickler):
             return _Pickler._refuse_lazy
         packages = _packages_of_hooks(kind)
         if issubclass(kind, BaseException):
-            return _Pickler._exception if packages <= {"builtins"} and not issubclass(kind, exceptions.GROUP) else None
+            return _Pickler._exception if packages <= {"builtins"} and not issubclass(kind, exception_parts.GROUP) else None
         if not packages:
             if hasattr(kind, "__del__"):
                 return _Pickler._refuse
@@ -198,7 +200,7 @@ class _Pickler(pickle.Pickler):
         return object.__new__, (type(value),), (attributes, others), None, None, _fill
 
     def _exception(self, error: BaseException) -> Any:
-        return exceptions.blank, (type(error),), (dict(exceptions.attributes(error)), error.args), None, None, _fill_exception
+        return exception_parts.blank, (type(error),), (dict(exception_parts.attributes(error)), error.args), None, None, _fill_exception
 
     def _subclass(self, value: Any) -> Any:
         """The pickling of Counter, Decimal, ndarray and others leaves out the attributes of a subclass."""
@@ -272,14 +274,17 @@ def _is_ordinary(kind: type) -> bool:
 # The stream names the following functions.
 
 
+@travels_in("zhit.pickles")
 def _part(index: int) -> Any:
     raise NotImplementedError("the unpickler replaces this function")
 
 
+@travels_in("zhit.pickles")
 def _member(cls: type[enum.Enum], name: str) -> enum.Enum:
     return cls.__members__[name]
 
 
+@travels_in("zhit.pickles")
 def _fill(instance: object, state: tuple[dict[str, object], dict[str, object]]) -> None:
     if state[0]:
         vars(instance).update(state[0])
@@ -287,16 +292,19 @@ def _fill(instance: object, state: tuple[dict[str, object], dict[str, object]]) 
         object.__setattr__(instance, name, value)
 
 
+@travels_in("zhit.pickles")
 def _fill_exception(error: Exception, state: tuple[dict[str, object], object]) -> None:
-    exceptions.filled(error, *state)
+    exception_parts.filled(error, *state)
 
 
+@travels_in("zhit.pickles")
 def _fill_subclass(instance: Any, state: tuple[Any, dict[str, object]]) -> None:
     if state[0] is not None and hasattr(instance, "__setstate__"):
         instance.__setstate__(state[0])
     vars(instance).update(state[1])
 
 
+@travels_in("zhit.pickles")
 def _records(array: Any, kind: type) -> Any:
     return array.view(kind) if issubclass(kind, type(array)) else array[()]
 
@@ -321,7 +329,7 @@ class _Unpickler(pickle.Unpickler):
         return self.parts[index]
 
     def find_class(self, module: str, name: str) -> Any:
-        if module == __name__ and name == _part.__name__:
+        if module == _part.__module__ and name == _part.__name__:
             return self.parts.__getitem__
         if module == "__mp_main__":  # A child of multiprocessing has this name for the script.
             module = "__main__"

@@ -12,8 +12,8 @@ import threading
 from collections import deque
 from typing import IO
 
-from zhit.peers import DOOR_OF_SERVERS
-from zhit.sharing import OF_SYSTEMD, Plan
+from zhit._keeper.peers import DOOR_OF_SERVERS
+from zhit._keeper.sharing import OF_SYSTEMD, Plan
 
 OUTPUT_SECONDS = 1  # How long the keeper waits for the last output.
 COMMAND_SECONDS = 10  # For `zhit ping` and `zhit client --close`.

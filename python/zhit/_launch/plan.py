@@ -13,9 +13,9 @@ import threading
 from types import FrameType
 from typing import Any
 
-from zhit import origins, setups
+from zhit._keeper.sharing import Plan, identity_of
+from zhit._load import origins, setup_arguments
 from zhit.server import program
-from zhit.sharing import Plan, identity_of
 
 FAMILY_CHARS = 12  # Hexadecimal digits of the hash that begins the names of a pool's folders.
 NAME_CHARS = 25  # So many characters of the class's name are in the name of the socket.
@@ -23,7 +23,7 @@ HOST_VARIABLES = ("ZHIT_RUNTIME_DIR", "ZHIT_CLUSTER", "ZHIT_HOST", "ZHIT_LAYOUT"
 TEST_RUNNERS = ("_pytest", "unittest", "nose2", "behave", "ward")
 
 # These programs run a module of this package, also from an archive. The keeper starts sooner because it skips `__init__.py`.
-_HERE = os.path.dirname(os.path.abspath(__file__))
+_TOP = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 _KEEPER = "import os, sys; sys.modules['zhit'] = zhit = type(sys)('zhit'); zhit.__path__ = [os.path.dirname(sys.argv[1])]"
 _SERVER = "import sys; sys.path[0] = sys.argv[1].rsplit('/', 2)[0]"
 
@@ -36,7 +36,7 @@ class Planner:
     def __init__(self, target: type | str, flags: list[str], watch: list[str], isolated: bool | None, setup_args: tuple[Any, ...]) -> None:
         self.origin = origins.Origin(target)
         self._flags, self._watch, self._isolated = flags, watch, isolated
-        self._setup_args, self._fingerprint = setups.pack(setup_args), setups.fingerprint(setup_args)
+        self._setup_args, self._fingerprint = setup_arguments.pack(setup_args), setup_arguments.fingerprint(setup_args)
         self._at_first = {"argv": list(getattr(sys, "argv", [""])), "environment": dict(os.environ)}
         self._directory: str | None = None
 
@@ -60,7 +60,7 @@ class Planner:
             "path": [os.path.join(directory, entry).removesuffix("/") or "/" for entry in sys.path if isinstance(entry, str)],
             "socket": re.sub(r"[^A-Za-z0-9]", "_", re.split("[:.]", recipe["name"])[-1])[:NAME_CHARS] + ".sock",
             "program": os.path.abspath(program()),
-            "server": [python, *options, "-c", f"{_SERVER}; from zhit import boot; boot.main()", os.path.join(_HERE, "boot.py")],
+            "server": [python, *options, "-c", f"{_SERVER}; from zhit import boot; boot.main()", os.path.join(_TOP, "boot.py")],
         }
         variables = [os.environ.get(name) for name in (*HOST_VARIABLES, "DJANGO_SETTINGS_MODULE")]
         family = json.dumps([os.path.realpath(python), sys.prefix, directory, recipe["name"], self._fingerprint, variables])
@@ -78,7 +78,7 @@ class Planner:
 def keeper_command(base: str, family: str, tried: list[str]) -> list[str]:
     isolation = ["-S"] if "PYTHONHOME" in os.environ else ["-I", "-S"]
     code = f"{_KEEPER}; from zhit import keeper; keeper.main()"
-    return [interpreter(), *isolation, "-B", "-c", code, os.path.join(_HERE, "keeper.py"), base, family, *tried]
+    return [interpreter(), *isolation, "-B", "-c", code, os.path.join(_TOP, "keeper.py"), base, family, *tried]
 
 
 def interpreter() -> str:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Protocol
 
+from zhit._serve.session import ANY_KEY, Session
+from zhit._wire.messages import Packed, Reader, collect
 from zhit.client import AsyncHit, Failed, Hit, Progress
-from zhit.messages import Packed, Reader, collect
 from zhit.server import CANCELLED, thread
-from zhit.session import ANY_KEY, Session
 
 
 class Link(Protocol):

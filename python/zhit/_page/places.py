@@ -1,4 +1,4 @@
-"""The places where the class of a `Pool` can run: behind an address, or in the caller. launched.py has the pool that runs by itself."""
+"""The places where the class of a `Pool` can run: behind an address, or in the caller. _launch has the pool that runs by itself."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ import threading
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, NoReturn, Protocol
 
-from zhit import classes
+from zhit._page.links import AsyncHitLink, AsyncLink, AsyncLocalLink, HitLink, Link, LocalLink
+from zhit._page.serve_flags import limit
+from zhit._serve.session import ANY_KEY, call_classmethod
+from zhit._wire import classes
 from zhit.client import Busy, Progress, _addresses, _options, _raise_if_foreign, _raise_if_from_handler
-from zhit.links import AsyncHitLink, AsyncLink, AsyncLocalLink, HitLink, Link, LocalLink
-from zhit.session import ANY_KEY, call_classmethod
-from zhit.settings import limit
 
 if TYPE_CHECKING:
     from zhit.everywhere import Answers
@@ -67,13 +67,13 @@ class Elsewhere:
         return await _connect_async(self._address, options.text, *self._files)
 
     def ask_all(self, request: Request, decode: Decode) -> Answers[Any]:
-        from zhit import everywhere
+        from zhit._page import broadcasts
 
         if not self._pool:
             raise ValueError(
                 "cannot ask all servers: an address does not name their pool; add pool=NAME here, and --pool NAME to zhit serve"
             )
-        return everywhere.ask_all(self._pool, request(ANY_KEY), decode)
+        return broadcasts.ask_all(self._pool, request(ANY_KEY), decode)
 
 
 class Here:

@@ -7,8 +7,8 @@ import functools
 from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterator
 from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar, overload
 
-from zhit.classes import NATIVE, SPECIAL, find_class, is_method
-from zhit.messages import Message
+from zhit._wire.classes import NATIVE, SPECIAL, find_class, is_method
+from zhit._wire.messages import Message
 
 if TYPE_CHECKING:
     from typing_extensions import Concatenate, ParamSpec, Self

@@ -13,8 +13,8 @@ from importlib.util import cache_from_source
 from types import CodeType, FrameType, ModuleType
 from typing import Any
 
-from zhit.peers import Line, Peer
-from zhit.sharing import ALL_VARIABLES, ARGUMENTS, WORD, stamp
+from zhit._keeper.peers import Line, Peer
+from zhit._keeper.sharing import ALL_VARIABLES, ARGUMENTS, WORD, stamp
 
 CACHE_SECONDS = 2  # A .pyc file has the time of its source in whole seconds, so it can hide an edit within this time.
 

@@ -16,8 +16,9 @@ import weakref
 from types import FunctionType, ModuleType
 from typing import Any
 
-from zhit import classes
-from zhit.classes import BY_KEY, KEYS
+from zhit._wire import classes
+from zhit._wire.aliases import travels_in
+from zhit._wire.classes import BY_KEY, KEYS
 
 _CACHE_WRAPPER = type(functools.lru_cache(len))
 
@@ -107,6 +108,7 @@ def _lacks_module(cls: type) -> bool:
     return cls.__module__ in ("__main__", "__mp_main__") or "<locals>" in cls.__qualname__
 
 
+@travels_in("zhit.copies")
 def find(key: str, name: str, data: bytes | None) -> Any:
     """Pickles name this function. A server that has run the script knows its classes by their names."""
     if (item := BY_KEY.get(key)) is not None or (item := classes.find(name)) is not None:
@@ -158,17 +160,20 @@ def _is_invented(module: ModuleType) -> bool:
 # Copies name the following functions.
 
 
+@travels_in("zhit.copies")
 def _fill_once(item: Any, state: tuple[Any, Any]) -> None:
     """A class that the receiver already has keeps its attributes, such as those from `setup`."""
     if item not in KEYS:
         state[0](item, state[1])
 
 
+@travels_in("zhit.copies")
 def _cached_property(function: Any, name: str | None) -> Any:
     descriptor = functools.cached_property(function)
     descriptor.attrname = name
     return descriptor
 
 
+@travels_in("zhit.copies")
 def _cache_wrapper(function: Any, parameters: dict[str, Any]) -> Any:
     return functools.lru_cache(**parameters)(function)

@@ -11,9 +11,9 @@ import re
 from collections.abc import Callable
 from typing import Any
 
-from zhit import arrays
-from zhit.classes import find_class
-from zhit.values import COLLECTIONS, FRACTION_BITS, PURE_PATHS, TIMES, Marker, is_attribute
+from zhit._wire import arrays
+from zhit._wire.classes import find_class
+from zhit._wire.values import COLLECTIONS, FRACTION_BITS, PURE_PATHS, TIMES, Marker, is_attribute
 
 Resolve = Callable[[Marker], Any]  # Returns the object for the marker of a handle or generator.
 Load = Callable[[list[Any]], Any]  # Returns the value for the parts of a pickle.

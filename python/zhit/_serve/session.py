@@ -10,15 +10,15 @@ from operator import length_hint
 from types import GeneratorType
 from typing import Any, Union
 
-from zhit import arrays, classes, pickles
-from zhit.classes import HOOKS
+from zhit._serve.handles import Handles, refuse_async
+from zhit._serve.streams import Request, Stream, as_pieces, may_have_stream
+from zhit._wire import arrays, classes, pickles
+from zhit._wire.classes import HOOKS
+from zhit._wire.failures import only_builtin, pack_error, rebuild
+from zhit._wire.messages import Message, Packed, Reader, decode, pack, read
+from zhit._wire.values import Encoder, LimitError, Refer
 from zhit.client import Lost
-from zhit.errors import only_builtin, pack_error, rebuild
-from zhit.handles import Handles, refuse_async
-from zhit.messages import Message, Packed, Reader, decode, pack, read
 from zhit.server import _exit_if_child
-from zhit.streams import Request, Stream, as_pieces, may_have_stream
-from zhit.values import Encoder, LimitError, Refer
 
 ANY_KEY = ""  # The key of a server that loads pickles for every page that asks.
 

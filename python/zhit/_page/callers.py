@@ -7,14 +7,15 @@ import os
 from dataclasses import dataclass, field
 from typing import Any, NoReturn
 
-from zhit import errors, pickles, proxies
+from zhit._page import proxies
+from zhit._page.links import AsyncLink, Link
+from zhit._serve.handles import INSTANCE
+from zhit._wire import failures, pickles
+from zhit._wire.markers import Load
+from zhit._wire.messages import Message, Packed, Reader, unpack
+from zhit._wire.values import Encoder, Marker
 from zhit.client import Failed, Lost, Progress
-from zhit.handles import INSTANCE
-from zhit.links import AsyncLink, Link
-from zhit.markers import Load
-from zhit.messages import Message, Packed, Reader, unpack
 from zhit.server import CANCELLED
-from zhit.values import Encoder, Marker
 
 NO_KEYWORDS: dict[str, Any] = {}  # It never changes.
 
@@ -36,7 +37,7 @@ class Served:
     def checked(self, reply: Message) -> Message:
         """Raises the exception of a reply."""
         if "error" in reply:
-            raise errors.rebuild(reply["error"], self.load)
+            raise failures.rebuild(reply["error"], self.load)
         if "value" not in reply:
             raise ValueError("cannot read the reply: it has neither value nor error; serve the class with python -m zhit.host")
         return reply
@@ -91,7 +92,7 @@ class _Caller:
         if failure is None or not self._opened.get("exit"):
             return self._request({"do": "close"}, (), NO_KEYWORDS)
         encoder = Encoder()
-        raised = errors.describe(failure, encoder, may_pickle=True) if self.served.uses_pickle else errors.outline(failure)
+        raised = failures.describe(failure, encoder, may_pickle=True) if self.served.uses_pickle else failures.outline(failure)
         return self._request({"do": "close", "raised": raised}, (), NO_KEYWORDS, encoder)
 
     def _refer(self, value: object) -> Marker | None:

@@ -7,12 +7,13 @@ import threading
 import time
 from typing import Any
 
-from zhit import everywhere, settings
+from zhit._keeper.peers import Line
+from zhit._launch.launcher import Launcher
+from zhit._page import broadcasts, serve_flags
+from zhit._page.links import AsyncHitLink, AsyncLink, HitLink, Link
+from zhit._page.places import Decode, Options, Request, busy
 from zhit.client import Busy, Lost, _Connection
-from zhit.launcher import Launcher
-from zhit.links import AsyncHitLink, AsyncLink, HitLink, Link
-from zhit.peers import Line
-from zhit.places import Decode, Options, Request, busy
+from zhit.everywhere import Answers
 
 ATTEMPTS = 3  # So many pools may end between the answer of their keeper and the connection of a page.
 
@@ -32,7 +33,7 @@ class _Watched(_Connection):
         if self._silence[0] != self.asked:
             self._silence = (self.asked, time.monotonic())
         names = ("wait", "timeout") if self.asked == 1 else ("timeout",)
-        limit = sum(settings.seconds(name, {**self._serves, **self._options.named}[name]) for name in names)
+        limit = sum(serve_flags.seconds(name, {**self._serves, **self._options.named}[name]) for name in names)
         if time.monotonic() > self._silence[1] + limit and _is_stopped(pid := self._serves["pid"]):
             self.over = Lost(f"zhit serve (pid {pid}) is stopped, and has not answered for {limit:g} s", self.asked - 1, self.asked)
             raise self.over
@@ -96,9 +97,9 @@ class Launched:
             raise refusal from error
         self._launcher.on_unreachable(serves)
 
-    def ask_all(self, request: Request, decode: Decode) -> everywhere.Answers[Any]:
+    def ask_all(self, request: Request, decode: Decode) -> Answers[Any]:
         serves = self._launcher.start() or self._launcher.wait()
-        return everywhere.ask_all(serves["pool"], request(serves["key"]), decode, serves["cluster"])
+        return broadcasts.ask_all(serves["pool"], request(serves["key"]), decode, serves["cluster"])
 
 
 def _is_stopped(pid: int) -> bool:

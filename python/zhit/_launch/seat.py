@@ -1,4 +1,4 @@
-"""The connection of one `Pool` to its keeper, from the first page to `close`. keeper.py has the other side.
+"""The connection of one `Pool` to its keeper, from the first page to `close`. _keeper/loop.py has the other side.
 
 A thread of its own finds or starts the keeper, and reads its answers. So a page that is interrupted does not interrupt the start."""
 
@@ -17,11 +17,13 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from typing import Union
 
-from zhit import errors, folders, pickles, plan
+from zhit._keeper import folders
+from zhit._keeper.peers import DOOR, PIECE_BYTES, Line, Peer
+from zhit._keeper.sharing import Plan
+from zhit._launch import plan
+from zhit._wire import failures, pickles
+from zhit._wire.messages import unpack
 from zhit.client import Busy
-from zhit.messages import unpack
-from zhit.peers import DOOR, PIECE_BYTES, Line, Peer
-from zhit.sharing import Plan
 
 JOIN_SECONDS = 60  # How long a process tries to reach or start a keeper.
 END_SECONDS = 15  # How long `close` waits for the end of the pool. Open pages have ten seconds to finish.
@@ -144,7 +146,7 @@ class Seat:
             return Busy(f"cannot start the pool of {self.name}: {line['output']}")
         if "failure" not in line:
             return RuntimeError(f"cannot start the pool of {self.name}:\n{line['output']}")
-        return errors.rebuild(unpack(base64.b64decode(line["failure"]))["error"], lambda parts: pickles.load(parts, self.name))
+        return failures.rebuild(unpack(base64.b64decode(line["failure"]))["error"], lambda parts: pickles.load(parts, self.name))
 
     def _fail(self, failure: Failure) -> None:
         self.is_over = True

@@ -10,9 +10,9 @@ import types
 from collections.abc import Iterator
 from typing import Any
 
-from zhit import pickles
-from zhit.messages import unpack
-from zhit.session import to_base64
+from zhit._serve.session import to_base64
+from zhit._wire import pickles
+from zhit._wire.messages import unpack
 
 DEPTH = 50  # Parts that are nested deeper make the pool belong to one process.
 

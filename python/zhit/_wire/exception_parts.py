@@ -9,7 +9,8 @@ import types
 from collections.abc import Iterator
 from typing import Any
 
-from zhit.values import imported
+from zhit._wire.aliases import travels_in
+from zhit._wire.values import imported
 
 GROUP: Any = getattr(builtins, "BaseExceptionGroup", ())  # Since Python 3.11.
 
@@ -37,6 +38,7 @@ def _slots(cls: type) -> dict[str, Any]:
     }
 
 
+@travels_in("zhit.exceptions")
 def blank(cls: type[Exception]) -> Exception:
     """Returns an instance without running Python code. With several bases in C, only one of them can create it."""
     for base in cls.__mro__:

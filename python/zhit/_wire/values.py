@@ -17,8 +17,8 @@ import types
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Optional
 
-from zhit import arrays
-from zhit.classes import exact_name_of, find_class, name_of
+from zhit._wire import arrays
+from zhit._wire.classes import exact_name_of, find_class, name_of
 
 LINE_BYTES = 64 << 20  # The longest line of a message. Long text and bytes are not part of it.
 MESSAGE_BYTES = 2 << 30  # The buffers of a message together.

@@ -10,7 +10,9 @@ import sys
 from collections.abc import Callable
 from typing import Any
 
-from zhit import classes, copies, databases, host, modules, script
+from zhit._load import modules, script
+from zhit._serve import databases, hosting
+from zhit._wire import classes, copies
 
 Recipe = dict[str, Any]
 
@@ -78,4 +80,4 @@ def load(recipe: Recipe, django: Any, note_source: Callable[[str], None]) -> typ
     if "script" in recipe:
         note_source(recipe["script"]["path"])
         script.load(recipe["name"].partition(":")[2], **recipe["script"])
-    return host.import_class(recipe["name"])
+    return hosting.import_class(recipe["name"])

@@ -12,7 +12,7 @@ import shutil
 import stat
 import time
 
-from zhit.peers import DOOR
+from zhit._keeper.peers import DOOR
 
 BASE_BYTES = 48  # With a longer base, the path of a socket could exceed its 107 bytes.
 

@@ -7,7 +7,7 @@ import re
 from collections.abc import Generator, Iterator
 from typing import Any
 
-from zhit.messages import JOIN_BYTES, Message, Reader
+from zhit._wire.messages import JOIN_BYTES, Message, Reader
 from zhit.server import PIECE, Disconnected, bytes_of
 
 may_have_stream = re.compile(rb'"stream"|\\u00').search

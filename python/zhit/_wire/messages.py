@@ -9,8 +9,8 @@ import re
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, NoReturn, Optional, Union, cast
 
-from zhit.markers import Decoder, Load, Resolve
-from zhit.values import DEPTH, check_buffers, check_line
+from zhit._wire.markers import Decoder, Load, Resolve
+from zhit._wire.values import DEPTH, check_buffers, check_line
 
 LINE_DEPTH = 3 * DEPTH + 10  # A marker needs up to three levels of brackets.
 JOIN_BYTES = 1 << 15  # A message up to this size is sent as one piece.

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar
 
-from zhit.callers import AsyncCaller, Caller, Served
-from zhit.places import Options, Place
-from zhit.proxies import AsyncProxy
+from zhit._page.callers import AsyncCaller, Caller, Served
+from zhit._page.places import Options, Place
+from zhit._page.proxies import AsyncProxy
 
 T = TypeVar("T")
 

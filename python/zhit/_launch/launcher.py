@@ -12,11 +12,11 @@ import threading
 import weakref
 from typing import TYPE_CHECKING
 
-from zhit import origins, script
+from zhit._keeper.peers import Line, is_listening
+from zhit._launch.plan import Planner
+from zhit._launch.seat import Outcome, Seat
+from zhit._load import origins, script
 from zhit.client import Busy
-from zhit.peers import Line, is_listening
-from zhit.plan import Planner
-from zhit.seat import Outcome, Seat
 
 if TYPE_CHECKING:
     from concurrent.futures import Future

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import Any
 
-from zhit import classes, values
-from zhit.values import LimitError, Marker
+from zhit._wire import classes, values
+from zhit._wire.values import LimitError, Marker
 
 HANDLES = 10_000  # So many handles and generators can a page hold at a time.
 INSTANCE = 0  # The number of the page's own instance.

@@ -17,9 +17,9 @@ import zipimport
 from types import FrameType, FunctionType, ModuleType
 from typing import Any
 
-from zhit import statements
-from zhit.outputs import Outputs
-from zhit.statements import GUARD_NAME
+from zhit._load import statements
+from zhit._load.outputs import Outputs
+from zhit._load.statements import GUARD_NAME
 
 _MISSING = object()
 

@@ -1,0 +1,336 @@
+"""The process that runs `zhit serve` for as long as a pool has users. life.py decides when, and sharing.py for whom.
+
+A user connects to the door in the pool's folder, and sends its plan and its stderr. The keeper answers `other` if the user needs other
+servers, `failure` or `output` if the start has failed, and `serves` and `ready` if it has not. If the keeper closes the connection instead,
+the user tries again. Each server connects, too. It gets the plan, and reports what it reads. One thread makes all decisions."""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import os
+import selectors
+import shutil
+import signal
+import socket
+import struct
+import sys
+import threading
+import time
+from collections.abc import Callable
+from typing import Any
+
+from zhit._keeper import folders
+from zhit._keeper.life import Action, Event, Life, State
+from zhit._keeper.peers import DOOR, DOOR_OF_SERVERS, PIECE_BYTES, Line, Peer, is_listening
+from zhit._keeper.service import Output, Service
+from zhit._keeper.sharing import Basis, Plan
+
+CHECK_SECONDS = 0.5  # How often the keeper looks whether `zhit serve` has exited, if no event tells it.
+SEND_SECONDS = 5  # A peer reads a line of the keeper within this time.
+SECRET_BYTES = 16  # Of the key that a page needs for pickle.
+
+
+class User(Peer):
+    """A process that uses the pool, or wants to."""
+
+    def __init__(self, connection: socket.socket) -> None:
+        super().__init__(connection)
+        self.plan: Plan | None = None
+        self.is_spare = False  # Whether it has deleted its Pool, and made another one for the same class.
+        self.has_joined = self.has_forked = False
+        self.pid = struct.unpack("3i", connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i")))[0]
+        self.process = _descriptor_of(self.pid)  # A child can keep the connection open.
+
+    def tell(self, line: Line) -> None:
+        with contextlib.suppress(OSError):
+            self.send(line)
+
+
+class Keeper:
+    """One pool, and its users."""
+
+    def __init__(self, folder: str, family: str, door: socket.socket) -> None:
+        self._folder, self._family = folder, family
+        self._life, self._events, self._output = Life(time.monotonic()), selectors.DefaultSelector(), Output()
+        self._users: list[User] = []  # The oldest one gets the output.
+        self._servers: list[Peer] = []
+        self._basis: Basis | None = None  # From the first user on.
+        self._service: Service | None = None
+        self._had_predecessor = False  # At the last start.
+        self._serves: Line = {"key": os.urandom(SECRET_BYTES).hex()}  # The facts for a page.
+        self._failure: Line = {}
+        self._door = door
+        self._accept_at(door, self._on_user)
+        self._accept_at(_listen(os.path.join(folder, DOOR_OF_SERVERS)), self._on_server)
+
+    def run(self) -> None:
+        signals, writer = socket.socketpair()
+        writer.setblocking(False)
+        signal.set_wakeup_fd(writer.fileno())
+        for number in signal.SIGTERM, signal.SIGCHLD:
+            signal.signal(number, lambda *_: None)
+        self._watch(signals, lambda: self._on(Event.TERMINATED) if signal.SIGTERM in signals.recv(PIECE_BYTES) else None)
+        while self._life.state is not State.ENDED:
+            left = (self._life.next_deadline() or float("inf")) - time.monotonic()
+            for key, _ in self._events.select(max(0, min(left, CHECK_SECONDS))):
+                if self._events.get_map().get(key.fd) is key:
+                    key.data()
+            self._check_exit()
+            self._perform(self._life.on_tick(time.monotonic()))
+
+    def _watch(self, file: Any, handle: Callable[[], object]) -> None:
+        self._events.register(file, selectors.EVENT_READ, handle)
+
+    def _accept_at(self, listener: socket.socket, handle: Callable[[socket.socket], None]) -> None:
+        def accept() -> None:
+            with contextlib.suppress(OSError):
+                connection = listener.accept()[0]
+                connection.settimeout(SEND_SECONDS)
+                handle(connection)
+
+        self._watch(listener, accept)
+
+    # The life of the pool
+
+    def _on(self, event: Event) -> None:
+        self._perform(self._life.on(time.monotonic(), event))
+
+    def _perform(self, actions: list[Action]) -> None:
+        for action in actions:
+            if action is Action.START:
+                self._start()
+            elif action is Action.CLOSE:
+                self._close_door()
+            elif action is Action.DISMISS:
+                for user in list(self._users):
+                    self._forget(user).close()
+            elif action in (Action.ANNOUNCE, Action.TELL):
+                self._read_servers()
+                for user in list(self._users):
+                    self._answer(user, self._failure if action is Action.TELL else None)
+            elif self._service:
+                {Action.STOP: self._service.stop, Action.CUT: self._service.cut, Action.KILL: self._service.process.kill}[action]()
+
+    def _start(self) -> None:
+        assert self._basis
+        self._had_predecessor = self._has_predecessor()
+        self._failure = {"output": f"no server works after {self._life.start_seconds:g} s (start_wait)", "is_late": True}
+        try:
+            self._service = Service(self._basis.plan, self._folder, self._output)
+        except OSError as error:
+            self._failure = {"output": str(error)}
+            self._on(Event.EXITED)
+        else:
+            self._watch(self._service.notices, self._read_notices)
+
+    def _read_notices(self) -> None:
+        with contextlib.suppress(BlockingIOError):
+            while service := self._service:
+                name, _, value = service.notices.recv(PIECE_BYTES).decode().strip().partition("=")
+                if name == "X_ZHIT_SERVES":
+                    cluster, pool, wait, timeout = value.split()
+                    self._serves.update(address=service.address, pid=service.process.pid, cluster=cluster, pool=pool)
+                    self._serves.update(wait=float(wait), timeout=float(timeout))
+                    self._on(Event.SERVES)
+                elif name == "READY":
+                    self._on(Event.ALL_SERVE)
+
+    def _check_exit(self) -> None:
+        if (service := self._service) and service.process.poll() is not None:
+            self._read_servers()
+            self._events.unregister(service.notices)
+            service.notices.close()
+            service.stop()
+            self._service, self._failure = None, {"output": service.last_output()}
+            if self._had_predecessor:
+                self._on(Event.BLOCKED)
+            self._on(Event.EXITED)
+
+    def _has_predecessor(self) -> bool:
+        """Returns whether an outdated or ending pool of this class lives. It may hold a lock that the new servers need."""
+        others = [folder for folder in folders.of_family(os.path.dirname(self._folder), self._family) if folder != self._folder]
+        return any(not folders.has_door(folder) and folders.is_kept(folder) for folder in others)
+
+    def _close_door(self) -> None:
+        if self._door.fileno() >= 0:
+            with contextlib.suppress(FileNotFoundError):
+                os.unlink(os.path.join(self._folder, DOOR))
+            self._events.unregister(self._door)
+            self._door.close()
+
+    # Servers
+
+    def _on_server(self, connection: socket.socket) -> None:
+        assert self._basis
+        server = Peer(connection)
+        server.send({**self._basis.plan, "key": self._serves["key"]})
+        connection.setblocking(False)
+        self._servers.append(server)
+        self._watch(connection, self._read_servers)
+
+    def _read_servers(self) -> None:
+        """Reads all reports, so that the next decision knows them."""
+        for server in list(self._servers):
+            with contextlib.suppress(BlockingIOError, ValueError):  # A child of the server may have written within a line.
+                while server in self._servers:
+                    if (lines := server.receive()) is None:
+                        self._servers.remove(server)
+                        self._events.unregister(server.socket)
+                        server.close()
+                    for line in lines or ():
+                        self._on_report(line)
+
+    def _on_report(self, line: Line) -> None:
+        assert self._basis
+        if "source" in line:
+            self._basis.add_source(line["source"], line["stamp"])
+        elif "failure" in line:
+            self._failure = {"failure": line["failure"]}
+            is_blocked = not line["is_bug"] and self._life.state is State.STARTING and (self._had_predecessor or self._has_predecessor())
+            if is_blocked:
+                for user in self._users:
+                    user.tell({"blocked": line["text"]})
+            self._on(Event.BLOCKED if is_blocked else Event.RAISED)
+        elif self._basis.add_read(line["read"]) and self._life.state in (State.SERVING, State.READY):
+            texts = (user.plan and self._basis.difference(user.plan, {line["read"]}) for user in self._users)
+            if text := next(filter(None, texts), None):
+                name = self._basis.plan["recipe"]["name"]
+                self._output.say(f"warning: processes share the servers of {name}, which read only now that {text}; pass isolated=True")
+
+    # Users
+
+    def _on_user(self, connection: socket.socket) -> None:
+        user = User(connection)
+        self._users.append(user)
+        self._watch(connection, lambda: self._read_user(user))
+        if user.process is not None:
+            self._watch(user.process, lambda: self._on_death(user))
+
+    def _read_user(self, user: User) -> None:
+        if (lines := user.receive(takes_file=True)) is None:
+            self._on_leave(user, has_closed=False)
+        for line in lines or ():
+            if user not in self._users:
+                break
+            if "plan" in line:
+                self._on_plan(user, line)
+            elif "close" in line:
+                self._on_leave(user, has_closed=True)
+            elif "forks" in line:
+                user.has_forked = True
+            elif "spare" in line:
+                user.is_spare = True
+                self._count_users(may_return=True)
+
+    def _on_plan(self, user: User, line: Line) -> None:
+        user.plan = line["plan"]
+        self._direct_output()
+        if not self._basis:
+            self._basis = Basis(line["plan"])
+            self._life.start_seconds = max(self._life.start_seconds, line["plan"]["start_seconds"])
+            if line["why"]:
+                self._output.say(f"starting another pool of {line['plan']['recipe']['name']}, because {line['why']}")
+        self._read_servers()
+        is_gone = self._life.state in (State.SERVING, State.READY) and not is_listening(self._serves["address"])
+        if (change := self._basis.change()) or is_gone or self._door.fileno() < 0:
+            self._close_door()
+            user.tell({"other": change, "is_outdated": True})
+            self._forget(user).close()
+            self._count_users(may_return=False)
+        elif self._life.state is not State.FAILED:
+            self._answer(user)
+            if user in self._users:
+                self._on(Event.WANTED)
+
+    def _answer(self, user: User, failure: Line | None = None) -> None:
+        """Tells a user the state of the pool. Only the start shows what the servers read, so the answer may be `other` each time."""
+        if not user.plan or not self._basis:
+            return
+        if not user.has_joined and (text := self._basis.difference(user.plan)):
+            user.tell({"other": text})
+            self._forget(user).close()
+            self._count_users(may_return=True)
+        elif failure:
+            user.tell(failure)
+        elif self._life.state in (State.SERVING, State.READY):
+            user.has_joined = True
+            user.tell({"serves": self._serves, "ready": self._life.state is State.READY})
+
+    def _on_death(self, user: User) -> None:
+        user.socket.setblocking(False)
+        with contextlib.suppress(BlockingIOError):
+            while user in self._users:
+                self._read_user(user)
+        if user in self._users:
+            self._on_leave(user, has_closed=False)
+
+    def _on_leave(self, user: User, has_closed: bool) -> None:
+        self._forget(user)
+        if user.has_forked and not has_closed and self._service and "pool" in self._serves:
+            arguments = (user.pid, self._serves["cluster"], self._serves["pool"])
+            threading.Thread(target=self._service.end_pages_of, args=arguments, daemon=True).start()
+        if user.plan:
+            self._count_users(may_return=not has_closed and not user.has_joined)
+        if self._life.state in (State.ENDING, State.ENDED) and not self._users:
+            self._output.send_to(user.files[0] if user.files else None)
+            user.socket.detach()  # It ends with this process, so `close` can wait for that.
+        else:
+            user.close()
+
+    def _count_users(self, may_return: bool) -> None:
+        """Reports if no user needs the pool. `may_return`: the last one has not had its answer, and another process may take its place."""
+        users = [user for user in self._users if user.plan]
+        if all(user.is_spare for user in users):
+            self._on(Event.ABANDONED if (may_return or users) and self._door.fileno() >= 0 else Event.UNWANTED)
+
+    def _forget(self, user: User) -> User:
+        self._users.remove(user)
+        self._events.unregister(user.socket)
+        if user.process is not None:
+            self._events.unregister(user.process)
+            os.close(user.process)
+        self._direct_output()
+        return user
+
+    def _direct_output(self) -> None:
+        self._output.send_to(next((file for user in self._users for file in user.files), None))
+
+
+def _listen(path: str) -> socket.socket:
+    listener = socket.socket(socket.AF_UNIX)
+    listener.bind(path)
+    listener.listen(socket.SOMAXCONN)
+    return listener
+
+
+def _descriptor_of(pid: int) -> int | None:
+    try:
+        return os.pidfd_open(pid)
+    except (OSError, AttributeError):  # Linux before 5.3.
+        return None
+
+
+def main() -> None:
+    """The arguments are the base, the family, and the folders that the caller has tried. The first process exits when there is a door at
+    which the caller has not knocked, or when another keeper is about to open one."""
+    base, family, *tried = sys.argv[2:]
+    for number in (signal.SIGCHLD, signal.SIGTERM, signal.SIGINT, signal.SIGHUP):  # The caller may have ignored or blocked them.
+        signal.signal(number, signal.SIG_DFL)
+    signal.pthread_sigmask(signal.SIG_SETMASK, [])
+    if (lock := folders.try_lock(base, fcntl.LOCK_EX)) is None:
+        return
+    if any(folder not in tried and folders.has_door(folder) and folders.is_kept(folder) for folder in folders.of_family(base, family)):
+        return
+    folder = folders.create(base, family)
+    door = _listen(os.path.join(folder, DOOR))
+    os.close(lock)
+    if os.fork():  # The caller neither has to reap the keeper, nor finds it among its children.
+        os._exit(0)
+    with open(os.devnull, "r+b") as null:
+        for file in range(3):
+            os.dup2(null.fileno(), file)
+    try:
+        Keeper(folder, family, door).run()
+    finally:
+        shutil.rmtree(folder, ignore_errors=True)

@@ -1,0 +1,73 @@
+"""The life of a server of a class: its import, `setup`, pages and broadcasts."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, NoReturn
+
+from zhit._serve import databases
+from zhit._serve.session import Session, call_classmethod
+from zhit._wire import classes
+from zhit.server import serve
+
+Report = Callable[[BaseException], None]
+
+
+def serve_class(
+    load: Callable[[], type], setup_args: Callable[[], Sequence[Any]], key: str | None, report: Report, finish_hits: bool = False
+) -> NoReturn:
+    """`Session` gets `key`, and `serve` gets `finish_hits`. `report` gets the exception of a failed start."""
+    with _reporting(report):
+        cls = load()
+        classes.check(cls)
+        databases.renew_connections()
+
+    def setup() -> None:
+        with _reporting(report):
+            classes.set_up(cls, setup_args())
+            databases.renew_connections()
+
+    def open_page() -> Session:
+        databases.renew_connections()
+        return Session(cls, key)
+
+    def close_page(session: Session) -> None:
+        try:
+            session.close()
+        finally:
+            databases.renew_connections()
+
+    def answer_broadcast(request: bytes) -> bytes:
+        databases.renew_connections()
+        try:
+            return b"%d %b" % (os.getpid(), call_classmethod(cls, request, key))
+        finally:
+            databases.renew_connections()
+
+    serve(
+        open_page,
+        Session.answer_pieces,
+        close_page,
+        answer_broadcast,
+        setup=setup,
+        teardown=classes.teardown_of(cls),
+        stream=True,
+        finish_hits=finish_hits,
+    )
+
+
+@contextlib.contextmanager
+def _reporting(report: Report) -> Iterator[None]:
+    try:
+        yield
+    except BaseException as error:
+        report(error)
+        raise
+
+
+def import_class(target: str) -> type:
+    target = classes.add_to_path(target)
+    databases.set_up_django()
+    return classes.load(target)

@@ -1,0 +1,1 @@
+"""Turns values and exceptions into messages, and back. Pages and servers both run this."""

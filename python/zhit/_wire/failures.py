@@ -1,0 +1,195 @@
+"""Sends an exception of the server to the page, and rebuilds it there (docs/calls.md)."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import traceback
+from typing import Any, NoReturn
+
+from zhit._wire import exception_parts, pickles
+from zhit._wire.classes import NATIVE, exact_name_of, find_class
+from zhit._wire.markers import Load
+from zhit._wire.messages import Message, Packed, pack, unpack
+from zhit._wire.values import Encoder, LimitError
+from zhit.client import Busy, Failed, Lost
+from zhit.errors import BAD_SERVER, Raised, ServerTraceback
+
+TEXT_CHARACTERS = 100_000  # Of a message or a traceback. The middle of a longer one is left out.
+GROUP_DEPTH = 10  # Exception groups that are nested deeper arrive as plain exceptions.
+PART_DEPTH = 50  # How deep an argument or attribute may be nested. This leaves room for the groups around it.
+
+_UNNAMED = (BaseException, LimitError)  # For pages, a LimitError is a plain ValueError.
+_ARGS, _WHOLE = "__args__", "__self__"  # Keys of parts. No attribute that is sent has such a name.
+
+
+def pack_error(error: BaseException, encoder: Encoder | None = None, may_pickle: bool = False) -> Packed:
+    encoder = encoder or Encoder()
+    try:
+        return pack({"error": describe(error, encoder, may_pickle)}, encoder.buffers)
+    except ValueError:  # Its arguments or attributes are too large.
+        return pack({"error": outline(error)})
+
+
+def summary(error: BaseException) -> str:
+    return f"{type(error).__name__}: {_text_of(error)!s:.200}"
+
+
+def outline(error: BaseException) -> Message:
+    start = error.__traceback__
+    while start and _is_machinery(start.tb_frame.f_globals.get("__package__")):  # The user's code begins below these frames.
+        start = start.tb_next
+    text = _text_of(error)
+    return {
+        "classes": [exact_name_of(kind) for kind in type(error).__mro__ if issubclass(kind, BaseException) and kind not in _UNNAMED],
+        "message": _shorten("(its text cannot be printed)" if text is None else text),
+        "traceback": _shorten("".join(traceback.format_exception(type(error), error, start))),
+    }
+
+
+def _is_machinery(package: object) -> bool:
+    return package == "importlib" or str(package).partition(".")[0] == "zhit"
+
+
+def describe(error: BaseException, encoder: Encoder, may_pickle: bool, room: int = GROUP_DEPTH) -> Message:
+    """The parts travel as JSON. Only refused parts are pickled, each by itself, so that one failure loses no other part."""
+    description = outline(error)
+    parts: dict[str, object] = dict(exception_parts.attributes(error))
+    if not isinstance(error, exception_parts.GROUP):
+        parts[_ARGS] = list(error.args)
+    elif room:
+        description["errors"] = [describe(member, encoder, may_pickle, room - 1) for member in error.exceptions]
+    encoded, pickled = {}, {}
+    for name, value in parts.items():
+        with encoder.optional():
+            encoded[name] = encoder.encode(value, PART_DEPTH)
+    if may_pickle:
+        if not exception_parts.is_builtin(type(error), "__reduce__"):  # It may have a state in C, as pydantic's errors do.
+            parts[_WHOLE] = error
+        for name in parts.keys() - encoded.keys():
+            with encoder.optional():
+                pickled[name] = pickles.dump(parts[name], encoder)
+    if _ARGS in encoded:
+        description["args"] = encoded.pop(_ARGS)
+    return {**description, "attributes": encoded, **({"pickles": pickled} if pickled else {})}
+
+
+def _text_of(error: BaseException) -> str | None:
+    try:
+        return str(error)
+    except Exception:  # noqa: BLE001 - the page must get the exception anyway
+        return None
+
+
+def _shorten(text: str) -> str:
+    half = TEXT_CHARACTERS // 2
+    return text if len(text) <= TEXT_CHARACTERS else f"{text[:half]} [...] {text[-half:]}"
+
+
+def rebuild(description: Any, load: Load | None = None) -> Exception:
+    """Returns the exception, with the nearest class that this process has imported. Without `load`, no constructor in Python runs."""
+    if not _is_valid(description):
+        return ValueError("cannot read the server's exception: it lacks classes, message or traceback")
+    names = description["classes"]
+    error: Exception | None = None
+    for name in names:
+        cls = find_class(name)
+        if cls in (Busy, Lost):  # They describe another Hit, which the server has used.
+            break
+        if cls and issubclass(cls, Exception):  # SystemExit of the server must not end the page.
+            with contextlib.suppress(TypeError, ValueError):  # A class in C may refuse this.
+                error = _create(cls, description, load, is_exact=name == names[0])
+            if load and name == names[0] and type(error) is not cls:
+                error = _unpickled(cls, description, load) or error
+            if error is not None:
+                break
+    if error is None and names and names[0].startswith(NATIVE):
+        error = Raised(names[0].removeprefix(NATIVE), description["message"])
+    if error is None:
+        error = Failed(BAD_SERVER, f"{names[0].partition(':')[2] if names else 'BaseException'}: {description['message']}")
+    if description["traceback"]:  # A C server has none.
+        vars(BaseException)["__cause__"].__set__(error, ServerTraceback("\n" + description["traceback"].rstrip()))
+    return error
+
+
+def only_builtin(description: Any) -> Message | None:
+    """Returns the description without its parts, and without classes that could run code of the application."""
+    if not _is_valid(description):
+        return None
+    names = [name for name in description["classes"] if name.startswith("builtins:")]
+    return {"classes": names, "message": description["message"], "traceback": description["traceback"]}
+
+
+def _is_valid(description: Any) -> bool:
+    kinds = {"classes": list, "message": str, "traceback": str}
+    if type(description) is not dict or any(type(description.get(key)) is not kind for key, kind in kinds.items()):
+        return False
+    return all(type(name) is str for name in description["classes"])
+
+
+def _unpickled(cls: type[Exception], description: Message, load: Load) -> Exception | None:
+    """Returns the copy that pickle makes, if it is right. Many classes get wrong arguments from it."""
+    with contextlib.suppress(KeyError, TypeError):
+        error = load(description["pickles"][_WHOLE])
+        if type(error) is cls and (_has_text(error, description["message"]) or list(error.args) == description.get("args")):
+            return error
+    return None
+
+
+def _create(cls: type[Exception], description: Message, load: Load | None, is_exact: bool) -> Exception:
+    message, parts = description["message"], dict(description.get("attributes", {}))
+    for name, pickled in dict(description.get("pickles", {})).items():
+        if load and name != _WHOLE:
+            with contextlib.suppress(TypeError):
+                parts[name] = load(pickled)
+    if issubclass(cls, exception_parts.GROUP):
+        members = [rebuild(member, load) for member in description.get("errors", ())]
+        return exception_parts.filled(exception_parts.GROUP.__new__(cls, parts.get("message", ""), members), parts)
+    args = parts.get(_ARGS, description.get("args"))
+    error = exception_parts.filled(exception_parts.blank(cls), parts, [message] if args is None else args)
+    # The text of a pickled argument may have its address.
+    is_right = _has_text(error, message) or (is_exact and _ARGS in parts and exception_parts.is_builtin(cls, "__str__"))
+    if not is_right and _has_text(other := exception_parts.filled(exception_parts.blank(cls), parts, [message]), message):
+        return other
+    if _text_of(error) is None or not _can_be_inspected(error) or (not is_right and is_exact and args is not None):
+        # Its `__str__` or `__getattr__` needs an attribute that could not be sent.
+        overrides = {"__str__": lambda _: message, "__getattr__": _missing, "__module__": cls.__module__, "__qualname__": cls.__qualname__}
+        return exception_parts.filled(exception_parts.blank(type(cls.__name__, (cls,), overrides)), parts, error.args)
+    return error
+
+
+def _has_text(error: BaseException, message: str) -> bool:
+    """A set prints its items in another order in each process. A message that was shortened cannot be compared."""
+    text = _text_of(error)
+    return text is not None and (text == message or len(message) > TEXT_CHARACTERS or ("{" in text and sorted(text) == sorted(message)))
+
+
+def _can_be_inspected(error: Exception) -> bool:
+    try:
+        hasattr(error, "an_attribute_that_it_lacks")
+    except Exception:  # noqa: BLE001 - this is the test
+        return False
+    return True
+
+
+def _missing(error: Exception, name: str) -> NoReturn:
+    raise AttributeError(f"this {type(error).__name__} from a server has no attribute {name!r}")
+
+
+def write_failure(path: str, error: BaseException) -> None:
+    """Leaves the reason why a server cannot start. Several servers may do so at the same time."""
+    import tempfile
+
+    packed = pack_error(error)
+    with tempfile.NamedTemporaryFile(dir=os.path.dirname(path) or ".", delete=False) as file:
+        file.writelines([packed] if isinstance(packed, bytes) else packed)
+    os.replace(file.name, path)
+
+
+def read_failure(path: str | os.PathLike[str]) -> Exception | None:
+    """Returns the exception of `write_failure`, or None if there is none."""
+    try:
+        with open(path, "rb") as file:
+            return rebuild(unpack(file.read()).get("error"))
+    except FileNotFoundError:
+        return None
