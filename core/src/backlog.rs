@@ -10,7 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::protocol::Moment;
 use crate::protocol::limits::HOLD_MAX;
-use crate::protocol::mutation::{Rule, is_off};
 
 /// Where a page stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,7 +80,7 @@ impl<K: Copy + Ord> Backlog<K> {
         let may_hold = now < self.holds_until;
         // With a permit, all slots have been busy. So each offer shows that the broker's queue has become empty since.
         let is_first = self.held.is_empty() && (may_hold || self.queued == 0);
-        if has_offer && (is_first || is_off(Rule::Overtaking)) {
+        if has_offer && is_first {
             Some(Turn::Offer)
         } else {
             (!may_hold && self.held.is_empty()).then_some(Turn::Ask)

@@ -32,8 +32,6 @@ pub enum Rule {
     O7,
     /// O7: a slot offers itself before the broker has chosen its next client.
     Starving,
-    /// O7: a new page takes an offer although other pages wait.
-    Overtaking,
     /// Q1: a listener goes on holding pages although a slot is idle that makes no offer.
     HoldsBesideRoom,
     /// Q1: a broker sends no ROOM.

@@ -412,6 +412,29 @@ fn ack(attach: Attach, ack: AckPoint) -> Data {
 }
 
 #[test]
+fn a_held_page_joins_the_queue_with_its_first_open() {
+    let hosts = Hosts {
+        here: "alpha".to_owned(),
+        others: vec!["beta".to_owned()],
+        ..Hosts::default()
+    };
+    let config = Config {
+        hosts,
+        ..Config::default()
+    };
+    let (mut session, mut out) = (
+        Session::open(Moment::ZERO, HitKey::from_bytes([1; 16]), config),
+        Outbox::new(),
+    );
+    session.on_held();
+    session.flush(Moment::ZERO, &mut out);
+    assert!(
+        matches!(&out[..], [(_, Message::Open(open))] if open.queue && open.was_queued),
+        "{out:?}"
+    );
+}
+
+#[test]
 fn every_cell_of_the_table_is_true() {
     let mut table = Table::new("client", &STATES);
     for (name, event) in events() {
