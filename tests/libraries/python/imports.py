@@ -1,0 +1,48 @@
+"""The packages in python/zhit import each other only as the table in python/README.md allows."""
+
+import ast
+import re
+import sys
+
+from support import ROOT, equal
+
+TOP = ROOT / "python"
+BELOW_ALL = {"client": set(), "server": set(), "errors": {"client"}, "everywhere": set()}  # These files, and what each may import.
+
+
+def imported(source, package):
+    """Yields the full name of each import, also of those in functions."""
+    for node in ast.walk(ast.parse(source)):
+        if isinstance(node, ast.Import):
+            yield from (alias.name for alias in node.names)
+        elif isinstance(node, ast.ImportFrom):
+            base = package[: len(package) + 1 - node.level] if node.level else ()
+            yield from (".".join(filter(None, (*base, node.module, alias.name))) for alias in node.names)
+
+
+def forbidden(path, source):
+    """`path` is a tuple such as ("zhit", "_wire", "values.py")."""
+    room = path[1].removesuffix(".py")
+    for name in imported(source, path[:-1]):
+        first, second, *_ = *name.split("."), ""
+        if first == "zhit":
+            if room in allowed and second not in {room, *allowed[room]}:
+                yield name
+        elif room == "_keeper" and first not in getattr(sys, "stdlib_module_names", [first]):  # Since Python 3.10.
+            yield name
+
+
+rows = re.findall(r"^\| `(_\w+)` \|.*\|(.*)\|$", (TOP / "README.md").read_text(), re.MULTILINE)
+equal({name for name, _ in rows}, {path.parent.name for path in TOP.glob("zhit/*/*.py")})
+allowed = dict(BELOW_ALL)
+for name, cell in rows:
+    others = set(re.findall(r"`(\w+)`", cell))
+    assert others <= allowed.keys(), f"{name} may import only packages that stand above it in the table"
+    allowed[name] = others if name == "_keeper" else others | BELOW_ALL.keys()
+allowed["keeper"] = {"_keeper"}
+
+for wrong in "import zhit", "from zhit import pool", "from .._page import links", "def f():\n    import zhit._serve.session":
+    assert list(forbidden(("zhit", "_wire", "values.py"), wrong)), wrong
+
+files = [path.relative_to(TOP) for path in sorted(TOP.glob("zhit/**/*.py"))]
+equal([f"{path} imports {name}" for path in files for name in forbidden(path.parts, (TOP / path).read_text())], [])
