@@ -1060,58 +1060,55 @@ def _receive_exactly(connection: socket.socket, size: int) -> bytes:
     return bytes(result)
 
 
-def answer_requests(file: _Connection | io.BufferedRWPair, answer: Callable[[Iterator[bytes]], Reply]) -> None:
+def answer_requests(connection: _Connection, answer: Callable[[Iterator[bytes]], Reply]) -> None:
     """Answers the requests of a connection until it ends."""
-    connection, frames = thread.connection, read_frames(file)
+    frames = read_frames(connection)
     begun = answered = 0
     try:
         for kind, payload in frames:
             if kind not in b"DE":
                 continue
             begun += 1
-            if connection:
-                connection.begin_request()
+            connection.begin_request()
             request = iter((payload,)) if kind == b"E" else read_request(kind, payload, frames)
             for frame in reply_frames(answer, request):
-                file.write(frame)
+                connection.write(frame)
             answered += 1
-            if connection:
-                connection.is_answering = False
-            file.flush()
-            if connection and connection.is_ending:
+            connection.is_answering = False
+            connection.flush()
+            if connection.is_ending:
                 return
             for _ in request:  # `call` may have left a part of it.
                 pass
     except _InvalidFrame as error:
-        file.write(_end_frame(INVALID, answered, begun, str(error)))
-        file.flush()
+        connection.write(_end_frame(INVALID, answered, begun, str(error)))
+        connection.flush()
     finally:
-        if connection:
-            connection.is_answering = False
+        connection.is_answering = False
 
 
 class _InvalidFrame(Disconnected):
     """The client has sent a frame after which the stream cannot be read."""
 
 
-def read_frames(file: _Connection | io.BufferedRWPair) -> Iterator[tuple[bytes, bytes]]:
+def read_frames(connection: _Connection) -> Iterator[tuple[bytes, bytes]]:
     """Yields the type and the payload of each frame. A long D or E frame comes in pieces."""
     while True:
-        if isinstance(file, _Connection) and (short := file.read_short()) is not None:
+        if (short := connection.read_short()) is not None:
             yield b"E", short
             continue
-        if len(head := file.read(HEAD.size)) < HEAD.size:
+        if len(head := connection.read(HEAD.size)) < HEAD.size:
             return
         kind, size = HEAD.unpack(head)
         if (size > PAYLOAD_BYTES or kind == b"C") and (problem := _problem_of(kind, size)):
             raise _InvalidFrame(problem)
         while size > PIECE and kind in b"DE":
-            piece = file.read(PIECE)
+            piece = connection.read(PIECE)
             if len(piece) < PIECE:
                 return
             yield b"D", piece
             size -= PIECE
-        payload = file.read(size)
+        payload = connection.read(size)
         if len(payload) < size:
             return
         yield kind, payload

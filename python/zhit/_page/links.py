@@ -46,7 +46,7 @@ class AsyncHitLink(AsyncHit):
         return await self._call(request, Reader, progress)
 
 
-class _Local:
+class LocalLink:
     """For `in_process`. The values pass through the same messages, so they are copied and refused as with a server."""
 
     pool_key = ANY_KEY
@@ -56,7 +56,7 @@ class _Local:
         self._progress: Progress | None = None
         self._is_cancelled = self._has_noticed = False
 
-    def _exchange(self, request: Packed, progress: Progress | None) -> bytes | Reader:
+    def exchange(self, request: Packed, progress: Progress | None = None) -> bytes | Reader:
         self._progress, self._is_cancelled, self._has_noticed = progress, False, False
         before, thread.caller = thread.caller, self
         try:
@@ -78,11 +78,6 @@ class _Local:
         self._has_noticed = self._is_cancelled
         return self._has_noticed
 
-
-class LocalLink(_Local):
-    def exchange(self, request: Packed, progress: Progress | None = None) -> bytes | Reader:
-        return self._exchange(request, progress)
-
     def expect_end(self) -> None:
         pass
 
@@ -90,9 +85,17 @@ class LocalLink(_Local):
         self._session.close()
 
 
-class AsyncLocalLink(_Local):
+class AsyncLocalLink:
+    pool_key = ANY_KEY
+
+    def __init__(self, cls: type) -> None:
+        self._link = LocalLink(cls)
+
     async def exchange(self, request: Packed, progress: Progress | None = None) -> bytes | Reader:
-        return self._exchange(request, progress)
+        return self._link.exchange(request, progress)
+
+    def cancel(self) -> None:
+        self._link.cancel()
 
     async def close(self) -> None:
-        self._session.close()
+        self._link.close()

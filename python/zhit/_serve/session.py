@@ -104,7 +104,7 @@ class Session:
         if action == "call" and request.get("last"):
             return self._run_last(request)
         if action == "call":
-            return self._reply({}, self._method(request)(*request.get("args", ()), **request.get("kwargs", {})))
+            return self._reply({}, self._call(request))
         if action == "open":
             return self._open(request)
         if action == "next":
@@ -134,7 +134,7 @@ class Session:
         """Yields the pieces, and returns the rest of the reply."""
         failure = None
         try:
-            value = self._method(request)(*request.get("args", ()), **request.get("kwargs", {}))
+            value = self._call(request)
             if type(value) is GeneratorType and "pieces" in request.get("accept", ()):
                 value = yield from as_pieces(value)
             _exit_if_child()
@@ -155,7 +155,7 @@ class Session:
         """Calls the method, and closes the instance."""
         failure = None
         try:
-            return self._last_reply(self._method(request)(*request.get("args", ()), **request.get("kwargs", {})))
+            return self._last_reply(self._call(request))
         except BaseException as error:
             _exit_if_child(error)
             failure = error
@@ -198,6 +198,10 @@ class Session:
         if self._handles.instance is None:
             self._create()
         return self._handles.instance
+
+    def _call(self, request: Message) -> Any:
+        """Each call of a page's method passes here."""
+        return self._method(request)(*request.get("args", ()), **request.get("kwargs", {}))
 
     def _method(self, request: Message) -> Any:
         name = _required(request, "method")
