@@ -23,6 +23,7 @@ const PROGRESS: u8 = b'P';
 /// frame (`src/listener/greeting.rs`).
 pub const OPTIONS: u8 = b'H';
 const KEY: u8 = b'K';
+const BUSY: u8 = b'B';
 /// `X`.
 pub const OVER: u8 = b'X';
 /// The type of a frame that only files have (`record.rs`): a part of the body is missing here.
@@ -70,6 +71,29 @@ pub struct Over {
     pub maybe: u64,
     /// Why, for people.
     pub text: String,
+    /// With the code of [`Exit::NoSlot`]: why, for programs. The [`Decoder`] skips its frame.
+    pub busy: Option<Busy>,
+}
+
+/// `B`: why a client has got no slot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Busy {
+    /// Other Hits have the slots, or have reached a limit of the broker or `--limit`.
+    Full,
+    /// The pool has slots and none is leased, but they cannot serve yet.
+    Starting,
+    /// Any other cause.
+    Other,
+}
+
+impl Busy {
+    const fn word(self) -> &'static str {
+        match self {
+            Self::Full => "full",
+            Self::Starting => "starting",
+            Self::Other => "other",
+        }
+    }
 }
 
 impl Over {
@@ -80,6 +104,15 @@ impl Over {
             answered: 0,
             maybe: 0,
             text: text.into(),
+            busy: matches!(exit, Exit::NoSlot).then_some(Busy::Other),
+        }
+    }
+
+    /// The client has got no slot.
+    pub fn busy(busy: Busy, text: impl Into<String>) -> Self {
+        Self {
+            busy: Some(busy),
+            ..Self::new(Exit::NoSlot, text)
         }
     }
 }
@@ -234,6 +267,7 @@ pub fn whole(kind: u8, payload: &[u8]) -> Result<Frame, String> {
             answered: rest.try_get_u64().map_err(short)?,
             maybe: rest.try_get_u64().map_err(short)?,
             text: text(rest),
+            busy: None,
         }),
     })
 }
@@ -286,12 +320,13 @@ pub fn key(name: &str) -> Bytes {
     frame(KEY, &[], name)
 }
 
-/// `X`.
+/// `X`, after `B` if the client has got no slot.
 pub fn over(over: &Over) -> Bytes {
     let mut numbers = over.code.to_be_bytes().to_vec();
     numbers.extend(over.answered.to_be_bytes());
     numbers.extend(over.maybe.to_be_bytes());
-    frame(OVER, &numbers, &over.text)
+    let busy = over.busy.map(|busy| frame(BUSY, &[], busy.word())).unwrap_or_default();
+    [busy, frame(OVER, &numbers, &over.text)].concat().into()
 }
 
 /// A complete frame. Cuts a text that is too long at the boundary of a character.

@@ -44,6 +44,7 @@ fn seeds() -> [Vec<u8>; 3] {
             answered,
             maybe,
             text,
+            busy: None,
         }),
     ];
     [

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use zhit_core::Exit;
 use zhit_core::broadcast::coordinator::Coordinator;
 use zhit_core::broadcast::member::{Books, Member, Verdict};
+use zhit_core::protocol::message::{FailedServer, WorkState};
 use zhit_core::protocol::{Moment, Status};
 use zhit_core::text::{Escaper, one_line};
 
@@ -263,7 +264,17 @@ fn object(now: Moment, member: &Member) -> Value {
         "reply": String::from_utf8_lossy(&member.reply),
         "bytes": member.reply.len(),
         "warning": Some(&member.warning).filter(|warning| !warning.is_empty()),
+        "failed_servers": member.failed_servers.as_ref().map(|all| all.iter().map(server_object).collect::<Value>()),
     })
+}
+
+fn server_object(server: &FailedServer) -> Value {
+    let verdict = match server.state {
+        WorkState::Stalled => "hung",
+        WorkState::Held => "held",
+        _ => "failed",
+    };
+    json!({ "pid": server.pid, "verdict": verdict, "evidence": server.note })
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use humantime::format_duration;
 use tracing::warn;
 use zhit_core::Exit;
-use zhit_core::frame::Over;
+use zhit_core::frame::{Busy, Over};
 use zhit_core::protocol::limits::{CALLER_BYTES_MAX, TTL_MAX};
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{HitKey, Moment, SocketFraming};
@@ -115,7 +115,7 @@ impl Newcomer {
                 let until = now + wait.map_or(Duration::MAX, |wait| wait.max(WAIT_MIN));
                 self.admit(now, requested, until, shared)
             }
-            Greeted::Wrong(why) => self.refuse(now, Exit::Usage, &why),
+            Greeted::Wrong(why) => self.refuse(now, Over::new(Exit::Usage, why)),
             Greeted::Gone => Verdict::Gone,
             Greeted::NotYet if shared.first_byte_until.is_some_and(|until| until <= now) => {
                 Verdict::Refused(Over::new(Exit::NoSlot, EXITING))
@@ -165,9 +165,9 @@ impl Newcomer {
         }
     }
 
-    fn refuse(&self, now: Moment, exit: Exit, why: &str) -> Verdict {
-        log_failure(now, None, &self.guest.origin, why);
-        Verdict::Refused(Over::new(exit, why))
+    fn refuse(&self, now: Moment, over: Over) -> Verdict {
+        log_failure(now, None, &self.guest.origin, &over.text);
+        Verdict::Refused(over)
     }
 
     /// Begins a Hit as soon as the limits allow it. If the client continues one, the last client must have left it. `until`: how
@@ -175,14 +175,20 @@ impl Newcomer {
     fn admit(&mut self, now: Moment, mut requested: Options, until: Moment, shared: &mut Shared<'_>) -> Verdict {
         let wanted = requested.hit.as_ref().map(|hit| hit.key);
         let is_counted = wanted.is_some_and(|key| shared.sessions.is_of(key, &self.guest));
-        let why = if wanted.is_some_and(|key| shared.hits.client_of(key).is_some()) {
-            "another client uses this Hit"
+        let (busy, why) = if wanted.is_some_and(|key| shared.hits.client_of(key).is_some()) {
+            (Busy::Other, "another client uses this Hit")
         } else if shared.is_full() {
-            "this listener has as many clients as its --limit"
+            (Busy::Full, "this listener has as many clients as its --limit")
         } else if shared.readers.is_full() {
-            "too many clients of this listener have not read their replies"
+            (
+                Busy::Other,
+                "too many clients of this listener have not read their replies",
+            )
         } else if self.guest.is_full() && !is_counted {
-            "your certificate has as many Hits here as the layout allows (hits)"
+            (
+                Busy::Other,
+                "your certificate has as many Hits here as the layout allows (hits)",
+            )
         } else {
             requested.wait = (until < now + Duration::MAX).then(|| until.since(now).max(WAIT_MIN));
             return match self.config(now, requested, shared) {
@@ -192,7 +198,7 @@ impl Newcomer {
                     }
                     Verdict::Begins(config, wanted)
                 }
-                Err((exit, why)) => self.refuse(now, exit, &why),
+                Err((exit, why)) => self.refuse(now, Over::new(exit, why)),
             };
         };
         let since = match self.phase {
@@ -206,7 +212,7 @@ impl Newcomer {
         };
         if until <= now {
             self.give_up(shared);
-            return self.refuse(now, Exit::NoSlot, &format!("{why}; nothing ran"));
+            return self.refuse(now, Over::busy(busy, format!("{why}; nothing ran")));
         }
         Verdict::Stays
     }

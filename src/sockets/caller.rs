@@ -56,7 +56,11 @@ pub struct Caller {
 
 /// Describes the end of a session to its client; `None`: it has finished. `broker` is the path of this host's broker.
 pub fn ending(session: &Session, broker: &Path) -> Option<Over> {
-    describe::ending(session, broker, START_WORKER).map(|(exit, text)| over(session, exit, text))
+    let (exit, text) = describe::ending(session, broker, START_WORKER)?;
+    Some(Over {
+        busy: describe::busy(session),
+        ..over(session, exit, text)
+    })
 }
 
 fn over(session: &Session, exit: Exit, text: String) -> Over {

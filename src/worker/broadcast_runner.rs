@@ -110,6 +110,9 @@ impl BroadcastRunner {
         let stderr = if is_cut { "…" } else { "" }.to_owned() + &String::from_utf8_lossy(&running.stderr);
         // If a server has not answered in time, this says that it hangs.
         let state = running.handler.state();
+        let mut failed_servers = running.handler.failed_servers();
+        // A reply that is too long is a failure of the whole worker.
+        failed_servers.retain(|_| running.reply.len() <= running.reply_max);
         // Rule O9: the answer may leave only when all processes of the handler have ended.
         drop(running.handler);
         self.worker.presence.file().end_broadcast();
@@ -120,6 +123,7 @@ impl BroadcastRunner {
             status: Some(status),
             state,
             note,
+            failed_servers: Some(failed_servers),
             body,
             ..Answer::default()
         })

@@ -83,7 +83,10 @@ impl Foreground {
             (None, 1) => "1 process".to_owned(),
             (None, processes) => format!("{processes} processes"),
         };
-        info!(target: FOREGROUND, "ready on {} with {servers} (pool {})", self.address, options.pool);
+        // A keeper passes the log on to an application, whose user has not chosen this address.
+        if !self.is_kept() {
+            info!(target: FOREGROUND, "ready on {} with {servers} (pool {})", self.address, options.pool);
+        }
         notify::ready();
     }
 }

@@ -150,6 +150,7 @@ fn answer(status: Status, note: &str, body: Bytes) -> Message {
         status: Some(status),
         state: WorkState::Idle,
         note: note.to_owned(),
+        failed_servers: None,
         body,
     })
 }
@@ -190,6 +191,21 @@ fn broadcasts() -> Vec<Sample> {
         ),
         sample("ANSWER.ok", answer(Status::Ok, "", blob("done"))),
         sample("ANSWER.failed", answer(Status::Exit(3), "no such file", blob(""))),
+        sample(
+            "ANSWER.failed-servers",
+            Message::Answer(Answer {
+                id,
+                member,
+                path: path(),
+                status: Some(Status::Deadline),
+                failed_servers: Some(vec![FailedServer {
+                    pid: 7,
+                    state: WorkState::Stalled,
+                    note: "it hangs".to_owned(),
+                }]),
+                ..Answer::default()
+            }),
+        ),
         sample(
             "ANSWER.second-frame",
             answer(Status::Ok, "", blob(vec![b'r'; INLINE_BYTES_MAX + 1])),

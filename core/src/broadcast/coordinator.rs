@@ -207,6 +207,7 @@ impl Coordinator {
         self.unconfirmed.entry(host).or_default().push(answer.member);
         if let Some(place) = place {
             self.members[place].reply = answer.body;
+            self.members[place].failed_servers = answer.failed_servers;
             let verdict = match (status, answer.state) {
                 (Status::Ok, _) => {
                     self.members[place].warning = answer.note;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use serde::Serialize;
 
 use super::coordinator::{CHECK_EVERY, Config};
-use crate::protocol::message::{ListedWorker, WorkState};
+use crate::protocol::message::{FailedServer, ListedWorker, WorkState};
 use crate::protocol::{Moment, Status, ids};
 use crate::text::human::span;
 
@@ -55,6 +55,8 @@ pub struct Member {
     pub reply: Bytes,
     /// What it reports although it has succeeded, such as the stderr of its command; empty: nothing.
     pub warning: String,
+    /// Its server processes that have not succeeded; `None`: it has not listed them.
+    pub failed_servers: Option<Vec<FailedServer>>,
     /// When it was asked last.
     pub last_asked_at: Moment,
     /// When its last message arrived; `None`: it has not confirmed the request yet.

@@ -41,6 +41,7 @@ fn frames_are_read_in_pieces_of_any_size() {
         answered: 2,
         maybe: 3,
         text: "the server ended".to_owned(),
+        busy: None,
     };
     let wire = [
         &head_of_body(3, false)[..],

@@ -6,7 +6,7 @@ use minicbor::{Decode, Encode};
 use super::fields::{self, wire_enum};
 use super::hit::WorkState;
 use super::ids::{BroadcastId, Member, ReturnPath};
-use super::limits::MEMBERS_LISTED_MAX;
+use super::limits::{LISTED_PROCESSES_MAX, MEMBERS_LISTED_MAX};
 use super::status::Status;
 
 /// ROLL: asks a broker for the workers of a pool.
@@ -99,9 +99,26 @@ pub struct Answer {
     /// Why the request failed, or a warning if it succeeded; for people.
     #[cbor(n(5), with = "fields::note")]
     pub note: String,
+    /// The server processes that have not succeeded; `None`: unknown. Release 0.4.0 names them only in `note`.
+    #[cbor(n(6), decode_with = "fields::optional_list::<LISTED_PROCESSES_MAX, _, _>")]
+    pub failed_servers: Option<Vec<FailedServer>>,
     /// The reply.
     #[cbor(skip)]
     pub body: Bytes,
+}
+
+/// A server process that has failed a broadcast, or has not answered in time.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct FailedServer {
+    /// Its process id.
+    #[n(0)]
+    pub pid: u32,
+    /// [`Stalled`](WorkState::Stalled): it hangs. [`Held`](WorkState::Held): a debugger holds it. Otherwise it has failed.
+    #[n(1)]
+    pub state: WorkState,
+    /// What has happened, for people.
+    #[cbor(n(2), with = "fields::note")]
+    pub note: String,
 }
 
 /// CHECK: asks a broker about workers that have not answered.

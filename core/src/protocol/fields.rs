@@ -78,6 +78,17 @@ pub(super) fn list<'b, const MAX: usize, C, T: Decode<'b, C>>(
     Ok(list)
 }
 
+/// Such a list, or null.
+pub(super) fn optional_list<'b, const MAX: usize, C, T: Decode<'b, C>>(
+    d: &mut Decoder<'b>,
+    ctx: &mut C,
+) -> Result<Option<Vec<T>>, Error> {
+    match d.datatype()? {
+        Type::Null => d.null().map(|()| None),
+        _ => list::<MAX, C, T>(d, ctx).map(Some),
+    }
+}
+
 /// Endpoints of a slot's sockets.
 pub(super) fn endpoints<C>(d: &mut Decoder<'_>, ctx: &mut C) -> Result<Vec<String>, Error> {
     let endpoints: Vec<&str> = list::<ENDPOINTS_MAX, _, _>(d, ctx)?;

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use super::{Ledger, Lost, NoSlot, Outcome, Session};
 use crate::Exit;
+use crate::frame::Busy;
 use crate::protocol::limits::WAIT;
 use crate::protocol::message::{Closed, ClosedReason, RefusalReason};
 use crate::text::human::count;
@@ -170,6 +171,24 @@ fn no_slot(why: &NoSlot, session: &Session, advice: &dyn Display) -> String {
         NoSlot::Refused(_) => "no slot became free within --wait".to_owned(),
         NoSlot::Unknown => "no slot answered within --wait; zhit ping shows workers that hang".to_owned(),
     }
+}
+
+/// The cause of [`Exit::NoSlot`] for programs; `None`: the Hit has not ended with this code.
+pub fn busy(session: &Session) -> Option<Busy> {
+    use RefusalReason::{Forbidden, Leaving, NoWorker};
+    let Outcome::NoSlot(why) = session.outcome()? else {
+        return None;
+    };
+    Some(match why {
+        NoSlot::Refused(Forbidden) => return None,
+        // Without a time limit, only a broker that stops answering ends the wait.
+        _ if session.config.wait.is_none() => Busy::Other,
+        NoSlot::Queued { slots: 0, .. } | NoSlot::Refused(NoWorker | Leaving) | NoSlot::Occupied | NoSlot::Unknown => {
+            Busy::Other
+        }
+        NoSlot::Queued { busy: 0, .. } => Busy::Starting,
+        NoSlot::Queued { .. } | NoSlot::Refused(_) => Busy::Full,
+    })
 }
 
 fn lost(why: &Lost) -> String {

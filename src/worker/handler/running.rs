@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use zhit_core::protocol::ids::BroadcastId;
 use zhit_core::protocol::limits::CHUNK_BYTES_MAX;
-use zhit_core::protocol::message::{Channel, Progress, WorkState};
+use zhit_core::protocol::message::{Channel, FailedServer, Progress, WorkState};
 use zhit_core::protocol::{HitKey, Moment, SlotId, Status};
 use zhit_core::slot::End;
 
@@ -91,6 +91,11 @@ pub trait RunningHandler: Send {
     /// Tries again to kill them. `None`: all have ended.
     fn remains(&mut self) -> Option<String> {
         None
+    }
+
+    /// After a broadcast: the server processes that have not succeeded.
+    fn failed_servers(&self) -> Vec<FailedServer> {
+        Vec::new()
     }
 
     /// When the next turn is due without an event.

@@ -12,8 +12,8 @@ use humantime::format_duration;
 use zhit_core::diagnosis::START_PATIENCES;
 use zhit_core::fleet::ServerId;
 use zhit_core::protocol::ids::BroadcastId;
-use zhit_core::protocol::limits::BROADCAST_BYTES_MAX;
-use zhit_core::protocol::message::{Channel, Progress, WorkState};
+use zhit_core::protocol::limits::{BROADCAST_BYTES_MAX, LISTED_PROCESSES_MAX};
+use zhit_core::protocol::message::{Channel, FailedServer, Progress, WorkState};
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, SlotId, SocketFraming, Status};
 use zhit_core::slot::{End, Next, Reply};
@@ -29,6 +29,9 @@ use crate::worker::scratch::Scratch;
 
 /// How often to check whether a process can take the broadcast.
 const PAUSE: Duration = Duration::from_millis(10);
+
+/// Most bytes in the note of one failed process, so that the notes of all processes fit into the answer.
+const FAILURE_BYTES_MAX: usize = 1000;
 
 /// The handler of such a broadcast.
 pub(in crate::worker) struct ServerBroadcast {
@@ -73,6 +76,8 @@ impl Question {
 struct Asked {
     id: ServerId,
     name: String,
+    /// 0: it is not a process of this worker.
+    pid: u32,
     /// The process that has the request.
     record: Option<Arc<ProcessRecord>>,
     phase: Phase,
@@ -109,6 +114,7 @@ impl ServerBroadcast {
         let asked = claims.map(|claim| Asked {
             id: claim.id,
             name: claim.name(),
+            pid: claim.process().0,
             record: None,
             phase: Phase::Waiting(claim),
             reply: Vec::new(),
@@ -168,6 +174,23 @@ impl ServerBroadcast {
 }
 
 impl Asked {
+    /// `None`: it has succeeded, or is not a process of this worker.
+    fn failure(&self) -> Option<FailedServer> {
+        let (state, mut note) = match &self.phase {
+            Phase::Over((status, _)) if status.is_ok() => return None,
+            Phase::Over((status, note)) if note.is_empty() => (WorkState::Idle, status.to_string()),
+            Phase::Over((_, note)) => (WorkState::Idle, note.clone()),
+            Phase::Late(state, note) => (*state, note.clone()),
+            _ => return None,
+        };
+        if !note.starts_with(&self.name) {
+            note = format!("{}: {note}", self.name);
+        }
+        note.truncate(note.floor_char_boundary(FAILURE_BYTES_MAX));
+        let pid = self.pid;
+        (pid != 0).then_some(FailedServer { pid, state, note })
+    }
+
     fn turn(&mut self, now: Moment, question: &Question) {
         self.phase = match std::mem::replace(&mut self.phase, Phase::Replaced) {
             Phase::Waiting(claim) => self.connect(now, claim, question),
@@ -204,6 +227,7 @@ impl Asked {
             }
         };
         (self.name, self.record, self.active_at) = (claim.name(), claim.record.clone(), now);
+        self.pid = claim.process().0;
         // This hangs before the connection itself would report a hang, which replaces the server.
         let mut connection = Connection::new(Stream::new(socket), SocketFraming::Zhit, claim, 2 * patience);
         connection.begin(&question.context(), now);
@@ -300,6 +324,11 @@ impl RunningHandler for ServerBroadcast {
                 connection.wait_for(room, poll);
             }
         }
+    }
+
+    fn failed_servers(&self) -> Vec<FailedServer> {
+        let failures = self.asked.iter().filter_map(Asked::failure);
+        failures.take(LISTED_PROCESSES_MAX).collect()
     }
 
     fn state(&self) -> WorkState {

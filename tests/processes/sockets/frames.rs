@@ -122,6 +122,16 @@ fn frames_have_the_bytes_that_the_documentation_shows() {
     let digits = key.strip_prefix(b"alpha/").expect("the name of the host");
     assert!(digits.iter().all(u8::is_ascii_hexdigit));
     types.insert('K');
+    // That Hit has the only slot, and no worker serves the second pool.
+    for (pool, busy) in [("digits", &b"B\0\0\0\x04full"[..]), ("absent", b"B\0\0\0\x05other")] {
+        let mut refused = connect(&site.host.room().join("any"));
+        let request = format!("H\0\0\0\x13wait=1s\npool={pool}E\0\0\0\x011");
+        refused.write_all(request.as_bytes()).expect("a listener");
+        assert_eq!(read(&mut refused, busy.len()), busy);
+        let over = read(&mut refused, 9);
+        assert_eq!((over[0], over[8]), (b'X', 5));
+    }
+    types.insert('B');
     client.write_all(b"C\0\0\0\x03abc").expect("a listener");
 
     assert_eq!(types, types_of(&page), "every type of the table");
