@@ -106,6 +106,8 @@ class Timeout(Failed):
 class Busy(Error):
     """No slot was free in time. Nothing ran, so you may send the request again on a new Hit."""
 
+    _cause: str | None = "other"  # The word of the frame B. None: the listener has sent no such frame.
+
     def __init__(self, reason: str = "", code: int = _NO_SLOT) -> None:
         super().__init__(reason)
         self.code, self.reason = code, reason
@@ -214,6 +216,7 @@ class _Connection:
     """The protocol of `Hit` and `AsyncHit`. Its generators yield a `_Wait` instead of blocking, and the subclass waits in its own way."""
 
     owner: int | None = None  # The process that has connected.
+    _busy_cause: str | None = None  # From a frame B, until its frame X.
     _may_block = False  # Whether `recv` may wait for the reply to a short request. This saves a system call.
     _frames: Iterator[bytes] = iter(())  # The frames of the request that are not in `_unsent` yet.
     _poller: _Poller | None = None  # Most pages never need it.
@@ -466,6 +469,8 @@ class _Connection:
             raise self._invalid(kind, f"it has {size} bytes, and the limit is {_limit(kind)}")
         if kind == b"K":
             self.key = payload.decode(errors="replace")
+        elif kind == b"B":
+            self._busy_cause = payload.decode(errors="replace")
         layout = _NUMBERS.get(kind)
         if not layout:
             return None
@@ -477,6 +482,8 @@ class _Connection:
         if kind == b"X":
             code, answered, may_have_run = numbers
             self.over = Busy(text, code) if code in (_NO_BROKER, _NO_SLOT) else Lost(text, answered, may_have_run, code)
+            if code == _NO_SLOT and isinstance(self.over, Busy):
+                self.over._cause, self._busy_cause = self._busy_cause, None
             raise self.over
         if progress:
             progress(numbers[0], numbers[1], text)

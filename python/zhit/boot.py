@@ -8,6 +8,7 @@ import socket
 import sys
 
 from zhit._keeper.peers import Peer
+from zhit._keeper.protocol import FromServer, ToServer
 from zhit._load import origins, recording, setup_arguments
 from zhit._serve import hosting
 from zhit._serve.session import to_base64
@@ -17,7 +18,7 @@ _BUGS = (SyntaxError, ImportError, NameError, AttributeError, TypeError)  # No l
 
 
 def main() -> None:
-    keeper = Peer(socket.socket(socket.AF_UNIX))
+    keeper: Peer[ToServer, FromServer] = Peer(socket.socket(socket.AF_UNIX))
     keeper.socket.connect(sys.argv[2])
     while (lines := keeper.receive()) == []:
         pass

@@ -26,7 +26,6 @@ from zhit.client import Duration, Progress
 
 if sys.platform == "linux":  # A fork during a later import would leave its lock to the child.
     from zhit._launch.launcher import Launcher
-    from zhit._launch.own_pool import Launched
     from zhit._launch.plan import Planner
 
 if TYPE_CHECKING:
@@ -146,7 +145,7 @@ class Pool(Generic[P, T]):
             self._place, at_a_time = Nowhere(), slots or processes or 1
             if sys.platform == "linux":
                 planner = Planner(target, flags, serve_flags.paths(watch), isolated, setup_arguments.checked(setup_args))
-                self._place = Launched(Launcher(planner, start_seconds))
+                self._place = Launcher(planner, start_seconds)
         self._jobs = jobs.Jobs(at_a_time, start_seconds)
         self._class = target if isinstance(target, type) else None
 

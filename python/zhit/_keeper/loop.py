@@ -1,8 +1,7 @@
 """The process that runs `zhit serve` for as long as a pool has users. life.py decides when, and sharing.py for whom.
 
-A user connects to the door in the pool's folder, and sends its plan and its stderr. The keeper answers `other` if the user needs other
-servers, `failure` or `output` if the start has failed, and `serves` and `ready` if it has not. If the keeper closes the connection instead,
-the user tries again. Each server connects, too. It gets the plan, and reports what it reads. One thread makes all decisions."""
+A user connects to the door in the pool's folder, sends its plan, and learns the state of the pool. Each server connects, too. It gets the
+plan, and reports what it reads. protocol.py has the messages. One thread makes all decisions."""
 
 from __future__ import annotations
 
@@ -22,16 +21,17 @@ from typing import Any
 
 from zhit._keeper import folders
 from zhit._keeper.life import Action, Event, Life, State
-from zhit._keeper.peers import DOOR, DOOR_OF_SERVERS, PIECE_BYTES, Line, Peer, is_listening
+from zhit._keeper.peers import DOOR, DOOR_OF_SERVERS, PIECE_BYTES, Peer, is_listening
+from zhit._keeper.protocol import FailedStart, FromServer, FromUser, Join, Plan, Serves, ToServer, ToUser
 from zhit._keeper.service import Output, Service
-from zhit._keeper.sharing import Basis, Plan
+from zhit._keeper.sharing import Basis
 
 CHECK_SECONDS = 0.5  # How often the keeper looks whether `zhit serve` has exited, if no event tells it.
 SEND_SECONDS = 5  # A peer reads a line of the keeper within this time.
 SECRET_BYTES = 16  # Of the key that a page needs for pickle.
 
 
-class User(Peer):
+class User(Peer[FromUser, ToUser]):
     """A process that uses the pool, or wants to."""
 
     def __init__(self, connection: socket.socket) -> None:
@@ -42,7 +42,7 @@ class User(Peer):
         self.pid = struct.unpack("3i", connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i")))[0]
         self.process = _descriptor_of(self.pid)  # A child can keep the connection open.
 
-    def tell(self, line: Line) -> None:
+    def tell(self, line: ToUser) -> None:
         with contextlib.suppress(OSError):
             self.send(line)
 
@@ -54,12 +54,13 @@ class Keeper:
         self._folder, self._family = folder, family
         self._life, self._events, self._output = Life(time.monotonic()), selectors.DefaultSelector(), Output()
         self._users: list[User] = []  # The oldest one gets the output.
-        self._servers: list[Peer] = []
+        self._servers: list[Peer[FromServer, ToServer]] = []
         self._basis: Basis | None = None  # From the first user on.
         self._service: Service | None = None
         self._had_predecessor = False  # At the last start.
-        self._serves: Line = {"key": os.urandom(SECRET_BYTES).hex()}  # The facts for a page.
-        self._failure: Line = {}
+        self._key = os.urandom(SECRET_BYTES).hex()
+        self._serves: Serves | None = None  # From the first server that works on.
+        self._failure: FailedStart | None = None
         self._door = door
         self._accept_at(door, self._on_user)
         self._accept_at(_listen(os.path.join(folder, DOOR_OF_SERVERS)), self._on_server)
@@ -130,8 +131,15 @@ class Keeper:
                 name, _, value = service.notices.recv(PIECE_BYTES).decode().strip().partition("=")
                 if name == "X_ZHIT_SERVES":
                     cluster, pool, wait, timeout = value.split()
-                    self._serves.update(address=service.address, pid=service.process.pid, cluster=cluster, pool=pool)
-                    self._serves.update(wait=float(wait), timeout=float(timeout))
+                    self._serves = Serves(
+                        address=service.address,
+                        key=self._key,
+                        pid=service.process.pid,
+                        cluster=cluster,
+                        pool=pool,
+                        wait=float(wait),
+                        timeout=float(timeout),
+                    )
                     self._on(Event.SERVES)
                 elif name == "READY":
                     self._on(Event.ALL_SERVE)
@@ -163,8 +171,8 @@ class Keeper:
 
     def _on_server(self, connection: socket.socket) -> None:
         assert self._basis
-        server = Peer(connection)
-        server.send({**self._basis.plan, "key": self._serves["key"]})
+        server: Peer[FromServer, ToServer] = Peer(connection)
+        server.send({**self._basis.plan, "key": self._key})
         connection.setblocking(False)
         self._servers.append(server)
         self._watch(connection, self._read_servers)
@@ -181,7 +189,7 @@ class Keeper:
                     for line in lines or ():
                         self._on_report(line)
 
-    def _on_report(self, line: Line) -> None:
+    def _on_report(self, line: FromServer) -> None:
         assert self._basis
         if "source" in line:
             self._basis.add_source(line["source"], line["stamp"])
@@ -192,7 +200,7 @@ class Keeper:
                 for user in self._users:
                     user.tell({"blocked": line["text"]})
             self._on(Event.BLOCKED if is_blocked else Event.RAISED)
-        elif self._basis.add_read(line["read"]) and self._life.state in (State.SERVING, State.READY):
+        elif self._basis.add_read(line["read"]) and self._serving():
             texts = (user.plan and self._basis.difference(user.plan, {line["read"]}) for user in self._users)
             if text := next(filter(None, texts), None):
                 name = self._basis.plan["recipe"]["name"]
@@ -223,7 +231,7 @@ class Keeper:
                 user.is_spare = True
                 self._count_users(may_return=True)
 
-    def _on_plan(self, user: User, line: Line) -> None:
+    def _on_plan(self, user: User, line: Join) -> None:
         user.plan = line["plan"]
         self._direct_output()
         if not self._basis:
@@ -232,7 +240,7 @@ class Keeper:
             if line["why"]:
                 self._output.say(f"starting another pool of {line['plan']['recipe']['name']}, because {line['why']}")
         self._read_servers()
-        is_gone = self._life.state in (State.SERVING, State.READY) and not is_listening(self._serves["address"])
+        is_gone = (serves := self._serving()) and not is_listening(serves["address"])
         if (change := self._basis.change()) or is_gone or self._door.fileno() < 0:
             self._close_door()
             user.tell({"other": change, "is_outdated": True})
@@ -243,7 +251,10 @@ class Keeper:
             if user in self._users:
                 self._on(Event.WANTED)
 
-    def _answer(self, user: User, failure: Line | None = None) -> None:
+    def _serving(self) -> Serves | None:
+        return self._serves if self._life.state in (State.SERVING, State.READY) else None
+
+    def _answer(self, user: User, failure: FailedStart | None = None) -> None:
         """Tells a user the state of the pool. Only the start shows what the servers read, so the answer may be `other` each time."""
         if not user.plan or not self._basis:
             return
@@ -253,9 +264,9 @@ class Keeper:
             self._count_users(may_return=True)
         elif failure:
             user.tell(failure)
-        elif self._life.state in (State.SERVING, State.READY):
+        elif serves := self._serving():
             user.has_joined = True
-            user.tell({"serves": self._serves, "ready": self._life.state is State.READY})
+            user.tell({"serves": serves, "ready": self._life.state is State.READY})
 
     def _on_death(self, user: User) -> None:
         user.socket.setblocking(False)
@@ -267,7 +278,7 @@ class Keeper:
 
     def _on_leave(self, user: User, has_closed: bool) -> None:
         self._forget(user)
-        if user.has_forked and not has_closed and self._service and "pool" in self._serves:
+        if user.has_forked and not has_closed and self._service and self._serves:
             arguments = (user.pid, self._serves["cluster"], self._serves["pool"])
             threading.Thread(target=self._service.end_pages_of, args=arguments, daemon=True).start()
         if user.plan:

@@ -6,31 +6,32 @@ import array
 import json
 import os
 import socket
-from typing import Any
+from typing import Generic, TypeVar
 
 LINE_BYTES = 1 << 28  # A plan may have a copy of a class.
 PIECE_BYTES = 1 << 16
 DOOR, DOOR_OF_SERVERS = "door", "servers"  # The names of the sockets in the folder of a pool.
 
-Line = dict[str, Any]
+In = TypeVar("In")
+Out = TypeVar("Out")
 
 
-class Peer:
-    """One end of such a connection."""
+class Peer(Generic[In, Out]):
+    """One end of such a connection. protocol.py has the messages that it receives and sends."""
 
     def __init__(self, connection: socket.socket) -> None:
         self.socket = connection
         self.files: list[int] = []  # The descriptors that have arrived.
         self._input = bytearray()
 
-    def send(self, line: Line, file: int | None = None) -> None:
+    def send(self, line: Out, file: int | None = None) -> None:
         data = json.dumps(line).encode() + b"\n"
         if file is not None:
             rights = [(socket.SOL_SOCKET, socket.SCM_RIGHTS, array.array("i", [file]))]
             data = data[self.socket.sendmsg([data[:1]], rights, socket.MSG_NOSIGNAL) :]
         self.socket.sendall(data, socket.MSG_NOSIGNAL)
 
-    def receive(self, takes_file: bool = False) -> list[Line] | None:
+    def receive(self, takes_file: bool = False) -> list[In] | None:
         """Reads once. Returns the lines that are complete, or None at the end of the connection."""
         try:
             data, files = socket.recv_fds(self.socket, PIECE_BYTES, 1)[:2] if takes_file else (self.socket.recv(PIECE_BYTES), [])

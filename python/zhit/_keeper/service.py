@@ -13,7 +13,8 @@ from collections import deque
 from typing import IO
 
 from zhit._keeper.peers import DOOR_OF_SERVERS
-from zhit._keeper.sharing import OF_SYSTEMD, Plan
+from zhit._keeper.protocol import Plan
+from zhit._keeper.sharing import OF_SYSTEMD
 
 OUTPUT_SECONDS = 1  # How long the keeper waits for the last output.
 COMMAND_SECONDS = 10  # For `zhit ping` and `zhit client --close`.
@@ -66,12 +67,10 @@ class Service:
         self._copier.start()
 
     def _copy(self, lines: IO[bytes], output: Output) -> None:
-        is_ready = False
+        old_greeting = b" INFO ready on " + os.fsencode(self.address)  # Only the program of 0.4.0 logs this for a keeper.
         with lines:
             while line := lines.readline(LINE_BYTES):
-                if not is_ready and b" INFO ready on " in line:
-                    is_ready = True
-                else:
+                if old_greeting not in line:
                     self._last_lines.append(line)
                     output.write(line)
 

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import os
 import re
-from typing import Any
+from typing import Literal
 
-Plan = dict[str, Any]  # See plan.py.
-Stamp = Any  # It changes with each edit of a file. None: the file is missing.
+from zhit._keeper.protocol import Plan, Settings, Stamp
 
 WATCHED_FILES = 10_000  # So many files of a directory in `watch` count.
 NAMES_SHOWN = 5  # So many variables does the log name.
@@ -71,7 +70,7 @@ class Basis:
         return _difference(ours, other, reads)
 
 
-_ALWAYS = {
+_ALWAYS: dict[Literal["directory_id", "flags", "watch", "is_isolated", "origin", "django"], str] = {
     "directory_id": "its directory was created again",
     "flags": "the arguments of the Pool differ",
     "watch": "the argument watch differs",
@@ -81,14 +80,14 @@ _ALWAYS = {
 }
 
 
-def _difference(ours: Plan, other: Plan, reads: set[str]) -> str | None:
+def _difference(ours: Settings, other: Settings, reads: set[str]) -> str | None:
     first, second = ours["argv"][1:], other["argv"][1:]
     words = [name.removeprefix(WORD) for name in reads if name.startswith(WORD)]
     if (ARGUMENTS in reads and first != second) or any((word in first) != (word in second) for word in words):
         return "the command lines differ"
-    first, second = ours["environment"], other["environment"]
-    read = {*first, *second} if ALL_VARIABLES in reads else reads
-    names = sorted(name for name in read if first.get(name) != second.get(name) and not _IGNORED.fullmatch(name))
+    here, there = ours["environment"], other["environment"]
+    read = {*here, *there} if ALL_VARIABLES in reads else reads
+    names = sorted(name for name in read if here.get(name) != there.get(name) and not _IGNORED.fullmatch(name))
     more = f" and {len(names) - NAMES_SHOWN} more" if len(names) > NAMES_SHOWN else ""
     return f"the environments differ in {', '.join(names[:NAMES_SHOWN])}{more}" if names else None
 
@@ -109,7 +108,7 @@ def identity_of(directory: str) -> list[int] | None:
     return [status.st_dev, status.st_ino]
 
 
-def _stamp_of_tree(path: str) -> Stamp:
+def _stamp_of_tree(path: str) -> Stamp | dict[str, Stamp]:
     if not os.path.isdir(path):
         return stamp(path)
     stamps: dict[str, Stamp] = {}

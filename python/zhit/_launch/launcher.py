@@ -1,4 +1,4 @@
-"""The caller's side of a pool that runs by itself: its pages wait here for the start."""
+"""The caller's side of a pool that runs by itself: its pages wait here for the start. If the pool has died, the next page starts it again."""
 
 from __future__ import annotations
 
@@ -10,17 +10,26 @@ import os
 import sys
 import threading
 import weakref
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
-from zhit._keeper.peers import Line, is_listening
+from zhit._keeper.peers import is_listening
+from zhit._keeper.protocol import Serves
 from zhit._launch.plan import Planner
 from zhit._launch.seat import Outcome, Seat
+from zhit._launch.watched import AsyncWatchedLink, WatchedLink
 from zhit._load import origins, script
+from zhit._page import broadcasts
+from zhit._page.links import AsyncLink, Link
+from zhit._page.places import Decode, Options, Request, busy
 from zhit.client import Busy
+from zhit.everywhere import Answers
 
 if TYPE_CHECKING:
     from concurrent.futures import Future
 
+ATTEMPTS = 3  # So many pools may end between the answer of their keeper and the connection of a page.
+
+_GONE = (FileNotFoundError, ConnectionRefusedError)
 _THREAD_SECONDS = 0.1  # The thread of a seat ends within this time after its last answer.
 
 
@@ -32,11 +41,44 @@ class Launcher:
         self._name = planner.origin.name
         self._pid, self._lock = os.getpid(), threading.RLock()
         self._seat: Seat | None = None
-        self._serves: Line | None = None  # From the seat, for pages that need not wait.
+        self._serves: Serves | None = None  # From the seat, for pages that need not wait.
         self._finalizer: weakref.finalize[..., Launcher] | None = None
+        self._pages: dict[int, int] = {}  # The thread of each open page. It must not wait for the end of the pool.
         _launchers.add(self)
 
-    def running(self) -> Line | None:
+    def connect(self, options: Options) -> Link:
+        for attempts in range(ATTEMPTS, 0, -1):
+            serves = self.running() or self._wait()
+            try:
+                link = WatchedLink(serves, options)
+                break
+            except OSError as error:
+                self._on_error(error, serves, attempts)
+        link.pages, self._pages[id(link)] = self._pages, threading.get_ident()
+        return link
+
+    async def connect_async(self, options: Options) -> AsyncLink:
+        for attempts in range(ATTEMPTS, 0, -1):
+            serves = self.running() or await self._wait_async()
+            try:
+                link = await AsyncWatchedLink(serves, options).connect()
+                break
+            except OSError as error:
+                self._on_error(error, serves, attempts)
+        link.pages, self._pages[id(link)] = self._pages, threading.get_ident()
+        return link
+
+    def _on_error(self, error: OSError, serves: Serves, attempts: int) -> None:
+        refusal = busy(error)
+        if not isinstance(error, _GONE) or attempts == 1:
+            raise refusal from error
+        self.on_unreachable(serves)
+
+    def ask_all(self, request: Request, decode: Decode) -> Answers[Any]:
+        serves = self._start() or self._wait()
+        return broadcasts.ask_all(serves["pool"], request(serves["key"]), decode, serves["cluster"])
+
+    def running(self) -> Serves | None:
         """Returns what a page must know about the pool, or None if it must wait for that."""
         if self._pid != os.getpid():
             return None
@@ -46,7 +88,7 @@ class Launcher:
                     self._leave()
         return self._serves
 
-    def wait(self, for_all: bool = False) -> Line:
+    def _wait(self, for_all: bool = False) -> Serves:
         """Joins or starts the pool. Waits until one server works, or all, or raises the reason."""
         seat = self._take_seat()
         future = seat.ready if for_all else seat.served
@@ -56,7 +98,7 @@ class Launcher:
                 seat.thread.join(_THREAD_SECONDS)  # Python warns of a fork beside other threads.
         return self._result(seat, future)
 
-    async def wait_async(self) -> Line:
+    async def _wait_async(self) -> Serves:
         import asyncio
 
         seat, loop = self._take_seat(), asyncio.get_running_loop()
@@ -74,7 +116,7 @@ class Launcher:
             timer.cancel()
         return self._result(seat, seat.served)
 
-    def _result(self, seat: Seat, future: Future[Outcome]) -> Line:
+    def _result(self, seat: Seat, future: Future[Outcome]) -> Serves:
         if not future.done():
             cause = f"an older pool of this class still runs, and the last attempt has raised {seat.obstacle}" if seat.obstacle else ""
             raise Busy(
@@ -95,12 +137,12 @@ class Launcher:
             if not self._seat or self._seat.is_over:
                 self._leave()
                 try:
-                    family, plan = self._planner.make()
+                    family, plan = self._planner.make(self._start_seconds)
                 except OSError as error:
                     if error.errno not in (errno.EMFILE, errno.ENFILE):
                         raise
                     raise Busy(f"cannot join the pool of {self._name}: {error}") from error
-                seat = Seat(family, {**plan, "start_seconds": self._start_seconds}, _leave_outdated)
+                seat = Seat(family, plan, _leave_outdated)
                 self._finalizer = weakref.finalize(self, _abandon, seat, self._pid, self._planner.origin.is_copied)
                 self._finalizer.atexit = False
                 try:
@@ -111,22 +153,26 @@ class Launcher:
             assert self._seat
             return self._seat
 
-    def start(self) -> Line | None:
+    def start(self) -> None:
+        self._start()
+
+    def _start(self) -> Serves | None:
         """Waits for all servers. Does nothing in a server, which imports the module that starts the pool."""
         if _is_in_server():
             return None
         if (serves := self.running()) and not is_listening(serves["address"]):
             self.on_unreachable(serves)
-        return self.wait(for_all=True)
+        return self._wait(for_all=True)
 
-    def on_unreachable(self, serves: Line) -> None:
+    def on_unreachable(self, serves: Serves) -> None:
         """The next page starts the pool again. Other pages may have done so already."""
         with self._lock:
             if self._serves is serves:
                 self._leave()
 
-    def close(self, waits: bool) -> None:
-        """Gives up the pool. If it has no other user, this may wait until it has ended, except after Ctrl-C."""
+    def close(self) -> None:
+        """Gives up the pool. If it has no other user, this waits until it has ended, except after Ctrl-C or within a page."""
+        waits = threading.get_ident() not in self._pages.copy().values()
         self._notice_fork()
         with self._lock:
             if self._seat and (other := _abandoned.pop(self._seat.folder, None)):
@@ -174,7 +220,7 @@ def _spare_others(seat: Seat) -> None:
     """A notebook creates its `Pool` again with other arguments. Then the old servers end, unless a page needs them soon."""
     for other in list(_abandoned.values()):
         if other.name == seat.name and other.folder != seat.folder:
-            other.tell("spare")
+            other.tell({"spare": True})
 
 
 def _leave_outdated(folder: str) -> None:

@@ -13,7 +13,8 @@ import threading
 from types import FrameType
 from typing import Any
 
-from zhit._keeper.sharing import Plan, identity_of
+from zhit._keeper.protocol import Plan, Settings
+from zhit._keeper.sharing import identity_of
 from zhit._load import origins, setup_arguments
 from zhit.server import program
 
@@ -37,14 +38,14 @@ class Planner:
         self.origin = origins.Origin(target)
         self._flags, self._watch, self._isolated = flags, watch, isolated
         self._setup_args, self._fingerprint = setup_arguments.pack(setup_args), setup_arguments.fingerprint(setup_args)
-        self._at_first = {"argv": list(getattr(sys, "argv", [""])), "environment": dict(os.environ)}
+        self._at_first: Settings = {"argv": list(getattr(sys, "argv", [""])), "environment": dict(os.environ)}
         self._directory: str | None = None
 
-    def make(self) -> tuple[str, Plan]:
+    def make(self, start_seconds: float) -> tuple[str, Plan]:
         """Returns the family of the pool, and the plan for its keeper and its servers."""
         recipe, python, directory = self.origin.recipe(), interpreter(), self._current_directory()
         options: list[str] = getattr(subprocess, "_args_from_interpreter_flags", list)()  # Such as -O.
-        plan = {
+        plan: Plan = {
             "recipe": recipe,
             "origin": recipe["identity"],
             "django": origins.django_settings(),
@@ -61,6 +62,7 @@ class Planner:
             "socket": re.sub(r"[^A-Za-z0-9]", "_", re.split("[:.]", recipe["name"])[-1])[:NAME_CHARS] + ".sock",
             "program": os.path.abspath(program()),
             "server": [python, *options, "-c", f"{_SERVER}; from zhit import boot; boot.main()", os.path.join(_TOP, "boot.py")],
+            "start_seconds": start_seconds,
         }
         variables = [os.environ.get(name) for name in (*HOST_VARIABLES, "DJANGO_SETTINGS_MODULE")]
         family = json.dumps([os.path.realpath(python), sys.prefix, directory, recipe["name"], self._fingerprint, variables])

@@ -15,11 +15,12 @@ import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import Future
+from functools import partial
 from typing import Union
 
 from zhit._keeper import folders
-from zhit._keeper.peers import DOOR, PIECE_BYTES, Line, Peer
-from zhit._keeper.sharing import Plan
+from zhit._keeper.peers import DOOR, PIECE_BYTES, Peer
+from zhit._keeper.protocol import FailedStart, FromUser, Mismatch, Plan, Serves, ToUser
 from zhit._launch import plan
 from zhit._wire import failures, pickles
 from zhit._wire.messages import unpack
@@ -30,7 +31,7 @@ END_SECONDS = 15  # How long `close` waits for the end of the pool. Open pages h
 RETRY_SECONDS = 0.01  # The pause while another process starts a keeper.
 
 Failure = Callable[[], BaseException]  # Each page gets an exception of its own.
-Outcome = Union[Line, Failure]  # The facts about the pool for a page, or why there is none.
+Outcome = Union[Serves, Failure]  # The facts about the pool for a page, or why there is none.
 
 
 class Forks:
@@ -61,11 +62,11 @@ class Seat:
 
     def __init__(self, family: str, details: Plan, on_outdated: Callable[[str], None]) -> None:
         self._family, self._plan, self._on_outdated = family, details, on_outdated
-        self.name: str = details["recipe"]["name"]
+        self.name = details["recipe"]["name"]
         self.django = details["django"]
         self.served: Future[Outcome] = Future()
         self.ready: Future[Outcome] = Future()
-        self.peer: Peer | None = None
+        self.peer: Peer[ToUser, FromUser] | None = None
         self.folder = ""
         self.obstacle = ""  # Why the last attempt has failed, while a predecessor lives.
         self.is_over = self._has_forked = False
@@ -94,7 +95,7 @@ class Seat:
             left = end - time.monotonic()
             answer = self._knock(untried[0], why)
             end = time.monotonic() + left  # A keeper answers only after its start.
-            if answer is not None and "other" not in answer:
+            if answer is True:
                 return
             if answer:
                 why = answer["other"] or why
@@ -102,11 +103,11 @@ class Seat:
                     self._on_outdated(untried[0])
         self._fail(lambda: Busy(f"cannot start the pool of {self.name}: it was closed meanwhile"))
 
-    def _knock(self, folder: str, why: str | None) -> Line | None:
-        """Returns the last answer of this keeper, or None if it has not served."""
+    def _knock(self, folder: str, why: str | None) -> Mismatch | bool:
+        """Returns whether this keeper has settled the futures, or why this process needs other servers."""
         with forks.lock:
-            peer, self.folder = Peer(socket.socket(socket.AF_UNIX)), folder
-            self.peer = peer
+            peer: Peer[ToUser, FromUser] = Peer(socket.socket(socket.AF_UNIX))
+            self.peer, self.folder = peer, folder
             forks.seats.add(self)
         peer.socket.settimeout(None)
         with contextlib.suppress(FileNotFoundError, ConnectionError):
@@ -115,14 +116,14 @@ class Seat:
             while not self.is_over and (lines := peer.receive()) is not None:
                 for line in lines:
                     if self._is_last(line):
-                        return line
+                        return line if "other" in line else True
         self._disconnect()
         if not self.served.done():
-            return None
+            return False
         self._fail(lambda: Busy(f"cannot start the pool of {self.name}: it has ended meanwhile"))
-        return {}
+        return True
 
-    def _is_last(self, line: Line) -> bool:
+    def _is_last(self, line: ToUser) -> bool:
         if "other" in line:
             self._disconnect()
         elif "blocked" in line:
@@ -135,16 +136,16 @@ class Seat:
             _settle(self.ready, line["serves"])
         elif self.served.done():  # zhit starts this server again.
             failed, self.ready = self.ready, Future()
-            _settle(failed, lambda: self._error_of(line))
+            _settle(failed, partial(self._error_of, line))
             return False
         else:
-            self._fail(lambda: self._error_of(line))
+            self._fail(partial(self._error_of, line))
         return True
 
-    def _error_of(self, line: Line) -> BaseException:
-        if "is_late" in line:
-            return Busy(f"cannot start the pool of {self.name}: {line['output']}")
-        if "failure" not in line:
+    def _error_of(self, line: FailedStart) -> BaseException:
+        if "output" in line:
+            if "is_late" in line:
+                return Busy(f"cannot start the pool of {self.name}: {line['output']}")
             return RuntimeError(f"cannot start the pool of {self.name}:\n{line['output']}")
         return failures.rebuild(unpack(base64.b64decode(line["failure"]))["error"], lambda parts: pickles.load(parts, self.name))
 
@@ -178,18 +179,18 @@ class Seat:
         """If this process is killed, the keeper must end its pages, because a child may have their connections."""
         if not self._has_forked and self.served.done():
             self._has_forked = True
-            self.tell("forks")
+            self.tell({"forks": True})
 
-    def tell(self, word: str) -> None:
+    def tell(self, line: FromUser) -> None:
         if peer := self.peer:
             with contextlib.suppress(OSError):
-                peer.send({word: True})
+                peer.send(line)
 
     def close(self, waits: bool = False) -> None:
         """Gives up the pool. If this was its last user, and it `waits`, it returns when the pool has ended."""
         self.is_over = True
         try:
-            self.tell("close")
+            self.tell({"close": True})
             if (peer := self.peer) and waits:
                 with contextlib.suppress(OSError, ValueError):  # The thread has closed the socket.
                     poll = select.poll()

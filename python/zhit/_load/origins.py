@@ -8,13 +8,11 @@ import functools
 import os
 import sys
 from collections.abc import Callable
-from typing import Any
 
+from zhit._keeper.protocol import Recipe
 from zhit._load import modules, script
 from zhit._serve import databases, hosting
 from zhit._wire import classes, copies
-
-Recipe = dict[str, Any]
 
 
 class Origin:
@@ -36,7 +34,7 @@ class Origin:
         """Returns the argument of `load`, as JSON can carry it. A page calls this on its thread, before it joins the pool.
 
         Processes share servers only if `identity` is equal. With `is_script`, their command lines must be equal, too."""
-        recipe: Recipe = {"name": self.name, "is_script": False, "path": self._path, "files": self._files}
+        recipe: Recipe = {"name": self.name, "identity": None, "is_script": False, "path": self._path, "files": self._files}
         self.is_copied = self._needs_copy()
         if self.is_copied:
             if not (cls := self._cls or classes.find_class(self.name)):
@@ -64,12 +62,12 @@ class Origin:
         return not isinstance(found, type)
 
 
-def django_settings() -> Any:
+def django_settings() -> databases.Databases | None:
     """Returns what the servers must know about Django in this process. Processes share servers only if it is equal."""
     return databases.of_tests()
 
 
-def load(recipe: Recipe, django: Any, note_source: Callable[[str], None]) -> type:
+def load(recipe: Recipe, django: databases.Databases | None, note_source: Callable[[str], None]) -> type:
     """The server's side. Call `note_source` before reading a file that the import system does not read."""
     modules.make_importable(recipe["files"], recipe["path"])
     if django is not None:

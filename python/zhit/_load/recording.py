@@ -13,7 +13,8 @@ from importlib.util import cache_from_source
 from types import CodeType, FrameType, ModuleType
 from typing import Any
 
-from zhit._keeper.peers import Line, Peer
+from zhit._keeper.peers import Peer
+from zhit._keeper.protocol import FromServer, ToServer
 from zhit._keeper.sharing import ALL_VARIABLES, ARGUMENTS, WORD, stamp
 
 CACHE_SECONDS = 2  # A .pyc file has the time of its source in whole seconds, so it can hide an edit within this time.
@@ -22,12 +23,12 @@ CACHE_SECONDS = 2  # A .pyc file has the time of its source in whole seconds, so
 class Recorder:
     """Reports each thing to the keeper once."""
 
-    def __init__(self, keeper: Peer) -> None:
+    def __init__(self, keeper: Peer[ToServer, FromServer]) -> None:
         self._keeper, self._lock, self._pid = keeper, threading.RLock(), os.getpid()
         self._reads: set[str] = set()
         self._standard = sysconfig.get_path("stdlib") + os.sep
 
-    def report(self, line: Line) -> None:
+    def report(self, line: FromServer) -> None:
         if self._pid == os.getpid():
             with self._lock, contextlib.suppress(OSError):
                 self._keeper.send(line)

@@ -17,6 +17,7 @@ import zipimport
 from types import FrameType, FunctionType, ModuleType
 from typing import Any
 
+from zhit._keeper.protocol import ScriptLine
 from zhit._load import statements
 from zhit._load.outputs import Outputs
 from zhit._load.statements import GUARD_NAME
@@ -38,7 +39,7 @@ class Script:
         self._module = getattr(getattr(main, "__spec__", None), "name", None)
         self.source = _read(self.path)
 
-    def describe(self) -> dict[str, Any]:
+    def describe(self) -> ScriptLine:
         """Returns the arguments of `load`."""
         line = self._line_in(sys._current_frames().get(threading.main_thread().ident or 0))
         is_hosted = not line  # Streamlit runs the script on another thread.

@@ -6,7 +6,7 @@ import json
 import re
 import subprocess
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any, TypedDict, TypeVar
 
 from zhit.client import Busy, Error, Lost
 from zhit.everywhere import Answers
@@ -17,9 +17,16 @@ ASK_SECONDS = 600  # A silent server counts as hung after five seconds. This lim
 
 T = TypeVar("T")
 
-_SERVER = re.compile(r"(?:^|; |: )(?=the server \(pid \d+\))")  # A worker joins its notes about several processes.
-_IS_LATE = re.compile(r"the server \(pid \d+\) (is held by a debugger|(has not|has taken no) [^;]* for [\w ]+)$")
+# Release 0.4.0 names the processes that have failed only in the text of its evidence.
+_OLD_SERVER = re.compile(r"(?:^|; |: )(?=the server \(pid \d+\))")
+_OLD_IS_LATE = re.compile(r"the server \(pid \d+\) (is held by a debugger|(has not|has taken no) [^;]* for [\w ]+)$")
 _SILENT = ("hung", "held", "outstanding")  # Verdicts about a worker that may still answer.
+
+
+class _FailedServer(TypedDict):
+    pid: int
+    verdict: str
+    evidence: str
 
 
 def ask_all(pool_name: str, request: bytes, decode: Callable[[bytes], T], cluster: str | None = None) -> Answers[T]:
@@ -67,16 +74,24 @@ def _add_problems(answers: Answers[T], worker: dict[str, Any]) -> None:
     verdict, evidence = worker["verdict"], worker["evidence"] or worker["verdict"]
     if verdict == "ok":
         return
-    notes = _SERVER.split(evidence)[1:]
-    for note in notes:
-        name = f"{worker['member']}/{re.findall('[0-9]+', note)[0]}"
-        if verdict in _SILENT and _IS_LATE.match(note):
-            answers.hung.append(name)
-        else:
-            answers.failed[name] = Lost(note)
-    if notes:
-        return
+    servers: list[_FailedServer] | None = worker.get("failed_servers")
+    if servers is None:
+        servers = _old_failed_servers(verdict, evidence)
+    for server in servers:
+        _add_problem(answers, f"{worker['member']}/{server['pid']}", server["verdict"], server["evidence"])
+    if not servers:
+        _add_problem(answers, worker["member"], verdict, evidence)
+
+
+def _add_problem(answers: Answers[T], name: str, verdict: str, evidence: str) -> None:
     if verdict in _SILENT:
-        answers.hung.append(worker["member"])
+        answers.hung.append(name)
     else:
-        answers.failed[worker["member"]] = Lost(evidence)
+        answers.failed[name] = Lost(evidence)
+
+
+def _old_failed_servers(verdict: str, evidence: str) -> list[_FailedServer]:
+    return [
+        {"pid": int(re.findall("[0-9]+", note)[0]), "verdict": verdict if _OLD_IS_LATE.match(note) else "failed", "evidence": note}
+        for note in _OLD_SERVER.split(evidence)[1:]
+    ]

@@ -19,9 +19,11 @@ JOBS_AT_ADDRESS = 8  # So many jobs run at a time behind an address, unless `slo
 AHEAD_PER_SLOT = 8  # `map` reads so many items ahead for each slot. The other slots go on with them beside a slow job.
 RETRY_SECONDS = 0.1  # A job asks for a slot at most this often.
 
-# The reasons of `Busy` that show a server at work. Older listeners have no code for that.
-_IS_FULL = re.compile(r"\b[1-9]\d* of \d+.* are leased|no slot became free|queue is full|limit of Hits|--limit").search
-_STARTING = "cannot serve yet"
+# A listener of 0.4.0 sends no frame B, and has the cause only in its text.
+_OLD_CAUSES = {
+    "full": re.compile(r"\b[1-9]\d* of \d+.* are leased|no slot became free|queue is full|limit of Hits|--limit"),
+    "starting": re.compile("cannot serve yet"),
+}
 
 Connect = Callable[[], Callable[[], Any]]  # Connects a job to the pool, and returns the function that runs it.
 
@@ -88,10 +90,10 @@ class Jobs:
                 job.future.set_result(call())
                 return
             except BaseException as error:  # noqa: BLE001 - the future gets it
-                reason = error.reason if isinstance(error, Busy) else ""  # With a reason, nothing has run.
-                if _IS_FULL(reason):
+                cause = _cause_of(error) if isinstance(error, Busy) else None  # With a cause, nothing has run.
+                if cause == "full":
                     hopeful_at = time.monotonic()
-                if _IS_FULL(reason) or (_STARTING in reason and time.monotonic() < hopeful_at + self._start_seconds):
+                if cause == "full" or (cause == "starting" and time.monotonic() < hopeful_at + self._start_seconds):
                     time.sleep(max(0, began_at + RETRY_SECONDS - time.monotonic()))
                     continue
                 job.future.set_exception(error)
@@ -126,6 +128,10 @@ class Jobs:
         except BaseException:
             self.cancel()
             raise
+
+
+def _cause_of(busy: Busy) -> str:
+    return busy._cause or next((cause for cause, pattern in _OLD_CAUSES.items() if pattern.search(busy.reason)), "other")
 
 
 def is_interrupt(error: BaseException | None) -> bool:

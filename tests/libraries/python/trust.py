@@ -120,7 +120,7 @@ with Site() as site:
         assert not Path("touched").exists()
 
         # The key is in no command line, environment, log or report.
-        key = pool._place._launcher.running()["key"].encode()
+        key = pool._place.running()["key"].encode()
         with raises(zhit.Lost), pool.open() as engine:
             engine.run("__import__('resource').setrlimit(4, (0, 0)) or os.abort()")
         reports = eventually("a report exists", lambda: [path for path in site.folder.glob("run/**/*crash*/**/*") if path.is_file()])

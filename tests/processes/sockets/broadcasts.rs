@@ -71,7 +71,12 @@ fn a_broadcast_names_servers_that_fail_or_hang_and_replaces_none() {
     let hangs = format!("hung: the server (pid {pid}) has not answered for 300ms");
     // This one ends when the worker has given it up.
     fails("c", 3, &hangs);
-    let json = site.host.zhit(&["broadcast", "--format=jsonl", "c"]).run().code(3).text();
+    let json = site
+        .host
+        .zhit(&["broadcast", "--format=jsonl", "c"])
+        .run()
+        .code(3)
+        .text();
     let worker: serde_json::Value = serde_json::from_str(&json).expect("JSON");
     let servers = worker["failed_servers"].as_array().expect("a list");
     assert_eq!((servers.len(), &servers[0]["verdict"]), (1, &"hung".into()));

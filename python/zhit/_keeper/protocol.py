@@ -1,0 +1,186 @@
+"""The messages between a keeper, its users and its servers. Each is a line of JSON, and its first key tells its kind.
+
+A keeper or a user may outlive an upgrade of the package. So never rename or remove a key, and let the reader do without a new one."""
+
+from __future__ import annotations
+
+from typing import Literal, Optional, TypedDict, Union, final
+
+Stamp = Optional[list[int]]  # It changes with each edit of a file. None: the file is missing.
+
+
+# A user describes the servers that it needs.
+
+
+class ScriptLine(TypedDict):
+    """The line of a script that has started the pool."""
+
+    path: str
+    module: str | None  # The name after `python -m`.
+    line: int
+    text: str
+    is_hosted: bool
+
+
+class _Source(TypedDict, total=False):
+    """A server that gets neither of these imports the class."""
+
+    copy: str  # A pickle of the class, in base64.
+    script: ScriptLine
+
+
+class Recipe(_Source):
+    """How a server finds the class."""
+
+    name: str
+    identity: str | None
+    is_script: bool
+    path: list[str]
+    files: dict[str, str]  # By the names of modules.
+
+
+class Settings(TypedDict):
+    argv: list[str]
+    environment: dict[str, str]
+
+
+class Plan(Settings):
+    recipe: Recipe
+    origin: str | None  # The identity of the recipe.
+    django: dict[str, dict[str, str]] | None  # In Django's tests: the databases, by their aliases.
+    setup_args: str  # A message in base64.
+    flags: list[str]  # Of `zhit serve`.
+    watch: list[str]
+    is_isolated: bool
+    at_first: Settings  # As they were in `Pool()`.
+    directory: str
+    directory_id: list[int] | None
+    path: list[str]  # `sys.path`.
+    socket: str  # The name of the socket for pages.
+    program: str  # The path of zhit.
+    server: list[str]  # The command of a server.
+    start_seconds: float
+
+
+# From a user to the keeper
+
+
+@final
+class Join(TypedDict):
+    """The first message. The user's stderr comes with it."""
+
+    plan: Plan
+    why: str | None  # Why the user cannot share another pool of this class.
+
+
+@final
+class Close(TypedDict):
+    close: Literal[True]
+
+
+@final
+class Forks(TypedDict):
+    """A child of the user may have the connections of its pages."""
+
+    forks: Literal[True]
+
+
+@final
+class Spare(TypedDict):
+    """The user has deleted its Pool, and made another one for the same class."""
+
+    spare: Literal[True]
+
+
+FromUser = Union[Join, Close, Forks, Spare]
+
+
+# From the keeper to a user. If the keeper closes the connection instead, the user tries again.
+
+
+class Serves(TypedDict):
+    """What a page must know about a pool."""
+
+    address: str
+    key: str  # It allows pickle.
+    pid: int  # Of `zhit serve`.
+    cluster: str
+    pool: str
+    wait: float  # In seconds, as is `timeout`.
+    timeout: float
+
+
+@final
+class Serving(TypedDict):
+    serves: Serves
+    ready: bool  # Whether all servers work.
+
+
+class _Outdated(TypedDict, total=False):
+    is_outdated: bool  # Whether this pool takes no more users.
+
+
+@final
+class Mismatch(_Outdated):
+    """The user needs other servers."""
+
+    other: str | None  # Why.
+
+
+@final
+class Blocked(TypedDict):
+    """An attempt has raised this while a predecessor lives. The start goes on."""
+
+    blocked: str
+
+
+@final
+class StartRaised(TypedDict):
+    failure: str  # The exception, as a message in base64.
+
+
+class _Late(TypedDict, total=False):
+    is_late: Literal[True]  # The start took too long.
+
+
+@final
+class StartEnded(_Late):
+    """The start has failed without an exception."""
+
+    output: str
+
+
+FailedStart = Union[StartRaised, StartEnded]
+ToUser = Union[Serving, Mismatch, Blocked, StartRaised, StartEnded]
+
+
+# Between the keeper and a server
+
+
+class ToServer(Plan):
+    """The only message that a server gets."""
+
+    key: str
+
+
+@final
+class Loaded(TypedDict):
+    source: str  # The path of a file.
+    stamp: Stamp
+
+
+@final
+class Read(TypedDict):
+    read: str  # A variable, or a name from sharing.py for other settings.
+
+
+@final
+class Unable(TypedDict):
+    """The import or `setup` has raised an exception."""
+
+    failure: str  # As in `StartRaised`.
+    text: str
+    is_bug: bool  # Whether a predecessor cannot be the cause.
+
+
+FromServer = Union[Loaded, Read, Unable]

@@ -1,0 +1,60 @@
+"""The connections of pages to a pool that runs by itself. They notice if its `zhit serve` is stopped."""
+
+from __future__ import annotations
+
+import os
+import time
+from typing import Any
+
+from zhit._keeper.protocol import Serves
+from zhit._page import serve_flags
+from zhit._page.links import AsyncHitLink, HitLink
+from zhit._page.places import Options
+from zhit.client import Lost, _Connection
+
+
+class _Watched(_Connection):
+    """zhit enforces the limits of a page, and extends them for a debugger. So the page gives up by itself only if zhit is stopped."""
+
+    _silence = (0, 0.0)  # The number of a request, and since when it has waited.
+
+    def __init__(self, serves: Serves, options: Options) -> None:
+        self._serves, self._options, self.pool_key = serves, options, serves["key"]
+        super().__init__(serves["address"], options.text)
+
+    def _on_silence(self) -> None:
+        if self._silence[0] != self.asked:
+            self._silence = (self.asked, time.monotonic())
+        names = ("wait", "timeout") if self.asked == 1 else ("timeout",)
+        limits: dict[str, Any] = {**self._serves, **self._options.named}
+        limit = sum(serve_flags.seconds(name, limits[name]) for name in names)
+        if time.monotonic() > self._silence[1] + limit and _is_stopped(pid := self._serves["pid"]):
+            self.over = Lost(f"zhit serve (pid {pid}) is stopped, and has not answered for {limit:g} s", self.asked - 1, self.asked)
+            raise self.over
+
+
+class WatchedLink(_Watched, HitLink):
+    pages: dict[int, int]  # See `Launcher`.
+
+    def expect_end(self) -> None:
+        self._is_ending = True
+
+    def close(self) -> None:
+        self.pages.pop(id(self), None)
+        super().close()
+
+
+class AsyncWatchedLink(_Watched, AsyncHitLink):
+    pages: dict[int, int]
+
+    async def close(self) -> None:
+        self.pages.pop(id(self), None)
+        await super().close()
+
+
+def _is_stopped(pid: int) -> bool:
+    try:
+        with open(os.path.join("/proc", str(pid), "stat"), "rb") as file:
+            return file.read().rpartition(b")")[2].split()[0] in (b"T", b"t")
+    except OSError:
+        return False
