@@ -19,6 +19,7 @@ from zhit._launch.seat import Outcome, Seat
 from zhit._launch.watched import AsyncWatchedLink, WatchedLink
 from zhit._load import origins, script
 from zhit._page import broadcasts
+from zhit._page.forks import PerProcess
 from zhit._page.links import AsyncLink, Link
 from zhit._page.places import Decode, Options, Request, busy
 from zhit.client import Busy
@@ -33,17 +34,17 @@ _GONE = (FileNotFoundError, ConnectionRefusedError)
 _THREAD_SECONDS = 0.1  # The thread of a seat ends within this time after its last answer.
 
 
-class Launcher:
+class Launcher(PerProcess):
     """Makes this process a user of the pool, from the first page until `close()` or its exit."""
 
     def __init__(self, planner: Planner, start_seconds: float) -> None:
         self._planner, self._start_seconds = planner, start_seconds
         self._name = planner.origin.name
-        self._pid, self._lock = os.getpid(), threading.RLock()
         self._seat: Seat | None = None
         self._serves: Serves | None = None  # From the seat, for pages that need not wait.
         self._finalizer: weakref.finalize[..., Launcher] | None = None
         self._pages: dict[int, int] = {}  # The thread of each open page. It must not wait for the end of the pool.
+        super().__init__()
         _launchers.add(self)
 
     def connect(self, options: Options) -> Link:
@@ -189,12 +190,10 @@ class Launcher:
             self._finalizer.detach()
         return seat
 
-    def _notice_fork(self) -> None:
+    def _reset(self) -> None:
         """Makes a child forget the seat of its parent. It becomes a user when it needs the pool."""
-        if self._pid != os.getpid():
-            self._lock = threading.RLock()
-            self._forget()
-            self._pid = os.getpid()
+        self._lock = threading.RLock()
+        self._forget()
 
 
 _launchers: weakref.WeakSet[Launcher] = weakref.WeakSet()
@@ -250,10 +249,4 @@ def _refuse_in_server(target: str) -> None:
         )
 
 
-def _after_fork() -> None:
-    _abandoned.clear()
-    for launcher in _all_launchers():
-        launcher._notice_fork()
-
-
-os.register_at_fork(after_in_child=_after_fork)
+os.register_at_fork(after_in_child=_abandoned.clear)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import atexit
-import os
 import re
 import sys
 import threading
@@ -13,6 +12,7 @@ from collections.abc import Callable, Generator, Iterable, Iterator
 from concurrent.futures import Future
 from typing import Any, NamedTuple
 
+from zhit._page.forks import PerProcess
 from zhit.client import Busy
 
 JOBS_AT_ADDRESS = 8  # So many jobs run at a time behind an address, unless `slots` or `processes` names another number.
@@ -34,24 +34,22 @@ class _Job(NamedTuple):
     submitted_at: float
 
 
-class Jobs:
+class Jobs(PerProcess):
     """The jobs of one `Pool`. Each running job has a thread, which then takes the next one."""
 
     def __init__(self, slots: int, start_seconds: float) -> None:
         """A job waits `start_seconds` for the successor of a server."""
         self.slots, self._start_seconds = slots, start_seconds
-        self._reset()
+        super().__init__()
 
     def _reset(self) -> None:
-        self._pid = os.getpid()
         self._changed = threading.Condition()
         self._waiting: deque[_Job] = deque()
         self._threads: set[threading.Thread] = set()
 
     def _own(self) -> threading.Condition:
         """The jobs of a parent do not run in its forked child."""
-        if self._pid != os.getpid():
-            self._reset()
+        self._notice_fork()
         return self._changed
 
     def submit(self, connect: Connect) -> Future[Any]:
