@@ -1,0 +1,18 @@
+"""The package's warnings. They are here because the keeper imports no other package."""
+
+from __future__ import annotations
+
+import contextlib
+import sys
+from collections.abc import Callable
+
+
+def warn(text: str, write: Callable[[str], object] | None = None) -> None:
+    """Writes one line to the stderr of this process, or passes it to `write`. A missing or closed stderr is no error."""
+    line = "".join(char if char.isprintable() else ascii(char)[1:-1] for char in f"zhit: warning: {text}") + "\n"
+    with contextlib.suppress(OSError, ValueError):
+        if write:
+            write(line)
+        elif sys.stderr:
+            sys.stderr.write(line)
+            sys.stderr.flush()
