@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+import functools
 import importlib.util
 import os
 import sys
+from collections.abc import Callable
 from typing import Any
 
 Databases = dict[str, dict[str, str]]  # By their aliases.
 
 _ADDRESS = ("ENGINE", "NAME", "HOST", "PORT", "USER", "PASSWORD")
+_WAYS_TO_CONNECT = ("connect", "get_connection_params")  # A pool of connections calls only the second method.
+
+_redirection: _Redirection | None = None  # In the servers of a test.
 
 
 def set_up_django() -> None:
@@ -17,6 +22,7 @@ def set_up_django() -> None:
     uses_django = os.environ.get("DJANGO_SETTINGS_MODULE") and importlib.util.find_spec("django")
     if uses_django and not importlib.import_module("django.apps").apps.ready:
         importlib.import_module("django").setup()
+    redirect_settings()
 
 
 def renew_connections() -> None:
@@ -50,27 +56,65 @@ def _runs_tests() -> bool:
 
 def use_only(databases: Databases) -> None:
     """The server's side. Each connection goes to the page's test database, or fails. A script may configure Django only later."""
-    wrapper = importlib.import_module("django.db.backends.base.base").BaseDatabaseWrapper
-    connect = wrapper.connect
-    own: dict[str, dict[str, Any]] = {}  # The settings before their change.
+    global _redirection
+    redirection = _redirection = _Redirection(databases)
+    base = importlib.import_module("django.db.backends.base.base").BaseDatabaseWrapper
+    initialize = base.__init__
+    backends: set[type] = set()
 
-    def connect_to_test_database(connection: Any) -> None:
-        alias = connection.alias
-        if obstacle := _obstacle(own.setdefault(alias, dict(connection.settings_dict)), databases.get(alias)):
-            raise RuntimeError(
-                f"cannot use the database {alias!r} in a server during a test: {obstacle}, or pass in_process=True to the Pool"
-            )
-        connection.settings_dict.update(databases[alias], CONN_MAX_AGE=0)  # The runner cannot drop a database that has connections.
-        connect(connection)
+    def initialize_guarded(connection: Any, *args: Any, **kwargs: Any) -> None:
+        if (backend := type(connection)) not in backends:  # A backend need not call the methods of its base class.
+            for name in _WAYS_TO_CONNECT:
+                setattr(backend, name, redirection.guard(getattr(backend, name)))
+            backends.add(backend)
+        initialize(connection, *args, **kwargs)
 
-    wrapper.connect = connect_to_test_database
+    base.__init__ = initialize_guarded
 
 
-def _obstacle(own: dict[str, Any], of_page: dict[str, str] | None) -> str | None:
-    if of_page and (of_page["NAME"] == ":memory:" or "mode=memory" in of_page["NAME"]):
-        return "the test database is in the memory of the test's process; name a file in DATABASES[...]['TEST']['NAME']"
-    if not of_page or (of_page["NAME"] == str(own["NAME"] or "") and own["NAME"] != own.get("TEST", {}).get("NAME")):
-        return "it had no test database when the pool started; start the pool in a test that may use this database"
-    if of_page["ENGINE"] != own["ENGINE"]:
-        return "the test has changed its ENGINE; choose the engine in the settings"
-    return None
+def redirect_settings() -> None:
+    """In the servers of a test, this changes `settings.DATABASES` as the test runner does. Some code reads it, and connects by itself."""
+    if _redirection and (db := _configured_db()) is not None:
+        for alias, settings in db.connections.databases.items():
+            _redirection.apply(alias, settings)
+
+
+class _Redirection:
+    """Replaces the real databases of a server by the test databases of its page."""
+
+    def __init__(self, databases: Databases) -> None:
+        self._databases = databases
+        self._real: set[str] = set()  # The names of the real databases.
+        self._written: set[str] = set()  # The names that `apply` has put into settings.
+
+    def guard(self, method: Callable[..., Any]) -> Callable[..., Any]:
+        @functools.wraps(method)
+        def guarded(connection: Any, *args: Any, **kwargs: Any) -> Any:
+            if obstacle := self.apply(connection.alias, connection.settings_dict):
+                raise RuntimeError(
+                    f"cannot use the database {connection.alias!r} in a server during a test: {obstacle}, "
+                    "or pass in_process=True to the Pool"
+                )
+            return method(connection, *args, **kwargs)
+
+        return guarded
+
+    def apply(self, alias: str, settings: dict[str, Any]) -> str | None:
+        """Changes the settings of one database. Returns the reason if the server must not connect to it."""
+        name = str(settings.get("NAME") or "")
+        if name not in self._written and name != str(settings.get("TEST", {}).get("NAME")):
+            self._real.add(name)
+        of_page = self._databases.get(alias)
+        is_in_memory = of_page and (of_page["NAME"] == ":memory:" or "mode=memory" in of_page["NAME"])
+        if not of_page or (of_page["NAME"] in self._real and not is_in_memory):
+            return "it had no test database when the pool started; start the pool in a test that may use this database"
+        self._written.add(of_page["NAME"])
+        settings["NAME"] = of_page["NAME"]
+        if is_in_memory:
+            return "the test database is in the memory of the test's process; name a file in DATABASES[...]['TEST']['NAME']"
+        if of_page["ENGINE"] != settings.get("ENGINE"):
+            return "the test has changed its ENGINE; choose the engine in the settings"
+        # The runner cannot drop a database that has connections, so none may outlive its page.
+        options = {key: value for key, value in settings.get("OPTIONS", {}).items() if key != "pool"}
+        settings.update(of_page, CONN_MAX_AGE=0, OPTIONS=options)
+        return None

@@ -22,6 +22,7 @@ def serve_class(
     with _reporting(report):
         cls = load()
         classes.check(cls)
+        databases.redirect_settings()  # The module of the class may have configured Django.
         databases.renew_connections()
 
     def setup() -> None:

@@ -15,10 +15,12 @@ import os
 SECRET_KEY = "x"
 INSTALLED_APPS = ["shop"]
 DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "real.db", "TEST": {"NAME": os.environ.get("TEST_NAME")}}}
+DATABASES["other"] = {"ENGINE": "django.db.backends.sqlite3", "NAME": "real.db"}  # No test asks for it, so it gets no test database.
 """
 MODELS = """
-import zhit
-from django.db import connection, models
+import contextlib, sqlite3, zhit
+from django.conf import settings
+from django.db import connection, connections, models
 
 class Order(models.Model):
     id = models.AutoField(primary_key=True)
@@ -33,6 +35,19 @@ class Orders:
         connection.connection.close()  # As after a restart of the database.
     def purge(self):
         return Order.objects.all().delete()[0]
+    def purge_by(self, way):
+        with contextlib.closing(WAYS[way]()) as raw:
+            return raw.execute("delete from shop_order").rowcount
+
+def by_other_alias():
+    connections["other"].connect()
+    return connections["other"].connection
+
+WAYS = {
+    "settings": lambda: sqlite3.connect(settings.DATABASES["default"]["NAME"], isolation_level=None),
+    "parameters": lambda: sqlite3.connect(**connection.get_connection_params(), isolation_level=None),
+    "alias": by_other_alias,
+}
 
 orders = zhit.Pool(Orders)
 """
@@ -61,8 +76,9 @@ if pool is orders:
     print(*pool.ask_all(Orders.count).results.values())
 """
 TESTS = """
+import sqlite3
 from django.test import TransactionTestCase
-from shop.models import Order, orders
+from shop.models import WAYS, Order, Orders, orders
 
 class Test(TransactionTestCase):
     def test_purge(self):
@@ -72,6 +88,14 @@ class Test(TransactionTestCase):
                 print("purged", page.purge(), "left", Order.objects.count())
         except RuntimeError as error:
             print(error)
+
+    def test_other_ways(self):
+        for way in WAYS:
+            Order.objects.create()
+            try:
+                print(way, "deletes", orders.call(Orders.purge_by, way))
+            except (RuntimeError, sqlite3.OperationalError) as error:
+                print(way, "fails:", error)
 """
 
 with Site() as site, contextlib.closing(sqlite3.connect(site.folder / "real.db", isolation_level=None)) as real:
@@ -92,8 +116,11 @@ with Site() as site, contextlib.closing(sqlite3.connect(site.folder / "real.db",
         equal(real.execute("select count(*) from shop_order").fetchone(), (2,))
         return output
 
-    assert "purged 1 left 0" in test(TEST_NAME="test.db")
-    assert "in_process=True" in test()
+    output = test(TEST_NAME="test.db")
+    for text in "purged 1 left 0", "settings deletes 1", "parameters deletes 1", "alias fails: cannot use the database 'other'":
+        assert text in output, output
+    output = test()
+    assert "in_process=True" in output and "deletes" not in output, output
     assert "purged 1 left 0" in test(TEST_NAME="test.db", STARTS_EARLY="1")
     RUNNER = "import django; django.setup(); from django.test.runner import DiscoverRunner; DiscoverRunner().run_tests(['shop'])"
     assert "purged 1 left 0" in site.run(PYTHON, "-c", RUNNER, env={"TEST_NAME": "test.db", "STARTS_EARLY": "1"})
