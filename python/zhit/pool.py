@@ -85,9 +85,10 @@ class Pool(Generic[P, T]):
     - `stop_first=True` ends a server before its successor starts, because they need the same lock, port or licence.
     - `watch` lists files that the servers read. After a change, as after an edit of their modules, new processes get new servers.
     - `isolated=True` shares the servers only with processes that have the same command line and environment. Test runners get this.
+    - `pool="name"` shares them with all processes that give the class this name, whatever their variables and arguments.
     - `max_hits` and `max_memory` replace a server after so many pages, or when it has grown to this size, such as "500MiB".
     - `handles` lists the types of results that stay in the server, in addition to `handles` of the class.
-    - `address` uses the servers of `zhit serve` instead. It, `pool`, `certificate` and `ca` are those of `Hit`.
+    - `address` uses the servers of `zhit serve` instead. It, `pool`, `certificate` and `ca` are then those of `Hit`.
     - `pickle` chooses between pickle and JSON. With `address`, the default is JSON, and pickle needs `--pickle` in `zhit.host`.
     - `in_process=True` runs the class in the caller, for tests and debuggers, and ignores the other arguments."""
 
@@ -136,15 +137,16 @@ class Pool(Generic[P, T]):
             self._place = Elsewhere(os.fspath(address), pool, certificate, ca)
             self._options = Options(pool=pool, wait=wait, timeout=timeout)
             at_a_time = slots or processes or jobs.JOBS_AT_ADDRESS
-        elif pool or certificate or ca:
-            raise ValueError("cannot use pool, certificate or ca without address: they describe the servers of zhit serve; add address=")
+        elif certificate or ca:
+            raise ValueError("cannot use certificate or ca without address: they describe the servers of zhit serve; add address=")
         else:
             flags = serve_flags.flags(processes, slots, max_hits, max_memory, stop_first, wait=wait, timeout=timeout, idle=idle)
+            pool = serve_flags.pool_name(pool)
             if start_wait is not None:
                 start_seconds = serve_flags.seconds("start_wait", start_wait)
             self._place, at_a_time = Nowhere(), slots or processes or 1
             if sys.platform == "linux":
-                planner = Planner(target, flags, serve_flags.paths(watch), isolated, setup_arguments.checked(setup_args))
+                planner = Planner(target, flags, serve_flags.paths(watch), isolated, setup_arguments.checked(setup_args), pool)
                 self._place = Launcher(planner, start_seconds)
         self._jobs = jobs.Jobs(at_a_time, start_seconds)
         self._class = target if isinstance(target, type) else None

@@ -25,6 +25,7 @@ from zhit._keeper.peers import DOOR, DOOR_OF_SERVERS, PIECE_BYTES, Peer, is_list
 from zhit._keeper.protocol import FailedStart, FromServer, FromUser, Join, Plan, Serves, ToServer, ToUser
 from zhit._keeper.service import Output, Service
 from zhit._keeper.sharing import Basis
+from zhit._keeper.warning import warn
 
 CHECK_SECONDS = 0.5  # How often the keeper looks whether `zhit serve` has exited, if no event tells it.
 SEND_SECONDS = 5  # A peer reads a line of the keeper within this time.
@@ -201,10 +202,9 @@ class Keeper:
                     user.tell({"blocked": line["text"]})
             self._on(Event.BLOCKED if is_blocked else Event.RAISED)
         elif self._basis.add_read(line["read"]) and self._serving():
-            texts = (user.plan and self._basis.difference(user.plan, {line["read"]}) for user in self._users)
+            texts = (user.plan and self._basis.late_warning(user.plan, line["read"]) for user in self._users)
             if text := next(filter(None, texts), None):
-                name = self._basis.plan["recipe"]["name"]
-                self._output.say(f"warning: processes share the servers of {name}, which read only now that {text}; pass isolated=True")
+                warn(text, lambda warning: self._output.say(warning.removeprefix("zhit: ").rstrip()))
 
     # Users
 
@@ -266,7 +266,7 @@ class Keeper:
             user.tell(failure)
         elif serves := self._serving():
             user.has_joined = True
-            user.tell({"serves": serves, "ready": self._life.state is State.READY})
+            user.tell({"serves": serves, "ready": self._life.state is State.READY, "warning": self._basis.warning(user.plan)})
 
     def _on_death(self, user: User) -> None:
         user.socket.setblocking(False)

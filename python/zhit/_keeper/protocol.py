@@ -44,7 +44,12 @@ class Settings(TypedDict):
     environment: dict[str, str]
 
 
-class Plan(Settings):
+class _Named(TypedDict, total=False):
+    shared_as: str | None  # The argument `pool`, unless the process is isolated.
+    databases: str | None  # With that name: a digest of Django's databases, if they are known.
+
+
+class Plan(Settings, _Named):
     recipe: Recipe
     origin: str | None  # The identity of the recipe.
     django: dict[str, dict[str, str]] | None  # In Django's tests: the databases, by their aliases.
@@ -110,8 +115,12 @@ class Serves(TypedDict):
     timeout: float
 
 
+class _Warned(TypedDict, total=False):
+    warning: str | None  # The user prints it.
+
+
 @final
-class Serving(TypedDict):
+class Serving(_Warned):
     serves: Serves
     ready: bool  # Whether all servers work.
 

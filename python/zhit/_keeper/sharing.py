@@ -1,4 +1,7 @@
-"""Decides whether a process may use the servers that another process has started. Each process describes itself with a `Plan`."""
+"""Decides whether a process may use the servers that another process has started. Each process describes itself with a `Plan`.
+
+Equal processes share. A process that differs in a setting that the servers have read gets others. A process that differs only in other
+variables shares, and is warned. If a pool has a name, no variable and no argument counts."""
 
 from __future__ import annotations
 
@@ -9,7 +12,7 @@ from typing import Literal
 from zhit._keeper.protocol import Plan, Settings, Stamp
 
 WATCHED_FILES = 10_000  # So many files of a directory in `watch` count.
-NAMES_SHOWN = 5  # So many variables does the log name.
+NAMES_SHOWN = 20  # A message names so many variables.
 
 ALL_VARIABLES, ARGUMENTS, WORD = "=*", "=argv", "=word "  # What a server can read besides a variable, whose name has no "=".
 
@@ -17,18 +20,35 @@ ALL_VARIABLES, ARGUMENTS, WORD = "=*", "=argv", "=word "  # What a server can re
 _NATIVE = re.compile(
     r"(LD|CUDA|NVIDIA|NCCL|HIP|ROCR|HSA|OMP|KMP|GOMP|MKL|OPENBLAS|BLIS|NUMEXPR|RAYON|POLARS|TF|XLA|ORT|GDAL|PROJ|TESSDATA|MAGICK|FONTCONFIG"
     r"|MESA|LIBGL|EGL|VK|QT|MALLOC|GLIBC|OPENSSL|SSL_CERT|ODBC|TNS|NLS)_.*|TZ|TZDIR|DISPLAY|JAVA_HOME|JAVA_TOOL_OPTIONS|CLASSPATH|R_HOME"
-    r"|PG(HOST|PORT|DATABASE|USER|PASSWORD|SERVICE)|PYTHON(HASHSEED|HOME|MALLOC|UTF8)"
+    r"|PG(HOST|PORT|DATABASE|USER|PASSWORD|SERVICE)|PYTHON(HASHSEED|HOME|MALLOC|PATH|UTF8)"
 )
 # systemd means the caller with these, and not its pool.
 OF_SYSTEMD = re.compile(r"NOTIFY_SOCKET|LISTEN_(FDS|PID|PIDFDID|FDNAMES)|WATCHDOG_(USEC|PID)|JOURNAL_STREAM")
-# Terminals, shells, process managers and test runners set these.
+# These never count. List whole names, unless no application would choose the prefix: SSH_HOST and TERMINAL_ID are settings.
 _IGNORED = re.compile(
-    r"_|PWD|OLDPWD|SHLVL|SHELL|PS[1-4]|PROMPT_COMMAND|MAIL|LOGNAME|HIST[A-Z]+|L?(ESS|S_COLORS)|PAGER|EDITOR|COLUMNS|LINES|STY|WINDOW(ID)?"
-    r"|(NO_|FORCE_|CLI)COLOR.*|COLOR(TERM|FGBG)|TERM.*|TMUX.*|GPG_TTY|MOTD_SHOWN|INVOCATION_ID|MAINPID|MANAGERPID.*|SERVER_SOFTWARE|RUN_MAIN"
-    r"|(SSH|SUDO|VSCODE|VTE|KITTY|KONSOLE|ITERM|WEZTERM|ALACRITTY|GNOME_TERMINAL|WT|XDG_SESSION|SYSTEMD|MEMORY_PRESSURE|SUPERVISOR|CIRCUS"
-    r"|PM2|pm|GUNICORN|UWSGI|WERKZEUG|CELERY_LOG|_MP_FORK|JPY)_.*|NODE_APP_INSTANCE|FORKED_BY_MULTIPROCESSING|PYTEST_CURRENT_TEST"
-    f"|PYTHONUNBUFFERED|{OF_SYSTEMD.pattern}"
+    # Shells and logins
+    r"_|PWD|OLDPWD|SHLVL|SHELL|PS[1-4]|PROMPT_COMMAND|MAIL|LOGNAME|HIST(FILE|SIZE|FILESIZE|CONTROL|IGNORE|TIMEFORMAT)|PAGER|EDITOR"
+    r"|LESS(OPEN|CLOSE)?|LS_?COLORS|GPG_TTY|MOTD_SHOWN|SSH_(AGENT_PID|AGENT_LAUNCHER|ASKPASS|AUTH_SOCK|CLIENT|CONNECTION|TTY)"
+    r"|SUDO_(COMMAND|GID|HOME|TTY|UID|USER)|XDG_SESSION_(CLASS|DESKTOP|ID|PATH|TYPE)"
+    # Terminals
+    r"|TERM(CAP|INFO|INFO_DIRS|INAL_EMULATOR|_PROGRAM|_PROGRAM_VERSION|_SESSION_ID)?|COLUMNS|LINES|STY|WINDOW(ID)?|TMUX(_PANE|_TMPDIR)?"
+    r"|(NO|FORCE)_COLOR|CLICOLOR(_FORCE)?|COLOR(TERM|FGBG)|VTE_VERSION|WT_(SESSION|PROFILE_ID)|TERMINATOR_(UUID|DBUS_NAME|DBUS_PATH)"
+    r"|KITTY_(INSTALLATION_DIR|LISTEN_ON|PID|PUBLIC_KEY|WINDOW_ID)|(VSCODE|KONSOLE|ITERM|WEZTERM|ALACRITTY|GNOME_TERMINAL)_.*"
+    # Process managers
+    f"|{OF_SYSTEMD.pattern}|INVOCATION_ID|MAINPID|MANAGERPID(FDID)?|SYSTEMD_EXEC_PID|MEMORY_PRESSURE_(WATCH|WRITE)|PYTHONUNBUFFERED"
+    r"|SUPERVISOR_(ENABLED|GROUP_NAME|PROCESS_NAME|SERVER_URL)|CIRCUS_WID|PM2_.*|NODE_APP_INSTANCE"
+    r"|pm_(id|cwd|uptime|exec_path|pid_path|(out_|err_)?log_path)"
+    # Web servers, task queues, notebooks and test runners
+    r"|SERVER_SOFTWARE|RUN_MAIN|GUNICORN_(CMD_ARGS|FD|PID)|UWSGI_(ORIGINAL_PROC_NAME|RELOADS|EMPEROR_FD(_CONFIG)?)"
+    r"|WERKZEUG_(RUN_MAIN|SERVER_FD)|FLASK_RUN_FROM_CLI|CELERY_LOG_(FILE|LEVEL|REDIRECT|REDIRECT_LEVEL)|_MP_FORK_.*"
+    r"|FORKED_BY_MULTIPROCESSING|RQ_(JOB|WORKER)_ID|JPY_(PARENT_PID|SESSION_NAME)|PYTEST_CURRENT_TEST"
+    # The import of scikit-learn
+    r"|KMP_(DUPLICATE_LIB_OK|INIT_AT_FORK)"
 )
+_OF_OPENCV = ("LD_LIBRARY_PATH", "QT_QPA_PLATFORM_PLUGIN_PATH", "QT_QPA_FONTDIR")  # Its import adds its own folders to these.
+
+_TO_SHARE = 'to share one pool, give it a name with pool="NAME"'
+_TO_CHOOSE = 'pass isolated=True for separate servers, or pool="NAME" to share them without this warning'
 
 
 class Basis:
@@ -57,21 +77,36 @@ class Basis:
         edited += [path for path, old in self._watched.items() if _stamp_of_tree(path) != old]
         return f"{min(edited)} has changed" if edited else None
 
-    def difference(self, other: Plan, reads: set[str] | None = None) -> str | None:
+    def difference(self, other: Plan) -> str | None:
         """Returns why the process with this plan needs other servers. The text has no values and no arguments: they may be secret."""
         ours = self.plan
-        if reads is None:
-            if text := next((text for key, text in _ALWAYS.items() if ours[key] != other[key]), None):
-                return text
-            if ours["is_isolated"] and (text := _difference(ours["at_first"], other["at_first"], {ARGUMENTS, ALL_VARIABLES})):
-                return f"it is isolated, and {text}"
-            native = {name for name in {*ours["environment"], *other["environment"]} if _NATIVE.fullmatch(name)}
-            reads = self._reads | native | ({ARGUMENTS} if ours["recipe"]["is_script"] else set())
-        return _difference(ours, other, reads)
+        if text := next((text for key, text in _ALWAYS.items() if ours[key] != other[key]), None):
+            return text
+        if ours.get("shared_as"):
+            return _ALWAYS["django"] if _has_other_databases(ours, other) else None
+        if ours["directory_id"] != other["directory_id"]:
+            return "its directory was created again"
+        if ours["is_isolated"] and (text := _difference(ours["at_first"], other["at_first"], {ARGUMENTS, ALL_VARIABLES})):
+            return f"it is isolated, and {text}"
+        native = {name for name in {*ours["environment"], *other["environment"]} if _NATIVE.fullmatch(name)}
+        text = _difference(ours, other, self._reads | native | ({ARGUMENTS} if ours["recipe"]["is_script"] else set()))
+        return text if not text or ours["is_isolated"] else f"{text}; {_TO_SHARE}"
+
+    def warning(self, other: Plan) -> str | None:
+        """Returns the warning for a process that shares the servers. They may still read its variables, or start a program that does."""
+        if self.plan.get("shared_as") or self.plan["is_isolated"] or not (names := _other_variables(self.plan, other, {ALL_VARIABLES})):
+            return None
+        name = self.plan["recipe"]["name"]
+        return f"this process shares the servers of {name}, whose environment differs in {names}; {_TO_CHOOSE}"
+
+    def late_warning(self, other: Plan, read: str) -> str | None:
+        """Returns the warning if the servers have read this only after the other process has joined them."""
+        if self.plan.get("shared_as") or not (text := _difference(self.plan, other, {read})):
+            return None
+        return f"processes share the servers of {self.plan['recipe']['name']}, which read only now that {text}; {_TO_CHOOSE}"
 
 
-_ALWAYS: dict[Literal["directory_id", "flags", "watch", "is_isolated", "origin", "django"], str] = {
-    "directory_id": "its directory was created again",
+_ALWAYS: dict[Literal["flags", "watch", "is_isolated", "origin", "django"], str] = {
     "flags": "the arguments of the Pool differ",
     "watch": "the argument watch differs",
     "is_isolated": "only one of them is isolated",
@@ -80,16 +115,34 @@ _ALWAYS: dict[Literal["directory_id", "flags", "watch", "is_isolated", "origin",
 }
 
 
+def _has_other_databases(ours: Plan, other: Plan) -> bool:
+    """If a process has not loaded Django's settings yet, the name of their module stands for the databases."""
+    first, second = ours.get("databases"), other.get("databases")
+    if not (first and second):
+        first, second = (plan["environment"].get("DJANGO_SETTINGS_MODULE") for plan in (ours, other))
+    return bool(first and second and first != second)
+
+
 def _difference(ours: Settings, other: Settings, reads: set[str]) -> str | None:
     first, second = ours["argv"][1:], other["argv"][1:]
     words = [name.removeprefix(WORD) for name in reads if name.startswith(WORD)]
     if (ARGUMENTS in reads and first != second) or any((word in first) != (word in second) for word in words):
         return "the command lines differ"
+    names = _other_variables(ours, other, reads)
+    return f"the environments differ in {names}" if names else None
+
+
+def _other_variables(ours: Settings, other: Settings, reads: set[str]) -> str:
     here, there = ours["environment"], other["environment"]
     read = {*here, *there} if ALL_VARIABLES in reads else reads
-    names = sorted(name for name in read if here.get(name) != there.get(name) and not _IGNORED.fullmatch(name))
-    more = f" and {len(names) - NAMES_SHOWN} more" if len(names) > NAMES_SHOWN else ""
-    return f"the environments differ in {', '.join(names[:NAMES_SHOWN])}{more}" if names else None
+    names = sorted(name for name in read if _value(here, name) != _value(there, name) and not _IGNORED.fullmatch(name))
+    return ", ".join(names[:NAMES_SHOWN]) + (f" and {len(names) - NAMES_SHOWN} more" if len(names) > NAMES_SHOWN else "")
+
+
+def _value(environment: dict[str, str], name: str) -> str | None:
+    if name in _OF_OPENCV:
+        return ":".join(folder for folder in environment.get(name, "").split(":") if folder and "/cv2/" not in folder)
+    return environment.get(name)
 
 
 def stamp(path: str) -> Stamp:

@@ -120,6 +120,7 @@ class Launcher(PerProcess):
     def _result(self, seat: Seat, future: Future[Outcome]) -> Serves:
         if not future.done():
             cause = f"an older pool of this class still runs, and the last attempt has raised {seat.obstacle}" if seat.obstacle else ""
+            cause = cause or (seat.rival and f"the start goes on, but {seat.rival}")
             raise Busy(
                 f"cannot start the pool of {self._name} within {self._start_seconds:g} s (start_wait): {cause or 'the start goes on'}"
             )

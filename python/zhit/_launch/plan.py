@@ -13,13 +13,13 @@ import threading
 from types import FrameType
 from typing import Any
 
-from zhit._keeper.protocol import Plan, Settings
+from zhit._keeper.protocol import Plan
 from zhit._keeper.sharing import identity_of
-from zhit._load import origins, setup_arguments
+from zhit._load import origins, recording, setup_arguments
 from zhit.server import program
 
 FAMILY_CHARS = 12  # Hexadecimal digits of the hash that begins the names of a pool's folders.
-NAME_CHARS = 25  # So many characters of the class's name are in the name of the socket.
+NAME_CHARS = 25  # So many characters of the pool's or the class's name are in the name of the socket, which `zhit ping` shows.
 HOST_VARIABLES = ("ZHIT_RUNTIME_DIR", "ZHIT_CLUSTER", "ZHIT_HOST", "ZHIT_LAYOUT")  # They choose the broker.
 TEST_RUNNERS = ("_pytest", "unittest", "nose2", "behave", "ward")
 
@@ -34,17 +34,22 @@ sysconfig.get_paths()  # Before Python 3.12, the first use of this module is not
 class Planner:
     """Remembers the process as it is in `Pool()`. Forks may change their environment later, and still share an isolated pool."""
 
-    def __init__(self, target: type | str, flags: list[str], watch: list[str], isolated: bool | None, setup_args: tuple[Any, ...]) -> None:
+    def __init__(
+        self, target: type | str, flags: list[str], watch: list[str], isolated: bool | None, setup_args: tuple[Any, ...], name: str | None
+    ) -> None:
         self.origin = origins.Origin(target)
-        self._flags, self._watch, self._isolated = flags, watch, isolated
+        self._flags, self._watch, self._isolated, self._name = flags, watch, isolated, name
         self._setup_args, self._fingerprint = setup_arguments.pack(setup_args), setup_arguments.fingerprint(setup_args)
-        self._at_first: Settings = {"argv": list(getattr(sys, "argv", [""])), "environment": dict(os.environ)}
+        self._at_first = recording.settings()
         self._directory: str | None = None
 
     def make(self, start_seconds: float) -> tuple[str, Plan]:
         """Returns the family of the pool, and the plan for its keeper and its servers."""
         recipe, python, directory = self.origin.recipe(), interpreter(), self._current_directory()
         options: list[str] = getattr(subprocess, "_args_from_interpreter_flags", list)()  # Such as -O.
+        now, is_isolated = recording.settings(), _is_test() if self._isolated is None else self._isolated
+        shared_as = None if is_isolated else self._name
+        shown = self._name or re.sub(r"[^A-Za-z0-9]", "_", re.split("[:.]", recipe["name"])[-1])
         plan: Plan = {
             "recipe": recipe,
             "origin": recipe["identity"],
@@ -52,20 +57,22 @@ class Planner:
             "setup_args": self._setup_args,
             "flags": self._flags,
             "watch": self._watch,
-            "is_isolated": _is_test() if self._isolated is None else self._isolated,
+            "is_isolated": is_isolated,
+            "shared_as": shared_as,
+            "databases": origins.django_databases() if shared_as else None,
             "at_first": self._at_first,
-            "argv": list(getattr(sys, "argv", [""])),
-            "environment": dict(os.environ),
+            "argv": now["argv"],
+            "environment": now["environment"],
             "directory": directory,
             "directory_id": identity_of(directory),
             "path": [os.path.join(directory, entry).removesuffix("/") or "/" for entry in sys.path if isinstance(entry, str)],
-            "socket": re.sub(r"[^A-Za-z0-9]", "_", re.split("[:.]", recipe["name"])[-1])[:NAME_CHARS] + ".sock",
+            "socket": shown[:NAME_CHARS] + ".sock",
             "program": os.path.abspath(program()),
             "server": [python, *options, "-c", f"{_SERVER}; from zhit import boot; boot.main()", os.path.join(_TOP, "boot.py")],
             "start_seconds": start_seconds,
         }
-        variables = [os.environ.get(name) for name in (*HOST_VARIABLES, "DJANGO_SETTINGS_MODULE")]
-        family = json.dumps([os.path.realpath(python), sys.prefix, directory, recipe["name"], self._fingerprint, variables])
+        variables = [os.environ.get(name) for name in (HOST_VARIABLES if shared_as else (*HOST_VARIABLES, "DJANGO_SETTINGS_MODULE"))]
+        family = json.dumps([os.path.realpath(python), sys.prefix, shared_as or directory, recipe["name"], self._fingerprint, variables])
         return hashlib.sha256(family.encode()).hexdigest()[:FAMILY_CHARS], plan
 
     def _current_directory(self) -> str:

@@ -11,6 +11,7 @@ import os
 import select
 import socket
 import subprocess
+import sys
 import threading
 import time
 from collections.abc import Callable
@@ -21,6 +22,7 @@ from typing import Union
 from zhit._keeper import folders
 from zhit._keeper.peers import DOOR, PIECE_BYTES, Peer
 from zhit._keeper.protocol import FailedStart, FromUser, Mismatch, Plan, Serves, ToUser
+from zhit._keeper.warning import warn
 from zhit._launch import plan
 from zhit._wire import failures, pickles
 from zhit._wire.messages import unpack
@@ -55,6 +57,7 @@ class Forks:
 
 
 forks = Forks()
+_warnings: set[str] = set()  # This process has printed these. A view may create a `Pool` for each page.
 
 
 class Seat:
@@ -69,6 +72,7 @@ class Seat:
         self.peer: Peer[ToUser, FromUser] | None = None
         self.folder = ""
         self.obstacle = ""  # Why the last attempt has failed, while a predecessor lives.
+        self.rival = ""  # Why this process does not share another pool of the class, which goes on running.
         self.is_over = self._has_forked = False
         self.thread = threading.Thread(target=self.run, name="zhit start", daemon=True)
 
@@ -101,6 +105,8 @@ class Seat:
                 why = answer["other"] or why
                 if answer.get("is_outdated"):
                     self._on_outdated(untried[0])
+                else:
+                    self.rival = f"another pool of this class runs, and may hold a lock or a port. There are two because {why}"
         self._fail(lambda: Busy(f"cannot start the pool of {self.name}: it was closed meanwhile"))
 
     def _knock(self, folder: str, why: str | None) -> Mismatch | bool:
@@ -130,6 +136,9 @@ class Seat:
             self.obstacle = line["blocked"]
             return False
         elif "serves" in line:
+            if (warning := line.get("warning")) and warning not in _warnings:
+                _warnings.add(warning)
+                warn(warning)
             _settle(self.served, line["serves"])
             if not line["ready"]:
                 return False
@@ -143,11 +152,15 @@ class Seat:
         return True
 
     def _error_of(self, line: FailedStart) -> BaseException:
+        note = self.rival and f"\nzhit: {self.rival}"
         if "output" in line:
             if "is_late" in line:
-                return Busy(f"cannot start the pool of {self.name}: {line['output']}")
-            return RuntimeError(f"cannot start the pool of {self.name}:\n{line['output']}")
-        return failures.rebuild(unpack(base64.b64decode(line["failure"]))["error"], lambda parts: pickles.load(parts, self.name))
+                return Busy(f"cannot start the pool of {self.name}: {line['output']}{note}")
+            return RuntimeError(f"cannot start the pool of {self.name}:\n{line['output']}{note}")
+        error = failures.rebuild(unpack(base64.b64decode(line["failure"]))["error"], lambda parts: pickles.load(parts, self.name))
+        if note:
+            _add_note(error, note.lstrip())
+        return error
 
     def _fail(self, failure: Failure) -> None:
         self.is_over = True
@@ -214,6 +227,16 @@ class Seat:
 def _settle(future: Future[Outcome], outcome: Outcome) -> None:
     if not future.done():
         future.set_result(outcome)
+
+
+def _add_note(error: BaseException, note: str) -> None:
+    """The error keeps its class and its arguments. Before Python 3.11, a traceback shows the note as a part of the cause."""
+    if sys.version_info >= (3, 11):
+        with contextlib.suppress(AttributeError, TypeError):  # The class may be frozen.
+            error.add_note(note)
+            return
+    if cause := error.__cause__:
+        cause.args = (f"{cause}\n{note}",)
 
 
 def _has_stderr() -> bool:

@@ -67,6 +67,11 @@ def django_settings() -> databases.Databases | None:
     return databases.of_tests()
 
 
+def django_databases() -> str | None:
+    """Processes share a pool with a name only if this is equal, or unknown."""
+    return databases.digest()
+
+
 def load(recipe: Recipe, django: databases.Databases | None, note_source: Callable[[str], None]) -> type:
     """The server's side. Call `note_source` before reading a file that the import system does not read."""
     modules.make_importable(recipe["files"], recipe["path"])

@@ -14,10 +14,16 @@ from types import CodeType, FrameType, ModuleType
 from typing import Any
 
 from zhit._keeper.peers import Peer
-from zhit._keeper.protocol import FromServer, ToServer
+from zhit._keeper.protocol import FromServer, Settings, ToServer
 from zhit._keeper.sharing import ALL_VARIABLES, ARGUMENTS, WORD, stamp
 
 CACHE_SECONDS = 2  # A .pyc file has the time of its source in whole seconds, so it can hide an edit within this time.
+
+
+def settings() -> Settings:
+    """Returns the arguments and variables of this process. This is no read: a server runs `Pool()`, too, if it stands beside the class."""
+    words = getattr(sys, "argv", [""])
+    return {"argv": list.copy(words) if isinstance(words, _Arguments) else list(words), "environment": os.environ.copy()}
 
 
 class Recorder:
@@ -84,9 +90,11 @@ class Recorder:
         sys.argv = _Arguments(sys.argv, self.add_read)
 
     def _is_standard(self, frame: FrameType | None) -> bool:
-        """subprocess, urllib and others look at all variables, and depend on few."""
+        """subprocess, urllib and others look at all variables, and depend on few. `settings` depends on none."""
         while frame and frame.f_globals.get("__name__") in _OF_ENVIRON:
             frame = frame.f_back
+        if frame and frame.f_code is settings.__code__:
+            return True
         path = frame.f_code.co_filename if frame else ""
         return path.startswith(("<frozen", self._standard)) and "-packages" not in path
 

@@ -52,6 +52,16 @@ def flags(
     return found
 
 
+def pool_name(pool: object) -> str | None:
+    """Accepts the same names as `zhit serve --pool`, so that `address` alone can switch an application to production."""
+    problem = f"cannot use pool={pool!r:.100}: write up to 64 letters, digits, '.', '_' and '-', and do not begin with '.' or '-'"
+    if pool is not None and not isinstance(pool, str):
+        raise TypeError(problem)
+    if pool and not re.fullmatch(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,63}", pool):
+        raise ValueError(problem)
+    return pool or None
+
+
 def paths(watch: Any) -> list[str]:
     items = [watch] if isinstance(watch, (str, os.PathLike)) or not isinstance(watch, Iterable) else list(watch)
     if not all(isinstance(item, (str, os.PathLike)) for item in items):

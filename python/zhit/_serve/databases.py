@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import hashlib
 import importlib.util
 import os
 import sys
@@ -45,6 +46,15 @@ def of_tests() -> Databases | None:
     if (db := _configured_db()) is None:
         return {} if os.environ.get("DJANGO_SETTINGS_MODULE") else None
     return {alias: {key: str(settings.get(key) or "") for key in _ADDRESS} for alias, settings in db.connections.databases.items()}
+
+
+def digest() -> str | None:
+    """The page's side. Returns a text that is equal in processes with the same databases, or None if Django has no settings yet."""
+    settings = getattr(sys.modules.get("django.conf"), "settings", None)
+    if settings is None or not settings.configured:
+        return None
+    addresses = sorted((alias, [str(database.get(key) or "") for key in _ADDRESS]) for alias, database in settings.DATABASES.items())
+    return hashlib.sha256(ascii([entry for entry in addresses if any(entry[1][1:])]).encode()).hexdigest()  # Django adds an empty one.
 
 
 def _runs_tests() -> bool:
