@@ -15,7 +15,7 @@ from typing import Any
 
 from zhit._keeper.protocol import Plan
 from zhit._keeper.sharing import identity_of
-from zhit._load import origins, recording, setup_arguments
+from zhit._load import fingerprints, origins, recording, setup_arguments
 from zhit.server import program
 
 FAMILY_CHARS = 12  # Hexadecimal digits of the hash that begins the names of a pool's folders.
@@ -39,7 +39,7 @@ class Planner:
     ) -> None:
         self.origin = origins.Origin(target)
         self._flags, self._watch, self._isolated, self._name = flags, watch, isolated, name
-        self._setup_args, self._fingerprint = setup_arguments.pack(setup_args), setup_arguments.fingerprint(setup_args)
+        self._setup_args, self._fingerprint = setup_arguments.pack(setup_args), fingerprints.of(setup_args)
         self._at_first = recording.settings()
         self._directory: str | None = None
 

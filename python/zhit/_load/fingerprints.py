@@ -1,0 +1,114 @@
+"""Gives equal values the same text in all processes. A pickle would not: each process orders a set in its own way.
+
+Each object is visited once, however many others refer to it. Different values never get the same text. Equal values may get different
+texts if a set within a cycle has members that differ only in distant parts. Then processes merely do not share their servers."""
+
+from __future__ import annotations
+
+import copyreg
+import hashlib
+import os
+import types
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+DEPTH = 100_000  # Parts that are nested deeper make the pool belong to one process.
+ROUNDS = 8  # So many references are followed to order the members of a set within a cycle. An attribute takes three.
+
+
+def of(value: Any) -> str:
+    root, linked = _explore(value)
+    if not root.parts:
+        return root.text
+    if any(node.is_set for node in linked):
+        for _ in range(ROUNDS):
+            for node, text in [(node, node.digest()) for node in linked]:
+                node.text = text
+    return _hash(_outline(root))
+
+
+class _Node:
+    """One object. If it leads to no cycle, it ends up without `parts`, and `text` stands for all its content."""
+
+    __slots__ = ("is_done", "is_set", "kind", "parts", "text", "value")
+
+    def __init__(self, value: Any) -> None:
+        self.value = value  # No other object may get its id meanwhile.
+        self.text = self.kind = type(value).__qualname__
+        self.is_set = type(value) in (set, frozenset)
+        self.parts: list[_Node] = []
+        self.is_done = False
+
+    def digest(self) -> str:
+        texts = [part.text for part in self.parts]
+        return _hash([self.kind, *(sorted(texts) if self.is_set else texts)])
+
+    def finish(self, text: str) -> None:
+        self.text, self.parts, self.is_done = text, [], True
+
+
+def _explore(value: Any) -> tuple[_Node, list[_Node]]:
+    """Returns the node of the value, and all nodes that lead to a cycle."""
+    nodes: dict[int, _Node] = {}
+    path: list[tuple[_Node, Iterator[Any]]] = []
+    linked = []
+
+    def visit(item: Any) -> _Node:
+        if not (node := nodes.get(id(item))):
+            node = nodes[id(item)] = _Node(item)
+            if (words := _words_of(item) if len(path) < DEPTH else [os.urandom(8).hex()]) is None:
+                path.append((node, iter(_parts_of(item))))
+            else:
+                node.finish(_hash([node.kind, *words]))
+        return node
+
+    root = visit(value)
+    while path:
+        node, rest = path[-1]
+        for item in rest:
+            node.parts.append(visit(item))
+            if path[-1][0] is not node:
+                break
+        else:
+            path.pop()
+            if all(part.is_done for part in node.parts):
+                node.finish(node.digest())
+            else:
+                linked.append(node)
+    return root, linked
+
+
+def _outline(root: _Node) -> Iterator[str]:
+    """Lists each node that leads to a cycle once. Other nodes refer to it by its number."""
+    queue, numbers = [root], {root: 0}
+    for node in queue:
+        yield f"{node.kind}/{len(node.parts)}"
+        for part in sorted(node.parts, key=lambda part: (part.text, numbers.get(part, -1))) if node.is_set else node.parts:
+            if not part.is_done and part not in numbers:
+                numbers[part] = len(queue)
+                queue.append(part)
+            yield part.text if part.is_done else str(numbers[part])
+
+
+def _words_of(value: Any) -> list[str] | None:
+    """Returns None if the value has parts."""
+    kind = type(value)
+    if value is None or kind in (bool, float, complex, str):
+        return [ascii(value)]
+    if kind in (int, bytes, bytearray):
+        return [hex(value) if kind is int else hashlib.sha256(value).hexdigest()]
+    if isinstance(value, (type, types.FunctionType, types.BuiltinFunctionType)):
+        return [str(value.__module__).replace("__mp_main__", "__main__"), value.__qualname__]
+    return None
+
+
+def _parts_of(value: Any) -> Iterable[Any]:
+    kind = type(value)
+    if kind in (list, tuple, set, frozenset, dict):
+        return list(value.items() if kind is dict else value)
+    reduced = copyreg.dispatch_table[kind](value) if kind in copyreg.dispatch_table else value.__reduce_ex__(4)
+    return [reduced] if isinstance(reduced, str) else [list(part) if isinstance(part, Iterator) else part for part in reduced]
+
+
+def _hash(words: Iterable[str]) -> str:
+    return hashlib.sha256(" ".join(words).encode()).hexdigest()
