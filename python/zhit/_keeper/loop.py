@@ -62,6 +62,7 @@ class Keeper:
         self._key = os.urandom(SECRET_BYTES).hex()
         self._serves: Serves | None = None  # From the first server that works on.
         self._failure: FailedStart | None = None
+        self._skipped: int | None = None  # A line of the script.
         self._door = door
         self._accept_at(door, self._on_user)
         self._accept_at(_listen(os.path.join(folder, DOOR_OF_SERVERS)), self._on_server)
@@ -194,8 +195,9 @@ class Keeper:
         assert self._basis
         if "source" in line:
             self._basis.add_source(line["source"], line["stamp"])
+            self._skipped = self._skipped or line.get("skipped")
         elif "failure" in line:
-            self._failure = {"failure": line["failure"]}
+            self._failure = {"failure": line["failure"], "skipped": self._skipped}
             is_blocked = not line["is_bug"] and self._life.state is State.STARTING and (self._had_predecessor or self._has_predecessor())
             if is_blocked:
                 for user in self._users:
@@ -266,7 +268,8 @@ class Keeper:
             user.tell(failure)
         elif serves := self._serving():
             user.has_joined = True
-            user.tell({"serves": serves, "ready": self._life.state is State.READY, "warning": self._basis.warning(user.plan)})
+            is_ready = self._life.state is State.READY
+            user.tell({"serves": serves, "ready": is_ready, "warning": self._basis.warning(user.plan), "skipped": self._skipped})
 
     def _on_death(self, user: User) -> None:
         user.socket.setblocking(False)

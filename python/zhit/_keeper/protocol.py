@@ -115,7 +115,11 @@ class Serves(TypedDict):
     timeout: float
 
 
-class _Warned(TypedDict, total=False):
+class _Skipped(TypedDict, total=False):
+    skipped: int | None  # The first line of the script that a server has not run.
+
+
+class _Warned(_Skipped, total=False):
     warning: str | None  # The user prints it.
 
 
@@ -144,7 +148,7 @@ class Blocked(TypedDict):
 
 
 @final
-class StartRaised(TypedDict):
+class StartRaised(_Skipped):
     failure: str  # The exception, as a message in base64.
 
 
@@ -173,7 +177,7 @@ class ToServer(Plan):
 
 
 @final
-class Loaded(TypedDict):
+class Loaded(_Skipped):
     source: str  # The path of a file.
     stamp: Stamp
 

@@ -24,6 +24,7 @@ from zhit._keeper.peers import DOOR, PIECE_BYTES, Peer
 from zhit._keeper.protocol import FailedStart, FromUser, Mismatch, Plan, Serves, ToUser
 from zhit._keeper.warning import warn
 from zhit._launch import plan
+from zhit._load import script
 from zhit._wire import failures, pickles
 from zhit._wire.messages import unpack
 from zhit.client import Busy
@@ -130,6 +131,8 @@ class Seat:
         return True
 
     def _is_last(self, line: ToUser) -> bool:
+        if isinstance(skipped := line.get("skipped"), int) and (source := self._plan["recipe"].get("script")):
+            script.warn_of_skip(source["path"], skipped)
         if "other" in line:
             self._disconnect()
         elif "blocked" in line:

@@ -43,6 +43,7 @@ class Origin:
             files = {name: file for module in copy.modules for name, file in modules.files_of(module).items()}
             return {**recipe, "identity": os.urandom(16).hex(), "copy": copy.text(), "files": {**files, **self._files}}
         if self._script:
+            self._script.check_guard()
             return {**recipe, "identity": self._script.path, "is_script": True, "script": self._script.describe()}
         return {**recipe, "identity": modules.place_of(self._module, self._path) or self._files.get(self._module)}
 
@@ -72,8 +73,10 @@ def django_databases() -> str | None:
     return databases.digest()
 
 
-def load(recipe: Recipe, django: databases.Databases | None, note_source: Callable[[str], None]) -> type:
-    """The server's side. Call `note_source` before reading a file that the import system does not read."""
+def load(recipe: Recipe, django: databases.Databases | None, note_source: Callable[..., None]) -> type:
+    """The server's side. Call `note_source` before reading a file that the import system does not read.
+
+    Its second argument is the first line of the file that the server has skipped."""
     modules.make_importable(recipe["files"], recipe["path"])
     if django is not None:
         databases.use_only(django)
@@ -81,6 +84,6 @@ def load(recipe: Recipe, django: databases.Databases | None, note_source: Callab
         databases.set_up_django()
         return copies.load_class(recipe["name"], recipe["copy"])
     if "script" in recipe:
-        note_source(recipe["script"]["path"])
-        script.load(recipe["name"].partition(":")[2], **recipe["script"])
+        note_source(path := recipe["script"]["path"])
+        script.load(recipe["name"].partition(":")[2], **recipe["script"], note_skip=functools.partial(note_source, path))
     return hosting.import_class(recipe["name"])

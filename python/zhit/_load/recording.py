@@ -39,9 +39,9 @@ class Recorder:
             with self._lock, contextlib.suppress(OSError):
                 self._keeper.send(line)
 
-    def add(self, path: str) -> None:
-        """Call this before you read the file. Then an edit in between counts as a change."""
-        self.report({"source": os.path.abspath(path), "stamp": stamp(path)})
+    def add(self, path: str, skipped: int | None = None) -> None:
+        """Call this before you read the file. Then an edit in between counts as a change. Call it again if a line was `skipped`."""
+        self.report({"source": os.path.abspath(path), "stamp": stamp(path), "skipped": skipped})
 
     def add_read(self, name: str) -> None:
         if name not in self._reads:

@@ -8,16 +8,19 @@ from __future__ import annotations
 
 import ast
 import builtins
+import contextlib
 import functools
 import importlib.util
 import os
 import sys
 import threading
 import zipimport
+from collections.abc import Callable
 from types import FrameType, FunctionType, ModuleType
-from typing import Any
+from typing import Any, NamedTuple
 
 from zhit._keeper.protocol import ScriptLine
+from zhit._keeper.warning import warn
 from zhit._load import statements
 from zhit._load.outputs import Outputs
 from zhit._load.statements import GUARD_NAME
@@ -25,6 +28,7 @@ from zhit._load.statements import GUARD_NAME
 _MISSING = object()
 
 _loader: int | None = None  # The thread that loads the script.
+_warned: dict[str, object] = {}  # By the paths of scripts.
 
 
 class _Stop(BaseException):
@@ -38,6 +42,11 @@ class Script:
         self._file, self.path = file, os.path.abspath(file)
         self._module = getattr(getattr(main, "__spec__", None), "name", None)
         self.source = _read(self.path)
+
+    def check_guard(self) -> None:
+        with contextlib.suppress(SyntaxError, ValueError):  # The servers report it.
+            if not _analyse(self.source).has_guard:
+                _warn_once(self.path, f"{self.path} has no main guard, so each server repeats the statements before the use of the pool")
 
     def describe(self) -> ScriptLine:
         """Returns the arguments of `load`."""
@@ -57,6 +66,15 @@ class Script:
         return line
 
 
+def warn_of_skip(path: str, line: int) -> None:
+    _warn_once(path, f"the servers skip statements of {path}, the first in line {line}, so the class may see other values there")
+
+
+def _warn_once(path: str, text: str) -> None:
+    if _warned.setdefault(path, mark := object()) is mark:
+        warn(f'{text}; put the work of the script below `if __name__ == "__main__":`, or move the class into a module')
+
+
 def find(qualname: str, cls: type | None) -> Script | None:
     """Returns the script of this process, if a server that runs it gets this class."""
     main = sys.modules.get("__main__")
@@ -69,7 +87,7 @@ def find(qualname: str, cls: type | None) -> Script | None:
     except (OSError, ImportError):
         return None
     try:
-        bindings, guarded = _analyse(script.source)
+        bindings, guarded, _ = _analyse(script.source)
     except (SyntaxError, ValueError):  # An edit is unfinished. The servers report it.
         return script
     name = qualname.partition(".")[0]
@@ -91,10 +109,16 @@ def _runs(file: str) -> bool:
     return frame is not None and frame.f_code.co_filename == file
 
 
+class _Analysis(NamedTuple):
+    bindings: list[tuple[str, int]]
+    guarded_lines: set[int]
+    has_guard: bool
+
+
 @functools.lru_cache(1)
-def _analyse(source: bytes) -> tuple[list[tuple[str, int]], set[int]]:
+def _analyse(source: bytes) -> _Analysis:
     tree = ast.parse(source)
-    return list(statements.bindings(tree)), statements.guarded_lines(tree)
+    return _Analysis(list(statements.bindings(tree)), statements.guarded_lines(tree), any(map(statements.is_guard, ast.walk(tree))))
 
 
 def _read(path: str) -> bytes:
@@ -114,8 +138,10 @@ def stop_loading() -> None:
         raise _Stop
 
 
-def load(name: str, path: str, module: str | None, line: int, text: str, is_hosted: bool) -> None:
-    """Replaces `__main__` by the script. `module` is its name after `python -m`. The caller was in this `line`, which had this `text`."""
+def load(name: str, path: str, module: str | None, line: int, text: str, is_hosted: bool, note_skip: Callable[[int], None]) -> None:
+    """Replaces `__main__` by the script. `module` is its name after `python -m`. The caller was in this `line`, which had this `text`.
+
+    `note_skip` gets the line of the first statement that does not run to its end."""
     global _loader
     main = ModuleType("__main__")
     main.__file__ = path
@@ -125,14 +151,18 @@ def load(name: str, path: str, module: str | None, line: int, text: str, is_host
     elif not os.path.isfile(path):
         vars(main)["__loader__"] = zipimport.zipimporter(os.path.dirname(path))
     tree = ast.parse(source := _read(path), path)
+    idle = set(filter(statements.is_idle, tree.body))
     statements.disarm_guards(tree)
     same = [number for number, other in enumerate(_lines_of(source), 1) if line and other == text]  # An edit may have moved the line.
     line = min(same, key=lambda number: abs(number - line), default=0)
+    run = _Run(tree, vars(main), path)
     _loader = threading.get_ident()
     try:
-        _Run(tree, vars(main), path).until(line, is_hosted)
+        run.until(line, is_hosted)
     finally:
         _loader = None
+        if skipped := [statement for statement in run.skipped if statement not in idle]:
+            note_skip(skipped[0].lineno)
     if not hasattr(main, name.partition(".")[0]):
         raise ImportError(
             f"cannot find {name} in {path}: define the class at the top level, before the script uses a pool, or move it into a module"
@@ -149,6 +179,7 @@ class _Run:
         self._outputs = Outputs()
         self._is_working = False  # Whether the script has begun its work.
         self._kept: dict[str, object] = {}  # The values that names had when a page may have used them.
+        self.skipped: list[ast.stmt] = []
 
     def until(self, line: int, is_hosted: bool) -> None:
         """`line` is 0 if it is unknown. Then the first use of a pool stands for it."""
@@ -159,7 +190,8 @@ class _Run:
                 if is_current and not is_hosted and not statements.is_guard(statement):
                     self._is_working = True  # This may be `app.run()`, which uses the pool only on other threads.
                 may_compute = (is_current or not statements.is_definition(statement)) and not statements.only_starts(statement)
-                self._step(statement, is_earlier=bool(line) and not is_later)
+                if not self._step(statement, is_earlier=bool(line) and not is_later):
+                    self.skipped.append(statement)
                 is_work_later = (is_later or not line) and (self._is_working or (is_later and statements.is_guard(statement)))
                 if may_compute and (is_current or is_work_later):
                     self._keep()
@@ -174,9 +206,10 @@ class _Run:
         builtin = dict.fromkeys((name for name in vars(builtins) if not name.startswith("_")), _MISSING)
         self._kept = {**builtin, **self._names, **self._kept}
 
-    def _step(self, statement: ast.stmt, is_earlier: bool) -> None:
+    def _step(self, statement: ast.stmt, is_earlier: bool) -> bool:
+        """Returns whether the statement has run to its end."""
         if not self._kept.keys().isdisjoint(statements.changed_names(statement)):
-            return
+            return False
         bound = statements.bound_names(statement)
         self._outputs.is_needed = not bound or bool(bound & self._needed)
         if not self._is_working:
@@ -184,19 +217,28 @@ class _Run:
                 self._execute(statement)
             except _Stop:
                 self._is_working = True
+                return False
             except Exception:
                 if not self._outputs.has_spared or statements.is_definition(statement) or bound & self._needed:
                     raise
                 self._is_working = True  # It creates again what it could not delete.
-            self._is_working |= self._outputs.has_spared_database  # The script would add its rows a second time.
-            return
+                return False
+            self._is_working = self._outputs.has_spared_database  # The script would add its rows a second time.
+            return True
         is_setting = is_earlier and isinstance(statement, (ast.Assign, ast.AnnAssign, ast.AugAssign)) and bool(bound & self._needed)
-        if is_setting or statements.is_definition(statement):
-            try:
-                self._execute(statement)
-            except (NameError, _Stop):  # It needs a result of the work.
-                for name in bound if is_setting else ():
-                    self._names.pop(name, None)  # Its old value would be wrong.
+        if not is_setting and not statements.is_definition(statement):
+            return False
+        try:
+            self._execute(statement)
+        except (NameError, _Stop):  # It needs a result of the work.
+            for name in bound if is_setting else ():
+                self._names.pop(name, None)  # Its old value would be wrong.
+            return False
+        return True
 
     def _execute(self, statement: ast.stmt) -> None:
-        exec(compile(ast.Module([*self._futures, statement], []), self._path, "exec", dont_inherit=True), self._names)  # noqa: S102
+        """A string that begins a piece of code becomes `__doc__`. Only the first statement of the script may do that."""
+        body = [*self._futures, statement]
+        if statements.is_text(statement):
+            body = [statement] if statement is self._body[0] else []
+        exec(compile(ast.Module(body, []), self._path, "exec", dont_inherit=True), self._names)  # noqa: S102

@@ -61,6 +61,17 @@ def only_starts(statement: ast.stmt) -> bool:
     return isinstance(call, ast.Call) and isinstance(call.func, ast.Attribute) and call.func.attr == "start"
 
 
+def is_text(statement: ast.stmt) -> bool:
+    return isinstance(statement, ast.Expr) and isinstance(statement.value, ast.Constant) and isinstance(statement.value.value, str)
+
+
+def is_idle(statement: ast.stmt) -> bool:
+    """Returns whether this statement would do nothing in a server."""
+    if isinstance(statement, ast.If) and is_guard(statement) and _runs_in_server(statement.test) is False:
+        return all(map(is_idle, statement.orelse))
+    return isinstance(statement, ast.Pass) or is_text(statement) or only_starts(statement)
+
+
 def _outside_of_scopes(node: ast.AST) -> Iterator[ast.AST]:
     yield node
     if not isinstance(node, _SCOPES):

@@ -152,6 +152,30 @@ with Site() as site:
     equal(run("tax.py", TAX + "pool.start()\nRATE = 7\nshow()\nRATE = 0"), ["7"])
     equal(run("tax.py", TAX + "if __name__.startswith('__main'):\n    RATE = 7\nshow()"), ["7"])
 
+    # The script has its docstring, and a later string does not replace it.
+    for future in "", "from __future__ import annotations\n":
+        equal(run("doc.py", f"'abc'\n{future}{TAX}'later'\nRATE = len(__doc__)\nshow()"), ["3"])
+
+    # The caller gets one warning if its script has no guard, or if the servers skip a statement.
+    def warnings(source: str) -> list[str]:
+        output = site.run(sys.executable, site.write("warns.py", source), stderr=subprocess.STDOUT)
+        lines = [line for line in output.splitlines() if line.startswith("zhit: warning:")]
+        assert all("warns.py" in line and "__main__" in line and "a module" in line for line in lines), lines
+        return lines
+
+    GUARD = "if __name__ == '__main__':\n    show()\n    show()\n"
+    for end in GUARD, "pool.start()\n" + GUARD:
+        equal(warnings(TAX + end), [])
+    site.write("app.py", APP)
+    equal(warnings("import app\napp.page()"), [])
+    (line,) = warnings(TAX + "show()\nshow()")
+    assert "no main guard" in line, line
+    REMOVES = "import os, sqlite3\nos.remove('old.db')\nsqlite3.connect('old.db').execute('create table t (n)')\n"
+    site.write("old.db", "")
+    for source, number in (TAX + "show()\n" + GUARD, TAX.count("\n") + 1), (REMOVES + TAX + GUARD, 3):
+        (line,) = warnings(source)
+        assert f"line {number}," in line, line
+
     # A server that replaces a crashed one leaves the script's output alone. The class can still write to its files.
     RESULTS = ["head", "0", "lost", "4"]
     equal(run("batch.py", BATCH), 2 * RESULTS)
