@@ -9,8 +9,9 @@ import sys
 
 from zhit._keeper.peers import Peer
 from zhit._keeper.protocol import FromServer, ToServer
-from zhit._load import origins, recording, setup_arguments
+from zhit._load import nesting, origins, recording, setup_arguments
 from zhit._serve import hosting
+from zhit._serve.ending import Ending
 from zhit._serve.session import to_base64
 from zhit._wire import failures
 
@@ -26,6 +27,8 @@ def main() -> None:
         sys.exit("cannot serve: the pool has ended")
     plan, recorder = lines[0], recording.Recorder(keeper)
     sys.path[:], sys.argv[:] = plan["path"], plan["argv"]
+    nesting.note_server(plan["recipe"]["name"])
+    ending = Ending(lambda moment: recorder.report({"teardown": moment}) if "follows_teardown" in plan else None)
     recorder.follow_imports()
     recorder.follow_settings()
 
@@ -38,5 +41,5 @@ def main() -> None:
         lambda: setup_arguments.load(plan["setup_args"]),
         plan["key"],
         report,
-        finish_hits=True,
+        ending,
     )

@@ -51,6 +51,7 @@ class _Arguments(TypedDict, total=False):
     timeout: Duration | None
     start_wait: Duration | None
     idle: Duration | None
+    grace: Duration | None
     setup_args: tuple[Any, ...] | list[Any]
     stop_first: bool
     max_hits: int | None
@@ -81,6 +82,7 @@ class Pool(Generic[P, T]):
     - `wait` is how long a page waits for a slot before `Busy` (10 s). `timeout` is the deadline of each call before `Timeout` (30 s).
     - `start_wait` is how long a page waits for the start of the pool before `Busy` (600 s). For all three, `math.inf` means no limit.
     - `idle` ends a page that makes no call for so long.
+    - `grace` is how long `teardown` may take (10 s). A call also has this time after `Timeout`, before zhit replaces its server.
     - `setup_args` are the arguments of the classmethod `setup`.
     - `stop_first=True` ends a server before its successor starts, because they need the same lock, port or licence.
     - `watch` lists files that the servers read. After a change, as after an edit of their modules, new processes get new servers.
@@ -108,6 +110,7 @@ class Pool(Generic[P, T]):
         timeout: Duration | None = None,
         start_wait: Duration | None = None,
         idle: Duration | None = None,
+        grace: Duration | None = None,
         setup_args: tuple[Any, ...] | list[Any] = (),
         stop_first: bool = False,
         max_hits: int | None = None,
@@ -124,7 +127,7 @@ class Pool(Generic[P, T]):
     ) -> None:
         name = _checked_name(target, is_elsewhere=address is not None and not in_process)
         uses_pickle = in_process or address is None if pickle is None else pickle
-        self._served = Served(name, uses_pickle, _names_of(handles), is_classless=target is None)
+        self._served = Served(name, uses_pickle, _names_of(handles), is_classless=target is None, is_elsewhere=address is not None)
         if self._served.handles and not uses_pickle:
             raise ValueError("cannot use handles= without pickle: pass pickle=True, or list the types in `handles` of the class")
         self._options = Options()  # A pool that runs by itself has its own defaults.
@@ -140,13 +143,17 @@ class Pool(Generic[P, T]):
         elif certificate or ca:
             raise ValueError("cannot use certificate or ca without address: they describe the servers of zhit serve; add address=")
         else:
-            flags = serve_flags.flags(processes, slots, max_hits, max_memory, stop_first, wait=wait, timeout=timeout, idle=idle)
+            flags = serve_flags.flags(
+                processes, slots, max_hits, max_memory, stop_first, wait=wait, timeout=timeout, idle=idle, grace=grace
+            )
             pool = serve_flags.pool_name(pool)
             if start_wait is not None:
                 start_seconds = serve_flags.seconds("start_wait", start_wait)
             self._place, at_a_time = Nowhere(), slots or processes or 1
             if sys.platform == "linux":
                 planner = Planner(target, flags, serve_flags.paths(watch), isolated, setup_arguments.checked(setup_args), pool)
+                if grace is not None:
+                    planner.grace_seconds = serve_flags.seconds("grace", grace)
                 self._place = Launcher(planner, start_seconds)
         self._jobs = jobs.Jobs(at_a_time, start_seconds)
         self._class = target if isinstance(target, type) else None
@@ -262,7 +269,7 @@ class Pool(Generic[P, T]):
             message: Message = {"method": name, "key": key} if served.uses_pickle else {"method": name}
             if served.is_classless:
                 message["accept"] = ["ndarray"]
-            return to_base64(pickles.pack_call(message, args, kwargs, Encoder(), served.uses_pickle))
+            return to_base64(pickles.pack_call(message, args, kwargs, Encoder(), served.uses_pickle, served.is_elsewhere))
 
         def result(reply: bytes) -> Any:
             return served.checked(unpack(binascii.a2b_base64(reply), None, served.load, served.is_classless))["value"]

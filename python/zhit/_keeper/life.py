@@ -14,7 +14,8 @@ An empty cell changes nothing. A pool that has served never starts again; its us
 | CUT      |                 |         |           |              | ENDED              |              | kill            |
 
 TERMINATED is like UNWANTED, but open pages have no time limit while the pool has users. ABANDONED becomes UNWANTED after ABANDONED_SECONDS,
-unless the pool is WANTED before. BLOCKED is an exception or exit that a predecessor may have caused."""
+unless the pool is WANTED before. BLOCKED is an exception or exit that a predecessor may have caused. While the pool is ENDING, TEARS_DOWN
+extends its time, and INTERRUPTED shortens it for good."""
 
 from __future__ import annotations
 
@@ -25,7 +26,9 @@ ABANDONED_SECONDS = 15  # So long does a start go on without a user. Meanwhile a
 START_SECONDS = 600  # A start that takes longer has failed, unless its first user waits longer. Also the default of `start_wait`.
 PAUSE_SECONDS = 1  # Between a failed start and the next one.
 ATTEMPTS = 3  # So many times may a server die without an exception before the start has failed.
-END_SECONDS = 10  # After the last user, open pages and the servers have this time to finish.
+END_SECONDS = 10  # After the last user, open pages have this time to finish.
+GRACE_SECONDS = 10  # The default of `grace`: the time for `teardown`.
+INTERRUPT_SECONDS = 2  # After Ctrl-C, calls and `teardown` together have this time.
 CUT_SECONDS = 2  # Then `zhit serve` has this time to kill them.
 
 
@@ -46,6 +49,8 @@ class Event(Enum):
     ABANDONED = auto()  # No user is left, but one may come back.
     UNWANTED = auto()  # No user is left.
     TERMINATED = auto()  # The keeper has got SIGTERM.
+    INTERRUPTED = auto()  # Ctrl-C has ended the last user.
+    TEARS_DOWN = auto()  # A server has begun its `teardown`.
     SERVES = auto()
     ALL_SERVE = auto()
     RAISED = auto()  # The import or `setup` has raised an exception.
@@ -61,6 +66,7 @@ class Action(Enum):
     DISMISS = auto()  # Disconnect the users.
     CLOSE = auto()  # Take no more users.
     STOP = auto()  # Ask `zhit serve` to finish.
+    INTERRUPT = auto()  # Send SIGINT to the servers.
     CUT = auto()  # Make it end at once.
     KILL = auto()
 
@@ -75,9 +81,12 @@ class Life:
         self.state = State.NEW
         self._due_at: float | None = now + FIRST_USER_SECONDS
         self._unwanted_at: float | None = None
+        self._teardown_until = now
         self._runs = False  # Whether `zhit serve` runs.
         self._deaths = 0
         self.start_seconds: float = START_SECONDS
+        self.grace_seconds: float = GRACE_SECONDS
+        self.is_interrupted = False
 
     def next_deadline(self) -> float | None:
         return min((at for at in (self._due_at, self._unwanted_at) if at is not None), default=None)
@@ -94,6 +103,8 @@ class Life:
             self._runs = False
         if event in (Event.WANTED, Event.UNWANTED):
             self._unwanted_at = None
+        if event is Event.TEARS_DOWN:  # `zhit serve` enforces the grace, so it gets some more time.
+            self._teardown_until = now + self.grace_seconds + CUT_SECONDS
         if event is Event.ABANDONED and self._unwanted_at is None:
             self._unwanted_at = now + ABANDONED_SECONDS
         if (state, event) == (State.NEW, Event.WANTED) or (state, event) == (State.RESTING, Event.DUE):
@@ -110,16 +121,31 @@ class Life:
         if (state, event) == (State.SERVING, Event.RAISED):
             return [Action.TELL]
         if state in (*_RUNNING, State.NEW, State.RESTING) and event in (Event.UNWANTED, Event.TERMINATED):
-            return self._end(now + END_SECONDS if event is Event.UNWANTED else None)
+            return self._end(self._cut_at(now) if event is Event.UNWANTED else None)
         if state in (State.NEW, State.FAILED) and event is Event.DUE:
             return [*self._end(now + END_SECONDS), Action.DISMISS]
         if state in (*_RUNNING, State.ENDING, State.CUT) and event is Event.EXITED:
             return self._go(State.ENDED, None, Action.CLOSE)
-        if (state, event) == (State.ENDING, Event.UNWANTED) and self._due_at is None:
-            return self._go(State.ENDING, now + END_SECONDS)
+        if state is State.ENDING and event is not Event.DUE:
+            return self._while_ending(now, event)
         if state in (State.ENDING, State.CUT) and event is Event.DUE:
             return self._go(State.CUT, now + CUT_SECONDS, Action.CUT if state is State.ENDING else Action.KILL)
         return []
+
+    def _while_ending(self, now: float, event: Event) -> list[Action]:
+        if self.is_interrupted:
+            return []
+        if event is Event.INTERRUPTED:
+            self.is_interrupted = True
+            return self._go(State.ENDING, now + INTERRUPT_SECONDS, Action.INTERRUPT)
+        if event is Event.UNWANTED and self._due_at is None:
+            self._due_at = self._cut_at(now)
+        elif event is Event.TEARS_DOWN and self._due_at is not None:
+            self._due_at = max(self._due_at, self._teardown_until)
+        return []
+
+    def _cut_at(self, now: float) -> float:
+        return max(now + END_SECONDS, self._teardown_until)
 
     def _on_failure(self, now: float, event: Event) -> list[Action]:
         self._deaths += event is Event.EXITED

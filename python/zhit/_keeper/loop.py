@@ -12,7 +12,6 @@ import selectors
 import shutil
 import signal
 import socket
-import struct
 import sys
 import threading
 import time
@@ -20,8 +19,8 @@ from collections.abc import Callable
 from typing import Any
 
 from zhit._keeper import folders
-from zhit._keeper.life import Action, Event, Life, State
-from zhit._keeper.peers import DOOR, DOOR_OF_SERVERS, PIECE_BYTES, Peer, is_listening
+from zhit._keeper.life import END_SECONDS, GRACE_SECONDS, INTERRUPT_SECONDS, Action, Event, Life, State
+from zhit._keeper.peers import DOOR, DOOR_OF_SERVERS, PIECE_BYTES, Peer, is_listening, pid_of
 from zhit._keeper.protocol import FailedStart, FromServer, FromUser, Join, Plan, Serves, ToServer, ToUser
 from zhit._keeper.service import Output, Service
 from zhit._keeper.sharing import Basis
@@ -40,12 +39,27 @@ class User(Peer[FromUser, ToUser]):
         self.plan: Plan | None = None
         self.is_spare = False  # Whether it has deleted its Pool, and made another one for the same class.
         self.has_joined = self.has_forked = False
-        self.pid = struct.unpack("3i", connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i")))[0]
+        self.pid = pid_of(connection)
         self.process = _descriptor_of(self.pid)  # A child can keep the connection open.
 
     def tell(self, line: ToUser) -> None:
         with contextlib.suppress(OSError):
             self.send(line)
+
+
+class Server(Peer[FromServer, ToServer]):
+    """A process that serves the class."""
+
+    def __init__(self, connection: socket.socket) -> None:
+        super().__init__(connection)
+        self.pid = pid_of(connection)
+        self.teardowns = 0  # On so many threads it runs now.
+
+    def interrupt(self) -> None:
+        """As a terminal does, this also reaches its child programs."""
+        if self.pid:
+            with contextlib.suppress(OSError):
+                (os.killpg if os.getpgid(self.pid) == self.pid else os.kill)(self.pid, signal.SIGINT)
 
 
 class Keeper:
@@ -55,7 +69,8 @@ class Keeper:
         self._folder, self._family = folder, family
         self._life, self._events, self._output = Life(time.monotonic()), selectors.DefaultSelector(), Output()
         self._users: list[User] = []  # The oldest one gets the output.
-        self._servers: list[Peer[FromServer, ToServer]] = []
+        self._last_users: list[User] = []  # They wait for the end of this process.
+        self._servers: list[Server] = []
         self._basis: Basis | None = None  # From the first user on.
         self._service: Service | None = None
         self._had_predecessor = False  # At the last start.
@@ -81,6 +96,9 @@ class Keeper:
                     key.data()
             self._check_exit()
             self._perform(self._life.on_tick(time.monotonic()))
+        for server in list(self._servers):  # They die with `zhit serve`.
+            self._forget_server(server)
+        self._output.flush()
 
     def _watch(self, file: Any, handle: Callable[[], object]) -> None:
         self._events.register(file, selectors.EVENT_READ, handle)
@@ -112,8 +130,24 @@ class Keeper:
                 self._read_servers()
                 for user in list(self._users):
                     self._answer(user, self._failure if action is Action.TELL else None)
+            elif action is Action.INTERRUPT:
+                self._read_servers()
+                for server in self._servers:
+                    server.interrupt()
             elif self._service:
+                if action is Action.CUT:
+                    self._warn_of_cut()
                 {Action.STOP: self._service.stop, Action.CUT: self._service.cut, Action.KILL: self._service.process.kill}[action]()
+
+    def _warn_of_cut(self) -> None:
+        if self._life.is_interrupted:
+            self._warn_of_servers(f"still run {INTERRUPT_SECONDS} s after Ctrl-C, and are killed before they finish their teardown")
+        else:
+            self._warn_of_servers(f"still run {END_SECONDS} s after their last user, and are killed before they finish their teardown")
+
+    def _warn_of_servers(self, text: str) -> None:
+        if self._basis and self._serves:
+            self._output.warn(f"the servers of {self._basis.plan['recipe']['name']} {text}")
 
     def _start(self) -> None:
         assert self._basis
@@ -173,8 +207,8 @@ class Keeper:
 
     def _on_server(self, connection: socket.socket) -> None:
         assert self._basis
-        server: Peer[FromServer, ToServer] = Peer(connection)
-        server.send({**self._basis.plan, "key": self._key})
+        server = Server(connection)
+        server.send({**self._basis.plan, "key": self._key, "follows_teardown": True})
         connection.setblocking(False)
         self._servers.append(server)
         self._watch(connection, self._read_servers)
@@ -185,15 +219,28 @@ class Keeper:
             with contextlib.suppress(BlockingIOError, ValueError):  # A child of the server may have written within a line.
                 while server in self._servers:
                     if (lines := server.receive()) is None:
-                        self._servers.remove(server)
-                        self._events.unregister(server.socket)
-                        server.close()
+                        self._forget_server(server)
                     for line in lines or ():
-                        self._on_report(line)
+                        self._on_report(server, line)
 
-    def _on_report(self, line: FromServer) -> None:
+    def _forget_server(self, server: Server) -> None:
         assert self._basis
-        if "source" in line:
+        self._servers.remove(server)
+        self._events.unregister(server.socket)
+        server.close()
+        if server.teardowns and self._life.state is not State.CUT and not self._life.is_interrupted:
+            self._output.warn(
+                f"a server of {self._basis.plan['recipe']['name']} was killed or has crashed during its teardown; "
+                f"if teardown needs more than {self._life.grace_seconds:g} s, pass a longer grace= to zhit.Pool"
+            )
+
+    def _on_report(self, server: Server, line: FromServer) -> None:
+        assert self._basis
+        if "teardown" in line:
+            server.teardowns += 1 if line["teardown"] == "begins" else -1
+            if line["teardown"] == "begins":
+                self._on(Event.TEARS_DOWN)
+        elif "source" in line:
             self._basis.add_source(line["source"], line["stamp"])
             self._skipped = self._skipped or line.get("skipped")
         elif "failure" in line:
@@ -222,8 +269,8 @@ class Keeper:
             self._on_leave(user, has_closed=False)
         for line in lines or ():
             if user not in self._users:
-                break
-            if "plan" in line:
+                self._on_late_line(user, line)
+            elif "plan" in line:
                 self._on_plan(user, line)
             elif "close" in line:
                 self._on_leave(user, has_closed=True)
@@ -233,12 +280,23 @@ class Keeper:
                 user.is_spare = True
                 self._count_users(may_return=True)
 
+    def _read_last_user(self, user: User) -> None:
+        if (lines := user.receive()) is None:
+            self._events.unregister(user.socket)
+        for line in lines or ():
+            self._on_late_line(user, line)
+
+    def _on_late_line(self, user: User, line: FromUser) -> None:
+        if "interrupted" in line and user in self._last_users:
+            self._on(Event.INTERRUPTED)
+
     def _on_plan(self, user: User, line: Join) -> None:
         user.plan = line["plan"]
         self._direct_output()
         if not self._basis:
             self._basis = Basis(line["plan"])
             self._life.start_seconds = max(self._life.start_seconds, line["plan"]["start_seconds"])
+            self._life.grace_seconds = line["plan"].get("grace_seconds", GRACE_SECONDS)
             if line["why"]:
                 self._output.say(f"starting another pool of {line['plan']['recipe']['name']}, because {line['why']}")
         self._read_servers()
@@ -280,16 +338,18 @@ class Keeper:
             self._on_leave(user, has_closed=False)
 
     def _on_leave(self, user: User, has_closed: bool) -> None:
-        self._forget(user)
+        self._forget(user, keeps_output=True)
         if user.has_forked and not has_closed and self._service and self._serves:
             arguments = (user.pid, self._serves["cluster"], self._serves["pool"])
             threading.Thread(target=self._service.end_pages_of, args=arguments, daemon=True).start()
         if user.plan:
             self._count_users(may_return=not has_closed and not user.has_joined)
         if self._life.state in (State.ENDING, State.ENDED) and not self._users:
-            self._output.send_to(user.files[0] if user.files else None)
-            user.socket.detach()  # It ends with this process, so `close` can wait for that.
+            self._last_users.append(user)
+            os.dup(user.socket.fileno())  # This copy ends only with this process, so `close` can wait for that.
+            self._watch(user.socket, lambda: self._read_last_user(user))
         else:
+            self._direct_output()
             user.close()
 
     def _count_users(self, may_return: bool) -> None:
@@ -298,17 +358,18 @@ class Keeper:
         if all(user.is_spare for user in users):
             self._on(Event.ABANDONED if (may_return or users) and self._door.fileno() >= 0 else Event.UNWANTED)
 
-    def _forget(self, user: User) -> User:
+    def _forget(self, user: User, keeps_output: bool = False) -> User:
         self._users.remove(user)
         self._events.unregister(user.socket)
         if user.process is not None:
             self._events.unregister(user.process)
             os.close(user.process)
-        self._direct_output()
+        if not keeps_output:
+            self._direct_output()
         return user
 
     def _direct_output(self) -> None:
-        self._output.send_to(next((file for user in self._users for file in user.files), None))
+        self._output.send_to(next((file for user in [*self._users, *self._last_users] for file in user.files), None))
 
 
 def _listen(path: str) -> socket.socket:

@@ -6,6 +6,7 @@ import array
 import json
 import os
 import socket
+import struct
 from typing import Generic, TypeVar
 
 LINE_BYTES = 1 << 28  # A plan may have a copy of a class.
@@ -50,6 +51,11 @@ class Peer(Generic[In, Out]):
         self.socket.close()
         while self.files:
             os.close(self.files.pop())
+
+
+def pid_of(connection: socket.socket) -> int:
+    """Returns the process that has connected, or 0 if it is outside of this PID namespace."""
+    return int(struct.unpack("3i", connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i")))[0])
 
 
 def is_listening(address: str) -> bool:

@@ -49,7 +49,11 @@ class _Named(TypedDict, total=False):
     databases: str | None  # With that name: a digest of Django's databases, if they are known.
 
 
-class Plan(Settings, _Named):
+class _Grace(TypedDict, total=False):
+    grace_seconds: float
+
+
+class Plan(_Grace, Settings, _Named):
     recipe: Recipe
     origin: str | None  # The identity of the recipe.
     django: dict[str, dict[str, str]] | None  # In Django's tests: the databases, by their aliases.
@@ -84,6 +88,13 @@ class Close(TypedDict):
 
 
 @final
+class Interrupted(TypedDict):
+    """Follows `Close` if Ctrl-C ends the user, or its wait for the end of the pool."""
+
+    interrupted: Literal[True]
+
+
+@final
 class Forks(TypedDict):
     """A child of the user may have the connections of its pages."""
 
@@ -97,7 +108,7 @@ class Spare(TypedDict):
     spare: Literal[True]
 
 
-FromUser = Union[Join, Close, Forks, Spare]
+FromUser = Union[Join, Close, Interrupted, Forks, Spare]
 
 
 # From the keeper to a user. If the keeper closes the connection instead, the user tries again.
@@ -170,7 +181,11 @@ ToUser = Union[Serving, Mismatch, Blocked, StartRaised, StartEnded]
 # Between the keeper and a server
 
 
-class ToServer(Plan):
+class _Follows(TypedDict, total=False):
+    follows_teardown: Literal[True]  # Whether the keeper knows `Teardown`.
+
+
+class ToServer(Plan, _Follows):
     """The only message that a server gets."""
 
     key: str
@@ -196,4 +211,9 @@ class Unable(TypedDict):
     is_bug: bool  # Whether a predecessor cannot be the cause.
 
 
-FromServer = Union[Loaded, Read, Unable]
+@final
+class Teardown(TypedDict):
+    teardown: Literal["begins", "ends"]  # On one thread.
+
+
+FromServer = Union[Teardown, Loaded, Read, Unable]

@@ -5,21 +5,29 @@ from __future__ import annotations
 import contextlib
 import json
 import os
+import re
 import signal
 import socket
 import subprocess
 import threading
+import time
 from collections import deque
+from collections.abc import Callable
 from typing import IO
 
+from zhit._keeper import warning
 from zhit._keeper.peers import DOOR_OF_SERVERS
 from zhit._keeper.protocol import Plan
 from zhit._keeper.sharing import OF_SYSTEMD
 
-OUTPUT_SECONDS = 1  # How long the keeper waits for the last output.
+OUTPUT_SECONDS = 1  # How long the keeper waits for the output that explains a failed start.
+FLUSH_SECONDS = 10  # At the end, a slow reader of stderr has this time for the last output.
 COMMAND_SECONDS = 10  # For `zhit ping` and `zhit client --close`.
 LINE_BYTES = 1 << 16  # Longer lines of output are passed on in pieces.
 LAST_LINES = 20  # So many lines of output explain a failed start.
+
+# A child program of a server has inherited these. They do not describe its own pool.
+_OF_OUTER_SERVER = re.compile(r"ZHIT_(POOL|PROCESS|SLOTS|LEND|SERVER_SOCKET)")
 
 
 class Output:
@@ -28,6 +36,7 @@ class Output:
     def __init__(self) -> None:
         self._null = os.open(os.devnull, os.O_WRONLY)
         self._target = os.dup(self._null)
+        self._writers: list[threading.Thread] = []
 
     def send_to(self, file: int | None) -> None:
         os.dup2(self._null if file is None else file, self._target, inheritable=False)
@@ -38,7 +47,21 @@ class Output:
                 line = line[os.write(self._target, line) :]
 
     def say(self, text: str) -> None:
-        threading.Thread(target=self.write, args=(f"zhit: {text}\n".encode(errors="replace"),), daemon=True).start()
+        self.start_writer(self.write, f"zhit: {text}\n".encode(errors="replace"))
+
+    def warn(self, text: str) -> None:
+        warning.warn(text, lambda line: self.start_writer(self.write, line.encode(errors="replace")))
+
+    def start_writer(self, function: Callable[..., None], *arguments: object) -> threading.Thread:
+        writer = threading.Thread(target=function, args=arguments, daemon=True)
+        writer.start()
+        self._writers = [*filter(threading.Thread.is_alive, self._writers), writer]
+        return writer
+
+    def flush(self) -> None:
+        end = time.monotonic() + FLUSH_SECONDS
+        for writer in self._writers:
+            writer.join(max(0, end - time.monotonic()))
 
 
 class Service:
@@ -46,7 +69,11 @@ class Service:
 
     def __init__(self, plan: Plan, folder: str, output: Output) -> None:
         self._program = plan["program"]
-        self._environment = {name: value for name, value in plan["environment"].items() if not OF_SYSTEMD.fullmatch(name)}
+        self._environment = {
+            name: value
+            for name, value in plan["environment"].items()
+            if not OF_SYSTEMD.fullmatch(name) and not _OF_OUTER_SERVER.fullmatch(name)
+        }
         self._last_lines: deque[bytes] = deque(maxlen=LAST_LINES)
         self.address = os.path.join(folder, plan["socket"])
         self.notices = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
@@ -63,8 +90,7 @@ class Service:
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
         )
-        self._copier = threading.Thread(target=self._copy, args=(self.process.stdout, output), daemon=True)
-        self._copier.start()
+        self._copier = output.start_writer(self._copy, self.process.stdout, output)
 
     def _copy(self, lines: IO[bytes], output: Output) -> None:
         old_greeting = b" INFO ready on " + os.fsencode(self.address)  # Only the program of 0.4.0 logs this for a keeper.
@@ -79,9 +105,9 @@ class Service:
             self.process.stdin.close()
 
     def cut(self) -> None:
-        """For zhit, this is the second signal."""
+        """For zhit, this is the second signal. It would take SIGTERM for a part of the request to finish."""
         self.process.send_signal(signal.SIGCONT)
-        self.process.terminate()
+        self.process.send_signal(signal.SIGINT)
 
     def last_output(self) -> str:
         """Call this after the exit."""

@@ -7,17 +7,17 @@ import contextlib
 import errno
 import math
 import os
-import sys
 import threading
 import weakref
 from typing import TYPE_CHECKING, Any
 
 from zhit._keeper.peers import is_listening
 from zhit._keeper.protocol import Serves
+from zhit._launch import exits
 from zhit._launch.plan import Planner
-from zhit._launch.seat import Outcome, Seat
-from zhit._launch.watched import AsyncWatchedLink, WatchedLink
-from zhit._load import origins, script
+from zhit._launch.seat import Outcome, Seat, close_and_wait
+from zhit._launch.watched import AsyncWatchedLink, OpenPages, WatchedLink
+from zhit._load import nesting, origins, script
 from zhit._page import broadcasts
 from zhit._page.forks import PerProcess
 from zhit._page.links import AsyncLink, Link
@@ -43,7 +43,7 @@ class Launcher(PerProcess):
         self._seat: Seat | None = None
         self._serves: Serves | None = None  # From the seat, for pages that need not wait.
         self._finalizer: weakref.finalize[..., Launcher] | None = None
-        self._pages: dict[int, int] = {}  # The thread of each open page. It must not wait for the end of the pool.
+        self._pages: OpenPages = {}
         super().__init__()
         _launchers.add(self)
 
@@ -55,7 +55,7 @@ class Launcher(PerProcess):
                 break
             except OSError as error:
                 self._on_error(error, serves, attempts)
-        link.pages, self._pages[id(link)] = self._pages, threading.get_ident()
+        link.pages, self._pages[id(link)] = self._pages, (threading.get_ident(), weakref.ref(link))
         return link
 
     async def connect_async(self, options: Options) -> AsyncLink:
@@ -66,7 +66,7 @@ class Launcher(PerProcess):
                 break
             except OSError as error:
                 self._on_error(error, serves, attempts)
-        link.pages, self._pages[id(link)] = self._pages, threading.get_ident()
+        link.pages, self._pages[id(link)] = self._pages, (threading.get_ident(), weakref.ref(link))
         return link
 
     def _on_error(self, error: OSError, serves: Serves, attempts: int) -> None:
@@ -134,6 +134,7 @@ class Launcher(PerProcess):
 
     def _take_seat(self) -> Seat:
         _refuse_in_server(self._name)
+        exits.prepare(_close_all)
         self._notice_fork()
         with self._lock:
             if not self._seat or self._seat.is_over:
@@ -160,7 +161,7 @@ class Launcher(PerProcess):
 
     def _start(self) -> Serves | None:
         """Waits for all servers. Does nothing in a server, which imports the module that starts the pool."""
-        if _is_in_server():
+        if nesting.forbids(self._name):
             return None
         if (serves := self.running()) and not is_listening(serves["address"]):
             self.on_unreachable(serves)
@@ -173,17 +174,21 @@ class Launcher(PerProcess):
                 self._leave()
 
     def close(self) -> None:
-        """Gives up the pool. If it has no other user, this waits until it has ended, except after Ctrl-C or within a page."""
-        waits = threading.get_ident() not in self._pages.copy().values()
+        """Gives up the pool. If it has no other user, this waits until it has ended. Within a page, the exit of the program waits."""
+        is_in_page = any(thread == threading.get_ident() for thread, _ in self._pages.copy().values())
         self._notice_fork()
         with self._lock:
             if self._seat and (other := _abandoned.pop(self._seat.folder, None)):
                 other.close()
-            self._leave(waits and not isinstance(sys.exc_info()[1], KeyboardInterrupt))
+            if seat := self._forget():
+                if is_in_page:
+                    _wait_at_exit(seat)
+                else:
+                    close_and_wait([seat], exits.is_interrupted())
 
-    def _leave(self, waits: bool = False) -> None:
+    def _leave(self) -> None:
         if seat := self._forget():
-            seat.close(waits)
+            seat.close()
 
     def _forget(self) -> Seat | None:
         seat, self._seat, self._serves = self._seat, None, None
@@ -199,14 +204,18 @@ class Launcher(PerProcess):
 
 _launchers: weakref.WeakSet[Launcher] = weakref.WeakSet()
 _abandoned: dict[str, Seat] = {}  # By their folders, the seats of Pools that were deleted without `close`.
+_leaving: set[Seat] = set()  # This process has given up their pools, which may still run `teardown`.
 
 
 def _abandon(seat: Seat, pid: int, is_copied: bool) -> None:
     """A view may create a `Pool` for each page. One of their seats keeps the pool, and the others must not pile up."""
     if pid != os.getpid():
         return
-    if is_copied or seat.is_over:
+    if seat.is_over:
         seat.close()
+        return
+    if is_copied:
+        _wait_at_exit(seat)
         return
     older, _abandoned[seat.folder] = _abandoned.get(seat.folder), seat
     if older:
@@ -214,6 +223,29 @@ def _abandon(seat: Seat, pid: int, is_copied: bool) -> None:
     for launcher in _all_launchers():
         if launcher._seat and launcher._serves:
             _spare_others(launcher._seat)
+
+
+def _wait_at_exit(seat: Seat) -> None:
+    for ended in [other for other in _leaving.copy() if other.has_ended()]:
+        _leaving.discard(ended)
+        ended.close()
+    seat.leave()
+    _leaving.add(seat)
+
+
+def _close_all(is_interrupted: bool) -> None:
+    """Runs at the exit. Except after Ctrl-C, a pool that has not served goes on starting, because a web server may replace this process."""
+    launchers = [launcher for launcher in _all_launchers() if launcher._pid == os.getpid()]
+    for launcher in launchers:
+        for _, reference in launcher._pages.copy().values():
+            if link := reference():
+                link.abandon()
+    seats = {*(launcher._seat for launcher in launchers), *_abandoned.copy().values(), *_leaving}
+    closing = [seat for seat in seats if seat and seat.pid == os.getpid() and (is_interrupted or seat.served.done())]
+    for launcher in launchers:
+        if launcher._seat in closing:
+            launcher._forget()
+    close_and_wait(closing, is_interrupted)
 
 
 def _spare_others(seat: Seat) -> None:
@@ -237,17 +269,15 @@ def _all_launchers() -> list[Launcher]:
     return [launcher for reference in _launchers.data.copy() if (launcher := reference())]  # type: ignore[attr-defined]
 
 
-def _is_in_server() -> bool:
-    return "ZHIT_PROCESS" in os.environ and "ZHIT_POOL" in os.environ
-
-
 def _refuse_in_server(target: str) -> None:
-    if _is_in_server():
+    if nesting.forbids(target):
         script.stop_loading()
         raise RuntimeError(
-            f"cannot start the pool of {target} inside a server: each server would start more servers; use the pool only in functions or "
-            "below `if __name__ == '__main__':`, and not during an import. A server can use other pools with address= or in_process=True"
+            f"cannot start the pool of {target} inside a server, or in a child program of its own servers: each server would "
+            "start more servers; use the pool only in functions or below `if __name__ == '__main__':`, and not during an import. "
+            "A server can use other pools with address= or in_process=True"
         )
 
 
 os.register_at_fork(after_in_child=_abandoned.clear)
+os.register_at_fork(after_in_child=_leaving.clear)

@@ -13,6 +13,7 @@ import threading
 from types import FrameType
 from typing import Any
 
+from zhit._keeper.life import GRACE_SECONDS
 from zhit._keeper.protocol import Plan
 from zhit._keeper.sharing import identity_of
 from zhit._load import fingerprints, origins, recording, setup_arguments
@@ -42,6 +43,7 @@ class Planner:
         self._setup_args, self._fingerprint = setup_arguments.pack(setup_args), fingerprints.of(setup_args)
         self._at_first = recording.settings()
         self._directory: str | None = None
+        self.grace_seconds: float = GRACE_SECONDS
 
     def make(self, start_seconds: float) -> tuple[str, Plan]:
         """Returns the family of the pool, and the plan for its keeper and its servers."""
@@ -70,6 +72,7 @@ class Planner:
             "program": os.path.abspath(program()),
             "server": [python, *options, "-c", f"{_SERVER}; from zhit import boot; boot.main()", os.path.join(_TOP, "boot.py")],
             "start_seconds": start_seconds,
+            "grace_seconds": self.grace_seconds,
         }
         variables = [os.environ.get(name) for name in (HOST_VARIABLES if shared_as else (*HOST_VARIABLES, "DJANGO_SETTINGS_MODULE"))]
         family = json.dumps([os.path.realpath(python), sys.prefix, shared_as or directory, recipe["name"], self._fingerprint, variables])

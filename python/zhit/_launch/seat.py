@@ -7,6 +7,7 @@ from __future__ import annotations
 import base64
 import contextlib
 import errno
+import math
 import os
 import select
 import socket
@@ -19,19 +20,22 @@ from concurrent.futures import Future
 from functools import partial
 from typing import Union
 
-from zhit._keeper import folders
+from zhit._keeper import folders, life
 from zhit._keeper.peers import DOOR, PIECE_BYTES, Peer
 from zhit._keeper.protocol import FailedStart, FromUser, Mismatch, Plan, Serves, ToUser
 from zhit._keeper.warning import warn
-from zhit._launch import plan
 from zhit._load import script
+from zhit._launch import orphans, plan
 from zhit._wire import failures, pickles
 from zhit._wire.messages import unpack
 from zhit.client import Busy
 
 JOIN_SECONDS = 60  # How long a process tries to reach or start a keeper.
-END_SECONDS = 15  # How long `close` waits for the end of the pool. Open pages have ten seconds to finish.
+END_SECONDS = 30  # A pool ends within this time and its `grace`: open pages finish, zhit kills the rest, and the last output arrives.
+INTERRUPT_SECONDS = life.INTERRUPT_SECONDS + life.CUT_SECONDS + 1  # The same after Ctrl-C.
 RETRY_SECONDS = 0.01  # The pause while another process starts a keeper.
+
+_POLL_MILLISECONDS = 2**31 - 1  # The longest time that `poll` takes.
 
 Failure = Callable[[], BaseException]  # Each page gets an exception of its own.
 Outcome = Union[Serves, Failure]  # The facts about the pool for a page, or why there is none.
@@ -68,13 +72,15 @@ class Seat:
         self._family, self._plan, self._on_outdated = family, details, on_outdated
         self.name = details["recipe"]["name"]
         self.django = details["django"]
+        self.end_seconds = END_SECONDS + details.get("grace_seconds", life.GRACE_SECONDS)
         self.served: Future[Outcome] = Future()
         self.ready: Future[Outcome] = Future()
         self.peer: Peer[ToUser, FromUser] | None = None
-        self.folder = ""
+        self.folder, self.pid = "", os.getpid()
         self.obstacle = ""  # Why the last attempt has failed, while a predecessor lives.
         self.rival = ""  # Why this process does not share another pool of the class, which goes on running.
-        self.is_over = self._has_forked = False
+        self.is_over = self._has_forked = self._has_left = False
+        self._awaits_end = False  # Whether the connection must stay open after `leave`.
         self.thread = threading.Thread(target=self.run, name="zhit start", daemon=True)
 
     def run(self) -> None:
@@ -120,7 +126,7 @@ class Seat:
         with contextlib.suppress(FileNotFoundError, ConnectionError):
             peer.socket.connect(os.path.join(folder, DOOR))
             peer.send({"plan": self._plan, "why": why}, 2 if _has_stderr() else None)
-            while not self.is_over and (lines := peer.receive()) is not None:
+            while (self._awaits_end or not self.is_over) and (lines := peer.receive()) is not None:
                 for line in lines:
                     if self._is_last(line):
                         return line if "other" in line else True
@@ -188,6 +194,7 @@ class Seat:
             if first.wait() > 0:
                 text = (output.read(PIECE_BYTES) or b"").decode(errors="replace") or f"{command[0]} has exited with {first.returncode}"
                 raise RuntimeError(f"cannot start the pool of {self.name}:\n{text}")
+        orphans.reap_later()
         if all(folder in tried or not folders.has_door(folder) for folder in folders.of_family(base, self._family)):
             time.sleep(RETRY_SECONDS)
 
@@ -202,17 +209,29 @@ class Seat:
             with contextlib.suppress(OSError):
                 peer.send(line)
 
-    def close(self, waits: bool = False) -> None:
-        """Gives up the pool. If this was its last user, and it `waits`, it returns when the pool has ended."""
-        self.is_over = True
-        try:
+    def leave(self, is_interrupted: bool = False) -> None:
+        """Gives up the pool. Call `close` afterwards."""
+        if not self._has_left:
+            self._awaits_end = self._has_left = self.is_over = True
             self.tell({"close": True})
-            if (peer := self.peer) and waits:
-                with contextlib.suppress(OSError, ValueError):  # The thread has closed the socket.
-                    poll = select.poll()
-                    poll.register(peer.socket, select.POLLRDHUP)
-                    poll.poll(END_SECONDS * 1000)
+        if is_interrupted:
+            self.tell({"interrupted": True})
+
+    def has_ended(self, seconds: float = 0) -> bool:
+        """Waits until the pool has ended, or goes on for other users. Call this after `leave`."""
+        with contextlib.suppress(OSError, ValueError):  # The thread has closed the socket.
+            if peer := self.peer:
+                poll = select.poll()
+                poll.register(peer.socket, select.POLLRDHUP)
+                return bool(poll.poll(None if seconds == math.inf else min(seconds * 1000, _POLL_MILLISECONDS)))
+        return True
+
+    def close(self) -> None:
+        """Gives up the pool, and does not wait for its end."""
+        try:
+            self.leave()
         finally:
+            self._awaits_end = False
             self._disconnect(closes=not self.thread.is_alive())
 
     def _disconnect(self, closes: bool = True) -> None:
@@ -225,6 +244,25 @@ class Seat:
                 self.peer = None
                 with contextlib.suppress(OSError):
                     peer.close()
+
+
+def close_and_wait(seats: list[Seat], is_interrupted: bool) -> None:
+    """Returns when the pools that have no other user have ended. They end side by side, and Ctrl-C hurries them."""
+    try:
+        for seat in seats:
+            seat.leave(is_interrupted)
+        began_at = time.monotonic()
+        for seat in seats:
+            seconds = INTERRUPT_SECONDS if is_interrupted else seat.end_seconds
+            if not seat.has_ended(max(0, began_at + seconds - time.monotonic())):
+                warn(f"the pool of {seat.name} has not ended within {seconds:g} s, so its teardown may be incomplete; check zhit ping")
+    except KeyboardInterrupt:
+        if not is_interrupted:
+            close_and_wait(seats, is_interrupted=True)
+        raise
+    finally:
+        for seat in seats:
+            seat.close()
 
 
 def _settle(future: Future[Outcome], outcome: Outcome) -> None:

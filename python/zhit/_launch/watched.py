@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
+import socket
 import time
+import weakref
 from typing import Any
 
 from zhit._keeper.protocol import Serves
@@ -11,6 +14,8 @@ from zhit._page import serve_flags
 from zhit._page.links import AsyncHitLink, HitLink
 from zhit._page.places import Options
 from zhit.client import Lost, _Connection
+
+OpenPages = dict[int, tuple[int, "weakref.ref[_Watched]"]]  # By the id of a link: the thread of its page, and the link.
 
 
 class _Watched(_Connection):
@@ -21,6 +26,15 @@ class _Watched(_Connection):
     def __init__(self, serves: Serves, options: Options) -> None:
         self._serves, self._options, self.pool_key = serves, options, serves["key"]
         super().__init__(serves["address"], options.text)
+
+    def abandon(self) -> None:
+        """Ends the page as the end of this process would. A daemon thread that uses it then waits, and prints no error."""
+        with contextlib.suppress(OSError):
+            if (file := self.socket.fileno()) >= 0:
+                silent, other = socket.socketpair()
+                other.detach()
+                with silent:
+                    os.dup2(silent.fileno(), file, inheritable=False)
 
     def _on_silence(self) -> None:
         if self._silence[0] != self.asked:
@@ -34,7 +48,7 @@ class _Watched(_Connection):
 
 
 class WatchedLink(_Watched, HitLink):
-    pages: dict[int, int]  # See `Launcher`.
+    pages: OpenPages
 
     def expect_end(self) -> None:
         self._is_ending = True
@@ -45,7 +59,7 @@ class WatchedLink(_Watched, HitLink):
 
 
 class AsyncWatchedLink(_Watched, AsyncHitLink):
-    pages: dict[int, int]
+    pages: OpenPages
 
     async def close(self) -> None:
         self.pages.pop(id(self), None)

@@ -28,6 +28,7 @@ class Served:
     uses_pickle: bool
     handles: list[str]  # The names of the classes in the argument `handles`.
     is_classless: bool = False  # As for a C server. Then calls accept `ndarray`, and get it as `array.array`.
+    is_elsewhere: bool = False  # Whether the servers are behind an address.
     methods: set[tuple[str, str]] = field(default_factory=set)  # Classes and names of which a server has said that they are methods.
 
     @functools.cached_property
@@ -74,7 +75,9 @@ class _Caller:
             message["accept"] = ["ndarray"]
         if count := len(self.released):
             message["release"] = self.released[:count]
-        request = pickles.pack_call(message, args, kwargs, encoder or Encoder(self._refer), self.served.uses_pickle)
+        request = pickles.pack_call(
+            message, args, kwargs, encoder or Encoder(self._refer), self.served.uses_pickle, self.served.is_elsewhere
+        )
         del self.released[:count]
         return request
 

@@ -184,4 +184,7 @@ def _finish() -> None:
         if isinstance(getattr(sys, "last_value", None), KeyboardInterrupt):
             jobs.cancel()
         else:
-            jobs.wait()
+            try:
+                jobs.wait()
+            except KeyboardInterrupt as interrupt:
+                sys.last_value = interrupt  # As if it had come before the exit. The pools end accordingly.

@@ -7,7 +7,8 @@ import os
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NoReturn
 
-from zhit._serve import databases
+from zhit._serve import databases, shared_memory
+from zhit._serve.ending import Ending
 from zhit._serve.session import Session, call_classmethod
 from zhit._wire import classes
 from zhit.server import serve
@@ -16,14 +17,19 @@ Report = Callable[[BaseException], None]
 
 
 def serve_class(
-    load: Callable[[], type], setup_args: Callable[[], Sequence[Any]], key: str | None, report: Report, finish_hits: bool = False
+    load: Callable[[], type], setup_args: Callable[[], Sequence[Any]], key: str | None, report: Report, ending: Ending | None = None
 ) -> NoReturn:
-    """`Session` gets `key`, and `serve` gets `finish_hits`. `report` gets the exception of a failed start."""
+    """`Session` gets `key`. `report` gets the exception of a failed start. Only the servers of a keeper have an `ending`."""
     with _reporting(report):
         cls = load()
         classes.check(cls)
         databases.redirect_settings()  # The module of the class may have configured Django.
         databases.renew_connections()
+    shared_memory.leave_to_owners()
+    answer, teardown = Session.answer_pieces, classes.teardown_of(cls)
+    if ending:
+        ending.handle_signals()
+        answer, teardown = ending.interruptible(answer), teardown and ending.reported(teardown)
 
     def setup() -> None:
         with _reporting(report):
@@ -49,13 +55,13 @@ def serve_class(
 
     serve(
         open_page,
-        Session.answer_pieces,
+        answer,
         close_page,
         answer_broadcast,
         setup=setup,
-        teardown=classes.teardown_of(cls),
+        teardown=teardown,
         stream=True,
-        finish_hits=finish_hits,
+        finish_hits=ending is not None,
     )
 
 

@@ -39,9 +39,12 @@ _LARGE_VALUES = {
 }
 
 
-def pack_call(message: Message, args: tuple[Any, ...], kwargs: dict[str, Any], encoder: Encoder, may_pickle: bool) -> Packed:
+def pack_call(
+    message: Message, args: tuple[Any, ...], kwargs: dict[str, Any], encoder: Encoder, may_pickle: bool, is_elsewhere: bool = False
+) -> Packed:
+    """Servers that are elsewhere may belong to other people, so they get no key of a Manager."""
     if may_pickle and not (_SCALARS.issuperset(map(type, args)) and _SCALARS.issuperset(map(type, kwargs.values()))):
-        message["pickled"] = {"$": "pickle", "v": dump({"args": list(args), "kwargs": kwargs}, encoder)}
+        message["pickled"] = {"$": "pickle", "v": dump({"args": list(args), "kwargs": kwargs}, encoder, sends_keys=not is_elsewhere)}
     else:
         if args:
             message["args"] = [encoder.encode(argument) for argument in args]
@@ -56,10 +59,11 @@ def pack_result(reply: Message, value: object, refer: Refer, may_pickle: bool) -
     return pack(reply, encoder.buffers)
 
 
-def dump(value: object, encoder: Encoder) -> list[Any]:
+def dump(value: object, encoder: Encoder, sends_keys: bool = True) -> list[Any]:
     """Returns the parts of the pickle, ready for JSON. The encoder gets their buffers."""
     stream = _Stream(encoder)
     pickler = _Pickler(stream)
+    pickler.sends_keys = sends_keys
     try:
         pickler.dump(value)
     except (LimitError, _Refused):
@@ -134,6 +138,7 @@ class _Pickler(pickle.Pickler):
         self._on_trial = on_trial  # The ids of the objects whose cached properties this pickler only tries.
         self._reducers: dict[type, Callable[[_Pickler, Any], Any] | None] = {}
         self._is_plain = True  # Whether there was no object yet whose class may depend on the order of its arrays.
+        self.sends_keys = False  # Whether the proxy of a Manager takes the key of this Manager along.
         self.last: type | None = None  # Probably the cause of an error.
 
     def reducer_override(self, value: Any) -> Any:
@@ -158,6 +163,8 @@ class _Pickler(pickle.Pickler):
             return _Pickler._records
         if issubclass(kind, Iterator) and kind.__module__ in ("builtins", "itertools"):
             return _Pickler._refuse_lazy
+        if self.sends_keys and (proxy := imported("multiprocessing.managers", "BaseProxy")) and issubclass(kind, proxy):
+            return _Pickler._proxy
         packages = _packages_of_hooks(kind)
         if issubclass(kind, BaseException):
             return _Pickler._exception if packages <= {"builtins"} and not issubclass(kind, exception_parts.GROUP) else None
@@ -183,6 +190,13 @@ class _Pickler(pickle.Pickler):
             f"cannot send a value of the type {full_name(type(value))}: it has __del__, so its copy could free what is in use; "
             "send its data, or add its type to `handles`"
         )
+
+    def _proxy(self, proxy: Any) -> Any:
+        """A child of multiprocessing would have inherited the key."""
+        rebuild, arguments = proxy.__reduce__()[:2]
+        if rebuild is not imported("multiprocessing.managers", "RebuildProxy"):
+            return NotImplemented
+        return rebuild, (*arguments[:-1], {**arguments[-1], "authkey": bytes(proxy._authkey)})
 
     def _enum(self, member: enum.Enum) -> Any:
         return (_member, (type(member), member._name_)) if values.is_listed(member) else (type(member), (member._value_,))
@@ -318,17 +332,24 @@ def load(parts: list[Any], served: str | None = None) -> Any:
     except CannotReceive:
         raise
     except Exception as error:
+        if unpickler.has_proxy and (isinstance(error, OSError) or type(error).__name__ == "AuthenticationError"):
+            raise CannotReceive(
+                f"cannot receive the proxy of a Manager ({type(error).__name__}: {error}): the Manager must still run, and servers "
+                "behind address= do not get its key; use a pool without address, or return the data"
+            ) from error
         raise CannotReceive(f"cannot receive a value: {type(error).__name__}: {error}") from error
 
 
 class _Unpickler(pickle.Unpickler):
     parts: list[Any]
     served: str | None
+    has_proxy = False  # Whether the latest name is a part of a Manager's proxy.
 
     def persistent_load(self, index: int) -> Any:
         return self.parts[index]
 
     def find_class(self, module: str, name: str) -> Any:
+        self.has_proxy = module == "multiprocessing.managers"
         if module == _part.__module__ and name == _part.__name__:
             return self.parts.__getitem__
         if module == "__mp_main__":  # A child of multiprocessing has this name for the script.

@@ -68,6 +68,17 @@ equal((pool.state, pool.next_deadline()), (State.ENDING, None))
 pool.on(100, Event.UNWANTED)
 equal(pool.next_deadline(), 100 + life.END_SECONDS)
 
+# `teardown` has its grace, whenever it begins. Ctrl-C shortens that for good.
+pool = after(Event.WANTED, Event.SERVES, Event.UNWANTED)
+pool.grace_seconds = 60
+pool.on(5, Event.TEARS_DOWN)
+equal(pool.next_deadline(), 5 + 60 + life.CUT_SECONDS)
+check(pool, pool.on(7, Event.INTERRUPTED), State.ENDING, [Action.INTERRUPT])
+for event in Event.TEARS_DOWN, Event.INTERRUPTED, Event.UNWANTED:
+    check(pool, pool.on(8, event), State.ENDING, [])
+equal(pool.next_deadline(), 7 + life.INTERRUPT_SECONDS)
+equal(after(Event.WANTED, Event.SERVES, Event.TERMINATED, Event.TEARS_DOWN).next_deadline(), None)
+
 # In any order of events, one `zhit serve` runs at most, and the pool ends after its last user.
 for seed in range(3000):
     rng, pool, now, runs = random.Random(seed), Life(0), 0, False

@@ -1,0 +1,70 @@
+"""The moment at which a program closes its pools, and whether Ctrl-C is the reason."""
+
+from __future__ import annotations
+
+import atexit
+import os
+import signal
+import sys
+import threading
+from collections.abc import Callable
+
+
+class _Exit:
+    close_all: Callable[[bool], None] | None = None
+    pid = 0  # The process for which `prepare` has run.
+    thread: int | None = None  # The thread that has closed the pools.
+
+
+def prepare(close_all: Callable[[bool], None]) -> None:
+    """Call this before you join a pool. `close_all` gets whether Ctrl-C ends the program."""
+    if _Exit.thread not in (None, threading.get_ident()):
+        threading.Event().wait()  # This daemon thread ends with the program, and must not start the pool again.
+    if _Exit.pid != os.getpid():
+        _Exit.pid, _Exit.close_all = os.getpid(), close_all
+        if (multiprocessing := sys.modules.get("multiprocessing")) and multiprocessing.parent_process():
+            sys.modules["multiprocessing.util"].Finalize(None, _close_in_child, exitpriority=0)
+
+
+def _close() -> None:
+    if _Exit.close_all and _Exit.thread is None:
+        _Exit.thread = threading.get_ident()
+        is_interactive = hasattr(sys, "ps1")  # Then the last exception has not ended the program.
+        _Exit.close_all(not is_interactive and isinstance(getattr(sys, "last_value", None), KeyboardInterrupt))
+
+
+def _close_in_child() -> None:
+    """A forked child of multiprocessing runs no handlers of `atexit`. It waits for its threads only after this."""
+    if all(thread.daemon or thread is threading.current_thread() for thread in threading.enumerate()):
+        _close()
+
+
+class _Last:
+    """Other handlers of `atexit` may use a pool. CPython deletes the handlers after it has run them all, and so this object."""
+
+    _is_due = False
+
+    def __call__(self) -> None:
+        self._is_due = True
+        if sys.implementation.name != "cpython":
+            _close()
+
+    def __del__(self) -> None:
+        if self._is_due:
+            try:
+                _close()
+            except KeyboardInterrupt:  # The program ends anyway.
+                return
+
+
+def is_interrupted() -> bool:
+    """Returns whether this thread handles an exception that Ctrl-C has caused."""
+    error = sys.exc_info()[1]
+    if isinstance(error, KeyboardInterrupt) or (isinstance(error, SystemExit) and isinstance(error.__context__, KeyboardInterrupt)):
+        return True
+    # `asyncio.run` cancels its task instead, and counts the signals.
+    runner = getattr(getattr(signal.getsignal(signal.SIGINT), "func", None), "__self__", None)
+    return error is not None and bool(getattr(runner, "_interrupt_count", 0))
+
+
+atexit.register(_Last())

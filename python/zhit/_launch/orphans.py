@@ -1,0 +1,38 @@
+"""If this is the first process of a container, it inherits the keepers and the broker, and must collect their exit statuses."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import threading
+
+_WORDS = (b"from zhit import keeper; keeper.main()\0", b"\0serve\0--kept\0", b"\0broker\0--elected\0")  # In their command lines.
+
+_awaited: dict[int, object] = {}
+
+
+def reap_later() -> None:
+    """Gives each such child a thread that waits for it. The program's own children keep their statuses."""
+    if os.getpid() != 1:
+        return
+    with contextlib.suppress(OSError, RuntimeError):  # /proc is missing, or Python exits.
+        for pid in map(int, filter(str.isdecimal, os.listdir("/proc"))):
+            mark = object()
+            if _is_orphan_of_pool(pid) and _awaited.setdefault(pid, mark) is mark:
+                threading.Thread(target=_reap, args=(pid,), name="zhit reaper", daemon=True).start()
+
+
+def _is_orphan_of_pool(pid: int) -> bool:
+    with contextlib.suppress(OSError), open(f"/proc/{pid}/stat", "rb") as status, open(f"/proc/{pid}/cmdline", "rb") as command:
+        _, parent, _, session = status.read().rpartition(b")")[2].split()[:4]
+        words = command.read()
+        is_starter = int(session) == pid and _WORDS[0] in words  # `Seat` waits for the first process of a keeper.
+        return int(parent) == 1 and not is_starter and any(word in words for word in _WORDS)
+    return False
+
+
+def _reap(pid: int) -> None:
+    with contextlib.suppress(ChildProcessError):  # The program reaps all its children, as gunicorn does.
+        os.waitpid(pid, 0)
+    del _awaited[pid]
+    reap_later()  # The children of this process are orphans now.

@@ -1,0 +1,28 @@
+"""Prevents servers that start servers without end. A server starts no pool, and its child programs start only pools of other classes."""
+
+from __future__ import annotations
+
+import os
+
+from zhit import server
+
+_CLASSES = "ZHIT_SERVED_CLASSES"  # The classes of all servers above this process, one a line.
+
+# zhit sets LISTEN_PID, unless a wrapper is in between. A fork keeps this value, and another program does not.
+_is_server = "ZHIT_PROCESS" in os.environ and os.environ.get("LISTEN_PID") == str(os.getpid())
+
+
+def note_server(name: str) -> None:
+    global _is_server
+    _is_server = True
+    os.environ[_CLASSES] = "\n".join([*os.environ.get(_CLASSES, "").splitlines(), name])
+
+
+def forbids(name: str) -> bool:
+    """Returns whether this process must not start a pool of this class."""
+    if _is_server:
+        return True
+    if _CLASSES in os.environ:
+        return name in os.environ[_CLASSES].splitlines()
+    # The server of `zhit serve` removes the last of these variables when it begins to serve.
+    return "ZHIT_PROCESS" in os.environ and "ZHIT_POOL" in os.environ and (bool(server._servers) or "ZHIT_SERVER_SOCKET" in os.environ)

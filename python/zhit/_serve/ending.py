@@ -1,0 +1,64 @@
+"""The end of a server that belongs to a keeper: its signals, and its reports about `teardown`."""
+
+from __future__ import annotations
+
+import signal
+from collections.abc import Callable
+from typing import Literal, TypeVar
+
+from zhit import server
+
+A = TypeVar("A")
+B = TypeVar("B")
+R = TypeVar("R")
+
+INTERRUPTED = 130  # The code of a call that Ctrl-C has ended, as in a shell.
+
+
+class _Sigterm(server._Sigterm):
+    """A service manager and `zhit serve` both send SIGTERM, and the second signal must not cut `teardown` short."""
+
+    def __call__(self, *arguments: object) -> None:
+        if self._first_at is None:
+            super().__call__(*arguments)
+
+
+class Ending:
+    """The keeper sends SIGINT if Ctrl-C has ended the last user. That interrupts only a call, so `close` and `teardown` still run."""
+
+    def __init__(self, report: Callable[[Literal["begins", "ends"]], None]) -> None:
+        self._report = report
+        self._has_interrupted = False
+
+    def handle_signals(self) -> None:
+        """Leaves alone the handlers that the class has installed."""
+        _Sigterm.install()
+        if signal.getsignal(signal.SIGINT) is signal.default_int_handler:
+            signal.signal(signal.SIGINT, self._on_sigint)
+
+    def _on_sigint(self, *_: object) -> None:
+        connection = server.thread.connection
+        if not server._servers or (connection and connection.is_answering):  # A forked child has no servers.
+            self._has_interrupted = True
+            raise KeyboardInterrupt
+
+    def interruptible(self, answer: Callable[[A, B], R]) -> Callable[[A, B], R]:
+        def answer_or_fail(session: A, request: B) -> R:
+            try:
+                return answer(session, request)
+            except KeyboardInterrupt:
+                if not self._has_interrupted:
+                    raise
+                raise server.Failed(INTERRUPTED, "the call was interrupted by SIGINT") from None
+
+        return answer_or_fail
+
+    def reported(self, teardown: Callable[[], object]) -> Callable[[], object]:
+        def run() -> None:
+            self._report("begins")
+            try:
+                teardown()
+            finally:
+                self._report("ends")
+
+        return run

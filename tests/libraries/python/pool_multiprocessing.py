@@ -1,0 +1,81 @@
+"""What users bring from multiprocessing works, or says why not."""
+
+# needs: python3
+
+import subprocess
+import sys
+
+from pools import User, prepare, wait_for_end
+from support import PATIENCE, Site, equal, eventually
+
+WORK = """
+import os, subprocess, sys
+from multiprocessing.shared_memory import SharedMemory
+
+class Work:
+    @classmethod
+    def setup(cls, queue=None):
+        if queue is not None:
+            queue.put("set up")
+    def put(self, queues):
+        queues[0].put("called")
+    def read(self, block):
+        return (SharedMemory(block) if isinstance(block, str) else block).buf[0], os.getpid()
+    def has_tracker(self):
+        return sys.modules["multiprocessing.resource_tracker"]._resource_tracker._fd is not None
+    def run_child(self, target):
+        code = f"import zhit; print(zhit.Pool({target!r}).call('run', '6 * 7'))"
+        return subprocess.run([sys.executable, "-c", code], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True).stdout
+"""
+
+FIRST_PROCESS = """
+import os, time, zhit
+
+for _ in range(2):
+    with zhit.Pool("probe:Probe") as pool:
+        pool.call("pool")
+while [name for name in os.listdir("/proc") if name.isdecimal()] != ["1"]:
+    for name in filter(str.isdecimal, os.listdir("/proc")):
+        try:
+            if b"--elected" in open(f"/proc/{name}/cmdline", "rb").read():
+                os.kill(int(name), 9)
+        except OSError:
+            pass
+    time.sleep(0.01)
+"""
+
+with Site() as site:
+    prepare(site)
+    site.write("work.py", WORK)
+    user = User(site, "'work:Work'")
+
+    # A block outlives the servers that have used it.
+    user("(block := __import__('work').SharedMemory(create=True, size=1)).buf.__setitem__(0, 7)")
+    for block in "block", "block.name":
+        answer = user(f"pool.call('read', {block})")
+        assert isinstance(answer, tuple), answer
+        value, server = answer
+        equal((value, user("pool.call('has_tracker')")), (7, False))
+        user("pool.close()")
+        wait_for_end(server)
+    equal(user("block.unlink()"), None)
+
+    # A child program can have a pool, but not of the class that runs it.
+    equal(user("pool.call('run_child', 'probe:Probe')"), "42\n")
+    assert "in a child program of its own servers" in user("pool.call('run_child', 'work:Work')")
+
+    # The proxy of a Manager works in calls and in setup_args. Servers behind an address do not get its key.
+    user("(queue := (manager := __import__('multiprocessing').Manager()).Queue()) and None")
+    equal(user("pool.call('put', [queue]) or queue.get()"), "called")
+    equal(user("zhit.Pool('work:Work', setup_args=(queue,)).start() or queue.get()"), "set up")
+    site.start("zhit", "serve", "--listen", "work.sock", "--", sys.executable, "-m", "zhit.host", "work:Work", "--pickle", log="serve")
+    eventually("zhit listens", (site.folder / "work.sock").exists)
+    refusal = user("zhit.Pool('work:Work', address='work.sock', pickle=True).call('put', [queue])")
+    assert "proxy of a Manager" in refusal and "address=" in refusal, refusal
+    user("manager.shutdown()")
+
+    # The first process of a container collects the keepers and the broker.
+    BOX = ["unshare", "--user", "--map-current-user", "--pid", "--fork", "--kill-child", "--mount-proc"]
+    if subprocess.run(["sh", "-c", '"$@" true', "sh", *BOX], capture_output=True, check=False).returncode == 0:
+        site.env["ZHIT_RUNTIME_DIR"] = str(site.folder / "box")
+        equal(site.start(*BOX, sys.executable, "-c", FIRST_PROCESS, log="box").wait(PATIENCE), 0)
