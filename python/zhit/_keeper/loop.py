@@ -24,7 +24,6 @@ from zhit._keeper.peers import DOOR, DOOR_OF_SERVERS, PIECE_BYTES, Peer, is_list
 from zhit._keeper.protocol import FailedStart, FromServer, FromUser, Join, Plan, Serves, ToServer, ToUser
 from zhit._keeper.service import Output, Service
 from zhit._keeper.sharing import Basis
-from zhit._keeper.warning import warn
 
 CHECK_SECONDS = 0.5  # How often the keeper looks whether `zhit serve` has exited, if no event tells it.
 SEND_SECONDS = 5  # A peer reads a line of the keeper within this time.
@@ -140,14 +139,10 @@ class Keeper:
                 {Action.STOP: self._service.stop, Action.CUT: self._service.cut, Action.KILL: self._service.process.kill}[action]()
 
     def _warn_of_cut(self) -> None:
-        if self._life.is_interrupted:
-            self._warn_of_servers(f"still run {INTERRUPT_SECONDS} s after Ctrl-C, and are killed before they finish their teardown")
-        else:
-            self._warn_of_servers(f"still run {END_SECONDS} s after their last user, and are killed before they finish their teardown")
-
-    def _warn_of_servers(self, text: str) -> None:
         if self._basis and self._serves:
-            self._output.warn(f"the servers of {self._basis.plan['recipe']['name']} {text}")
+            moment = f"{INTERRUPT_SECONDS} s after Ctrl-C" if self._life.is_interrupted else f"{END_SECONDS} s after their last user"
+            name = self._basis.plan["recipe"]["name"]
+            self._output.warn(f"the servers of {name} still run {moment}, and are killed; their calls or teardown have not finished")
 
     def _start(self) -> None:
         assert self._basis
@@ -253,7 +248,7 @@ class Keeper:
         elif self._basis.add_read(line["read"]) and self._serving():
             texts = (user.plan and self._basis.late_warning(user.plan, line["read"]) for user in self._users)
             if text := next(filter(None, texts), None):
-                warn(text, lambda warning: self._output.say(warning.removeprefix("zhit: ").rstrip()))
+                self._output.warn(text)
 
     # Users
 
