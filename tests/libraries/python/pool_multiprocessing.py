@@ -20,7 +20,8 @@ class Work:
     def put(self, queues):
         queues[0].put("called")
     def read(self, block):
-        return (SharedMemory(block) if isinstance(block, str) else block).buf[0], os.getpid()
+        block = SharedMemory(block) if isinstance(block, str) else block
+        return block.buf[0], os.getpid()
     def has_tracker(self):
         return sys.modules["multiprocessing.resource_tracker"]._resource_tracker._fd is not None
     def run_child(self, target):
