@@ -6,7 +6,6 @@ mod private;
 use std::io;
 use std::sync::Arc;
 
-use signal_hook::consts::SIGTERM;
 use tracing::info;
 
 pub use self::options::ServeOptions;
@@ -85,10 +84,8 @@ fn follow_keeper(options: &ServeOptions, stop: &Arc<Stop>) -> io::Result<String>
     let stop = Arc::clone(stop);
     signals::spawn("keeper", move || {
         let _ = io::copy(&mut io::stdin(), &mut io::sink());
-        // After a signal, this would count as the second one.
-        if stop.stage() == 0 {
-            stop.raise(SIGTERM);
-        }
+        // A service manager sends SIGTERM to the keeper and to this process, in any order.
+        stop.finish();
     })?;
     let (hit, cluster) = (&options.listen.hit, &options.worker.place.cluster);
     let [wait, timeout] = [hit.wait, hit.timeout].map(|limit| limit.unwrap_or_default().as_secs_f64());

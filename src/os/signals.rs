@@ -95,6 +95,8 @@ pub struct Stop(Mutex<Requests>);
 struct Requests {
     stage: u8,
     signal: i32,
+    /// Whether the stage is 1 without a signal.
+    expects_sigterm: bool,
     shares_terminal: bool,
     has_reload_request: bool,
     wakers: Vec<Waker>,
@@ -144,11 +146,23 @@ impl Stop {
     /// Goes to the next stage, as if this signal had arrived.
     pub fn raise(&self, signal: i32) {
         let mut requests = self.requests();
+        if std::mem::take(&mut requests.expects_sigterm) && signal == SIGTERM {
+            return;
+        }
         if requests.stage == 0 {
             requests.signal = signal;
         }
         requests.stage = (requests.stage + 1).min(2);
         requests.wake();
+    }
+
+    /// Asks the role to finish, as the first SIGTERM does. If that signal arrives before or after this, both count as one request.
+    pub fn finish(&self) {
+        let mut requests = self.requests();
+        if requests.stage == 0 {
+            (requests.stage, requests.signal, requests.expects_sigterm) = (1, SIGTERM, true);
+            requests.wake();
+        }
     }
 
     /// Asks the role to read its layout again.
