@@ -26,10 +26,10 @@ def serve_class(
         databases.redirect_settings()  # The module of the class may have configured Django.
         databases.renew_connections()
     shared_memory.leave_to_owners()
-    answer, teardown = Session.answer_pieces, classes.teardown_of(cls)
+    teardown = classes.teardown_of(cls)
     if ending:
         ending.handle_signals()
-        answer, teardown = ending.interruptible(answer), teardown and ending.reported(teardown)
+        teardown = teardown and ending.reported(teardown)
 
     def setup() -> None:
         with _reporting(report):
@@ -55,7 +55,7 @@ def serve_class(
 
     serve(
         open_page,
-        answer,
+        ending.interruptible(Session.answer_pieces) if ending else Session.answer_pieces,
         close_page,
         answer_broadcast,
         setup=setup,
