@@ -192,7 +192,9 @@ impl Slot {
             // If the broker has missed the end of the last Hit, it asks.
             self.report_end_at = None;
         }
-        self.open_hit(key)
+        let hit = self.open_hit(key)?;
+        hit.on_connection_came();
+        Some(hit)
     }
 
     /// Why the last Hit has ended, for people; empty: its client has closed it, or has exited.

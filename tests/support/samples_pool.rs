@@ -308,6 +308,7 @@ fn mesh() -> Vec<Sample> {
             Message::Want(Want {
                 pool: cad(),
                 waits: true,
+                waited_ms: 1500,
             }),
         ),
         sample("ROOM", Message::Room(Room { pool: cad(), slots: 2 })),

@@ -2,12 +2,14 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use super::Action;
 use crate::protocol::Moment;
 use crate::protocol::limits::{HINTS_MAX, WANTED_HOSTS_MAX};
 use crate::protocol::mesh::{News, PoolNews, Want};
 use crate::protocol::message::{Hint, Message};
+use crate::protocol::time::milliseconds;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct OtherHosts {
@@ -17,9 +19,14 @@ pub(super) struct OtherHosts {
     wanted: BTreeMap<String, BTreeSet<String>>,
 }
 
-fn want_message(host: &str, pool: &str, waits: bool) -> Action {
-    let pool = pool.to_owned();
-    Action::SendToHost(host.to_owned(), Message::Want(Want { pool, waits }))
+/// WANT for this host. `waited`: the time of the first client; `None`: no client waits.
+fn want_message(host: &str, pool: &str, waited: Option<Duration>) -> Action {
+    let want = Want {
+        pool: pool.to_owned(),
+        waits: waited.is_some(),
+        waited_ms: waited.map_or(0, milliseconds),
+    };
+    Action::SendToHost(host.to_owned(), Message::Want(want))
 }
 
 impl OtherHosts {
@@ -73,8 +80,8 @@ impl OtherHosts {
         self.wanted.get(pool).is_some_and(|hosts| hosts.contains(host))
     }
 
-    /// Clients wait for this pool. Sends WANT to the hosts that serve it, unless they have got it in this interval.
-    pub(super) fn want(&mut self, now: Moment, pool: &str, out: &mut Vec<Action>) {
+    /// Clients wait for this pool, the first one for so long. Sends WANT to the hosts that serve it, unless they have got it in this interval.
+    pub(super) fn want(&mut self, now: Moment, pool: &str, waited: Duration, out: &mut Vec<Action>) {
         let places = WANTED_HOSTS_MAX - self.wanted.get(pool).map_or(0, BTreeSet::len);
         if places == 0 {
             return;
@@ -89,13 +96,13 @@ impl OtherHosts {
         };
         let (before, from_first) = new.split_at(first);
         let chosen: Vec<String> = from_first.iter().chain(before).take(places).copied().cloned().collect();
-        out.extend(chosen.iter().map(|host| want_message(host, pool, true)));
+        out.extend(chosen.iter().map(|host| want_message(host, pool, Some(waited))));
         self.wanted.entry(pool.to_owned()).or_default().extend(chosen);
     }
 
     /// A host has so many more `idle` slots than clients wait here. Tells it so, and remembers the slots for the next clients.
     pub(super) fn stop_wanting(&mut self, host: &str, pool: &str, idle: u32, out: &mut Vec<Action>) {
-        out.push(want_message(host, pool, false));
+        out.push(want_message(host, pool, None));
         if let Some(hosts) = self.wanted.get_mut(pool) {
             hosts.remove(host);
         }

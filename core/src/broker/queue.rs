@@ -232,6 +232,7 @@ impl Queue {
             std::mem::swap(&mut pending.open.owner, &mut old.open.owner);
             std::mem::swap(&mut pending.open.host, &mut old.open.host);
             pending.open.listener = old.open.listener;
+            pending.open.queue |= old.open.queue;
             pending.open.was_queued |= old.open.was_queued;
             *old = pending;
         }
@@ -299,6 +300,12 @@ impl Queue {
             !is_wanted
         });
         taken
+    }
+
+    /// How long the client of a pool has waited whose turn it is.
+    pub(super) fn next_has_waited(&self, now: Moment, pool: &str) -> Option<Duration> {
+        let (_, (since, _), _) = self.pools.get(pool)?.order.first()?;
+        Some(now.since(*since))
     }
 
     /// The next client of a pool that would use another host.

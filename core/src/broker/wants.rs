@@ -1,6 +1,9 @@
 //! The brokers whose clients wait for a pool of this host. Each idle slot is promised to one of them at once, with ROOM (rule Q1).
 //!
 //! A promise reserves nothing. It only keeps the broker from naming the slot twice while a client is on its way.
+//!
+//! A full host has no idle slots. If the clients of another host *lag* far behind its own, it invites them into its queue instead, one at a
+//! time, where the hosts take turns (rule Q2).
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -20,6 +23,8 @@ struct Wanted {
     brokers: VecDeque<Entry>,
     /// One for each promised slot, the oldest first.
     promises: VecDeque<Entry>,
+    /// The brokers whose clients have lagged at their last WANT. The first one gets the next invitation.
+    lagging: VecDeque<Peer>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -31,9 +36,17 @@ impl Wants {
         self.0.get(pool).is_some_and(|wanted| !wanted.brokers.is_empty())
     }
 
-    /// Handles WANT for a pool that this host has.
-    pub(super) fn set(&mut self, shared: &Shared, from: Peer, want: &Want) {
-        let Wanted { brokers, promises } = self.0.entry(want.pool.clone()).or_default();
+    /// Handles WANT for a pool that this host has. `lags`: whether the sender's clients lag.
+    pub(super) fn set(&mut self, shared: &Shared, from: Peer, want: &Want, lags: bool) {
+        let Wanted {
+            brokers,
+            promises,
+            lagging,
+        } = self.0.entry(want.pool.clone()).or_default();
+        lagging.retain(|broker| *broker != from);
+        if lags && lagging.len() < WANTING_HOSTS_MAX {
+            lagging.push_front(from);
+        }
         // The other broker repeats WANT each interval.
         let until = shared.now + shared.config.interval * 3 / 2;
         if !want.waits {
@@ -55,7 +68,7 @@ impl Wants {
 
     /// Divides the idle slots of a pool that are not promised yet among the brokers that want them.
     pub(super) fn promise(&mut self, shared: &mut Shared, pool: &str) {
-        let Some(Wanted { brokers, promises }) = self.0.get_mut(pool).filter(|_| !is_off(Rule::UntoldRoom)) else {
+        let Some(Wanted { brokers, promises, .. }) = self.0.get_mut(pool).filter(|_| !is_off(Rule::UntoldRoom)) else {
             return;
         };
         let (now, config) = (shared.now, &shared.config);
@@ -73,6 +86,28 @@ impl Wants {
             promises.extend(std::iter::repeat_n((broker, until), slots));
             let (pool, slots) = (pool.to_owned(), slots as u32);
             shared.send(broker, Message::Room(Room { pool, slots }));
+        }
+    }
+
+    /// Invites one client of a host that lags.
+    pub(super) fn invite(&mut self, shared: &mut Shared, pool: &str) {
+        let Some(Wanted { brokers, lagging, .. }) = self.0.get_mut(pool) else {
+            return;
+        };
+        let still_wants = |next: &Peer| {
+            brokers
+                .iter()
+                .any(|(broker, until)| broker == next && shared.now < *until)
+        };
+        if let Some(next) = std::iter::from_fn(|| lagging.pop_front()).find(still_wants) {
+            lagging.push_back(next);
+            shared.send(
+                next,
+                Message::Room(Room {
+                    pool: pool.to_owned(),
+                    slots: 1,
+                }),
+            );
         }
     }
 

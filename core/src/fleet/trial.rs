@@ -33,6 +33,8 @@ pub(super) struct Trial {
     lost: u32,
     /// Whether an earlier version was refused, and none has passed its trial since.
     follows_refusal: bool,
+    /// Whether the last version has got all Hits, and has only failed or lost them.
+    follows_failure: bool,
     /// Whether no older server is left.
     pub(super) is_alone: bool,
 }
@@ -42,6 +44,8 @@ impl Trial {
     pub(super) fn after(last: Option<Self>) -> Self {
         Self {
             follows_refusal: last.is_some_and(Self::has_refusal),
+            follows_failure: last
+                .is_some_and(|last| last.follows_failure || (last.is_alone && last.lost.max(last.failed) > 0)),
             ..Self::default()
         }
     }
@@ -93,6 +97,9 @@ impl Trial {
             _ => count(pages.into(), "page"),
         };
         let what = match (self.lost, self.failed) {
+            (0, 0) if self.follows_failure => {
+                return Some("the last version has served no page, and the new one has not served one yet".to_owned());
+            }
             (0, 0) => return None,
             (0, failed) => format!("failed {}", pages(failed)),
             (lost, 0) => format!("lost {}", pages(lost)),

@@ -285,6 +285,13 @@ pub const OFFER_MAX: Duration = Duration::from_secs(1);
 /// broker repairs what a lost message has caused.
 pub const HOLD_MAX: Duration = OFFER_MAX;
 
+/// A leased slot waits so long for the connection of a page. Then it serves others, and the page asks again when its listener goes on.
+pub const PASSED_WITHIN: Duration = Duration::from_millis(500);
+
+/// A client goes to the queue of another host if it has waited longer than the next client there, by this part of an interval. Smaller
+/// differences are not worth a page that runs on another host.
+pub const LEADS_PER_INTERVAL: u32 = 4;
+
 /// A broker waits this part of an interval for the answer to RECALL. The listener may be stopped or dead.
 pub const RECALLS_PER_INTERVAL: u32 = 20;
 

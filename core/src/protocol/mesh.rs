@@ -65,9 +65,12 @@ pub struct Want {
     /// Whether clients wait. False answers a ROOM that has found too few of them.
     #[n(1)]
     pub waits: bool,
+    /// How long the first of these clients has waited, in milliseconds.
+    #[n(2)]
+    pub waited_ms: u32,
 }
 
-/// ROOM: the sender has idle slots for the receiver's clients.
+/// ROOM: the sender has idle slots for the receiver's clients, or a turn in its queue.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Room {
     /// The pool.

@@ -99,11 +99,14 @@ impl World {
     pub(super) fn turn_session(&mut self, client: usize, message: Option<(Node, Message)>) -> Verdict {
         let (now, mut out) = (self.now, Vec::new());
         if let Some((from, Message::Placement(placement))) = &message
-            && placement.refusal.is_some()
             && *from != Node::Broker(self.clients[client].user.host)
         {
-            self.judge.on_slot_missed(now, self.ticket(client));
-            self.note(client, "refusals of the other host");
+            if placement.refusal.is_some() {
+                self.judge.on_slot_missed(now, self.ticket(client));
+                self.note(client, "refusals of the other host");
+            } else if placement.ahead.is_some() {
+                self.judge.on_queued_elsewhere(now, self.ticket(client));
+            }
         }
         let Client { user, session, .. } = &mut self.clients[client];
         let (user, Some(session)) = (*user, session) else {

@@ -42,6 +42,8 @@ pub(super) struct Judge {
     debts: VecDeque<Debt>,
     /// When each client has last found its slot taken.
     missed_at: BTreeMap<Ticket, Moment>,
+    /// The clients that wait in the queue of the other host, although their own one has slots. They take turns there.
+    invited: BTreeSet<Ticket>,
 }
 
 impl Judge {
@@ -56,6 +58,7 @@ impl Judge {
             missed_turns: [0; 2],
             debts: VecDeque::new(),
             missed_at: BTreeMap::new(),
+            invited: BTreeSet::new(),
         }
     }
 
@@ -85,12 +88,17 @@ impl Judge {
                 overtaker: client,
             });
         };
-        for earlier in self.waiting[host].range(..(client.0.before(bound), 0)) {
+        let earlier = self.waiting[host].range(..(client.0.before(bound), 0));
+        for earlier in earlier.filter(|earlier| !self.invited.contains(earlier)) {
             owe(host, earlier, IN_ORDER);
         }
         self.missed_turns[host] = 0;
         let first = self.waiting[other].first();
-        if let Some(first) = first.filter(|(since, _)| self.has_one_queue && now.since(*since) > bound) {
+        let shares_queue = |first: &&Ticket| self.has_one_queue || self.invited.contains(first);
+        if let Some(first) = first
+            .filter(shares_queue)
+            .filter(|(since, _)| now.since(*since) > bound)
+        {
             self.missed_turns[other] += 1;
             // Two leases can arrive in the wrong order.
             if self.missed_turns[other] > 2 {
@@ -104,6 +112,14 @@ impl Judge {
     /// slots at this time pass the client, but no others.
     pub(super) fn on_slot_missed(&mut self, now: Moment, client: Ticket) {
         self.missed_at.insert(client, now);
+        self.invited.remove(&client);
+    }
+
+    /// The other host has put this client into its queue.
+    pub(super) fn on_queued_elsewhere(&mut self, now: Moment, client: Ticket) {
+        if !self.has_one_queue && self.invited.insert(client) {
+            self.missed_at.insert(client, now);
+        }
     }
 
     /// A slot is idle from this time on; `None`: it is busy or frozen.

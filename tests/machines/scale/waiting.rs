@@ -92,7 +92,11 @@ impl Bench {
     fn all_hosts_want(&mut self) {
         for other in 1..self.hosts {
             let (pool, from) = (POOL.to_owned(), (peer(other as u64).public(), None));
-            let want = Message::Want(Want { pool, waits: true });
+            let want = Message::Want(Want {
+                pool,
+                waits: true,
+                waited_ms: 0,
+            });
             self.machine.on_public_message(self.now, from, want, &mut self.out);
         }
     }

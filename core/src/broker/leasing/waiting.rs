@@ -1,10 +1,13 @@
 //! Decides who gets the next slot (rules Q1 and Q2): a client in the queue, a page that a listener holds, or a client of another host.
 
+use std::time::Duration;
+
 use super::{Leasing, ttl_of};
 use crate::broker::Shared;
 use crate::broker::ended_hits::Outcome;
 use crate::broker::queue::PendingOpen;
-use crate::protocol::limits::WAITING_PER_BROKER_MAX;
+use crate::protocol::ids::Side;
+use crate::protocol::limits::{LEADS_PER_INTERVAL, WAITING_PER_BROKER_MAX};
 use crate::protocol::mesh::{PoolNews, Room, Want};
 use crate::protocol::message::{Hint, Message, Open, Placement, RefusalReason, Released};
 use crate::protocol::mutation::{Rule, is_off};
@@ -33,7 +36,8 @@ impl Leasing {
         }
         let reason = if self.queue.len() >= WAITING_PER_BROKER_MAX {
             RefusalReason::QueueFull
-        } else if open.queue {
+        } else if open.queue || (open.was_queued && self.lags(shared, &open.pool, open.waited_ms)) {
+            let open = Open { queue: true, ..open };
             self.queue.enqueue(PendingOpen::new(shared.now, from, &open), false);
             return self.on_queued(shared, open.hit);
         } else if shared.registry.count(&open.pool).0 == 0 {
@@ -42,6 +46,15 @@ impl Leasing {
             RefusalReason::Busy
         };
         shared.refuse(from, &open, reason);
+    }
+
+    /// Whether a client that has waited so long in another queue lags far behind the next one here.
+    fn lags(&self, shared: &Shared, pool: &str, waited_ms: u32) -> bool {
+        let (next, lead) = (
+            self.queue.next_has_waited(shared.now, pool),
+            shared.config.interval / LEADS_PER_INTERVAL,
+        );
+        next.is_some_and(|next| Duration::from_millis(waited_ms.into()) > next + lead)
     }
 
     /// Finds another slot for a Hit that has never begun (rule O3). Its client keeps its place in the queue.
@@ -94,7 +107,9 @@ impl Leasing {
         };
         shared.send(pending.client, Message::Placement(placement));
         if pending.open.moves {
-            shared.other_hosts.want(shared.now, pool, &mut shared.actions);
+            shared
+                .other_hosts
+                .want(shared.now, pool, pending.waited(shared.now), &mut shared.actions);
         }
     }
 
@@ -123,6 +138,9 @@ impl Leasing {
             };
             let pending = PendingOpen::new(shared.now, queued.client, &open).with_ticket_of(&queued);
             self.lease(shared, slot, pending, open);
+            if queued.client.side() != Side::Local && self.queue.has(pool) {
+                self.wants.invite(shared, pool);
+            }
         }
         for (slot, (_, hit)) in self.unconfirmed_ends.extract_if(.., |_, (of, _)| of == pool) {
             shared.send(slot, Message::Released(Released { hit }));
@@ -151,7 +169,11 @@ impl Leasing {
     /// Handles WANT of another host's broker.
     pub(in crate::broker) fn on_want(&mut self, shared: &mut Shared, from: Peer, want: &Want) {
         if shared.registry.count(&want.pool).0 > 0 && !shared.registry.hides(&want.pool, from) {
-            self.wants.set(shared, from, want);
+            let lags = self.lags(shared, &want.pool, want.waited_ms);
+            self.wants.set(shared, from, want, lags);
+            if lags {
+                self.wants.invite(shared, &want.pool);
+            }
             self.on_room(shared, &want.pool, 0);
         }
     }
@@ -184,8 +206,10 @@ impl Leasing {
 
     /// Asks other hosts for their idle slots, if a waiting client would use them.
     fn want(&self, shared: &mut Shared, pool: &str) {
-        if self.queue.first_mover(pool).is_some() {
-            shared.other_hosts.want(shared.now, pool, &mut shared.actions);
+        if let Some(first) = self.queue.first_mover(pool) {
+            shared
+                .other_hosts
+                .want(shared.now, pool, first.waited(shared.now), &mut shared.actions);
         }
     }
 

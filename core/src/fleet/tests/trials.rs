@@ -222,4 +222,6 @@ fn one_hit_for_each_process_holds_also_while_a_version_is_refused() {
     bench.starts(30_002);
     assert!(bench.page(30_002, CRASHES) > 3);
     assert!(bench.trouble().contains("lost 4 pages and served none, and no old"));
+    bench.renews(40_000, with_max_hits(1));
+    assert!(bench.trouble().starts_with("the last version has served no page"));
 }

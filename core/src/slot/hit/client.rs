@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{Hit, Phase, Resume};
-use crate::protocol::limits::{CALLER_BYTES_MAX, REPEATABLE_BYTES_MAX, WINDOW_BYTES};
+use crate::protocol::limits::{CALLER_BYTES_MAX, PASSED_WITHIN, REPEATABLE_BYTES_MAX, WINDOW_BYTES};
 use crate::protocol::message::{Close, CloseReason, ClosedReason, Data, KeepAlive, Left, Occupied, Open, Reattach};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::stream::{Receiver, Sender, Violation};
@@ -22,6 +22,8 @@ pub(super) struct Client {
     pub(super) route: Option<Peer>,
     last_message_at: Moment,
     has_left: bool,
+    /// Whether its listener has passed its connection, which may still wait for the server.
+    has_come: bool,
 }
 
 impl Client {
@@ -30,6 +32,7 @@ impl Client {
             route: None,
             last_message_at: now,
             has_left: false,
+            has_come: false,
         }
     }
 }
@@ -235,6 +238,11 @@ impl Hit {
         self.replies = Sender::new(self.opened.first_seq, 0);
     }
 
+    /// The client's connection has arrived at the slot.
+    pub(in crate::slot) const fn on_connection_came(&mut self) {
+        self.client.has_come = true;
+    }
+
     /// A listener has passed the client's connection to this thread. From now on, the client uses only
     /// [`Peer::SAME_THREAD`]. After an offer, and from listeners of earlier releases, label and origin come only here.
     pub fn on_client_passed(&mut self, label: &str, origin: &str, waited_ms: u32) {
@@ -322,7 +330,17 @@ impl Hit {
     /// When the Hit ends unless its holder sends something, or its client, if there is no holder.
     fn expires_at(&self) -> Option<Moment> {
         let client = Some(self.client.last_message_at).filter(|_| !self.has_holder());
-        Some(client.or(self.holder_heard_at)? + self.ttl())
+        Some(client.or(self.holder_heard_at)? + self.silence_max())
+    }
+
+    /// How long the client or holder may be silent. A listener passes its page at once, unless it is stopped. It has more pages in the
+    /// queue then, and each of them would keep a slot for the ttl.
+    fn silence_max(&self) -> Duration {
+        if self.awaits_connection && !self.client.has_come && self.lease.listener != 0 {
+            PASSED_WITHIN
+        } else {
+            self.ttl()
+        }
     }
 
     /// Ends the Hit if its client or holder has been silent for the ttl.
@@ -333,7 +351,10 @@ impl Hit {
             } else {
                 ("client", ClosedReason::ClientSilent)
             };
-            let note = format!("its {who} was silent for its ttl of {:?}", self.ttl());
+            let note = match self.silence_max() {
+                ttl if ttl == self.ttl() => format!("its {who} was silent for its ttl of {ttl:?}"),
+                within => format!("its listener has not passed the page within {within:?}"),
+            };
             self.end(reason, note, out);
         }
     }

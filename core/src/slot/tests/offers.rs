@@ -51,3 +51,21 @@ fn the_broker_learns_of_a_long_page_and_of_one_that_is_in_its_way() {
         );
     }
 }
+
+#[test]
+fn a_slot_does_not_wait_long_for_the_page_of_a_stopped_listener() {
+    for is_passed in [false, true] {
+        let mut bench = Bench::registered();
+        bench.receive(Message::Open(Open {
+            tell: true,
+            listener: 7,
+            ..lease(1)
+        }));
+        if is_passed {
+            // Its server may still be starting.
+            bench.slot.on_client_came(bench.now, key(1), false, &mut bench.out);
+        }
+        bench.pass(crate::protocol::limits::PASSED_WITHIN);
+        assert_eq!(bench.done().contains(&"CLOSED (ClientSilent)".to_owned()), !is_passed);
+    }
+}

@@ -58,7 +58,14 @@ impl Bench {
     }
 
     fn want(&mut self, host: &str, waits: bool) {
-        let (from, want) = ((peer(host).public(), None), Message::Want(Want { pool: pool(), waits }));
+        let (from, want) = (
+            (peer(host).public(), None),
+            Message::Want(Want {
+                pool: pool(),
+                waits,
+                waited_ms: 2000,
+            }),
+        );
         self.machine.on_public_message(self.now, from, want, &mut self.out);
     }
 
@@ -219,4 +226,35 @@ fn each_idle_slot_is_promised_once_and_the_hosts_take_turns() {
     assert_eq!(bench.turns(), ["room 1 for gamma"]);
     bench.advance(INTERVAL / PROMISES_PER_INTERVAL);
     assert_eq!(bench.turns(), ["room 2 for gamma"], "no client has come");
+}
+
+#[test]
+fn a_host_whose_clients_lag_gets_turns_in_the_queue_of_a_full_one() {
+    let mut bench = Bench::new();
+    bench.open("client", open(1, 1));
+    bench.open("client", open(2, 1));
+    bench.register("slot", 1, Some(key(9)));
+    bench.out.clear();
+    bench.want("beta", true);
+    assert_eq!(bench.turns(), ["room 1 for beta"]);
+    for (hit, waited_ms) in [(3, 100), (4, 2000)] {
+        let open = Open {
+            queue: false,
+            was_queued: true,
+            waited_ms,
+            host: "beta".to_owned(),
+            ..open(hit, 1)
+        };
+        let from = (peer("guest").public(), None);
+        bench
+            .machine
+            .on_public_message(bench.now, from, Message::Open(open), &mut bench.out);
+    }
+    assert!(
+        bench.machine.leasing.queue.get(key(3)).is_none(),
+        "it has hardly waited"
+    );
+    bench.out.clear();
+    bench.register("slot2", 2, None);
+    assert_eq!(bench.turns(), ["lease 4", "room 1 for beta"]);
 }
