@@ -215,6 +215,14 @@ def cancelled() -> bool:
     return connection.may_be_cut
 
 
+def label() -> str:
+    """Returns the label that the page has given its Hit, such as its path or the ID of its request. It is empty if the page has none, and
+    on a thread that serves no page."""
+    if thread.caller:
+        return str(getattr(thread.caller, "label", None) or "")
+    return thread.connection.label if thread.connection else ""
+
+
 def retire() -> bool:
     """Asks zhit to replace this process, for example because a program below it has died. Open Hits finish, and the process gets no other
     one. Returns false if no worker has started this process, and so none replaces it. Any thread may call this."""
@@ -337,7 +345,7 @@ class _Server:
         thread.owner = _process
         with contextlib.suppress(ConnectionError):
             if not self.is_private or admit(connection.socket):
-                read_options(connection.socket)
+                connection.label = read_options(connection.socket).get("label", "")
                 self._dispatch(connection)
                 return
         self._close(connection)
@@ -609,6 +617,7 @@ class _Connection:
     def __init__(self, client: socket.socket) -> None:
         self.socket, self.owner = client, _process
         self.slot = "Hit"  # The name for its thread.
+        self.label = ""  # Of the page.
         self.request = 0  # The number of the running request.
         self.is_answering = False
         self.is_ending = False  # Whether the server stops.
@@ -631,7 +640,7 @@ class _Connection:
             self.socket.recv(end)
         except OSError:
             return False
-        self.slot = options.get("slot", self.slot)
+        self.slot, self.label = options.get("slot", self.slot), options.get("label", "")
         return True
 
     def has_input(self) -> bool:
@@ -1033,7 +1042,7 @@ def user_of_client(connection: socket.socket) -> int | None:
     return None
 
 
-def read_options(connection: socket.socket) -> None:
+def read_options(connection: socket.socket) -> dict[str, str]:
     """Reads what zhit says about the connection, and nothing of the first request."""
     thread.is_broadcast = False
     if connection.recv(1, socket.MSG_PEEK) == b"H":
@@ -1044,6 +1053,8 @@ def read_options(connection: socket.socket) -> None:
         options = _parse_options(_receive_exactly(connection, size))
         thread.is_broadcast = "broadcast" in options
         threading.current_thread().name = options.get("slot", "broadcast" if thread.is_broadcast else "Hit")  # py-spy shows it.
+        return options
+    return {}
 
 
 def _parse_options(payload: bytes) -> dict[str, str]:

@@ -235,12 +235,13 @@ class _Connection:
         hit: str | None = None,
         wait: Duration | None = None,
         timeout: Duration | None = None,
+        trace: str | None = None,
     ) -> None:
         self.addresses = _addresses(addresses)  # Those that have not been tried yet.
         named = None
         if not (label is pool is ttl is hit is wait is timeout is None):
             named = {"label": label, "pool": pool, "ttl": ttl, "hit": hit, "wait": wait, "timeout": timeout}
-        self.options = _options(options, named)
+        self.options = _options(options, named, trace)
         self.asked = 0  # The number of the last request.
         self.key: str | None = None  # With `ttl`, this key lets another page continue the Hit: hit=KEY.
         self.over: Error | None = None  # Why this Hit takes no more requests.
@@ -625,6 +626,7 @@ class Hit(_Connection):
     `addresses` is the socket of `zhit listen`, or addresses such as tcp://HOST:PORT and tls://HOST:PORT with commas between them.
 
     - `label` names the Hit in logs and in `zhit ping`. It may be any text, such as the path of the page.
+    - `trace` is the ID of the page's trace, as 32 hex digits. The access log and crash reports show it.
     - `pool` chooses the pool, if the listener has no `--pool`.
     - `wait` is how long to wait for a slot, before `Busy` is raised. `timeout` is the deadline of each request, after which `Failed` is
       raised. Without them, the flags of the listener apply.
@@ -1228,14 +1230,23 @@ def _tls_context(certificate: str | os.PathLike[str] | None, ca: str | os.PathLi
 # Options
 
 
-def _options(text: str, named: dict[str, Any] | None) -> bytes:
+def _options(text: str, named: dict[str, Any] | None, trace: str | None = None) -> bytes:
     """Returns the payload of the H frame."""
     if named:
         text = "\n".join(filter(None, [text] + [_option(name, value) for name, value in named.items() if value is not None]))
+    if trace is not None:
+        text = "\n".join(filter(None, [_trace_lines(trace), text]))
     options = text.encode() if text else b""
     if len(options) > PAYLOAD_BYTES:
         raise ValueError(f"cannot send options of {len(options)} bytes: the limit is {PAYLOAD_BYTES} (PAYLOAD_BYTES)")
     return options
+
+
+def _trace_lines(trace: str) -> str:
+    """Returns the option `trace` as a label that the next line replaces. Listeners up to 0.4.0 refuse options that they do not know."""
+    if not isinstance(trace, str) or not re.fullmatch("[0-9a-fA-F]{32}", trace):
+        raise ValueError(f"cannot use the option trace={trace!r}: write the ID of the trace as 32 hex digits")
+    return f"label=\ttrace={trace}\nlabel="
 
 
 def _option(name: str, value: Any) -> str:

@@ -12,7 +12,7 @@ import importlib
 from typing import TYPE_CHECKING
 
 from zhit.client import AsyncHit, Busy, Error, Failed, Hit, Lost, Timeout
-from zhit.server import ask_all_servers, cancelled, program, progress, retire, serve
+from zhit.server import ask_all_servers, cancelled, label, program, progress, retire, serve
 
 __all__ = [
     "Answers",
@@ -28,6 +28,7 @@ __all__ = [
     "Timeout",
     "ask_all_servers",
     "cancelled",
+    "label",
     "program",
     "progress",
     "retire",
