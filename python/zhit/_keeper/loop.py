@@ -284,6 +284,8 @@ class Keeper:
     def _on_late_line(self, user: User, line: FromUser) -> None:
         if "interrupted" in line and user in self._last_users:
             self._on(Event.INTERRUPTED)
+        elif "interrupt_calls" in line and user in self._last_users:
+            self._perform([Action.INTERRUPT])
 
     def _on_plan(self, user: User, line: Join) -> None:
         user.plan = line["plan"]

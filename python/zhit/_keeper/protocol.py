@@ -95,6 +95,13 @@ class Interrupted(TypedDict):
 
 
 @final
+class InterruptCalls(TypedDict):
+    """Follows `Close` if the user has caught a Ctrl-C that has ended its page. The pool keeps its usual time for `teardown`."""
+
+    interrupt_calls: Literal[True]
+
+
+@final
 class Forks(TypedDict):
     """A child of the user may have the connections of its pages."""
 
@@ -108,7 +115,7 @@ class Spare(TypedDict):
     spare: Literal[True]
 
 
-FromUser = Union[Join, Close, Interrupted, Forks, Spare]
+FromUser = Union[Join, Close, Interrupted, InterruptCalls, Forks, Spare]
 
 
 # From the keeper to a user. If the keeper closes the connection instead, the user tries again.

@@ -55,7 +55,7 @@ class Launcher(PerProcess):
                 break
             except OSError as error:
                 self._on_error(error, serves, attempts)
-        link.pages, self._pages[id(link)] = self._pages, (threading.get_ident(), weakref.ref(link))
+        link.begin(self._pages, self._seat)
         return link
 
     async def connect_async(self, options: Options) -> AsyncLink:
@@ -66,7 +66,7 @@ class Launcher(PerProcess):
                 break
             except OSError as error:
                 self._on_error(error, serves, attempts)
-        link.pages, self._pages[id(link)] = self._pages, (threading.get_ident(), weakref.ref(link))
+        link.begin(self._pages, self._seat)
         return link
 
     def _on_error(self, error: OSError, serves: Serves, attempts: int) -> None:

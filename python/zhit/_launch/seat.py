@@ -80,6 +80,7 @@ class Seat:
         self.obstacle = ""  # Why the last attempt has failed, while a predecessor lives.
         self.rival = ""  # Why this process does not share another pool of the class, which goes on running.
         self.is_over = self._has_forked = self._has_left = False
+        self.has_interrupted_page = False  # Whether Ctrl-C has ended a page, and no other page has begun since.
         self._awaits_end = False  # Whether the connection must stay open after `leave`.
         self.thread = threading.Thread(target=self.run, name="zhit start", daemon=True)
 
@@ -214,6 +215,8 @@ class Seat:
         if not self._has_left:
             self._awaits_end = self._has_left = self.is_over = True
             self.tell({"close": True})
+            if self.has_interrupted_page and not is_interrupted:
+                self.tell({"interrupt_calls": True})
         if is_interrupted:
             self.tell({"interrupted": True})
 

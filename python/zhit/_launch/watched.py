@@ -5,11 +5,15 @@ from __future__ import annotations
 import contextlib
 import os
 import socket
+import sys
+import threading
 import time
 import weakref
 from typing import Any
 
 from zhit._keeper.protocol import Serves
+from zhit._launch import exits
+from zhit._launch.seat import Seat
 from zhit._page import serve_flags
 from zhit._page.links import AsyncHitLink, HitLink
 from zhit._page.places import Options
@@ -26,6 +30,18 @@ class _Watched(_Connection):
     def __init__(self, serves: Serves, options: Options) -> None:
         self._serves, self._options, self.pool_key = serves, options, serves["key"]
         super().__init__(serves["address"], options.text)
+
+    def begin(self, pages: OpenPages, seat: Seat | None) -> None:
+        self._pages, self._seat = pages, seat
+        pages[id(self)] = (threading.get_ident(), weakref.ref(self))
+        if seat:
+            seat.has_interrupted_page = False
+
+    def _end_page(self) -> None:
+        """A program may catch Ctrl-C and exit, as click does. Only this moment shows why its call has no caller."""
+        self._pages.pop(id(self), None)
+        if self._seat and sys.exc_info()[1] is not None and exits.is_interrupted():
+            self._seat.has_interrupted_page = True
 
     def abandon(self) -> None:
         """Ends the page as the end of this process would. A daemon thread that uses it then waits, and prints no error."""
@@ -48,21 +64,17 @@ class _Watched(_Connection):
 
 
 class WatchedLink(_Watched, HitLink):
-    pages: OpenPages
-
     def expect_end(self) -> None:
         self._is_ending = True
 
     def close(self) -> None:
-        self.pages.pop(id(self), None)
+        self._end_page()
         super().close()
 
 
 class AsyncWatchedLink(_Watched, AsyncHitLink):
-    pages: OpenPages
-
     async def close(self) -> None:
-        self.pages.pop(id(self), None)
+        self._end_page()
         await super().close()
 
 

@@ -99,6 +99,17 @@ is_open.wait()
         equal(events(log), ["finally", *TEARDOWN])
         assert "warning" not in site.log(log), site.log(log)
 
+    # So it does if the program catches it and exits, as click does. Then teardown keeps its grace.
+    for number, code in enumerate(("pool.call('hang')", "with pool.open() as work: work.hang()")):
+        pool = f"pool = zhit.Pool('work:Work', setup_args=('gate{number}',))\n"
+        process = start(log := f"caught{number}", f"{pool}try:\n    {code}\nexcept KeyboardInterrupt:\n    raise SystemExit(1)")
+        wait_for("hangs", log)
+        process.send_signal(signal.SIGINT)
+        wait_for("teardown begins", log)
+        site.write(f"gate{number}", "")
+        equal((process.wait(PATIENCE), events(log)), (1, ["finally", *TEARDOWN]))
+        assert "warning" not in site.log(log), site.log(log)
+
     # It also ends the wait for teardown.
     process = start("hurry", "with zhit.Pool('work:Work', grace=1000, setup_args=('never',)): pass")
     wait_for("teardown begins", "hurry")
