@@ -184,10 +184,10 @@ _R = TypeVar("_R", bound=_Reader)
 
 
 class _Reply(Generic[_R]):
-    """Collects a reply for `_call`. A single short piece needs no reader."""
+    """Collects a reply for `_call`. A single short piece needs no reader, unless that must get each piece at once."""
 
-    def __init__(self, new_reader: Callable[[], _R]) -> None:
-        self.value: bytes | _R = b""
+    def __init__(self, new_reader: Callable[[], _R], at_once: bool) -> None:
+        self.value: bytes | _R = new_reader() if at_once else b""
         self._new_reader = new_reader
 
     def add(self, piece: _Bytes) -> None:
@@ -688,11 +688,11 @@ class Hit(_Connection):
         finally:
             self._drop_frames()
 
-    def _call(self, message: _Message, new_reader: Callable[[], _R], progress: Progress | None) -> bytes | _R:
+    def _call(self, message: _Message, new_reader: Callable[[], _R], progress: Progress | None, at_once: bool = False) -> bytes | _R:
         """Like `ask`, for subclasses whose server reads each request before it answers. An interruption ends the Hit at once.
 
         It takes the parts out of a list, and does not copy the long ones. It returns a short reply as bytes, and feeds a longer one to
-        a new reader."""
+        a new reader. With `at_once`, the reader gets each piece before the last one as it arrives, even if the request then fails."""
         frames: list[_Bytes] = [_HEAD.pack(b"E", len(message)) + message] if isinstance(message, bytes) else _take_frames(message)
         with self._turn:
             try:
@@ -712,7 +712,7 @@ class Hit(_Connection):
                         self._is_asking = False
                         payload = events.popleft()[1]
                         return payload if type(payload) is bytes else bytes(payload)
-                reply = _Reply(new_reader)
+                reply = _Reply(new_reader, at_once)
                 next(self._run(repeat, progress, reply), None)
                 return reply.value
             except BaseException:
@@ -881,7 +881,7 @@ class AsyncHit(_Connection):
             if self._is_asking:
                 self._abandon()
 
-    async def _call(self, message: _Message, new_reader: Callable[[], _R], progress: Progress | None) -> bytes | _R:
+    async def _call(self, message: _Message, new_reader: Callable[[], _R], progress: Progress | None, at_once: bool = False) -> bytes | _R:
         """Like `Hit._call`. Before it first waits, it copies the unsent parts that other tasks could change."""
         frames: list[_Bytes] = [_HEAD.pack(b"E", len(message)) + message] if isinstance(message, bytes) else _take_frames(message)
         if self._turn.tasks or not self.owner or (self.addresses and not self.asked):  # The next listener would need all parts again.
@@ -892,19 +892,18 @@ class AsyncHit(_Connection):
                     await self._connect_once()
                 self._begin()
                 try:
-                    return await self._run_call(frames, new_reader, progress)
+                    return await self._run_call(frames, _Reply(new_reader, at_once), progress)
                 finally:
                     if self._is_asking:
                         self._abandon()
         finally:
             frames.clear()
 
-    async def _run_call(self, frames: list[_Bytes], new_reader: Callable[[], _R], progress: Progress | None) -> bytes | _R:
+    async def _run_call(self, frames: list[_Bytes], reply: _Reply[_R], progress: Progress | None) -> bytes | _R:
         repeat = frames.copy if self._may_repeat() else None
         self._send_first(repeat() if repeat else frames)
         if self._unsent:
             _freeze(self._unsent)
-        reply = _Reply(new_reader)
         while True:
             try:
                 for step in self._exchange(progress, reply):
