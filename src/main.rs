@@ -19,7 +19,10 @@ fn main() -> ExitCode {
         }
     };
     if let Exit::Signal(signal) = exit {
+        term::log::flush(term::log::HURRIED_FLUSH_MAX);
         signals::end_by_signal(signal);
+    } else {
+        term::log::flush(term::log::FLUSH_MAX);
     }
     exit.code().into()
 }

@@ -96,6 +96,7 @@ pub fn run(command: Command) -> Result<Exit, Unfinished> {
 
 fn serve(options: ServeOptions, stop: &Arc<Stop>) -> Result<Exit, Failure> {
     net::return_free_memory();
+    term::log::mark_own_lines(options.worker.handler.upkeep().has_plain_output);
     log_quietly();
     info!("{}", layout_in_force(&options.worker.place));
     let reread = || match parse_again()? {
@@ -126,6 +127,7 @@ fn broker(options: &BrokerOptions, stop: &Stop) -> Result<Exit, Failure> {
 
 fn worker(options: &WorkerOptions, stop: &Stop) -> Result<Exit, Failure> {
     net::return_free_memory();
+    term::log::mark_own_lines(options.handler.upkeep().has_plain_output);
     log();
     info!("{}", layout_in_force(&options.place));
     let reread = || match parse_again()? {
@@ -247,6 +249,8 @@ fn runtime_path(place: &Place) -> Result<runtime::RuntimePath, RuntimeError> {
 fn report(role: &str, failure: &Failure) -> Exit {
     let why = failure.to_string();
     if !why.is_empty() {
+        // The error may refer to the output of a server.
+        term::log::flush(term::log::FLUSH_MAX);
         term::error(&format_args!("{role}: {why}"));
     }
     let exit = failure.downcast_ref::<Ended>().map_or(Exit::Usage, |ended| ended.exit);

@@ -117,7 +117,12 @@ pub(super) fn options(
     listen.hit.wait.get_or_insert(WAIT);
     let reloads = args.reload || !args.watch.is_empty();
     let watched = reloads.then(|| watched(&server, &args.watch, is_reload)).transpose()?;
-    let handler = Handler::Server(server);
+    let mut handler = Handler::Server(server);
+    // A keeper cannot pass the flag, because it must also work with releases that lack it.
+    handler.override_upkeep(Upkeep {
+        has_plain_output: args.kept,
+        ..Upkeep::default()
+    });
     let worker = args
         .slots
         .options(place, listen.hit.pool.clone(), handler, timing, layout)?;

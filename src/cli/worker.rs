@@ -15,13 +15,14 @@ use crate::layout::{
 use crate::worker::WorkerOptions;
 
 /// The flags that need a server that the worker starts.
-pub(super) const OF_STARTED_SERVER: [&str; 7] = [
+pub(super) const OF_STARTED_SERVER: [&str; 8] = [
     "server",
     "processes",
     "kill_after",
     "max_memory",
     "max_hits",
     "stop_first",
+    "plain_output",
     "broadcast_to_server",
 ];
 

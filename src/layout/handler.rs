@@ -176,7 +176,7 @@ pub enum ServerSource {
     Connected(ServerAddress),
 }
 
-/// How many processes of a server a worker keeps, and when it replaces them.
+/// How many processes of a server a worker keeps, when it replaces them, and how it passes on their output.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Upkeep {
     /// `None`: one process, which never belongs to a Hit.
@@ -189,6 +189,8 @@ pub struct Upkeep {
     pub stops_first: bool,
     /// How long a process that belongs to its Hit may go on after a deadline.
     pub kill_after: Option<Duration>,
+    /// The output of the processes reaches stderr unchanged, and not as lines of the log.
+    pub has_plain_output: bool,
 }
 
 impl Upkeep {
@@ -201,6 +203,7 @@ impl Upkeep {
             max_memory: self.max_memory.or(defaults.max_memory),
             stops_first: self.stops_first || defaults.stops_first,
             kill_after: self.kill_after.or(defaults.kill_after),
+            has_plain_output: self.has_plain_output || defaults.has_plain_output,
         }
     }
 
@@ -390,6 +393,8 @@ struct Named {
     max_memory: Option<u64>,
     #[serde(default, deserialize_with = "optional::<SpanOrZero, _>")]
     kill_after: Option<Duration>,
+    #[serde(default, deserialize_with = "optional::<bool, _>")]
+    plain_output: Option<bool>,
 }
 
 impl Kind for Handler {
@@ -432,8 +437,9 @@ impl Kind for Handler {
             max_memory: named.max_memory,
             stops_first: named.stop_first.unwrap_or(false),
             kill_after: named.kill_after,
+            has_plain_output: named.plain_output.unwrap_or(false),
         };
-        let has_upkeep = upkeep != Upkeep::default() || named.stop_first.is_some();
+        let has_upkeep = upkeep != Upkeep::default() || named.stop_first.or(named.plain_output).is_some();
         match (named.builtin, named.server, named.connect, has_upkeep) {
             (Some(builtin), None, None, false) => Ok(Self::Builtin(builtin)),
             (None, Some(program @ (Self::Command(_) | Self::Shell(_))), None, _) => Ok(Self::started(program, upkeep)),

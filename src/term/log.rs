@@ -1,11 +1,18 @@
-//! The log of brokers and workers on stderr. Their loops must never wait for the reader of the log, so a line is
-//! dropped if the pipe is full. The next line then says how many are missing.
+//! The log of brokers and workers on stderr, and the output of their servers. Their loops must never wait for the reader of stderr.
+//! If it cannot take a line at once, the line waits in a queue, and a thread writes it.
+
+mod queue;
 
 use std::io::{self, Write};
 use std::os::fd::AsFd;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::thread;
+use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+
+use self::queue::{Author, Queue};
+use super::stdio::Output;
 
 /// The target of lines that a server has written. They appear at each log level, because they can explain a crash.
 pub const SERVER_OUTPUT: &str = "server";
@@ -16,11 +23,23 @@ pub const FOREGROUND: &str = "serve";
 /// If poll(2) reports a pipe as writable, a write of this size does not block (`PIPE_BUF`).
 pub const AT_ONCE_BYTES_MAX: usize = 4096;
 
-/// Longest line. The remaining bytes are for the line about missing lines.
-const LINE_BYTES_MAX: usize = AT_ONCE_BYTES_MAX - 128;
+/// At the exit, a slow reader has this time for the waiting lines.
+pub const FLUSH_MAX: Duration = Duration::from_secs(5);
 
-/// Number of lines that were dropped since the last write.
-static DROPPED: Mutex<u64> = Mutex::new(0);
+/// The same if a signal has asked for an exit at once.
+pub const HURRIED_FLUSH_MAX: Duration = Duration::from_millis(200);
+
+struct State {
+    queue: Queue,
+    /// Whether the thread runs. It exits when the queue is empty.
+    has_writer: bool,
+}
+
+static STATE: Mutex<State> = Mutex::new(State {
+    queue: Queue::new(),
+    has_writer: false,
+});
+static WRITER_EXITS: Condvar = Condvar::new();
 
 /// Writes lines to stderr. It never blocks or fails.
 #[derive(Clone, Copy, Debug, Default)]
@@ -28,23 +47,28 @@ pub struct Log;
 
 impl Write for Log {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        // The lock is held during the write, so that no other thread can fill the pipe after the check.
-        let mut dropped = DROPPED.lock().unwrap_or_else(PoisonError::into_inner);
-        let stderr = io::stderr();
-        if takes_at_once(&stderr) {
-            // If stderr cannot be written, there is no other place for the error.
-            let _ = stderr
-                .lock()
-                .write_all(&with_dropped(line, std::mem::take(&mut *dropped)));
-        } else {
-            *dropped += 1;
-        }
+        add(Author::Zhit, line);
         Ok(line.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
+}
+
+/// Writes output of a server to stderr, unchanged. It never blocks or fails.
+pub fn pass_on(output: &[u8]) {
+    add(Author::Server, output);
+}
+
+/// Sets whether zhit's own lines begin with `zhit: `, which tells them from the lines of [`pass_on`].
+pub fn mark_own_lines(marks: bool) {
+    lock().queue.marks_own_lines = marks;
+}
+
+/// Waits until all lines are written, but not longer than `limit`.
+pub fn flush(limit: Duration) {
+    drop(WRITER_EXITS.wait_timeout_while(lock(), limit, |state| state.has_writer));
 }
 
 /// Whether a write of [`AT_ONCE_BYTES_MAX`] would not block.
@@ -54,43 +78,48 @@ pub fn takes_at_once(stream: impl AsFd) -> bool {
     ready == Ok(1) && fds[0].revents().contains(PollFlags::OUT)
 }
 
-/// The line, cut to its limit, with a line before it if others were dropped.
-fn with_dropped(line: &[u8], dropped: u64) -> Vec<u8> {
-    let mut text = Vec::with_capacity(line.len());
-    if dropped > 0 {
-        text.extend_from_slice(
-            format!("({dropped} lines are missing: the reader of this log was too slow)\n").as_bytes(),
-        );
+fn lock() -> MutexGuard<'static, State> {
+    STATE.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn add(author: Author, text: &[u8]) {
+    // The lock is held during the write, so that no other thread can fill the pipe after the check.
+    let mut state = lock();
+    state.queue.push(author, text);
+    if state.has_writer {
+        return;
     }
-    if line.len() > LINE_BYTES_MAX {
-        text.extend_from_slice(&line[..LINE_BYTES_MAX - 1]);
-        text.push(b'\n');
+    if state.queue.bytes() <= AT_ONCE_BYTES_MAX && takes_at_once(Output::Stderr) {
+        write(&state.queue.take(AT_ONCE_BYTES_MAX));
     } else {
-        text.extend_from_slice(line);
+        // If the thread cannot start, the next line tries again.
+        let writer = thread::Builder::new().name("log".to_owned()).spawn(write_queue);
+        state.has_writer = writer.is_ok();
     }
-    text
+}
+
+fn write_queue() {
+    loop {
+        let mut state = lock();
+        // Other processes may write to the same pipe, and only a write of this size stays in one piece.
+        let lines = state.queue.take(AT_ONCE_BYTES_MAX);
+        if lines.is_empty() {
+            state.has_writer = false;
+            return WRITER_EXITS.notify_all();
+        }
+        drop(state);
+        write(&lines);
+    }
+}
+
+fn write(lines: &[u8]) {
+    // If stderr cannot be written, there is no other place for the error.
+    let _ = Output::Stderr.write_all(lines);
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_next_line_counts_dropped_lines() {
-        assert_eq!(with_dropped(b"a line\n", 0), b"a line\n");
-        let text = with_dropped(b"a line\n", 3);
-        assert_eq!(
-            text,
-            b"(3 lines are missing: the reader of this log was too slow)\na line\n"
-        );
-    }
-
-    #[test]
-    fn a_long_line_is_cut_to_one_write() {
-        let text = with_dropped(&[b'x'; 10_000], u64::MAX);
-        assert!(text.len() <= AT_ONCE_BYTES_MAX);
-        assert_eq!(text.last(), Some(&b'\n'));
-    }
 
     #[test]
     fn a_full_pipe_would_block() {

@@ -8,6 +8,7 @@
 //! | `restart`, `attempt` | start them again after a change of their files, and keep the result, for `zhit serve` |
 //! | `probe` | finds out whether a server takes connections |
 //! | `process`, `record`, `socket` | a server process, what all threads know about it, and its socket |
+//! | `output` | passes on what a server process prints |
 //! | `debugger`, `silence` | remember what debuggers do with a server, and how long it has not answered |
 //! | `claim`, `dial` | the share of a Hit in a server, and how it connects |
 //! | `connection`, `lend` | serve a Hit over its connection |
@@ -30,6 +31,7 @@ mod entry;
 mod history;
 pub mod lend;
 mod lent;
+mod output;
 mod probe;
 mod process;
 mod record;

@@ -20,9 +20,10 @@ from typing import Any
 
 from zhit._keeper import folders
 from zhit._keeper.life import END_SECONDS, GRACE_SECONDS, INTERRUPT_SECONDS, Action, Event, Life, State
+from zhit._keeper.output import Output
 from zhit._keeper.peers import DOOR, DOOR_OF_SERVERS, PIECE_BYTES, Peer, is_listening, pid_of
 from zhit._keeper.protocol import FailedStart, FromServer, FromUser, Join, Plan, Serves, ToServer, ToUser
-from zhit._keeper.service import Output, Service
+from zhit._keeper.service import Service
 from zhit._keeper.sharing import Basis
 
 CHECK_SECONDS = 0.5  # How often the keeper looks whether `zhit serve` has exited, if no event tells it.

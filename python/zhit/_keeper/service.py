@@ -1,4 +1,4 @@
-"""The keeper's runs of `zhit serve`, and their output."""
+"""The keeper's runs of `zhit serve`."""
 
 from __future__ import annotations
 
@@ -10,58 +10,20 @@ import signal
 import socket
 import subprocess
 import threading
-import time
 from collections import deque
-from collections.abc import Callable
 from typing import IO
 
-from zhit._keeper import warning
+from zhit._keeper.output import Output, read_lines
 from zhit._keeper.peers import DOOR_OF_SERVERS
 from zhit._keeper.protocol import Plan
 from zhit._keeper.sharing import OF_SYSTEMD
 
-OUTPUT_SECONDS = 1  # How long the keeper waits for the output that explains a failed start.
-FLUSH_SECONDS = 10  # At the end, a slow reader of stderr has this time for the last output.
+OUTPUT_SECONDS = 5  # After the exit of `zhit serve`, the keeper has read the rest of its output within this time.
 COMMAND_SECONDS = 10  # For `zhit ping` and `zhit client --close`.
-LINE_BYTES = 1 << 16  # Longer lines of output are passed on in pieces.
 LAST_LINES = 20  # So many lines of output explain a failed start.
 
 # A child program of a server has inherited these. They do not describe its own pool.
 _OF_OUTER_SERVER = re.compile(r"ZHIT_(POOL|PROCESS|SLOTS|LEND|SERVER_SOCKET)")
-
-
-class Output:
-    """Writes to the stderr of one user. Only other threads write, because the user may not read it."""
-
-    def __init__(self) -> None:
-        self._null = os.open(os.devnull, os.O_WRONLY)
-        self._target = os.dup(self._null)
-        self._writers: list[threading.Thread] = []
-
-    def send_to(self, file: int | None) -> None:
-        os.dup2(self._null if file is None else file, self._target, inheritable=False)
-
-    def write(self, line: bytes) -> None:
-        with contextlib.suppress(OSError):  # Nobody reads this stderr any more.
-            while line:
-                line = line[os.write(self._target, line) :]
-
-    def say(self, text: str) -> None:
-        self.start_writer(self.write, f"zhit: {text}\n".encode(errors="replace"))
-
-    def warn(self, text: str) -> None:
-        warning.warn(text, lambda line: self.start_writer(self.write, line.encode(errors="replace")))
-
-    def start_writer(self, function: Callable[..., None], *arguments: object) -> threading.Thread:
-        writer = threading.Thread(target=function, args=arguments, daemon=True)
-        writer.start()
-        self._writers = [*filter(threading.Thread.is_alive, self._writers), writer]
-        return writer
-
-    def flush(self) -> None:
-        end = time.monotonic() + FLUSH_SECONDS
-        for writer in self._writers:
-            writer.join(max(0, end - time.monotonic()))
 
 
 class Service:
@@ -90,15 +52,16 @@ class Service:
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
         )
-        self._copier = output.start_writer(self._copy, self.process.stdout, output)
+        self._copier = threading.Thread(target=self._copy, args=(self.process.stdout, output), daemon=True)
+        self._copier.start()
 
-    def _copy(self, lines: IO[bytes], output: Output) -> None:
+    def _copy(self, pipe: IO[bytes], output: Output) -> None:
         old_greeting = b" INFO ready on " + os.fsencode(self.address)  # Only the program of 0.4.0 logs this for a keeper.
-        with lines:
-            while line := lines.readline(LINE_BYTES):
-                if old_greeting not in line:
-                    self._last_lines.append(line)
-                    output.write(line)
+        with pipe:
+            for text in read_lines(pipe.fileno()):
+                if lines := [line for line in text.splitlines(keepends=True) if old_greeting not in line]:
+                    self._last_lines.extend(lines)
+                    output.write(b"".join(lines))
 
     def stop(self) -> None:
         if self.process.stdin:

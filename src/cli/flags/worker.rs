@@ -81,6 +81,12 @@ struct UpkeepArgs {
     /// worker. Running Hits have the --grace to finish.
     #[arg(hide_short_help = true, long, help_heading = SERVER)]
     stop_first: bool,
+    /// Pass the output of the server to stderr unchanged, for example lines of JSON
+    ///
+    /// zhit's own lines then begin with "zhit: ", and $ZHIT_LOG affects only these. Without this flag, each line of the server gets
+    /// the time and the process id, zhit escapes control characters and hides its secret keys, and it cuts a line after 256 KiB.
+    #[arg(hide_short_help = true, long, help_heading = SERVER)]
+    plain_output: bool,
 }
 
 #[derive(Debug, Args)]
@@ -192,6 +198,7 @@ impl UpkeepArgs {
             ("--max-memory", self.max_memory.is_some()),
             ("--stop-first", self.stop_first),
             ("--kill-after", self.kill_after.is_some()),
+            ("--plain-output", self.plain_output),
         ];
         let upkeep = Upkeep {
             processes: self.processes,
@@ -199,6 +206,7 @@ impl UpkeepArgs {
             max_memory: self.max_memory,
             stops_first: self.stop_first,
             kill_after: self.kill_after,
+            has_plain_output: self.plain_output,
         };
         let (flag, _) = flags.into_iter().find(|(_, is_given)| *is_given)?;
         Some((flag, upkeep))

@@ -127,7 +127,7 @@ pub struct Outlet {
 
 impl Outlet {
     /// The worker's end, and the handler's.
-    pub(super) fn new(channel: Channel) -> io::Result<(Self, OwnedFd)> {
+    pub fn new(channel: Channel) -> io::Result<(Self, OwnedFd)> {
         let (ours, theirs) = io::pipe()?;
         let outlet = Self {
             fd: Some(nonblocking(ours)?),
@@ -148,18 +148,19 @@ impl Outlet {
         self.fd.as_ref().map(|fd| fd.as_fd())
     }
 
-    pub(super) const fn has_unread(&self) -> bool {
+    /// Whether output from before the exit is still unread.
+    pub const fn has_unread(&self) -> bool {
         self.unread_at_exit > 0
     }
 
     /// Adds to `poll` that the pipe has output or is closed, if `is_wanted`.
-    pub(super) fn add_to<'a>(&'a self, poll: &mut Poll<'a>, is_wanted: bool) -> Option<Key> {
+    pub fn add_to<'a>(&'a self, poll: &mut Poll<'a>, is_wanted: bool) -> Option<Key> {
         let fd = self.fd.as_ref()?;
         Some(poll.fd(fd, Interest::READ.when(is_wanted)))
     }
 
     /// Call this when the handler has exited: all its unread output is in the pipe now.
-    pub(super) fn count_unread(&mut self) {
+    pub fn count_unread(&mut self) {
         let unread = self.fd.as_ref().map(rustix::io::ioctl_fionread);
         self.unread_at_exit = unread.and_then(Result::ok).unwrap_or(0);
     }
@@ -182,7 +183,7 @@ impl Outlet {
 
     /// Reads a chunk of at most `room` bytes, which must not be 0. The flag says that more may be there. `None` if
     /// nothing is there now, or the pipe is closed.
-    fn read(&mut self, room: usize) -> Option<(Bytes, bool)> {
+    pub fn read(&mut self, room: usize) -> Option<(Bytes, bool)> {
         let fd = self.fd.as_ref()?;
         match rustix::io::retry_on_intr(|| self.buffer.read(&Pipe(fd), room)) {
             Ok((chunk, full)) if !chunk.is_empty() => {
@@ -215,7 +216,7 @@ impl Source for Pipe<'_> {
     }
 }
 
-/// Lines of text from a process.
+/// The control lines of a handler.
 pub struct Lines {
     outlet: Outlet,
     /// The start of an incomplete line.

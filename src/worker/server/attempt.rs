@@ -5,6 +5,9 @@ use tracing::error;
 /// How many lines of a start to remember.
 const LINES_MAX: usize = 1000;
 
+/// How much of each line to remember. A longer line is always shown.
+const LINE_BYTES_MAX: usize = 1024;
+
 /// What is known about the latest start.
 #[derive(Default)]
 pub(super) struct Attempt {
@@ -27,7 +30,8 @@ impl Attempt {
     /// A starting process has written this line, after `index` others. Returns whether no other process has written the same.
     pub(super) fn is_new_line(&mut self, index: usize, line: &str) -> bool {
         if index == self.lines.len() && index < LINES_MAX {
-            self.lines.push(line.to_owned());
+            self.lines
+                .push(line[..line.floor_char_boundary(LINE_BYTES_MAX)].to_owned());
             return true;
         }
         self.lines.get(index).is_none_or(|known| known != line)

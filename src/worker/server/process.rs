@@ -12,17 +12,17 @@ use zhit_core::protocol::Moment;
 
 use super::crashes::{Ending, Program};
 use super::lend::Memory;
+use super::output::ServerOutput;
 use super::record::ProcessRecord;
 use super::registry::Context;
 use crate::layout::Handler;
 use crate::os::spawn::LENDING_VARIABLE;
 use crate::os::{Words, family};
-use crate::worker::handler::{self, Exit, Leader, Lines};
+use crate::worker::handler::{self, Exit, Leader};
 
 pub(super) struct Process {
     pub(super) leader: Leader,
-    /// Its output.
-    pub(super) lines: Lines,
+    pub(super) output: ServerOutput,
     /// Number of lines that it has written during its only attempt to start; `None`: that is over, or it has more attempts.
     pub(super) start_lines: Option<usize>,
     /// For the report if it crashes.
@@ -49,6 +49,8 @@ pub(super) struct Equipment {
     /// The number of its position, and its slots.
     pub(super) number: u32,
     pub(super) slots: u32,
+    /// Whether its output stays unchanged.
+    pub(super) has_plain_output: bool,
 }
 
 /// Why a process cannot start.
@@ -104,7 +106,7 @@ impl Process {
 
     fn spawn(context: &Context, command: &mut Command, equipment: Equipment) -> io::Result<Self> {
         let (listener, (memory, _file)) = (equipment.listener, equipment.memory.unzip());
-        let (lines, output) = Lines::new()?;
+        let (mut output, theirs) = ServerOutput::new(equipment.has_plain_output)?;
         command
             .env("LISTEN_FDS", "1")
             .env("ZHIT_POOL", &context.pool)
@@ -113,18 +115,19 @@ impl Process {
             .env_remove("LISTEN_FDNAMES")
             // Java's System.inheritedChannel() uses this descriptor.
             .stdin(Stdio::from(listener.try_clone()?))
-            .stdout(output.try_clone()?)
-            .stderr(output);
+            .stdout(theirs.try_clone()?)
+            .stderr(theirs);
         let mut program = Program::of(command);
         let leader = Leader::start(command, listener, Some(equipment.group_record))?;
         program.update(leader.pid());
+        output.pid = leader.pid();
         Ok(Self {
             record: Arc::new(ProcessRecord::new(leader.pid(), memory)),
             lingers: false,
             held_since: None,
             start_lines: None,
             leader,
-            lines,
+            output,
             program,
             ending: Ending::No,
             memory_bytes: 0,

@@ -79,6 +79,7 @@ impl Servers {
         };
         state.wanted = Some(Arc::new(server.clone()));
         let upkeep = server.upkeep();
+        crate::term::log::mark_own_lines(upkeep.has_plain_output);
         let slots = self.0.context.slots.div_ceil(self.0.context.processes);
         let policy = Policy {
             slots,

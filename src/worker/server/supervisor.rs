@@ -33,7 +33,6 @@ use crate::layout::{Handler, ServerAddress, ServerSource};
 use crate::net::{Interest, Poll};
 use crate::os::{Debugged, clock, is_dumping_core};
 use crate::runtime::state::WorkerFile;
-use crate::term::log::SERVER_OUTPUT;
 use crate::worker::handler;
 
 /// How long an unused connection to an address waits for a Hit. Some servers have few places.
@@ -125,7 +124,7 @@ impl Supervisor {
     pub(in crate::worker) fn wait_for<'a>(&'a self, poll: &mut Poll<'a>) {
         for process in self.processes() {
             poll.fd(&process.leader, Interest::READ.when(!process.lingers));
-            process.lines.add_to(poll, true);
+            process.output.outlet.add_to(poll, true);
         }
     }
 
@@ -252,7 +251,9 @@ impl Supervisor {
         };
         let must_close = server.framing == SocketFraming::Zhit;
         let started = match &server.source {
-            ServerSource::Started { program, .. } => self.start_process(now, id, program, must_close).map(Some),
+            ServerSource::Started { program, upkeep } => self
+                .start_process(now, id, program, must_close, upkeep.has_plain_output)
+                .map(Some),
             ServerSource::Connected(_) => Ok(None),
         };
         match started {
@@ -284,6 +285,7 @@ impl Supervisor {
         id: ServerId,
         program: &Handler,
         lends: bool,
+        has_plain_output: bool,
     ) -> Result<OwnedFd, StartError> {
         let sockets = self.prepare_socket(id);
         let (listener, path, connection) =
@@ -303,6 +305,7 @@ impl Supervisor {
             group_record: ahead.flatten().unwrap_or_else(|| self.file.server_group(id)),
             number,
             slots,
+            has_plain_output,
         };
         let mut process = Process::start(&self.servers.context, program, equipment)?;
         info!(
@@ -348,7 +351,7 @@ impl Supervisor {
             let exit = process.exit();
             let Process {
                 leader,
-                lines,
+                output,
                 program,
                 start_lines,
                 record,
@@ -356,13 +359,11 @@ impl Supervisor {
             } = process;
             let pid = record.pid;
             program.update(pid);
-            // After the end of the process, this is all that it has written.
-            lines.read(|line| {
-                if start_lines.is_none_or(|index| servers.lock().attempt.is_new_line(index, line)) {
-                    info!(target: SERVER_OUTPUT, "server {pid}: {line}");
-                }
+            output.pass_on(exit.is_some(), |line| {
+                let is_new = start_lines.is_none_or(|index| servers.lock().attempt.is_new_line(index, line));
                 *start_lines = start_lines.map(|count| count + 1);
                 program.on_line(line);
+                is_new
             });
             if let Some(exit) = exit {
                 let report = servers.reports.on_end(record, exit, program, process.ending);
@@ -380,7 +381,7 @@ impl Supervisor {
                     info!("{how}");
                 }
                 record.end.get_or_init(|| (exit.status, how));
-                let pipe = lines.outlet().fd();
+                let pipe = output.outlet.fd();
                 leader.kill_group_and_reap(pipe.as_slice());
                 ended.push((id, exit.status));
             }

@@ -1,0 +1,101 @@
+"""The output of a pool, on its way to the stderr of one user."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import select
+import threading
+from collections import deque
+from collections.abc import Iterator
+
+from zhit._keeper import warning
+
+WAITING_BYTES = 32 << 20  # So much output waits for a slow reader: 50,000 lines of 600 bytes. Further lines are dropped, with a note.
+LINE_BYTES = 256 << 10  # Longer lines pass in pieces.
+READ_BYTES = 64 << 10
+FLUSH_SECONDS = 10  # At the end, a slow reader has this time for the last output.
+
+
+class Output:
+    """No method blocks, except for `flush`. A thread writes, because the user may not read its stderr."""
+
+    def __init__(self) -> None:
+        self._null = os.open(os.devnull, os.O_WRONLY)
+        self._target = os.dup(self._null)
+        self._changes = threading.Condition()
+        self._waiting: deque[bytes] = deque()  # The first one is being written.
+        self._bytes = self._dropped_lines = 0
+        self._is_within_line = False
+        threading.Thread(target=self._write_all, daemon=True).start()
+
+    def send_to(self, file: int | None) -> None:
+        os.dup2(self._null if file is None else file, self._target, inheritable=False)
+
+    def write(self, text: bytes) -> None:
+        with self._changes:
+            if self._dropped_lines or self._bytes + len(text) > WAITING_BYTES:
+                self._dropped_lines += text.count(b"\n") or 1
+            else:
+                self._append(text)
+
+    def say(self, text: str) -> None:
+        self._add_own(f"zhit: {text}\n")
+
+    def warn(self, text: str) -> None:
+        warning.warn(text, self._add_own)
+
+    def flush(self) -> None:
+        with self._changes:
+            self._changes.wait_for(lambda: not self._waiting, FLUSH_SECONDS)
+
+    def _add_own(self, line: str) -> None:
+        with self._changes:
+            self._append(b"\n" * self._is_within_line + line.encode(errors="replace"))
+
+    def _append(self, text: bytes) -> None:
+        self._waiting.append(text)
+        self._bytes += len(text)
+        self._is_within_line = not text.endswith(b"\n")
+        self._changes.notify_all()
+
+    def _write_all(self) -> None:
+        while True:
+            with self._changes:
+                self._changes.wait_for(lambda: self._waiting)
+                text = self._waiting[0]
+            with contextlib.suppress(OSError):  # Nobody reads this stderr any more.
+                _write_lines(self._target, text)
+            with self._changes:
+                self._bytes -= len(self._waiting.popleft())
+                if self._dropped_lines and self._bytes <= WAITING_BYTES // 2:  # Otherwise, a flood would give a note for every few lines.
+                    self.warn(f"{self._dropped_lines} lines of the servers are missing, because the reader of stderr was too slow")
+                    self._dropped_lines = 0
+                self._changes.notify_all()
+
+
+def read_lines(file: int) -> Iterator[bytes]:
+    """Yields whole lines, often several at once. A line with a carriage return is a progress bar, and does not wait for its end."""
+    rest, is_redrawn = b"", False
+    while new := os.read(file, READ_BYTES):
+        lines, end, rest = (rest + new).rpartition(b"\n")
+        is_redrawn = b"\r" in rest or (is_redrawn and not end)
+        if is_redrawn or len(rest) > LINE_BYTES:
+            end, rest = end + rest, b""
+        if end:
+            yield lines + end
+    if rest:
+        yield rest
+
+
+def _write_lines(file: int, text: bytes) -> None:
+    """The application writes to the same file, and a pipe keeps only small writes in one piece. So each write ends with a line."""
+    start = 0
+    while start < len(text):
+        end = text.rfind(b"\n", start, start + select.PIPE_BUF) + 1 or text.find(b"\n", start) + 1 or len(text)
+        try:
+            start += os.write(file, text[start:end])
+        except BlockingIOError:  # The user has made its stderr non-blocking.
+            poll = select.poll()
+            poll.register(file, select.POLLOUT)
+            poll.poll()

@@ -1,0 +1,115 @@
+//! The lines that wait for the reader of stderr. Pure.
+
+use std::collections::VecDeque;
+
+/// Most bytes that wait: a burst of 50,000 lines of 600 bytes. Further lines are dropped, and a note has their number.
+const WAITING_BYTES_MAX: usize = 32 * 1024 * 1024;
+
+/// The queue keeps this much memory after a burst.
+const KEPT_BYTES: usize = 16 * 1024;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Author {
+    Zhit,
+    /// Its text stays unchanged, and may end within a line.
+    Server,
+}
+
+pub(super) struct Queue {
+    text: VecDeque<u8>,
+    /// Number of lines that were dropped since the last note.
+    dropped: u64,
+    /// Whether the latest text lacks its line feed.
+    is_within_line: bool,
+    pub(super) marks_own_lines: bool,
+}
+
+impl Queue {
+    pub(super) const fn new() -> Self {
+        Self {
+            text: VecDeque::new(),
+            dropped: 0,
+            is_within_line: false,
+            marks_own_lines: false,
+        }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.text.len()
+    }
+
+    /// Adds a line, or drops it.
+    pub(super) fn push(&mut self, author: Author, line: &[u8]) {
+        if self.dropped > 0 || self.bytes() + line.len() > WAITING_BYTES_MAX {
+            self.dropped += 1;
+        } else {
+            self.append(author, line);
+        }
+    }
+
+    /// Removes as many whole lines as fit into `bytes_max`, or else one longer line. Empty: nothing waits.
+    pub(super) fn take(&mut self, bytes_max: usize) -> Vec<u8> {
+        // If lines were accepted again at once, a flood would give a note for every few lines.
+        if self.dropped > 0 && self.bytes() <= WAITING_BYTES_MAX / 2 {
+            let dropped = std::mem::take(&mut self.dropped);
+            let note = format!("({dropped} lines are missing: the reader of this log was too slow)\n");
+            self.append(Author::Zhit, note.as_bytes());
+        }
+        let is_end = |byte: &u8| *byte == b'\n';
+        let last = (self.bytes() > bytes_max).then(|| {
+            let fitting = self.text.range(..bytes_max).rposition(is_end);
+            fitting.or_else(|| self.text.iter().position(is_end))
+        });
+        let end = last.flatten().map_or(self.bytes(), |last| last + 1);
+        let lines = self.text.drain(..end).collect();
+        if self.text.is_empty() {
+            self.text.shrink_to(KEPT_BYTES);
+        }
+        lines
+    }
+
+    fn append(&mut self, author: Author, line: &[u8]) {
+        if author == Author::Zhit && self.is_within_line {
+            self.text.push_back(b'\n');
+        }
+        if author == Author::Zhit && self.marks_own_lines {
+            self.text.extend(b"zhit: ");
+        }
+        self.text.extend(line);
+        self.is_within_line = !line.ends_with(b"\n");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_stay_in_one_piece() {
+        let mut queue = Queue::new();
+        queue.push(Author::Server, b"a\nb\nc\nlonger\nd");
+        let pieces = [(); 5].map(|()| String::from_utf8(queue.take(5)).unwrap());
+        assert_eq!(pieces, ["a\nb\n", "c\n", "longer\n", "d", ""]);
+    }
+
+    #[test]
+    fn an_own_line_begins_a_line() {
+        let mut queue = Queue::new();
+        queue.marks_own_lines = true;
+        queue.push(Author::Server, b"\r50%");
+        queue.push(Author::Zhit, b"crashed\n");
+        assert_eq!(queue.take(100), b"\r50%\nzhit: crashed\n");
+    }
+
+    #[test]
+    fn a_note_counts_dropped_lines_without_a_further_line() {
+        let mut queue = Queue::new();
+        queue.push(Author::Server, b"first\n");
+        queue.push(Author::Server, &vec![b'x'; WAITING_BYTES_MAX]);
+        queue.push(Author::Server, b"third\n");
+        let expected = b"first\n(2 lines are missing: the reader of this log was too slow)\n";
+        assert_eq!(queue.take(100), expected);
+        queue.push(Author::Server, b"fourth\n");
+        assert_eq!(queue.take(100), b"fourth\n");
+    }
+}
