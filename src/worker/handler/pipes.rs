@@ -217,7 +217,7 @@ impl Source for Pipe<'_> {
 }
 
 /// The control lines of a handler.
-pub struct Lines {
+pub(super) struct Lines {
     outlet: Outlet,
     /// The start of an incomplete line.
     line: Vec<u8>,
@@ -225,24 +225,24 @@ pub struct Lines {
 
 impl Lines {
     /// The worker's end, and the end for the process.
-    pub fn new() -> io::Result<(Self, OwnedFd)> {
+    pub(super) fn new() -> io::Result<(Self, OwnedFd)> {
         let (outlet, theirs) = Outlet::new(Channel::Stderr)?;
         let line = Vec::new();
         Ok((Self { outlet, line }, theirs))
     }
 
     /// The pipe.
-    pub const fn outlet(&self) -> &Outlet {
+    pub(super) const fn outlet(&self) -> &Outlet {
         &self.outlet
     }
 
     /// Adds to `poll` that there is more text or the pipe is closed, if `is_wanted`.
-    pub fn add_to<'a>(&'a self, poll: &mut Poll<'a>, is_wanted: bool) -> Option<Key> {
+    pub(super) fn add_to<'a>(&'a self, poll: &mut Poll<'a>, is_wanted: bool) -> Option<Key> {
         self.outlet.add_to(poll, is_wanted)
     }
 
     /// Passes each complete line to `take`. Lines are cut after [`CONTROL_LINE_BYTES_MAX`] bytes.
-    pub fn read(&mut self, mut take: impl FnMut(&str)) {
+    pub(super) fn read(&mut self, mut take: impl FnMut(&str)) {
         for _ in 0..LINES_READS_MAX {
             let Some((bytes, _)) = self.outlet.read(LINES_READ_BYTES) else {
                 break;
