@@ -85,6 +85,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l insecure -d 'Let oth
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l broadcast-to-server -d 'Let the server itself answer zhit broadcast'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l no-deadlines -d 'Wait for the server without a limit, because you debug it'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l stop-first -d 'End the old server before a new one starts, because two cannot run at the same time'
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l plain-output -d 'Pass the output of the server to stderr unchanged, for example lines of JSON'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
@@ -240,6 +241,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand worker" -l server -d 'Start CM
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l broadcast-to-server -d 'Let the server itself answer zhit broadcast'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l no-deadlines -d 'Wait for the server without a limit, because you debug it'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l stop-first -d 'End the old server before a new one starts, because two cannot run at the same time'
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l plain-output -d 'Pass the output of the server to stderr unchanged, for example lines of JSON'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r

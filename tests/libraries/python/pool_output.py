@@ -80,7 +80,8 @@ def output_of_serve(site, code, *flags, layout=None):
     site.write("printer.py", f"import probe, os\n{code}\nopen('printed', 'w')\nProbe = probe.Probe")
     server = ["python3", "-m", "zhit.host", "printer:Probe"]
     if layout:
-        site.write("layout.yaml", json.dumps({"pools": {"pages": {"handler": {"server": server, "processes": 1, **layout}}}}))
+        pools = {"pages": {"handler": {"server": server, "processes": 1, **layout}}}
+        site.write("layout.yaml", json.dumps({"cluster": "shop", "pools": pools}))
     words = ["--layout", "layout.yaml", "--pool", "pages"] if layout else ["--processes", "1", *flags, "--", *server]
     serve = site.start("zhit", "serve", "--listen", site.folder / "page.sock", *words, stderr=subprocess.PIPE)
     eventually("the server has printed", (site.folder / "printed").exists)
