@@ -5,6 +5,7 @@ use std::cmp::Ordering;
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 
 use crate::Exit;
+use crate::protocol::SlotId;
 use crate::protocol::limits::{SOCKET_FRAME_BYTES_MAX, SOCKET_TEXT_BYTES_MAX};
 use crate::protocol::message::Progress;
 
@@ -22,7 +23,10 @@ const PROGRESS: u8 = b'P';
 /// The type of the first frame of a connection, if it has options: one `key=value` on each line. The listener reads this
 /// frame (`src/listener/greeting.rs`).
 pub const OPTIONS: u8 = b'H';
+/// The type of the frame that gives a server the label of the page whose requests follow.
+pub const LABEL: u8 = b'N';
 const KEY: u8 = b'K';
+const WAITED: u8 = b'W';
 const BUSY: u8 = b'B';
 /// `X`.
 pub const OVER: u8 = b'X';
@@ -292,6 +296,29 @@ pub fn cancel(request: u64) -> Bytes {
 /// `H`.
 pub fn options(text: &str) -> Bytes {
     frame(OPTIONS, &[], text)
+}
+
+/// `H` for a server: the slot of its Hit, and the label of the page.
+pub fn options_of_hit(slot: SlotId, label: &str) -> Bytes {
+    match label {
+        "" => options(&format!("slot={slot}")),
+        _ => options(&format!("slot={slot}\nlabel={}", without_controls(label))),
+    }
+}
+
+/// `W`.
+pub fn waited(milliseconds: u64) -> Bytes {
+    frame(WAITED, &milliseconds.to_be_bytes(), "")
+}
+
+/// `N`.
+pub fn label(label: &str) -> Bytes {
+    frame(LABEL, &[], &without_controls(label))
+}
+
+/// A line break in a label would begin another option, and a zero byte would end a text in C.
+fn without_controls(label: &str) -> String {
+    label.replace(char::is_control, " ")
 }
 
 /// `F`.

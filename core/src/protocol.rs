@@ -29,7 +29,7 @@ pub mod stream;
 pub(crate) mod tables;
 pub mod time;
 
-pub use ids::{Attach, Attempt, DirId, HitId, HitKey, Incarnation, Member, Peer, SlotId, Term, WorkerId};
+pub use ids::{Attach, Attempt, DirId, HitId, HitKey, Incarnation, Member, Peer, SlotId, Term, TraceId, WorkerId};
 pub use message::Message;
 pub use route::SocketFraming;
 pub use status::Status;

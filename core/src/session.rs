@@ -13,7 +13,7 @@ use crate::protocol::message::{Close, CloseReason, Message, Opened, Process, Ref
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::route::{Route, Routing};
 use crate::protocol::time::milliseconds;
-use crate::protocol::{Attach, Attempt, HitKey, Moment, SlotId, Timing};
+use crate::protocol::{Attach, Attempt, HitKey, Moment, SlotId, Timing, TraceId};
 
 pub mod describe;
 mod direct;
@@ -50,6 +50,8 @@ pub struct Config {
     pub pool: String,
     /// A name for the Hit, for `zhit ping`; empty: none.
     pub label: String,
+    /// The trace of the page.
+    pub trace: TraceId,
     /// Who the TCP client of a listener is, such as `web1 at 10.0.0.5`; empty for other clients.
     pub origin: String,
     /// How long to wait for a slot. `None`: without a limit, but only for [`WAIT`](crate::protocol::limits::WAIT) if
@@ -90,6 +92,7 @@ impl Default for Config {
         Self {
             pool: String::new(),
             label: String::new(),
+            trace: TraceId::NONE,
             origin: String::new(),
             wait: None,
             ttl: TTL,

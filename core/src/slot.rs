@@ -22,7 +22,7 @@ mod offering;
 pub mod page;
 mod registration;
 
-pub use hit::{End, Hit, Next, Reply, Resume, Running};
+pub use hit::{End, Hit, Next, PassedClient, Reply, Resume, Running};
 pub use offering::Offering;
 use registration::Registration;
 
@@ -156,6 +156,7 @@ impl Slot {
             timeout_ms: open.timeout_ms,
             ended: None,
             takes_wait: true,
+            takes_trace: true,
         };
         let opened = Opened {
             offer: Some(offer),

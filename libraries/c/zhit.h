@@ -133,6 +133,12 @@ static inline void zhit_progress(zhit_hit *hit, uint64_t done, uint64_t total, c
 static inline int zhit_cancelled(zhit_hit *hit);
 
 /**
+ * Returns the label that the page has given its Hit, such as its path or the ID of its request. It is empty if the page
+ * has none. The text is valid until `call` returns.
+ */
+static inline const char *zhit_label(const zhit_hit *hit);
+
+/**
  * Asks zhit to replace this process, for example because its library has reached a bad state. Open Hits finish, and the
  * process gets no other one. Returns 0, or -1 if no worker has started this process itself, and so none replaces it.
  */
@@ -1054,6 +1060,8 @@ struct zhit_hit {
     const char *slot_name; /* in `body`, until the second frame; or NULL */
     char thread_name[16];  /* the name of a lasting thread between its Hits */
 
+    char label[256 + 1]; /* of the page; zhit sends no longer one */
+
     zhit_fd_ listener; /* the socket at which the thread waits for its Hit */
 #ifndef _WIN32
     sem_t *accepted; /* tells zhit_serve to start the thread for the next Hit */
@@ -1769,7 +1777,7 @@ static inline void zhit_send_lent_(zhit_hit *hit, int is_last) {
 static inline void zhit_find_options_(zhit_hit *hit) {
     ssize_t count;
     do {
-        count = recvfrom(hit->fd, hit->in, 256, MSG_PEEK, NULL, NULL);
+        count = recvfrom(hit->fd, hit->in, 512, MSG_PEEK, NULL, NULL);
     } while (count < 0 && errno == EINTR);
     size_t size = count >= ZHIT_HEAD_ && hit->in[0] == 'H' ? ZHIT_HEAD_ + (size_t)zhit_get_number_(hit->in + 1, 4) : 0;
     if (size > 0 && size < (size_t)count && hit->in[size] != 'L') {
@@ -2245,12 +2253,18 @@ static inline void zhit_send_frame_(zhit_hit *hit, char type) {
     hit->out_length = 0;
 }
 
-/** Adds at most `most` bytes of a text behind the first `size` bytes of `out`. Never cuts a character of UTF-8. */
-static inline void zhit_add_text_(zhit_hit *hit, size_t size, const char *text, size_t most) {
-    size_t length = zhit_min_(strlen(text), zhit_min_(most, hit->out_size - size));
+/** Returns how many bytes of a text fit into `most` bytes. Never cuts a character of UTF-8. */
+static inline size_t zhit_fit_text_(const char *text, size_t most) {
+    size_t length = zhit_min_(strlen(text), most);
     for (int i = 0; i < 3 && length > 0 && (text[length] & 0xc0) == 0x80; i++) {
         length--;
     }
+    return length;
+}
+
+/** Adds at most `most` bytes of a text behind the first `size` bytes of `out`. */
+static inline void zhit_add_text_(zhit_hit *hit, size_t size, const char *text, size_t most) {
+    size_t length = zhit_fit_text_(text, zhit_min_(most, hit->out_size - size));
     memcpy(hit->out + ZHIT_HEAD_ + size, text, length);
     hit->out_length = size + length;
 }
@@ -2318,6 +2332,17 @@ static inline void zhit_no_broadcast_(void *context, zhit_hit *hit) {
     zhit_fail(hit, 126, "this server has no function for broadcasts");
 }
 
+/** Takes the label of the page whose requests follow. */
+static inline void zhit_take_label_(zhit_hit *hit, const char *label) {
+    size_t length = zhit_fit_text_(label, sizeof hit->label - 1);
+    memcpy(hit->label, label, length);
+    hit->label[length] = 0;
+}
+
+static inline const char *zhit_label(const zhit_hit *hit) {
+    return hit->label;
+}
+
 /** Takes the options of a connection, one on each line of `body`. */
 static inline void zhit_take_options_(zhit_hit *hit) {
     for (char *line = hit->body, *next; line; line = next) {
@@ -2327,6 +2352,8 @@ static inline void zhit_take_options_(zhit_hit *hit) {
         }
         if (strncmp(line, "slot=", 5) == 0) {
             hit->slot_name = line + 5;
+        } else if (strncmp(line, "label=", 6) == 0) {
+            zhit_take_label_(hit, line + 6);
         } else if (strncmp(line, "broadcast=", 10) == 0) {
             hit->is_broadcast = 1;
             hit->server.open = NULL;
@@ -2359,6 +2386,8 @@ static inline void zhit_next_frame_(zhit_hit *hit, int is_first) {
         hit->last_type = type == 'E' ? 'E' : 0;
     } else if (type == 'H' && is_first) {
         zhit_take_options_(hit);
+    } else if (type == 'N') {
+        zhit_take_label_(hit, hit->body + hit->length);
     } else if (type == 'L' && length == 12 && zhit_may_get_offer_(hit)) {
         zhit_take_(hit);
     }
@@ -2488,7 +2517,7 @@ static inline int zhit_cancelled(zhit_hit *hit) {
     }
     char type;
     while (zhit_is_read_(hit) && !hit->is_cancelled && zhit_receive_(hit, &type, 1, 0)) {
-        if (zhit_is_body_(type)) { /* this is the next request */
+        if (zhit_is_body_(type) || type == 'N') { /* this belongs to the next request */
             hit->in_start--;
             return 0;
         }

@@ -216,7 +216,10 @@ static inline void *zhit_alloc(zhit_call *call, size_t size);
 /** The result of `open`. Without `open`, it is the context. */
 static inline void *zhit_state(zhit_call *call);
 
-/** The Hit, for zhit_progress, zhit_cancelled, zhit_retire and zhit_broadcast. Do not read from it or write to it. */
+/**
+ * The Hit, for zhit_progress, zhit_cancelled, zhit_label, zhit_retire and zhit_broadcast. Do not read from it or write
+ * to it.
+ */
 static inline zhit_hit *zhit_hit_of(zhit_call *call);
 
 /** In `around`: runs the method. It may leave with longjmp or an exception. */

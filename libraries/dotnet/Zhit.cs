@@ -14,6 +14,9 @@ using System;
 using System.Collections;
 using System.Collections.Concurrent;
 using System.Collections.Generic;
+#if NET
+using System.Diagnostics;
+#endif
 using System.Globalization;
 using System.IO;
 using System.Linq;
@@ -93,6 +96,7 @@ public sealed class Zhit : IDisposable
     private readonly SemaphoreSlim _turn = new SemaphoreSlim(1);
     private readonly TaskCompletionSource<bool> _aborted = new TaskCompletionSource<bool>(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly Releases _released = new Releases();
+    private readonly Tracing _tracing; // Null if nobody traces this page.
     private Queue<Address> _addresses;
     private volatile bool _mustClose;
     private volatile Connection _connection;
@@ -144,7 +148,8 @@ public sealed class Zhit : IDisposable
             throw new ArgumentException("cannot use the option deadline: it must be 0 to 2147483647 ms; use null for no limit", "deadline");
         }
 
-        var text = options + Option("label", Clean(label)) + Option("pool", pool) + Option("ttl", ttl) + Option("hit", hit)
+        label = Clean(label);
+        var text = options + Option("label", label) + Option("pool", pool) + Option("ttl", ttl) + Option("hit", hit)
             + Option("wait", wait) + Option("timeout", timeout);
         _addressList = NotNull(addresses, "addresses");
         _options = Encoding.UTF8.GetBytes(text.TrimStart('\n'));
@@ -155,6 +160,13 @@ public sealed class Zhit : IDisposable
         if (_options.Length > MaxControlBytes)
         {
             throw new ArgumentException("cannot use the options: they have " + _options.Length + " bytes, and the limit is " + MaxControlBytes);
+        }
+
+        _tracing = Tracing.Begin(label, pool);
+        if (_tracing != null)
+        {
+            var traced = Encoding.UTF8.GetBytes(_tracing.Options + text.TrimStart('\n'));
+            _options = traced.Length > MaxControlBytes ? _options : traced;
         }
     }
 
@@ -193,7 +205,7 @@ public sealed class Zhit : IDisposable
     /// </exception>
     public byte[] AskWith(byte[] request, IProgress<Progress> progress, CancellationToken cancellationToken = default(CancellationToken))
     {
-        return RunAsync(new Transfer(NotNull(request, "request"), progress, false, cancellationToken)).GetAwaiter().GetResult();
+        return RunRawAsync(new Transfer(NotNull(request, "request"), progress, false, cancellationToken)).GetAwaiter().GetResult();
     }
 
     /// <summary>Sends a request in pieces, and writes its reply to a stream as it arrives. If a stream throws, the Hit ends.</summary>
@@ -204,7 +216,7 @@ public sealed class Zhit : IDisposable
     public void AskStream(
         Stream request, Stream reply, IProgress<Progress> progress = null, CancellationToken cancellationToken = default(CancellationToken))
     {
-        RunAsync(new Transfer(NotNull(request, "request"), NotNull(reply, "reply"), progress, false, cancellationToken)).GetAwaiter().GetResult();
+        RunRawAsync(new Transfer(NotNull(request, "request"), NotNull(reply, "reply"), progress, false, cancellationToken)).GetAwaiter().GetResult();
     }
 
     /// <summary>Like <see cref="Ask(byte[])"/>, but blocks no thread.</summary>
@@ -223,7 +235,7 @@ public sealed class Zhit : IDisposable
     /// <returns>The whole reply.</returns>
     public Task<byte[]> AskAsync(byte[] request, IProgress<Progress> progress, CancellationToken cancellationToken = default(CancellationToken))
     {
-        return RunAsync(new Transfer(NotNull(request, "request"), progress, true, cancellationToken));
+        return RunRawAsync(new Transfer(NotNull(request, "request"), progress, true, cancellationToken));
     }
 
     /// <summary>Like <see cref="AskStream(Stream, Stream, IProgress{Progress}, CancellationToken)"/>, but blocks no thread.</summary>
@@ -235,7 +247,7 @@ public sealed class Zhit : IDisposable
     public Task AskAsync(
         Stream request, Stream reply, IProgress<Progress> progress = null, CancellationToken cancellationToken = default(CancellationToken))
     {
-        return RunAsync(new Transfer(NotNull(request, "request"), NotNull(reply, "reply"), progress, true, cancellationToken));
+        return RunRawAsync(new Transfer(NotNull(request, "request"), NotNull(reply, "reply"), progress, true, cancellationToken));
     }
 
     /// <summary>Calls a method of a C server, or of a Python class.</summary>
@@ -507,6 +519,17 @@ public sealed class Zhit : IDisposable
         return error is IOException || error is SocketException || error is ObjectDisposedException || error is AuthenticationException;
     }
 
+    private Task<byte[]> RunRawAsync(Transfer transfer)
+    {
+        return _tracing == null ? RunAsync(transfer) : RunInSpanAsync(transfer);
+    }
+
+    // A method with a lambda allocates at its start, so pages without tracing must not enter it.
+    private Task<byte[]> RunInSpanAsync(Transfer transfer)
+    {
+        return _tracing.RunAsync(null, () => RunAsync(transfer));
+    }
+
     // All methods with a parameter or field `isAsync` serve both kinds of calls. If it is false, they block, and return a finished task.
     private async Task<byte[]> RunAsync(Transfer transfer)
     {
@@ -688,7 +711,17 @@ public sealed class Zhit : IDisposable
         }
     }
 
-    private async Task<ReplyReader> ExchangeAsync(RequestWriter request, bool isAsync)
+    private Task<ReplyReader> ExchangeAsync(RequestWriter request, bool isAsync)
+    {
+        return _tracing == null ? RunCallAsync(request, isAsync) : RunCallInSpanAsync(request, isAsync);
+    }
+
+    private Task<ReplyReader> RunCallInSpanAsync(RequestWriter request, bool isAsync)
+    {
+        return _tracing.RunAsync(request, () => RunCallAsync(request, isAsync));
+    }
+
+    private async Task<ReplyReader> RunCallAsync(RequestWriter request, bool isAsync)
     {
         var released = _released.TakeAll();
         var reply = new ReplyReader(this, request.Into);
@@ -728,6 +761,13 @@ public sealed class Zhit : IDisposable
             if (isSuccess || !(error is ZhitException || error is InvalidDataException))
             {
                 throw;
+            }
+        }
+        finally
+        {
+            if (_tracing != null)
+            {
+                _tracing.End();
             }
         }
 
@@ -796,6 +836,136 @@ public sealed class Zhit : IDisposable
 
         _aborted.TrySetResult(true);
     }
+
+#if NET
+    // The spans of a page: one for the page, and below it one for each request and for the wait for a slot.
+    private sealed class Tracing
+    {
+        private static readonly ActivitySource Source = new ActivitySource("Zhit");
+
+        private readonly Activity _outer = Activity.Current;
+        private readonly Activity _page;
+
+        private Tracing(Activity page)
+        {
+            _page = page;
+        }
+
+        // The option `trace`, as a label that the next line replaces. Listeners up to 0.4.0 refuse options that they do not know.
+        public string Options
+        {
+            get { return _page.IdFormat == ActivityIdFormat.W3C ? "label=\ttrace=" + _page.TraceId.ToHexString() + "\nlabel=\n" : ""; }
+        }
+
+        // Returns null unless a listener wants the spans of this page.
+        public static Tracing Begin(string label, string pool)
+        {
+            if (!Source.HasListeners())
+            {
+                return null;
+            }
+
+            var page = Start("zhit.page", ActivityKind.Internal, default(ActivityContext), default(DateTimeOffset));
+            return page == null ? null : new Tracing(page.SetTag("zhit.label", label).SetTag("zhit.pool", pool));
+        }
+
+        // Runs a request within its span. Its parent is the page, unless the application has begun an activity since. `call` is null for raw bytes.
+        public async Task<T> RunAsync<T>(RequestWriter call, Func<Task<T>> request)
+        {
+            var began = DateTimeOffset.UtcNow;
+            var parent = Activity.Current == null || Activity.Current == _outer ? _page : Activity.Current;
+            var span = Start(call == null ? "zhit.ask" : "zhit.call " + call.Name, ActivityKind.Client, parent.Context, default(DateTimeOffset));
+            try
+            {
+                if (call != null && span != null && span.IdFormat == ActivityIdFormat.W3C)
+                {
+                    span.SetTag("zhit.method", call.Name);
+                    call.AddTrace(span.Id, span.TraceStateString);
+                }
+
+                return await request().ConfigureAwait(false);
+            }
+            catch (Exception error)
+            {
+                if (error is Busy && _page.Status != ActivityStatusCode.Error)
+                {
+                    AddWait(began, error);
+                }
+
+                Fail(span, error);
+                Fail(error is Busy || error is Lost || error is IOException ? _page : null, error);
+                throw;
+            }
+            finally
+            {
+                Stop(span);
+            }
+        }
+
+        // Adds a wait for a slot that has just ended.
+        public void AddWait(TimeSpan waited)
+        {
+            AddWait(DateTimeOffset.UtcNow - waited, null);
+        }
+
+        public void End()
+        {
+            Stop(_page);
+        }
+
+        private static void Fail(Activity span, Exception error)
+        {
+            if (span != null && error != null)
+            {
+                var raised = error as Raised;
+                span.SetStatus(ActivityStatusCode.Error, error.Message).SetTag("error.type", raised == null ? error.GetType().Name : raised.Name);
+            }
+        }
+
+        // A page may end in another task than it began. So its spans never become the application's current activity.
+        private static Activity Start(string name, ActivityKind kind, ActivityContext parent, DateTimeOffset time)
+        {
+            var current = Activity.Current;
+            var span = Source.StartActivity(name, kind, parent, null, null, time);
+            Activity.Current = current;
+            return span;
+        }
+
+        private static void Stop(Activity span)
+        {
+            if (span != null)
+            {
+                var current = Activity.Current;
+                span.Stop();
+                Activity.Current = current;
+            }
+        }
+
+        private void AddWait(DateTimeOffset since, Exception error)
+        {
+            var span = Start("zhit.wait", ActivityKind.Internal, _page.Context, since);
+            Fail(span, error);
+            Stop(span);
+        }
+    }
+#else
+    // .NET Framework has no ActivitySource without a package.
+    private abstract class Tracing
+    {
+        public abstract string Options { get; }
+
+        public static Tracing Begin(string label, string pool)
+        {
+            return null;
+        }
+
+        public abstract Task<T> RunAsync<T>(RequestWriter call, Func<Task<T>> request);
+
+        public abstract void AddWait(TimeSpan waited);
+
+        public abstract void End();
+    }
+#endif
 
     /// <summary>A <see cref="TimeSpan"/>, or text with a unit, such as "2s".</summary>
     public struct Duration
@@ -1512,6 +1682,11 @@ public sealed class Zhit : IDisposable
             }
         }
 
+        public string Name
+        {
+            get { return _name; }
+        }
+
         public Stream Source { get; private set; }
 
         public Into Into { get; private set; }
@@ -1551,6 +1726,16 @@ public sealed class Zhit : IDisposable
         {
             _json.Raw(",\"raised\":{\"classes\":[\"builtins:RuntimeError\",\"builtins:Exception\"],\"traceback\":\"\",\"attributes\":{}");
             _json.Raw(",\"message\":").Text(message).Raw(",\"args\":[").Text(message).Raw("]}");
+        }
+
+        // The headers of W3C Trace Context make the server's spans children of this call.
+        public void AddTrace(string parent, string state)
+        {
+            _json.Raw(",\"traceparent\":").Text(parent);
+            if (!string.IsNullOrEmpty(state))
+            {
+                _json.Raw(",\"tracestate\":").Text(state);
+            }
         }
 
         public Outgoing Finish(long[] released)
@@ -3460,6 +3645,10 @@ public sealed class Zhit : IDisposable
             if (type == 'K')
             {
                 _hit.Key = text(0);
+            }
+            else if (type == 'W' && length == sizeof(long) && _hit._tracing != null)
+            {
+                _hit._tracing.AddWait(TimeSpan.FromMilliseconds(Math.Max(0, Math.Min(number(0), int.MaxValue))));
             }
             else if (type == 'P' && _transfer.Progress != null)
             {

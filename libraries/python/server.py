@@ -632,10 +632,10 @@ class _Connection:
         """Reads the options and returns true if the bytes that have arrived prove that this is a Hit. Otherwise reads nothing."""
         try:
             start = self.socket.recv(OPTIONS_BYTES, PEEK_NOW)
-            if not start.startswith(b"H"):
+            if not start.startswith((b"H", b"N")):
                 return bool(start)
             end = HEAD.size + int.from_bytes(start[1 : HEAD.size], "big")
-            if len(start) < end or "broadcast" in (options := _parse_options(start[HEAD.size : end])):
+            if len(start) < end or "broadcast" in (options := _parse_options(start[:1], start[HEAD.size : end])):
                 return False
             self.socket.recv(end)
         except OSError:
@@ -1045,20 +1045,22 @@ def user_of_client(connection: socket.socket) -> int | None:
 def read_options(connection: socket.socket) -> dict[str, str]:
     """Reads what zhit says about the connection, and nothing of the first request."""
     thread.is_broadcast = False
-    if connection.recv(1, socket.MSG_PEEK) == b"H":
+    if (kind := connection.recv(1, socket.MSG_PEEK)) in (b"H", b"N"):
         size = int.from_bytes(_receive_exactly(connection, HEAD.size)[1:], "big")
-        if problem := _problem_of(b"H", size):
+        if problem := _problem_of(kind, size):
             connection.sendall(_end_frame(INVALID, 0, 0, problem), NO_SIGPIPE)
             raise Disconnected(problem)
-        options = _parse_options(_receive_exactly(connection, size))
+        options = _parse_options(kind, _receive_exactly(connection, size))
         thread.is_broadcast = "broadcast" in options
         threading.current_thread().name = options.get("slot", "broadcast" if thread.is_broadcast else "Hit")  # py-spy shows it.
         return options
     return {}
 
 
-def _parse_options(payload: bytes) -> dict[str, str]:
-    return dict(line.partition("=")[::2] for line in payload.decode(errors="replace").split("\n"))
+def _parse_options(kind: bytes, payload: bytes) -> dict[str, str]:
+    """Parses a first frame. With `--connect`, the worker sends no H, and so the label comes in an N frame."""
+    text = payload.decode(errors="replace")
+    return {"label": text} if kind == b"N" else dict(line.partition("=")[::2] for line in text.split("\n"))
 
 
 def _receive_exactly(connection: socket.socket, size: int) -> bytes:
@@ -1078,6 +1080,8 @@ def answer_requests(connection: _Connection, answer: Callable[[Iterator[bytes]],
     try:
         for kind, payload in frames:
             if kind not in b"DE":
+                if kind == b"N":  # The next page of a session begins.
+                    connection.label = payload.decode(errors="replace")
                 continue
             begun += 1
             connection.begin_request()

@@ -216,6 +216,7 @@ class _Connection:
     """The protocol of `Hit` and `AsyncHit`. Its generators yield a `_Wait` instead of blocking, and the subclass waits in its own way."""
 
     owner: int | None = None  # The process that has connected.
+    _waited: float | None = None  # From a frame W: the seconds that a page with a trace has waited for its slot.
     _busy_cause: str | None = None  # From a frame B, until its frame X.
     _may_block = False  # Whether `recv` may wait for the reply to a short request. This saves a system call.
     _frames: Iterator[bytes] = iter(())  # The frames of the request that are not in `_unsent` yet.
@@ -470,6 +471,8 @@ class _Connection:
             raise self._invalid(kind, f"it has {size} bytes, and the limit is {_limit(kind)}")
         if kind == b"K":
             self.key = payload.decode(errors="replace")
+        elif kind == b"W":
+            self._waited = int.from_bytes(payload[:8], "big") / 1000
         elif kind == b"B":
             self._busy_cause = payload.decode(errors="replace")
         layout = _NUMBERS.get(kind)

@@ -193,6 +193,9 @@ impl Connection {
     pub(super) fn leave_backlog(self, now: Moment, turn: Turn, shared: &mut Shared<'_>) -> Self {
         let Self::Waiting(mut page) = self else { return self };
         let (config, waited) = (&page.driver.session.config, now.since(page.since));
+        if turn == Turn::Offer {
+            report_wait(&page.fd, config, waited);
+        }
         if turn == Turn::Offer
             && let Some((opened, worker)) = shared.pass_by_offer(now, page.fd.as_fd(), config, waited)
         {
@@ -426,6 +429,7 @@ impl Waiting {
         if !session.is_opener() && has_left(&self.fd, options.framing) {
             return Connection::close(self.give_up(shared));
         }
+        report_wait(&self.fd, &session.config, now.since(self.since));
         // The slot reads only from the connection, and must be able to hand it back.
         if let Some(path) = session
             .handover()
@@ -457,7 +461,7 @@ impl Waiting {
             }
         }
         if session.config.leave == Leave::Keep {
-            // The listener has written nothing yet, so the socket has room.
+            // The listener has written at most a few bytes, so the socket has room.
             let key = frame::key(&session.name().map(|name| name.to_string()).unwrap_or_default());
             if send(&self.fd, &key, SendFlags::DONTWAIT | SendFlags::NOSIGNAL) != Ok(key.len()) {
                 return Connection::close(self.give_up(shared));
@@ -489,6 +493,19 @@ impl Waiting {
 /// The whole wait of a client that needs another slot after it has `waited` so long. The time at a slot does not count.
 fn wait_after_move(wait: Option<Duration>, waited: Duration) -> Option<Duration> {
     wait.map(|wait| wait.max(waited + WAIT_MIN))
+}
+
+/// Tells a page with a trace how long it has waited, unless that was less than a millisecond. Call this before the slot gets the connection.
+fn report_wait(fd: &OwnedFd, config: &Config, waited: Duration) {
+    let milliseconds = waited.as_millis() as u64;
+    if !config.trace.is_none() && milliseconds > 0 {
+        // The socket has room. If the page has disconnected, its slot notices that.
+        let _ = send(
+            fd,
+            &frame::waited(milliseconds),
+            SendFlags::DONTWAIT | SendFlags::NOSIGNAL,
+        );
+    }
 }
 
 fn log_loss(now: Moment, session: &Session, why: &str) {

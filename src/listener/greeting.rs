@@ -8,8 +8,8 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::{Errno, retry_on_intr};
 use rustix::net::{RecvFlags, recv};
 use zhit_core::frame::{HEAD_BYTES, OPTIONS};
-use zhit_core::protocol::SocketFraming;
 use zhit_core::protocol::limits::{LABEL_BYTES_MAX, SOCKET_TEXT_BYTES_MAX};
+use zhit_core::protocol::{SocketFraming, TraceId};
 use zhit_core::session::HitName;
 use zhit_core::text;
 use zhit_core::text::quoted;
@@ -27,6 +27,9 @@ pub(super) fn is_proxy_header(first: &[u8]) -> bool {
     PROXY_HEADERS.iter().any(|header| first.starts_with(*header))
 }
 
+/// Listeners up to 0.4.0 refuse the option `trace`. So clients send it as a label with this start, and replace that label in the next line.
+const TRACE_AS_LABEL: &str = "label=\ttrace=";
+
 /// Options of a Hit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Options {
@@ -34,6 +37,7 @@ pub(super) struct Options {
     pub(super) wait: Option<Duration>,
     pub(super) timeout: Option<Duration>,
     pub(super) label: String,
+    pub(super) trace: TraceId,
     /// Keep the Hit for this long after the connection, for another one.
     pub(super) ttl: Option<Duration>,
     /// Continue this Hit.
@@ -45,6 +49,10 @@ impl Options {
     fn read(text: &str) -> Result<Self, String> {
         let mut options = Self::default();
         for line in text.lines().filter(|line| !line.trim().is_empty()) {
+            if let Some(trace) = line.strip_prefix(TRACE_AS_LABEL).and_then(TraceId::parse) {
+                options.trace = trace;
+                continue;
+            }
             let invalid = |why: &str| format!("invalid option {}: {why}", quoted(line));
             let (key, value) = line.split_once('=').ok_or_else(|| invalid("write key=value"))?;
             let refused = |why: String| invalid(&why);
@@ -55,7 +63,14 @@ impl Options {
                 "ttl" => options.ttl = Some(Span::read(value).map_err(refused)?),
                 "hit" => options.hit = Some(Box::new(text::value(value).parse().map_err(refused)?)),
                 "label" => value[..value.floor_char_boundary(LABEL_BYTES_MAX)].clone_into(&mut options.label),
-                _ => return Err(invalid("the options are pool, wait, timeout, label, ttl and hit")),
+                "trace" => {
+                    options.trace = TraceId::parse(value.trim()).ok_or_else(|| invalid("write 32 hex digits"))?
+                }
+                _ => {
+                    return Err(invalid(
+                        "the options are pool, wait, timeout, label, trace, ttl and hit",
+                    ));
+                }
             }
         }
         Ok(options)
@@ -211,7 +226,11 @@ mod tests {
             ("pool", "key=value"),
             ("pool=a/b", "valid name"),
             ("wait=5", "5s"),
-            ("timout=5s", "the options are pool, wait, timeout, label, ttl and hit"),
+            (
+                "timout=5s",
+                "the options are pool, wait, timeout, label, trace, ttl and hit",
+            ),
+            ("trace=abc", "write 32 hex digits"),
         ] {
             let why = Options::read(text).unwrap_err();
             assert!(why.contains(expected) && why.contains(text), "{why}");

@@ -231,6 +231,7 @@ impl Newcomer {
         let labels = [requested.label, defaults.label, self.guest.origin.clone()];
         let mut config = Box::new(Config {
             label: labels.into_iter().find(|label| !label.is_empty()).unwrap_or_default(),
+            trace: requested.trace,
             origin: self.guest.origin.clone(),
             pool,
             wait: requested.wait,

@@ -16,7 +16,7 @@ use rustix::net::{
     SendFlags, Shutdown, SocketAddrUnix, sockopt,
 };
 use zhit_core::protocol::limits::{FIRST_REQUEST_SILENCE_MAX, LABEL_BYTES_MAX, NOTE_BYTES_MAX, ORIGIN_BYTES_MAX};
-use zhit_core::protocol::{HitKey, SocketFraming};
+use zhit_core::protocol::{HitKey, SocketFraming, TraceId};
 
 use crate::net::{Interest, Poll};
 use crate::os::clock;
@@ -30,7 +30,7 @@ const FIXED_BYTES: usize = 16 + 1 + 4;
 
 /// Longest [`Handover`].
 const HANDOVER_BYTES_MAX: usize =
-    FIXED_BYTES + size_of::<u32>() + size_of::<u16>() + ORIGIN_BYTES_MAX + LABEL_BYTES_MAX;
+    FIXED_BYTES + size_of::<u32>() + size_of::<TraceId>() + size_of::<u16>() + ORIGIN_BYTES_MAX + LABEL_BYTES_MAX;
 
 /// How long a slot waits for room in the socket of a listener. Its loop must turn several times in the silence limit (rule A1).
 const ROOM_WAIT_MAX: Duration = Duration::from_millis(500);
@@ -44,6 +44,9 @@ const HAS_ORIGIN: u8 = 2;
 /// Flag: the time of waiting stands before the origin.
 const HAS_WAITED: u8 = 4;
 
+/// Flag: the trace stands between the time of waiting and the origin.
+const HAS_TRACE: u8 = 8;
+
 /// The description of a connection, for the slot that gets it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Handover {
@@ -55,6 +58,8 @@ pub struct Handover {
     pub idle_max: Option<Duration>,
     /// The client's name for the Hit, which `zhit ping` shows.
     pub label: String,
+    /// The trace of the page. Leave it empty unless the slot's offer has `takes_trace`.
+    pub trace: TraceId,
     /// Who the client is, if it has connected over TCP, such as `web1 at 10.0.0.5`. Leave it empty unless the slot's OPENED has
     /// `takes_origin`.
     pub origin: String,
@@ -74,11 +79,15 @@ impl Handover {
         let flag = |flag: u8, is_set: bool| flag * u8::from(is_set);
         let (has_origin, has_waited) = (!self.origin.is_empty(), self.waited_ms > 0);
         let raw = flag(RAW, self.framing == SocketFraming::Raw);
-        bytes.put_u8(raw | flag(HAS_ORIGIN, has_origin) | flag(HAS_WAITED, has_waited));
+        let has_trace = !self.trace.is_none();
+        bytes.put_u8(raw | flag(HAS_ORIGIN, has_origin) | flag(HAS_WAITED, has_waited) | flag(HAS_TRACE, has_trace));
         let idle = self.idle_max.map_or(0, |most| most.as_millis().max(1));
         bytes.put_u32(u32::try_from(idle).unwrap_or(u32::MAX));
         if has_waited {
             bytes.put_u32(self.waited_ms);
+        }
+        if has_trace {
+            bytes.put_slice(&self.trace.0);
         }
         if has_origin {
             bytes.put_u16(self.origin.len() as u16);
@@ -104,6 +113,10 @@ impl Handover {
             0 => 0,
             _ => bytes.try_get_u32().ok()?,
         };
+        let trace = match flags & HAS_TRACE {
+            0 => TraceId::NONE,
+            _ => TraceId(bytes.try_get_u128().ok()?.to_be_bytes()),
+        };
         let origin_bytes = match flags & HAS_ORIGIN {
             0 => 0,
             _ => bytes.try_get_u16().ok()?,
@@ -114,6 +127,7 @@ impl Handover {
             framing,
             idle_max: (idle > 0).then(|| Duration::from_millis(idle.into())),
             label: String::from_utf8_lossy(label).into_owned(),
+            trace,
             origin: String::from_utf8_lossy(origin).into_owned(),
             waited_ms,
         })
@@ -478,6 +492,7 @@ mod tests {
             framing: SocketFraming::Raw,
             idle_max: Some(Duration::from_secs(30)),
             label: "page /a/ü".to_owned(),
+            trace: TraceId([9; 16]),
             origin: "o".repeat(ORIGIN_BYTES_MAX),
             waited_ms: 70_000,
         };
@@ -506,6 +521,7 @@ mod tests {
                 framing,
                 idle_max: None,
                 label: "\0\x04web1/orders".to_owned(),
+                trace: TraceId::NONE,
                 origin: String::new(),
                 waited_ms: 0,
             };
@@ -552,6 +568,7 @@ mod tests {
             framing: SocketFraming::Zhit,
             idle_max: None,
             label: String::new(),
+            trace: TraceId::NONE,
             origin: String::new(),
             waited_ms: 0,
         };

@@ -102,6 +102,7 @@ impl Worker {
             grace,
             timeout: None,
             group_record: None,
+            label: "",
         }
     }
 

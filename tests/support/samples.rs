@@ -11,7 +11,7 @@ use zhit_core::protocol::limits::{
     PONG_WORKERS_MAX, SEGMENTS_MAX,
 };
 use zhit_core::protocol::message::*;
-use zhit_core::protocol::{Attach, Attempt, DirId, HitKey, Incarnation, SlotId, Status, Term, WorkerId};
+use zhit_core::protocol::{Attach, Attempt, DirId, HitKey, Incarnation, SlotId, Status, Term, TraceId, WorkerId};
 
 /// A message and its name in the tests.
 pub(crate) struct Sample {
@@ -385,6 +385,7 @@ fn openings() -> Vec<Sample> {
             timeout_ms: 1000,
             ended: Some(HitKey::from_bytes([9; 16])),
             takes_wait: true,
+            takes_trace: false,
         }),
         takes_origin: true,
     };
@@ -522,6 +523,8 @@ fn life() -> Vec<Sample> {
                 attach,
                 client,
                 timeout_ms: 2500,
+                label: None,
+                trace: TraceId::NONE,
             }),
         ),
         sample(

@@ -7,7 +7,7 @@ use zhit_core::protocol::limits::{BROADCAST_BYTES_MAX, INLINE_BYTES_MAX, MEMBERS
 use zhit_core::protocol::mesh::{Greeting, News, PoolNews, Relay, Room, Want};
 use zhit_core::protocol::message::*;
 use zhit_core::protocol::message::{Message, Ping, Progress, WorkState};
-use zhit_core::protocol::{HitId, Incarnation, Status, Term, WorkerId};
+use zhit_core::protocol::{HitId, Incarnation, Status, Term, TraceId, WorkerId};
 
 use super::{HIT, SLOT, Sample, TERM, sample};
 
@@ -78,6 +78,7 @@ fn probes() -> Vec<Sample> {
         pid: 812,
         origin: "beta".to_owned(),
         ago_ms: 0,
+        trace: TraceId::NONE,
     };
     let usage = Usage {
         nonce: 7,

@@ -90,6 +90,7 @@ impl PendingOpen {
             pid: self.open.process.map_or(0, |process| process.pid),
             origin: self.origin().to_owned(),
             ago_ms: 0,
+            trace: self.open.trace,
         }
     }
 

@@ -26,6 +26,14 @@ pub(super) fn text<const MAX: usize, C>(d: &mut Decoder<'_>, _: &mut C) -> Resul
     Ok(text.to_owned())
 }
 
+/// Such a text, or null.
+pub(super) fn optional_text<const MAX: usize, C>(d: &mut Decoder<'_>, ctx: &mut C) -> Result<Option<String>, Error> {
+    match d.datatype()? {
+        Type::Null => d.null().map(|()| None),
+        _ => text::<MAX, C>(d, ctx).map(Some),
+    }
+}
+
 /// The name of a host or a pool.
 pub(super) fn name<C>(d: &mut Decoder<'_>, _: &mut C) -> Result<String, Error> {
     let name = d.str()?;

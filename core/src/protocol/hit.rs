@@ -5,8 +5,8 @@ use minicbor::{Decode, Encode};
 
 use super::codec::Payload;
 use super::fields::{self, wire_enum};
-use super::ids::{Attach, Attempt, DirId, HitKey, SlotId, Term};
-use super::limits::{CHUNK_BYTES_MAX, SEGMENTS_MAX};
+use super::ids::{Attach, Attempt, DirId, HitKey, SlotId, Term, TraceId};
+use super::limits::{CHUNK_BYTES_MAX, LABEL_BYTES_MAX, SEGMENTS_MAX};
 use super::status::Status;
 
 /// The direction of DATA.
@@ -92,6 +92,9 @@ pub struct Offer {
     /// The listener may pass a connection together with the time that its client has waited. Slots of older releases would misread that.
     #[cbor(n(3), skip_if = "fields::is_default")]
     pub takes_wait: bool,
+    /// The same for the trace of its client.
+    #[cbor(n(4), skip_if = "fields::is_default")]
+    pub takes_trace: bool,
 }
 
 /// The requests of earlier clients, when the last of them left the Hit (rule O8).
@@ -142,6 +145,12 @@ pub struct Reattach {
     /// Deadline of each request in milliseconds, from its start; 0: none.
     #[n(1)]
     pub timeout_ms: u32,
+    /// This client's name for the Hit; `None`: the Hit keeps its label.
+    #[cbor(n(2), decode_with = "fields::optional_text::<LABEL_BYTES_MAX, _>")]
+    pub label: Option<String>,
+    /// The trace of this client's page.
+    #[cbor(n(3), skip_if = "fields::is_default")]
+    pub trace: TraceId,
 }
 
 /// OCCUPIED: another client uses the Hit.

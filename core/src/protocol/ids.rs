@@ -61,6 +61,34 @@ impl fmt::Debug for HitKey {
     }
 }
 
+/// ID of the trace to which a page belongs, as in W3C Trace Context. Zero: none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Encode, Decode)]
+#[cbor(transparent)]
+pub struct TraceId(#[cbor(n(0), with = "minicbor::bytes")] pub [u8; 16]);
+
+impl TraceId {
+    /// No trace.
+    pub const NONE: Self = Self([0; 16]);
+
+    /// Parses 32 hexadecimal digits.
+    pub fn parse(text: &str) -> Option<Self> {
+        let is_id = text.len() == 32 && text.bytes().all(|b| b.is_ascii_hexdigit());
+        let number = u128::from_str_radix(text, 16).ok().filter(|_| is_id)?;
+        Some(Self(number.to_be_bytes()))
+    }
+
+    /// Whether the ID is zero.
+    pub fn is_none(self) -> bool {
+        self == Self::NONE
+    }
+}
+
+impl fmt::Display for TraceId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:032x}", u128::from_be_bytes(self.0))
+    }
+}
+
 /// Public id of a Hit: the first 64 bits of its key. So people can match both, and 64 bits of the key stay secret.
 /// Zero: none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Encode, Decode)]

@@ -4,7 +4,7 @@ use minicbor::{Decode, Encode};
 
 use super::fields::{self, wire_enum};
 use super::hit::Packet;
-use super::ids::{Attach, Attempt, DirId, HitKey, Term};
+use super::ids::{Attach, Attempt, DirId, HitKey, Term, TraceId};
 use super::limits::{HINTS_MAX, LABEL_BYTES_MAX, NAME_BYTES_MAX, ORIGIN_BYTES_MAX, POOLS_COUNTED_MAX};
 use super::ping::{PoolTotals, Usage};
 
@@ -123,6 +123,9 @@ pub struct Open {
     /// The client has been in the queue of a broker or a listener, so `waited_ms` counts as a wait.
     #[cbor(n(25), skip_if = "fields::is_default")]
     pub was_queued: bool,
+    /// The trace of the page, for the access log and crash reports.
+    #[cbor(n(26), skip_if = "fields::is_default")]
+    pub trace: TraceId,
 }
 
 /// Identifies a process, even if its number is used again.

@@ -6,7 +6,7 @@ use minicbor::{Decode, Encode};
 
 use super::fields::{self, wire_enum};
 use super::hit::{Progress, WorkState};
-use super::ids::{HitId, ReturnPath, SlotId, Term, WorkerId};
+use super::ids::{HitId, ReturnPath, SlotId, Term, TraceId, WorkerId};
 use super::limits::{
     BUSY_LISTED_MAX, LABEL_BYTES_MAX, NAME_BYTES_MAX, PONG_WORKERS_MAX, POOLS_COUNTED_MAX, POOLS_LISTED_MAX,
     REQUEST_MICROS, REQUEST_TIMES, WAITING_LISTED_MAX,
@@ -346,6 +346,9 @@ pub struct Waiting {
     /// In REGISTERED: how long ago it stopped waiting, in milliseconds.
     #[cbor(n(5), skip_if = "fields::is_default")]
     pub ago_ms: u32,
+    /// The trace of its page.
+    #[cbor(n(6), skip_if = "fields::is_default")]
+    pub trace: TraceId,
 }
 
 /// ENDHIT: ends a Hit, even if its client uses it.

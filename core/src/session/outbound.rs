@@ -89,6 +89,10 @@ impl Session {
                 attempt: self.attempt,
                 client: self.client,
                 timeout_ms: self.config.timeout_ms(),
+                // A page without a label must not get the label of the page before it.
+                label: (self.config.counts_from_one || !self.config.label.is_empty())
+                    .then(|| self.config.label.clone()),
+                trace: self.config.trace,
             })
         };
         out.push((Route::Broker, message));
@@ -129,6 +133,7 @@ impl Session {
             was_queued: self.was_queued(),
             process: config.process,
             label: config.label.clone(),
+            trace: config.trace,
             origin: config.origin.clone(),
             server_speaks_first: config.server_speaks_first,
             starts_over: self.exchange.requests.has_beginning(),

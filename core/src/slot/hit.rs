@@ -22,6 +22,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use self::client::Client;
+pub use self::client::PassedClient;
 use super::Action;
 use crate::protocol::limits::{NOTE_BYTES_MAX, WINDOW_BYTES};
 use crate::protocol::message::{Channel, ClosedReason, Direction, Open, Opened, Progress, State, WorkState};

@@ -22,7 +22,7 @@
 
 use std::ops::ControlFlow;
 
-use super::hit::{End, Hit, Next, Resume};
+use super::hit::{End, Hit, Next, PassedClient, Resume};
 use super::{Action, Slot};
 use crate::protocol::{HitKey, Moment};
 
@@ -75,8 +75,8 @@ pub trait Io {
     /// A connection after its loan.
     type EndedLoan;
 
-    /// The Hit of a connection, the page's label for it, the origin of a TCP client, and the milliseconds that the page has waited.
-    fn describe(arrival: &Self::Arrival) -> (HitKey, &str, &str, u32);
+    /// The Hit of a connection, and its client.
+    fn describe(arrival: &Self::Arrival) -> (HitKey, PassedClient<'_>);
 
     /// Connects to a server, if the Hit needs one and has none.
     fn reserve_server(&mut self) -> Reserved;
@@ -115,8 +115,8 @@ pub trait Io {
 impl<I: Io> Page<I> {
     /// A listener has passed a connection. Perform the actions, and then call [`connect`](Self::connect).
     pub fn on_arrival(&mut self, now: Moment, arrival: I::Arrival, slot: &mut Slot, io: &mut I, out: &mut Vec<Action>) {
-        let (key, .., waited_ms) = I::describe(&arrival);
-        if self.is_none() && slot.on_client_came(now, key, waited_ms > 0, out).is_some() {
+        let (key, client) = I::describe(&arrival);
+        if self.is_none() && slot.on_client_came(now, key, client.waited_ms > 0, out).is_some() {
             *self = Self::Connecting(arrival);
         } else {
             io.turn_away(arrival);
@@ -132,7 +132,7 @@ impl<I: Io> Page<I> {
                 return false;
             }
         };
-        let (key, label, origin, waited_ms) = I::describe(&arrival);
+        let (key, client) = I::describe(&arrival);
         let Some(hit) = slot.open_hit(key) else {
             io.turn_away(arrival);
             return false;
@@ -150,7 +150,7 @@ impl<I: Io> Page<I> {
                 return false;
             }
         }
-        hit.on_client_passed(label, origin, waited_ms);
+        hit.on_client_passed(client);
         *self = match io.lend(hit, arrival) {
             Ok(loan) => Self::Lent(loan),
             Err(arrival) => Self::Served(io.serve(hit, arrival)),

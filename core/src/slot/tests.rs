@@ -8,7 +8,7 @@ use crate::protocol::message::{
     Segment, Withdraw, WorkState,
 };
 use crate::protocol::tables::{Table, cell};
-use crate::protocol::{Attempt, DirId, Incarnation, Status, Term, WorkerId};
+use crate::protocol::{Attempt, DirId, Incarnation, Status, Term, TraceId, WorkerId};
 
 mod direct;
 mod offers;
@@ -84,7 +84,7 @@ impl Bench {
     /// A listener passes the client's connection.
     fn pass_client(&mut self) {
         let hit = self.slot.on_client_came(self.now, key(1), false, &mut self.out);
-        hit.expect("a Hit").on_client_passed("", "", 0);
+        hit.expect("a Hit").on_client_passed(PassedClient::default());
     }
 
     /// The client sends the next bytes of its request.
@@ -251,6 +251,8 @@ fn attach(number: u32, client: u64) -> Message {
         attach: Attach(number),
         client,
         timeout_ms: 0,
+        label: None,
+        trace: TraceId::NONE,
     })
 }
 
@@ -428,6 +430,8 @@ fn client_events() -> Vec<(&'static str, Event)> {
                 attach: Attach(2),
                 client: 77,
                 timeout_ms: 0,
+                label: None,
+                trace: TraceId::NONE,
             }));
         }),
     ]

@@ -209,7 +209,7 @@ static inline void zhit_send_lent_(zhit_hit *hit, int is_last) {
 static inline void zhit_find_options_(zhit_hit *hit) {
     ssize_t count;
     do {
-        count = recvfrom(hit->fd, hit->in, 256, MSG_PEEK, NULL, NULL);
+        count = recvfrom(hit->fd, hit->in, 512, MSG_PEEK, NULL, NULL);
     } while (count < 0 && errno == EINTR);
     size_t size = count >= ZHIT_HEAD_ && hit->in[0] == 'H' ? ZHIT_HEAD_ + (size_t)zhit_get_number_(hit->in + 1, 4) : 0;
     if (size > 0 && size < (size_t)count && hit->in[size] != 'L') {

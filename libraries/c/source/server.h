@@ -14,12 +14,18 @@ static inline void zhit_send_frame_(zhit_hit *hit, char type) {
     hit->out_length = 0;
 }
 
-/** Adds at most `most` bytes of a text behind the first `size` bytes of `out`. Never cuts a character of UTF-8. */
-static inline void zhit_add_text_(zhit_hit *hit, size_t size, const char *text, size_t most) {
-    size_t length = zhit_min_(strlen(text), zhit_min_(most, hit->out_size - size));
+/** Returns how many bytes of a text fit into `most` bytes. Never cuts a character of UTF-8. */
+static inline size_t zhit_fit_text_(const char *text, size_t most) {
+    size_t length = zhit_min_(strlen(text), most);
     for (int i = 0; i < 3 && length > 0 && (text[length] & 0xc0) == 0x80; i++) {
         length--;
     }
+    return length;
+}
+
+/** Adds at most `most` bytes of a text behind the first `size` bytes of `out`. */
+static inline void zhit_add_text_(zhit_hit *hit, size_t size, const char *text, size_t most) {
+    size_t length = zhit_fit_text_(text, zhit_min_(most, hit->out_size - size));
     memcpy(hit->out + ZHIT_HEAD_ + size, text, length);
     hit->out_length = size + length;
 }
@@ -87,6 +93,17 @@ static inline void zhit_no_broadcast_(void *context, zhit_hit *hit) {
     zhit_fail(hit, 126, "this server has no function for broadcasts");
 }
 
+/** Takes the label of the page whose requests follow. */
+static inline void zhit_take_label_(zhit_hit *hit, const char *label) {
+    size_t length = zhit_fit_text_(label, sizeof hit->label - 1);
+    memcpy(hit->label, label, length);
+    hit->label[length] = 0;
+}
+
+static inline const char *zhit_label(const zhit_hit *hit) {
+    return hit->label;
+}
+
 /** Takes the options of a connection, one on each line of `body`. */
 static inline void zhit_take_options_(zhit_hit *hit) {
     for (char *line = hit->body, *next; line; line = next) {
@@ -96,6 +113,8 @@ static inline void zhit_take_options_(zhit_hit *hit) {
         }
         if (strncmp(line, "slot=", 5) == 0) {
             hit->slot_name = line + 5;
+        } else if (strncmp(line, "label=", 6) == 0) {
+            zhit_take_label_(hit, line + 6);
         } else if (strncmp(line, "broadcast=", 10) == 0) {
             hit->is_broadcast = 1;
             hit->server.open = NULL;
@@ -128,6 +147,8 @@ static inline void zhit_next_frame_(zhit_hit *hit, int is_first) {
         hit->last_type = type == 'E' ? 'E' : 0;
     } else if (type == 'H' && is_first) {
         zhit_take_options_(hit);
+    } else if (type == 'N') {
+        zhit_take_label_(hit, hit->body + hit->length);
     } else if (type == 'L' && length == 12 && zhit_may_get_offer_(hit)) {
         zhit_take_(hit);
     }
@@ -257,7 +278,7 @@ static inline int zhit_cancelled(zhit_hit *hit) {
     }
     char type;
     while (zhit_is_read_(hit) && !hit->is_cancelled && zhit_receive_(hit, &type, 1, 0)) {
-        if (zhit_is_body_(type)) { /* this is the next request */
+        if (zhit_is_body_(type) || type == 'N') { /* this belongs to the next request */
             hit->in_start--;
             return 0;
         }

@@ -101,6 +101,12 @@ static inline void zhit_progress(zhit_hit *hit, uint64_t done, uint64_t total, c
 static inline int zhit_cancelled(zhit_hit *hit);
 
 /**
+ * Returns the label that the page has given its Hit, such as its path or the ID of its request. It is empty if the page
+ * has none. The text is valid until `call` returns.
+ */
+static inline const char *zhit_label(const zhit_hit *hit);
+
+/**
  * Asks zhit to replace this process, for example because its library has reached a bad state. Open Hits finish, and the
  * process gets no other one. Returns 0, or -1 if no worker has started this process itself, and so none replaces it.
  */

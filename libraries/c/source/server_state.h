@@ -19,6 +19,8 @@ struct zhit_hit {
     const char *slot_name; /* in `body`, until the second frame; or NULL */
     char thread_name[16];  /* the name of a lasting thread between its Hits */
 
+    char label[256 + 1]; /* of the page; zhit sends no longer one */
+
     zhit_fd_ listener; /* the socket at which the thread waits for its Hit */
 #ifndef _WIN32
     sem_t *accepted; /* tells zhit_serve to start the thread for the next Hit */

@@ -14,6 +14,9 @@ using System;
 using System.Collections;
 using System.Collections.Concurrent;
 using System.Collections.Generic;
+#if NET
+using System.Diagnostics;
+#endif
 using System.Globalization;
 using System.IO;
 using System.Linq;
@@ -68,6 +71,8 @@ public sealed class Zhit : IDisposable
     // #include "hit/Calls.cs"
 
     // #include "hit/Ending.cs"
+
+    // #include "hit/Tracing.cs"
 
     // #include "api/Duration.cs"
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use zhit_core::protocol::limits::{LABEL_BYTES_MAX, WARM_MAX};
 use zhit_core::protocol::message::{ClosedReason, LastHit};
-use zhit_core::protocol::{Attach, HitId, HitKey, Moment};
+use zhit_core::protocol::{Attach, HitId, HitKey, Moment, TraceId};
 use zhit_core::state::{SlotState, Step};
 
 use crate::os::{Words, clock, moment_of};
@@ -45,7 +45,9 @@ const LATE: usize = LABEL + LABEL_WORDS;
 /// Hit still goes on.
 const ENDED_GROUP: usize = LATE + 1;
 const ENDED_AT: usize = ENDED_GROUP + 1;
-pub(super) const WORDS: usize = ENDED_AT + 1;
+/// The trace of the client's page, two words.
+const TRACE: usize = ENDED_AT + 1;
+pub(super) const WORDS: usize = TRACE + 2;
 
 const SERVES: u64 = 1;
 const OVER: u64 = 0x100;
@@ -67,7 +69,7 @@ impl SlotFile {
                 slot.store(TTL_MS, u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
                 slot.store(ATTACH, attach.0.into());
                 // The group stays: the slot connects to a server before it accepts the Hit.
-                for word in [STARTED, ANSWERED, CLIENT, LABEL, LATE, ENDED_AT] {
+                for word in [STARTED, ANSWERED, CLIENT, LABEL, LATE, ENDED_AT, TRACE, TRACE + 1] {
                     slot.store(word, 0);
                 }
                 slot.store(STATE, SERVES);
@@ -105,10 +107,15 @@ impl SlotFile {
         self.0.store(LATE, count.into());
     }
 
-    /// Records the client of the Hit: its process id, or 0, and the label that it has chosen.
-    pub fn set_client(&self, pid: u32, label: &str) {
+    /// Records the client of the Hit: its process id, or 0.
+    pub fn set_client(&self, pid: u32) {
         self.0.store(CLIENT, pid.into());
+    }
+
+    /// Records the label and the trace that the client has given the Hit.
+    pub fn set_names(&self, label: &str, trace: TraceId) {
         self.0.store_text(LABEL, LABEL_WORDS, label);
+        self.0.store_bytes(TRACE, trace.0);
     }
 
     /// The Hit that the slot serves; `None`: it serves none.
@@ -142,6 +149,7 @@ impl SlotFile {
             },
             client: u32::try_from(self.0.load(CLIENT)).unwrap_or(0),
             label: self.0.text(LABEL, LABEL_WORDS),
+            trace: TraceId(self.0.bytes(TRACE)),
             thread: 0,
         })
     }
@@ -197,6 +205,8 @@ pub struct ServedHit {
     pub client: u32,
     /// The label that the client has chosen.
     pub label: String,
+    /// The trace of its page.
+    pub trace: TraceId,
     /// The thread that serves it, as gdb shows it; 0: unknown. The state file does not have it.
     pub thread: u64,
 }

@@ -25,6 +25,8 @@ pub(in crate::worker) const TURN_BYTES_MAX: usize = 4 * CHUNK_BYTES_MAX;
 pub struct RequestContext<'a> {
     /// The Hit; its id is `ZHIT_HIT_ID`. `None` for a broadcast, or if the handler is started before its Hit.
     pub hit: Option<HitKey>,
+    /// The client's name for the Hit; empty: none.
+    pub label: &'a str,
     /// The request's number in the Hit, from 1 (`ZHIT_SEQ`); 0 if the handler does not serve a single request.
     pub seq: u64,
     /// The broadcast (`ZHIT_BROADCAST`).

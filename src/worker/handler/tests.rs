@@ -99,6 +99,7 @@ const fn context<'a>(scratch: &'a Arc<Scratch>, limits: &Limits) -> RequestConte
         grace: limits.grace,
         timeout: limits.timeout,
         group_record: None,
+        label: "",
     }
 }
 

@@ -128,6 +128,7 @@ impl AccessLog {
         let client = Client {
             waited: Duration::from_millis(client.waited_ms.into()),
             label: client.label.clone(),
+            trace: client.trace,
             origin: client.origin.clone(),
             pid: client.pid,
             ..Client::default()

@@ -106,6 +106,7 @@ impl Journal {
             waited: Duration::from_millis(hit.lease().waited_ms.into()),
             server_since: server_since(),
             label: hit.lease().label.clone(),
+            trace: hit.lease().trace,
             origin: hit.origin().to_owned(),
             pid: client.pid,
             process: Process {
@@ -115,10 +116,14 @@ impl Journal {
         }));
     }
 
-    /// Another client uses the Hit now, and nothing is known about it.
-    pub(in crate::worker) fn forget_client(&mut self) {
+    /// Another client uses the Hit now. Only its label and its trace are known.
+    pub(in crate::worker) fn on_next_client(&mut self, hit: &Hit) {
         if let Some(client) = self.client.as_mut().map(Arc::make_mut) {
-            (client.origin, client.pid, client.process) = Default::default();
+            client.label.clone_from(&hit.lease().label);
+            client.trace = hit.lease().trace;
+            if !hit.has_holder() {
+                (client.origin, client.pid, client.process) = Default::default();
+            }
         }
     }
 

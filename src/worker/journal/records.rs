@@ -317,6 +317,7 @@ mod tests {
     use super::*;
     use crate::runtime::state::HitStage;
     use crate::sockets::record::Record;
+    use zhit_core::protocol::TraceId;
 
     #[test]
     fn a_record_says_if_the_disk_was_too_slow_for_the_rest() {
@@ -339,6 +340,7 @@ mod tests {
             client: 0,
             label: String::new(),
             thread: 0,
+            trace: TraceId::NONE,
         };
         let mut request = Vec::new();
         Body::default().write(&mut request);

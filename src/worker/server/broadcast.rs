@@ -68,6 +68,7 @@ impl Question {
             grace: self.patience(),
             timeout: self.timeout,
             group_record: None,
+            label: "",
         }
     }
 }

@@ -41,6 +41,8 @@ pub struct Connection {
     phase: Phase,
     /// Number of requests that the server has got.
     requests_sent: u64,
+    /// The last label that the server has got; `None`: it has got no frame yet.
+    pub(super) label: Option<String>,
     pub(super) grace: Duration,
     late: Option<Late>,
     /// Whether a debugger has delayed the end of the current request.
@@ -74,7 +76,7 @@ enum Phase {
 /// The request that the server serves.
 #[derive(Default)]
 struct Request {
-    /// The frame before the first request, which says what the connection is for, until it is sent.
+    /// The frames before the request, until they are sent. See [`Connection::introduce`].
     options: Option<Bytes>,
     timeout: Option<Duration>,
     timeout_at: Option<Moment>,
@@ -117,6 +119,7 @@ impl Connection {
             line: Line::new(stream, framing, claim),
             phase: Phase::Idle,
             requests_sent: 0,
+            label: None,
             grace,
             late: None,
             is_overdue: false,
@@ -192,7 +195,7 @@ impl Connection {
         if !first.is_stranded() || request.cancel != Cancel::No || (is_zhit && !request.is_complete) {
             return false;
         }
-        let is_options = |bytes: &Bytes| is_zhit && bytes.first() == Some(&frame::OPTIONS);
+        let is_options = |bytes: &Bytes| is_zhit && matches!(bytes.first(), Some(&(frame::OPTIONS | frame::LABEL)));
         let own = usize::from(first.sent().first().is_some_and(is_options));
         let has_passed = pass(&first.sent()[own..].concat());
         if has_passed {
@@ -247,6 +250,32 @@ impl Connection {
                 is_complete: running.is_complete,
             },
         };
+    }
+
+    /// The frames before a request. Before the first one, they say what the connection is for. In a session, each page has its own label.
+    fn introduce(&mut self, context: &RequestContext<'_>) -> Option<Bytes> {
+        if !matches!(self.phase, Phase::Idle) || self.line.framing != SocketFraming::Zhit {
+            return None;
+        }
+        let is_first = self.requests_sent == 0;
+        if let Some(id) = context.broadcast {
+            return is_first.then(|| frame::options(&format!("broadcast={id}")));
+        }
+        // A server that runs elsewhere may be a listener, which refuses options that it does not know.
+        let has_options = is_first && self.line.claim.is_of_process();
+        let options = has_options.then(|| frame::options_of_hit(context.slot, context.label));
+        // After a loan, the server has its options already. It ignores these, which are for the next server if the Hit moves.
+        let known = self.label.as_deref();
+        let is_new = known.map_or(!has_options && !context.label.is_empty(), |known| {
+            known != context.label
+        });
+        if is_new || known.is_none() {
+            self.label = Some(context.label.to_owned());
+        }
+        match (options, is_new.then(|| frame::label(context.label))) {
+            (Some(options), Some(label)) => Some([options, label].concat().into()),
+            (options, label) => options.or(label),
+        }
     }
 
     /// The next frame, or a piece of one. Skips late replies to requests that passed their deadline.
@@ -505,19 +534,8 @@ fn lost(why: String) -> End {
 
 impl RunningHandler for Connection {
     fn begin(&mut self, context: &RequestContext<'_>, began_at: Moment) {
-        let is_first =
-            matches!(self.phase, Phase::Idle) && self.requests_sent == 0 && self.line.framing == SocketFraming::Zhit;
-        let purpose = || {
-            // A server that runs elsewhere may be a listener, which refuses options that it does not know.
-            let slot = self
-                .line
-                .claim
-                .is_of_process()
-                .then(|| format!("slot={}", context.slot));
-            context.broadcast.map(|id| format!("broadcast={id}")).or(slot)
-        };
         self.phase = Phase::Replying(Request {
-            options: is_first.then(purpose).flatten().map(|text| frame::options(&text)),
+            options: self.introduce(context),
             timeout: context.timeout,
             timeout_at: context.timeout.map(|timeout| began_at + timeout),
             is_complete: matches!(self.phase, Phase::Resumed { is_complete: true }),

@@ -382,6 +382,9 @@ fn describe(pid: u32, end: Option<Status>, hits: &[(SlotId, ServedHit)], records
         if hit.client > 0 {
             let _ = write!(text, ", client pid {}", hit.client);
         }
+        if !hit.trace.is_none() {
+            let _ = write!(text, ", trace {}", hit.trace);
+        }
         if !hit.label.is_empty() {
             let _ = write!(text, ": {}", one_line(&hit.label));
         }
@@ -424,6 +427,7 @@ mod tests {
 
     use super::*;
     use crate::runtime::state::WorkerInfo;
+    use zhit_core::protocol::TraceId;
 
     fn file(slots: u32) -> WorkerFile {
         let info = WorkerInfo {
@@ -449,6 +453,7 @@ mod tests {
             client: 11,
             label: "/orders\n?x".to_owned(),
             thread: 0x7f01,
+            trace: TraceId::NONE,
         };
         let unknown = ServedHit {
             stage: HitStage::Ends,

@@ -32,11 +32,13 @@ use crate::sockets::copy_first_bytes;
 /// How often one look tries to end a loan. The thread can be faster only if it goes on at the same moment.
 const TRIES_MAX: usize = 8;
 
-/// The limits of a loan.
+/// The page and the limits of a loan.
 #[derive(Clone, Copy, Debug)]
-pub struct Terms {
+pub struct Terms<'a> {
     /// The slot.
     pub slot: SlotId,
+    /// The label of the page.
+    pub label: &'a str,
     /// The longest time for a request.
     pub timeout: Option<Duration>,
     /// The longest time without a request.
@@ -94,12 +96,12 @@ impl Loan {
         line: impl AsFd,
         memory: &Memory,
         client: OwnedFd,
-        terms: Terms,
+        terms: Terms<'_>,
     ) -> Result<Self, OwnedFd> {
         let (memory, word) = memory.offer(terms.slot.number);
         // The thread may answer the first request as soon as it is sent.
         let reader = Reader::new(now, &memory, word);
-        let options = frame::options(&format!("slot={}", terms.slot));
+        let options = frame::options_of_hit(terms.slot, terms.label);
         let offer = frame::lent(terms.slot.number, word.into());
         // If the first request is a single short frame, the thread gets a copy. It removes the request from the connection when it begins.
         // Until then, another server can still get it.
@@ -383,6 +385,7 @@ mod tests {
                 worker: WorkerId(1),
                 number: 1,
             },
+            label: "",
             timeout: Some(TIMEOUT),
             idle_max: None,
             first_request_within: None,

@@ -27,9 +27,9 @@ impl Lent {
     /// Lends a page's connection to the server. Returns both connections if the server takes no loans.
     pub fn offer(
         now: Moment,
-        connection: Box<Connection>,
+        mut connection: Box<Connection>,
         page: OwnedFd,
-        terms: Terms,
+        terms: Terms<'_>,
     ) -> Result<Self, (Box<Connection>, OwnedFd)> {
         let line = &connection.line;
         let offered = match line.claim.memory().filter(|_| connection.takes_loan()) {
@@ -37,7 +37,10 @@ impl Lent {
             None => Err(page),
         };
         match offered {
-            Ok(loan) => Ok(Self { loan, connection }),
+            Ok(loan) => {
+                connection.label = Some(terms.label.to_owned());
+                Ok(Self { loan, connection })
+            }
             Err(page) => Err((connection, page)),
         }
     }

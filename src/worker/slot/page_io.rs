@@ -9,7 +9,7 @@ use zhit_core::frame::Over;
 use zhit_core::lender::Cause;
 use zhit_core::protocol::{HitKey, SocketFraming, Timing};
 use zhit_core::slot::page::{Io, LoanOutcome, Reserved};
-use zhit_core::slot::{Hit, Resume};
+use zhit_core::slot::{Hit, PassedClient, Resume};
 
 use super::leaving::LeavingClients;
 use super::listener_link::ListenerLink;
@@ -82,8 +82,14 @@ impl Io for PageIo {
     type Loan = (Lent, Handover);
     type EndedLoan = (EndedLoan, Handover);
 
-    fn describe((_, handover): &Self::Arrival) -> (HitKey, &str, &str, u32) {
-        (handover.hit, &handover.label, &handover.origin, handover.waited_ms)
+    fn describe((_, handover): &Self::Arrival) -> (HitKey, PassedClient<'_>) {
+        let client = PassedClient {
+            label: &handover.label,
+            trace: handover.trace,
+            origin: &handover.origin,
+            waited_ms: handover.waited_ms,
+        };
+        (handover.hit, client)
     }
 
     fn reserve_server(&mut self) -> Reserved {

@@ -139,17 +139,23 @@ impl Runner {
 
     /// Records the Hit's client, for reports about the server and for the access log.
     pub(super) fn record_client(&mut self, hit: &Hit, client: &HitClient) {
-        self.file.set_client(client.pid, &hit.lease().label);
+        self.file.set_client(client.pid);
+        self.file.set_names(&hit.lease().label, hit.lease().trace);
         let has_server = matches!(self.options.handler, Handler::Server(_));
         if let Some(journal) = &mut self.journal {
             journal.on_client(hit, client, || self.file.process_started_at().filter(|_| has_server));
         }
     }
 
-    /// Another client has taken over the Hit, and its process is unknown.
-    pub(super) fn forget_client(&mut self, hit: &Hit) {
-        self.file.set_client(0, &hit.lease().label);
-        self.journal.iter_mut().for_each(Journal::forget_client);
+    /// Another client has taken over the Hit. Its process is unknown, but a holder stays responsible for its clients.
+    pub(super) fn record_next_client(&mut self, hit: &Hit) {
+        if !hit.has_holder() {
+            self.file.set_client(0);
+        }
+        self.file.set_names(&hit.lease().label, hit.lease().trace);
+        if let Some(journal) = &mut self.journal {
+            journal.on_next_client(hit);
+        }
     }
 
     /// Connects to a server, if the Hit needs one and has none. Call this again if the answer is [`Reserved::Later`].
@@ -216,6 +222,7 @@ impl Runner {
         let timeout = self.limit(hit.timeout());
         let terms = Terms {
             slot: self.slot,
+            label: &hit.lease().label,
             timeout,
             idle_max,
             first_request_within,
@@ -258,6 +265,7 @@ impl Runner {
         let new_scratch = || Arc::new(Scratch::new(worker.presence.scratch(), slot, "", &key));
         let context = RequestContext {
             hit: Some(key),
+            label: &hit.lease().label,
             seq,
             timeout,
             group_record: Some(self.file.group()),

@@ -245,10 +245,11 @@ impl SlotThread {
     fn record(&mut self, step: Step) {
         match step {
             Step::Attached(_) => {
-                // A holder stays responsible for its clients.
-                if let Some(hit) = self.slot.hit().filter(|hit| !hit.has_holder()) {
-                    self.io.runner.forget_client(hit);
-                    self.opener = None;
+                if let Some(hit) = self.slot.hit() {
+                    self.io.runner.record_next_client(hit);
+                    if !hit.has_holder() {
+                        self.opener = None;
+                    }
                 }
             }
             Step::Ended(_) => self.io.listener.remember(self.opener.take()),

@@ -16,7 +16,7 @@ use zhit_core::protocol::route::{Route, Routing};
 use zhit_core::protocol::{HitKey, Moment, Peer};
 use zhit_core::session::{Config, NoSlot, Session};
 use zhit_core::slot::page::{Io, LoanOutcome, Reserved};
-use zhit_core::slot::{Hit, Offering, Resume};
+use zhit_core::slot::{Hit, Offering, PassedClient, Resume};
 
 use super::invariants::HitBook;
 use super::nodes::pool_name;
@@ -59,8 +59,8 @@ impl Io for Connections {
     type Loan = Infallible;
     type EndedLoan = Infallible;
 
-    fn describe((_, key): &Self::Arrival) -> (HitKey, &str, &str, u32) {
-        (*key, "", "", 0)
+    fn describe((_, key): &Self::Arrival) -> (HitKey, PassedClient<'_>) {
+        (*key, PassedClient::default())
     }
 
     fn reserve_server(&mut self) -> Reserved {

@@ -3,7 +3,7 @@
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
 use zhit_core::protocol::message::Register;
 use zhit_core::protocol::{HitKey, Incarnation, Member, Message, Moment, SlotId, Status, WorkerId};
-use zhit_core::slot::{Action, End, Offering, Slot};
+use zhit_core::slot::{Action, End, Offering, PassedClient, Slot};
 
 use super::plan::{KNOWN_WITHIN, POOL, Plan};
 use super::world::{Event, Node, World};
@@ -162,8 +162,10 @@ impl World {
             return;
         };
         let hit = node.machine.on_client_came(self.now, key, waited_ms > 0, out);
-        hit.expect("the slot awaits the page")
-            .on_client_passed("", "", waited_ms);
+        hit.expect("the slot awaits the page").on_client_passed(PassedClient {
+            waited_ms,
+            ..PassedClient::default()
+        });
         node.work = Some((self.now + self.rng.micros(self.plan.work_us.clone()), Some(client)));
         node.offering = Offering::Due;
     }

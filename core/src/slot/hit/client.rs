@@ -8,12 +8,25 @@ use crate::protocol::message::{Close, CloseReason, ClosedReason, Data, KeepAlive
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::stream::{Receiver, Sender, Violation};
 use crate::protocol::time::earliest;
-use crate::protocol::{Attach, Attempt, Message, Moment, Peer};
+use crate::protocol::{Attach, Attempt, Message, Moment, Peer, TraceId};
 use crate::slot::{Action, Registration};
 use crate::state::Step;
 
 /// An error means that the client has broken the protocol (rule S3).
 type Verdict = Result<(), Violation>;
+
+/// What a listener says about the client whose connection it passes.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct PassedClient<'a> {
+    /// Its name for the Hit.
+    pub label: &'a str,
+    /// The trace of its page, unless OPEN or ATTACH has brought it.
+    pub trace: TraceId,
+    /// Who it is, if it has connected over TCP.
+    pub origin: &'a str,
+    /// How long it has waited in the listener, in milliseconds.
+    pub waited_ms: u32,
+}
 
 /// The client that is attached, or was attached last.
 #[derive(Clone, Debug)]
@@ -200,6 +213,10 @@ impl Hit {
             self.detach(out);
             (self.opened.attach, self.opened.client) = (reattach.attach, reattach.client);
             (self.opened.attempt, self.lease.timeout_ms) = (reattach.attempt, reattach.timeout_ms);
+            self.lease.trace = reattach.trace;
+            if let Some(label) = &reattach.label {
+                self.lease.label.clone_from(label);
+            }
             self.client = Client::new(now);
         } else {
             out.push(Action::Send(Message::Occupied(Occupied {
@@ -245,10 +262,13 @@ impl Hit {
 
     /// A listener has passed the client's connection to this thread. From now on, the client uses only
     /// [`Peer::SAME_THREAD`]. After an offer, and from listeners of earlier releases, label and origin come only here.
-    pub fn on_client_passed(&mut self, label: &str, origin: &str, waited_ms: u32) {
-        self.lease.waited_ms = self.lease.waited_ms.max(waited_ms);
-        origin.clone_into(&mut self.lease.origin);
-        label.clone_into(&mut self.lease.label);
+    pub fn on_client_passed(&mut self, client: PassedClient<'_>) {
+        self.lease.waited_ms = self.lease.waited_ms.max(client.waited_ms);
+        client.origin.clone_into(&mut self.lease.origin);
+        client.label.clone_into(&mut self.lease.label);
+        if !client.trace.is_none() {
+            self.lease.trace = client.trace;
+        }
         self.awaits_connection = false;
         self.client.route = Some(Peer::SAME_THREAD);
         self.begin_streams_of_caller(self.opened.first_seq);

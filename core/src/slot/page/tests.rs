@@ -24,8 +24,15 @@ impl Io for Script {
     type Loan = ();
     type EndedLoan = ();
 
-    fn describe(key: &HitKey) -> (HitKey, &str, &str, u32) {
-        (*key, "/label", "", 0)
+    fn describe(key: &HitKey) -> (HitKey, PassedClient<'_>) {
+        let label = "/label";
+        (
+            *key,
+            PassedClient {
+                label,
+                ..PassedClient::default()
+            },
+        )
     }
 
     fn reserve_server(&mut self) -> Reserved {

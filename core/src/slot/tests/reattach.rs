@@ -57,6 +57,8 @@ fn each_client_sets_the_deadline_of_its_own_requests() {
         attach: Attach(2),
         client: 77,
         timeout_ms: 250,
+        label: None,
+        trace: TraceId::NONE,
     }));
     bench.ask(2, b"x", true);
     let timeout = bench.out.iter().find_map(|action| match action {

@@ -30,7 +30,7 @@ public byte[] AskWith(byte[] request, CancellationToken cancellationToken)
 /// </exception>
 public byte[] AskWith(byte[] request, IProgress<Progress> progress, CancellationToken cancellationToken = default(CancellationToken))
 {
-    return RunAsync(new Transfer(NotNull(request, "request"), progress, false, cancellationToken)).GetAwaiter().GetResult();
+    return RunRawAsync(new Transfer(NotNull(request, "request"), progress, false, cancellationToken)).GetAwaiter().GetResult();
 }
 
 /// <summary>Sends a request in pieces, and writes its reply to a stream as it arrives. If a stream throws, the Hit ends.</summary>
@@ -41,7 +41,7 @@ public byte[] AskWith(byte[] request, IProgress<Progress> progress, Cancellation
 public void AskStream(
     Stream request, Stream reply, IProgress<Progress> progress = null, CancellationToken cancellationToken = default(CancellationToken))
 {
-    RunAsync(new Transfer(NotNull(request, "request"), NotNull(reply, "reply"), progress, false, cancellationToken)).GetAwaiter().GetResult();
+    RunRawAsync(new Transfer(NotNull(request, "request"), NotNull(reply, "reply"), progress, false, cancellationToken)).GetAwaiter().GetResult();
 }
 
 /// <summary>Like <see cref="Ask(byte[])"/>, but blocks no thread.</summary>
@@ -60,7 +60,7 @@ public Task<byte[]> AskAsync(byte[] request, CancellationToken cancellationToken
 /// <returns>The whole reply.</returns>
 public Task<byte[]> AskAsync(byte[] request, IProgress<Progress> progress, CancellationToken cancellationToken = default(CancellationToken))
 {
-    return RunAsync(new Transfer(NotNull(request, "request"), progress, true, cancellationToken));
+    return RunRawAsync(new Transfer(NotNull(request, "request"), progress, true, cancellationToken));
 }
 
 /// <summary>Like <see cref="AskStream(Stream, Stream, IProgress{Progress}, CancellationToken)"/>, but blocks no thread.</summary>
@@ -72,5 +72,5 @@ public Task<byte[]> AskAsync(byte[] request, IProgress<Progress> progress, Cance
 public Task AskAsync(
     Stream request, Stream reply, IProgress<Progress> progress = null, CancellationToken cancellationToken = default(CancellationToken))
 {
-    return RunAsync(new Transfer(NotNull(request, "request"), NotNull(reply, "reply"), progress, true, cancellationToken));
+    return RunRawAsync(new Transfer(NotNull(request, "request"), NotNull(reply, "reply"), progress, true, cancellationToken));
 }

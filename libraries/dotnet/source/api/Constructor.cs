@@ -7,6 +7,7 @@ private readonly TimeSpan? _deadline;
 private readonly SemaphoreSlim _turn = new SemaphoreSlim(1);
 private readonly TaskCompletionSource<bool> _aborted = new TaskCompletionSource<bool>(TaskCreationOptions.RunContinuationsAsynchronously);
 private readonly Releases _released = new Releases();
+private readonly Tracing _tracing; // Null if nobody traces this page.
 private Queue<Address> _addresses;
 private volatile bool _mustClose;
 private volatile Connection _connection;
@@ -58,7 +59,8 @@ public Zhit(
         throw new ArgumentException("cannot use the option deadline: it must be 0 to 2147483647 ms; use null for no limit", "deadline");
     }
 
-    var text = options + Option("label", Clean(label)) + Option("pool", pool) + Option("ttl", ttl) + Option("hit", hit)
+    label = Clean(label);
+    var text = options + Option("label", label) + Option("pool", pool) + Option("ttl", ttl) + Option("hit", hit)
         + Option("wait", wait) + Option("timeout", timeout);
     _addressList = NotNull(addresses, "addresses");
     _options = Encoding.UTF8.GetBytes(text.TrimStart('\n'));
@@ -69,6 +71,13 @@ public Zhit(
     if (_options.Length > MaxControlBytes)
     {
         throw new ArgumentException("cannot use the options: they have " + _options.Length + " bytes, and the limit is " + MaxControlBytes);
+    }
+
+    _tracing = Tracing.Begin(label, pool);
+    if (_tracing != null)
+    {
+        var traced = Encoding.UTF8.GetBytes(_tracing.Options + text.TrimStart('\n'));
+        _options = traced.Length > MaxControlBytes ? _options : traced;
     }
 }
 

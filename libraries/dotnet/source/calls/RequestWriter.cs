@@ -23,6 +23,11 @@ private sealed class RequestWriter
         }
     }
 
+    public string Name
+    {
+        get { return _name; }
+    }
+
     public Stream Source { get; private set; }
 
     public Into Into { get; private set; }
@@ -62,6 +67,16 @@ private sealed class RequestWriter
     {
         _json.Raw(",\"raised\":{\"classes\":[\"builtins:RuntimeError\",\"builtins:Exception\"],\"traceback\":\"\",\"attributes\":{}");
         _json.Raw(",\"message\":").Text(message).Raw(",\"args\":[").Text(message).Raw("]}");
+    }
+
+    // The headers of W3C Trace Context make the server's spans children of this call.
+    public void AddTrace(string parent, string state)
+    {
+        _json.Raw(",\"traceparent\":").Text(parent);
+        if (!string.IsNullOrEmpty(state))
+        {
+            _json.Raw(",\"tracestate\":").Text(state);
+        }
     }
 
     public Outgoing Finish(long[] released)

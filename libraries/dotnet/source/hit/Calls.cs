@@ -46,7 +46,17 @@ private async Task OpenInstanceAsync(object[] arguments, bool isAsync)
     }
 }
 
-private async Task<ReplyReader> ExchangeAsync(RequestWriter request, bool isAsync)
+private Task<ReplyReader> ExchangeAsync(RequestWriter request, bool isAsync)
+{
+    return _tracing == null ? RunCallAsync(request, isAsync) : RunCallInSpanAsync(request, isAsync);
+}
+
+private Task<ReplyReader> RunCallInSpanAsync(RequestWriter request, bool isAsync)
+{
+    return _tracing.RunAsync(request, () => RunCallAsync(request, isAsync));
+}
+
+private async Task<ReplyReader> RunCallAsync(RequestWriter request, bool isAsync)
 {
     var released = _released.TakeAll();
     var reply = new ReplyReader(this, request.Into);

@@ -16,6 +16,13 @@ private async Task EndAsync(bool isSuccess, bool isAsync)
             throw;
         }
     }
+    finally
+    {
+        if (_tracing != null)
+        {
+            _tracing.End();
+        }
+    }
 
     await DisconnectAsync(isAsync).ConfigureAwait(false);
 }

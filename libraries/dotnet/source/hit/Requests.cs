@@ -3,6 +3,17 @@ private static bool IsConnectionError(Exception error)
     return error is IOException || error is SocketException || error is ObjectDisposedException || error is AuthenticationException;
 }
 
+private Task<byte[]> RunRawAsync(Transfer transfer)
+{
+    return _tracing == null ? RunAsync(transfer) : RunInSpanAsync(transfer);
+}
+
+// A method with a lambda allocates at its start, so pages without tracing must not enter it.
+private Task<byte[]> RunInSpanAsync(Transfer transfer)
+{
+    return _tracing.RunAsync(null, () => RunAsync(transfer));
+}
+
 // All methods with a parameter or field `isAsync` serve both kinds of calls. If it is false, they block, and return a finished task.
 private async Task<byte[]> RunAsync(Transfer transfer)
 {

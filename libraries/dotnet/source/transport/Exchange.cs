@@ -180,6 +180,10 @@ private sealed class Exchange
         {
             _hit.Key = text(0);
         }
+        else if (type == 'W' && length == sizeof(long) && _hit._tracing != null)
+        {
+            _hit._tracing.AddWait(TimeSpan.FromMilliseconds(Math.Max(0, Math.Min(number(0), int.MaxValue))));
+        }
         else if (type == 'P' && _transfer.Progress != null)
         {
             _transfer.Progress.Report(new Progress(number(0), number(8), text(16)));

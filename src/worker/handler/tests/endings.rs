@@ -91,6 +91,7 @@ fn the_note_on_a_missing_scratch_directory_names_it() {
         grace,
         timeout: None,
         group_record: None,
+        label: "",
     };
     let mut done = TurnResult::default();
     start(&words_handler(&["cat"]), &context, now()).turn(now(), ROOM, &mut done);

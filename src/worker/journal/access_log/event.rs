@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use zhit_core::protocol::{HitId, Moment, SlotId, Status};
+use zhit_core::protocol::{HitId, Moment, SlotId, Status, TraceId};
 
 /// A Hit and its client.
 #[derive(Clone, Debug, Default)]
@@ -16,6 +16,7 @@ pub(in crate::worker) struct Client {
     /// When the server was started; `None`: another process serves the Hit.
     pub(in crate::worker) server_since: Option<Moment>,
     pub(in crate::worker) label: String,
+    pub(in crate::worker) trace: TraceId,
     /// The guest or host from which it comes; empty: from this host.
     pub(in crate::worker) origin: String,
     /// Its process; 0: unknown.

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use humantime::format_rfc3339_millis;
 use serde::{Serialize, Serializer};
-use zhit_core::protocol::{HitId, SlotId, Status};
+use zhit_core::protocol::{HitId, SlotId, Status, TraceId};
 
 use super::event::{Client, Event};
 use crate::term::json::millis;
@@ -22,6 +22,8 @@ pub(super) struct Line<'a> {
     hit: Option<Shown<On<'a, HitId>>>,
     #[serde(skip_serializing_if = "str::is_empty")]
     label: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    trace: Option<Shown<TraceId>>,
     #[serde(skip_serializing_if = "str::is_empty")]
     user: &'a str,
     #[serde(skip_serializing_if = "str::is_empty")]
@@ -63,6 +65,7 @@ impl<'a> Line<'a> {
             slot: None,
             hit: None,
             label: "",
+            trace: None,
             user: "",
             program: "",
             pid: None,
@@ -87,6 +90,7 @@ impl<'a> Line<'a> {
             slot: has_slot.then_some(Shown(On(self.host, client.slot))),
             hit: has_slot.then_some(Shown(On(self.host, client.hit))),
             label: &client.label,
+            trace: (!client.trace.is_none()).then_some(Shown(client.trace)),
             user,
             program: &client.process.program,
             pid: Some(client.pid).filter(|pid| *pid > 0),

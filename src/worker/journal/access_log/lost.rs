@@ -47,6 +47,7 @@ fn find_hits_of(
             slot: SlotId::new(member.worker, number),
             hit: hit.hit,
             label: hit.label,
+            trace: hit.trace,
             pid: hit.client,
             ..Client::default()
         };

@@ -1,0 +1,102 @@
+"""Servers in C and Python get the label of each page on each route. The access log and crash reports have the page's trace."""
+# needs: cc
+
+import json
+import sys
+
+from common import compile_c
+from support import LIBRARIES, ROOT, Site, equal, eventually, free_port, raises
+
+sys.path.insert(0, str(ROOT / "python"))
+import zhit
+
+IN_C = """
+#include "zhit.h"
+
+static void call(void *state, zhit_hit *hit) {
+    if (!strcmp(zhit_read_all(hit, NULL), "crash")) {
+        abort();
+    }
+    zhit_write(hit, zhit_label(hit), strlen(zhit_label(hit)));
+}
+
+int main(int count, char **words) {
+    zhit_server server = {.size = sizeof server, .call = call};
+    return zhit_serve(&server, count > 1 ? words[1] : NULL);
+}
+"""
+IN_PYTHON = """
+import os, sys, zhit
+
+def call(label_at_open, request):
+    if request == b"crash":
+        os.abort()
+    return label_at_open if request == b"open" else zhit.label()
+
+zhit.serve(zhit.label, call, setup=(lambda: None) if os.environ.get("LASTING") else None, address=(sys.argv[1:] or [None])[0])
+"""
+LONG = "é" * 128
+
+
+def logged(label):
+    """Returns the traces in the access log's lines with this label."""
+    lines = map(json.loads, site.log("access").split("\n")[:-1])
+    return [line.get("trace") for line in lines if line.get("label") == label]
+
+
+def page(address, label, trace=None, **options):
+    with zhit.Hit(address, label=label, trace=trace, **options) as hit:
+        equal([hit.ask("").decode() for _ in range(2)], [label or ""] * 2)
+        return hit.key
+
+
+def check_pages(pool, address):
+    expected = {}
+    for number in range(1, 5):  # Later pages take the slot's offer.
+        label, trace = f"{address} {pool} {number}", f"{number:032x}" if number != 3 else None
+        page(address, label, trace, pool=pool)
+        expected[label] = trace
+    page(address, LONG, "f" * 32, pool=pool)
+    if "://" not in address:  # The label of a TCP client is its address by default.
+        page(address, None, pool=pool)
+    key = None  # The listener relays the pages of a session.
+    for number in range(5, 8):
+        label, trace = f"{address} {pool} {number}", f"{number:032x}" if number != 6 else None
+        key = page(address, label, trace, pool=pool, hit=key, ttl=60)
+        expected[label] = trace
+    page(address, "last" if "://" in address else None, pool=pool, hit=key)
+    eventually("the access log has all pages", lambda: all(len(logged(label)) == 2 for label in expected))
+    equal({label: logged(label) for label in expected}, {label: [trace] * 2 for label, trace in expected.items()})
+
+
+with Site() as site:
+    site.env["PYTHONPATH"] = str(ROOT / "python")
+    c = [compile_c(site, site.write("server.c", IN_C), f"-I{LIBRARIES / 'c'}")]
+    python = [sys.executable, site.write("labels.py", IN_PYTHON)]
+    log = ("--slots", "1", "--access-log", "access.log")
+    site.worker("--pool", "c", *log, "--server", "--", *c)
+    site.worker("--pool", "recorded", *log, "--record", "records", "--server", "--", *c)  # It lends no connection.
+    site.worker("--pool", "python", *log, "--server", "--", *python)
+    site.worker("--pool", "lasting", *log, "--server", "--", *python, env={"LASTING": "1"})
+    for pool, server in ("far-c", c), ("far-python", python):
+        address = f"tcp://127.0.0.1:{free_port()}"
+        site.start(*server, address)
+        site.worker("--pool", pool, *log, "--connect", address)
+    local = site.listener("--wait", "30s")
+    remote = "tcp://" + site.listener("--wait", "30s", address=f"127.0.0.1:{free_port()}")
+    for pool in "c", "recorded", "python", "lasting", "far-c", "far-python":
+        for address in local, remote:
+            check_pages(pool, address)
+        # A line break adds no option.
+        equal(site.run("zhit", "client", "--pool", pool, "--wait", "30s", "--label", "a\nbroadcast=1", "x").strip(), "a broadcast=1")
+    for pool in "python", "lasting", "far-python":
+        with zhit.Hit(local, pool=pool, label=LONG) as hit:
+            equal(hit.ask("open").decode(), LONG)
+    with zhit.Hit(local, "trace=" + "ab" * 16, pool="c", label="/crash") as hit, raises(zhit.Lost):
+        hit.ask("crash")
+    eventually(
+        "a report has the trace",
+        lambda: any(f", trace {'ab' * 16}: /crash" in path.read_text() for path in site.folder.rglob("*.zhit.txt")),
+    )
+    with raises(ValueError, "32 hex digits"):
+        zhit.Hit(local, trace="a\nttl=24h")
