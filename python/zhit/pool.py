@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 import binascii
+import contextvars
 import copy
 import functools
 import os
 import sys
+import time
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypedDict, TypeVar, overload
 
 from zhit._keeper.life import START_SECONDS
 from zhit._load import setup_arguments
-from zhit._page import jobs, serve_flags
-from zhit._page.callers import AsyncCaller, Caller, Served
+from zhit._page import jobs, serve_flags, spans
+from zhit._page.callers import Served, connect, connect_async
 from zhit._page.pages import Page
 from zhit._page.places import Elsewhere, Here, Nowhere, Options, Place
 from zhit._page.proxies import method_name
@@ -65,6 +67,7 @@ class _Arguments(TypedDict, total=False):
     ca: str | os.PathLike[str] | None
     pickle: bool | None
     in_process: bool
+    logging: bool
 
 
 class Pool(Generic[P, T]):
@@ -92,6 +95,7 @@ class Pool(Generic[P, T]):
     - `handles` lists the types of results that stay in the server, in addition to `handles` of the class.
     - `address` uses the servers of `zhit serve` instead. It, `pool`, `certificate` and `ca` are then those of `Hit`.
     - `pickle` chooses between pickle and JSON. With `address`, the default is JSON, and pickle needs `--pickle` in `zhit.host`.
+    - `logging=True` hands the log records and warnings of each call to the page's `logging` and `warnings`.
     - `in_process=True` runs the class in the caller, for tests and debuggers, and ignores the other arguments."""
 
     @overload
@@ -124,10 +128,14 @@ class Pool(Generic[P, T]):
         ca: str | os.PathLike[str] | None = None,
         pickle: bool | None = None,
         in_process: bool = False,
+        logging: bool = False,
     ) -> None:
         name = _checked_name(target, is_elsewhere=address is not None and not in_process)
         uses_pickle = in_process or address is None if pickle is None else pickle
         self._served = Served(name, uses_pickle, _names_of(handles), is_classless=target is None, is_elsewhere=address is not None)
+        if type(logging) is not bool:
+            raise TypeError(f"cannot use logging={logging!r:.100}: write True or False; the levels of the page's loggers apply")
+        self._has_logging, self._served.wants_records = logging, logging and not in_process
         if self._served.handles and not uses_pickle:
             raise ValueError("cannot use handles= without pickle: pass pickle=True, or list the types in `handles` of the class")
         self._options = Options()  # A pool that runs by itself has its own defaults.
@@ -179,8 +187,8 @@ class Pool(Generic[P, T]):
     async def call_async(self, method: str, /, *args: Any, **kwargs: Any) -> Any: ...
     async def call_async(self, method: Any, /, *args: Any, **kwargs: Any) -> Any:
         """`call` for asyncio."""
-        name, options = method_name(method, self._class), self._options
-        return await AsyncCaller(self._served, await self._place.connect_async(options), options.progress).run_job(name, args, kwargs)
+        name = method_name(method, self._class)
+        return await (await connect_async(self._served, self._place, self._options)).run_job(name, args, kwargs)
 
     @overload
     def submit(self, method: Callable[Concatenate[T, Q], R], /, *args: Q.args, **kwargs: Q.kwargs) -> Future[R]: ...
@@ -188,7 +196,9 @@ class Pool(Generic[P, T]):
     def submit(self, method: str, /, *args: Any, **kwargs: Any) -> Future[Any]: ...
     def submit(self, method: Any, /, *args: Any, **kwargs: Any) -> Future[Any]:
         """Like `call`, but returns a future. The job waits in this process for as long as it takes, unless no server works."""
-        return self._jobs.submit(functools.partial(self._connect, method_name(method, self._class), args, kwargs))
+        job = functools.partial(self._connect, method_name(method, self._class), args, kwargs, time.time_ns())
+        is_observed = self._has_logging or spans.tracer() is not None  # Filters and spans need the context variables of the caller.
+        return self._jobs.submit(job, contextvars.copy_context() if is_observed else None)
 
     @overload
     def map(
@@ -218,8 +228,8 @@ class Pool(Generic[P, T]):
         ahead = jobs.AHEAD_PER_SLOT * self._jobs.slots if buffersize is None else serve_flags.count("buffersize", buffersize)
         return jobs.in_order(functools.partial(self.submit, method_name(method, self._class)), zip(*iterables), ahead, return_exceptions)
 
-    def _connect(self, method: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Callable[[], Any]:
-        caller = Caller(self._served, self._place.connect(self._options), self._options.progress)
+    def _connect(self, method: str, args: tuple[Any, ...], kwargs: dict[str, Any], since: int | None = None) -> Callable[[], Any]:
+        caller = connect(self._served, self._place, self._options, since)
         return functools.partial(caller.run_job, method, args, kwargs)
 
     def options(
@@ -227,8 +237,8 @@ class Pool(Generic[P, T]):
     ) -> Self:
         """Returns the same pool with other options for its pages and jobs: `pdfs.options(label=request.path).open(data)`.
 
-        The `label` names the page in logs and in `zhit ping --hits`. It may be any text. `progress(done, total, text)` gets what the
-        running method reports with `zhit.progress`."""
+        The `label` names the page in logs and in `zhit ping --hits`, and `zhit.label()` gives it to the class. It may be any text.
+        `progress(done, total, text)` gets what the running method reports with `zhit.progress`."""
         changes = {name: value for name, value in (("label", label), ("wait", wait), ("timeout", timeout)) if value is not None}
         other = copy.copy(self)
         other._options = Options(progress or self._options.progress, **{**self._options.named, **changes})

@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import os
 from dataclasses import dataclass, field
 from typing import Any, NoReturn
 
-from zhit._page import proxies
+from zhit._page import proxies, spans
 from zhit._page.links import AsyncLink, Link
+from zhit._page.observers import Observed, Observer
+from zhit._page.places import Options, Place
 from zhit._serve.handles import INSTANCE
 from zhit._wire import failures, pickles
 from zhit._wire.markers import Load
 from zhit._wire.messages import Message, Packed, Reader, unpack
+from zhit._wire.notes import Notes
 from zhit._wire.values import Encoder, Marker
 from zhit.client import Failed, Lost, Progress
 from zhit.server import CANCELLED
@@ -29,6 +33,7 @@ class Served:
     handles: list[str]  # The names of the classes in the argument `handles`.
     is_classless: bool = False  # As for a C server. Then calls accept `ndarray`, and get it as `array.array`.
     is_elsewhere: bool = False  # Whether the servers are behind an address.
+    wants_records: bool = False  # The argument `logging`.
     methods: set[tuple[str, str]] = field(default_factory=set)  # Classes and names of which a server has said that they are methods.
 
     @functools.cached_property
@@ -49,8 +54,8 @@ class _Caller:
 
     is_async: bool
 
-    def __init__(self, served: Served, progress: Progress | None) -> None:
-        self.served, self._progress = served, progress
+    def __init__(self, served: Served, progress: Progress | None, observer: Observer | None) -> None:
+        self.served, self._progress, self._observer = served, progress, observer
         self.released: list[int] = []  # Handles that the page has dropped. The next request tells the server.
         self.is_stuck = False  # Whether the last request has no reply. Then the end of the page must not wait for the server.
         self._owner = os.getpid()
@@ -88,15 +93,22 @@ class _Caller:
             raise TypeError(f"{error}. The method has run") from None
         return self.served.checked(reply)
 
-    def _closing(self, failure: BaseException | None) -> Packed | None:
+    def _closing(self, failure: BaseException | None) -> tuple[Message, Encoder | None] | None:
         """Returns the last request, if the page must wait for one. A forked child must not close the instance of its parent."""
         if not self._opened.get("close") or self.is_stuck or self._owner != os.getpid():
             return None
         if failure is None or not self._opened.get("exit"):
-            return self._request({"do": "close"}, (), NO_KEYWORDS)
+            return {"do": "close"}, None
         encoder = Encoder()
         raised = failures.describe(failure, encoder, may_pickle=True) if self.served.uses_pickle else failures.outline(failure)
-        return self._request({"do": "close", "raised": raised}, (), NO_KEYWORDS, encoder)
+        return {"do": "close", "raised": raised}, encoder
+
+    def _observed(self, message: Message) -> contextlib.AbstractContextManager[Notes | None]:
+        return Observed(self._observer, message) if self._observer else contextlib.nullcontext()
+
+    def _end(self, failure: BaseException | None) -> None:
+        if self._observer and self._owner == os.getpid():
+            self._observer.end(failure)
 
     def _refer(self, value: object) -> Marker | None:
         if not isinstance(value, proxies.Remote):
@@ -116,8 +128,8 @@ class _Caller:
 class Caller(_Caller):
     is_async = False
 
-    def __init__(self, served: Served, link: Link, progress: Progress | None = None) -> None:
-        super().__init__(served, progress)
+    def __init__(self, served: Served, link: Link, progress: Progress | None = None, observer: Observer | None = None) -> None:
+        super().__init__(served, progress, observer)
         self.link: Link | None = link
 
     def open(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
@@ -129,14 +141,21 @@ class Caller(_Caller):
         link.expect_end()
         try:
             return self.ask(self._job(link.pool_key, method), args, kwargs)["value"]
+        except BaseException as error:
+            self._end(error)
+            raise
         finally:
             self.link = None
+            self._end(None)
             link.close()
 
-    def ask(self, message: Message, args: tuple[Any, ...] = (), kwargs: dict[str, Any] = NO_KEYWORDS) -> Message:
+    def ask(self, message: Message, args: tuple[Any, ...] = (), kwargs: dict[str, Any] = NO_KEYWORDS, notes: Notes | None = None) -> Message:
+        if self._observer and not notes:
+            with Observed(self._observer, message) as new:
+                return self.ask(message, args, kwargs, new)
         link, request = self.link or _ended(), self._request(message, args, kwargs)
         try:
-            source = link.exchange(request, self._progress)
+            source = link.exchange(request, self._progress, notes)
         except BaseException as error:
             self.is_stuck = not (isinstance(error, Failed) and error.code == CANCELLED)
             raise
@@ -151,21 +170,24 @@ class Caller(_Caller):
         """If the block has raised a `failure`, the loss of the server does not replace it."""
         if link := self.link:
             try:
-                if request := self._closing(failure):
-                    self._reply(link.exchange(request))
+                if closing := self._closing(failure):
+                    message, encoder = closing
+                    with self._observed(message) as notes:
+                        self._reply(link.exchange(self._request(message, (), NO_KEYWORDS, encoder), None, notes))
             except Lost:
                 if failure is None and not self.is_stuck:
                     raise
             finally:
                 self.link = None
+                self._end(failure)
                 link.close()
 
 
 class AsyncCaller(_Caller):
     is_async = True
 
-    def __init__(self, served: Served, link: AsyncLink, progress: Progress | None = None) -> None:
-        super().__init__(served, progress)
+    def __init__(self, served: Served, link: AsyncLink, progress: Progress | None = None, observer: Observer | None = None) -> None:
+        super().__init__(served, progress, observer)
         self.link: AsyncLink | None = link
 
     async def open(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
@@ -175,14 +197,21 @@ class AsyncCaller(_Caller):
         link = self.link or _ended()
         try:
             return (await self.ask(self._job(link.pool_key, method), args, kwargs))["value"]
+        except BaseException as error:
+            self._end(error)
+            raise
         finally:
             self.link = None
+            self._end(None)
             await link.close()
 
-    async def ask(self, message: Message, args: tuple[Any, ...] = (), kwargs: dict[str, Any] = NO_KEYWORDS) -> Message:
+    async def ask(self, message: Message, args: tuple[Any, ...] = (), kwargs: dict[str, Any] = NO_KEYWORDS, notes: Notes | None = None) -> Message:
+        if self._observer and not notes:
+            with Observed(self._observer, message) as new:
+                return await self.ask(message, args, kwargs, new)
         link, request = self.link or _ended(), self._request(message, args, kwargs)
         try:
-            source = await link.exchange(request, self._progress)
+            source = await link.exchange(request, self._progress, notes)
         except BaseException as error:
             self.is_stuck = not (isinstance(error, Failed) and error.code == CANCELLED)
             raise
@@ -196,14 +225,45 @@ class AsyncCaller(_Caller):
     async def close(self, failure: BaseException | None = None) -> None:
         if link := self.link:
             try:
-                if request := self._closing(failure):
-                    self._reply(await link.exchange(request))
+                if closing := self._closing(failure):
+                    message, encoder = closing
+                    with self._observed(message) as notes:
+                        self._reply(await link.exchange(self._request(message, (), NO_KEYWORDS, encoder), None, notes))
             except Lost:
                 if failure is None and not self.is_stuck:  # The call of another task may have been cancelled meanwhile.
                     raise
             finally:
                 self.link = None
+                self._end(failure)
                 await link.close()
+
+
+def connect(served: Served, place: Place, options: Options, since: int | None = None) -> Caller:
+    """Begins a page. A job has waited in the caller `since` this time, in nanoseconds."""
+    observer, options = _observe(served, options, since)
+    try:
+        return Caller(served, place.connect(options), options.progress, observer)
+    except BaseException as error:
+        if observer:
+            observer.end(error)
+        raise
+
+
+async def connect_async(served: Served, place: Place, options: Options) -> AsyncCaller:
+    observer, options = _observe(served, options, None)
+    try:
+        return AsyncCaller(served, await place.connect_async(options), options.progress, observer)
+    except BaseException as error:
+        if observer:
+            observer.end(error)
+        raise
+
+
+def _observe(served: Served, options: Options, since: int | None) -> tuple[Observer | None, Options]:
+    if (tracer := spans.tracer()) is None:
+        return Observer(True, None) if served.wants_records else None, options
+    page = spans.Spans(tracer, served.name, options.named.get("label"), since)
+    return Observer(served.wants_records, page), options.traced(page.trace_id())
 
 
 def _ended() -> NoReturn:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import atexit
+import contextvars
 import re
 import sys
 import threading
@@ -32,6 +33,7 @@ class _Job(NamedTuple):
     future: Future[Any]
     connect: Connect
     submitted_at: float
+    context: contextvars.Context | None
 
 
 class Jobs(PerProcess):
@@ -52,8 +54,9 @@ class Jobs(PerProcess):
         self._notice_fork()
         return self._changed
 
-    def submit(self, connect: Connect) -> Future[Any]:
-        job = _Job(Future(), connect, time.monotonic())
+    def submit(self, connect: Connect, context: contextvars.Context | None = None) -> Future[Any]:
+        """The job runs in this context."""
+        job = _Job(Future(), connect, time.monotonic(), context)
         with self._own():
             if len(self._threads) < self.slots:
                 thread = threading.Thread(target=self._work, name="zhit job", daemon=True)
@@ -66,7 +69,10 @@ class Jobs(PerProcess):
     def _work(self) -> None:
         while job := self._next():
             if job.future.set_running_or_notify_cancel():
-                self._run(job)
+                if job.context is None:
+                    self._run(job)
+                else:
+                    job.context.run(self._run, job)
             del job  # Its arguments and its result may be large.
 
     def _next(self) -> _Job | None:

@@ -6,6 +6,7 @@ from typing import Protocol
 
 from zhit._serve.session import ANY_KEY, Session
 from zhit._wire.messages import Packed, Reader, collect
+from zhit._wire.notes import Notes
 from zhit.client import AsyncHit, Failed, Hit, Progress
 from zhit.server import CANCELLED, thread
 
@@ -13,7 +14,7 @@ from zhit.server import CANCELLED, thread
 class Link(Protocol):
     pool_key: str  # The page sends this to use pickle.
 
-    def exchange(self, request: Packed, progress: Progress | None = None) -> bytes | Reader: ...
+    def exchange(self, request: Packed, progress: Progress | None = None, notes: Notes | None = None) -> bytes | Reader: ...
     def expect_end(self) -> None: ...
     def cancel(self) -> None: ...
     def close(self) -> None: ...
@@ -22,7 +23,7 @@ class Link(Protocol):
 class AsyncLink(Protocol):
     pool_key: str
 
-    async def exchange(self, request: Packed, progress: Progress | None = None) -> bytes | Reader: ...
+    async def exchange(self, request: Packed, progress: Progress | None = None, notes: Notes | None = None) -> bytes | Reader: ...
     def cancel(self) -> None: ...
     async def close(self) -> None: ...
 
@@ -30,8 +31,10 @@ class AsyncLink(Protocol):
 class HitLink(Hit):
     pool_key = ANY_KEY
 
-    def exchange(self, request: Packed, progress: Progress | None = None) -> bytes | Reader:
+    def exchange(self, request: Packed, progress: Progress | None = None, notes: Notes | None = None) -> bytes | Reader:
         """Empties a list of parts, so that no traceback keeps the page from resizing its buffers."""
+        if notes:
+            return notes.reply(self._call(request, lambda: notes, progress, at_once=True))
         return self._call(request, Reader, progress)
 
     def expect_end(self) -> None:
@@ -41,8 +44,10 @@ class HitLink(Hit):
 class AsyncHitLink(AsyncHit):
     pool_key = ANY_KEY
 
-    async def exchange(self, request: Packed, progress: Progress | None = None) -> bytes | Reader:
+    async def exchange(self, request: Packed, progress: Progress | None = None, notes: Notes | None = None) -> bytes | Reader:
         """Empties a list of parts, so that the page can resize its buffers while the call waits."""
+        if notes:
+            return notes.reply(await self._call(request, lambda: notes, progress, at_once=True))
         return await self._call(request, Reader, progress)
 
 
@@ -51,12 +56,12 @@ class LocalLink:
 
     pool_key = ANY_KEY
 
-    def __init__(self, cls: type) -> None:
-        self._session = Session(cls, ANY_KEY)
+    def __init__(self, cls: type, label: str) -> None:
+        self._session, self.label = Session(cls, ANY_KEY), label
         self._progress: Progress | None = None
         self._is_cancelled = self._has_noticed = False
 
-    def exchange(self, request: Packed, progress: Progress | None = None) -> bytes | Reader:
+    def exchange(self, request: Packed, progress: Progress | None = None, notes: Notes | None = None) -> bytes | Reader:
         self._progress, self._is_cancelled, self._has_noticed = progress, False, False
         before, thread.caller = thread.caller, self
         try:
@@ -82,16 +87,20 @@ class LocalLink:
         pass
 
     def close(self) -> None:
-        self._session.close()
+        before, thread.caller = thread.caller, self
+        try:
+            self._session.close()
+        finally:
+            thread.caller = before
 
 
 class AsyncLocalLink:
     pool_key = ANY_KEY
 
-    def __init__(self, cls: type) -> None:
-        self._link = LocalLink(cls)
+    def __init__(self, cls: type, label: str) -> None:
+        self._link = LocalLink(cls, label)
 
-    async def exchange(self, request: Packed, progress: Progress | None = None) -> bytes | Reader:
+    async def exchange(self, request: Packed, progress: Progress | None = None, notes: Notes | None = None) -> bytes | Reader:
         return self._link.exchange(request, progress)
 
     def cancel(self) -> None:

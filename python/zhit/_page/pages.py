@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar
 
-from zhit._page.callers import AsyncCaller, Caller, Served
+from zhit._page.callers import Served, connect, connect_async
 from zhit._page.places import Options, Place
 from zhit._page.proxies import AsyncProxy
 
@@ -22,11 +22,11 @@ class Page(Generic[T]):
 
     def __enter__(self) -> T:
         self._begin()
-        caller = self._caller = Caller(self._served, self._place.connect(self._options), self._options.progress)
+        caller = self._caller = connect(self._served, self._place, self._options)
         try:
             instance: T = caller.open(self._args, self._kwargs)
-        except BaseException:
-            caller.close()
+        except BaseException as error:
+            caller.close(error)
             raise
         self._args, self._kwargs = (), {}  # They may be large.
         return instance
@@ -36,11 +36,11 @@ class Page(Generic[T]):
 
     async def __aenter__(self) -> AsyncProxy[T]:
         self._begin()
-        caller = self._caller = AsyncCaller(self._served, await self._place.connect_async(self._options), self._options.progress)
+        caller = self._caller = await connect_async(self._served, self._place, self._options)
         try:
             instance: AsyncProxy[T] = await caller.open(self._args, self._kwargs)
-        except BaseException:
-            await caller.close()
+        except BaseException as error:
+            await caller.close(error)
             raise
         self._args, self._kwargs = (), {}
         return instance

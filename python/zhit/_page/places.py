@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import os
 import threading
 from collections.abc import Callable
@@ -31,6 +32,15 @@ class Options:
             name: limit(value) if name in ("wait", "timeout") else value for name, value in named.items() if value is not None
         }
         self.text = _options("", self.named).decode()
+
+    def label(self) -> str:
+        """Returns the label as a server gets it."""
+        return next((line.partition("=")[2] for line in reversed(self.text.split("\n")) if line.startswith("label=")), "")
+
+    def traced(self, trace_id: str | None) -> Options:
+        other = copy.copy(self)
+        other.text = _options(self.text, None, trace_id).decode()
+        return other
 
 
 class Place(Protocol):
@@ -92,10 +102,10 @@ class Here:
             teardown()
 
     def connect(self, options: Options) -> Link:
-        return LocalLink(self._class())
+        return LocalLink(self._class(), options.label())
 
     async def connect_async(self, options: Options) -> AsyncLink:
-        return AsyncLocalLink(self._class())
+        return AsyncLocalLink(self._class(), options.label())
 
     def ask_all(self, request: Request, decode: Decode) -> Answers[Any]:
         from zhit.everywhere import Answers

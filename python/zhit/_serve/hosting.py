@@ -7,7 +7,7 @@ import os
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NoReturn
 
-from zhit._serve import databases, shared_memory
+from zhit._serve import databases, shared_memory, traces
 from zhit._serve.ending import Ending
 from zhit._serve.session import Session, call_classmethod
 from zhit._wire import classes
@@ -37,8 +37,9 @@ def serve_class(
             databases.renew_connections()
 
     def open_page() -> Session:
+        traces.forget()
         databases.renew_connections()
-        return Session(cls, key)
+        return Session(cls, key, is_server=True)
 
     def close_page(session: Session) -> None:
         try:

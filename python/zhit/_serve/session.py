@@ -10,19 +10,21 @@ from operator import length_hint
 from types import GeneratorType
 from typing import Any, Union
 
+from zhit._serve import forwarding, traces
 from zhit._serve.handles import Handles, refuse_async
 from zhit._serve.streams import Request, Stream, as_pieces, may_have_stream
-from zhit._wire import arrays, classes, pickles
+from zhit._wire import arrays, classes, notes, pickles
 from zhit._wire.classes import HOOKS
 from zhit._wire.failures import only_builtin, pack_error, rebuild
-from zhit._wire.messages import Message, Packed, Reader, decode, pack, read
+from zhit._wire.messages import Buffers, Message, Packed, Reader, decode, pack, read
 from zhit._wire.values import Encoder, LimitError, Refer
 from zhit.client import Lost
-from zhit.server import _exit_if_child
+from zhit.server import _exit_if_child, thread
 
 ANY_KEY = ""  # The key of a server that loads pickles for every page that asks.
 
 _REQUEST = {"do": str, "method": str, "name": str, "object": int, "args": list, "kwargs": dict, "key": str, "handles": list, "accept": list}
+_NOTHING = contextlib.nullcontext()
 _NEEDS_PICKLE = "pass pickle=True to the Pool, and --pickle to zhit.host"
 
 Parts = Iterator[Union[bytes, memoryview]]  # A reply whose method runs while the parts are sent.
@@ -31,10 +33,10 @@ Parts = Iterator[Union[bytes, memoryview]]  # A reply whose method runs while th
 class Session:
     """The instance of one page. `key` is what a page must send to use pickle, or None if no page may."""
 
-    __slots__ = ("_cls", "_handles", "_is_closed", "_key", "_pickles")
+    __slots__ = ("_cls", "_handles", "_is_closed", "_is_server", "_key", "_pickles")
 
-    def __init__(self, cls: type, key: str | None = None) -> None:
-        self._cls, self._key = cls, key
+    def __init__(self, cls: type, key: str | None = None, is_server: bool = False) -> None:
+        self._cls, self._key, self._is_server = cls, key, is_server
         self._is_closed = False
         self._pickles = False  # Whether the page has sent the key.
         self._handles = Handles(cls)
@@ -43,17 +45,32 @@ class Session:
         """Returns the reply, which may be an exception."""
         try:
             request, buffers = read(source)
-            if "release" in request:
-                self._handles.release(request["release"])
-            if "key" in request:
-                _check_key(request.pop("key"), self._key)
-                self._pickles = self._handles.is_trusted = True
-            load, plain_arrays = pickles.load if self._pickles else None, _takes_plain_arrays(request) if buffers else False
-            return self._run(_checked(decode(request, buffers, self._handles.resolve, load, plain_arrays)), stream)
+            if "levels" in request or "traceparent" in request:
+                return self._answer_observed(request, buffers, stream)
+            return self._answer(request, buffers, stream)
         except KeyboardInterrupt:
             raise
         except BaseException as error:  # noqa: BLE001 - the page gets it
             return self._error_reply(error)
+
+    def _answer(self, request: Message, buffers: Buffers, stream: Stream | None) -> Packed | Parts:
+        if "release" in request:
+            self._handles.release(request["release"])
+        if "key" in request:
+            _check_key(request.pop("key"), self._key)
+            self._pickles = self._handles.is_trusted = True
+        load, plain_arrays = pickles.load if self._pickles else None, _takes_plain_arrays(request) if buffers else False
+        return self._run(_checked(decode(request, buffers, self._handles.resolve, load, plain_arrays)), stream)
+
+    def _answer_observed(self, request: Message, buffers: Buffers, stream: Stream | None) -> Packed | Parts:
+        """Answers a page that has a trace, or asks for log records."""
+        connection, parent = thread.connection if self._is_server else None, (request.get("traceparent"), request.get("tracestate"))
+        if connection and request.get("begun"):
+            forwarding.send(connection, notes.BEGUN)
+        records = forwarding.Forwarder(connection, request.pop("levels")) if connection and "levels" in request else _NOTHING
+        with records, traces.child_of(*parent) if parent[0] else _NOTHING:
+            reply = self._answer(request, buffers, stream)
+        return _traced(reply, parent) if isinstance(reply, GeneratorType) else reply
 
     def answer_pieces(self, pieces: Iterator[bytes]) -> Packed | Parts:
         first = next(pieces, b"")
@@ -244,6 +261,11 @@ class Session:
         except BaseException:
             self._handles.release(list(range(before + 1, self._handles.last + 1)))  # The page never learns of these handles.
             raise
+
+
+def _traced(parts: Parts, parent: tuple[object, object]) -> Parts:
+    with traces.child_of(*parent):
+        yield from parts
 
 
 def _pack_result(reply: Message, value: object, refer: Refer, may_pickle: bool, note: str = ". The method has run") -> Packed:

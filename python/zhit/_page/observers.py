@@ -1,0 +1,44 @@
+"""Surrounds the calls of a page that has `logging=True` or a trace. Other pages have no observer."""
+
+from __future__ import annotations
+
+import time
+
+from zhit._page import logs
+from zhit._page.spans import Spans
+from zhit._wire.messages import Message
+from zhit._wire.notes import Notes
+
+
+class Observer:
+    __slots__ = ("spans", "wants_records")
+
+    def __init__(self, wants_records: bool, spans: Spans | None) -> None:
+        self.wants_records, self.spans = wants_records, spans
+
+    def end(self, error: BaseException | None) -> None:
+        spans, self.spans = self.spans, None
+        if spans:
+            spans.end(error)
+
+
+class Observed:
+    """The block of one call. It adds keys to the message, so pack that inside of the block."""
+
+    __slots__ = ("_notes", "_sent_at", "_span", "_spans")
+
+    def __init__(self, observer: Observer, message: Message) -> None:
+        self._notes, self._spans = Notes(), observer.spans
+        if observer.wants_records:
+            message["levels"] = logs.levels()
+        if self._spans:
+            self._sent_at, self._span = time.time_ns(), self._spans.begin_call(message)
+
+    def __enter__(self) -> Notes:
+        return self._notes
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        if self._spans:
+            self._spans.end_call(self._span, self._sent_at, self._notes.first_at, error)
+        if self._notes.lines:
+            logs.hand_over(self._notes, has_failed=error is not None)

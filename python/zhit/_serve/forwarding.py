@@ -1,0 +1,152 @@
+"""Sends the log records and warnings of a call to its page, instead of the server's handlers.
+
+The server has often imported the page's configuration of `logging`, Sentry included. So one more handler would report each record twice,
+and its levels would apply to all threads. That is why this replaces two methods of `Logger`, when the first page asks for records."""
+
+from __future__ import annotations
+
+import logging
+import os
+import threading
+import warnings
+from typing import Any
+
+from zhit._wire import notes, records
+from zhit.server import _Connection, frame
+
+_FIRST_DEFAULT_FILTER = ("default", None, DeprecationWarning, "__main__", 0)
+_FULL = (
+    f"cannot pass more than {notes.NOTES} log records and warnings (NOTES), or {notes.NOTES_BYTES} bytes (NOTES_BYTES), from one call; "
+    "the rest stays in the server"
+)
+
+
+class _Thread(threading.local):
+    forwarder: Forwarder | None = None
+
+
+_thread = _Thread()
+_installing = threading.Lock()
+_is_installed = False
+
+
+class Forwarder:
+    """The block of one call. `levels` has the name and the level of each logger for which the page has set one."""
+
+    def __init__(self, connection: _Connection, levels: Any) -> None:
+        try:
+            self._levels: dict[str, int] = {name: int(level) for name, level in levels}
+        except (TypeError, ValueError):
+            raise ValueError("cannot read the request: levels must be an array of pairs, each with a name and a number") from None
+        self._connection, self._pid = connection, os.getpid()
+        self._count = self._size = 0
+        self._is_open = True
+        self._warned: set[tuple[object, ...]] = set()
+
+    def __enter__(self) -> None:
+        if not _is_installed:
+            _replace_methods()
+        _prepare_warnings()
+        _thread.forwarder = self
+
+    def __exit__(self, *_: object) -> None:
+        _thread.forwarder = None
+
+    def level_of(self, logger: logging.Logger) -> int:
+        """The nearest logger with a level decides. So a class can still silence a library about which the page says nothing."""
+        while logger.parent:
+            if level := self._levels.get(logger.name) or logger.level:
+                return level
+            logger = logger.parent
+        return self._levels.get("", logging.WARNING)
+
+    def send_record(self, record: logging.LogRecord) -> bool:
+        """Returns false if the server must handle the record."""
+        try:
+            line = self._is_open and notes.pack("record", records.describe(record))
+        except Exception:  # noqa: BLE001 - as in a handler, a wrong format must not fail the call
+            logging.Handler().handleError(record)
+            return True
+        return bool(line and self._send(line))
+
+    def send_warning(self, warning: Warning, filename: str, lineno: int) -> bool:
+        """A loop may repeat a warning very often, so the page gets it once for each call."""
+        if (key := (type(warning), str(warning), filename, lineno)) in self._warned:
+            return True
+        if len(self._warned) <= notes.NOTES:
+            self._warned.add(key)
+        return self._is_open and self._send(notes.pack("warning", records.describe_warning(warning, filename, lineno)))
+
+    def _send(self, line: bytes) -> bool:
+        if self._pid != os.getpid() or self._connection.is_cancelled():  # After a deadline, no page reads it.
+            return False
+        self._count, self._size = self._count + 1, self._size + len(line)
+        if self._count > notes.NOTES or self._size > notes.NOTES_BYTES:
+            self._is_open = False
+            line = notes.pack("record", records.describe(logging.LogRecord("zhit", logging.WARNING, __file__, 0, _FULL, (), None)))
+        send(self._connection, line)
+        return self._is_open
+
+
+def send(connection: _Connection, line: bytes) -> None:
+    connection.write(frame(b"D", line))
+    connection.flush()
+
+
+def _replace_methods() -> None:
+    global _is_installed
+    with _installing:
+        if _is_installed:
+            return
+        is_enabled_for, handle = logging.Logger.isEnabledFor, logging.Logger.handle
+
+        def is_enabled_for_page(self: logging.Logger, level: int) -> bool:
+            if forwarder := _thread.forwarder:
+                return not self.disabled and level > self.manager.disable and level >= forwarder.level_of(self)
+            return is_enabled_for(self, level)
+
+        def handle_in_page(self: logging.Logger, record: logging.LogRecord) -> None:
+            if not (forwarder := _thread.forwarder):
+                handle(self, record)
+            elif not self.disabled and (passed := self.filter(record)):
+                record = passed if isinstance(passed, logging.LogRecord) else record  # Since Python 3.12.
+                if not forwarder.send_record(record) and is_enabled_for(self, record.levelno):
+                    self.callHandlers(record)
+
+        logging.Logger.isEnabledFor = is_enabled_for_page  # type: ignore[method-assign]
+        logging.Logger.handle = handle_in_page  # type: ignore[method-assign]
+        _is_installed = True
+
+
+class _DuringCalls:
+    """Stands for the pattern of a filter of `warnings`."""
+
+    pattern = ""
+
+    def match(self, text: str) -> bool:
+        return _thread.forwarder is not None
+
+
+class _ShowInPage:
+    """Stands for `warnings.showwarning`."""
+
+    def __init__(self, show: Any) -> None:
+        self._show = show
+
+    def __call__(self, message: Any, category: type[Warning], filename: str, lineno: int, file: Any = None, line: Any = None) -> None:
+        forwarder = _thread.forwarder
+        if not (forwarder and isinstance(message, Warning) and forwarder.send_warning(message, filename, lineno)):
+            self._show(message, category, filename, lineno, file, line)
+
+
+_PASS_ALL = ("always", _DuringCalls(), Warning, None, 0)
+
+
+def _prepare_warnings() -> None:
+    """The filters of the class come first. The page's filters then replace Python's defaults. A library may undo this at any time."""
+    module: Any = warnings
+    if _PASS_ALL not in (filters := module.filters):
+        filters.insert(filters.index(_FIRST_DEFAULT_FILTER) if _FIRST_DEFAULT_FILTER in filters else len(filters), _PASS_ALL)
+    if not isinstance(module.showwarning, _ShowInPage):
+        module.showwarning = _ShowInPage(module.showwarning)
+    module._filters_mutated()  # Otherwise Python skips a warning that it has shown outside of a call.

@@ -1,0 +1,63 @@
+"""Notes: lines that a server sends before its reply, while the call runs. So they reach the page even if the call then crashes."""
+
+from __future__ import annotations
+
+import json
+import time
+from typing import Any
+
+from zhit._wire.messages import JOIN_BYTES, Message, Reader
+
+NOTES = 10_000  # The log records and warnings of one call.
+NOTES_BYTES = 16 << 20  # Their size together.
+RESERVE_BYTES = 1 << 12  # For the note about these limits.
+
+BEGUN = b'{"note":"begun"}\n'  # The page has got its slot.
+
+_START = b'{"note":'
+
+
+def pack(kind: str, content: Message) -> bytes:
+    return json.dumps({"note": kind, **content}, separators=(",", ":")).encode() + b"\n"
+
+
+class Notes:
+    """Takes the notes from the pieces of one reply, and collects the rest."""
+
+    __slots__ = ("_pending", "_reader", "_room", "first_at", "lines")
+
+    def __init__(self) -> None:
+        self.lines: list[bytes] = []
+        self.first_at: int | None = None  # The arrival of the first note, in nanoseconds since 1970.
+        self._pending = bytearray()
+        self._reader: Reader | None = None  # Of a long reply.
+        self._room = NOTES_BYTES + RESERVE_BYTES
+
+    def feed(self, piece: bytes | memoryview) -> None:
+        if self._reader:
+            self._reader.feed(piece)
+            return
+        pending = self._pending
+        pending += piece
+        while pending.startswith(_START) and len(pending) - len(piece) <= self._room:
+            if not 0 < (size := pending.find(b"\n") + 1) <= self._room:
+                return
+            self.first_at = self.first_at or time.time_ns()
+            self.lines.append(bytes(pending[:size]))
+            self._room -= size
+            del pending[:size]
+        if len(pending) > JOIN_BYTES:  # This is the reply. Notes beyond the limit make it invalid.
+            self._reader = Reader()
+            self._reader.feed(bytes(pending))
+            pending.clear()
+
+    def reply(self, last: bytes | Notes) -> bytes | Reader:
+        """`last` is the result of `Hit._call`."""
+        if isinstance(last, bytes):
+            if not last.startswith(_START):
+                return last
+            self.feed(last)
+        return self._reader or bytes(self._pending)
+
+    def parsed(self) -> list[Any]:
+        return [json.loads(line) for line in self.lines if line != BEGUN]

@@ -1,0 +1,110 @@
+"""Turns log records and warnings into plain JSON, and back. That never fails because of a value, and loads no pickle."""
+
+from __future__ import annotations
+
+import logging
+import sys
+from typing import Any
+
+from zhit._wire import failures
+from zhit._wire.messages import Message
+
+RECORD_CHARACTERS = 1 << 16  # The message and its arguments have at most so many, and so do the extra fields together.
+RECORD_DEPTH = 10  # Values that are nested deeper become text.
+CUT = " [cut]"
+
+_PLACE = ("name", "levelno", "levelname", "pathname", "filename", "module", "lineno", "funcName")
+_ORIGIN = ("created", "msecs", "process")
+_STANDARD = {*vars(logging.LogRecord("", 0, "", 0, "", (), None)), "message", "asctime"}
+_SCALARS = {str, int, float, bool, type(None)}
+_LONGEST_INTEGER = 1 << 1024  # Python refuses to print much longer ones.
+
+
+class _Plain:
+    """Copies values as far as JSON has them, and turns the others into their text."""
+
+    def __init__(self) -> None:
+        self.room = RECORD_CHARACTERS
+
+    def __call__(self, value: Any, depth: int = RECORD_DEPTH) -> Any:
+        self.room -= 4
+        if value is None or type(value) in (bool, float) or (type(value) is int and abs(value) < _LONGEST_INTEGER):
+            return value
+        if depth and isinstance(value, dict):
+            pairs = [(self._text(key), self(item, depth - 1)) for key, item in list(value.items()) if self.room > 0]
+            return dict(pairs if len(pairs) == len(value) else [*pairs, (CUT.strip(), True)])
+        if depth and isinstance(value, (list, tuple)):
+            items = [self(item, depth - 1) for item in value if self.room > 0]
+            return items if len(items) == len(value) else [*items, CUT.strip()]
+        return self._text(value)
+
+    def _text(self, value: object) -> str:
+        try:
+            text = str(value)
+        except Exception:  # noqa: BLE001 - the rest of the record must arrive
+            text = f"<{type(value).__name__} that cannot be printed>"
+        room, self.room = max(self.room, 100), self.room - len(text)  # A short key stays whole.
+        return text if len(text) <= room else text[:room] + CUT
+
+
+def describe(record: logging.LogRecord) -> Message:
+    """Raises what `record.getMessage` raises."""
+    note: Message = {name: getattr(record, name) for name in (*_PLACE, *_ORIGIN)}
+    plain, args = _Plain(), record.args
+    if isinstance(record.msg, dict) and not args:  # structlog and others format it later.
+        note["msg"] = plain(record.msg)
+    else:
+        text = record.getMessage()
+        if args and type(record.msg) is str and type(args) is tuple and _SCALARS.issuperset(map(type, args)):
+            note["msg"], note["args"] = plain(record.msg), plain(args)  # Sentry groups events by the template.
+        if "msg" not in note or plain.room <= 0:
+            note["msg"], note["args"] = _Plain()(text), ()
+    extra = {name: value for name, value in vars(record).items() if name not in _STANDARD}
+    note["loggers"] = {name: extra.pop(name).name for name, value in list(extra.items()) if isinstance(value, logging.Logger)}
+    note["extra"] = _Plain()(extra)
+    if record.stack_info:
+        note["stack_info"] = _Plain()(record.stack_info)
+    if isinstance(record.exc_info, tuple) and (error := record.exc_info[1]) is not None:
+        note["error"] = _describe_error(error)
+    return note
+
+
+def rebuild(note: Message) -> logging.LogRecord:
+    """The page's factory of records runs, and its fields replace those of the server."""
+    error = failures.rebuild(note["error"]) if "error" in note else None
+    message = note["msg"]
+    if error is not None and type(message) is dict and message.get("exc_info"):  # structlog would ask `sys.exc_info`.
+        message["exc_info"] = error
+    place = (note["name"], note["levelno"], note["pathname"], note["lineno"])
+    raised = None if error is None else (type(error), error, None)
+    record = logging.getLogRecordFactory()(*place, message, tuple(note.get("args", ())), raised, note["funcName"], note.get("stack_info"))
+    record.relativeCreated += (note["created"] - record.created) * 1000
+    vars(record).update({name: note[name] for name in (*_PLACE, *_ORIGIN)})
+    if error is not None:
+        record.exc_text = note["error"]["traceback"].rstrip()
+    for name, value in (*note["extra"].items(), *((name, logging.getLogger(logger)) for name, logger in note["loggers"].items())):
+        vars(record).setdefault(name, value)
+    return record
+
+
+def describe_warning(warning: Warning, filename: str, lineno: int) -> Message:
+    """Call this while the warning is issued, because only the stack knows its module."""
+    frame: Any = sys._getframe()
+    while frame and frame.f_code.co_filename != filename:
+        frame = frame.f_back
+    module = frame and frame.f_globals.get("__name__")
+    description = {**_describe_error(warning), "traceback": ""}
+    return {"warning": description, "filename": filename, "lineno": lineno, "module": str(module or filename.removesuffix(".py"))}
+
+
+def rebuild_warning(note: Message) -> Warning:
+    """Returns the warning with the nearest class that this process has imported."""
+    warning = failures.rebuild(note["warning"])
+    return warning if isinstance(warning, Warning) else UserWarning(str(warning))
+
+
+def _describe_error(error: BaseException) -> Message:
+    description, plain = failures.outline(error), _Plain()
+    if _SCALARS.issuperset(map(type, error.args)) and (args := plain(error.args)) and plain.room > 0:
+        description["args"] = args
+    return description

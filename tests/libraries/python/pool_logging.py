@@ -1,0 +1,135 @@
+"""With `logging=True`, the page's `logging` and `warnings` get the records and warnings of its calls, each once."""
+
+import sys
+
+from pools import prepare
+from support import Site, equal
+
+LIB = """
+import logging, os, threading, time, uuid, warnings, zhit
+logging.basicConfig(format="stderr has %(message)s")
+log = logging.getLogger("lib")
+
+class Stale(DeprecationWarning):
+    def __init__(self, name):
+        super().__init__(f"{name} is stale")
+
+class Lib:
+    def __init__(self, says=False):
+        self.says = says and not log.warning("opens")
+    def close(self):
+        self.says and log.warning("closes %s", zhit.label())
+    def run(self, code):
+        exec(code, globals())
+    def value(self, code):
+        return eval(code)
+    def rows(self):
+        for row in range(2):
+            log.warning("row %d", row)
+            yield row
+"""
+
+PAGE = r"""
+import asyncio, contextvars, logging, os, sys, threading, warnings, zhit
+from lib import Lib, Stale
+from support import equal, raises
+
+route = sys.argv[1]
+pool = zhit.Pool(Lib, logging=True, **{"own": {"slots": 2}, "address": {"address": "page.sock"}, "here": {"in_process": True}}[route])
+request, seen = contextvars.ContextVar("request", default=None), []
+
+class Keep(logging.Handler):
+    def emit(self, record):
+        record.request, record.handled_on = request.get(), threading.current_thread()
+        seen.append(record)
+logging.root.handlers[:] = [Keep()]
+
+def taken():
+    records, seen[:] = seen[:], []
+    return records
+def texts():
+    return [record.getMessage() for record in taken()]
+
+request.set("r1")
+with pool.options(label="/a").open(True) as lib:
+    equal([texts(), lib.value("zhit.label()")], [["opens"], "/a"])
+    lib.run("log.info('hidden'); log.warning('%s of %d', 'once', 2, extra={'order': {'$': [7]}})")
+    (record,) = taken()
+    equal([record.name, record.msg, record.args, record.order, record.lineno], ["lib", "%s of %d", ("once", 2), {"$": [7]}, 1])
+    equal([record.request, record.handled_on, record.process], ["r1", threading.current_thread(), lib.value("os.getpid()")])
+
+    logging.getLogger("lib.part").setLevel(logging.DEBUG)
+    lib.run("log.debug('hidden'); log.getChild('part.deep').debug('%r', uuid.UUID(int=0))")
+    equal(texts(), ["UUID('00000000-0000-0000-0000-000000000000')"])
+    lib.run("logging.getLogger('noisy').setLevel('ERROR'); logging.getLogger('noisy').warning('hidden')")
+    with raises(KeyError):
+        lib.run("try: {}['k']\nexcept KeyError: log.exception('failed'); raise")
+    (record,) = taken()
+    equal([record.exc_info[0], str(record.exc_info[1])], [KeyError, "'k'"])
+    assert 'File "<string>", line 1' in logging.Formatter().format(record)
+    equal([(row, texts()) for row in lib.rows()], [(0, ["row 0"]), (1, ["row 1"])])
+    equal([lib.value("log.warning('before') or bytes(300_000)"), texts()], [bytes(300_000), ["before"]])
+
+    for _ in range(2):
+        with warnings.catch_warnings(record=True) as caught:
+            warnings.simplefilter("ignore")
+            warnings.filterwarnings("always", module="lib")
+            lib.run("warnings.warn(Stale('x'))\nwith warnings.catch_warnings(): warnings.simplefilter('ignore'); warnings.warn('hidden')")
+        equal([(each.category, str(each.message), each.lineno) for each in caught], [(Stale, "x is stale", 1)])
+    with warnings.catch_warnings(), raises(UserWarning, "strict"):
+        warnings.simplefilter("error")
+        lib.run("warnings.warn('strict')")
+equal([texts(), pool.call("value", "zhit.label()")], [["closes /a"], ""])
+
+def submitted(name):
+    request.set(name)
+    return pool.submit("run", f"log.warning({name!r})")
+for future in [submitted(str(number)) for number in range(6)]:
+    future.result()
+equal(sorted((record.msg, record.request) for record in taken()), [(str(number), str(number)) for number in range(6)])
+
+async def task(name):
+    request.set(name)
+    async with pool.options(label=name).open() as lib:
+        await lib.run("log.warning(zhit.label())")
+    await pool.call_async("run", f"log.warning({name!r})")
+async def tasks():
+    await asyncio.gather(task("a"), task("b"))
+asyncio.run(tasks())
+equal(sorted((record.msg, record.request) for record in taken()), [("a", "a"), ("a", "a"), ("b", "b"), ("b", "b")])
+
+if route != "here":
+    with pool.open() as lib:
+        lib.run("log.warning('%d', 'no number'); log.warning('x' * 100_000, extra={'id': uuid.UUID(int=0), 'n': 10**5000})")
+        (record,) = taken()
+        equal([record.msg[65_000:].lstrip("x"), record.id], [" [cut]", "00000000-0000-0000-0000-000000000000"])
+        lib.run("for number in range(10_002): log.warning('number %d.', number)")
+        *numbers, last = texts()
+        equal(numbers, [f"number {number}." for number in range(10_000)])
+        assert "(NOTES)" in last, last
+        lib.run("other = threading.Thread(target=log.warning, args=['a thread']); other.start(); other.join()")
+        equal(texts(), [])
+    with raises(zhit.Timeout):
+        pool.options(timeout=1).call("run", "log.warning('hangs')\nwhile not zhit.cancelled(): time.sleep(0.01)\nlog.warning('too late')")
+    equal(texts(), ["hangs"])
+    with raises(zhit.Lost):
+        pool.call("run", "for number in range(500): log.warning('last words')\nos.kill(os.getpid(), 9)")
+    equal(texts(), ["last words"] * 500)
+if route == "address":
+    zhit.Pool(Lib, address="page.sock", wait=60).call("run", "log.warning('not asked for')")
+    equal(texts(), [])
+with raises(TypeError, "write True or False"):
+    zhit.Pool(Lib, logging="DEBUG")
+pool.close()
+"""
+
+with Site() as site:
+    prepare(site)
+    site.env["PYTHONPATH"] += f":{sys.path[0]}/.."
+    site.write("lib.py", LIB)
+    site.worker("--slots", "2", "--server", "--", sys.executable, "-m", "zhit.host", "lib:Lib")
+    site.listener("--wait", "60s")
+    for route in "here", "own", "address":
+        site.run(sys.executable, site.write("page.py", PAGE), route)
+    printed = [line.partition("stderr has ")[2] for line in site.log("run").splitlines() if "stderr has " in line]
+    equal([text for text in printed if text != "too late"], ["number 10000.", "number 10001.", "a thread"])

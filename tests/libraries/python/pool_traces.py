@@ -1,0 +1,106 @@
+"""With OpenTelemetry, pages and calls are spans, and the spans of the class are children of their call."""
+
+# .ci/run installs tests/libraries/example/requirements.txt there.
+# needs: ${XDG_CACHE_HOME:-$HOME/.cache}/zhit/examples/bin/django-admin
+
+import sys
+
+from pools import prepare
+from support import Site, cache, eventually
+
+PYTHON = cache("examples") / "bin/python"
+LIB = """
+import contextvars, os, time
+from opentelemetry import context, trace
+from opentelemetry.sdk.trace import TracerProvider
+kept = contextvars.ContextVar("kept", default=None)
+
+class Lib:
+    def parent(self):
+        with TracerProvider().get_tracer("lib").start_as_current_span("work") as span:
+            return span.parent and [span.parent.trace_id, span.parent.span_id]
+    def rows(self):
+        yield self.parent()
+    def leak(self):
+        kept.set("stays")
+        context.attach(trace.set_span_in_context(TracerProvider().get_tracer("lib").start_span("leaked")))
+    def kept(self):
+        return kept.get()
+    def fail(self):
+        raise KeyError("k")
+    def now(self):
+        return time.time_ns()
+    def close(self):
+        pass
+"""
+
+PAGE = """
+import asyncio, sys, time, zhit
+from support import equal, raises
+
+route = sys.argv[1]
+pool = zhit.Pool("lib:Lib", **{"own": {}, "address": {"address": "page.sock"}, "here": {"in_process": True}}[route])
+if route != "here":
+    pool.call("leak")
+    equal([pool.call("parent"), pool.call("kept"), "opentelemetry" in sys.modules], [None, "stays", False])
+
+from opentelemetry import trace
+from opentelemetry.sdk.trace import TracerProvider, export
+from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
+equal(pool.call("parent"), None)
+exporter, provider = InMemorySpanExporter(), TracerProvider()
+provider.add_span_processor(export.SimpleSpanProcessor(exporter))
+trace.set_tracer_provider(provider)
+tracer = trace.get_tracer("page")
+
+def taken(parents):
+    spans = exporter.get_finished_spans()
+    exporter.clear()
+    names = {span.context.span_id: span.name for span in spans}
+    equal(sorted((span.name, span.parent and names[span.parent.span_id]) for span in spans), sorted(parents.items()))
+    return {span.name: span for span in spans}
+def ids(span):
+    return [span.context.trace_id, span.context.span_id]
+def page(parent, *calls):
+    return {"zhit.page": parent, "zhit.wait": "zhit.page", **{f"zhit.call {name}": "zhit.page" for name in calls}}
+
+with tracer.start_as_current_span("request"), pool.options(label="/a").open() as lib:
+    with tracer.start_as_current_span("step"):
+        parent = lib.parent()
+    row = next(lib.rows())
+    with raises(KeyError):
+        lib.fail()
+spans = taken({"request": None, **page("request", "open", "rows", "next", "fail", "close"), "step": "request", "zhit.call parent": "step"})
+equal([parent, row], [ids(spans["zhit.call parent"]), ids(spans["zhit.call next"])])
+equal([name for name, span in spans.items() if not span.status.is_ok], ["zhit.call fail"])
+equal(spans["zhit.page"].attributes["zhit.label"], "/a")
+print(f"{parent[0]:032x}")
+
+for job in pool.call, lambda name: pool.submit(name).result(), lambda name: asyncio.run(pool.call_async(name)):
+    with tracer.start_as_current_span("request"):
+        parent = job("parent")
+    equal(parent, ids(taken({"request": None, **page("request", "parent")})["zhit.call parent"]))
+
+if route != "here":
+    with pool.open():
+        exporter.clear()
+        with raises(zhit.Busy):
+            pool.options(wait=0.1).call("now")
+        equal({span.attributes["error.type"] for span in taken(page(None, "now")).values()}, {"Busy"})
+        waiting = pool.options(wait=60).submit("now")
+        freed_at = time.time_ns()
+    waiting.result()
+    (wait,) = [span for span in exporter.get_finished_spans() if span.name == "zhit.wait"]
+    assert wait.start_time < freed_at < wait.end_time
+pool.close()
+"""
+
+with Site() as site:
+    prepare(site)
+    site.env["PYTHONPATH"] += f":{sys.path[0]}/.."
+    site.write("lib.py", LIB)
+    site.worker("--slots", "1", "--access-log", "access.json", "--server", "--", PYTHON, "-m", "zhit.host", "lib:Lib")
+    site.listener("--wait", "60s")
+    for route in "here", "own", "address":
+        trace = site.run(PYTHON, site.write("page.py", PAGE), route).strip()
+    eventually("the access log has the trace", lambda: trace in (site.folder / "access.json").read_text())
