@@ -103,8 +103,8 @@ class _Caller:
         raised = failures.describe(failure, encoder, may_pickle=True) if self.served.uses_pickle else failures.outline(failure)
         return {"do": "close", "raised": raised}, encoder
 
-    def _observed(self, message: Message) -> contextlib.AbstractContextManager[Notes | None]:
-        return Observed(self._observer, message) if self._observer else contextlib.nullcontext()
+    def _observed(self, message: Message, link: object) -> contextlib.AbstractContextManager[Notes | None]:
+        return Observed(self._observer, message, link) if self._observer else contextlib.nullcontext()
 
     def _end(self, failure: BaseException | None) -> None:
         if self._observer and self._owner == os.getpid():
@@ -151,7 +151,7 @@ class Caller(_Caller):
 
     def ask(self, message: Message, args: tuple[Any, ...] = (), kwargs: dict[str, Any] = NO_KEYWORDS, notes: Notes | None = None) -> Message:
         if self._observer and not notes:
-            with Observed(self._observer, message) as new:
+            with Observed(self._observer, message, self.link) as new:
                 return self.ask(message, args, kwargs, new)
         link, request = self.link or _ended(), self._request(message, args, kwargs)
         try:
@@ -172,7 +172,7 @@ class Caller(_Caller):
             try:
                 if closing := self._closing(failure):
                     message, encoder = closing
-                    with self._observed(message) as notes:
+                    with self._observed(message, link) as notes:
                         self._reply(link.exchange(self._request(message, (), NO_KEYWORDS, encoder), None, notes))
             except Lost:
                 if failure is None and not self.is_stuck:
@@ -207,7 +207,7 @@ class AsyncCaller(_Caller):
 
     async def ask(self, message: Message, args: tuple[Any, ...] = (), kwargs: dict[str, Any] = NO_KEYWORDS, notes: Notes | None = None) -> Message:
         if self._observer and not notes:
-            with Observed(self._observer, message) as new:
+            with Observed(self._observer, message, self.link) as new:
                 return await self.ask(message, args, kwargs, new)
         link, request = self.link or _ended(), self._request(message, args, kwargs)
         try:
@@ -227,7 +227,7 @@ class AsyncCaller(_Caller):
             try:
                 if closing := self._closing(failure):
                     message, encoder = closing
-                    with self._observed(message) as notes:
+                    with self._observed(message, link) as notes:
                         self._reply(await link.exchange(self._request(message, (), NO_KEYWORDS, encoder), None, notes))
             except Lost:
                 if failure is None and not self.is_stuck:  # The call of another task may have been cancelled meanwhile.

@@ -25,10 +25,10 @@ class Observer:
 class Observed:
     """The block of one call. It adds keys to the message, so pack that inside of the block."""
 
-    __slots__ = ("_notes", "_sent_at", "_span", "_spans")
+    __slots__ = ("_link", "_notes", "_sent_at", "_span", "_spans")
 
-    def __init__(self, observer: Observer, message: Message) -> None:
-        self._notes, self._spans = Notes(), observer.spans
+    def __init__(self, observer: Observer, message: Message, link: object) -> None:
+        self._notes, self._spans, self._link = Notes(), observer.spans, link
         if observer.wants_records:
             message["levels"] = logs.levels()
         if self._spans:
@@ -39,6 +39,6 @@ class Observed:
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         if self._spans:
-            self._spans.end_call(self._span, self._sent_at, self._notes.first_at, error)
+            self._spans.end_call(self._span, self._sent_at, getattr(self._link, "_waited", None), error)
         if self._notes.lines:
             logs.hand_over(self._notes, has_failed=error is not None)

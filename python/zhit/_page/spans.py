@@ -34,9 +34,9 @@ class Spans:
         self._api: Any = sys.modules["opentelemetry.trace"]
         self._tracer, self._outer, since = tracer, self._api.get_current_span(), since or time.time_ns()
         attributes = {"zhit.class": name, "zhit.label": str(label)} if label else {"zhit.class": name}
-        self._page = tracer.start_span("zhit.page", attributes=attributes, start_time=since)
+        self._page = tracer.start_span("zhit page", attributes=attributes, start_time=since)
         self._inside = self._api.set_span_in_context(self._page)
-        self._wait = tracer.start_span("zhit.wait", self._inside, start_time=since)
+        self._wait = tracer.start_span("zhit wait", self._inside, start_time=since)
 
     def trace_id(self) -> str | None:
         context = self._page.get_span_context()
@@ -46,19 +46,17 @@ class Spans:
         """Adds the call's span to its request. Its parent is the page, unless the block has begun a span of its own."""
         current = self._api.get_current_span()
         parent = None if current is not self._outer and current.get_span_context().is_valid else self._inside
-        name = message.get("method") or message.get("name") or message["do"]
-        span = self._tracer.start_span(f"zhit.call {name}", parent, self._api.SpanKind.CLIENT, {"zhit.method": name})
+        name = message.get("method") or f"{message['do']} {message.get('name', '')}".rstrip()
+        span = self._tracer.start_span(f"zhit {name}", parent, self._api.SpanKind.CLIENT)
         if (context := span.get_span_context()).is_valid:
             message["traceparent"] = f"00-{context.trace_id:032x}-{context.span_id:016x}-{context.trace_flags:02x}"
             if context.trace_state:
                 message["tracestate"] = context.trace_state.to_header()
-        if self._wait is not None:
-            message["begun"] = True
         return span
 
-    def end_call(self, span: Any, sent_at: int, begun_at: int | None, error: BaseException | None) -> None:
-        """If the server has not said when it has begun, the wait for a slot is only part of the first call."""
-        self._end_wait(begun_at or (None if isinstance(error, Busy) else sent_at), None if begun_at else error)
+    def end_call(self, span: Any, sent_at: int, waited: float | None, error: BaseException | None) -> None:
+        """The first call includes the wait for a slot. The listener reports how many seconds the page has `waited`."""
+        self._end_wait(None if isinstance(error, Busy) else min(sent_at + int((waited or 0) * 1e9), time.time_ns()), error)
         if isinstance(error, Exception):
             span.record_exception(error)
         self._end(span, error)

@@ -84,13 +84,9 @@ class Forwarder:
         if self._count > notes.NOTES or self._size > notes.NOTES_BYTES:
             self._is_open = False
             line = notes.pack("record", records.describe(logging.LogRecord("zhit", logging.WARNING, __file__, 0, _FULL, (), None)))
-        send(self._connection, line)
+        self._connection.write(frame(b"D", line))
+        self._connection.flush()
         return self._is_open
-
-
-def send(connection: _Connection, line: bytes) -> None:
-    connection.write(frame(b"D", line))
-    connection.flush()
 
 
 def _replace_methods() -> None:

@@ -13,7 +13,7 @@ from typing import Any, Union
 from zhit._serve import forwarding, traces
 from zhit._serve.handles import Handles, refuse_async
 from zhit._serve.streams import Request, Stream, as_pieces, may_have_stream
-from zhit._wire import arrays, classes, notes, pickles
+from zhit._wire import arrays, classes, pickles
 from zhit._wire.classes import HOOKS
 from zhit._wire.failures import only_builtin, pack_error, rebuild
 from zhit._wire.messages import Buffers, Message, Packed, Reader, decode, pack, read
@@ -65,8 +65,6 @@ class Session:
     def _answer_observed(self, request: Message, buffers: Buffers, stream: Stream | None) -> Packed | Parts:
         """Answers a page that has a trace, or asks for log records."""
         connection, parent = thread.connection if self._is_server else None, (request.get("traceparent"), request.get("tracestate"))
-        if connection and request.get("begun"):
-            forwarding.send(connection, notes.BEGUN)
         records = forwarding.Forwarder(connection, request.pop("levels")) if connection and "levels" in request else _NOTHING
         with records, traces.child_of(*parent) if parent[0] else _NOTHING:
             reply = self._answer(request, buffers, stream)

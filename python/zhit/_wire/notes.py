@@ -1,9 +1,8 @@
-"""Notes: lines that a server sends before its reply, while the call runs. So they reach the page even if the call then crashes."""
+"""Notes: the log records and warnings that precede a reply. A server sends each at once, so it arrives even if the call then crashes."""
 
 from __future__ import annotations
 
 import json
-import time
 from typing import Any
 
 from zhit._wire.messages import JOIN_BYTES, Message, Reader
@@ -11,8 +10,6 @@ from zhit._wire.messages import JOIN_BYTES, Message, Reader
 NOTES = 10_000  # The log records and warnings of one call.
 NOTES_BYTES = 16 << 20  # Their size together.
 RESERVE_BYTES = 1 << 12  # For the note about these limits.
-
-BEGUN = b'{"note":"begun"}\n'  # The page has got its slot.
 
 _START = b'{"note":'
 
@@ -24,11 +21,10 @@ def pack(kind: str, content: Message) -> bytes:
 class Notes:
     """Takes the notes from the pieces of one reply, and collects the rest."""
 
-    __slots__ = ("_pending", "_reader", "_room", "first_at", "lines")
+    __slots__ = ("_pending", "_reader", "_room", "lines")
 
     def __init__(self) -> None:
         self.lines: list[bytes] = []
-        self.first_at: int | None = None  # The arrival of the first note, in nanoseconds since 1970.
         self._pending = bytearray()
         self._reader: Reader | None = None  # Of a long reply.
         self._room = NOTES_BYTES + RESERVE_BYTES
@@ -42,7 +38,6 @@ class Notes:
         while pending.startswith(_START) and len(pending) - len(piece) <= self._room:
             if not 0 < (size := pending.find(b"\n") + 1) <= self._room:
                 return
-            self.first_at = self.first_at or time.time_ns()
             self.lines.append(bytes(pending[:size]))
             self._room -= size
             del pending[:size]
@@ -60,4 +55,4 @@ class Notes:
         return self._reader or bytes(self._pending)
 
     def parsed(self) -> list[Any]:
-        return [json.loads(line) for line in self.lines if line != BEGUN]
+        return [json.loads(line) for line in self.lines]
