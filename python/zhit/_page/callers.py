@@ -149,7 +149,9 @@ class Caller(_Caller):
             self._end(None)
             link.close()
 
-    def ask(self, message: Message, args: tuple[Any, ...] = (), kwargs: dict[str, Any] = NO_KEYWORDS, notes: Notes | None = None) -> Message:
+    def ask(
+        self, message: Message, args: tuple[Any, ...] = (), kwargs: dict[str, Any] = NO_KEYWORDS, notes: Notes | None = None
+    ) -> Message:
         if self._observer and not notes:
             with Observed(self._observer, message, self.link) as new:
                 return self.ask(message, args, kwargs, new)
@@ -205,7 +207,9 @@ class AsyncCaller(_Caller):
             self._end(None)
             await link.close()
 
-    async def ask(self, message: Message, args: tuple[Any, ...] = (), kwargs: dict[str, Any] = NO_KEYWORDS, notes: Notes | None = None) -> Message:
+    async def ask(
+        self, message: Message, args: tuple[Any, ...] = (), kwargs: dict[str, Any] = NO_KEYWORDS, notes: Notes | None = None
+    ) -> Message:
         if self._observer and not notes:
             with Observed(self._observer, message, self.link) as new:
                 return await self.ask(message, args, kwargs, new)

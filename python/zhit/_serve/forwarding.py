@@ -54,10 +54,12 @@ class Forwarder:
 
     def level_of(self, logger: logging.Logger) -> int:
         """The nearest logger with a level decides. So a class can still silence a library about which the page says nothing."""
-        while logger.parent:
-            if level := self._levels.get(logger.name) or logger.level:
+        name = logger.name if logger is not logging.root else ""
+        while name:  # The page may have loggers that the server lacks.
+            own = logger if name == logger.name else logger.manager.loggerDict.get(name)
+            if level := self._levels.get(name) or getattr(own, "level", 0):
                 return level
-            logger = logger.parent
+            name = name.rpartition(".")[0]
         return self._levels.get("", logging.WARNING)
 
     def send_record(self, record: logging.LogRecord) -> bool:

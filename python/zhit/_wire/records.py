@@ -53,6 +53,8 @@ def describe(record: logging.LogRecord) -> Message:
     plain, args = _Plain(), record.args
     if isinstance(record.msg, dict) and not args:  # structlog and others format it later.
         note["msg"] = plain(record.msg)
+        if (error := _error_of(record.msg.get("exc_info"))) is not None:
+            note["msg_error"] = _describe_error(error)
     else:
         text = record.getMessage()
         if args and type(record.msg) is str and type(args) is tuple and _SCALARS.issuperset(map(type, args)):
@@ -64,7 +66,7 @@ def describe(record: logging.LogRecord) -> Message:
     note["extra"] = _Plain()(extra)
     if record.stack_info:
         note["stack_info"] = _Plain()(record.stack_info)
-    if isinstance(record.exc_info, tuple) and (error := record.exc_info[1]) is not None:
+    if (error := _error_of(record.exc_info)) is not None:
         note["error"] = _describe_error(error)
     return note
 
@@ -73,8 +75,8 @@ def rebuild(note: Message) -> logging.LogRecord:
     """The page's factory of records runs, and its fields replace those of the server."""
     error = failures.rebuild(note["error"]) if "error" in note else None
     message = note["msg"]
-    if error is not None and type(message) is dict and message.get("exc_info"):  # structlog would ask `sys.exc_info`.
-        message["exc_info"] = error
+    if "msg_error" in note:
+        message["exc_info"] = failures.rebuild(note["msg_error"])
     place = (note["name"], note["levelno"], note["pathname"], note["lineno"])
     raised = None if error is None else (type(error), error, None)
     record = logging.getLogRecordFactory()(*place, message, tuple(note.get("args", ())), raised, note["funcName"], note.get("stack_info"))
@@ -101,6 +103,12 @@ def rebuild_warning(note: Message) -> Warning:
     """Returns the warning with the nearest class that this process has imported."""
     warning = failures.rebuild(note["warning"])
     return warning if isinstance(warning, Warning) else UserWarning(str(warning))
+
+
+def _error_of(exc_info: object) -> BaseException | None:
+    """Takes all forms of the argument `exc_info`."""
+    error = sys.exc_info()[1] if exc_info is True else exc_info[1] if isinstance(exc_info, tuple) and len(exc_info) == 3 else exc_info
+    return error if isinstance(error, BaseException) else None
 
 
 def _describe_error(error: BaseException) -> Message:
