@@ -34,9 +34,9 @@ class Spans:
         self._api: Any = sys.modules["opentelemetry.trace"]
         self._tracer, self._outer, since = tracer, self._api.get_current_span(), since or time.time_ns()
         attributes = {"zhit.class": name, "zhit.label": str(label)} if label else {"zhit.class": name}
-        self._page = tracer.start_span("zhit page", attributes=attributes, start_time=since)
+        self._page = tracer.start_span("zhit.page", attributes=attributes, start_time=since)
         self._inside = self._api.set_span_in_context(self._page)
-        self._wait = tracer.start_span("zhit wait", self._inside, start_time=since)
+        self._wait = tracer.start_span("zhit.wait", self._inside, start_time=since)
 
     def trace_id(self) -> str | None:
         context = self._page.get_span_context()
@@ -47,7 +47,7 @@ class Spans:
         current = self._api.get_current_span()
         parent = None if current is not self._outer and current.get_span_context().is_valid else self._inside
         name = message.get("method") or f"{message['do']} {message.get('name', '')}".rstrip()
-        span = self._tracer.start_span(f"zhit {name}", parent, self._api.SpanKind.CLIENT)
+        span = self._tracer.start_span(f"zhit.call {name}", parent, self._api.SpanKind.CLIENT)
         if (context := span.get_span_context()).is_valid:
             message["traceparent"] = f"00-{context.trace_id:032x}-{context.span_id:016x}-{context.trace_flags:02x}"
             if context.trace_state:

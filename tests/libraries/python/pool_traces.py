@@ -64,7 +64,7 @@ def taken(parents):
 def ids(span):
     return [span.context.trace_id, span.context.span_id]
 def page(parent, *calls):
-    return {"zhit page": parent, "zhit wait": "zhit page", **{f"zhit {name}": "zhit page" for name in calls}}
+    return {"zhit.page": parent, "zhit.wait": "zhit.page", **{f"zhit.call {name}": "zhit.page" for name in calls}}
 
 with tracer.start_as_current_span("request"), pool.options(label="/a").open() as lib:
     with tracer.start_as_current_span("step"):
@@ -72,16 +72,16 @@ with tracer.start_as_current_span("request"), pool.options(label="/a").open() as
     row = next(lib.rows())
     with raises(KeyError):
         lib.fail()
-spans = taken({"request": None, **page("request", "open", "rows", "next", "fail", "close"), "step": "request", "zhit parent": "step"})
-equal([parent, row], [ids(spans["zhit parent"]), ids(spans["zhit next"])])
-equal([name for name, span in spans.items() if not span.status.is_ok], ["zhit fail"])
-equal(spans["zhit page"].attributes["zhit.label"], "/a")
+spans = taken({"request": None, **page("request", "open", "rows", "next", "fail", "close"), "step": "request", "zhit.call parent": "step"})
+equal([parent, row], [ids(spans["zhit.call parent"]), ids(spans["zhit.call next"])])
+equal([name for name, span in spans.items() if not span.status.is_ok], ["zhit.call fail"])
+equal(spans["zhit.page"].attributes["zhit.label"], "/a")
 print(f"{parent[0]:032x}")
 
 for job in pool.call, lambda name: pool.submit(name).result(), lambda name: asyncio.run(pool.call_async(name)):
     with tracer.start_as_current_span("request"):
         parent = job("parent")
-    equal(parent, ids(taken({"request": None, **page("request", "parent")})["zhit parent"]))
+    equal(parent, ids(taken({"request": None, **page("request", "parent")})["zhit.call parent"]))
 
 if route != "here":
     with pool.open():
@@ -95,7 +95,7 @@ if route != "here":
             with raises(zhit.Busy):
                 pool.options(wait=0.2).call("now")
     waiting.result()
-    (wait,) = [span for span in exporter.get_finished_spans() if span.name == "zhit wait" and span.status.is_ok]
+    (wait,) = [span for span in exporter.get_finished_spans() if span.name == "zhit.wait" and span.status.is_ok]
     assert wait.start_time < still_full_at < wait.end_time
 pool.close()
 """
