@@ -7,7 +7,7 @@ import contextlib
 import io
 import types
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, NoReturn
 
 from zhit._wire.aliases import travels_in
 from zhit._wire.values import imported
@@ -15,16 +15,19 @@ from zhit._wire.values import imported
 GROUP: Any = getattr(builtins, "BaseExceptionGroup", ())  # Since Python 3.11.
 
 _NOT_SENT = {AttributeError: "obj", GROUP: "exceptions"}  # `obj` is the whole object that lacks the attribute.
+_WRITTEN = vars(OSError)["characters_written"]
 
 
 def attributes(error: BaseException) -> Iterator[tuple[str, object]]:
-    yield from ((name, value) for name, value in vars(error).items() if _is_attribute(name))
-    for name in _slots(type(error)):
-        if (value := getattr(error, name, None)) is not None:  # An OSError would print a file name that was set to None.
+    yield from ((name, value) for name, value in vars(error).items() if is_attribute(name))
+    for name, member in _slots(type(error)).items():
+        value = getattr(error, name, None)
+        # An OSError would print a file name that was set to None.
+        if value is not None or ("__slots__" in vars(member.__objclass__) and hasattr(error, name)):
             yield name, value
 
 
-def _is_attribute(name: object) -> bool:
+def is_attribute(name: object) -> bool:
     return isinstance(name, str) and name.isidentifier() and (not name.startswith("__") or name == "__notes__")
 
 
@@ -34,7 +37,7 @@ def _slots(cls: type) -> dict[str, Any]:
         name: member
         for base in cls.__mro__
         for name, member in vars(base).items()
-        if isinstance(member, types.MemberDescriptorType) and _is_attribute(name) and _NOT_SENT.get(base) != name
+        if (isinstance(member, types.MemberDescriptorType) or member is _WRITTEN) and is_attribute(name) and _NOT_SENT.get(base) != name
     }
 
 
@@ -55,7 +58,7 @@ def filled(error: Exception, attributes: dict[str, object], args: object = None)
         if name in slots:
             with contextlib.suppress(AttributeError, TypeError):  # It is read-only.
                 slots[name].__set__(error, value)
-        elif _is_attribute(name):
+        elif is_attribute(name):
             vars(error)[name] = value
     if args is not None:
         vars(BaseException)["args"].__set__(error, args)  # A frozen dataclass refuses `error.args = ...`.
@@ -65,6 +68,25 @@ def filled(error: Exception, attributes: dict[str, object], args: object = None)
             (body := io.BytesIO()).close()
         response.__init__(error, body)
     return error
+
+
+def stand_in(cls: type[Exception], text: str) -> Exception:
+    """Returns an empty exception that has this text, whatever its arguments and attributes are. Its class is a subclass of the same name."""
+    methods = {"__str__": lambda _: text, "__getattr__": _missing, "__reduce__": lambda error: without_stand_in(error).__reduce__()}
+    return blank(type(cls.__name__, (cls,), {**methods, "__module__": cls.__module__, "__qualname__": cls.__qualname__}))
+
+
+def is_stand_in(cls: type) -> bool:
+    return vars(cls).get("__getattr__") is _missing
+
+
+def without_stand_in(error: BaseException) -> BaseException:
+    """No other process has the class of a stand-in. So its pickle has the real class, and the text as its argument."""
+    return filled(blank(type(error).__bases__[0]), dict(attributes(error)), [str(error)]) if is_stand_in(type(error)) else error
+
+
+def _missing(error: Exception, name: str) -> NoReturn:
+    raise AttributeError(f"this {type(error).__name__} from a server has no attribute {name!r}")
 
 
 def is_builtin(cls: type, method: str) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import traceback
-from typing import Any, NoReturn
+from typing import Any
 
 from zhit._wire import exception_parts, pickles
 from zhit._wire.classes import NATIVE, exact_name_of, find_class
@@ -149,12 +149,9 @@ def _create(cls: type[Exception], description: Message, load: Load | None, is_ex
     error = exception_parts.filled(exception_parts.blank(cls), parts, [message] if args is None else args)
     # The text of a pickled argument may have its address.
     is_right = _has_text(error, message) or (is_exact and _ARGS in parts and exception_parts.is_builtin(cls, "__str__"))
-    if not is_right and _has_text(other := exception_parts.filled(exception_parts.blank(cls), parts, [message]), message):
-        return other
-    if _text_of(error) is None or not _can_be_inspected(error) or (not is_right and is_exact and args is not None):
-        # Its `__str__` or `__getattr__` needs an attribute that could not be sent.
-        overrides = {"__str__": lambda _: message, "__getattr__": _missing, "__module__": cls.__module__, "__qualname__": cls.__qualname__}
-        return exception_parts.filled(exception_parts.blank(type(cls.__name__, (cls,), overrides)), parts, error.args)
+    if _text_of(error) is None or not _can_be_inspected(error) or (not is_right and args is not None):
+        # The page lacks the class that defines `__str__`, or this method or `__getattr__` needs an attribute that could not be sent.
+        return exception_parts.filled(exception_parts.stand_in(cls, message), parts, error.args)
     return error
 
 
@@ -170,10 +167,6 @@ def _can_be_inspected(error: Exception) -> bool:
     except Exception:  # noqa: BLE001 - this is the test
         return False
     return True
-
-
-def _missing(error: Exception, name: str) -> NoReturn:
-    raise AttributeError(f"this {type(error).__name__} from a server has no attribute {name!r}")
 
 
 def write_failure(path: str, error: BaseException) -> None:

@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterator
 from types import FunctionType
 from typing import Any, NamedTuple, NoReturn
 
-from zhit._wire import arrays, copies, exception_parts, values
+from zhit._wire import arrays, copies, exception_parts, states, values
 from zhit._wire.aliases import travels_in
 from zhit._wire.markers import CannotReceive
 from zhit._wire.messages import Message, Packed, pack
@@ -132,10 +132,11 @@ class _Outside(NamedTuple):
 class _Pickler(pickle.Pickler):
     """Differs from pickle where that would change a value, or run its constructor again."""
 
-    def __init__(self, stream: _Stream, on_trial: tuple[int, ...] = ()) -> None:
+    def __init__(self, stream: _Stream) -> None:
         super().__init__(stream, PROTOCOL)
         self._stream = stream
-        self._on_trial = on_trial  # The ids of the objects whose cached properties this pickler only tries.
+        self._trials: _Trials | None = None
+        self._cached: dict[type, list[str]] = {}  # The cached properties of each class.
         self._reducers: dict[type, Callable[[_Pickler, Any], Any] | None] = {}
         self._is_plain = True  # Whether there was no object yet whose class may depend on the order of its arrays.
         self.sends_keys = False  # Whether the proxy of a Manager takes the key of this Manager along.
@@ -162,27 +163,31 @@ class _Pickler(pickle.Pickler):
         if kind in (imported("numpy", "void"), imported("numpy", "record"), imported("numpy", "recarray")):
             return _Pickler._records
         if issubclass(kind, Iterator) and kind.__module__ in ("builtins", "itertools"):
-            return _Pickler._refuse_lazy
+            return None if kind in states.ITERATORS else _Pickler._lazy
         if self.sends_keys and (proxy := imported("multiprocessing.managers", "BaseProxy")) and issubclass(kind, proxy):
             return _Pickler._proxy
         packages = _packages_of_hooks(kind)
         if issubclass(kind, BaseException):
-            return _Pickler._exception if packages <= {"builtins"} and not issubclass(kind, exception_parts.GROUP) else None
+            is_ordinary = packages <= {"builtins"} or exception_parts.is_stand_in(kind)
+            return _Pickler._exception if is_ordinary and not issubclass(kind, exception_parts.GROUP) else None
         if not packages:
             if hasattr(kind, "__del__"):
                 return _Pickler._refuse
-            if issubclass(kind, _IMMUTABLE):
-                return _Pickler._immutable
-            if values.is_dataclass(kind):
-                return None if _is_ordinary(kind) else _Pickler._dataclass
+            if (creator := states.creator_of(kind)) in _IMMUTABLE:
+                return lambda pickler, value: pickler._immutable(value, creator)
+            if creator is object and values.is_dataclass(kind):
+                described = states.described_fields(kind)
+                return (lambda pickler, value: pickler._dataclass(value, described)) if described or not _is_ordinary(kind) else None
         elif kind.__dictoffset__ and packages <= _FORGETFUL_PACKAGES and _package_of(kind) not in _FORGETFUL_PACKAGES:
             self._is_plain = False
             return _Pickler._subclass
         self._is_plain &= _package_of(kind) in _PLAIN_PACKAGES
         return None
 
-    def _refuse_lazy(self, value: object) -> NoReturn:
+    def _lazy(self, value: object) -> Any:
         """The receiver would run the function of a `map`."""
+        if type(value) is reversed and states.reverses_builtin(value):
+            return NotImplemented
         raise _Refused(f"cannot send a value of the type {full_name(type(value))}: convert it to a list")
 
     def _refuse(self, value: object) -> NoReturn:
@@ -201,38 +206,50 @@ class _Pickler(pickle.Pickler):
     def _enum(self, member: enum.Enum) -> Any:
         return (_member, (type(member), member._name_)) if values.is_listed(member) else (type(member), (member._value_,))
 
-    def _immutable(self, value: Any) -> Any:
-        base: Any = next(base for base in _IMMUTABLE if isinstance(value, base))
-        state = self._attributes(value)
-        return base.__new__, (type(value), *base.__getnewargs__(value)), (state, {}) if state else None, None, None, _fill
+    def _immutable(self, value: Any, base: Any) -> Any:
+        return base.__new__, (type(value), *base.__getnewargs__(value)), *self._state(value, values.slots_of(value))
 
-    def _dataclass(self, value: Any) -> Any:
-        """As in JSON, a field that is not in `__dict__` is read and written through its descriptor."""
-        attributes = self._attributes(value)
-        names = [field.name for field in dataclasses.fields(value) if field.name not in attributes and hasattr(value, field.name)]
-        others = {**values.slots_of(value), **{name: getattr(value, name) for name in names}}
-        return object.__new__, (type(value),), (attributes, others), None, None, _fill
+    def _dataclass(self, value: Any, described: list[str]) -> Any:
+        fields = states.stored_elsewhere(value, described) if described else {}
+        return object.__new__, (type(value),), *self._state(value, {**values.slots_of(value), **fields})
+
+    def _state(self, value: object, others: dict[str, object]) -> tuple[Any, ...]:
+        """Returns the end of a reduction. If it can, pickle sets the attributes itself, because `_fill` needs more of the stack."""
+        attributes, kind = self._attributes(value), type(value)
+        if others or hasattr(kind, "__getattr__") or hasattr(kind, "__setstate__"):
+            return (attributes, others), None, None, _fill
+        return attributes or None, None, None
 
     def _exception(self, error: BaseException) -> Any:
-        return exception_parts.blank, (type(error),), (dict(exception_parts.attributes(error)), error.args), None, None, _fill_exception
+        error = exception_parts.without_stand_in(error)
+        attributes = {**vars(error), **dict(exception_parts.attributes(error))}
+        return exception_parts.blank, (type(error),), (attributes, error.args), None, None, _fill_exception
 
     def _subclass(self, value: Any) -> Any:
         """The pickling of Counter, Decimal, ndarray and others leaves out the attributes of a subclass."""
-        if not (attributes := self._attributes(value)):
+        if not vars(value):
             return NotImplemented
         function, arguments, state, items, pairs = (*value.__reduce_ex__(PROTOCOL), None, None, None)[:5]
-        return function, arguments, (state, attributes), items, pairs, _fill_subclass
+        if hasattr(type(value), "__setstate__"):
+            return function, arguments, (state, self._attributes(value)), items, pairs, _fill_subclass
+        slots = state[1] if type(state) is tuple else {}
+        return function, arguments, (self._attributes(value), slots), items, pairs, _fill
 
     def _attributes(self, value: object) -> dict[str, object]:
         """Leaves out cached properties that cannot be pickled. The receiver can compute them again."""
-        attributes = dict(vars(value)) if type(value).__dictoffset__ else {}
-        if id(value) not in self._on_trial:  # A property may refer to its owner.
-            for name in [name for name in attributes if values.is_cached(type(value), name)]:
-                try:
-                    _Pickler(_Stream(Encoder()), (*self._on_trial, id(value))).dump(attributes[name])
-                except Exception:  # noqa: BLE001 - each type has its own errors
-                    del attributes[name]
+        kind = type(value)
+        attributes = dict(vars(value)) if kind.__dictoffset__ else {}
+        if kind not in self._cached:
+            self._cached[kind] = states.cached_names(kind)
+        for name in self._cached[kind]:
+            if type(attributes.get(name)) not in _SCALARS and not self._keeps(value, attributes[name]):
+                del attributes[name]
         return attributes
+
+    def _keeps(self, owner: object, cached: object) -> bool:
+        if self._trials is None:
+            self._trials = _Trials(self)
+        return self._trials.passes(owner, cached)
 
     def _array(self, array: Any) -> Any:
         """The array arrives writable, and with its byte order."""
@@ -254,6 +271,43 @@ class _Pickler(pickle.Pickler):
         return _records, (sys.modules["numpy"].asarray(value), type(value))
 
 
+class _Trials:
+    """Finds out which cached properties of one message can be pickled. No trial repeats what an earlier one has pickled."""
+
+    def __init__(self, pickler: _Pickler) -> None:
+        # Both are by id, and keep their objects alive. Objects that the message has anyway need no trial.
+        self.passed: dict[int, object] = pickler.memo.copy()  # type: ignore[assignment]
+        self._failed: dict[int, object] = {}
+        self.reducers: dict[type, Callable[[_Pickler, Any], Any] | None] = {}
+        self.cached = pickler._cached
+
+    def passes(self, owner: object, value: object) -> bool:
+        self.passed[id(owner)] = owner
+        if id(value) not in self.passed and id(value) not in self._failed:
+            trial = _Trial(self)
+            try:
+                trial.dump(value)
+            except Exception:  # noqa: BLE001 - each type has its own errors
+                self._failed[id(value)] = value
+            else:
+                self.passed.update(trial.memo.copy())
+        return id(value) not in self._failed
+
+
+class _Trial(_Pickler):
+    """Pickles a value without its cached properties, because each of these gets its own trial."""
+
+    def __init__(self, trials: _Trials) -> None:
+        super().__init__(_Stream(Encoder()))
+        self._passed, self._reducers, self._cached = trials.passed, trials.reducers, trials.cached
+
+    def persistent_id(self, value: object) -> int | None:
+        return 0 if id(value) in self._passed else None
+
+    def _keeps(self, owner: object, cached: object) -> bool:
+        return False
+
+
 def _marker_of(refer: Refer, value: object) -> values.Marker | None:
     try:
         return refer(value)
@@ -262,7 +316,7 @@ def _marker_of(refer: Refer, value: object) -> values.Marker | None:
 
 
 def _package_of(kind: type) -> str:
-    return kind.__module__.partition(".")[0]
+    return str(kind.__module__).partition(".")[0]  # A class that sympy creates has None.
 
 
 def _packages_of_hooks(kind: type) -> set[str]:
@@ -277,12 +331,8 @@ def _packages_of_hooks(kind: type) -> set[str]:
 
 def _is_ordinary(kind: type) -> bool:
     """Returns whether pickle copies this dataclass right by itself, which is several times faster."""
-    members = [(name, member) for base in kind.__mro__[:-1] for name, member in vars(base).items()]
-    fields = {field.name for field in dataclasses.fields(kind)}
-    return not any(
-        name in ("__new__", "__getattr__", "__slots__") or values.is_cached(kind, name) or (name in fields and hasattr(member, "__set__"))
-        for name, member in members
-    )
+    names = {name for base in kind.__mro__[:-1] for name in vars(base)}
+    return names.isdisjoint(("__new__", "__getattr__", "__slots__")) and not states.cached_names(kind)
 
 
 # The stream names the following functions.
@@ -300,15 +350,13 @@ def _member(cls: type[enum.Enum], name: str) -> enum.Enum:
 
 @travels_in("zhit.pickles")
 def _fill(instance: object, state: tuple[dict[str, object], dict[str, object]]) -> None:
-    if state[0]:
-        vars(instance).update(state[0])
-    for name, value in state[1].items():
-        object.__setattr__(instance, name, value)
+    states.fill(instance, *state)
 
 
 @travels_in("zhit.pickles")
 def _fill_exception(error: Exception, state: tuple[dict[str, object], object]) -> None:
     exception_parts.filled(error, *state)
+    vars(error).update({name: value for name, value in state[0].items() if not exception_parts.is_attribute(name)})
 
 
 @travels_in("zhit.pickles")
