@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import os
+import threading
 from dataclasses import dataclass, field
 from typing import Any, NoReturn
 
@@ -12,6 +13,7 @@ from zhit._page import proxies, spans
 from zhit._page.links import AsyncLink, Link
 from zhit._page.observers import Observed, Observer
 from zhit._page.places import Options, Place
+from zhit._page.remotes import Remote
 from zhit._serve.handles import INSTANCE
 from zhit._wire import failures, pickles
 from zhit._wire.markers import Load
@@ -111,7 +113,7 @@ class _Caller:
             self._observer.end(failure)
 
     def _refer(self, value: object) -> Marker | None:
-        if not isinstance(value, proxies.Remote):
+        if not isinstance(value, Remote):
             return None
         if value._caller is not self:
             raise TypeError(f"cannot send {value!r}: it belongs to another page; a handle works only in the with block that has created it")
@@ -131,6 +133,10 @@ class Caller(_Caller):
     def __init__(self, served: Served, link: Link, progress: Progress | None = None, observer: Observer | None = None) -> None:
         super().__init__(served, progress, observer)
         self.link: Link | None = link
+        self._waiting: list[int] = []  # The threads that wait for a reply. They may run callbacks meanwhile.
+
+    def can_ask(self) -> bool:
+        return bool(self.link) and not self.is_stuck and self._owner == os.getpid() and threading.get_ident() not in self._waiting
 
     def open(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
         return self._instance(self.ask(self._opening((self.link or _ended()).pool_key), args, kwargs))
@@ -156,16 +162,19 @@ class Caller(_Caller):
             with Observed(self._observer, message, self.link) as new:
                 return self.ask(message, args, kwargs, new)
         link, request = self.link or _ended(), self._request(message, args, kwargs)
+        self._waiting.append(thread := threading.get_ident())
         try:
             source = link.exchange(request, self._progress, notes)
         except BaseException as error:
             self.is_stuck = not (isinstance(error, Failed) and error.code == CANCELLED)
             raise
+        finally:
+            self._waiting.remove(thread)
         self.is_stuck = False
         del request  # It may have a copy of a long text.
         return self._reply(source)
 
-    def call(self, remote: proxies.Remote, method: str, /, *args: Any, **kwargs: Any) -> Any:
+    def call(self, remote: Remote, method: str, /, *args: Any, **kwargs: Any) -> Any:
         return self.ask(remote._message({"method": method}), args, kwargs)["value"]
 
     def close(self, failure: BaseException | None = None) -> None:
@@ -223,7 +232,7 @@ class AsyncCaller(_Caller):
         del request  # It may have a copy of a long text.
         return self._reply(source)
 
-    async def call(self, remote: proxies.Remote, method: str, /, *args: Any, **kwargs: Any) -> Any:
+    async def call(self, remote: Remote, method: str, /, *args: Any, **kwargs: Any) -> Any:
         return (await self.ask(remote._message({"method": method}), args, kwargs))["value"]
 
     async def close(self, failure: BaseException | None = None) -> None:

@@ -2,26 +2,30 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Sequence
 from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import Any
 
-from zhit._wire import classes, values
+from zhit._wire import classes, operations, values
 from zhit._wire.values import LimitError, Marker
 
 HANDLES = 10_000  # So many handles and generators can a page hold at a time.
 INSTANCE = 0  # The number of the page's own instance.
 
+_SALT = os.urandom(16)
+
 
 class Handles:
     """The handles of one page, by their numbers."""
 
-    __slots__ = ("_cls", "_is_kept", "_objects", "instance", "is_trusted", "last", "names")
+    __slots__ = ("_cls", "_descriptions", "_is_kept", "_objects", "instance", "is_trusted", "last", "names")
 
     def __init__(self, cls: type) -> None:
         self._cls = cls
         self._objects: dict[int, Any] = {}
         self._is_kept: dict[type, bool] = {}
+        self._descriptions: dict[type, tuple[list[str], list[str]]] = {}  # The special methods of each class.
         self.last = INSTANCE  # The highest number so far.
         self.instance: Any = None  # A second reference in the session would make the search for cycles at each end slow.
         self.is_trusted = False  # Whether the page uses pickle.
@@ -61,11 +65,21 @@ class Handles:
             )
 
     def describe(self, value: object) -> Marker:
-        """Returns what the page must know about an object. Without pickle, it can only ask whether the object is true."""
-        special = classes.special_methods(type(value))
+        """Returns what the page must know about an object. Without pickle, it can only ask whether the object is true.
+
+        Pages of 0.4.0 forward each method in `special`. Later ones forward or refuse each method in `defines`."""
+        if (known := self._descriptions.get(kind := type(value))) is None:
+            defined = operations.defined_by(kind)
+            known = self._descriptions[kind] = classes.special_methods(kind) if defined else [], defined
+        special, defined = known
         if self.is_trusted:
-            return {"id": id(value), "special": special} if special else {"id": id(value)}
-        return {"special": ["__bool__"]} if "__bool__" in special or "__len__" in special else {}
+            return {"id": id(value), "special": special, "defines": defined} if special else {"id": id(value), "defines": defined}
+        description: Marker = {"special": ["__bool__"]} if "__bool__" in special or "__len__" in special else {}
+        if defined:
+            description["defines"] = defined
+        if self.keeps(value):  # Such a page must not learn an address.
+            description["id"] = hash(_SALT + id(value).to_bytes(8, "little")) & values.EXACT_INTEGER
+        return description
 
     def resolve(self, marker: Marker) -> object:
         return self.instance if marker["v"] == INSTANCE and self.is_trusted else self.find(marker["v"])
@@ -90,3 +104,14 @@ def refuse_async(value: Any) -> None:
         if type(value) is CoroutineType:
             value.close()
         raise TypeError(f"cannot run {value.__qualname__}: a server has no event loop; write def instead of async def, and use asyncio.run")
+
+
+def change_attribute(target: object, hooks: tuple[str, ...], name: str, *value: object) -> None:
+    """Without a value, this deletes the attribute. Pages remember which names are methods, so these cannot change."""
+    classes.check_public(type(target), name, hooks)
+    if classes.is_method(type(target), name):
+        raise AttributeError(f"cannot replace {type(target).__name__}.{name:.100}: it is a method; override it in a subclass")
+    if value:
+        setattr(target, name, *value)
+    else:
+        delattr(target, name)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import binascii
 import contextlib
+import functools
 import hmac
 from collections.abc import Generator, Iterator
 from operator import length_hint
@@ -11,12 +12,13 @@ from types import GeneratorType
 from typing import Any, Union
 
 from zhit._serve import forwarding, traces
-from zhit._serve.handles import Handles, refuse_async
+from zhit._serve.handles import Handles, change_attribute, refuse_async
 from zhit._serve.streams import Request, Stream, as_pieces, may_have_stream
 from zhit._wire import arrays, classes, pickles
 from zhit._wire.classes import HOOKS
 from zhit._wire.failures import only_builtin, pack_error, rebuild
 from zhit._wire.messages import Buffers, Message, Packed, Reader, decode, pack, read
+from zhit._wire.operations import OPERATIONS
 from zhit._wire.values import Encoder, LimitError, Refer
 from zhit.client import Lost
 from zhit.server import _exit_if_child, thread
@@ -225,10 +227,10 @@ class Session:
         target = self._target(request)
         if type(target) is GeneratorType and name != "close":
             raise AttributeError(f"cannot call {name:.100} of a generator: use next or close")
-        if name == "__bool__":
-            return lambda: bool(target)
-        if self._pickles and name in classes.SPECIAL:
-            return (lambda: (item for item in target)) if name == "__iter__" else getattr(target, name)
+        if name in OPERATIONS and (self._pickles or name == "__bool__"):
+            return functools.partial(OPERATIONS[name], target)
+        if self._pickles and name in ("__setattr__", "__delattr__"):
+            return functools.partial(change_attribute, target, HOOKS if target is self._handles.instance else ())
         check = classes.check_public if self._pickles else classes.check_method
         check(type(target), name, HOOKS if target is self._handles.instance else ())
         return getattr(target, name)

@@ -102,7 +102,9 @@ with books.open() as book:
         len(book.pen)
     with raises(AttributeError, "private"):
         book._secret  # noqa: B018
-assert full == full and full != same  # noqa: PLR0124
+assert full == full  # noqa: PLR0124
+with raises(zhit.Lost, "the page has ended"):
+    assert full != same
 with books.open() as book:
     Book.reads = 0
     book.add(1)

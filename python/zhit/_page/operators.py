@@ -1,0 +1,150 @@
+"""Builds the special methods of proxies. Each one gives the result of the object in the server, or raises an error with advice."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from typing import Any, NoReturn
+
+from zhit._page.remotes import Remote
+from zhit._wire.classes import name_of
+from zhit._wire.operations import EQUALITY, IN_PLACE, OPERATIONS, ORDER, REFLECTED, TEXT
+from zhit.client import Lost
+
+Members = dict[str, Any]
+Method = Callable[..., Any]
+
+WITH_ASYNCIO = "with asyncio: it would block; add a method"
+WITHOUT_PICKLE = "without pickle: a page can only call methods; add a method, or pass pickle=True"
+WITH_OLD_SERVER = "with this server: its zhit is too old; upgrade it, or add a method"
+
+
+def for_blocking(defined: Collection[str]) -> Members:
+    members: Members = {name: _forwarded(name) for name in _reachable(defined)}
+    members.update({name: _in_place(name) for name in IN_PLACE if name in defined})
+    members.update({name: _implied(name) for name in REFLECTED if name in members and name not in defined})
+    members.update({name: _equality(name) for name in EQUALITY if name in members})
+    if any(name in defined for name in TEXT):
+        members.update(__str__=lambda self: _text(self, "__str__"), __format__=_format)
+    return members
+
+
+def for_old_server(special: Collection[str]) -> Members:
+    """A server of 0.4.0 has only the methods that it lists as `special`."""
+    members: Members = {name: _forwarded(name) for name in special if name in OPERATIONS}
+    if "__eq__" in members:
+        members.update(__eq__=_equality("__eq__"), __ne__=_opposite)
+    return members
+
+
+def for_asyncio(defined: Collection[str], uses_pickle: bool) -> Members:
+    members = _refusals(defined, WITH_ASYNCIO)
+    members.update({name: _refused(name, f"{WITH_ASYNCIO}, or test `is not None`") for name in ("__bool__", "__len__") if name in members})
+    if "__getitem__" in members:
+        members["__getitem__"] = _forwarded("__getitem__") if uses_pickle else _refused("__getitem__", WITHOUT_PICKLE)
+        members["__iter__"] = _refused("__iter__", WITH_ASYNCIO)  # Python would call `__getitem__` without an end.
+    return members
+
+
+def for_json(defined: Collection[str]) -> Members:
+    members = _refusals(defined, WITHOUT_PICKLE)
+    if "__bool__" in defined:
+        members["__bool__"] = _forwarded("__bool__")
+    members.update({name: _refused(name, WITHOUT_PICKLE) for name in ("__str__", "__format__") if name in defined})
+    return members
+
+
+def _reachable(defined: Collection[str]) -> set[str]:
+    """Adds the methods through which Python can reach the defined ones: `a > b` may run `b.__lt__`, and `a + b` may run `b.__radd__`."""
+    names = {name for name in defined if name in OPERATIONS and name not in TEXT}
+    for family in (EQUALITY, ORDER, *REFLECTED.items()):
+        if not names.isdisjoint(family):
+            names.update(family)
+    return names
+
+
+def _refusals(defined: Collection[str], reason: str) -> Members:
+    """Leaves out `__call__`, because templates call each object that has it."""
+    members: Members = {name: _refused(name, reason) for name in _reachable(defined) - {"__call__"}}
+    members.update({name: _identity_or(name, members[name]) for name in EQUALITY if name in members})
+    if "__format__" in defined:
+        members["__format__"] = lambda self, spec: refuse(self, "use __format__", reason) if spec else str(self)
+    return members
+
+
+def refuse(proxy: Remote, action: str, reason: str, kind: type[Exception] = TypeError) -> NoReturn:
+    raise kind(f"cannot {action} of {proxy!r} {reason}")
+
+
+def _refused(name: str, reason: str) -> Method:
+    return lambda self, /, *_, **__: refuse(self, f"use {name}", reason)
+
+
+def _forwarded(name: str) -> Method:
+    return lambda self, /, *args, **kwargs: self._caller.call(self, name, *args, **kwargs)
+
+
+def _in_place(name: str) -> Method:
+    return lambda self, other: next(iter(self._caller.call(self, name, other)), self)
+
+
+def _implied(name: str) -> Method:
+    """A reflected method that the class lacks. It must not replace the list of `items += proxy` by a new one."""
+    in_place, forward = name.replace("__r", "__i"), _forwarded(name)
+    return lambda self, other, *modulus: NotImplemented if hasattr(type(other), in_place) else forward(self, other, *modulus)
+
+
+def _identity_or(name: str, otherwise: Method) -> Method:
+    """Without the server, an object is equal to itself, because dicts depend on this, and differs from None."""
+
+    def compare(self: Remote, other: object) -> Any:
+        is_same = Remote.__eq__(self, other) is True
+        return is_same == (name == "__eq__") if is_same or other is None else otherwise(self, other)
+
+    return compare
+
+
+def _equality(name: str) -> Method:
+    after_the_block = _identity_or(name, _forwarded(name))
+
+    def compare(self: Remote, other: object) -> Any:
+        if not self._caller.link:
+            return after_the_block(self, other)
+        try:
+            return self._caller.call(self, name, other)
+        except TypeError:
+            if _is_foreign(self, other):
+                return NotImplemented
+            raise
+
+    return compare
+
+
+def _is_foreign(proxy: Remote, value: object) -> bool:
+    """Returns whether the value has another class, and cannot reach the server, as a lock cannot. Then the object cannot know it."""
+    if isinstance(value, Remote) or any(name_of(base) == proxy._class_name for base in type(value).__mro__):
+        return False
+    try:
+        proxy._caller.ask({"do": "list"}, (value,))  # Servers of all releases unpack the argument, and run nothing.
+    except TypeError:
+        return True
+    return False
+
+
+def _opposite(self: Remote, other: object) -> Any:
+    result = type(self).__eq__(self, other)
+    if result is NotImplemented:
+        return result
+    is_truth = type(result) is bool or name_of(type(result)) in ("numpy:bool", "numpy:bool_")
+    return not result if is_truth else refuse(self, "use __ne__", WITH_OLD_SERVER)
+
+
+def _format(self: Remote, spec: str) -> Any:
+    return self._caller.call(self, "__format__", spec) if spec else _text(self, "__format__")
+
+
+def _text(proxy: Remote, name: str) -> Any:
+    """Logs and error pages print objects at any time, so they get the placeholder if the server cannot be asked."""
+    try:
+        return proxy._caller.call(proxy, name) if proxy._caller.can_ask() else repr(proxy)
+    except Lost:
+        return repr(proxy)

@@ -1,0 +1,59 @@
+"""The special methods that a page with pickle may call, and what the server does for each.
+
+The server applies the whole operator instead of one method, so Python's rules for reflected methods and subclasses see the real objects."""
+
+from __future__ import annotations
+
+import array
+import math
+import operator
+import os
+from collections.abc import Callable
+from typing import Any
+
+Operation = Callable[..., Any]  # It gets the object first.
+
+EQUALITY = ("__eq__", "__ne__")
+ORDER = ("__lt__", "__le__", "__gt__", "__ge__")
+TEXT = ("__str__", "__repr__", "__format__")
+
+_ARITHMETIC = ("add", "sub", "mul", "matmul", "truediv", "floordiv", "mod", "lshift", "rshift", "and", "xor", "or")
+_BINARY: dict[str, Operation] = {**{name: getattr(operator, f"__{name}__") for name in _ARITHMETIC}, "pow": pow, "divmod": divmod}
+_OF_OPERATOR = (*EQUALITY, *ORDER, "__neg__", "__pos__", "__abs__", "__invert__", "__index__", "__contains__")
+_ITEMS = ("__getitem__", "__setitem__", "__delitem__")
+_FUNCTIONS: tuple[Operation, ...] = (bool, len, next, int, float, complex, bytes, str, format, round, math.trunc, math.floor, math.ceil)
+
+REFLECTED = {f"__r{name}__": f"__{name}__" for name in _BINARY}
+IN_PLACE = {f"__i{name}__": f"__{name}__" for name in (*_ARITHMETIC, "pow")}
+
+
+def _reflected(apply: Operation) -> Operation:
+    return lambda target, other, *modulus: apply(other, target, *modulus)
+
+
+def _in_place(apply: Operation) -> Operation:
+    """The result is an empty list if the page must keep its proxy, and otherwise a list with the new value."""
+    return lambda target, other: [] if (result := apply(target, other)) is target else [result]
+
+
+OPERATIONS: dict[str, Operation] = {
+    **{name: getattr(operator, name) for name in (*_OF_OPERATOR, *_ITEMS)},
+    **{f"__{function.__name__}__": function for function in _FUNCTIONS},
+    **{f"__{name}__": apply for name, apply in _BINARY.items()},
+    **{f"__r{name}__": _reflected(apply) for name, apply in _BINARY.items()},
+    **{name: _in_place(getattr(operator, name)) for name in IN_PLACE},
+    "__fspath__": os.fspath,
+    "__iter__": lambda target: (item for item in target),
+    "__reversed__": lambda target: (item for item in reversed(target)),
+    "__call__": lambda target, /, *args, **kwargs: target(*args, **kwargs),
+    "__array__": lambda target, /, *args, **kwargs: target.__array__(*args, **kwargs),
+}
+_NAMES = frozenset((*OPERATIONS, *TEXT))
+
+
+def defined_by(cls: type) -> list[str]:
+    """A method that the class has set to None also counts, because Python must not use a substitute for it."""
+    names = {name for base in cls.__mro__[:-1] for name in _NAMES.intersection(base.__dict__)}
+    if issubclass(cls, (bytes, bytearray, array.array)) or hasattr(cls, "__buffer__"):  # `bytes` would take each item for one byte.
+        names.add("__bytes__")
+    return sorted(names)
