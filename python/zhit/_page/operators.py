@@ -66,6 +66,8 @@ def _refusals(defined: Collection[str], reason: str) -> Members:
     """Leaves out `__call__`, because templates call each object that has it."""
     members: Members = {name: _refused(name, reason) for name in _reachable(defined) - {"__call__"}}
     members.update({name: _identity_or(name, members[name]) for name in EQUALITY if name in members})
+    if "__iter__" in members or "__index__" in members:  # `bytes` would replace their advice by its own error.
+        members["__bytes__"] = _refused("__bytes__", reason)
     if "__format__" in defined:
         members["__format__"] = lambda self, spec: refuse(self, "use __format__", reason) if spec else str(self)
     return members

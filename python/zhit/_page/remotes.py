@@ -42,7 +42,9 @@ class Remote:
         raise TypeError(f"cannot copy or pickle {self!r}: it works only in its page")
 
     def __eq__(self, other: object) -> bool:
-        return (other._caller is self._caller and other._object_id == self._object_id) if isinstance(other, Remote) else NotImplemented
+        """Another object may define the comparison, so Python must ask it."""
+        is_same = isinstance(other, Remote) and other._caller is self._caller and other._object_id == self._object_id
+        return True if is_same else NotImplemented
 
     def __hash__(self) -> int:
         return self._object_id

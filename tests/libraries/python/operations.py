@@ -216,7 +216,8 @@ def judge(kind, shelf, end=None):
         where = f"{kind}: {source} with {name} and {other!r}: expected {expected!r}, got {got!r}"
         if isinstance(got, Exception):
             is_advised = kind != "pickle" and any(advice in str(got) for advice in ADVICE)
-            assert is_advised or (isinstance(expected, Exception) and (kind != "pickle" or isinstance(expected, type(got)))), where
+            is_alike = kind != "pickle" or type(got) in (type(expected), TypeError)  # Python refuses what the class does not define.
+            assert is_advised or (isinstance(expected, Exception) and is_alike), where
         elif source in ("result = str(a)", "result = format(a)") and got == state(repr(proxy)):
             has_text = type(local).__str__ is not object.__str__ or (kind == "pickle" and type(local).__repr__ is not object.__repr__)
             assert end or "asyncio" in kind or not has_text, where
