@@ -34,6 +34,10 @@ class Refusal(Exception):
 class Part:
     def size(self):
         return 3
+    def __len__(self):
+        return 3
+    def __eq__(self, other):
+        return "a rule" if type(other) is str else isinstance(other, Part)
 
 class Lib:
     handles = (Part,)
@@ -68,6 +72,16 @@ with zhit.Pool(Lib, address=address, pickle=True).open() as lib:
     equal([copies[1].unit, copies[2].unit, type(error), str(error), error.color], ["m", "m", Refusal, "page 7", Color.RED])
     equal(lib.echo(lib.parts())[0].size(), 3)
     equal(type(lib.answers()), zhit.Answers)
+
+    class OnlyHere: pass
+    part = lib.parts()[0]
+    equal([len(part), part == lib.parts()[0], part != 1, part == "x"], [3, True, True, "a rule"])
+    equal([part == map(str, []), part == OnlyHere()], [False, False])
+    if address.endswith("old_server.sock"):
+        with raises(TypeError, "too old"):
+            part != "x"
+        with raises(AttributeError, "too old"):
+            part.title = "x"
 
     with raises(Refusal, "page 7") as caught:
         lib.refuse()
