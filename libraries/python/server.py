@@ -540,8 +540,13 @@ class _Bell:
 def _with_resource(function: Callable[..., Any], resource: object) -> Callable[[], Any]:
     """Returns `function` with the result of `setup` as its argument, if it takes one. None is passed only if it needs one."""
     is_passed = resource is not None
+    options: dict[str, Any] = {}
+    if sys.version_info >= (3, 14):  # An annotation may name a class that only type checkers import.
+        import annotationlib
+
+        options["annotation_format"] = annotationlib.Format.STRING
     try:
-        inspect.signature(function).bind(*[resource] * is_passed)
+        inspect.signature(function, **options).bind(*[resource] * is_passed)
     except ValueError:  # A function in C may have no signature.
         pass
     except TypeError:

@@ -146,8 +146,13 @@ def _signature(cls: type, name: str) -> str:
     """Leaves out the defaults, because they may be secret."""
     import inspect
 
+    options: dict[str, Any] = {}
+    if sys.version_info >= (3, 14):  # An annotation may name a class that only type checkers import.
+        import annotationlib
+
+        options["annotation_format"] = annotationlib.Format.STRING
     try:
-        parameters = list(inspect.signature(getattr(cls, name)).parameters.values())
+        parameters = list(inspect.signature(getattr(cls, name), **options).parameters.values())
     except (TypeError, ValueError):  # A function in C may have no signature.
         return f"{name}(...)"
     has_self = inspect.isfunction(_member(cls, name)) or [each.name for each in parameters[:1]] == ["self"]
