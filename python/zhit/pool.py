@@ -78,8 +78,9 @@ class Pool(Generic[P, T]):
         with pdfs.open(data) as doc:
             png = doc.render(page=3)
 
-    `target` is the class, or a name such as "pdf:Pdf". The pool starts at its first use, and the processes of an application share it.
-    Without it, the pool calls the methods of a C server at `address`, and gets arrays of numbers as `array.array`.
+    `target` is the class, a function that returns the instance, or a name such as "pdf:Pdf". The pool starts at its first use, and the
+    processes of an application share it. Without `target`, the pool calls the methods of a C server at `address`, and gets
+    arrays of numbers as `array.array`.
 
     - `processes` is the number of servers (1). `slots` is the number of pages that they serve at a time (one each).
     - `wait` is how long a page waits for a slot before `Busy` (10 s). `timeout` is the deadline of each call before `Timeout` (30 s).
@@ -288,15 +289,17 @@ class Pool(Generic[P, T]):
 
 
 def _checked_name(target: object, is_elsewhere: bool) -> str:
-    if isinstance(target, type):
+    if callable(target):
         classes.check(target)
-        return classes.name_of(target)
+        return classes.name_of_target(target)
     if isinstance(target, str):
         classes.split_target(target)
         return target
     if target is None and is_elsewhere:
         return "methods"
-    raise TypeError(f"cannot make a pool of {target!r:.100}: pass a class, or a name such as 'pdf:Pdf'; for a C server, pass only address=")
+    raise TypeError(
+        f"cannot make a pool of {target!r:.100}: pass a class, a function, or a name such as 'pdf:Pdf'; for a C server, pass only address="
+    )
 
 
 def _names_of(handles: Iterable[type | str]) -> list[str]:

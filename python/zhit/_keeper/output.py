@@ -9,7 +9,7 @@ import threading
 from collections import deque
 from collections.abc import Iterator
 
-from zhit._keeper import warning
+from zhit import _warning
 
 WAITING_BYTES = 32 << 20  # So much output waits for a slow reader: 50,000 lines of 600 bytes. Further lines are dropped, with a note.
 LINE_BYTES = 256 << 10  # Longer lines pass in pieces.
@@ -43,7 +43,7 @@ class Output:
         self._add_own(f"zhit: {text}\n")
 
     def warn(self, text: str) -> None:
-        warning.warn(text, self._add_own)
+        _warning.warn(text, self._add_own)
 
     def flush(self) -> None:
         with self._changes:

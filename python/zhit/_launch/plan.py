@@ -17,6 +17,7 @@ from zhit._keeper.life import GRACE_SECONDS
 from zhit._keeper.protocol import Plan
 from zhit._keeper.sharing import identity_of
 from zhit._load import fingerprints, origins, recording, setup_arguments
+from zhit._wire.factories import Target
 from zhit.server import program
 
 FAMILY_CHARS = 12  # Hexadecimal digits of the hash that begins the names of a pool's folders.
@@ -36,7 +37,7 @@ class Planner:
     """Remembers the process as it is in `Pool()`. Forks may change their environment later, and still share an isolated pool."""
 
     def __init__(
-        self, target: type | str, flags: list[str], watch: list[str], isolated: bool | None, setup_args: tuple[Any, ...], name: str | None
+        self, target: Target | str, flags: list[str], watch: list[str], isolated: bool | None, setup_args: tuple[Any, ...], name: str | None
     ) -> None:
         self.origin = origins.Origin(target)
         self._flags, self._watch, self._isolated, self._name = flags, watch, isolated, name

@@ -23,9 +23,9 @@ from typing import Union
 from zhit._keeper import folders, life
 from zhit._keeper.peers import DOOR, PIECE_BYTES, Peer
 from zhit._keeper.protocol import FailedStart, FromUser, Mismatch, Plan, Serves, ToUser
-from zhit._keeper.warning import warn
 from zhit._launch import orphans, plan
 from zhit._load import script
+from zhit._warning import warn
 from zhit._wire import failures, pickles
 from zhit._wire.messages import unpack
 from zhit.client import Busy

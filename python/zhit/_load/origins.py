@@ -13,13 +13,14 @@ from zhit._keeper.protocol import Recipe
 from zhit._load import modules, script
 from zhit._serve import databases, hosting
 from zhit._wire import classes, copies
+from zhit._wire.factories import Target
 
 
 class Origin:
     """The page's side. `Pool()` creates it, because Celery, Streamlit and others change `sys.path` and `__main__` afterwards."""
 
-    def __init__(self, target: type | str) -> None:
-        self.name = target if isinstance(target, str) else classes.name_of(target)
+    def __init__(self, target: Target | str) -> None:
+        self.name = target if isinstance(target, str) else classes.name_of_target(target)
         self.is_copied = False  # Whether the servers get a copy of the class. Then the pool belongs to one `Pool`, and ends with it.
         self._module, _, self._qualname = self.name.rpartition(":")
         self._cls = None if isinstance(target, str) else target
@@ -37,7 +38,7 @@ class Origin:
         recipe: Recipe = {"name": self.name, "identity": None, "is_script": False, "path": self._path, "files": self._files}
         self.is_copied = self._needs_copy()
         if self.is_copied:
-            if not (cls := self._cls or classes.find_class(self.name)):
+            if not (cls := self._cls or classes.find(self.name)):
                 raise ImportError(f"cannot find {self._qualname} in __main__: pass the class itself to the Pool")
             copy = self._copy = copies.for_pool(cls)
             files = {name: file for module in copy.modules for name, file in modules.files_of(module).items()}
@@ -60,7 +61,7 @@ class Origin:
             return False
         except AttributeError:
             return True
-        return not isinstance(found, type)
+        return not isinstance(found, type) if isinstance(self._cls, type) else not callable(found)
 
 
 def django_settings() -> databases.Databases | None:
@@ -73,7 +74,7 @@ def django_databases() -> str | None:
     return databases.digest()
 
 
-def load(recipe: Recipe, django: databases.Databases | None, note_source: Callable[..., None]) -> type:
+def load(recipe: Recipe, django: databases.Databases | None, note_source: Callable[..., None]) -> Target:
     """The server's side. Call `note_source` before reading a file that the import system does not read.
 
     Its second argument is the first line of the file that the server has skipped."""

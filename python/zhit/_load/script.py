@@ -20,10 +20,11 @@ from types import FrameType, FunctionType, ModuleType
 from typing import Any, NamedTuple
 
 from zhit._keeper.protocol import ScriptLine
-from zhit._keeper.warning import warn
 from zhit._load import statements
 from zhit._load.outputs import Outputs
 from zhit._load.statements import GUARD_NAME
+from zhit._warning import warn
+from zhit._wire.factories import Target
 
 _MISSING = object()
 
@@ -75,7 +76,7 @@ def _warn_once(path: str, text: str) -> None:
         warn(f'{text}; put the work of the script below `if __name__ == "__main__":`, or move the class into a module')
 
 
-def find(qualname: str, cls: type | None) -> Script | None:
+def find(qualname: str, cls: Target | None) -> Script | None:
     """Returns the script of this process, if a server that runs it gets this class."""
     main = sys.modules.get("__main__")
     if main and not hasattr(main, "__file__"):  # A child of multiprocessing may still be importing the script.
@@ -94,7 +95,7 @@ def find(qualname: str, cls: type | None) -> Script | None:
     lines = {line for bound, line in bindings if bound == name}
     if not cls:
         return None if lines and lines <= guarded else script
-    codes = [member.__code__ for member in vars(cls).values() if isinstance(member, FunctionType)]
+    codes = [member.__code__ for member in (cls, *getattr(cls, "__dict__", {}).values()) if isinstance(member, FunctionType)]
     own = {code.co_firstlineno for code in codes if code.co_filename == file}
     if not lines:  # `exec` or a function may have bound it.
         return script if vars(main).get(name) is cls and _runs(file) and not own & guarded else None

@@ -9,7 +9,8 @@ import threading
 from dataclasses import dataclass, field
 from typing import Any, NoReturn
 
-from zhit._page import proxies, spans
+from zhit._page import proxies, spans, strays
+from zhit._page.files import FILES, copy_back
 from zhit._page.links import AsyncLink, Link
 from zhit._page.observers import Observed, Observer
 from zhit._page.places import Options, Place
@@ -75,24 +76,43 @@ class _Caller:
         if self.served.uses_pickle and "pickle" not in reply:
             raise ValueError("cannot use pickle: the server's zhit is too old; upgrade it, and add --pickle to zhit.host")
         self._opened = reply
-        return proxies.make(self, None, self.served.name, reply)
+        return proxies.make(self, None, reply.get("class", self.served.name), reply)
 
-    def _request(self, message: Message, args: tuple[Any, ...], kwargs: dict[str, Any], encoder: Encoder | None = None) -> Packed:
+    def _request(
+        self,
+        message: Message,
+        args: tuple[Any, ...],
+        kwargs: dict[str, Any],
+        encoder: Encoder | None = None,
+        files: list[Any] | None = None,
+    ) -> Packed:
+        """`files` gets each `BytesIO` and `StringIO` of the arguments."""
         if self.served.is_classless:
             message["accept"] = ["ndarray"]
         if count := len(self.released):
             message["release"] = self.released[:count]
         request = pickles.pack_call(
-            message, args, kwargs, encoder or Encoder(self._refer), self.served.uses_pickle, self.served.is_elsewhere
+            message,
+            args,
+            kwargs,
+            encoder or Encoder(functools.partial(self._refer, files)),
+            self.served.uses_pickle,
+            self.served.is_elsewhere,
+            files,
         )
         del self.released[:count]
         return request
 
-    def _reply(self, source: bytes | Reader) -> Message:
+    def _reply(self, source: bytes | Reader, files: list[Any] | None = None, request: Message = NO_KEYWORDS) -> Message:
+        received: list[object] = []
         try:
-            reply = unpack(source, self._resolve, self.served.load, self.served.is_classless)
+            reply = unpack(source, functools.partial(self._receive, received), self.served.load, self.served.is_classless)
         except TypeError as error:
             raise TypeError(f"{error}. The method has run") from None
+        if files:
+            copy_back(files, reply, f"{request.get('method') or request.get('name') or 'open'}() in the pool of {self.served.name}")
+        if received:
+            strays.announce(reply.get("value"), received)
         return self.served.checked(reply)
 
     def _closing(self, failure: BaseException | None) -> tuple[Message, Encoder | None] | None:
@@ -112,14 +132,20 @@ class _Caller:
         if self._observer and self._owner == os.getpid():
             self._observer.end(failure)
 
-    def _refer(self, value: object) -> Marker | None:
+    def _refer(self, files: list[Any] | None, value: object) -> Marker | None:
         if not isinstance(value, Remote):
+            if files is not None and issubclass(type(value), FILES):
+                files.append(value)
             return None
         if value._caller is not self:
             raise TypeError(f"cannot send {value!r}: it belongs to another page; a handle works only in the with block that has created it")
         if value._number is None and not self.served.uses_pickle:
             raise TypeError(f"cannot send {value!r} to itself: its methods have it as self")
         return {"$": "handle", "v": value._number or INSTANCE}
+
+    def _receive(self, received: list[object], marker: Marker) -> object:
+        received.append(remote := self._resolve(marker))
+        return remote
 
     def _resolve(self, marker: Marker) -> object:
         if marker["$"] == "generator":
@@ -161,7 +187,8 @@ class Caller(_Caller):
         if self._observer and not notes:
             with Observed(self._observer, message, self.link) as new:
                 return self.ask(message, args, kwargs, new)
-        link, request = self.link or _ended(), self._request(message, args, kwargs)
+        files: list[Any] = []
+        link, request = self.link or _ended(), self._request(message, args, kwargs, None, files)
         self._waiting.append(thread := threading.get_ident())
         try:
             source = link.exchange(request, self._progress, notes)
@@ -172,7 +199,7 @@ class Caller(_Caller):
             self._waiting.remove(thread)
         self.is_stuck = False
         del request  # It may have a copy of a long text.
-        return self._reply(source)
+        return self._reply(source, files, message)
 
     def call(self, remote: Remote, method: str, /, *args: Any, **kwargs: Any) -> Any:
         return self.ask(remote._message({"method": method}), args, kwargs)["value"]
@@ -222,7 +249,8 @@ class AsyncCaller(_Caller):
         if self._observer and not notes:
             with Observed(self._observer, message, self.link) as new:
                 return await self.ask(message, args, kwargs, new)
-        link, request = self.link or _ended(), self._request(message, args, kwargs)
+        files: list[Any] = []
+        link, request = self.link or _ended(), self._request(message, args, kwargs, None, files)
         try:
             source = await link.exchange(request, self._progress, notes)
         except BaseException as error:
@@ -230,7 +258,7 @@ class AsyncCaller(_Caller):
             raise
         self.is_stuck = False
         del request  # It may have a copy of a long text.
-        return self._reply(source)
+        return self._reply(source, files, message)
 
     async def call(self, remote: Remote, method: str, /, *args: Any, **kwargs: Any) -> Any:
         return (await self.ask(remote._message({"method": method}), args, kwargs))["value"]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Protocol
 
 from zhit._serve.session import ANY_KEY, Session
+from zhit._wire.factories import Target
 from zhit._wire.messages import Packed, Reader, collect
 from zhit._wire.notes import Notes
 from zhit.client import AsyncHit, Failed, Hit, Progress
@@ -56,7 +57,7 @@ class LocalLink:
 
     pool_key = ANY_KEY
 
-    def __init__(self, cls: type, label: str) -> None:
+    def __init__(self, cls: Target, label: str) -> None:
         self._session, self.label = Session(cls, ANY_KEY), label
         self._progress: Progress | None = None
         self._is_cancelled = self._has_noticed = False
@@ -97,7 +98,7 @@ class LocalLink:
 class AsyncLocalLink:
     pool_key = ANY_KEY
 
-    def __init__(self, cls: type, label: str) -> None:
+    def __init__(self, cls: Target, label: str) -> None:
         self._link = LocalLink(cls, label)
 
     async def exchange(self, request: Packed, progress: Progress | None = None, notes: Notes | None = None) -> bytes | Reader:

@@ -12,6 +12,7 @@ from zhit._page.links import AsyncHitLink, AsyncLink, AsyncLocalLink, HitLink, L
 from zhit._page.serve_flags import limit
 from zhit._serve.session import ANY_KEY, call_classmethod
 from zhit._wire import classes
+from zhit._wire.factories import Target
 from zhit.client import Busy, Progress, _addresses, _options, _raise_if_foreign, _raise_if_from_handler
 
 if TYPE_CHECKING:
@@ -89,9 +90,9 @@ class Elsewhere:
 class Here:
     """As in a server, `setup` runs once on each thread that serves pages."""
 
-    def __init__(self, target: type | str, setup_args: tuple[Any, ...]) -> None:
+    def __init__(self, target: Target | str, setup_args: tuple[Any, ...]) -> None:
         self._target, self._setup_args, self._thread = target, setup_args, threading.local()
-        self._used: type | None = None  # Since the last `close`.
+        self._used: Target | None = None  # Since the last `close`.
 
     def start(self) -> None:
         self._class()
@@ -116,8 +117,8 @@ class Here:
         except Exception as error:  # noqa: BLE001 - the caller finds it in `failed`
             return Answers(results={}, failed={name: error}, hung=[])
 
-    def _class(self) -> type:
-        cls: type | None = getattr(self._thread, "cls", None)
+    def _class(self) -> Target:
+        cls: Target | None = getattr(self._thread, "cls", None)
         if cls is None:
             cls = classes.load(classes.add_to_path(self._target)) if isinstance(self._target, str) else self._target
             classes.check(cls)

@@ -31,6 +31,12 @@ class Handles:
         self.is_trusted = False  # Whether the page uses pickle.
         self.names: Sequence[str] = ()  # The classes that the page has added to `handles`.
 
+    def adopt(self, cls: type) -> None:
+        """Uses `handles` of the class of a factory's result. In another library, this name may mean anything."""
+        listed = getattr(cls, "handles", None)
+        if isinstance(listed, (tuple, list, set, frozenset)) and all(isinstance(kind, type) for kind in listed):
+            self._cls = cls
+
     def keeps(self, value: object) -> bool:
         """Returns whether the page gets a handle instead of a copy. Otherwise `a.add().add()` would run in the page."""
         kind = type(value)

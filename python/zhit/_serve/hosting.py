@@ -11,13 +11,14 @@ from zhit._serve import databases, shared_memory, traces
 from zhit._serve.ending import Ending
 from zhit._serve.session import Session, call_classmethod
 from zhit._wire import classes
+from zhit._wire.factories import Target
 from zhit.server import serve
 
 Report = Callable[[BaseException], None]
 
 
 def serve_class(
-    load: Callable[[], type], setup_args: Callable[[], Sequence[Any]], key: str | None, report: Report, ending: Ending | None = None
+    load: Callable[[], Target], setup_args: Callable[[], Sequence[Any]], key: str | None, report: Report, ending: Ending | None = None
 ) -> NoReturn:
     """`Session` gets `key`. `report` gets the exception of a failed start. Only the servers of a keeper have an `ending`."""
     with _reporting(report):
@@ -75,7 +76,7 @@ def _reporting(report: Report) -> Iterator[None]:
         raise
 
 
-def import_class(target: str) -> type:
+def import_class(target: str) -> Target:
     target = classes.add_to_path(target)
     databases.set_up_django()
     return classes.load(target)

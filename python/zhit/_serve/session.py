@@ -12,10 +12,11 @@ from types import GeneratorType
 from typing import Any, Union
 
 from zhit._serve import forwarding, traces
+from zhit._serve.files import Files
 from zhit._serve.handles import Handles, change_attribute, refuse_async
 from zhit._serve.streams import Request, Stream, as_pieces, may_have_stream
 from zhit._wire import arrays, classes, pickles
-from zhit._wire.classes import HOOKS
+from zhit._wire.factories import Target, label
 from zhit._wire.failures import only_builtin, pack_error, rebuild
 from zhit._wire.messages import Buffers, Message, Packed, Reader, decode, pack, read
 from zhit._wire.operations import OPERATIONS
@@ -35,13 +36,15 @@ Parts = Iterator[Union[bytes, memoryview]]  # A reply whose method runs while th
 class Session:
     """The instance of one page. `key` is what a page must send to use pickle, or None if no page may."""
 
-    __slots__ = ("_cls", "_handles", "_is_closed", "_is_server", "_key", "_pickles")
+    __slots__ = ("_cls", "_factory", "_handles", "_hooks", "_is_closed", "_is_server", "_key", "_pickles")
 
-    def __init__(self, cls: type, key: str | None = None, is_server: bool = False) -> None:
-        self._cls, self._key, self._is_server = cls, key, is_server
+    def __init__(self, target: Target, key: str | None = None, is_server: bool = False) -> None:
+        self._factory, self._key, self._is_server = target, key, is_server
+        self._cls = target if isinstance(target, type) else object  # The class of a function's result is unknown until it has run.
+        self._hooks = classes.hooks_of(target)
         self._is_closed = False
         self._pickles = False  # Whether the page has sent the key.
-        self._handles = Handles(cls)
+        self._handles = Handles(self._cls)
 
     def answer(self, source: bytes | Reader, stream: Stream | None = None) -> Packed | Parts:
         """Returns the reply, which may be an exception."""
@@ -62,7 +65,19 @@ class Session:
             _check_key(request.pop("key"), self._key)
             self._pickles = self._handles.is_trusted = True
         load, plain_arrays = pickles.load if self._pickles else None, _takes_plain_arrays(request) if buffers else False
-        return self._run(_checked(decode(request, buffers, self._handles.resolve, load, plain_arrays)), stream)
+        _checked(decode(request, buffers, self._handles.resolve, load, plain_arrays))
+        return self._run_with_files(request) if request.get("files") and self._pickles and not stream else self._run(request, stream)
+
+    def _run_with_files(self, request: Message) -> Packed | Parts:
+        """The page also gets what a method has written before an exception."""
+        files = Files(request, self._factory)
+        try:
+            reply = self._run(request, None)
+        except KeyboardInterrupt:
+            raise
+        except BaseException as error:  # noqa: BLE001 - the page gets it
+            reply = self._error_reply(error)
+        return files.added_to(reply) if isinstance(reply, (bytes, list)) else reply
 
     def _answer_observed(self, request: Message, buffers: Buffers, stream: Stream | None) -> Packed | Parts:
         """Answers a page that has a trace, or asks for log records."""
@@ -132,6 +147,8 @@ class Session:
             self._close(self._failure(request["raised"]) if "raised" in request else None)
             return b'{"value":null}\n'
         if action == "list":
+            if self._cls is object:  # Only the result of a factory has methods.
+                self._target({})
             return self._reply({}, classes.signatures(self._cls), note="")
         raise ValueError(f"cannot do {action!r:.50}: write open, call, get, next, list or close")
 
@@ -193,6 +210,8 @@ class Session:
             self._handles.names = request.get("handles", ())
         self._create(request.get("args", ()), request.get("kwargs", {}))
         reply: Message = {"value": None, **self._handles.describe(self._handles.instance)}
+        if self._cls is not self._factory:
+            reply["class"] = classes.name_of(self._cls)
         if hasattr(self._cls, "close"):
             reply["close"] = True
         elif classes.is_context_manager(self._cls):
@@ -200,7 +219,13 @@ class Session:
         return pack({**reply, "pickle": True} if self._pickles else reply)
 
     def _create(self, args: Any = (), kwargs: Any = None) -> None:
-        instance = self._cls(*args, **(kwargs or {}))
+        instance = self._factory(*args, **(kwargs or {}))
+        if self._cls is not self._factory:
+            refuse_async(instance)
+            if instance is None:
+                raise TypeError(f"cannot open an instance: {label(self._factory)} has returned None; return the object that the page calls")
+            self._cls = type(instance)
+            self._handles.adopt(self._cls)
         if classes.is_context_manager(self._cls):
             instance.__enter__()
         self._handles.instance = instance
@@ -222,22 +247,22 @@ class Session:
 
     def _method(self, request: Message) -> Any:
         name = _required(request, "method")
-        if self._handles.instance is None and not self._pickles:
-            classes.check_method(self._cls, name, HOOKS)  # A wrong request creates no instance.
+        if self._handles.instance is None and not self._pickles and self._cls is self._factory:
+            classes.check_method(self._cls, name, self._hooks)  # A wrong request creates no instance.
         target = self._target(request)
         if type(target) is GeneratorType and name != "close":
             raise AttributeError(f"cannot call {name:.100} of a generator: use next or close")
         if name in OPERATIONS and (self._pickles or name == "__bool__"):
             return functools.partial(OPERATIONS[name], target)
         if self._pickles and name in ("__setattr__", "__delattr__"):
-            return functools.partial(change_attribute, target, HOOKS if target is self._handles.instance else ())
+            return functools.partial(change_attribute, target, self._hooks if target is self._handles.instance else ())
         check = classes.check_public if self._pickles else classes.check_method
-        check(type(target), name, HOOKS if target is self._handles.instance else ())
+        check(type(target), name, self._hooks if target is self._handles.instance else ())
         return getattr(target, name)
 
     def _get(self, target: object, name: str) -> Packed:
         """A callable attribute stays here. The page may remember that it is a method of the class."""
-        classes.check_public(type(target), name, HOOKS if target is self._handles.instance else ())
+        classes.check_public(type(target), name, self._hooks if target is self._handles.instance else ())
         is_method = classes.is_method(type(target), name)
         if not self._pickles and not is_method:
             raise AttributeError(f"cannot read the attribute {name:.100}: add a method that returns it; or {_NEEDS_PICKLE}")
@@ -277,7 +302,7 @@ def _pack_result(reply: Message, value: object, refer: Refer, may_pickle: bool, 
         raise (TypeError if isinstance(error, TypeError) else ValueError)(f"{error}{note}{advice}") from error.__cause__
 
 
-def call_classmethod(cls: type, source: bytes, key: str | None = None) -> bytes:
+def call_classmethod(cls: Target, source: bytes, key: str | None = None) -> bytes:
     """Answers a broadcast. The request and the reply are in Base64."""
     may_pickle = False
     try:

@@ -7,10 +7,13 @@ import os
 import sys
 import weakref
 from collections.abc import Callable, Sequence
+from types import FunctionType
 from typing import Any
 
+from zhit._wire import factories
+from zhit._wire.factories import Target
+
 NATIVE = "native:"  # The names of the handles and errors of a C server begin with this.
-HOOKS = ("setup", "close")  # zhit calls these methods of the class, and pages cannot.
 SPECIAL = ("__bool__", "__len__", "__iter__", "__next__", "__getitem__", "__setitem__", "__delitem__", "__contains__", "__eq__", "__call__")
 
 _WRAPPERS = (classmethod, staticmethod, functools.partialmethod, functools.singledispatchmethod)
@@ -73,38 +76,67 @@ def add_to_path(target: str) -> str:
     return f"{os.path.basename(module).removesuffix('.py')}:{name}"
 
 
-def load(target: str) -> type:
-    """Imports a class such as "pdf:Pdf". Never pass a name from the wire."""
+def load(target: str) -> Target:
+    """Imports a class or a factory, such as "pdf:Pdf". Never pass a name from the wire."""
     import importlib
 
     module, path = split_target(target)
-    cls = functools.reduce(getattr, path.split("."), importlib.import_module(module))
-    if not isinstance(cls, type):
-        raise TypeError(f"cannot serve {target}: it is a {type(cls).__name__}; name a class")
+    cls: object = functools.reduce(getattr, path.split("."), importlib.import_module(module))
+    if not callable(cls):
+        raise TypeError(f"cannot serve {target}: it is a {type(cls).__name__}; name a class, or a function that returns the instance")
     return cls
 
 
-def check(cls: type) -> None:
+def name_of_target(target: Target) -> str:
+    return name_of(target) if isinstance(target, type) else factories.name_of(target)
+
+
+def check(cls: Target) -> None:
     """Raises an error if `setup` or `handles` has the wrong form."""
+    if not isinstance(cls, type):
+        factories.check(cls)
+        return
     setup, handles = _member(cls, "setup"), getattr(cls, "handles", ())
-    if setup is not None and not isinstance(setup, (classmethod, staticmethod)):
+    if (
+        type(setup) is FunctionType
+        and setup.__code__.co_varnames[: min(setup.__code__.co_argcount, 1)] in ((), ("cls",))
+        and not hasattr(setup, "__wrapped__")
+    ):
         raise TypeError(f"cannot call {cls.__name__}.setup: it runs before any instance exists; add @classmethod")
     if not isinstance(handles, (tuple, list, set, frozenset)) or not all(isinstance(kind, type) for kind in handles):
         raise TypeError(f"cannot use {cls.__name__}.handles: write a tuple of classes, such as handles = (Page,)")
-    if defined := [name for name in HOOKS if _is_async(getattr(cls, name, None))]:
+    if defined := [name for name in hooks_of(cls) if _is_async(getattr(cls, name, None))]:
         raise TypeError(f"cannot call {cls.__name__}.{defined[0]}: a server has no event loop; write def instead of async def")
 
 
-def set_up(cls: type, arguments: Sequence[Any] = ()) -> None:
-    if setup := getattr(cls, "setup", None):
+def hooks_of(cls: Target) -> tuple[str, ...]:
+    """Returns the methods that zhit calls, and pages cannot."""
+    return ("setup", "close") if _hook(cls, "setup") else ("close",)
+
+
+def set_up(cls: Target, arguments: Sequence[Any] = ()) -> None:
+    if setup := _hook(cls, "setup"):
         setup(*arguments)
+    elif arguments and not isinstance(cls, type):
+        raise TypeError(
+            f"cannot pass arguments to the setup of {factories.label(cls)}: a function has none; serve a class with a classmethod setup"
+        )
     elif arguments:
-        raise TypeError(f"cannot pass arguments to {cls.__name__}.setup: the class has no such method; add a classmethod setup")
+        problem = (
+            "it is an ordinary method; add @classmethod"
+            if hasattr(cls, "setup")
+            else "the class has no such method; add a classmethod setup"
+        )
+        raise TypeError(f"cannot pass arguments to {cls.__name__}.setup: {problem}")
 
 
-def teardown_of(cls: type) -> Callable[[], object] | None:
+def teardown_of(cls: Target) -> Callable[[], object] | None:
+    return _hook(cls, "teardown")
+
+
+def _hook(cls: Target, name: str) -> Callable[..., object] | None:
     """An ordinary method of this name belongs to the pages."""
-    return getattr(cls, "teardown", None) if isinstance(_member(cls, "teardown"), (classmethod, staticmethod)) else None
+    return getattr(cls, name) if isinstance(cls, type) and isinstance(_member(cls, name), (classmethod, staticmethod)) else None
 
 
 def check_public(cls: type, name: str, hooks: tuple[str, ...] = ()) -> None:
@@ -134,7 +166,7 @@ def check_method(cls: type, name: str, hooks: tuple[str, ...] = ()) -> None:
 
 def signatures(cls: type) -> list[str]:
     """Returns a text for each method that a page may call, such as "render(page, dpi=...)". The methods of handles follow."""
-    own = [_signature(cls, name) for name in _public_methods(cls) if name not in HOOKS]
+    own = [_signature(cls, name) for name in _public_methods(cls) if name not in hooks_of(cls)]
     return own + [f"{kind.__name__}.{_signature(kind, name)}" for kind in getattr(cls, "handles", ()) for name in _public_methods(kind)]
 
 
@@ -171,9 +203,11 @@ def is_context_manager(cls: type) -> bool:
     return not hasattr(cls, "close") and hasattr(cls, "__enter__") and hasattr(cls, "__exit__")
 
 
-def check_classmethod(cls: type, name: str) -> None:
+def check_classmethod(cls: Target, name: str) -> None:
     """Raises `AttributeError` unless a broadcast may call this method."""
-    check_method(cls, name, HOOKS)
+    if not isinstance(cls, type):
+        raise AttributeError(f"cannot call {name[:100]} in all servers: {factories.label(cls)} is a function; serve a class")  # noqa: TRY004
+    check_method(cls, name, hooks_of(cls))
     if not isinstance(_member(cls, name), (classmethod, staticmethod)):
         raise AttributeError(f"cannot call {cls.__name__}.{name} in all servers: it needs an instance; add @classmethod")  # noqa: TRY004
 

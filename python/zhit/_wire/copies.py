@@ -19,6 +19,7 @@ from typing import Any
 from zhit._wire import classes
 from zhit._wire.aliases import travels_in
 from zhit._wire.classes import BY_KEY, KEYS
+from zhit._wire.factories import Target
 
 _CACHE_WRAPPER = type(functools.lru_cache(len))
 
@@ -35,7 +36,7 @@ def prepare() -> None:
 class Copy:
     """A class with all that it uses, as it is now."""
 
-    def __init__(self, cls: type) -> None:
+    def __init__(self, cls: Target) -> None:
         file = io.BytesIO()
         pickler = _pickler_class()(file, cls)
         pickler.dump(cls)
@@ -49,7 +50,7 @@ class Copy:
         return base64.b64encode(self.data).decode()
 
 
-def for_pool(cls: type) -> Copy:
+def for_pool(cls: Target) -> Copy:
     """The caller keeps the result while its servers run."""
     problem = f"cannot start servers for {cls.__qualname__}: they cannot import this class, and"
     advice = "move the class to the top level of a module, or pass in_process=True"
@@ -123,7 +124,7 @@ def _pickler_class() -> Any:
     import cloudpickle
 
     class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
-        def __init__(self, file: io.BytesIO, cls: type) -> None:
+        def __init__(self, file: io.BytesIO, cls: Target) -> None:
             super().__init__(file, pickle.HIGHEST_PROTOCOL)
             self.copied: list[Any] = []
             self.modules: set[str] = set()

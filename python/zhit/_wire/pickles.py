@@ -40,11 +40,22 @@ _LARGE_VALUES = {
 
 
 def pack_call(
-    message: Message, args: tuple[Any, ...], kwargs: dict[str, Any], encoder: Encoder, may_pickle: bool, is_elsewhere: bool = False
+    message: Message,
+    args: tuple[Any, ...],
+    kwargs: dict[str, Any],
+    encoder: Encoder,
+    may_pickle: bool,
+    is_elsewhere: bool = False,
+    files: list[Any] | None = None,
 ) -> Packed:
-    """Servers that are elsewhere may belong to other people, so they get no key of a Manager."""
+    """Servers that are elsewhere may belong to other people, so they get no key of a Manager.
+
+    The encoder's `refer` fills `files` while the arguments are pickled, so this list stands last in the pickle."""
     if may_pickle and not (_SCALARS.issuperset(map(type, args)) and _SCALARS.issuperset(map(type, kwargs.values()))):
-        message["pickled"] = {"$": "pickle", "v": dump({"args": list(args), "kwargs": kwargs}, encoder, sends_keys=not is_elsewhere)}
+        message["pickled"] = {
+            "$": "pickle",
+            "v": dump({"args": list(args), "kwargs": kwargs, "files": files}, encoder, sends_keys=not is_elsewhere),
+        }
     else:
         if args:
             message["args"] = [encoder.encode(argument) for argument in args]

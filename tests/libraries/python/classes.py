@@ -335,7 +335,7 @@ with Site() as site:
     with zhit.Pool(f"{path}:Single", in_process=True).open() as single:
         equal(single.one(), 1)
     with raises(TypeError, "add @classmethod"):
-        zhit.Pool(type("Wrong", (), {"setup": lambda self: None}))
+        zhit.Pool(type("Wrong", (), {"setup": lambda cls: None}))
     with raises(ValueError, "MODULE:CLASS"):
         zhit.Pool("library.Book")
     with raises(AttributeError, "with pool.open"):

@@ -7,7 +7,8 @@ import sys
 from support import ROOT, equal
 
 TOP = ROOT / "python"
-BELOW_ALL = {"client": set(), "server": set(), "errors": {"client"}, "everywhere": set()}  # These files, and what each may import.
+# These files, and what each may import.
+BELOW_ALL = {"client": set(), "server": set(), "errors": {"client"}, "everywhere": set(), "_warning": set()}
 
 
 def imported(source, package):
@@ -28,7 +29,7 @@ def forbidden(path, source):
         if first == "zhit":
             if room in allowed and second not in {room, *allowed[room]}:
                 yield name
-        elif room == "_keeper" and first not in getattr(sys, "stdlib_module_names", [first]):  # Since Python 3.10.
+        elif room in ("_keeper", "_warning") and first not in getattr(sys, "stdlib_module_names", [first]):  # Since Python 3.10.
             yield name
 
 
@@ -38,7 +39,7 @@ allowed = dict(BELOW_ALL)
 for name, cell in rows:
     others = set(re.findall(r"`(\w+)`", cell))
     assert others <= allowed.keys(), f"{name} may import only packages that stand above it in the table"
-    allowed[name] = others if name == "_keeper" else others | BELOW_ALL.keys()
+    allowed[name] = others | {"_warning"} if name == "_keeper" else others | BELOW_ALL.keys()
 allowed["keeper"] = {"_keeper"}
 
 for wrong in "import zhit", "from zhit import pool", "from .._page import links", "def f():\n    import zhit._serve.session":

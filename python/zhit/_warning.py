@@ -1,10 +1,12 @@
-"""The package's warnings. They are here because the keeper imports no other package."""
+"""The package's warnings. The keeper imports this file, too, so it uses only the standard library."""
 
 from __future__ import annotations
 
 import contextlib
 import sys
 from collections.abc import Callable
+
+_printed: dict[str, object] = {}
 
 
 def warn(text: str, write: Callable[[str], object] | None = None) -> None:
@@ -16,3 +18,9 @@ def warn(text: str, write: Callable[[str], object] | None = None) -> None:
         elif sys.stderr:
             sys.stderr.write(line)
             sys.stderr.flush()
+
+
+def warn_once(text: str) -> None:
+    """Skips a text that this process has printed, also on another thread."""
+    if _printed.setdefault(text, mark := object()) is mark:
+        warn(text)

@@ -1,0 +1,48 @@
+"""Copies back the `BytesIO` and `StringIO` that a call has changed. _serve/files.py is the other side."""
+
+from __future__ import annotations
+
+import io
+from typing import Any
+
+from zhit._warning import warn_once
+from zhit._wire.messages import Message
+
+FILES = (io.BytesIO, io.StringIO)
+
+_ADVICE = "add a method that writes to a file of its own, and returns the content"
+
+
+def copy_back(files: list[Any], reply: Message, method: str) -> None:
+    """`files` are those of the request, in its order. A method that has only read a file does not move its position."""
+    if "files" not in reply:  # The server has version 0.4.0, or could not read the request.
+        if "error" not in reply and (empty := next(filter(_is_empty, files), None)) is not None:
+            warn_once(f"the {_kind(empty)} of {method} stays empty, because the server's zhit is too old to copy it back; upgrade it")
+        return
+    for file, report in zip(files, reply["files"]):
+        if "content" in report and not file.closed:
+            _fill(file, report["content"], report["position"])
+        if report.get("kept"):
+            warn_once(
+                f"the server keeps a copy of the {_kind(file)} of {method} beyond the call, so the page does not get what it writes later; "
+                f"if you need that, {_ADVICE}"
+            )
+        elif report.get("closed") and _is_empty(file):
+            warn_once(f"the {_kind(file)} of {method} stays empty, because the server has closed its copy; leave it open, or {_ADVICE}")
+
+
+def _fill(file: Any, content: Any, position: int) -> None:
+    if isinstance(file, io.BytesIO):
+        io.BytesIO.__init__(file, content)  # This makes no copy.
+        io.BytesIO.seek(file, position)
+    else:  # `write` would translate the line ends a second time.
+        text: Any = io.StringIO
+        text.__setstate__(file, (content, text.__getstate__(file)[1], position, None))
+
+
+def _is_empty(file: Any) -> bool:
+    return not file.closed and not file.getvalue()
+
+
+def _kind(file: object) -> str:
+    return "BytesIO" if isinstance(file, io.BytesIO) else "StringIO"

@@ -1,0 +1,78 @@
+"""Tells the page what a call has done to the `BytesIO` and `StringIO` among its arguments. _page/files.py is the other side."""
+
+from __future__ import annotations
+
+import gc
+import io
+import json
+import weakref
+from collections.abc import Hashable
+from typing import Any
+
+from zhit._wire.messages import Message, Packed, pack, read
+from zhit._wire.values import Encoder
+
+REMEMBERED_METHODS = 1000  # For so many methods, a process remembers whether they keep a file.
+
+_keeps: dict[Hashable, bool] = {}
+
+
+class Files:
+    """The files of one request, and their content before the call."""
+
+    def __init__(self, request: Message, target: object) -> None:
+        self._request = request
+        self._method = id(target), request.get("do"), request.get("method"), request.get("name"), "object" in request
+        self._files: list[Any] = request.pop("files")
+        self._before = list(map(_content, self._files))  # A BytesIO shares these bytes until it changes.
+
+    def added_to(self, reply: Packed) -> Packed:
+        """Call this when only the served objects can still refer to the files. It empties the request."""
+        reports = list(map(_report, self._files, self._before))
+        references = [(report, weakref.ref(file)) for report, file in zip(reports, self._files) if _base_of(file) and not file.closed]
+        is_last = self._request.get("last")
+        self._files.clear()
+        self._request.clear()
+        if not is_last and any(file() is not None for _, file in references) and self._keeps_any([file for _, file in references]):
+            for report, file in references:
+                report["kept"] = file() is not None
+        return _with_reports(reply, reports)
+
+    def _keeps_any(self, files: list[weakref.ref[Any]]) -> bool:
+        """Garbage with a cycle may be all that refers to a file. A collection is slow, so it runs only once for each method."""
+        if (verdict := _keeps.get(self._method)) is None:
+            gc.collect()
+            if len(_keeps) >= REMEMBERED_METHODS:
+                _keeps.clear()
+            verdict = _keeps[self._method] = any(file() is not None for file in files)
+        return verdict
+
+
+def _base_of(file: object) -> Any:
+    """The methods of a subclass may do anything, so zhit uses those of the base class."""
+    return io.BytesIO if isinstance(file, io.BytesIO) else io.StringIO if isinstance(file, io.StringIO) else None
+
+
+def _content(file: Any) -> bytes | str | None:
+    return base.getvalue(file) if (base := _base_of(file)) and not file.closed else None
+
+
+def _report(file: Any, before: bytes | str | None) -> Message:
+    content = _content(file)
+    if content == before:
+        return {}
+    return {"closed": True} if content is None else {"content": content, "position": _base_of(file).tell(file)}
+
+
+def _with_reports(reply: Packed, reports: list[Message]) -> Packed:
+    """The reply must be packed first, because its value may refer to a file, and `close` of a job may still write."""
+    encoder = Encoder()
+    if isinstance(reply, bytes):
+        message, small = read(reply)
+        buffers: list[bytes | memoryview] = [buffer.getvalue() for buffer in small or ()]
+    else:
+        message, buffers = json.loads(bytes(reply[0]).decode(errors="surrogatepass")), reply[1:]
+    for buffer in buffers:
+        encoder.add_buffer("bytes", buffer)
+    message["files"] = encoder.encode(reports)
+    return pack(message, encoder.buffers)

@@ -1,0 +1,69 @@
+"""A page gets one warning for each type that arrives as a copy and refers to an object in the server."""
+
+# needs: python3
+
+import collections
+import contextlib
+import io
+import sys
+
+from support import ROOT, equal
+
+sys.path.insert(0, str(ROOT / "python"))
+import zhit
+
+Pair = collections.namedtuple("Pair", "style number")
+
+
+class Style:
+    pass
+
+
+class Sheet:
+    def __init__(self, parent):
+        self.parent, self.rows = parent, []
+
+    def append(self, row):
+        self.rows.append(row)
+
+
+class Cell:
+    __slots__ = ("styles",)
+
+    def __init__(self, *styles):
+        self.styles = {"all": styles}
+
+
+class Book:
+    handles = (Style,)
+
+    def __init__(self):
+        self.active = Sheet(self)
+
+    def harmless(self):
+        return [self, Style(), {"a": (Style(),)}, Pair(Style(), 1), Cell(), Sheet(None), self.rows]
+
+    def cells(self):
+        yield {"row": [Cell(), Cell(Style()), Cell(Style())], "sheet": Sheet(None)}
+
+    def rows(self):
+        return self.active.rows
+
+
+def printed(use, **arguments):
+    with contextlib.redirect_stderr(io.StringIO()) as stderr, zhit.Pool(Book, in_process=True, **arguments).open() as book:
+        use(book)
+    return stderr.getvalue().splitlines()
+
+
+def fill(book):
+    book.active.append(1)
+    equal(book.rows(), [1])
+
+
+equal(printed(lambda book: book.harmless()), [])
+equal(printed(fill, handles=["__main__:Sheet"]), [])
+for name, use in ("Sheet", lambda book: [book.active, book.active]), ("Cell", lambda book: list(book.cells())):
+    (line,) = printed(use)
+    assert line.startswith(f"zhit: warning: a {name} ") and f"add '__main__:{name}' to `handles`" in line, line
+    equal(printed(use), [])
