@@ -248,6 +248,7 @@ fn opening() -> Vec<Sample> {
         server_speaks_first: true,
         listener: 9,
         was_queued: true,
+        trace: TraceId([7; 16]),
         ..one_shot.clone()
     };
     vec![
@@ -523,8 +524,8 @@ fn life() -> Vec<Sample> {
                 attach,
                 client,
                 timeout_ms: 2500,
-                label: None,
-                trace: TraceId::NONE,
+                label: Some("/orders".into()),
+                trace: TraceId([7; 16]),
             }),
         ),
         sample(
