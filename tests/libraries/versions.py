@@ -7,7 +7,7 @@ from pathlib import Path
 
 from support import ROOT, cache
 
-TESTS = ("values", "graphs", "attributes")
+TESTS = ("values", "graphs", "attributes", "operations")
 
 
 def python(version: str) -> Path:
