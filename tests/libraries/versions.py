@@ -7,7 +7,7 @@ from pathlib import Path
 
 from support import ROOT, cache
 
-TESTS = ("values", "graphs", "attributes", "operations")
+TESTS = ("values", "graphs", "attributes", "operations", "files", "strays")
 
 
 def python(version: str) -> Path:
