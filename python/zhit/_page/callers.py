@@ -111,8 +111,8 @@ class _Caller:
             raise TypeError(f"{error}. The method has run") from None
         if files:
             copy_back(files, reply, f"{request.get('method') or request.get('name') or 'open'}() in the pool of {self.served.name}")
-        if received:
-            strays.announce(reply.get("value"), received)
+        if received or "strays" in reply:
+            strays.announce(reply, received)
         return self.served.checked(reply)
 
     def _closing(self, failure: BaseException | None) -> tuple[Message, Encoder | None] | None:

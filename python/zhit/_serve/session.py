@@ -282,7 +282,7 @@ class Session:
     def _reply(self, reply: Message, value: object, note: str = ". The method has run") -> Packed:
         before = self._handles.last
         try:
-            return _pack_result(reply, value, self._handles.refer, self._pickles, note)
+            return _pack_result(reply, value, functools.partial(self._handles.refer_in, reply, value), self._pickles, note)
         except BaseException:
             self._handles.release(list(range(before + 1, self._handles.last + 1)))  # The page never learns of these handles.
             raise

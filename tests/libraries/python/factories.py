@@ -36,7 +36,7 @@ def load(words="abc"):
 """
 
 PAGE = """
-import contextlib, functools, io, os, sqlite3, sys
+import contextlib, functools, importlib, os, sqlite3, sys
 import zhit
 import lib
 from support import equal, raises
@@ -69,6 +69,9 @@ if __name__ == "__main__":
             equal(text.size(), 0)
     with zhit.Pool(sqlite3.connect, handles=[sqlite3.Cursor]) as pool, pool.open(":memory:") as database:
         equal(database.execute("select 42").fetchall(), [(42,)])
+
+    with zhit.Pool(importlib.import_module, handles=[lib.Text]) as pool, pool.open("lib") as module:
+        equal([module.load("ab").size(), module.Text().pid() == os.getpid()], [2, False])
 
     async def later(): ...
     for wrong, text in (later, "no event loop"), (contextlib.contextmanager(lambda: (yield)), "it yields"):

@@ -44,6 +44,7 @@ class Lib:
 
     def home(self): return zhit.__file__
     def echo(self, value): return value
+    def save(self, file): return file.write(b"saved")
     def parts(self): return [Part()]
     def refuse(self): raise Refusal(7, Color.RED)
     def native(self): raise zhit.Raised("GlpkError", "no basis")
@@ -56,7 +57,7 @@ class Lib:
 """
 
 PAGE = """
-import subprocess, sys
+import contextlib, io, subprocess, sys
 import zhit
 from lib import *
 from support import equal, raises
@@ -72,6 +73,9 @@ with zhit.Pool(Lib, address=address, pickle=True).open() as lib:
     equal([copies[1].unit, copies[2].unit, type(error), str(error), error.color], ["m", "m", Refusal, "page 7", Color.RED])
     equal(lib.echo(lib.parts())[0].size(), 3)
     equal(type(lib.answers()), zhit.Answers)
+    with contextlib.redirect_stderr(io.StringIO()) as stderr:
+        equal([lib.save(file := io.BytesIO()), file.getvalue()], [5, b""])
+    equal("too old to copy it back" in stderr.getvalue(), address.endswith("old_server.sock"))
 
     class OnlyHere: pass
     part = lib.parts()[0]

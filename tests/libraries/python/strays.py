@@ -4,6 +4,7 @@
 
 import collections
 import contextlib
+import dataclasses
 import io
 import sys
 
@@ -50,8 +51,23 @@ class Book:
         return self.active.rows
 
 
-def printed(use, **arguments):
-    with contextlib.redirect_stderr(io.StringIO()) as stderr, zhit.Pool(Book, in_process=True, **arguments).open() as book:
+class Tab(Sheet):
+    pass
+
+
+@dataclasses.dataclass
+class Folder:
+    name: str = ""
+
+    def harmless(self):
+        return [self, Tab(None)]
+
+    def tab(self):
+        return Tab(self)
+
+
+def printed(use, cls=Book, **arguments):
+    with contextlib.redirect_stderr(io.StringIO()) as stderr, zhit.Pool(cls, in_process=True, **arguments).open() as book:
         use(book)
     return stderr.getvalue().splitlines()
 
@@ -63,7 +79,12 @@ def fill(book):
 
 equal(printed(lambda book: book.harmless()), [])
 equal(printed(fill, handles=["__main__:Sheet"]), [])
-for name, use in ("Sheet", lambda book: [book.active, book.active]), ("Cell", lambda book: list(book.cells())):
-    (line,) = printed(use)
+equal(printed(lambda folder: folder.harmless(), Folder), [])
+for name, cls, use in (
+    ("Sheet", Book, lambda book: [book.active, book.active]),
+    ("Cell", Book, lambda book: list(book.cells())),
+    ("Tab", Folder, lambda folder: folder.tab()),
+):
+    (line,) = printed(use, cls)
     assert line.startswith(f"zhit: warning: a {name} ") and f"add '__main__:{name}' to `handles`" in line, line
-    equal(printed(use), [])
+    equal(printed(use, cls), [])
