@@ -80,7 +80,9 @@ def dump(value: object, encoder: Encoder, sends_keys: bool = True) -> list[Any]:
     except (LimitError, _Refused):
         raise
     except Exception as error:
-        advice = "send its data; or, to keep a result in the server, add its type to `handles`"
+        is_part = type(value).__module__ != "builtins" and pickler.last not in (None, type(value))
+        whole = f"the type {full_name(type(value))}, which contains it," if is_part else "its type"
+        advice = f"send its data; or, to keep a result in the server, add {whole} to `handles`"
         raise TypeError(f"cannot send a value of the type {full_name(pickler.last or type(value))}: {error}; {advice}") from error
     return stream.finish()
 

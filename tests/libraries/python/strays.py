@@ -7,8 +7,9 @@ import contextlib
 import dataclasses
 import io
 import sys
+import threading
 
-from support import ROOT, equal
+from support import ROOT, equal, raises
 
 sys.path.insert(0, str(ROOT / "python"))
 import zhit
@@ -47,6 +48,9 @@ class Book:
     def cells(self):
         yield {"row": [Cell(), Cell(Style()), Cell(Style())], "sheet": Sheet(None)}
 
+    def locked(self):
+        return Sheet(threading.Lock())
+
     def rows(self):
         return self.active.rows
 
@@ -78,6 +82,8 @@ def fill(book):
 
 
 equal(printed(lambda book: book.harmless()), [])
+with raises(TypeError, "Sheet, which contains it, to `handles`"):
+    printed(lambda book: book.locked())
 equal(printed(fill, handles=["__main__:Sheet"]), [])
 equal(printed(lambda folder: folder.harmless(), Folder), [])
 for name, cls, use in (
