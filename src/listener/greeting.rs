@@ -64,7 +64,7 @@ impl Options {
                 "hit" => options.hit = Some(Box::new(text::value(value).parse().map_err(refused)?)),
                 "label" => value[..value.floor_char_boundary(LABEL_BYTES_MAX)].clone_into(&mut options.label),
                 "trace" => {
-                    options.trace = TraceId::parse(value.trim()).ok_or_else(|| invalid("write 32 hex digits"))?
+                    options.trace = TraceId::parse(value.trim()).ok_or_else(|| invalid("write 32 hex digits"))?;
                 }
                 _ => {
                     return Err(invalid(

@@ -171,7 +171,7 @@ impl Leasing {
         match serving {
             Some(other) => shared.registry.occupy(lease.slot(), other),
             None if shared.registry.hit_of(lease.slot()) == Some(hit) => {
-                self.release(shared, lease.slot(), lease.listener())
+                self.release(shared, lease.slot(), lease.listener());
             }
             None => {}
         }

@@ -83,7 +83,7 @@ struct UpkeepArgs {
     stop_first: bool,
     /// Pass the output of the server to stderr unchanged, for example lines of JSON
     ///
-    /// zhit's own lines then begin with "zhit: ", and $ZHIT_LOG affects only these. Without this flag, each line of the server gets
+    /// zhit's own lines then begin with "zhit: ", and the level of the log affects only these. Without this flag, each line of the server gets
     /// the time and the process id, zhit escapes control characters and hides its secret keys, and it cuts a line after 256 KiB.
     #[arg(hide_short_help = true, long, help_heading = SERVER)]
     plain_output: bool,

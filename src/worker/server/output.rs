@@ -133,7 +133,7 @@ mod tests {
         let mut pieces = Vec::new();
         for bytes in writes {
             splitter.split(bytes.as_bytes(), &mut |piece| {
-                pieces.push(String::from_utf8_lossy(piece).into_owned())
+                pieces.push(String::from_utf8_lossy(piece).into_owned());
             });
         }
         pieces

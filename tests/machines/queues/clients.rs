@@ -137,9 +137,13 @@ impl World {
         }
         if let Some((host, messages)) = farewell {
             let left = broker(host.as_deref());
-            messages.into_iter().for_each(|message| self.send(me, left, message));
+            for message in messages {
+                self.send(me, left, message);
+            }
         }
-        out.into_iter().for_each(|(_, message)| self.send(me, to, message));
+        for (_, message) in out {
+            self.send(me, to, message);
+        }
         if outcome.is_some() {
             self.clients[client].session = None;
             self.come_again(client);
