@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import logging
+import sys
 import warnings
 from typing import Any
 
 from zhit._wire import records
+from zhit._wire.messages import Message
 from zhit._wire.notes import Notes
 
 REMEMBERED_WARNINGS = 10_000  # For each module. Beyond this, a warning that Python shows only once may appear again.
@@ -33,12 +35,22 @@ def hand_over(notes: Notes, has_failed: bool) -> None:
             if (logger := logging.getLogger(note["name"])).isEnabledFor(note["levelno"]):
                 logger.handle(records.rebuild(note))
         elif note["note"] == "warning":
-            warning, registry = records.rebuild_warning(note), _registries.setdefault(note["module"], {})
+            filename, lineno, module = _place_of(note)
+            warning, registry = records.rebuild_warning(note), _registries.setdefault(module, {})
             if len(registry) > REMEMBERED_WARNINGS:
                 registry.clear()
             try:
-                warnings.warn_explicit(warning, type(warning), note["filename"], note["lineno"], note["module"], registry)
+                warnings.warn_explicit(warning, type(warning), filename, lineno, module, registry)
             except Warning as error:
                 raised.append(error)
     if raised and not has_failed:
         raise raised[0]
+
+
+def _place_of(warning: Message) -> tuple[str, int, str]:
+    """With `stacklevel=2`, a method blames its caller. In the server, that is zhit, so this finds the line of the page."""
+    place = warning["filename"], warning["lineno"], warning["module"]
+    frame: Any = sys._getframe()
+    while frame and place[2].partition(".")[0] == "zhit":
+        place, frame = (frame.f_code.co_filename, frame.f_lineno, str(frame.f_globals.get("__name__"))), frame.f_back
+    return place

@@ -1,7 +1,7 @@
 """Sends the log records and warnings of a call to its page, instead of the server's handlers.
 
 The server has often imported the page's configuration of `logging`, Sentry included. So one more handler would report each record twice,
-and its levels would apply to all threads. That is why this replaces two methods of `Logger`, when the first page asks for records."""
+and its levels would apply to all threads. That is why this replaces methods of `Logger`, when the first page asks for records."""
 
 from __future__ import annotations
 
@@ -96,7 +96,10 @@ def _replace_methods() -> None:
     with _installing:
         if _is_installed:
             return
-        is_enabled_for, handle = logging.Logger.isEnabledFor, logging.Logger.handle
+        is_enabled_for, own_level, handle = logging.Logger.isEnabledFor, logging.Logger.getEffectiveLevel, logging.Logger.handle
+
+        def level_for_page(self: logging.Logger) -> int:
+            return forwarder.level_of(self) if (forwarder := _thread.forwarder) else own_level(self)
 
         def is_enabled_for_page(self: logging.Logger, level: int) -> bool:
             if forwarder := _thread.forwarder:
@@ -108,10 +111,11 @@ def _replace_methods() -> None:
                 handle(self, record)
             elif not self.disabled and (passed := self.filter(record)):
                 record = passed if isinstance(passed, logging.LogRecord) else record  # Since Python 3.12.
-                if not forwarder.send_record(record) and is_enabled_for(self, record.levelno):
+                if not forwarder.send_record(record) and record.levelno >= own_level(self):
                     self.callHandlers(record)
 
         logging.Logger.isEnabledFor = is_enabled_for_page  # type: ignore[method-assign]
+        logging.Logger.getEffectiveLevel = level_for_page  # type: ignore[method-assign]
         logging.Logger.handle = handle_in_page  # type: ignore[method-assign]
         _is_installed = True
 

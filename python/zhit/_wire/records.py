@@ -59,7 +59,7 @@ def describe(record: logging.LogRecord) -> Message:
         text = record.getMessage()
         if args and type(record.msg) is str and type(args) is tuple and _SCALARS.issuperset(map(type, args)):
             note["msg"], note["args"] = plain(record.msg), plain(args)  # Sentry groups events by the template.
-        if "msg" not in note or plain.room <= 0:
+        if "msg" not in note or plain.room <= 0 or note["args"] != list(args or ()):  # A huge integer has become text.
             note["msg"], note["args"] = _Plain()(text), ()
     extra = {name: value for name, value in vars(record).items() if name not in _STANDARD}
     note["loggers"] = {name: extra.pop(name).name for name, value in list(extra.items()) if isinstance(value, logging.Logger)}

@@ -23,6 +23,8 @@ class Lib:
         exec(code, globals())
     def value(self, code):
         return eval(code)
+    def old(self):
+        warnings.warn("use new", DeprecationWarning, stacklevel=2)
     def rows(self):
         for row in range(2):
             log.warning("row %d", row)
@@ -61,6 +63,9 @@ with pool.options(label="/a").open(True) as lib:
     logging.getLogger("lib.part").setLevel(logging.DEBUG)
     lib.run("log.debug('hidden'); log.getChild('part.deep').debug('%r', uuid.UUID(int=0))")
     equal(texts(), ["UUID('00000000-0000-0000-0000-000000000000')"])
+    equal(lib.value("log.getChild('part.deep').getEffectiveLevel()"), logging.DEBUG)  # structlog's filter_by_level asks this.
+    lib.run("log.warning('%x', 1 << 2048)")
+    equal(texts(), ["1" + "0" * 512])
     lib.run("logging.getLogger('noisy').setLevel('ERROR'); logging.getLogger('noisy').warning('hidden')")
     with raises(KeyError):
         lib.run("try: {}['k']\nexcept KeyError: log.exception('failed'); raise")
@@ -106,7 +111,10 @@ if route != "here":
         lib.run("try: 1 / 0\nexcept Exception: log.error({'event': 'as from structlog', 'exc_info': True}, extra={'_logger': log})")
         (record,) = taken()
         equal([type(record.msg["exc_info"]), record._logger], [ZeroDivisionError, logging.getLogger("lib")])
-        lib.run("for number in range(10_002): log.warning('number %d.', number)")
+        with warnings.catch_warnings(record=True) as caught:  # Python shows a DeprecationWarning only for a line of __main__.
+            line = lib.old() or sys._getframe().f_lineno
+        equal([(str(each.message), each.filename, each.lineno) for each in caught], [("use new", __file__, line)])
+        lib.run("for number in range(10_002): log.warning('number %d.', number)\nlog.getChild('part').debug('hidden in the server')")
         *numbers, last = texts()
         equal(numbers, [f"number {number}." for number in range(10_000)])
         assert "(NOTES)" in last, last
