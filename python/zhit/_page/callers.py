@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any, NoReturn
 
 from zhit._page import proxies, spans, strays
-from zhit._page.files import FILES, copy_back
+from zhit._page.files import FILES, announce_late, copy_back
 from zhit._page.links import AsyncLink, Link
 from zhit._page.observers import Observed, Observer
 from zhit._page.places import Options, Place
@@ -111,6 +111,8 @@ class _Caller:
             raise TypeError(f"{error}. The method has run") from None
         if files:
             copy_back(files, reply, f"{request.get('method') or request.get('name') or 'open'}() in the pool of {self.served.name}")
+        if "late" in reply:
+            announce_late(reply["late"], self.served.name)
         if received or "strays" in reply:
             strays.announce(reply, received)
         return self.served.checked(reply)
@@ -162,7 +164,9 @@ class Caller(_Caller):
         self._waiting: list[int] = []  # The threads that wait for a reply. They may run callbacks meanwhile.
 
     def can_ask(self) -> bool:
-        return bool(self.link) and not self.is_stuck and self._owner == os.getpid() and threading.get_ident() not in self._waiting
+        """No thread may wait for a call with `progress`: the callback may need a lock of this thread, such as that of a log handler."""
+        is_busy = bool(self._waiting) if self._progress else threading.get_ident() in self._waiting
+        return bool(self.link) and not self.is_stuck and self._owner == os.getpid() and not is_busy
 
     def open(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
         return self._instance(self.ask(self._opening((self.link or _ended()).pool_key), args, kwargs))

@@ -31,6 +31,14 @@ def copy_back(files: list[Any], reply: Message, method: str) -> None:
             warn_once(f"the {_kind(file)} of {method} stays empty, because the server has closed its copy; leave it open, or {_ADVICE}")
 
 
+def announce_late(methods: list[str], served: str) -> None:
+    for method in methods:
+        warn_once(
+            f"the server has changed its copy of the BytesIO of {method}() in the pool of {served} after that call, "
+            f"so the page does not get the change; {_ADVICE}"
+        )
+
+
 def _fill(file: Any, content: Any, position: int) -> None:
     if isinstance(file, io.BytesIO):
         io.BytesIO.__init__(file, content)  # This makes no copy.

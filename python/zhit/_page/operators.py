@@ -6,6 +6,7 @@ from collections.abc import Callable, Collection
 from typing import Any, NoReturn
 
 from zhit._page.remotes import Remote
+from zhit._warning import warn_once
 from zhit._wire.classes import name_of
 from zhit._wire.operations import EQUALITY, IN_PLACE, OPERATIONS, ORDER, REFLECTED, TEXT
 from zhit.client import Lost
@@ -49,7 +50,8 @@ def for_json(defined: Collection[str]) -> Members:
     members = _refusals(defined, WITHOUT_PICKLE)
     if "__bool__" in defined:
         members["__bool__"] = _forwarded("__bool__")
-    members.update({name: _refused(name, WITHOUT_PICKLE) for name in ("__str__", "__format__") if name in defined})
+    if "__str__" in defined or "__format__" in defined:
+        members["__str__"] = _announced_placeholder
     return members
 
 
@@ -65,7 +67,7 @@ def _reachable(defined: Collection[str]) -> set[str]:
 def _refusals(defined: Collection[str], reason: str) -> Members:
     """Leaves out `__call__`, because templates call each object that has it."""
     members: Members = {name: _refused(name, reason) for name in _reachable(defined) - {"__call__"}}
-    members.update({name: _identity_or(name, members[name]) for name in EQUALITY if name in members})
+    members.update({name: _identity_or(name, _refused(name, f"{reason}; or compare with `is`")) for name in EQUALITY if name in members})
     if "__iter__" in members or "__index__" in members:  # `bytes` would replace their advice by its own error.
         members["__bytes__"] = _refused("__bytes__", reason)
     if "__format__" in defined:
@@ -100,17 +102,27 @@ def _identity_or(name: str, otherwise: Method) -> Method:
 
     def compare(self: Remote, other: object) -> Any:
         is_same = Remote.__eq__(self, other) is True
-        return is_same == (name == "__eq__") if is_same or other is None else otherwise(self, other)
+        return is_same == (name == "__eq__") if is_same or other is None or _are_two_pages(self, other) else otherwise(self, other)
 
     return compare
 
 
+def _are_two_pages(proxy: Remote, other: object) -> bool:
+    """The instances of two pages differ, with a warning. An error would break `open_documents.remove(document)`, and only under load."""
+    if not isinstance(other, Remote) or other._caller is proxy._caller or proxy._number is not None or other._number is not None:
+        return False
+    warn_once(
+        f"cannot use __eq__ of {proxy!r} with another page's instance, so the two count as different; compare attributes, or use `is`"
+    )
+    return True
+
+
 def _equality(name: str) -> Method:
-    after_the_block = _identity_or(name, _forwarded(name))
+    without_server = _identity_or(name, _forwarded(name))
 
     def compare(self: Remote, other: object) -> Any:
-        if not self._caller.link:
-            return after_the_block(self, other)
+        if not self._caller.link or _are_two_pages(self, other):
+            return without_server(self, other)
         try:
             return self._caller.call(self, name, other)
         except TypeError:
@@ -142,6 +154,13 @@ def _opposite(self: Remote, other: object) -> Any:
 
 def _format(self: Remote, spec: str) -> Any:
     return self._caller.call(self, "__format__", spec) if spec else _text(self, "__format__")
+
+
+def _announced_placeholder(self: Remote) -> str:
+    """An error would fail each page that logs its proxy."""
+    if self._caller.link:
+        warn_once(f"str gives the placeholder {self!r} {WITHOUT_PICKLE}")
+    return repr(self)
 
 
 def _text(proxy: Remote, name: str) -> Any:

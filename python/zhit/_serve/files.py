@@ -7,36 +7,65 @@ import io
 import json
 import weakref
 from collections.abc import Hashable
-from typing import Any
+from typing import Any, NamedTuple
 
 from zhit._wire.messages import Message, Packed, pack, read
 from zhit._wire.values import Encoder
 
 REMEMBERED_METHODS = 1000  # For so many methods, a process remembers whether they keep a file.
+WATCHED_FILES = 100  # For so many kept files with content, a page's warning waits until the server changes them.
 
 _keeps: dict[Hashable, bool] = {}
 
 
-class Files:
-    """The files of one request, and their content before the call."""
+class Watched(NamedTuple):
+    """A `BytesIO` that came with content, and that the server keeps unchanged. Most are uploads, which need no warning."""
 
-    def __init__(self, request: Message, target: object) -> None:
-        self._request = request
+    file: io.BytesIO
+    content: bytes
+    method: str
+
+
+class Files:
+    """The files of one request, and the `watched` files of the page's earlier requests."""
+
+    def __init__(self, request: Message, target: object, watched: list[Watched]) -> None:
+        self._request, self._watched = request, watched
         self._method = id(target), request.get("do"), request.get("method"), request.get("name"), "object" in request
-        self._files: list[Any] = request.pop("files")
+        self._files: list[Any] = request.pop("files", None) or []
         self._before = list(map(_content, self._files))  # A BytesIO shares these bytes until it changes.
 
     def added_to(self, reply: Packed) -> Packed:
         """Call this when only the served objects can still refer to the files. It empties the request."""
         reports = list(map(_report, self._files, self._before))
-        references = [(report, weakref.ref(file)) for report, file in zip(reports, self._files) if _base_of(file) and not file.closed]
+        references = [
+            (report, weakref.ref(file))
+            for report, file, before in zip(reports, self._files, self._before)
+            if _base_of(file) and not file.closed and (report or not self._watch(file, before))
+        ]
         is_last = self._request.get("last")
         self._files.clear()
         self._request.clear()
+        late = self._sweep()
         if not is_last and any(file() is not None for _, file in references) and self._keeps_any([file for _, file in references]):
             for report, file in references:
                 report["kept"] = file() is not None
-        return _with_reports(reply, reports)
+        return _with_reports(reply, reports, late) if reports or late else reply
+
+    def _watch(self, file: Any, content: bytes | str | None) -> bool:
+        """Returns whether the file is now watched. To look at a `StringIO` after each call would copy its text."""
+        if not content or not isinstance(content, bytes) or len(self._watched) >= WATCHED_FILES:
+            return False
+        self._watched.append(Watched(file, content, self._request.get("method") or self._request.get("name") or "open"))
+        return True
+
+    def _sweep(self) -> list[str]:
+        """Returns the methods whose watched files have changed. It forgets these files, and those that nothing else refers to."""
+        late = [each.method for each in self._watched if _content(each.file) not in (each.content, None)]
+        rest = [(weakref.ref(file), content, method) for file, content, method in self._watched if _content(file) == content]
+        self._watched.clear()
+        self._watched += [Watched(file, content, method) for alive, content, method in rest if (file := alive()) is not None]
+        return late
 
     def _keeps_any(self, files: list[weakref.ref[Any]]) -> bool:
         """Garbage with a cycle may be all that refers to a file. A collection is slow, so it runs only once for each method."""
@@ -64,7 +93,7 @@ def _report(file: Any, before: bytes | str | None) -> Message:
     return {"closed": True} if content is None else {"content": content, "position": _base_of(file).tell(file)}
 
 
-def _with_reports(reply: Packed, reports: list[Message]) -> Packed:
+def _with_reports(reply: Packed, reports: list[Message], late: list[str]) -> Packed:
     """The reply must be packed first, because its value may refer to a file, and `close` of a job may still write."""
     encoder = Encoder()
     if isinstance(reply, bytes):
@@ -75,4 +104,6 @@ def _with_reports(reply: Packed, reports: list[Message]) -> Packed:
     for buffer in buffers:
         encoder.add_buffer("bytes", buffer)
     message["files"] = encoder.encode(reports)
+    if late:
+        message["late"] = late
     return pack(message, encoder.buffers)

@@ -12,7 +12,7 @@ from types import GeneratorType
 from typing import Any, Union
 
 from zhit._serve import forwarding, traces
-from zhit._serve.files import Files
+from zhit._serve.files import Files, Watched
 from zhit._serve.handles import Handles, change_attribute, refuse_async
 from zhit._serve.streams import Request, Stream, as_pieces, may_have_stream
 from zhit._wire import arrays, classes, pickles
@@ -36,7 +36,7 @@ Parts = Iterator[Union[bytes, memoryview]]  # A reply whose method runs while th
 class Session:
     """The instance of one page. `key` is what a page must send to use pickle, or None if no page may."""
 
-    __slots__ = ("_cls", "_factory", "_handles", "_hooks", "_is_closed", "_is_server", "_key", "_pickles")
+    __slots__ = ("_cls", "_factory", "_handles", "_hooks", "_is_closed", "_is_server", "_key", "_pickles", "_watched")
 
     def __init__(self, target: Target, key: str | None = None, is_server: bool = False) -> None:
         self._factory, self._key, self._is_server = target, key, is_server
@@ -45,6 +45,7 @@ class Session:
         self._is_closed = False
         self._pickles = False  # Whether the page has sent the key.
         self._handles = Handles(self._cls)
+        self._watched: list[Watched] = []
 
     def answer(self, source: bytes | Reader, stream: Stream | None = None) -> Packed | Parts:
         """Returns the reply, which may be an exception."""
@@ -66,11 +67,12 @@ class Session:
             self._pickles = self._handles.is_trusted = True
         load, plain_arrays = pickles.load if self._pickles else None, _takes_plain_arrays(request) if buffers else False
         _checked(decode(request, buffers, self._handles.resolve, load, plain_arrays))
-        return self._run_with_files(request) if request.get("files") and self._pickles and not stream else self._run(request, stream)
+        has_files = request.get("files") or self._watched
+        return self._run_with_files(request) if has_files and self._pickles and not stream else self._run(request, stream)
 
     def _run_with_files(self, request: Message) -> Packed | Parts:
         """The page also gets what a method has written before an exception."""
-        files = Files(request, self._factory)
+        files = Files(request, self._factory, self._watched)
         try:
             reply = self._run(request, None)
         except KeyboardInterrupt:

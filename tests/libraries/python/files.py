@@ -7,6 +7,7 @@ import contextlib
 import gc
 import io
 import sys
+import weakref
 import zipfile
 
 from support import ROOT, equal, raises
@@ -56,6 +57,12 @@ class Writer:
 
     def keep(self, file):
         self.kept.append(file)
+
+    def note(self, file):
+        self.noted = weakref.ref(file)
+
+    def has_noted(self):
+        return self.noted() is not None
 
     def shut(self, file):
         with file:
@@ -129,6 +136,19 @@ with warnings("BytesIO of open() in the pool of zipfile:ZipFile"):
     for _ in range(2):
         with zhit.Pool(zipfile.ZipFile, in_process=True).open(io.BytesIO(), "w") as archive:
             archive.writestr("a", "b")
+
+# A kept upload causes a warning only if the server changes it later.
+with zipfile.ZipFile(upload := io.BytesIO(), "w") as archive:
+    archive.writestr("a", "b")
+archives = zhit.Pool(zipfile.ZipFile, in_process=True)
+with warnings(), archives.open(upload) as archive:
+    equal(archive.read("a"), b"b")
+with warnings("has changed its copy of the BytesIO of open()"), archives.open(upload, "a") as archive:
+    archive.writestr("c", "d")
+with warnings("has changed its copy of the BytesIO of keep()"), pool.open() as writer:
+    writer.keep(upload)  # `close` writes.
+    writer.note(upload)
+    equal(writer.has_noted(), False)
 
 with raises(TypeError, "BytesIO"):
     zhit.Pool(Writer, in_process=True, pickle=False).call(Writer.read, io.BytesIO())

@@ -5,13 +5,16 @@
 import array
 import asyncio
 import collections
+import contextlib
 import dataclasses
 import gc
 import inspect
+import io
 import math
 import operator
 import os
 import sys
+import threading
 from fractions import Fraction
 from types import GeneratorType
 
@@ -176,6 +179,7 @@ VALUES = [2, Fraction(1, 2), Vector(4), None]
 
 TRIALS = [(code, name, None) for name in SAMPLES for code in WITH_ONE]
 TRIALS += [(code, name, other) for name in SAMPLES for other in [name, "subterm", *VALUES] for code in WITH_TWO]
+printed = io.StringIO()
 ADVICE = ("add a method", "the page has ended", "cannot send")
 
 
@@ -212,7 +216,8 @@ def judge(kind, shelf, end=None):
     for code, name, other, proxy, operand in prepared:
         local, source = SAMPLES[name](), code.co_filename
         expected = outcome(None, code, local, SAMPLES[other]() if isinstance(other, str) else other)
-        got = outcome(shelf, code, proxy, operand)
+        with contextlib.redirect_stderr(printed):
+            got = outcome(shelf, code, proxy, operand)
         where = f"{kind}: {source} with {name} and {other!r}: expected {expected!r}, got {got!r}"
         if isinstance(got, Exception):
             is_advised = kind != "pickle" and any(advice in str(got) for advice in ADVICE)
@@ -220,7 +225,7 @@ def judge(kind, shelf, end=None):
             assert is_advised or (isinstance(expected, Exception) and is_alike), where
         elif source in ("result = str(a)", "result = format(a)") and got == state(repr(proxy)):
             has_text = type(local).__str__ is not object.__str__ or (kind == "pickle" and type(local).__repr__ is not object.__repr__)
-            assert end or "asyncio" in kind or not has_text, where
+            assert end or "asyncio" in kind or not has_text or f"str gives the placeholder {proxy!r}" in printed.getvalue(), where
         elif other is None and source.endswith(("a == b", "a != b", "b == a", "b != a")) and kind != "pickle":
             equal(got, state("!=" in source))  # `proxy == None` needs no server.
         else:
@@ -294,6 +299,43 @@ texts = []
 with pools["pickle"].options(progress=lambda *_: texts.append(str(shelf))).open() as shelf:
     shelf.work()
     equal(texts, [repr(shelf)])  # The server is busy with the call.
+
+
+def log_from_thread(*_):
+    """If this thread waited for the call with the lock of a log handler, a callback that logs would never return."""
+    thread = threading.Thread(target=lambda: texts.append(str(shelf)))
+    thread.start()
+    thread.join()
+
+
+with pools["pickle"].options(progress=log_from_thread).open() as shelf:
+    shelf.work()
+    equal((texts[1:], str(shelf)), ([repr(shelf)], "shelf"))
+
+with pools["JSON"].open() as shelf, contextlib.redirect_stderr(printed):
+    equal(f"opened {shelf}", f"opened {shelf!r}")  # A line for the log does not fail the page.
+
+
+def check_list(first, second):
+    """An application may list its open pages, also if their class is a dataclass."""
+    opened = [first, second]
+    opened.remove(second)
+    assert opened[0] is first and first != second
+
+
+async def check_list_with_asyncio(pool):
+    async with pool.open(1) as first, pool.open(2) as second:
+        check_list(first, second)
+
+
+with contextlib.redirect_stderr(printed):
+    for uses_pickle in True, False:
+        versions = zhit.Pool(Version, in_process=True, pickle=uses_pickle)
+        with versions.open(1) as first, versions.open(2) as second:
+            check_list(first, second)
+        check_list(first, second)
+        asyncio.run(check_list_with_asyncio(versions))
+equal(printed.getvalue().count("with another page's instance"), 1)
 
 
 def interrupt_at(step):
