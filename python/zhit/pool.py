@@ -144,6 +144,7 @@ class Pool(Generic[P, T]):
         start_seconds: float = START_SECONDS
         if in_process:
             self._place, at_a_time = Here(target, setup_arguments.checked(setup_args)), 1
+            self._served.sender.is_in_script = lambda _: True
         elif address is not None:
             # `processes` and the like are ignored, so that a setting alone can switch an application to production.
             self._place = Elsewhere(os.fspath(address), pool, certificate, ca)
@@ -163,7 +164,7 @@ class Pool(Generic[P, T]):
                 planner = Planner(target, flags, serve_flags.paths(watch), isolated, setup_arguments.checked(setup_args), pool)
                 if grace is not None:
                     planner.grace_seconds = serve_flags.seconds("grace", grace)
-                self._place = Launcher(planner, start_seconds)
+                self._place, self._served.sender = Launcher(planner, start_seconds), planner.origin.sender
         self._jobs = jobs.Jobs(at_a_time, start_seconds)
         self._class = target if isinstance(target, type) else None
 
@@ -280,7 +281,8 @@ class Pool(Generic[P, T]):
             message: Message = {"method": name, "key": key} if served.uses_pickle else {"method": name}
             if served.is_classless:
                 message["accept"] = ["ndarray"]
-            return to_base64(pickles.pack_call(message, args, kwargs, Encoder(), served.uses_pickle, served.is_elsewhere))
+            packed = pickles.pack_call(message, args, kwargs, Encoder(), served.uses_pickle, served.is_elsewhere, sender=served.sender)
+            return to_base64(packed)
 
         def result(reply: bytes) -> Any:
             return served.checked(unpack(binascii.a2b_base64(reply), None, served.load, served.is_classless))["value"]

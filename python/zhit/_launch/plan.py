@@ -41,7 +41,7 @@ class Planner:
     ) -> None:
         self.origin = origins.Origin(target)
         self._flags, self._watch, self._isolated, self._name = flags, watch, isolated, name
-        self._setup_args, self._fingerprint = setup_arguments.pack(setup_args), fingerprints.of(setup_args)
+        self._setup_args, self._fingerprint = setup_arguments.pack(setup_args, self.origin.sender), fingerprints.of(setup_args)
         self._at_first = recording.settings()
         self._directory: str | None = None
         self.grace_seconds: float = GRACE_SECONDS

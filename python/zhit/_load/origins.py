@@ -7,6 +7,7 @@ from __future__ import annotations
 import functools
 import os
 import sys
+import weakref
 from collections.abc import Callable
 
 from zhit._keeper.protocol import Recipe
@@ -14,6 +15,7 @@ from zhit._load import modules, script
 from zhit._serve import databases, hosting
 from zhit._wire import classes, copies
 from zhit._wire.factories import Target
+from zhit._wire.senders import Sender
 
 
 class Origin:
@@ -27,7 +29,9 @@ class Origin:
         self._path = modules.search_path()
         self._files = modules.files_of(self._module)
         self._script = script.find(self._qualname, self._cls) if self._module == "__main__" else None
-        self._copy: copies.Copy | None = None
+        self.sender = Sender()
+        if self._script:
+            self.sender.is_in_script = functools.partial(_is_in_script, weakref.WeakKeyDictionary())
         if self._needs_copy():
             copies.prepare()
 
@@ -40,7 +44,8 @@ class Origin:
         if self.is_copied:
             if not (cls := self._cls or classes.find(self.name)):
                 raise ImportError(f"cannot find {self._qualname} in __main__: pass the class itself to the Pool")
-            copy = self._copy = copies.for_pool(cls)
+            copy = copies.for_pool(cls)
+            self.sender.keys = copy.keys
             files = {name: file for module in copy.modules for name, file in modules.files_of(module).items()}
             return {**recipe, "identity": os.urandom(16).hex(), "copy": copy.text(), "files": {**files, **self._files}}
         if self._script:
@@ -62,6 +67,12 @@ class Origin:
         except AttributeError:
             return True
         return not isinstance(found, type) if isinstance(self._cls, type) else not callable(found)
+
+
+def _is_in_script(known: weakref.WeakKeyDictionary[Target, bool], item: Target) -> bool:
+    if item not in known:
+        known[item] = script.find(item.__qualname__, item) is not None
+    return known[item]
 
 
 def django_settings() -> databases.Databases | None:

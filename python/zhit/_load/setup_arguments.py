@@ -8,6 +8,7 @@ from typing import Any
 from zhit._serve.session import to_base64
 from zhit._wire import pickles
 from zhit._wire.messages import unpack
+from zhit._wire.senders import Sender
 
 
 def checked(setup_args: object) -> tuple[Any, ...]:
@@ -16,8 +17,8 @@ def checked(setup_args: object) -> tuple[Any, ...]:
     return tuple(setup_args)
 
 
-def pack(arguments: tuple[Any, ...]) -> str:
-    return to_base64(pickles.pack_result({}, arguments, lambda _: None, may_pickle=True)).decode()
+def pack(arguments: tuple[Any, ...], sender: Sender) -> str:
+    return to_base64(pickles.pack_result({}, arguments, lambda _: None, may_pickle=True, sender=sender)).decode()
 
 
 def load(packed: str) -> tuple[Any, ...]:

@@ -20,6 +20,7 @@ from zhit._wire import failures, pickles
 from zhit._wire.markers import Load
 from zhit._wire.messages import Message, Packed, Reader, unpack
 from zhit._wire.notes import Notes
+from zhit._wire.senders import Sender
 from zhit._wire.values import Encoder, Marker
 from zhit.client import Failed, Lost, Progress
 from zhit.server import CANCELLED
@@ -37,6 +38,7 @@ class Served:
     is_classless: bool = False  # As for a C server. Then calls accept `ndarray`, and get it as `array.array`.
     is_elsewhere: bool = False  # Whether the servers are behind an address.
     wants_records: bool = False  # The argument `logging`.
+    sender: Sender = field(default_factory=Sender)
     methods: set[tuple[str, str]] = field(default_factory=set)  # Classes and names of which a server has said that they are methods.
 
     @functools.cached_property
@@ -99,6 +101,7 @@ class _Caller:
             self.served.uses_pickle,
             self.served.is_elsewhere,
             files,
+            self.served.sender,
         )
         del self.released[:count]
         return request

@@ -12,7 +12,6 @@ import io
 import os
 import pickle
 import sys
-import weakref
 from types import FunctionType, ModuleType
 from typing import Any
 
@@ -21,16 +20,13 @@ from zhit._wire.aliases import travels_in
 from zhit._wire.classes import BY_KEY, KEYS
 from zhit._wire.factories import Target
 
-_CACHE_WRAPPER = type(functools.lru_cache(len))
-
-_of_pools: weakref.WeakSet[Copy] = weakref.WeakSet()
-_of_arguments: weakref.WeakKeyDictionary[type, bytes | None] = weakref.WeakKeyDictionary()
+CACHE_WRAPPER = type(functools.lru_cache(len))
 
 
 def prepare() -> None:
     """Imports cloudpickle before the first page. A fork during an import would leave its lock to the child."""
     with contextlib.suppress(ImportError):
-        _pickler_class()
+        pickler_class()
 
 
 class Copy:
@@ -38,7 +34,7 @@ class Copy:
 
     def __init__(self, cls: Target) -> None:
         file = io.BytesIO()
-        pickler = _pickler_class()(file, cls)
+        pickler = pickler_class()(file, cls)
         pickler.dump(cls)
         keyed = {KEYS.setdefault(item, os.urandom(8).hex()): item for item in pickler.copied}
         pickler.dump(keyed)
@@ -51,18 +47,16 @@ class Copy:
 
 
 def for_pool(cls: Target) -> Copy:
-    """The caller keeps the result while its servers run."""
     problem = f"cannot start servers for {cls.__qualname__}: they cannot import this class, and"
     advice = "move the class to the top level of a module, or pass in_process=True"
     try:
-        _pickler_class()
+        pickler_class()
     except ImportError:
         raise ImportError(f"{problem} copying it needs cloudpickle; run `pip install cloudpickle`, {advice}", name="cloudpickle") from None
     try:
         copy = Copy(cls)
     except Exception as error:
         raise TypeError(f"{problem} cannot copy all that it uses ({error}); create such objects in `setup`, {advice}") from error
-    _of_pools.add(copy)
     return copy
 
 
@@ -88,30 +82,22 @@ def _load(data: bytes) -> type:
 
 
 def reduce(item: Any) -> Any:
-    """Returns how a pickle names this class or function, or `NotImplemented` if its name is enough.
-
-    The class of an argument may be missing in the copy of the served class. Then it travels with the argument."""
-    if not BY_KEY:
-        return NotImplemented
-    key, data = KEYS.get(item), None
-    pools = [copy for reference in _of_pools.data.copy() if (copy := reference())]  # type: ignore[attr-defined]
-    if isinstance(item, type) and any(key not in copy.keys for copy in pools) and (key or _lacks_module(item)):
-        if item not in _of_arguments:
-            try:
-                _of_arguments[item] = Copy(item).data
-            except Exception:  # noqa: BLE001 - the receiver may find it by its name
-                _of_arguments[item] = None
-        key, data = KEYS.get(item), _of_arguments[item]
-    return (find, (key, classes.name_of(item), data)) if key else NotImplemented
+    """Returns how a pickle names this class or function, or `NotImplemented` if it has no key. senders.py copies those of arguments."""
+    key = KEYS.get(item) if BY_KEY else None
+    return (find, (key, classes.name_of(item), None)) if key else NotImplemented
 
 
-def _lacks_module(cls: type) -> bool:
-    return cls.__module__ in ("__main__", "__mp_main__") or "<locals>" in cls.__qualname__
+def is_definition(value: object) -> bool:
+    return type(value) in (FunctionType, CACHE_WRAPPER) or issubclass(type(value), type)
+
+
+def lacks_module(item: Any) -> bool:
+    return item.__module__ in ("__main__", "__mp_main__") or "<locals>" in getattr(item, "__qualname__", "")
 
 
 @travels_in("zhit.copies")
 def find(key: str, name: str, data: bytes | None) -> Any:
-    """Pickles name this function. A server that has run the script knows its classes by their names."""
+    """Pickles name this function. A server that has run the script knows its classes by their names. Only pages of 0.4.0 send `data`."""
     if (item := BY_KEY.get(key)) is not None or (item := classes.find(name)) is not None:
         return item
     if data:
@@ -120,7 +106,7 @@ def find(key: str, name: str, data: bytes | None) -> Any:
 
 
 @functools.cache
-def _pickler_class() -> Any:
+def pickler_class() -> Any:
     import cloudpickle
 
     class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
@@ -130,14 +116,14 @@ def _pickler_class() -> Any:
             self.modules: set[str] = set()
             module = sys.modules.get(cls.__module__)
             # cloudpickle takes each module but `__main__` for importable.
-            if module and (module.__name__ == "__mp_main__" or (module.__name__ != "__main__" and _is_invented(module))):
+            if module and (module.__name__ == "__mp_main__" or (module.__name__ != "__main__" and is_invented(module))):
                 cloudpickle.register_pickle_by_value(module)
 
         def reducer_override(self, value: Any) -> Any:
             kind = type(value)
             if kind is functools.cached_property:  # It has a lock.
                 return _cached_property, (value.func, value.attrname)
-            if kind is _CACHE_WRAPPER and _lacks_module(value):  # pickle would send only its name.
+            if kind is CACHE_WRAPPER and lacks_module(value):  # pickle would send only its name.
                 return _cache_wrapper, (value.__wrapped__, value.cache_parameters())
             reduced = super().reducer_override(value)
             if kind is ModuleType:
@@ -147,13 +133,16 @@ def _pickler_class() -> Any:
                     self.modules.add(str(value.__module__))
                 elif len(reduced) == 6:
                     self.copied.append(value)
-                    return *reduced[:2], (reduced[5], reduced[2]), None, None, _fill_once
+                    return self.by_value(value, reduced[0], reduced[1], reduced[2], reduced[5])
             return reduced
+
+        def by_value(self, item: Any, make: Any, arguments: tuple[Any, ...], state: Any, fill: Any) -> Any:
+            return make, arguments, (fill, state), None, None, _fill_once
 
     return Pickler
 
 
-def _is_invented(module: ModuleType) -> bool:
+def is_invented(module: ModuleType) -> bool:
     package = sys.modules.get(module.__name__.partition(".")[0])
     return not any(getattr(each, name, None) for each in (module, package) for name in ("__file__", "__spec__"))
 

@@ -22,6 +22,7 @@ from zhit._wire import arrays, copies, exception_parts, states, values
 from zhit._wire.aliases import travels_in
 from zhit._wire.markers import CannotReceive
 from zhit._wire.messages import Message, Packed, pack
+from zhit._wire.senders import CannotCopy, Sender
 from zhit._wire.values import DEPTH, Encoder, LimitError, Refer, full_name, imported
 
 PROTOCOL = 5
@@ -47,6 +48,7 @@ def pack_call(
     may_pickle: bool,
     is_elsewhere: bool = False,
     files: list[Any] | None = None,
+    sender: Sender | None = None,
 ) -> Packed:
     """Servers that are elsewhere may belong to other people, so they get no key of a Manager.
 
@@ -54,7 +56,7 @@ def pack_call(
     if may_pickle and not (_SCALARS.issuperset(map(type, args)) and _SCALARS.issuperset(map(type, kwargs.values()))):
         message["pickled"] = {
             "$": "pickle",
-            "v": dump({"args": list(args), "kwargs": kwargs, "files": files}, encoder, sends_keys=not is_elsewhere),
+            "v": dump({"args": list(args), "kwargs": kwargs, "files": files}, encoder, not is_elsewhere, sender),
         }
     else:
         if args:
@@ -64,21 +66,25 @@ def pack_call(
     return pack(message, encoder.buffers)
 
 
-def pack_result(reply: Message, value: object, refer: Refer, may_pickle: bool) -> Packed:
+def pack_result(reply: Message, value: object, refer: Refer, may_pickle: bool, sender: Sender | None = None) -> Packed:
     encoder = Encoder(refer)
-    reply["value"] = {"$": "pickle", "v": dump(value, encoder)} if may_pickle and type(value) not in _SCALARS else encoder.encode(value)
+    reply["value"] = (
+        {"$": "pickle", "v": dump(value, encoder, sender=sender)} if may_pickle and type(value) not in _SCALARS else encoder.encode(value)
+    )
     return pack(reply, encoder.buffers)
 
 
-def dump(value: object, encoder: Encoder, sends_keys: bool = True) -> list[Any]:
+def dump(value: object, encoder: Encoder, sends_keys: bool = True, sender: Sender | None = None) -> list[Any]:
     """Returns the parts of the pickle, ready for JSON. The encoder gets their buffers."""
     stream = _Stream(encoder)
     pickler = _Pickler(stream)
-    pickler.sends_keys = sends_keys
+    pickler.sends_keys, pickler.sender = sends_keys, sender
     try:
         pickler.dump(value)
     except (LimitError, _Refused):
         raise
+    except CannotCopy as error:
+        raise TypeError(str(error)) from error.__cause__
     except Exception as error:
         is_part = type(value).__module__ != "builtins" and pickler.last not in (None, type(value))
         whole = f"the type {full_name(type(value))}, which contains it," if is_part else "its type"
@@ -153,6 +159,7 @@ class _Pickler(pickle.Pickler):
         self._reducers: dict[type, Callable[[_Pickler, Any], Any] | None] = {}
         self._is_plain = True  # Whether there was no object yet whose class may depend on the order of its arrays.
         self.sends_keys = False  # Whether the proxy of a Manager takes the key of this Manager along.
+        self.sender: Sender | None = None  # Only a page has one.
         self.last: type | None = None  # Probably the cause of an error.
 
     def reducer_override(self, value: Any) -> Any:
@@ -168,7 +175,9 @@ class _Pickler(pickle.Pickler):
 
     def _choose(self, kind: type) -> Callable[[_Pickler, Any], Any] | None:
         if kind is FunctionType or issubclass(kind, type):
-            return lambda _, definition: copies.reduce(definition)
+            return lambda pickler, definition: (pickler.sender or copies).reduce(definition)
+        if kind is copies.CACHE_WRAPPER:
+            return lambda pickler, function: pickler.sender.reduce(function) if pickler.sender else NotImplemented
         if issubclass(kind, enum.Enum):
             return _Pickler._enum
         if kind is imported("numpy", "ndarray"):

@@ -1,0 +1,255 @@
+"""Sends a function or class that is an argument of a call, if the server cannot import it: a lambda, or one of the script or a notebook.
+
+All copies from one module share their globals in the server, as they do in the page. The server keeps what it has assigned to a global,
+until the page binds this name again."""
+
+from __future__ import annotations
+
+import functools
+import importlib
+import io
+import os
+import pickle
+import sys
+import threading
+import weakref
+from collections.abc import Callable
+from types import FunctionType
+from typing import Any, NamedTuple
+
+from zhit._wire import copies
+from zhit._wire.aliases import travels_in
+from zhit._wire.classes import BY_KEY, KEYS
+
+KEPT_COPIES = 1024  # A server keeps so many copies. It loads an older one again.
+KEPT_MODULES = 256  # It keeps the globals of so many modules of its pages.
+
+_STAMPS = "__zhit_stamps__"  # Among the globals in a server: for each name, the stamp of the page's binding that has arrived last.
+_FIXED = ""  # The stamp of a global that no page replaces.
+_MISSING = object()
+
+Globals = dict[str, Any]
+
+
+class CannotCopy(TypeError):
+    """The text needs no further explanation."""
+
+
+class _Copy(NamedTuple):
+    version: str
+    data: bytes
+    bindings: list[tuple[Globals, str, str]]  # The globals that it has, each with its name and its stamp.
+
+
+class Sender:
+    """The page's side, for one pool."""
+
+    def __init__(self) -> None:
+        self.is_in_script: Callable[[Any], bool] = lambda _: False  # Whether the servers get this item by running the script.
+        self.keys: set[str] = set()  # The servers have these items from the copy of their class.
+        self._copies: weakref.WeakKeyDictionary[Any, _Copy] = weakref.WeakKeyDictionary()
+        self._stamps: dict[tuple[int, str], tuple[object, str]] = {}
+        self._lock, self._pid = threading.RLock(), os.getpid()
+
+    def reduce(self, item: Any) -> Any:
+        """Returns how a pickle carries this class or function, or `NotImplemented` if its name is enough."""
+        if self.keys and KEYS.get(item) in self.keys:
+            return copies.reduce(item)
+        if self.has_name(item):
+            return NotImplemented
+        if self._pid != os.getpid():  # A thread of the parent may have had the lock.
+            self._lock, self._pid = threading.RLock(), os.getpid()
+        with self._lock:
+            if _is_passing(item):
+                return _receive, (None, self._copy(item).data)
+            copy = self._copies.get(item)
+            if not copy or any(self.stamp(names, name) != stamp for names, name, stamp in copy.bindings):
+                copy = self._copies[item] = self._copy(item)
+        return _receive, (copy.version, copy.data)
+
+    def has_name(self, item: Any) -> bool:
+        if copies.lacks_module(item):
+            return _is_named(item) and self.is_in_script(item)
+        return type(item) is not FunctionType or _is_named(item)
+
+    def stamp(self, names: Globals, name: str) -> str:
+        """Returns a text that changes whenever the name has got another object."""
+        value, known = names.get(name, _MISSING), self._stamps.get((id(names), name))
+        if not known or known[0] is not value:
+            known = self._stamps[id(names), name] = value, os.urandom(8).hex()
+        return known[1]
+
+    def _copy(self, item: Any) -> _Copy:
+        problem = f"cannot send {item.__qualname__}: the servers cannot import it, and"
+        try:
+            pickler = _pickler_class()(file := io.BytesIO(), item, self)
+        except ImportError:
+            raise CannotCopy(f"{problem} copying it needs cloudpickle; run `pip install cloudpickle`, or move it into a module") from None
+        try:
+            pickler.dump(item)
+            pickler.dump({KEYS[each]: each for each in pickler.copied})
+        except Exception as error:
+            name = next((name for names, name, _ in reversed(pickler.bindings) if name in names and not _can_copy(names[name])), None)
+            raise CannotCopy(
+                f"{problem} cannot copy {f'the global {name}' if name else 'all that it uses'} ({error}); "
+                "create such objects in the server, or move the definition to the top level of a module"
+            ) from error
+        return _Copy(os.urandom(8).hex(), file.getvalue(), pickler.bindings)
+
+
+def _is_named(item: Any) -> bool:
+    try:
+        return functools.reduce(getattr, item.__qualname__.split("."), sys.modules[item.__module__]) is item
+    except (AttributeError, KeyError):
+        return False
+
+
+def _is_passing(item: Any) -> bool:
+    """The variables or defaults of a closure may have changed, so each message has a new copy."""
+    return type(item) is FunctionType and bool(item.__closure__ or item.__defaults__ or item.__kwdefaults__) and not _is_named(item)
+
+
+def _can_copy(value: object) -> bool:
+    import cloudpickle
+
+    try:
+        cloudpickle.dumps(None if isinstance(value, (type, FunctionType)) else value)
+    except Exception:  # noqa: BLE001 - each type has its own errors
+        return False
+    return True
+
+
+class _Module(NamedTuple):
+    """Stands for the globals of a function."""
+
+    names: Globals
+
+    def is_importable(self) -> bool:
+        name = self.names.get("__name__")
+        module = sys.modules.get(name or "")
+        return (
+            name not in ("__main__", "__mp_main__") and module is not None and vars(module) is self.names and not copies.is_invented(module)
+        )
+
+
+class _Process:
+    token = os.urandom(8).hex()
+
+    @classmethod
+    def renew(cls) -> None:
+        cls.token = os.urandom(8).hex()
+
+
+@functools.cache
+def _pickler_class() -> Any:
+    class Pickler(copies.pickler_class()):  # type: ignore[misc]
+        def __init__(self, file: io.BytesIO, item: Any, sender: Sender) -> None:
+            super().__init__(file, item)
+            self._sender = sender
+            self.bindings: list[tuple[Globals, str, str]] = []
+
+        def reducer_override(self, value: Any) -> Any:
+            if type(value) is _Module:
+                if value.is_importable():
+                    return _imported, (value.names["__name__"],)
+                about = {name: value.names.get(name) for name in ("__name__", "__package__", "__file__") if name in value.names}
+                return _shared, (f"{_Process.token}:{id(value.names)}", about)
+            if copies.is_definition(value) and copies.lacks_module(value) and self._sender.has_name(value):
+                return NotImplemented
+            return super().reducer_override(value)
+
+        def by_value(self, item: Any, make: Any, arguments: tuple[Any, ...], state: Any, fill: Any) -> Any:
+            key = KEYS.setdefault(item, os.urandom(8).hex())
+            BY_KEY[key] = item
+            bindings = {}
+            if type(item) is FunctionType:
+                module, used = _Module(item.__globals__), state[1]["__globals__"]
+                arguments, state = (arguments[0], module, *arguments[2:]), (state[0], {**state[1], "__globals__": {}})
+                for name in () if module.is_importable() else {*used, *_global_names(item.__code__)}:
+                    self.bindings.append((module.names, name, stamp := self._sender.stamp(module.names, name)))
+                    if name in used:
+                        bindings[name] = stamp, used[name]
+            return _find_or_make, (None if _is_passing(item) else key, make, arguments), (fill, state, bindings), None, None, _fill
+
+    return Pickler
+
+
+def _global_names(code: Any) -> set[str]:
+    """The page may bind one of these later. Names of attributes are among them, and do no harm."""
+    return set(code.co_names).union(*(_global_names(part) for part in code.co_consts if type(part) is type(code)))
+
+
+# The server's side
+
+_kept: dict[str, tuple[Any, list[Any]]] = {}  # By their versions: the items, with the definitions that they use.
+_modules: dict[str, Globals] = {}
+_fixed: dict[object, Globals] = {}  # By the files of modules.
+_lock = threading.RLock()
+
+
+def fix_globals() -> None:
+    """From now on, the globals that this server has are those of all its pages. Call this after code that has prepared them."""
+    for names in _modules.values():
+        names[_STAMPS] = dict.fromkeys(names, _FIXED)
+        _fixed[names.get("__file__")] = names
+
+
+def _keep(table: dict[str, Any], key: str, value: object, limit: int) -> None:
+    table.pop(key, None)
+    table[key] = value
+    if len(table) > limit:
+        del table[next(iter(table))]
+
+
+# Pickles name the following functions.
+
+
+@travels_in("zhit.senders")
+def _receive(version: str | None, data: bytes) -> Any:
+    with _lock:
+        if not (found := _kept.get(version or "")):
+            unpickler = pickle.Unpickler(io.BytesIO(data))
+            item, keyed = unpickler.load(), unpickler.load()
+            for key, each in keyed.items():
+                KEYS.setdefault(each, key)
+                BY_KEY.setdefault(key, each)
+            found = item, list(keyed.values())
+        if version:
+            _keep(_kept, version, found, KEPT_COPIES)
+        return found[0]
+
+
+@travels_in("zhit.senders")
+def _imported(module: str) -> Globals:
+    return vars(importlib.import_module(module))
+
+
+@travels_in("zhit.senders")
+def _shared(token: str, about: Globals) -> Globals:
+    if (names := _modules.get(token)) is None:
+        fixed = _fixed.get(about.get("__file__"), {_STAMPS: {}})
+        stamps = {name: stamp for name, stamp in fixed[_STAMPS].items() if stamp == _FIXED}
+        names = {**{name: fixed[name] for name in stamps if name in fixed}, **about, _STAMPS: stamps}
+    _keep(_modules, token, names, KEPT_MODULES)
+    return names
+
+
+@travels_in("zhit.senders")
+def _find_or_make(key: str | None, make: Callable[..., Any], arguments: tuple[Any, ...]) -> Any:
+    return item if key and (item := BY_KEY.get(key)) is not None else make(*arguments)
+
+
+@travels_in("zhit.senders")
+def _fill(item: Any, parts: tuple[Callable[[Any, Any], None], Any, dict[str, tuple[str, object]]]) -> None:
+    """A class that the server already has keeps its attributes."""
+    fill, state, bindings = parts
+    if item not in KEYS:
+        fill(item, state)
+    if bindings and (stamps := item.__globals__.get(_STAMPS)) is not None:
+        for name, (stamp, value) in bindings.items():
+            if stamps.get(name) not in (stamp, _FIXED):
+                stamps[name], item.__globals__[name] = stamp, value
+
+
+if hasattr(os, "register_at_fork"):  # Windows has no fork.
+    os.register_at_fork(after_in_child=_Process.renew)
