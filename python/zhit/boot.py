@@ -4,6 +4,7 @@ A keeper that has outlived an upgrade of the package also starts it by this name
 
 from __future__ import annotations
 
+import os
 import socket
 import sys
 
@@ -21,10 +22,13 @@ _BUGS = (SyntaxError, ImportError, NameError, AttributeError, TypeError)  # No l
 def main() -> None:
     keeper: Peer[ToServer, FromServer] = Peer(socket.socket(socket.AF_UNIX))
     keeper.socket.connect(sys.argv[2])
-    while (lines := keeper.receive()) == []:
+    while (lines := keeper.receive(takes_file=True)) == []:
         pass
     if not lines:
         sys.exit("cannot serve: the pool has ended")
+    while keeper.files:
+        os.dup2(stdout := keeper.files.pop(), 1)
+        os.close(stdout)
     plan, recorder = lines[0], recording.Recorder(keeper)
     sys.path[:], sys.argv[:] = plan["path"], plan["argv"]
     nesting.note_server(plan["recipe"]["name"])

@@ -15,7 +15,7 @@ An empty cell changes nothing. A pool that has served never starts again; its us
 
 TERMINATED is like UNWANTED, but open pages have no time limit while the pool has users. ABANDONED becomes UNWANTED after ABANDONED_SECONDS,
 unless the pool is WANTED before. BLOCKED is an exception or exit that a predecessor may have caused. While the pool is ENDING, TEARS_DOWN
-extends its time, and INTERRUPTED shortens it for good."""
+extends its time, INTERRUPTED shortens it for good, and ABORTED cuts at once."""
 
 from __future__ import annotations
 
@@ -50,6 +50,7 @@ class Event(Enum):
     UNWANTED = auto()  # No user is left.
     TERMINATED = auto()  # The keeper has got SIGTERM.
     INTERRUPTED = auto()  # Ctrl-C has ended the last user.
+    ABORTED = auto()  # The last user wants the servers to end at once.
     TEARS_DOWN = auto()  # A server has begun its `teardown`.
     SERVES = auto()
     ALL_SERVE = auto()
@@ -86,7 +87,7 @@ class Life:
         self._deaths = 0
         self.start_seconds: float = START_SECONDS
         self.grace_seconds: float = GRACE_SECONDS
-        self.is_interrupted = False
+        self.is_interrupted = self.is_aborted = False
 
     def next_deadline(self) -> float | None:
         return min((at for at in (self._due_at, self._unwanted_at) if at is not None), default=None)
@@ -133,6 +134,9 @@ class Life:
         return []
 
     def _while_ending(self, now: float, event: Event) -> list[Action]:
+        if event is Event.ABORTED:
+            self.is_aborted = True
+            return self._go(State.CUT, now + CUT_SECONDS, Action.CUT)
         if self.is_interrupted:
             return []
         if event is Event.INTERRUPTED:

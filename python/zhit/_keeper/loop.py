@@ -78,6 +78,7 @@ class Keeper:
         self._serves: Serves | None = None  # From the first server that works on.
         self._failure: FailedStart | None = None
         self._skipped: int | None = None  # A line of the script.
+        self._stdout: int | None = None  # The servers write here, instead of into the output.
         self._door = door
         self._accept_at(door, self._on_user)
         self._accept_at(_listen(os.path.join(folder, DOOR_OF_SERVERS)), self._on_server)
@@ -135,7 +136,7 @@ class Keeper:
                 for server in self._servers:
                     server.interrupt()
             elif self._service:
-                if action is Action.CUT:
+                if action is Action.CUT and not self._life.is_aborted:
                     self._warn_of_cut()
                 {Action.STOP: self._service.stop, Action.CUT: self._service.cut, Action.KILL: self._service.process.kill}[action]()
 
@@ -204,7 +205,7 @@ class Keeper:
     def _on_server(self, connection: socket.socket) -> None:
         assert self._basis
         server = Server(connection)
-        server.send({**self._basis.plan, "key": self._key, "follows_teardown": True})
+        server.send({**self._basis.plan, "key": self._key, "follows_teardown": True}, self._stdout)
         connection.setblocking(False)
         self._servers.append(server)
         self._watch(connection, self._read_servers)
@@ -268,6 +269,12 @@ class Keeper:
                 self._on_late_line(user, line)
             elif "plan" in line:
                 self._on_plan(user, line)
+            elif "stdout" in line and user.files:
+                file = user.files.pop(0)
+                if self._basis or self._stdout is not None:
+                    os.close(file)
+                else:
+                    self._stdout = file
             elif "close" in line:
                 self._on_leave(user, has_closed=True)
             elif "forks" in line:
@@ -285,6 +292,8 @@ class Keeper:
     def _on_late_line(self, user: User, line: FromUser) -> None:
         if "interrupted" in line and user in self._last_users:
             self._on(Event.INTERRUPTED)
+        elif "terminate" in line and user in self._last_users:
+            self._on(Event.ABORTED)
         elif "interrupt_calls" in line and user in self._last_users:
             self._perform([Action.INTERRUPT])
 

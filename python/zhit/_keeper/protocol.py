@@ -76,7 +76,7 @@ class Plan(_Grace, Settings, _Named):
 
 @final
 class Join(TypedDict):
-    """The first message. The user's stderr comes with it."""
+    """The user's stderr comes with it."""
 
     plan: Plan
     why: str | None  # Why the user cannot share another pool of this class.
@@ -115,7 +115,21 @@ class Spare(TypedDict):
     spare: Literal[True]
 
 
-FromUser = Union[Join, Close, Interrupted, InterruptCalls, Forks, Spare]
+@final
+class Terminate(TypedDict):
+    """Follows `Close` if the servers must end at once."""
+
+    terminate: Literal[True]
+
+
+@final
+class Stdout(TypedDict):
+    """May precede `Join`. The user's stdout comes with it, and the servers write there if this user starts the pool."""
+
+    stdout: Literal[True]
+
+
+FromUser = Union[Join, Stdout, Terminate, Close, Interrupted, InterruptCalls, Forks, Spare]
 
 
 # From the keeper to a user. If the keeper closes the connection instead, the user tries again.
@@ -193,7 +207,7 @@ class _Follows(TypedDict, total=False):
 
 
 class ToServer(Plan, _Follows):
-    """The only message that a server gets."""
+    """The only message that a server gets. The descriptor of `Stdout` comes with it."""
 
     key: str
 

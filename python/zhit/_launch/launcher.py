@@ -15,14 +15,14 @@ from zhit._keeper.peers import is_listening
 from zhit._keeper.protocol import Serves
 from zhit._launch import exits
 from zhit._launch.plan import Planner
-from zhit._launch.seat import Outcome, Seat, close_and_wait
+from zhit._launch.seat import Failure, Outcome, Seat, close_and_wait
 from zhit._launch.watched import AsyncWatchedLink, OpenPages, WatchedLink
 from zhit._load import nesting, origins, script
 from zhit._page import broadcasts
 from zhit._page.forks import PerProcess
 from zhit._page.links import AsyncLink, Link
 from zhit._page.places import Decode, Options, Request, busy
-from zhit.client import Busy
+from zhit.client import Busy, Lost
 from zhit.everywhere import Answers
 
 if TYPE_CHECKING:
@@ -44,6 +44,9 @@ class Launcher(PerProcess):
         self._serves: Serves | None = None  # From the seat, for pages that need not wait.
         self._finalizer: weakref.finalize[..., Launcher] | None = None
         self._pages: OpenPages = {}
+        self._closing: Seat | None = None  # The seat for whose end `close` waits.
+        self.lends_stdout = False  # Whether the servers write to the stdout of this process.
+        self.refusal: Failure | None = None  # Why the pool never starts again.
         super().__init__()
         _launchers.add(self)
 
@@ -125,7 +128,9 @@ class Launcher(PerProcess):
                 f"cannot start the pool of {self._name} within {self._start_seconds:g} s (start_wait): {cause or 'the start goes on'}"
             )
         if callable(outcome := future.result()):
-            raise outcome()
+            if isinstance(error := outcome(), concurrent.futures.BrokenExecutor):
+                self.refusal = outcome
+            raise error
         with self._lock:
             if seat is self._seat and not self._serves:
                 self._serves = outcome
@@ -137,6 +142,8 @@ class Launcher(PerProcess):
         exits.prepare(_close_all)
         self._notice_fork()
         with self._lock:
+            if self.refusal:
+                raise self.refusal()
             if not self._seat or self._seat.is_over:
                 self._leave()
                 try:
@@ -145,7 +152,7 @@ class Launcher(PerProcess):
                     if error.errno not in (errno.EMFILE, errno.ENFILE):
                         raise
                     raise Busy(f"cannot join the pool of {self._name}: {error}") from error
-                seat = Seat(family, plan, _leave_outdated)
+                seat = Seat(family, plan, _leave_outdated, self.lends_stdout)
                 self._finalizer = weakref.finalize(self, _abandon, seat, self._pid, self._planner.origin.is_copied)
                 self._finalizer.atexit = False
                 try:
@@ -184,7 +191,20 @@ class Launcher(PerProcess):
                 if is_in_page:
                     _wait_at_exit(seat)
                 else:
+                    self._closing = seat
                     close_and_wait([seat], exits.is_interrupted())
+
+    def terminate(self) -> None:
+        """Gives up the pool for good. If it has no other user, this kills its servers, and waits until they have ended."""
+        self.refusal = lambda: Lost(f"cannot run the job: the servers of {self._name} were terminated")
+        self._notice_fork()
+        if (closing := self._closing) and closing.pid == self._pid:
+            closing.tell({"terminate": True})
+        with self._lock:
+            if seat := self._forget():
+                seat.leave()
+                seat.tell({"terminate": True})
+                close_and_wait([seat], is_interrupted=False)
 
     def _leave(self) -> None:
         if seat := self._forget():

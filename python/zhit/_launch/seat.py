@@ -68,7 +68,8 @@ _warnings: set[str] = set()  # This process has printed these. A view may create
 class Seat:
     """`served` is done when one server works, and `ready` when all do, or when one of them has failed."""
 
-    def __init__(self, family: str, details: Plan, on_outdated: Callable[[str], None]) -> None:
+    def __init__(self, family: str, details: Plan, on_outdated: Callable[[str], None], lends_stdout: bool = False) -> None:
+        self._lends_stdout = lends_stdout
         self._family, self._plan, self._on_outdated = family, details, on_outdated
         self.name = details["recipe"]["name"]
         self.django = details["django"]
@@ -126,7 +127,9 @@ class Seat:
         peer.socket.settimeout(None)
         with contextlib.suppress(FileNotFoundError, ConnectionError):
             peer.socket.connect(os.path.join(folder, DOOR))
-            peer.send({"plan": self._plan, "why": why}, 2 if _has_stderr() else None)
+            if self._lends_stdout and _is_standard(1):
+                peer.send({"stdout": True}, 1)
+            peer.send({"plan": self._plan, "why": why}, 2 if _is_standard(2) else None)
             while (self._awaits_end or not self.is_over) and (lines := peer.receive()) is not None:
                 for line in lines:
                     if self._is_last(line):
@@ -283,10 +286,10 @@ def _add_note(error: BaseException, note: str) -> None:
         cause.args = (f"{cause}\n{note}",)
 
 
-def _has_stderr() -> bool:
-    """Returns false if a daemon has closed it. Then the descriptor 2 may be any other file."""
+def _is_standard(file: int) -> bool:
+    """Returns false if a daemon has closed its stdout or stderr. Then this descriptor may be any other file."""
     try:
-        return os.get_inheritable(2)
+        return os.get_inheritable(file)
     except OSError:
         return False
 
