@@ -24,6 +24,9 @@ def main(arguments: Sequence[str] | None = None) -> NoReturn:
         "words", nargs="*", metavar="WORD", help="arguments for the classmethod setup; write -- before a word that begins with -"
     )
     parser.add_argument("--pickle", action="store_true", help="let pages use pickle. Everyone who reaches this pool can then run code here")
+    parser.add_argument(
+        "--share-hits", action="store_true", help="let waiting jobs share a Hit, which is faster. --max-hits then counts them as one"
+    )
     parser.add_argument("--failure", metavar="FILE", help="write the exception to this file if the import or setup fails")
     words = list(sys.argv[1:] if arguments is None else arguments)
     end = words.index("--") if "--" in words else len(words)
@@ -38,7 +41,8 @@ def main(arguments: Sequence[str] | None = None) -> NoReturn:
             with contextlib.suppress(OSError):  # The log gets the exception anyway.
                 write_failure(options.failure, error)
 
-    serve_class(lambda: import_class(options.target), lambda: options.words + words[end + 1 :], ANY_KEY if options.pickle else None, report)
+    key = ANY_KEY if options.pickle else None
+    serve_class(lambda: import_class(options.target), lambda: options.words + words[end + 1 :], key, report, None, options.share_hits)
 
 
 if __name__ == "__main__":

@@ -8,18 +8,17 @@ import copy
 import functools
 import os
 import sys
-import time
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypedDict, TypeVar, overload
 
 from zhit._keeper.life import START_SECONDS
 from zhit._load import setup_arguments
-from zhit._page import jobs, serve_flags, spans
+from zhit._page import jobs, maps, serve_flags, spans
 from zhit._page.callers import Served, connect, connect_async
+from zhit._page.methods import job_method_name
 from zhit._page.pages import Page
 from zhit._page.places import Elsewhere, Here, Nowhere, Options, Place
-from zhit._page.proxies import method_name
 from zhit._serve.session import to_base64
 from zhit._wire import classes, pickles
 from zhit._wire.messages import Message, unpack
@@ -165,7 +164,7 @@ class Pool(Generic[P, T]):
                 if grace is not None:
                     planner.grace_seconds = serve_flags.seconds("grace", grace)
                 self._place, self._served.sender = Launcher(planner, start_seconds), planner.origin.sender
-        self._jobs = jobs.Jobs(at_a_time, start_seconds)
+        self._jobs = jobs.Jobs(at_a_time, start_seconds, may_share=max_hits is None)
         self._class = target if isinstance(target, type) else None
 
     def __repr__(self) -> str:
@@ -181,7 +180,8 @@ class Pool(Generic[P, T]):
     def call(self, method: str, /, *args: Any, **kwargs: Any) -> Any: ...
     def call(self, method: Any, /, *args: Any, **kwargs: Any) -> Any:
         """Runs one method as a page of its own, on a new instance without arguments: `models.call(Model.predict, text)`."""
-        return self._connect(method_name(method, self._class), args, kwargs)()
+        name = self._name_of(method)
+        return connect(self._served, self._place, self._options).run_job(name, args, kwargs)
 
     @overload
     async def call_async(self, method: Callable[Concatenate[T, Q], R], /, *args: Q.args, **kwargs: Q.kwargs) -> R: ...
@@ -189,7 +189,7 @@ class Pool(Generic[P, T]):
     async def call_async(self, method: str, /, *args: Any, **kwargs: Any) -> Any: ...
     async def call_async(self, method: Any, /, *args: Any, **kwargs: Any) -> Any:
         """`call` for asyncio."""
-        name = method_name(method, self._class)
+        name = self._name_of(method)
         return await (await connect_async(self._served, self._place, self._options)).run_job(name, args, kwargs)
 
     @overload
@@ -198,9 +198,7 @@ class Pool(Generic[P, T]):
     def submit(self, method: str, /, *args: Any, **kwargs: Any) -> Future[Any]: ...
     def submit(self, method: Any, /, *args: Any, **kwargs: Any) -> Future[Any]:
         """Like `call`, but returns a future. The job waits in this process for as long as it takes, unless no server works."""
-        job = functools.partial(self._connect, method_name(method, self._class), args, kwargs, time.time_ns())
-        is_observed = self._has_logging or spans.tracer() is not None  # Filters and spans need the context variables of the caller.
-        return self._jobs.submit(job, contextvars.copy_context() if is_observed else None)
+        return self._submit(jobs.Runner.call, self._name_of(method), args, kwargs)
 
     @overload
     def map(
@@ -209,30 +207,73 @@ class Pool(Generic[P, T]):
         /,
         *iterables: Iterable[Any],
         return_exceptions: Literal[False] = False,
+        chunksize: int = 1,
         buffersize: int | None = None,
     ) -> Iterator[R]: ...
     @overload
     def map(
-        self, method: Callable[..., R], /, *iterables: Iterable[Any], return_exceptions: bool, buffersize: int | None = None
+        self,
+        method: Callable[..., R],
+        /,
+        *iterables: Iterable[Any],
+        return_exceptions: bool,
+        chunksize: int = 1,
+        buffersize: int | None = None,
     ) -> Iterator[R | Exception]: ...
     @overload
     def map(
-        self, method: str, /, *iterables: Iterable[Any], return_exceptions: bool = False, buffersize: int | None = None
+        self, method: str, /, *iterables: Iterable[Any], return_exceptions: bool = False, chunksize: int = 1, buffersize: int | None = None
     ) -> Iterator[Any]: ...
     def map(
-        self, method: Any, /, *iterables: Iterable[Any], return_exceptions: bool = False, buffersize: int | None = None
+        self, method: Any, /, *iterables: Iterable[Any], return_exceptions: bool = False, chunksize: int = 1, buffersize: int | None = None
     ) -> Iterator[Any]:
-        """Submits a job for each item, and yields the results in order. It reads at most `buffersize` items ahead (8 for each slot).
+        """Calls the method for each item on a new instance, and yields the results in order.
 
-        The error of a job ends the iteration, and cancels the later jobs. With `return_exceptions`, the error is yielded instead."""
+        A job has `chunksize` items, and one deadline; a crash fails all its items. `buffersize` jobs are submitted ahead (8 for each slot).
+        The error of an item ends the iteration, and cancels the later jobs. With `return_exceptions`, the error is yielded instead.
+        If nobody reads the results, `close` runs the remaining items, unless the input has no length."""
         if not iterables:
             raise TypeError("cannot map without items: write pool.map(method, items)")
-        ahead = jobs.AHEAD_PER_SLOT * self._jobs.slots if buffersize is None else serve_flags.count("buffersize", buffersize)
-        return jobs.in_order(functools.partial(self.submit, method_name(method, self._class)), zip(*iterables), ahead, return_exceptions)
+        return self._map(
+            method,
+            zip(*iterables),
+            has_length=any(hasattr(each, "__len__") for each in iterables),  # The shortest input ends the map.
+            ahead=maps.AHEAD_PER_SLOT * self._jobs.slots if buffersize is None else serve_flags.count("buffersize", buffersize),
+            chunksize=chunksize,
+            return_exceptions=return_exceptions,
+        )
 
-    def _connect(self, method: str, args: tuple[Any, ...], kwargs: dict[str, Any], since: int | None = None) -> Callable[[], Any]:
-        caller = connect(self._served, self._place, self._options, since)
-        return functools.partial(caller.run_job, method, args, kwargs)
+    def _map(
+        self,
+        method: Any,
+        items: Iterable[tuple[Any, ...]],
+        *,
+        ahead: int | None,
+        has_length: bool = False,
+        chunksize: int = 1,
+        timeout: float | None = None,
+        return_exceptions: bool = False,
+    ) -> maps.Results:
+        name = self._name_of(method)
+        return maps.Results(
+            self._jobs,
+            name,
+            functools.partial(self._submit, maps.run_chunk, name),
+            items,
+            has_length=has_length,
+            ahead=ahead,
+            chunksize=serve_flags.count("chunksize", chunksize),
+            timeout=timeout,
+            return_exceptions=return_exceptions,
+        )
+
+    def _submit(self, work: jobs.Work, *arguments: Any) -> Future[Any]:
+        is_observed = self._has_logging or spans.tracer() is not None  # Filters and spans need the context variables of the caller.
+        route = jobs.Route(self._served, self._place, self._options)
+        return self._jobs.submit(route, contextvars.copy_context() if is_observed else None, work, *arguments)
+
+    def _name_of(self, method: object) -> str:
+        return method if isinstance(method, str) else job_method_name(method, self._class or classes.find_class(self._served.name))
 
     def options(
         self, *, label: str | None = None, wait: Duration | None = None, timeout: Duration | None = None, progress: Progress | None = None
@@ -275,7 +316,7 @@ class Pool(Generic[P, T]):
         """Runs a public classmethod in each server process of each host: `pdfs.ask_all(Pdf.clear_cache)`.
 
         It runs on a thread of its own, beside the pages. This machine must run zhit."""
-        served, name = self._served, method_name(method, self._class)
+        served, name = self._served, self._name_of(method)
 
         def request(key: str) -> bytes:
             message: Message = {"method": name, "key": key} if served.uses_pickle else {"method": name}

@@ -7,9 +7,9 @@ import functools
 import os
 import threading
 from dataclasses import dataclass, field
-from typing import Any, NoReturn
+from typing import Any, NamedTuple, NoReturn
 
-from zhit._page import proxies, spans, strays
+from zhit._page import advice, proxies, spans, strays
 from zhit._page.files import FILES, announce_late, copy_back
 from zhit._page.links import AsyncLink, Link
 from zhit._page.observers import Observed, Observer
@@ -22,10 +22,12 @@ from zhit._wire.messages import Message, Packed, Reader, unpack
 from zhit._wire.notes import Notes
 from zhit._wire.senders import Sender
 from zhit._wire.values import Encoder, Marker
-from zhit.client import Failed, Lost, Progress
+from zhit.client import Busy, Failed, Hit, Lost, Progress
 from zhit.server import CANCELLED
 
 NO_KEYWORDS: dict[str, Any] = {}  # It never changes.
+
+_MARKS = ("more", "ran")  # Keys of replies: the Hit takes another job; a chunk has begun.
 
 
 @dataclass
@@ -54,6 +56,13 @@ class Served:
         return reply
 
 
+class Chunk(NamedTuple):
+    """The outcome of several calls."""
+
+    values: list[Any]
+    errors: dict[int, BaseException]  # By the position of the call.
+
+
 class _Caller:
     """The common part of blocking and asynchronous pages."""
 
@@ -65,6 +74,7 @@ class _Caller:
         self.is_stuck = False  # Whether the last request has no reply. Then the end of the page must not wait for the server.
         self._owner = os.getpid()
         self._opened: Message = {}  # The reply to `open`.
+        self._marks: list[str] | None = None  # Those of `_MARKS` that the reply to a job had.
 
     def _opening(self, key: str) -> Message:
         if not self.served.uses_pickle:
@@ -112,6 +122,8 @@ class _Caller:
             reply = unpack(source, functools.partial(self._receive, received), self.served.load, self.served.is_classless)
         except TypeError as error:
             raise TypeError(f"{error}. The method has run") from None
+        if "last" in request:
+            self._marks = [mark for mark in _MARKS if mark in reply]
         if files:
             copy_back(files, reply, f"{request.get('method') or request.get('name') or 'open'}() in the pool of {self.served.name}")
         if "late" in reply:
@@ -133,7 +145,13 @@ class _Caller:
     def _observed(self, message: Message, link: object) -> contextlib.AbstractContextManager[Notes | None]:
         return Observed(self._observer, message, link) if self._observer else contextlib.nullcontext()
 
-    def _end(self, failure: BaseException | None) -> None:
+    def _note_failure(self, error: BaseException) -> None:
+        """A request has got no reply."""
+        self.is_stuck = not (isinstance(error, Failed) and error.code == CANCELLED)
+        if isinstance(error, Busy):
+            advice.name_arguments(error)
+
+    def end_spans(self, failure: BaseException | None) -> None:
         if self._observer and self._owner == os.getpid():
             self._observer.end(failure)
 
@@ -165,6 +183,8 @@ class Caller(_Caller):
         super().__init__(served, progress, observer)
         self.link: Link | None = link
         self._waiting: list[int] = []  # The threads that wait for a reply. They may run callbacks meanwhile.
+        self._has_sent = False
+        self.has_not_run = False  # Whether the Hit has ended, and zhit has proved that the last request did not run.
 
     def can_ask(self) -> bool:
         """No thread may wait for a call with `progress`: the callback may need a lock of this thread, such as that of a log handler."""
@@ -176,17 +196,52 @@ class Caller(_Caller):
 
     def run_job(self, method: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
         """Creates the instance, calls it and closes it, with one request."""
-        link = self.link or _ended()
-        link.expect_end()
         try:
-            return self.ask(self._job(link.pool_key, method), args, kwargs)["value"]
+            return self.ask_job(False, method, args, kwargs)
         except BaseException as error:
-            self._end(error)
+            self.end_spans(error)
             raise
         finally:
-            self.link = None
-            self._end(None)
+            self.end_job()
+
+    def ask_job(self, wants_more: bool, method: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
+        return self.ask(self._next_job(wants_more, method), args, kwargs)["value"]
+
+    def ask_chunk(self, wants_more: bool, method: str, items: list[tuple[Any, ...]]) -> Chunk | None:
+        """Returns None if the request could not be written or read. Then no item has run."""
+        try:
+            values, replies = self.ask({**self._next_job(wants_more, method), "do": "each"}, (items,))["value"]
+        except Exception:
+            if self._has_sent and (self._marks is None or "ran" in self._marks):
+                raise
+            return None
+        chunk = Chunk(values, {})
+        for number in replies:
+            try:
+                values[number] = self._reply(values[number])["value"]
+            except Exception as error:  # noqa: BLE001 - the item gets it
+                values[number], chunk.errors[number] = None, error
+        return chunk
+
+    def _next_job(self, wants_more: bool, method: str) -> Message:
+        link = self.link or _ended()
+        message = self._job(link.pool_key, method)
+        if wants_more:
+            message["more"] = True
+        else:
+            link.expect_end()
+        return message
+
+    def end_job(self) -> Link | None:
+        """Returns the link if the server takes another job on it. Otherwise closes it."""
+        link, self.link = self.link, None
+        self.end_spans(None)
+        if link and self._marks and "more" in self._marks:
+            vars(link).pop("_waited", None)  # The next job does not wait for a slot.
+            return link
+        if link:
             link.close()
+        return None
 
     def ask(
         self, message: Message, args: tuple[Any, ...] = (), kwargs: dict[str, Any] = NO_KEYWORDS, notes: Notes | None = None
@@ -197,10 +252,12 @@ class Caller(_Caller):
         files: list[Any] = []
         link, request = self.link or _ended(), self._request(message, args, kwargs, None, files)
         self._waiting.append(thread := threading.get_ident())
+        self._has_sent = True
         try:
             source = link.exchange(request, self._progress, notes)
         except BaseException as error:
-            self.is_stuck = not (isinstance(error, Failed) and error.code == CANCELLED)
+            self._note_failure(error)
+            self.has_not_run = isinstance(link, Hit) and isinstance(error, Lost) and error is link.over and error.may_have_run < link.asked
             raise
         finally:
             self._waiting.remove(thread)
@@ -224,7 +281,7 @@ class Caller(_Caller):
                     raise
             finally:
                 self.link = None
-                self._end(failure)
+                self.end_spans(failure)
                 link.close()
 
 
@@ -243,11 +300,13 @@ class AsyncCaller(_Caller):
         try:
             return (await self.ask(self._job(link.pool_key, method), args, kwargs))["value"]
         except BaseException as error:
-            self._end(error)
+            if isinstance(error, Busy):
+                advice.name_submit(error)
+            self.end_spans(error)
             raise
         finally:
             self.link = None
-            self._end(None)
+            self.end_spans(None)
             await link.close()
 
     async def ask(
@@ -261,7 +320,7 @@ class AsyncCaller(_Caller):
         try:
             source = await link.exchange(request, self._progress, notes)
         except BaseException as error:
-            self.is_stuck = not (isinstance(error, Failed) and error.code == CANCELLED)
+            self._note_failure(error)
             raise
         self.is_stuck = False
         del request  # It may have a copy of a long text.
@@ -282,13 +341,16 @@ class AsyncCaller(_Caller):
                     raise
             finally:
                 self.link = None
-                self._end(failure)
+                self.end_spans(failure)
                 await link.close()
 
 
-def connect(served: Served, place: Place, options: Options, since: int | None = None) -> Caller:
-    """Begins a page. A job has waited in the caller `since` this time, in nanoseconds."""
-    observer, options = _observe(served, options, since)
+def connect(served: Served, place: Place, options: Options) -> Caller:
+    """Begins a page."""
+    return connect_observed(served, place, *observe(served, options, None))
+
+
+def connect_observed(served: Served, place: Place, observer: Observer | None, options: Options) -> Caller:
     try:
         return Caller(served, place.connect(options), options.progress, observer)
     except BaseException as error:
@@ -298,7 +360,7 @@ def connect(served: Served, place: Place, options: Options, since: int | None = 
 
 
 async def connect_async(served: Served, place: Place, options: Options) -> AsyncCaller:
-    observer, options = _observe(served, options, None)
+    observer, options = observe(served, options, None)
     try:
         return AsyncCaller(served, await place.connect_async(options), options.progress, observer)
     except BaseException as error:
@@ -307,7 +369,8 @@ async def connect_async(served: Served, place: Place, options: Options) -> Async
         raise
 
 
-def _observe(served: Served, options: Options, since: int | None) -> tuple[Observer | None, Options]:
+def observe(served: Served, options: Options, since: int | None) -> tuple[Observer | None, Options]:
+    """A job has waited in the caller `since` this time, in nanoseconds."""
     if (tracer := spans.tracer()) is None:
         return Observer(True, None) if served.wants_records else None, options
     page = spans.Spans(tracer, served.name, options.named.get("label"), since)

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
 
 from zhit._page import operators
 from zhit._page.members import AwaitableMember, CallableAttribute, Method, Unknown
+from zhit._page.methods import method_name
 from zhit._page.remotes import Remote, set_slot
 from zhit._wire.classes import NATIVE
 from zhit._wire.messages import Message
@@ -128,20 +129,6 @@ class NativeHandle(Proxy):
         if self._release is None:
             raise ValueError(f"cannot use {self!r}: its with block has released it")
         return super()._message(message)
-
-
-def method_name(method: object, cls: type | None = None) -> str:
-    """Returns the name under which the class has this function. A decorator may have given the function another one."""
-    if isinstance(method, str):
-        return method
-    name = getattr(method, "__name__", "")
-    if cls and getattr(cls, name, None) != method:
-        name = next((key for base in cls.__mro__ for key, member in vars(base).items() if member is method), None) or name
-        if getattr(cls, name, None) is method:
-            return name
-    if not name or name == "<lambda>" or ("." not in getattr(method, "__qualname__", ".") and getattr(cls, name, None) is not method):
-        raise TypeError(f"cannot call {method!r:.100}: pass a method of the class, such as Pdf.render, or its name")
-    return name
 
 
 class RemoteGenerator(Remote):

@@ -7,6 +7,7 @@ import os
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NoReturn
 
+from zhit import server
 from zhit._serve import databases, shared_memory, traces
 from zhit._serve.ending import Ending
 from zhit._serve.session import Session, call_classmethod
@@ -18,9 +19,16 @@ Report = Callable[[BaseException], None]
 
 
 def serve_class(
-    load: Callable[[], Target], setup_args: Callable[[], Sequence[Any]], key: str | None, report: Report, ending: Ending | None = None
+    load: Callable[[], Target],
+    setup_args: Callable[[], Sequence[Any]],
+    key: str | None,
+    report: Report,
+    ending: Ending | None = None,
+    shares_hits: bool = True,
 ) -> NoReturn:
-    """`Session` gets `key`. `report` gets the exception of a failed start. Only the servers of a keeper have an `ending`."""
+    """`Session` gets `key`. `report` gets the exception of a failed start. Only the servers of a keeper have an `ending`.
+
+    With `shares_hits`, a page may send several jobs on one Hit."""
     with _reporting(report):
         cls = load()
         classes.check(cls)
@@ -40,7 +48,12 @@ def serve_class(
     def open_page() -> Session:
         traces.forget()
         databases.renew_connections()
-        return Session(cls, key, is_server=True)
+        return Session(cls, key, is_server=True, next_job=next_job if shares_hits else None)
+
+    def next_job() -> bool:
+        traces.forget()
+        databases.renew_connections()
+        return not _has_retired()
 
     def close_page(session: Session) -> None:
         try:
@@ -65,6 +78,11 @@ def serve_class(
         stream=True,
         finish_hits=ending is not None,
     )
+
+
+def _has_retired() -> bool:
+    """Returns whether the class has called `zhit.retire`."""
+    return server._memory is not None and any(os.pread(server._memory, 8, server._RETIRES_AT))
 
 
 @contextlib.contextmanager

@@ -5,13 +5,15 @@ from __future__ import annotations
 import binascii
 import contextlib
 import functools
+import gc
 import hmac
-from collections.abc import Generator, Iterator
+import time
+from collections.abc import Callable, Generator, Iterator
 from operator import length_hint
 from types import GeneratorType
 from typing import Any, Union
 
-from zhit._serve import forwarding, traces
+from zhit._serve import chunks, forwarding, traces
 from zhit._serve.files import Files, Watched
 from zhit._serve.handles import Handles, change_attribute, refuse_async
 from zhit._serve.streams import Request, Stream, as_pieces, may_have_stream
@@ -22,9 +24,10 @@ from zhit._wire.messages import Buffers, Message, Packed, Reader, decode, pack, 
 from zhit._wire.operations import OPERATIONS
 from zhit._wire.values import Encoder, LimitError, Refer
 from zhit.client import Lost
-from zhit.server import _exit_if_child, thread
+from zhit.server import _exit_if_child, _free, thread
 
 ANY_KEY = ""  # The key of a server that loads pickles for every page that asks.
+CHECK_SECONDS = 0.01  # Between its items, a chunk checks this often whether its deadline has passed or its page has disconnected.
 
 _REQUEST = {"do": str, "method": str, "name": str, "object": int, "args": list, "kwargs": dict, "key": str, "handles": list, "accept": list}
 _NOTHING = contextlib.nullcontext()
@@ -36,9 +39,11 @@ Parts = Iterator[Union[bytes, memoryview]]  # A reply whose method runs while th
 class Session:
     """The instance of one page. `key` is what a page must send to use pickle, or None if no page may."""
 
-    __slots__ = ("_cls", "_factory", "_handles", "_hooks", "_is_closed", "_is_server", "_key", "_pickles", "_watched")
+    __slots__ = ("_cls", "_factory", "_handles", "_hooks", "_is_closed", "_is_server", "_key", "_next_job", "_pickles", "_watched")
 
-    def __init__(self, target: Target, key: str | None = None, is_server: bool = False) -> None:
+    def __init__(self, target: Target, key: str | None = None, is_server: bool = False, next_job: Callable[[], bool] | None = None) -> None:
+        """`next_job` runs between two jobs of one Hit, and returns whether the server takes the second one."""
+        self._next_job = next_job
         self._factory, self._key, self._is_server = target, key, is_server
         self._cls = target if isinstance(target, type) else object  # The class of a function's result is unknown until it has run.
         self._hooks = classes.hooks_of(target)
@@ -49,15 +54,33 @@ class Session:
 
     def answer(self, source: bytes | Reader, stream: Stream | None = None) -> Packed | Parts:
         """Returns the reply, which may be an exception."""
+        wants_more = False
         try:
             request, buffers = read(source)
+            wants_more = "more" in request and bool(request.get("last"))
             if "levels" in request or "traceparent" in request:
-                return self._answer_observed(request, buffers, stream)
-            return self._answer(request, buffers, stream)
+                reply = self._answer_observed(request, buffers, stream)
+            else:
+                reply = self._answer(request, buffers, stream)
         except KeyboardInterrupt:
             raise
         except BaseException as error:  # noqa: BLE001 - the page gets it
-            return self._error_reply(error)
+            reply = self._error_reply(error)
+        if wants_more and self._is_closed and self._next_job and isinstance(reply, (bytes, list)) and self._next_job():
+            request.clear()
+            self._drop_instance()
+            return chunks.marked(reply, b"more")
+        return reply
+
+    def _drop_instance(self) -> None:
+        """Frees the closed instance as the end of a Hit would. The next call creates a new one."""
+        held, kind = [self._handles.instance], self._cls
+        self._handles.instance, self._is_closed = None, False
+        if kind is not self._factory:
+            self._cls, self._handles = object, Handles(object)
+            self._handles.is_trusted = self._pickles
+        if self._is_server and any(gc.is_tracked(part) and part is not kind for part in gc.get_referents(*held)):
+            _free(held)
 
     def _answer(self, request: Message, buffers: Buffers, stream: Stream | None) -> Packed | Parts:
         if "release" in request:
@@ -139,6 +162,8 @@ class Session:
             return self._run_last(request)
         if action == "call":
             return self._reply({}, self._call(request))
+        if action == "each":
+            return self._run_chunk(request)
         if action == "open":
             return self._open(request)
         if action == "next":
@@ -198,6 +223,54 @@ class Session:
             raise
         finally:
             self._close(failure)
+
+    def _run_chunk(self, request: Message) -> Packed:
+        """Without the mark `ran`, the page sends each item again by itself."""
+        args, call = request.get("args"), {"method": _required(request, "method")}
+        if self._handles.instance is not None or not args or type(args[0]) is not list:
+            raise ValueError("cannot run a chunk: it needs a list of items, and a page without an instance")
+        try:
+            outcomes = self._run_items(call, args[0])
+            reply = _pack_result({}, [outcomes.values, outcomes.replies], self._handles.refuse, self._pickles)
+        except Exception as error:  # noqa: BLE001 - the page gets it
+            reply = self._error_reply(error)
+        self._is_closed = True
+        return chunks.marked(reply, b"ran")
+
+    def _run_items(self, call: Message, items: list[Any]) -> chunks.Outcomes:
+        outcomes, connection = chunks.Outcomes(), thread.connection if self._is_server else None
+        check_at = time.monotonic() + CHECK_SECONDS
+        for args in items:
+            try:
+                self._run_item(call, args, outcomes)
+            except KeyboardInterrupt:
+                raise
+            except BaseException as error:  # noqa: BLE001 - the page gets it
+                outcomes.add_reply(self._error_reply(error))
+            self._drop_instance()
+            if connection and (now := time.monotonic()) > check_at:
+                check_at = now + CHECK_SECONDS
+                if connection.is_cancelled():
+                    raise Lost("cannot finish the chunk: its page has stopped waiting")
+        return outcomes
+
+    def _run_item(self, call: Message, args: Any, outcomes: chunks.Outcomes) -> None:
+        failure = reply = None
+        try:
+            value = self._method(call)(*args)
+            _exit_if_child()
+            if type(value) not in chunks.PLAIN:
+                reply = chunks.joined(_pack_result({}, value, self._handles.refuse, self._pickles))
+        except BaseException as error:
+            _exit_if_child(error)
+            failure = error
+            raise
+        finally:
+            self._close(failure)
+        if reply is None:
+            outcomes.values.append(value)
+        else:
+            outcomes.add_reply(reply)
 
     def _last_reply(self, value: object) -> Packed:
         """The result may lie in memory that `close` frees, so this copies it."""

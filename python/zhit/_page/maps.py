@@ -1,0 +1,175 @@
+"""`map`: submits the items as jobs, one by one or in chunks, and returns their results in order."""
+
+from __future__ import annotations
+
+import concurrent.futures
+import functools
+import itertools
+import threading
+import time
+import weakref
+from collections import deque
+from collections.abc import Callable, Generator, Iterable, Iterator
+from concurrent.futures import Future
+from typing import Any
+
+from zhit._page.callers import NO_KEYWORDS, Caller, Chunk
+from zhit._page.jobs import Jobs, Runner, free_frames
+from zhit._warning import warn
+
+AHEAD_PER_SLOT = 8  # `map` submits so many jobs ahead for each slot. The other slots go on with them beside a slow job.
+
+Items = list[tuple[Any, ...]]  # The arguments of each call.
+
+
+def run_chunk(runner: Runner, method: str, items: Items) -> Chunk:
+    """Each item gets its own request if the server knows no chunks, or if one of the arguments cannot travel."""
+    chunk: Chunk | None = runner.send(Caller.ask_chunk, method, items) if len(items) > 1 else None
+    if chunk is None:
+        chunk = Chunk([None] * len(items), {})
+        for number in range(len(items)):
+            try:
+                chunk.values[number] = runner.call(method, items[number], NO_KEYWORDS)
+            except Exception as error:  # noqa: BLE001 - the item gets it
+                chunk.errors[number] = error
+                if runner.has_outage():
+                    chunk.errors.update(dict.fromkeys(range(number, len(items)), error))
+                    break
+    del items  # The frames of the errors refer to this frame.
+    for failure in chunk.errors.values():
+        free_frames(failure)
+    return chunk
+
+
+class _Feed:
+    """The input of a map, and the futures of its jobs with their numbers of items."""
+
+    def __init__(self, submit: Callable[[Items], Future[Chunk]], items: Iterator[tuple[Any, ...]], chunksize: int) -> None:
+        self.futures: deque[tuple[Future[Chunk], int]] = deque()
+        self.problem: Exception | None = None  # Of the input, or of `submit`. The results before it come first.
+        self.items: Iterator[tuple[Any, ...]] | None = items
+        self._submit, self._chunksize = submit, chunksize
+        self._lock = threading.RLock()  # One thread may begin to read while another one closes the pool.
+
+    def submit_next(self) -> Future[Chunk] | None:
+        with self._lock:
+            if self.items is None:
+                return None
+            items: Items = []
+            try:
+                items.extend(itertools.islice(self.items, self._chunksize))
+            except Exception as error:  # noqa: BLE001
+                self.problem = error
+            if self.problem or len(items) < self._chunksize:
+                self.items = None
+            if not items:
+                return None
+            try:
+                self.futures.append((future := self._submit(items), len(items)))
+            except RuntimeError as error:  # An executor has shut down.
+                self.problem, self.items = error, None
+                return None
+            return future
+
+    def fill(self, ahead: int | None) -> None:
+        while (ahead is None or len(self.futures) < ahead) and self.submit_next():
+            pass
+
+    def cancel(self) -> None:
+        self.items = None
+        while self.futures:
+            self.futures.popleft()[0].cancel()
+
+
+class Results(Iterator[Any]):
+    """Submits the first jobs at once. If nobody reads or closes it, `Jobs.wait` submits the others."""
+
+    def __init__(
+        self,
+        jobs: Jobs,
+        name: str,
+        submit: Callable[[Items], Future[Chunk]],
+        items: Iterable[tuple[Any, ...]],
+        *,
+        has_length: bool,
+        ahead: int | None,
+        chunksize: int,
+        timeout: float | None,
+        return_exceptions: bool,
+    ) -> None:
+        """`ahead` counts jobs, and None submits all. `timeout` limits the wait for all results."""
+        ends_at = None if timeout is None else time.monotonic() + timeout
+        self._jobs, self._feed = jobs, _Feed(submit, iter(items), chunksize)
+        self._feed.fill(ahead)
+        if ahead is None and self._feed.problem:
+            raise self._feed.problem
+        self._results = _results(self._feed, ahead, ends_at, return_exceptions)
+        self._finish: Callable[[], None] | None = None
+        if self._feed.items is None:
+            return
+        if has_length:
+            self._finish = functools.partial(_finish, jobs, name, self._feed, weakref.ref(self))
+        else:
+            self._finish = functools.partial(
+                warn,
+                f"nobody has read the results of map({name}), and its input has no length, so only its first "
+                f"{len(self._feed.futures) * chunksize} items have run; read the results, or pass a list",
+            )
+        jobs.add_unread(self._finish)
+
+    def __next__(self) -> Any:
+        if self._finish:
+            self._begin()
+        return next(self._results)
+
+    def _begin(self) -> None:
+        finish, self._finish = self._finish, None
+        if finish:
+            self._jobs.remove_unread(finish)
+
+    def close(self) -> None:
+        """Cancels the jobs that have not begun."""
+        self._begin()
+        self._results.close()
+        self._feed.cancel()
+
+
+def _results(feed: _Feed, ahead: int | None, ends_at: float | None, return_exceptions: bool) -> Generator[Any, None, None]:
+    try:
+        while feed.futures:
+            future, count = feed.futures[0]
+            error = future.exception(None if ends_at is None else ends_at - time.monotonic())
+            values, errors = future.result() if error is None else ([None] * count, dict.fromkeys(range(count), error))
+            del future
+            if not errors or return_exceptions:  # An error that ends the map must not begin another job.
+                feed.futures.popleft()
+                feed.fill(ahead)
+            for number, failure in sorted(errors.items()):
+                if not (return_exceptions and isinstance(failure, Exception)):
+                    feed.cancel()
+                    yield from values[:number]
+                    raise failure
+                values[number] = failure
+            values.reverse()
+            while values:
+                yield values.pop()
+        if feed.problem:
+            raise feed.problem
+    finally:
+        feed.cancel()
+
+
+def _finish(jobs: Jobs, name: str, feed: _Feed, reader: weakref.ref[Results]) -> None:
+    """Submits the rest of an unread map, with no more jobs at a time than before. It keeps the results only if they can still be read."""
+    running, outages = deque(future for future, _ in feed.futures.copy()), jobs.outages
+    while running and feed.items is not None:
+        concurrent.futures.wait([running.popleft()])
+        if jobs.outages != outages:
+            warn(f"cannot run the remaining items of map({name}): no server works; read its results to get the error")
+            return
+        if reader() is None:
+            feed.futures.clear()
+        if future := feed.submit_next():
+            running.append(future)
+    if feed.problem and reader() is None:
+        warn(f"cannot run the remaining items of map({name}): {feed.problem!r:.200}")

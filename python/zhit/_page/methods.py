@@ -1,0 +1,61 @@
+"""Only the name of a method travels. This finds the name, and refuses a method for which the name would give another result."""
+
+from __future__ import annotations
+
+import inspect
+from types import MemberDescriptorType, ModuleType
+from typing import Any
+
+_CONTAINERS = (dict, list, set, frozenset, tuple, str, bytes, bytearray, int, float)
+
+
+def method_name(method: object, cls: type | None = None) -> str:
+    """Returns the name under which the class has this function. A decorator may have given the function another one."""
+    if isinstance(method, str):
+        return method
+    name = getattr(method, "__name__", "")
+    if cls and getattr(cls, name, None) != method:
+        name = next((key for base in cls.__mro__ for key, member in vars(base).items() if member is method), None) or name
+        if getattr(cls, name, None) is method:
+            return name
+    if not name or name == "<lambda>" or ("." not in getattr(method, "__qualname__", ".") and getattr(cls, name, None) is not method):
+        raise TypeError(f"cannot call {method!r:.100}: pass a method of the class, such as Pdf.render, or its name")
+    return name
+
+
+def job_method_name(method: Any, cls: type | None) -> str:
+    """For a method that runs on a new instance of `cls`. The class is None if only the servers know it."""
+    name = method_name(method, cls)
+    if isinstance(method, str) or (cls and getattr(cls, name, None) is method):
+        return name
+    owner, label = getattr(method, "__self__", None), getattr(method, "__qualname__", name)
+    is_bound = owner is not None and not isinstance(owner, (type, ModuleType))
+    if is_bound and _has_state(owner):
+        raise TypeError(
+            f"cannot call {label} of this instance: each job gets a new instance, without its attributes; pass {label} itself, and "
+            "the data as arguments"
+        )
+    kind = type(owner) if is_bound else owner if isinstance(owner, type) else None
+    if cls and not any(_is_same(base, kind) if kind else _defines(base, name, method) for base in cls.__mro__):
+        label = f"{kind.__qualname__}.{name}" if kind else label
+        raise TypeError(
+            f"cannot call {label} in the pool of {cls.__qualname__}: it belongs to another class; pass a method of {cls.__qualname__}, "
+            "or make a pool of the other class"
+        )
+    return name
+
+
+def _has_state(instance: object) -> bool:
+    slots = (name for base in type(instance).__mro__ for name, member in vars(base).items() if isinstance(member, MemberDescriptorType))
+    has_content = isinstance(instance, _CONTAINERS) and bool(instance)
+    return has_content or bool(getattr(instance, "__dict__", None)) or any(hasattr(instance, name) for name in slots if name != "__dict__")
+
+
+def _defines(cls: type, name: str, method: object) -> bool:
+    member = getattr(cls, name, None)
+    return member is not None and _is_same(inspect.unwrap(member), method) or _is_same(member, method)
+
+
+def _is_same(one: object, other: object) -> bool:
+    """A notebook or a reloader defines a class again under its old name."""
+    return one is other or all(getattr(one, key, 0) == getattr(other, key, 1) for key in ("__module__", "__qualname__"))
