@@ -87,11 +87,15 @@ def python_section(results: pool.Results) -> Iterator[str]:
 
     yield paragraph(
         f"A page creates an object, makes {CALLS} calls and closes it. `zhit.Pool`, pebble and ProcessPoolExecutor have {PROCESSES} "
-        "processes. The last two keep no object between calls, so their page is a single job. `multiprocessing.managers` and Pyro5 (with "
-        "marshal) have one process with a lock, and RPyC forks for each page. A plain lock runs the class in the web server itself."
+        "processes. The last two keep no object between calls, so their page is a single job. *Pinned pebble* does the same work as zhit: "
+        f"a page takes one of {PROCESSES} pebble pools with one process each from a queue, keeps its object there, and sends a job for each "
+        "step. `multiprocessing.managers` and Pyro5 (with marshal) have one process with a lock, and RPyC forks for each page. A plain "
+        "lock runs the class in the web server itself."
     )
-    yield table(("call", "page", "large body", "PDF pages a second"), map(speed, pool.PEERS))
-    yield paragraph(f"For the last column, {THREADS} threads play pages. Each opens a file with pypdfium2, and renders it {CALLS} times.")
+    yield table(("call", "page", "large body", "PDF requests a second"), map(speed, pool.PEERS))
+    yield paragraph(
+        f"For the last column, {THREADS} threads send requests. Each opens a file with pypdfium2, and renders it {CALLS} times."
+    )
     yield table(
         RESULTS.values(), ([NAMES.get(peer, peer), *(duration(results.fetches[kind][peer]) for kind in RESULTS)] for peer in pool.PAIR)
     )
@@ -125,8 +129,11 @@ def full_section(in_c: full.InC, in_python: full.InPython) -> Iterator[str]:
         ("zhit, CPU time", "context switches", "HAProxy, CPU time", "context switches"),
         ([str(load), *costs(one["zhit"]), *costs(one[c.HAPROXY])] for load, one in in_c.items() if not load.milliseconds),
     )
-    yield "In Python, pebble runs all calls of a page as a single job."
-    yield table((NAMES["zhit"], "pebble", "ratio"), ([str(load), *rates(one["zhit"], one["pebble"])] for load, one in in_python.items()))
+    yield "In Python, pinned pebble does the same work as zhit. pebble is the bound, because it runs all calls of a page as a single job."
+    yield table(
+        (NAMES["zhit"], pool.PINNED, "ratio", "pebble", "ratio"),
+        ([str(load), *rates(one["zhit"], one[pool.PINNED]), *rates(one["zhit"], one["pebble"])[1:]] for load, one in in_python.items()),
+    )
 
 
 def times_table(subjects: tuple[str, ...], rows: dict[str, Figures]) -> str:
@@ -169,7 +176,7 @@ def slower_in_python(results: pool.Results) -> Iterator[str]:
     for kind, fetches in results.fetches.items():
         yield from slower(RESULTS[kind], fetches["zhit"], rivals(fetches))
     pdf_times = {peer: 1 / rate for peer, rate in results.speed["pdfium"].items()}
-    yield from slower("PDF page", pdf_times.pop("zhit"), pdf_times)
+    yield from slower("PDF request", pdf_times.pop("zhit"), pdf_times)
     for fault, outcomes in results.recoveries.items():
         times = {peer: outcome for peer, outcome in outcomes.items() if not isinstance(outcome, str)}
         if "zhit" in times:
@@ -180,8 +187,9 @@ def slower_when_full(in_c: full.InC, in_python: full.InPython) -> Iterator[str]:
     """Names only the worst case of each table, because the tables have all ratios."""
     load, turns = min(in_c.items(), key=lambda row: row[1]["zhit"].rate / row[1][c.HAPROXY].rate)
     yield from slower(f"C, at worst ({load})", 1 / turns["zhit"].rate, {c.HAPROXY: 1 / turns[c.HAPROXY].rate})
-    load, rates = min(in_python.items(), key=lambda row: row[1]["zhit"] / row[1]["pebble"])
-    yield from slower(f"Python, at worst ({load})", 1 / rates["zhit"], {"pebble": 1 / rates["pebble"]})
+    for peer in (pool.PINNED, "pebble"):
+        _, load = min((rates["zhit"] / rates[peer], load) for load, rates in in_python.items())
+        yield from slower(f"Python, at worst ({load})", 1 / in_python[load]["zhit"], {peer: 1 / in_python[load][peer]})
 
 
 def slower_in_rows(rows: dict[str, Figures]) -> Iterator[str]:
@@ -223,7 +231,7 @@ class Page:
             yield f"In no case above does zhit take {NOISE} times as long as another way."
         yield paragraph(
             "Pages a second count as the time for one page. If zhit has two columns, the slower one counts. A lock counts only for PDF "
-            "pages, because its other calls copy nothing and reach no other process."
+            "requests, because its other calls copy nothing and reach no other process."
         )
         yield paragraph(
             "zhit reserves a slot for each page, and each call is a round trip to this slot. A plain socket reserves nothing, and a "

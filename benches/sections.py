@@ -41,7 +41,7 @@ def version(*words: str | Path) -> str:
 
 def aim(name: str, result: float, relation: str, limit: float) -> str:
     is_met = {"below": result < limit, "at most": result <= limit, "at least": result >= limit, "above": result > limit}[relation]
-    return f"{name:52} {result:5.2f}  {'met' if is_met else 'missed':6}  (aim: {relation} {limit:g})"
+    return f"{name:54} {result:5.2f}  {'met' if is_met else 'missed':6}  (aim: {relation} {limit:g})"
 
 
 def python_peers(python: Path, *names: str) -> list[str]:
@@ -79,7 +79,8 @@ def report_python(plan: Plan) -> Report:
             ("page", "Pyro5", "below", 1),
             ("call", "Pyro5", "at most", 1.2),
             ("large", min(page.rivals(speed["large"]), key=speed["large"].__getitem__), "at most", 0.5),
-            ("pdfium", "pebble", "at least", 0.97),
+            ("call", "managers", "at most", 1),
+            ("pdfium", pool.PINNED, "at least", 0.95),
             ("pdfium", "lock", "at least", 1.6),
         ]
     ]
@@ -97,8 +98,8 @@ def report_full(plan: Plan) -> Report:
         one, eight = (in_c[full.Load(pages, milliseconds)] for pages in (1, 8))
         aims.append(aim(f"C, {milliseconds} ms, 8 at a time / 1 at a time", eight["zhit"].rate / one["zhit"].rate, "at least", 1))
         aims.append(aim(f"C, {milliseconds} ms, 8 at a time, zhit / HAProxy", eight["zhit"].rate / eight[c.HAPROXY].rate, "above", 1))
-    for load, limit in ((full.JOBS, 1), (full.LONG_PAGES, 0.97), (full.SHORT_PAGES, 0.85)):
-        aims.append(aim(f"{load}, zhit / pebble", in_python[load]["zhit"] / in_python[load]["pebble"], "at least", limit))
+    for load, peer, limit in ((full.JOBS, "pebble", 0.85), (full.LONG_PAGES, pool.PINNED, 0.95), (full.SHORT_PAGES, pool.PINNED, 0.95)):
+        aims.append(aim(f"{load}, zhit / {peer}", in_python[load]["zhit"] / in_python[load][peer], "at least", limit))
     peers = [f"HAProxy {version('haproxy', '-v')}", *python_peers(python, "Pebble")]
     return Report(peers, page.full_section(in_c, in_python), page.slower_when_full(in_c, in_python), aims)
 

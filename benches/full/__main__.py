@@ -37,7 +37,7 @@ def main() -> None:
             )
             print(f"{load!s:34}", *cells, sep="   ")
     else:
-        for load, rates in full.measure_python(plan, pool.install(), loads, pool.PAIR[:count]).items():
+        for load, rates in full.measure_python(plan, pool.install(), loads, pool.FULL[:count]).items():
             print(f"{load!s:34}", *(f"{name} {rate:7.1f}/s" for name, rate in rates.items()), sep="   ")
 
 

@@ -95,7 +95,7 @@ def measure_c(plan: Plan, loads: Sequence[Load] = C_LOADS, subjects: Sequence[st
     return {load: {subject: Turn(*map(median, zip(*turns))) for subject, turns in row.items()} for load, row in rows.items()}
 
 
-def measure_python(plan: Plan, python: Path, loads: Sequence[Load] = PYTHON_LOADS, peers: Sequence[str] = pool.PAIR) -> InPython:
+def measure_python(plan: Plan, python: Path, loads: Sequence[Load] = PYTHON_LOADS, peers: Sequence[str] = pool.FULL) -> InPython:
     with contextlib.ExitStack() as stack:
         everyone = {peer: stack.enter_context(pool.started(peer, python, plan.program)) for peer in peers}
 

@@ -101,6 +101,26 @@ def job(data: bytes, calls: Calls) -> list[Any]:
         library.close()
 
 
+class Pinned:
+    """The jobs of a page that has this process to itself."""
+
+    library: Library | None = None
+
+    @classmethod
+    def open(cls, data: bytes) -> None:
+        cls.library = Library(data)
+
+    @classmethod
+    def call(cls, method: str, argument: Any) -> Any:
+        return getattr(cls.library, method)(argument)
+
+    @classmethod
+    def close(cls) -> None:
+        library, cls.library = cls.library, None
+        if library:
+            library.close()
+
+
 @functools.cache
 def result(kind: str) -> Any:
     """Each process builds a large result only once, so that only its transfer counts."""

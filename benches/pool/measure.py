@@ -25,9 +25,11 @@ from rounds import FAULTS, PATIENCE_SECONDS, TIMEOUT_SECONDS, Figures, Plan
 
 HERE = Path(__file__).resolve().parent
 REQUIREMENTS = HERE / "requirements.txt"
-PEERS = ("zhit", "pebble", "ProcessPoolExecutor", "managers", "Pyro5", "RPyC", "lock")
+PINNED = "pinned pebble"
+PEERS = ("zhit", PINNED, "pebble", "ProcessPoolExecutor", "managers", "Pyro5", "RPyC", "lock")
 TURN_SECONDS = {"call": 0.15, "page": 0.2, "large": 0.2, "pdfium": 0.8}
-PAIR = ("zhit", "pebble")  # Only these get large results and full pools.
+PAIR = ("zhit", "pebble")  # Only these get large results.
+FULL = ("zhit", PINNED, "pebble")  # Only these get full pools.
 RESULTS = ("rows", "frame", "dict")
 RESULT_SECONDS = 0.3
 FAULT_SECONDS = 8  # A peer that does not work again after so long counts as broken.
@@ -36,7 +38,7 @@ POLL_SECONDS = 0.1
 
 @dataclass(frozen=True)
 class Results:
-    speed: dict[str, Figures]  # For each of `TURN_SECONDS`; "pdfium" has pages a second.
+    speed: dict[str, Figures]  # For each of `TURN_SECONDS`; "pdfium" has requests a second.
     fetches: dict[str, Figures]  # For each of `RESULTS`.
     memory: dict[str, dict[str, int]]  # For each peer, for each kind of process.
     recoveries: dict[str, dict[str, float | str]]  # For each fault: the time until pages work again, or what happens instead.

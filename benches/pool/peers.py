@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import multiprocessing
+import queue
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import AbstractContextManager
+from functools import partial
 from multiprocessing.managers import BaseManager
 from multiprocessing.synchronize import Event
 from types import SimpleNamespace
@@ -22,7 +24,7 @@ from rpyc.utils.factory import unix_connect
 from rpyc.utils.server import ForkingServer
 
 from . import PROCESSES
-from .library import Calls, Library, Locked, echo, job
+from .library import Calls, Library, Locked, Pinned, echo, job
 
 SOCKET = "peer.sock"
 
@@ -81,6 +83,49 @@ class Pebble(JobPool):
 
     def run(self, function: Callable[..., Any], *arguments: Any) -> Any:
         return self.pool.schedule(function, arguments, timeout=self.timeout).result()
+
+
+class PinnedPebble(Peer):
+    """It does the work of zhit: a page waits for a process, keeps its object there, and sends a job for each call."""
+
+    def start(self) -> None:
+        self.idle: queue.SimpleQueue[pebble.ProcessPool] = queue.SimpleQueue()
+        for _ in range(PROCESSES):
+            pool = pebble.ProcessPool(1)
+            pool.schedule(Pinned.close).result()  # Starts its process.
+            self.idle.put(pool)
+
+    def run(self, pool: pebble.ProcessPool, function: Callable[..., Any], *arguments: Any) -> Any:
+        return pool.schedule(function, arguments, timeout=self.timeout).result()
+
+    @contextlib.contextmanager
+    def reserved(self) -> Iterator[pebble.ProcessPool]:
+        pool = self.idle.get()
+        try:
+            yield pool
+        finally:
+            self.idle.put(pool)
+
+    @contextlib.contextmanager
+    def open(self, data: bytes) -> Iterator[Any]:
+        with self.reserved() as pool:
+            self.run(pool, Pinned.open, data)
+            yield Methods(partial(self.run, pool, Pinned.call))
+            self.run(pool, Pinned.close)
+
+    def job(self, method: str, argument: Any) -> Any:
+        with self.reserved() as pool:
+            return self.run(pool, job, b"", [(method, argument)])[0]
+
+
+class Methods:
+    """Passes the name and the argument of each call to a function."""
+
+    def __init__(self, call: Callable[[str, Any], Any]) -> None:
+        self.call = call
+
+    def __getattr__(self, method: str) -> Callable[[Any], Any]:
+        return partial(self.call, method)
 
 
 class Executor(JobPool):
@@ -159,6 +204,7 @@ class Lock(Peer):
 
 PEERS: dict[str, Callable[[float | None], Peer]] = {
     "zhit": Zhit,
+    "pinned pebble": PinnedPebble,
     "pebble": Pebble,
     "ProcessPoolExecutor": Executor,
     "managers": Managers,
