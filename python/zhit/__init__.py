@@ -5,6 +5,8 @@
     with pdfs.open(data) as doc:
         png = doc.render(page=3)
 
+`zhit.Executor` runs plain functions, in place of a `ProcessPoolExecutor`.
+
 Below that, `zhit.Hit` and `zhit.AsyncHit` exchange bytes with one thread of any server, and `zhit.serve` is such a server.
 `python -m zhit` runs the program `zhit`."""
 
@@ -20,6 +22,7 @@ __all__ = [
     "AsyncProxy",
     "Busy",
     "Error",
+    "Executor",
     "Failed",
     "Hit",
     "Lost",
@@ -39,10 +42,11 @@ if TYPE_CHECKING:
     from zhit._page.proxies import AsyncProxy
     from zhit.errors import Raised
     from zhit.everywhere import Answers
+    from zhit.executor import Executor
     from zhit.pool import Pool
 else:
     # Users of `Hit` need not wait for these imports.
-    _LATER = {"Answers": "everywhere", "AsyncProxy": "_page.proxies", "Pool": "pool", "Raised": "errors"}
+    _LATER = {"Answers": "everywhere", "AsyncProxy": "_page.proxies", "Executor": "executor", "Pool": "pool", "Raised": "errors"}
 
     def __getattr__(name):
         if name not in _LATER:

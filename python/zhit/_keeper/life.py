@@ -70,6 +70,7 @@ class Action(Enum):
     INTERRUPT = auto()  # Send SIGINT to the servers.
     CUT = auto()  # Make it end at once.
     KILL = auto()
+    KILL_SERVERS = auto()
 
 
 _RUNNING = (State.STARTING, State.SERVING, State.READY)
@@ -136,7 +137,7 @@ class Life:
     def _while_ending(self, now: float, event: Event) -> list[Action]:
         if event is Event.ABORTED:
             self.is_aborted = True
-            return self._go(State.CUT, now + CUT_SECONDS, Action.CUT)
+            return self._go(State.CUT, now + CUT_SECONDS, Action.CUT, Action.KILL_SERVERS)
         if self.is_interrupted:
             return []
         if event is Event.INTERRUPTED:

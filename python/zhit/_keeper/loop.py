@@ -55,11 +55,11 @@ class Server(Peer[FromServer, ToServer]):
         self.pid = pid_of(connection)
         self.teardowns = 0  # On so many threads it runs now.
 
-    def interrupt(self) -> None:
+    def send_signal(self, number: int) -> None:
         """As a terminal does, this also reaches its child programs."""
         if self.pid:
             with contextlib.suppress(OSError):
-                (os.killpg if os.getpgid(self.pid) == self.pid else os.kill)(self.pid, signal.SIGINT)
+                (os.killpg if os.getpgid(self.pid) == self.pid else os.kill)(self.pid, number)
 
 
 class Keeper:
@@ -131,10 +131,10 @@ class Keeper:
                 self._read_servers()
                 for user in list(self._users):
                     self._answer(user, self._failure if action is Action.TELL else None)
-            elif action is Action.INTERRUPT:
+            elif action in (Action.INTERRUPT, Action.KILL_SERVERS):
                 self._read_servers()
                 for server in self._servers:
-                    server.interrupt()
+                    server.send_signal(signal.SIGINT if action is Action.INTERRUPT else signal.SIGKILL)
             elif self._service:
                 if action is Action.CUT and not self._life.is_aborted:
                     self._warn_of_cut()

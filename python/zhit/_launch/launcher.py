@@ -192,7 +192,10 @@ class Launcher(PerProcess):
                     _wait_at_exit(seat)
                 else:
                     self._closing = seat
-                    close_and_wait([seat], exits.is_interrupted())
+                    try:
+                        close_and_wait([seat], exits.is_interrupted())
+                    finally:
+                        self._closing = None
 
     def terminate(self) -> None:
         """Gives up the pool for good. If it has no other user, this kills its servers, and waits until they have ended."""

@@ -1,0 +1,28 @@
+"""The class that the servers of an `Executor` serve."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from zhit._wire import failures, senders
+
+
+class Executor:
+    """Messages about the pool show the name of this class."""
+
+    @classmethod
+    def setup(cls, _owner: str | None, initializer: Callable[..., object] | None, initargs: tuple[Any, ...]) -> None:
+        """Only executors with equal arguments share servers, so `_owner` keeps the others apart."""
+        if initializer is None:
+            return
+        try:
+            initializer(*initargs)
+        except Exception as error:
+            from concurrent.futures.process import BrokenProcessPool
+
+            raise BrokenProcessPool(f"cannot start the executor: its initializer has raised {failures.summary(error)}") from error
+        senders.fix_globals()
+
+    def run(self, function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any] | None = None) -> Any:
+        return function(*args, **kwargs) if kwargs else function(*args)
