@@ -15,7 +15,7 @@ An empty cell changes nothing. A pool that has served never starts again; its us
 
 TERMINATED is like UNWANTED, but open pages have no time limit while the pool has users. ABANDONED becomes UNWANTED after ABANDONED_SECONDS,
 unless the pool is WANTED before. BLOCKED is an exception or exit that a predecessor may have caused. While the pool is ENDING, TEARS_DOWN
-extends its time, INTERRUPTED shortens it for good, and ABORTED cuts at once."""
+extends its time, INTERRUPTED shortens it for good, and ABORTED kills at once."""
 
 from __future__ import annotations
 
@@ -88,7 +88,7 @@ class Life:
         self._deaths = 0
         self.start_seconds: float = START_SECONDS
         self.grace_seconds: float = GRACE_SECONDS
-        self.is_interrupted = self.is_aborted = False
+        self.is_interrupted = False
 
     def next_deadline(self) -> float | None:
         return min((at for at in (self._due_at, self._unwanted_at) if at is not None), default=None)
@@ -136,8 +136,7 @@ class Life:
 
     def _while_ending(self, now: float, event: Event) -> list[Action]:
         if event is Event.ABORTED:
-            self.is_aborted = True
-            return self._go(State.CUT, now + CUT_SECONDS, Action.CUT, Action.KILL_SERVERS)
+            return self._go(State.CUT, now + CUT_SECONDS, Action.KILL, Action.KILL_SERVERS)  # In this order, zhit reports no crash.
         if self.is_interrupted:
             return []
         if event is Event.INTERRUPTED:

@@ -136,7 +136,7 @@ class Keeper:
                 for server in self._servers:
                     server.send_signal(signal.SIGINT if action is Action.INTERRUPT else signal.SIGKILL)
             elif self._service:
-                if action is Action.CUT and not self._life.is_aborted:
+                if action is Action.CUT:
                     self._warn_of_cut()
                 {Action.STOP: self._service.stop, Action.CUT: self._service.cut, Action.KILL: self._service.process.kill}[action]()
 

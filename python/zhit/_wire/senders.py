@@ -8,13 +8,14 @@ from __future__ import annotations
 import functools
 import importlib
 import io
+import marshal
 import os
 import pickle
 import sys
 import threading
 import weakref
 from collections.abc import Callable
-from types import FunctionType
+from types import CodeType, FunctionType
 from typing import Any, NamedTuple
 
 from zhit._wire import copies
@@ -149,6 +150,8 @@ def _pickler_class() -> Any:
             self.bindings: list[tuple[Globals, str, str]] = []
 
         def reducer_override(self, value: Any) -> Any:
+            if type(value) is CodeType:  # cloudpickle may drop the name of the file, and tracebacks need it.
+                return marshal.loads, (marshal.dumps(value),)
             if type(value) is _Module:
                 if value.is_importable():
                     return _imported, (value.names["__name__"],)
@@ -164,7 +167,7 @@ def _pickler_class() -> Any:
             bindings = {}
             if type(item) is FunctionType:
                 module, used = _Module(item.__globals__), state[1]["__globals__"]
-                arguments, state = (arguments[0], module, *arguments[2:]), (state[0], {**state[1], "__globals__": {}})
+                arguments, state = (item.__code__, module, *arguments[2:]), (state[0], {**state[1], "__globals__": {}})
                 for name in () if module.is_importable() else {*used, *_global_names(item.__code__)}:
                     self.bindings.append((module.names, name, stamp := self._sender.stamp(module.names, name)))
                     if name in used:
@@ -174,9 +177,9 @@ def _pickler_class() -> Any:
     return Pickler
 
 
-def _global_names(code: Any) -> set[str]:
+def _global_names(code: CodeType) -> set[str]:
     """The page may bind one of these later. Names of attributes are among them, and do no harm."""
-    return set(code.co_names).union(*(_global_names(part) for part in code.co_consts if type(part) is type(code)))
+    return set(code.co_names).union(*(_global_names(part) for part in code.co_consts if type(part) is CodeType))
 
 
 # The server's side

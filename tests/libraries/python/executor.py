@@ -79,8 +79,9 @@ def check(run):
     equal([run(see, 1), run(see, 2)], [[1], [1, 2]])
     equal([run(engine.counter()), run(engine.counter())], [1, 2])
     closures(run)
-    with raises(Odd, "7"):
+    with raises(Odd, "7") as caught:
         run(fail)
+    assert "raise Odd(7)" in str(caught[0].__cause__)
     with raises(TypeError, "cannot copy the global LOCK"):
         run(locked)
     with raises(NameError):
