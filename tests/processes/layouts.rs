@@ -131,8 +131,11 @@ fn flags_override_the_layout_and_the_layout_overrides_defaults() {
         .run()
         .code(0)
         .wrote("b\n");
-    let ping = zhit_in_cluster(&host, "desk", &["ping"]).run().code(0).text();
-    assert!(ping.contains("1 worker, 3 slots"), "{ping}");
+    // The first slot can answer before the others have registered.
+    eventually("all three slots", || {
+        let ping = zhit_in_cluster(&host, "desk", &["ping"]).run().code(0).text();
+        ping.contains("1 worker, 3 slots").then_some(())
+    });
     worker.signal(Signal::TERM);
     worker.wait().code(0);
     host.stop();

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::{Read as _, Write as _};
-use std::os::unix::net::UnixStream;
+use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
 use std::time::Duration;
 
@@ -65,6 +65,36 @@ fn types_of(page: &str) -> BTreeSet<char> {
         name.parse().ok().filter(char::is_ascii_uppercase)
     };
     page.lines().filter_map(of_row).collect()
+}
+
+/// A page with a label and a trace waits for the first worker. Checks the frames that it and its server get, and returns their types.
+fn play_label_and_wait() -> [char; 2] {
+    let mut host = Host::new();
+    let path = host.room().join("server");
+    let server = UnixListener::bind(&path).expect("a socket");
+    host.start_broker(&[]);
+    let listener = listen(&host, "pages", &["--wait", "40s"]);
+    let mut page = connect(&host.room().join("pages"));
+    let request = format!("H\0\0\0\x2flabel=/a\ntrace={}E\0\0\0\x011", "7".repeat(32));
+    page.write_all(request.as_bytes()).expect("a listener");
+    host.wait_for("a page that waits", |pong| pong.queued == 1);
+    host.start_worker(&["--slots", "1", "--connect", path.to_str().expect("a path")]);
+    let (head, waited) = (read(&mut page, 5), read(&mut page, 8));
+    assert_eq!(head, b"W\0\0\0\x08");
+    assert!(waited.starts_with(&[0; 5]) && waited != [0; 8], "{waited:?}");
+    // The worker closes a connection without a byte if it only checks the server.
+    let has_request = |mut line: UnixStream| {
+        let mut bytes = [0; 13];
+        line.read_exact(&mut bytes).ok().map(|()| (line, bytes))
+    };
+    let (mut line, bytes) = server.incoming().flatten().find_map(has_request).expect("a worker");
+    assert_eq!(&bytes, b"N\0\0\0\x02/aE\0\0\0\x011");
+    line.write_all(b"E\0\0\0\0").expect("a worker");
+    assert_eq!(read(&mut page, 5), b"E\0\0\0\0");
+    drop((page, line));
+    listener.end_by(rustix::process::Signal::TERM).code(0);
+    host.stop();
+    ['N', 'W']
 }
 
 #[test]
@@ -134,6 +164,7 @@ fn frames_have_the_bytes_that_the_documentation_shows() {
     types.insert('B');
     client.write_all(b"C\0\0\0\x03abc").expect("a listener");
 
+    types.extend(play_label_and_wait());
     assert_eq!(types, types_of(&page), "every type of the table");
     any_pool.end_by(rustix::process::Signal::TERM).code(0);
     site.stop();
