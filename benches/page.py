@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Iterator
 from c_server import measure as c
 from forwarded import measure as forwarded
 from full import measure as full
+from jobs import measure as jobs
 from pool import CALLS, FRAME_ROWS, PROCESSES, ROWS, THREADS
 from pool import measure as pool
 from rounds import FAULTS, LARGE_BYTES, SMALL_BYTES, TIMEOUT_SECONDS, Figures
@@ -136,6 +137,17 @@ def full_section(in_c: full.InC, in_python: full.InPython) -> Iterator[str]:
     )
 
 
+def jobs_section(rows: dict[jobs.Batch, Figures]) -> Iterator[str]:
+    yield paragraph(
+        f"The figures are items a second on {PROCESSES} processes. One thread submits a batch, and reads all results. An item uses the "
+        "stated CPU time. zhit creates an instance for each item, and the others call a function."
+    )
+    yield table(
+        tuple(NAMES.get(peer, peer) for peer in jobs.PEERS),
+        ([str(batch), *(f"{rates[peer]:,.0f}" for peer in jobs.PEERS)] for batch, rates in rows.items()),
+    )
+
+
 def times_table(subjects: tuple[str, ...], rows: dict[str, Figures]) -> str:
     return table(subjects, ([name, *(duration(times[one]) if one in times else "–" for one in subjects)] for name, times in rows.items()))
 
@@ -190,6 +202,11 @@ def slower_when_full(in_c: full.InC, in_python: full.InPython) -> Iterator[str]:
     for peer in (pool.PINNED, "pebble"):
         _, load = min((rates["zhit"] / rates[peer], load) for load, rates in in_python.items())
         yield from slower(f"Python, at worst ({load})", 1 / in_python[load]["zhit"], {peer: 1 / in_python[load][peer]})
+
+
+def slower_in_jobs(rows: dict[jobs.Batch, Figures]) -> Iterator[str]:
+    for batch, rates in rows.items():
+        yield from slower(str(batch), 1 / rates["zhit"], {peer: 1 / rates[peer] for peer in jobs.PEERS[1:]})
 
 
 def slower_in_rows(rows: dict[str, Figures]) -> Iterator[str]:

@@ -2,8 +2,8 @@
 """Measures zhit beside its peers, writes docs/benchmarks.md, and prints how the figures compare with the aims.
 
 Build PROGRAM from this checkout, because the page names the checkout's commit. All sections take about eight minutes, and need two cores
-without other work. The sections python and full install pool/requirements.txt into ~/.cache/zhit/benches-python. All but python need
-some of these packages of Debian: gcc haproxy libssl-dev libzmq3-dev nats-server openssl pkg-config redis-server.
+without other work. The sections python, full and jobs install pool/requirements.txt into ~/.cache/zhit/benches-python. All but python and
+jobs need some of these packages of Debian: gcc haproxy libssl-dev libzmq3-dev nats-server openssl pkg-config redis-server.
 """
 
 from __future__ import annotations

@@ -12,6 +12,7 @@ import page
 from c_server import measure as c
 from forwarded import measure as forwarded
 from full import measure as full
+from jobs import measure as jobs
 from pool import measure as pool
 from rounds import LARGE_BYTES, TIMEOUT_SECONDS, Plan
 from roundtrip import measure as roundtrip
@@ -104,6 +105,18 @@ def report_full(plan: Plan) -> Report:
     return Report(peers, page.full_section(in_c, in_python), page.slower_when_full(in_c, in_python), aims)
 
 
+def report_jobs(plan: Plan) -> Report:
+    python = pool.install()
+    rows = jobs.measure(plan, python)
+    aims = [
+        aim(f"{batch}, zhit / {peer}", rates["zhit"] / rates[peer], "at least", 0.97)
+        for batch, rates in rows.items()
+        for peer in jobs.PEERS[1:]
+        if batch.has_aim()
+    ]
+    return Report(python_peers(python, "Pebble"), page.jobs_section(rows), page.slower_in_jobs(rows), aims)
+
+
 def report_roundtrip(plan: Plan) -> Report:
     rows = roundtrip.measure(plan)
     aims = [aim(f"{row}, zhit / libzmq", times["zhit"] / times["libzmq"], "at most", 1.15) for row, times in rows.items()]
@@ -123,6 +136,7 @@ SECTIONS = {
     "c": Section("A server in C", "C", ("cc", "haproxy", "taskset"), (), report_c),
     "python": Section("A class in Python", "Python", (), (), report_python),
     "full": Section("Full pools", "Full pool", ("cc", "haproxy"), (), report_full),
+    "jobs": Section("Jobs", "Jobs", (), (), report_jobs),
     "roundtrip": Section("Round trips", "Round trip", ("cc", "nats-server", "pkg-config"), ("libzmq",), report_roundtrip),
     "forwarded": Section(
         "Forwarded bytes",

@@ -29,11 +29,7 @@ class Library:
         return value
 
     def work(self, milliseconds: int) -> int:
-        """Uses so much CPU time."""
-        end = time.thread_time() + milliseconds / 1e3
-        while time.thread_time() < end:
-            pass
-        return milliseconds
+        return work(milliseconds)
 
     def result(self, kind: str) -> Any:
         return result(kind)
@@ -85,6 +81,22 @@ class Locked:
     def close(self) -> None:
         with self.lock:
             self.library.close()
+
+
+class Jobs:
+    """The class for `map` and `submit`. The other pools get the function `work`."""
+
+    def work(self, milliseconds: int) -> int:
+        return work(milliseconds)
+
+
+def work(milliseconds: int) -> int:
+    """Uses so much CPU time."""
+    if milliseconds:
+        end = time.thread_time() + milliseconds / 1e3
+        while time.thread_time() < end:
+            pass
+    return milliseconds
 
 
 def echo(value: Any) -> Any:

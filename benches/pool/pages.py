@@ -96,6 +96,18 @@ def full(peer: Peer, seconds: float, threads: int, milliseconds: int, calls: int
     return rate_of(lambda: peer.page(b"", [("work", milliseconds)] * calls), [milliseconds] * calls, seconds, threads)
 
 
+def batch(peer: Peer, function: str, milliseconds: int, chunksize: int, jobs: int) -> float:
+    """Returns the jobs a second, from the first submission to the last result."""
+    items, start = [milliseconds] * jobs, time.perf_counter()
+    if function == "map":
+        results = list(peer.map(items, chunksize))
+    else:
+        results = [future.result() for future in list(map(peer.submit, items))]
+    seconds = time.perf_counter() - start
+    check(results, items)
+    return jobs / seconds
+
+
 def fetch(peer: Peer, seconds: float, kind: str) -> float:
     """Returns the time of a page that gets a large result. With 0 `seconds`, it lets all processes build the result."""
     size = len(result(kind))  # This also imports the package of the result, as zhit requires.
@@ -155,6 +167,7 @@ def main() -> None:
         "memory": memory,
         "pdfium": pdfium,
         "full": full,
+        "batch": batch,
         "fetch": fetch,
         "fault": fault,
     }

@@ -7,9 +7,9 @@ import multiprocessing
 import queue
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
-from concurrent.futures import ProcessPoolExecutor
+from concurrent.futures import Future, ProcessPoolExecutor
 from contextlib import AbstractContextManager
-from functools import partial
+from functools import cached_property, partial
 from multiprocessing.managers import BaseManager
 from multiprocessing.synchronize import Event
 from types import SimpleNamespace
@@ -24,7 +24,7 @@ from rpyc.utils.factory import unix_connect
 from rpyc.utils.server import ForkingServer
 
 from . import PROCESSES
-from .library import Calls, Library, Locked, Pinned, echo, job
+from .library import Calls, Jobs, Library, Locked, Pinned, echo, job, work
 
 SOCKET = "peer.sock"
 
@@ -50,6 +50,13 @@ class Peer(ABC):
         """Runs one call on a new object."""
         return self.page(b"", [(method, argument)])[0]
 
+    def submit(self, milliseconds: int) -> Future[int]:
+        """Submits `work`, if the peer has jobs."""
+        raise NotImplementedError
+
+    def map(self, items: list[int], chunksize: int) -> Iterator[int]:
+        raise NotImplementedError
+
 
 class Zhit(Peer):
     def start(self) -> None:
@@ -61,6 +68,18 @@ class Zhit(Peer):
 
     def job(self, method: str, argument: Any) -> Any:
         return self.pool.call(getattr(Library, method), argument)
+
+    @cached_property
+    def jobs(self) -> zhit.Pool[[], Jobs]:
+        pool = zhit.Pool(Jobs, processes=PROCESSES)
+        pool.start()
+        return pool
+
+    def submit(self, milliseconds: int) -> Future[int]:
+        return self.jobs.submit(Jobs.work, milliseconds)
+
+    def map(self, items: list[int], chunksize: int) -> Iterator[int]:
+        return self.jobs.map(Jobs.work, items, chunksize=chunksize)
 
 
 class JobPool(Peer):
@@ -83,6 +102,14 @@ class Pebble(JobPool):
 
     def run(self, function: Callable[..., Any], *arguments: Any) -> Any:
         return self.pool.schedule(function, arguments, timeout=self.timeout).result()
+
+    def submit(self, milliseconds: int) -> Future[int]:
+        future: Future[int] = self.pool.schedule(work, (milliseconds,))
+        return future
+
+    def map(self, items: list[int], chunksize: int) -> Iterator[int]:
+        results: Iterator[int] = self.pool.map(work, items, chunksize=chunksize).result()
+        return results
 
 
 class PinnedPebble(Peer):
@@ -134,6 +161,12 @@ class Executor(JobPool):
 
     def run(self, function: Callable[..., Any], *arguments: Any) -> Any:
         return self.pool.submit(function, *arguments).result(self.timeout)
+
+    def submit(self, milliseconds: int) -> Future[int]:
+        return self.pool.submit(work, milliseconds)
+
+    def map(self, items: list[int], chunksize: int) -> Iterator[int]:
+        return self.pool.map(work, items, chunksize=chunksize)
 
 
 @contextlib.contextmanager

@@ -1,0 +1,45 @@
+"""Measures the jobs a second of each peer, in its own process of pool/pages.py."""
+
+from __future__ import annotations
+
+import contextlib
+from functools import partial
+from pathlib import Path
+from typing import NamedTuple
+
+from pool import measure as pool
+from rounds import Figures, Plan
+
+PEERS = ("zhit", "pebble", "ProcessPoolExecutor")
+CHUNKSIZE = 64
+
+
+class Batch(NamedTuple):
+    function: str  # "map" or "submit"
+    milliseconds: int
+    chunksize: int
+    jobs: int  # Of one turn.
+
+    def __str__(self) -> str:
+        return f"`{self.function}`, {self.milliseconds} ms" + (f", `chunksize={self.chunksize}`" if self.chunksize > 1 else "")
+
+    def has_aim(self) -> bool:
+        return self.milliseconds > 0 or self.chunksize > 1
+
+
+BATCHES = (
+    *(Batch(function, milliseconds, 1, jobs) for function in ("map", "submit") for milliseconds, jobs in ((0, 1500), (2, 300), (15, 48))),
+    Batch("map", 0, CHUNKSIZE, 500 * CHUNKSIZE),
+)
+
+
+def measure(plan: Plan, python: Path) -> dict[Batch, Figures]:
+    with contextlib.ExitStack() as stack:
+        everyone = {peer: stack.enter_context(pool.started(peer, python, plan.program)) for peer in PEERS}
+
+        def turn(batch: Batch, scale: float, peer: str) -> float:
+            return float(everyone[peer].ask("batch", *batch._replace(jobs=round(batch.jobs * scale))))
+
+        for peer in PEERS:
+            turn(BATCHES[0], plan.scale / 4, peer)  # Warms up.
+        return {batch: plan.medians(f"{batch} in Python", PEERS, partial(turn, batch, plan.scale)) for batch in BATCHES}
