@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import atexit
+import contextlib
 import contextvars
 import re
 import sys
@@ -303,6 +304,10 @@ def free_frames(error: BaseException) -> None:
         if id(each := errors.pop()) not in seen:
             seen.add(id(each))
             traceback.clear_frames(each.__traceback__)
+            frame = each.__traceback__ and each.__traceback__.tb_frame
+            with contextlib.suppress(RuntimeError):  # This caller still runs.
+                while frame := frame and frame.f_back:
+                    frame.clear()
             errors += [other for other in (each.__cause__, each.__context__) if other is not None]
 
 

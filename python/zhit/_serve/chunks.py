@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 from typing import Any
 
 from zhit._wire.messages import Packed
@@ -21,6 +22,13 @@ class Outcomes:
     def add_reply(self, reply: Packed) -> None:
         self.replies.append(len(self.values))
         self.values.append(joined(reply))
+
+
+def may_have_cycle(instance: object, kind: type) -> bool:
+    for part in gc.get_referents(instance):  # noqa: SIM110 - this is twice as fast as any()
+        if part is not kind and gc.is_tracked(part):
+            return True
+    return False
 
 
 def joined(reply: Packed) -> bytes:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import binascii
 import contextlib
 import functools
-import gc
 import hmac
 import time
 from collections.abc import Callable, Generator, Iterator
@@ -79,7 +78,7 @@ class Session:
         if kind is not self._factory:
             self._cls, self._handles = object, Handles(object)
             self._handles.is_trusted = self._pickles
-        if self._is_server and any(gc.is_tracked(part) and part is not kind for part in gc.get_referents(*held)):
+        if self._is_server and chunks.may_have_cycle(held[0], kind):
             _free(held)
 
     def _answer(self, request: Message, buffers: Buffers, stream: Stream | None) -> Packed | Parts:
@@ -240,19 +239,37 @@ class Session:
     def _run_items(self, call: Message, items: list[Any]) -> chunks.Outcomes:
         outcomes, connection = chunks.Outcomes(), thread.connection if self._is_server else None
         check_at = time.monotonic() + CHECK_SECONDS
+        run = self._run_item
+        if self._cls is self._factory and not hasattr(self._cls, "close") and not classes.is_context_manager(self._cls):
+            with contextlib.suppress(AttributeError):  # Each item gets this error.
+                classes.check_method(self._cls, call["method"], self._hooks)
+                run = self._run_bare_item
         for args in items:
             try:
-                self._run_item(call, args, outcomes)
+                run(call, args, outcomes)
             except KeyboardInterrupt:
                 raise
             except BaseException as error:  # noqa: BLE001 - the page gets it
                 outcomes.add_reply(self._error_reply(error))
-            self._drop_instance()
+            if self._handles.instance is not None:
+                self._drop_instance()
             if connection and (now := time.monotonic()) > check_at:
                 check_at = now + CHECK_SECONDS
                 if connection.is_cancelled():
                     raise Lost("cannot finish the chunk: its page has stopped waiting")
         return outcomes
+
+    def _run_bare_item(self, call: Message, args: Any, outcomes: chunks.Outcomes) -> None:
+        """`_run_item` for a checked method of a class without an end. It takes a fraction of the time."""
+        instance = self._handles.instance = self._factory()
+        value = getattr(instance, call["method"])(*args)
+        _exit_if_child()
+        if type(value) in chunks.PLAIN:
+            outcomes.values.append(value)
+        else:
+            outcomes.add_reply(_pack_result({}, value, self._handles.refuse, self._pickles))
+        if not chunks.may_have_cycle(instance, self._cls):
+            self._handles.instance = None
 
     def _run_item(self, call: Message, args: Any, outcomes: chunks.Outcomes) -> None:
         failure = reply = None

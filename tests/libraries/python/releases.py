@@ -63,6 +63,9 @@ from lib import *
 from support import equal, raises
 
 address, own, other = sys.argv[1:]
+with zhit.Pool(Lib, address=address, pickle=True, slots=1) as pool:
+    chunks = {"chunksize": 3} if hasattr(pool, "_map") else {}
+    equal(list(pool.map(Lib.echo, range(10), **chunks)), list(range(10)))
 with zhit.Pool(Lib, address=address, pickle=True).open() as lib:
     assert zhit.__file__.startswith(own) and lib.home().startswith(other)
     length, tally = Meters(2), Tally("aab")
