@@ -25,7 +25,7 @@ class Outcomes:
 
 
 def may_have_cycle(instance: object, kind: type) -> bool:
-    for part in gc.get_referents(instance):  # noqa: SIM110 - this is twice as fast as any()
+    for part in gc.get_referents(instance):
         if part is not kind and gc.is_tracked(part):
             return True
     return False
