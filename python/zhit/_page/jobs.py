@@ -109,7 +109,7 @@ class Jobs(PerProcess):
         while True:
             with self._changed:
                 job = self.waiting.popleft() if self.waiting else None
-                self._threads[thread] = job and job.future
+                self._threads[thread] = job.future if job else None
                 if not job and not runner.has_hit():
                     del self._threads[thread]
                     self._note_idle()

@@ -139,7 +139,7 @@ def _results(feed: _Feed, ahead: int | None, ends_at: float | None, return_excep
         while feed.futures:
             future, count = feed.futures[0]
             error = future.exception(None if ends_at is None else ends_at - time.monotonic())
-            values, errors = future.result() if error is None else ([None] * count, dict.fromkeys(range(count), error))
+            values, errors = future.result() if error is None else Chunk([None] * count, dict.fromkeys(range(count), error))
             del future
             if not errors or return_exceptions:  # An error that ends the map must not begin another job.
                 feed.futures.popleft()
