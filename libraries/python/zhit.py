@@ -280,18 +280,18 @@ class _Connection:
 
     # Connecting and closing
 
-    def _dial(self, address: str, places: list[tuple[int, Any]]) -> Generator[_Wait, None, None]:
+    def _dial(self, address: str, places: list[tuple[int, Any]], process: int | None) -> Generator[_Wait, None, None]:
         """Connects to the first of the places that answers. A host name can have several."""
         for number, (family, place) in enumerate(places, 1):
             try:
-                yield from self._dial_place(address, family, place)
+                yield from self._dial_place(address, family, place, process)
                 return
             except OSError as error:
                 _raise_if_foreign(error)
                 if number == len(places):
                     raise
 
-    def _dial_place(self, address: str, family: int, place: Any) -> Iterator[_Wait]:
+    def _dial_place(self, address: str, family: int, place: Any, process: int | None) -> Iterator[_Wait]:
         self._use(socket.socket(family, _STREAM))
         self._is_tcp, self._is_tls = "://" in address, address.startswith("tls://")
         try:
@@ -307,7 +307,7 @@ class _Connection:
             raise
         self._parser, self._cancel_sent, self._is_last = _Parser(), 0, False
         self._can_read = self._can_write = self._is_open = True
-        self.owner, _open_hits[id(self)] = os.getpid(), self
+        self.owner, _open_hits[id(self)] = process, self
 
     def _use(self, connection: socket.socket) -> None:
         if connection.gettimeout() != 0:
@@ -779,7 +779,7 @@ class Hit(_Connection):
         while self.addresses:
             address = self.addresses.pop()
             try:
-                for wait in self._dial(address, _look_up(address)):
+                for wait in self._dial(address, _look_up(address), self._user):
                     self._wait(wait)
                 # TLS and the sockets of gevent do not support MSG_DONTWAIT.
                 self._may_block = bool(_NO_WAIT) and type(self.socket).__module__ == "socket"
@@ -965,7 +965,7 @@ class AsyncHit(_Connection):
             address = self.addresses[-1]  # If the task is cancelled, the next one tries this address again.
             try:
                 places = await asyncio.to_thread(_look_up, address) if _has_host_name(address) else _look_up(address)
-                with contextlib.closing(self._dial(address, places)) as steps:
+                with contextlib.closing(self._dial(address, places, os.getpid())) as steps:
                     for wait in steps:
                         await self._wait(wait)
             except OSError as why:

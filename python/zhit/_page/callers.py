@@ -28,6 +28,7 @@ from zhit.server import CANCELLED
 NO_KEYWORDS: dict[str, Any] = {}  # It never changes.
 
 _MARKS = ("more", "ran")  # Keys of replies: the Hit takes another job; a chunk has begun.
+_UNOBSERVED = contextlib.nullcontext()
 
 
 @dataclass
@@ -42,6 +43,7 @@ class Served:
     wants_records: bool = False  # The argument `logging`.
     sender: Sender = field(default_factory=Sender)
     methods: set[tuple[str, str]] = field(default_factory=set)  # Classes and names of which a server has said that they are methods.
+    knows_methods: bool = False  # Whether a reply to `open` has listed the methods of the instance.
 
     @functools.cached_property
     def load(self) -> Load | None:
@@ -68,18 +70,23 @@ class _Caller:
 
     is_async: bool
 
-    def __init__(self, served: Served, progress: Progress | None, observer: Observer | None) -> None:
+    def __init__(self, served: Served, link: object, progress: Progress | None, observer: Observer | None) -> None:
         self.served, self._progress, self._observer = served, progress, observer
         self.released: list[int] = []  # Handles that the page has dropped. The next request tells the server.
         self.is_stuck = False  # Whether the last request has no reply. Then the end of the page must not wait for the server.
-        self._owner = os.getpid()
+        self._owner = link.owner if isinstance(link, Hit) else os.getpid()
         self._opened: Message = {}  # The reply to `open`.
-        self._marks: list[str] | None = None  # Those of `_MARKS` that the reply to a job had.
+        self._marks: set[str] | None = None  # Those of `_MARKS` that the reply to a job had.
 
     def _opening(self, key: str) -> Message:
         if not self.served.uses_pickle:
             return {"do": "open"}
-        return {"do": "open", "key": key, "handles": self.served.handles} if self.served.handles else {"do": "open", "key": key}
+        message: Message = {"do": "open", "key": key}
+        if self.served.handles:
+            message["handles"] = self.served.handles
+        if not (self.served.knows_methods or self.is_async):
+            message["methods"] = True
+        return message
 
     def _job(self, key: str, method: str) -> Message:
         return {"method": method, "last": True, "key": key} if self.served.uses_pickle else {"method": method, "last": True}
@@ -87,8 +94,11 @@ class _Caller:
     def _instance(self, reply: Message) -> Any:
         if self.served.uses_pickle and "pickle" not in reply:
             raise ValueError("cannot use pickle: the server's zhit is too old; upgrade it, and add --pickle to zhit.host")
-        self._opened = reply
-        return proxies.make(self, None, reply.get("class", self.served.name), reply)
+        self._opened, name = reply, reply.get("class", self.served.name)
+        if "methods" in reply:
+            self.served.methods.update([(name, method) for method in reply["methods"]])
+            self.served.knows_methods = True
+        return proxies.make(self, None, name, reply)
 
     def _request(
         self,
@@ -123,7 +133,7 @@ class _Caller:
         except TypeError as error:
             raise TypeError(f"{error}. The method has run") from None
         if "last" in request:
-            self._marks = [mark for mark in _MARKS if mark in reply]
+            self._marks = reply.keys() & _MARKS
         if files:
             copy_back(files, reply, f"{request.get('method') or request.get('name') or 'open'}() in the pool of {self.served.name}")
         if "late" in reply:
@@ -143,7 +153,7 @@ class _Caller:
         return {"do": "close", "raised": raised}, encoder
 
     def _observed(self, message: Message, link: object) -> contextlib.AbstractContextManager[Notes | None]:
-        return Observed(self._observer, message, link) if self._observer else contextlib.nullcontext()
+        return Observed(self._observer, message, link) if self._observer else _UNOBSERVED
 
     def _note_failure(self, error: BaseException) -> None:
         """A request has got no reply."""
@@ -180,7 +190,7 @@ class Caller(_Caller):
     is_async = False
 
     def __init__(self, served: Served, link: Link, progress: Progress | None = None, observer: Observer | None = None) -> None:
-        super().__init__(served, progress, observer)
+        super().__init__(served, link, progress, observer)
         self.link: Link | None = link
         self._waiting: list[int] = []  # The threads that wait for a reply. They may run callbacks meanwhile.
         self._has_sent = False
@@ -289,7 +299,7 @@ class AsyncCaller(_Caller):
     is_async = True
 
     def __init__(self, served: Served, link: AsyncLink, progress: Progress | None = None, observer: Observer | None = None) -> None:
-        super().__init__(served, progress, observer)
+        super().__init__(served, link, progress, observer)
         self.link: AsyncLink | None = link
 
     async def open(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
@@ -347,7 +357,9 @@ class AsyncCaller(_Caller):
 
 def connect(served: Served, place: Place, options: Options) -> Caller:
     """Begins a page."""
-    return connect_observed(served, place, *observe(served, options, None))
+    if served.wants_records or spans.tracer() is not None:
+        return connect_observed(served, place, *observe(served, options, None))
+    return Caller(served, place.connect(options), options.progress)
 
 
 def connect_observed(served: Served, place: Place, observer: Observer | None, options: Options) -> Caller:

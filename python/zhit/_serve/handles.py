@@ -84,7 +84,9 @@ class Handles:
         Pages of 0.4.0 forward each method in `special`. Later ones forward or refuse each method in `defines`."""
         if (known := self._descriptions.get(kind := type(value))) is None:
             defined = operations.defined_by(kind)
-            known = self._descriptions[kind] = classes.special_methods(kind) if defined else [], defined
+            known = classes.special_methods(kind) if defined else [], defined
+            if value is not self.instance:  # Each object here slows down the search for cycles at the end of the page.
+                self._descriptions[kind] = known
         special, defined = known
         if self.is_trusted:
             return {"id": id(value), "special": special, "defines": defined} if special else {"id": id(value), "defines": defined}

@@ -49,7 +49,7 @@ class Session:
         self._is_closed = False
         self._pickles = False  # Whether the page has sent the key.
         self._handles = Handles(self._cls)
-        self._watched: list[Watched] = []
+        self._watched: list[Watched] | None = None  # A list would slow down the search for cycles at the end of each page.
 
     def answer(self, source: bytes | Reader, stream: Stream | None = None) -> Packed | Parts:
         """Returns the reply, which may be an exception."""
@@ -87,13 +87,16 @@ class Session:
         if "key" in request:
             _check_key(request.pop("key"), self._key)
             self._pickles = self._handles.is_trusted = True
-        load, plain_arrays = pickles.load if self._pickles else None, _takes_plain_arrays(request) if buffers else False
-        _checked(decode(request, buffers, self._handles.resolve, load, plain_arrays))
+        if buffers is not None:
+            plain_arrays = bool(buffers) and _takes_plain_arrays(request)
+            decode(request, buffers, self._handles.resolve, pickles.load if self._pickles else None, plain_arrays)
+        _checked(request)
         has_files = request.get("files") or self._watched
         return self._run_with_files(request) if has_files and self._pickles and not stream else self._run(request, stream)
 
     def _run_with_files(self, request: Message) -> Packed | Parts:
         """The page also gets what a method has written before an exception."""
+        self._watched = self._watched or []
         files = Files(request, self._factory, self._watched)
         try:
             reply = self._run(request, None)
@@ -125,6 +128,7 @@ class Session:
 
     def close(self) -> None:
         """Call this when the page has disconnected."""
+        self._next_job = None  # The search for cycles need not follow it.
         if not self._is_closed:
             self._close(Lost("the page has disconnected before the end of its block") if classes.is_context_manager(self._cls) else None)
 
@@ -308,7 +312,16 @@ class Session:
             reply["close"] = True
         elif classes.is_context_manager(self._cls):
             reply["close"] = reply["exit"] = True
-        return pack({**reply, "pickle": True} if self._pickles else reply)
+        if self._pickles:
+            reply["pickle"] = True
+            if "methods" in request:
+                reply["methods"] = self._plain_methods(self._handles.instance)
+        return pack(reply)
+
+    def _plain_methods(self, instance: object) -> list[str]:
+        """`_get` would call each of these a method, so the page need not ask."""
+        names = classes.plain_methods(instance)
+        return [name for name in names if name not in self._hooks and not self._handles.keeps(getattr(instance, name))]
 
     def _create(self, args: Any = (), kwargs: Any = None) -> None:
         instance = self._factory(*args, **(kwargs or {}))

@@ -58,7 +58,8 @@ def pack(message: Message, buffers: Sequence[bytes | memoryview] = ()) -> Packed
 
 def unpack(source: bytes | Reader, resolve: Resolve | None = None, load: Load | None = None, plain_arrays: bool = False) -> Message:
     """Returns a message with its values."""
-    return decode(*read(source), resolve, load, plain_arrays)
+    message, buffers = read(source)
+    return message if buffers is None else decode(message, buffers, resolve, load, plain_arrays)
 
 
 def read(source: bytes | Reader) -> tuple[Message, Buffers]:

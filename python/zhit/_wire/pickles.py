@@ -53,14 +53,14 @@ def pack_call(
     """Servers that are elsewhere may belong to other people, so they get no key of a Manager.
 
     The encoder's `refer` fills `files` while the arguments are pickled, so this list stands last in the pickle."""
-    if may_pickle and not (_SCALARS.issuperset(map(type, args)) and _SCALARS.issuperset(map(type, kwargs.values()))):
+    if may_pickle and not _SCALARS.issuperset(map(type, (*args, *kwargs.values()) if kwargs else args)):
         message["pickled"] = {
             "$": "pickle",
             "v": dump({"args": list(args), "kwargs": kwargs, "files": files}, encoder, not is_elsewhere, sender),
         }
     else:
         if args:
-            message["args"] = [encoder.encode(argument) for argument in args]
+            message["args"] = list(map(encoder.encode, args))
         if kwargs:
             message["kwargs"] = encoder.encode(kwargs, DEPTH + 1)
     return pack(message, encoder.buffers)

@@ -103,7 +103,9 @@ class Encoder:
             check_line("send", self._line_bytes)
 
     def _text(self, text: str) -> str:
-        self._count(len(text) if text.isascii() and text.isprintable() else len(_quoted(text).encode(errors="surrogatepass")))
+        self._line_bytes += len(text) if text.isascii() and text.isprintable() else len(_quoted(text).encode(errors="surrogatepass"))
+        if self._line_bytes > LINE_BYTES:  # Most calls have a text, so this does without `_count`.
+            check_line("send", self._line_bytes)
         return text
 
     def _compound(self, value: Any, room: int) -> Any:

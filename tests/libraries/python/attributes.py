@@ -5,6 +5,7 @@
 import asyncio
 import sys
 import threading
+from unittest import mock
 
 from support import ROOT, equal, raises
 
@@ -109,6 +110,37 @@ with books.open() as book:
     Book.reads = 0
     book.add(1)
     equal(Book.reads, 1)  # The pool knows that it is a method.
+
+
+class Shelf:
+    def __init__(self):
+        self.hidden = 7
+
+    def count(self):
+        return 1
+
+    @classmethod
+    def kind(cls):
+        return "shelf"
+
+    def hidden(self):
+        raise AssertionError
+
+    @property
+    def width(self):
+        return 80
+
+    def close(self):
+        pass
+
+
+with zhit.Pool(Shelf, in_process=True).open() as shelf:
+    link = shelf._caller.link
+    with mock.patch.object(link, "exchange", wraps=link.exchange) as exchange:
+        equal((shelf.count(), shelf.kind(), exchange.call_count), (1, "shelf", 2))  # Even the first use is a single request.
+    equal((shelf.hidden, shelf.width), (7, 80))
+    with raises(AttributeError, "zhit calls it"):
+        shelf.close  # noqa: B018
 
 
 async def check_asyncio():
