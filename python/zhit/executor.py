@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Iterator, Sized
 from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from zhit._page import serve_flags
+from zhit._page import jobs, serve_flags
 from zhit._serve import functions
 from zhit._wire import pickles
 from zhit.client import Duration
@@ -28,6 +28,12 @@ if TYPE_CHECKING:
 R = TypeVar("R")
 
 GRACE_SECONDS = 2  # With `timeout`, a job has this time after its `Timeout`, and a server for its exit. Then zhit kills the server.
+
+_all_jobs: weakref.WeakSet[jobs.Jobs] = weakref.WeakSet()
+
+# As with `ProcessPoolExecutor`, jobs end before the handlers of `atexit` run. These may delete the jobs' files, or read their results.
+with contextlib.suppress(AttributeError, RuntimeError):  # Python already exits.
+    threading._register_atexit(jobs.finish, _all_jobs)  # type: ignore[attr-defined]
 
 
 class Executor(concurrent.futures.Executor):
@@ -82,6 +88,7 @@ class Executor(concurrent.futures.Executor):
         self._is_shut_down = False
         self._finalizer = weakref.finalize(self, _close_later, self._pool)
         self._finalizer.atexit = False
+        _all_jobs.add(self._pool._jobs)
 
     def submit(self, fn: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> Future[R]:
         """Returns the future of `fn(*args, **kwargs)`. Do not change an argument until the job is done."""
@@ -137,7 +144,7 @@ class Executor(concurrent.futures.Executor):
             raise _after_shutdown()
         if failure := self._launcher.refusal:
             raise failure()
-        if not threading.main_thread().is_alive():
+        if jobs.Exit.has_begun or not threading.main_thread().is_alive():
             raise RuntimeError("cannot schedule new futures after interpreter shutdown")
 
 

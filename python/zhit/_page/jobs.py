@@ -5,13 +5,14 @@ from __future__ import annotations
 import atexit
 import contextlib
 import contextvars
+import os
 import re
 import sys
 import threading
 import time
 import traceback
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from concurrent.futures import CancelledError, Future
 from typing import Any, NamedTuple
 
@@ -25,6 +26,7 @@ JOBS_AT_ADDRESS = 8  # So many jobs run at a time behind an address, unless `slo
 RETRY_SECONDS = 0.1  # A job asks for a slot at most this often.
 SHARE_SECONDS = 0.02  # A Hit that is older gets no further job, so pages and other processes get their turn.
 LOST_HITS = 3  # So many Hits may end before the same job has begun.
+CHILD_EXIT_PRIORITY = 20  # multiprocessing ends its queues and managers later, and zhit its pools.
 
 _MAY_REPEAT = (6, 124)  # Codes of `Lost`: the server has ended, or the Hit was idle.
 # A listener of 0.4.0 sends no frame B, and has the cause only in its text.
@@ -99,6 +101,7 @@ class Jobs(PerProcess):
                     if is_alone := not self._threads:
                         self._threads[threading.current_thread()] = None
                 _busy.add(self)
+                _prepare_exit()
             self.waiting.append(job)
         if is_alone:
             self._work()
@@ -324,11 +327,30 @@ def is_interrupt(error: BaseException | None) -> bool:
 _busy: set[Jobs] = set()
 
 
+class Exit:
+    has_begun = False
+    prepared_pid = 0
+
+
+def _prepare_exit() -> None:
+    if Exit.prepared_pid != os.getpid():
+        Exit.prepared_pid = os.getpid()
+        if (multiprocessing := sys.modules.get("multiprocessing")) and multiprocessing.parent_process():
+            sys.modules["multiprocessing.util"].Finalize(None, _finish_in_child, exitpriority=CHILD_EXIT_PRIORITY)
+
+
+def _finish_in_child() -> None:
+    """A forked child of multiprocessing runs no handlers of `atexit`. While it has other threads, its pools stay open."""
+    if all(thread.daemon or thread is threading.current_thread() for thread in threading.enumerate()):
+        finish()
+
+
 @atexit.register
-def _finish() -> None:
+def finish(which: Iterable[Jobs] = _busy) -> None:
     """As with concurrent.futures, the program waits for its jobs. After Ctrl-C it does not."""
-    for jobs in list(_busy):
-        if isinstance(getattr(sys, "last_value", None), KeyboardInterrupt):
+    Exit.has_begun = True
+    for jobs in list(which):
+        if isinstance(getattr(sys, "last_value", sys.exc_info()[1]), KeyboardInterrupt):
             jobs.cancel()
         else:
             try:

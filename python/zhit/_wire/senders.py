@@ -184,7 +184,15 @@ def _global_names(code: CodeType) -> set[str]:
 
 # The server's side
 
-_kept: dict[str, tuple[Any, list[Any]]] = {}  # By their versions: the items, with the definitions that they use.
+
+class _Received(NamedTuple):
+    item: Any
+    definitions: list[Any]  # Those that it uses. Their keys last as long as they do.
+    in_script: dict[str, Any]
+
+
+_kept: dict[str, _Received] = {}  # By their versions.
+_in_script: dict[str, Any] = {}  # The copies from the top level of a page's script, by their names.
 _modules: dict[str, Globals] = {}
 _fixed: dict[object, Globals] = {}  # By the files of modules.
 _lock = threading.RLock()
@@ -204,6 +212,20 @@ def _keep(table: dict[str, Any], key: str, value: object, limit: int) -> None:
         del table[next(iter(table))]
 
 
+def _by_script_names(definitions: list[Any]) -> dict[str, Any]:
+    """A job may pickle an object of the script, and pickle looks for its class in `__main__`. The names of this module stay as they are."""
+    named = {each.__qualname__: each for each in definitions if each.__module__ == "__main__" and each.__qualname__.isidentifier()}
+    if named:
+        vars(sys.modules["__main__"]).setdefault("__getattr__", _script_attribute)
+    return named
+
+
+def _script_attribute(name: str) -> Any:
+    if name not in _in_script:
+        raise AttributeError(f"module '__main__' has no attribute {name!r}")
+    return _in_script[name]
+
+
 # Pickles name the following functions.
 
 
@@ -216,10 +238,11 @@ def _receive(version: str | None, data: bytes) -> Any:
             for key, each in keyed.items():
                 KEYS.setdefault(each, key)
                 BY_KEY.setdefault(key, each)
-            found = item, list(keyed.values())
+            found = _Received(item, list(keyed.values()), _by_script_names([*keyed.values(), item]))
         if version:
             _keep(_kept, version, found, KEPT_COPIES)
-        return found[0]
+        _in_script.update(found.in_script)
+        return found.item
 
 
 @travels_in("zhit.senders")

@@ -21,7 +21,7 @@ def counter():
 
 # It has no main guard.
 FUNCTIONS = """
-import dataclasses, enum, functools, os, threading, zhit, engine
+import dataclasses, enum, functools, os, pickle, threading, zhit, engine
 from support import equal, raises
 
 print("begins", flush=True)
@@ -78,6 +78,8 @@ def check(run):
     equal(run(functools.partial(fibonacci, 30)), 832040)
     equal([run(see, 1), run(see, 2)], [[1], [1, 2]])
     equal([run(engine.counter()), run(engine.counter())], [1, 2])
+    equal(pickle.loads(run(pickle.dumps, Point(4))), Point(4))
+    equal(run(lambda: pickle.loads(pickle.dumps((scaled, Color.RED)))), (scaled, Color.RED))
     closures(run)
     with raises(Odd, "7") as caught:
         run(fail)
@@ -201,6 +203,30 @@ with named() as executor:
 zhit.Executor(1).submit(print, "at the exit")
 """
 
+# Nobody calls `shutdown` or `close`.
+EXITS = """
+import atexit, multiprocessing, os, zhit, engine
+
+def with_executor():
+    global executor
+    executor = zhit.Executor(1)
+    executor.map(os.mkdir, [f"made/{os.getpid()}-{n}" for n in range(3)])
+
+def with_pool():
+    pool = zhit.Pool(engine.Solver)
+    for n in range(3):
+        pool.submit("apply", os.mkdir, f"made/{n}")
+
+os.mkdir("made")
+for target in with_executor, with_pool:
+    child = multiprocessing.get_context("fork").Process(target=target)
+    child.start()
+    child.join()
+    print(len(os.listdir("made")))
+with_executor()
+atexit.register(lambda: print(len(os.listdir("made"))))
+"""
+
 with Site() as site:
     prepare(site)
     site.env["PYTHONPATH"] += f":{ROOT / 'tests/libraries'}"
@@ -208,5 +234,6 @@ with Site() as site:
     site.write("engine.py", ENGINE)
     equal(site.run(python, site.write("functions.py", FUNCTIONS)), "begins\nfrom a job\n")
     equal(site.run(python, site.write("served.py", SERVED)), "")
+    equal(site.run(python, site.write("exits.py", EXITS)), "3\n6\n9\n")
     equal(site.log("run"), "")
     equal(site.run(python, site.write("life.py", LIFE), seconds=120), "at the exit\n")
