@@ -25,8 +25,8 @@ def method_name(method: object, cls: type | None = None) -> str:
 
 def job_method_name(method: Any, cls: type | None) -> str:
     """For a method that runs on a new instance of `cls`. The class is None if only the servers know it."""
-    if cls and type(method) is FunctionType and getattr(cls, method.__name__, None) is method:
-        return method.__name__
+    if cls and type(method) is FunctionType and getattr(cls, own := method.__name__, None) is method:
+        return own
     name = method_name(method, cls)
     if isinstance(method, str) or (cls and getattr(cls, name, None) is method):
         return name
