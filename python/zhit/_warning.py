@@ -10,7 +10,7 @@ _printed: dict[str, object] = {}
 
 
 def warn(text: str, write: Callable[[str], object] | None = None) -> None:
-    """Writes one line to the stderr of this process, or passes it to `write`. A missing or closed stderr is no error."""
+    """Writes one line to the stderr of this process, or passes it to `write`. Ignores a missing or closed stderr."""
     line = "".join(char if char.isprintable() else ascii(char)[1:-1] for char in f"zhit: warning: {text}") + "\n"
     with contextlib.suppress(OSError, ValueError):
         if write:

@@ -64,7 +64,7 @@ class Output:
             with self._changes:
                 self._changes.wait_for(lambda: self._waiting)
                 text = self._waiting[0]
-            with contextlib.suppress(OSError):  # Nobody reads this stderr any more.
+            with contextlib.suppress(OSError):  # The reader of this stderr has closed it.
                 _write_lines(self._target, text)
             with self._changes:
                 self._bytes -= len(self._waiting.popleft())

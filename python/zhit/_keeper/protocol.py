@@ -136,7 +136,7 @@ FromUser = Union[Join, Stdout, Terminate, Close, Interrupted, InterruptCalls, Fo
 
 
 class Serves(TypedDict):
-    """What a page must know about a pool."""
+    """The facts about a pool that a page needs."""
 
     address: str
     key: str  # It allows pickle.

@@ -70,7 +70,7 @@ class Basis:
         self._sources.add((path, str(its_stamp)))
 
     def change(self) -> str | None:
-        """Returns why the servers are outdated. A module that no longer exists is no edit: a library may have generated it."""
+        """Returns why the servers are outdated. A deleted module does not count: a library may have generated it."""
         if identity_of(self.plan["directory"]) != self.plan["directory_id"]:
             return "its directory was created again"
         edited = [path for path, old in self._sources if (new := stamp(path)) and str(new) != old]

@@ -21,7 +21,7 @@ CACHE_SECONDS = 2  # A .pyc file has the time of its source in whole seconds, so
 
 
 def settings() -> Settings:
-    """Returns the arguments and variables of this process. This is no read: a server runs `Pool()`, too, if it stands beside the class."""
+    """Returns the arguments and variables of this process. It records no read: a server runs `Pool()`, too, if it stands beside the class."""
     words = getattr(sys, "argv", [""])
     return {"argv": list.copy(words) if isinstance(words, _Arguments) else list(words), "environment": os.environ.copy()}
 

@@ -76,7 +76,7 @@ class _Caller:
         self.is_stuck = False  # Whether the last request has no reply. Then the end of the page must not wait for the server.
         self._owner = link.owner if isinstance(link, Hit) else os.getpid()
         self._opened: Message = {}  # The reply to `open`.
-        self._marks: set[str] | None = None  # Those of `_MARKS` that the reply to a job had.
+        self._marks: set[str] | None = None  # The keys of `_MARKS` in the reply to a job.
 
     def _opening(self, key: str) -> Message:
         if not self.served.uses_pickle:

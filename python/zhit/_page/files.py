@@ -14,7 +14,7 @@ _ADVICE = "add a method that writes to a file of its own, and returns the conten
 
 
 def copy_back(files: list[Any], reply: Message, method: str) -> None:
-    """`files` are those of the request, in its order. A method that has only read a file does not move its position."""
+    """`files` are the request's files, in its order. A method that has only read a file does not move its position."""
     if "files" not in reply:  # The server has version 0.4.0, or could not read the request.
         if "error" not in reply and (empty := next(filter(_is_empty, files), None)) is not None:
             warn_once(f"the {_kind(empty)} of {method} stays empty, because the server's zhit is too old to copy it back; upgrade it")

@@ -173,7 +173,7 @@ class Jobs(PerProcess):
         self.cancel()
 
     def wait(self) -> None:
-        """Waits for all jobs, also for those of unread maps. If that is interrupted, it cancels the jobs that have not begun."""
+        """Waits for all jobs, also for the jobs of unread maps. If that is interrupted, it cancels the jobs that have not begun."""
         try:
             with self._own():
                 if threading.current_thread() in self._threads:  # The callback of a future may close the pool.
@@ -295,7 +295,7 @@ class Runner:
 
 
 def _is_quick_to_finish(future: Any) -> bool:
-    """The callbacks of a future run on the job's thread. One may take long, or need the slot. Those of asyncio only wake its loop."""
+    """The callbacks of a future run on the job's thread. One may take long, or need the slot. asyncio's callbacks only wake its loop."""
     callbacks = getattr(future, "_done_callbacks", (None,))
     return not callbacks or all(getattr(callback, "__module__", None) == "asyncio.futures" for callback in callbacks)
 

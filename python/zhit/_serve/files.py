@@ -78,7 +78,7 @@ class Files:
 
 
 def _base_of(file: object) -> Any:
-    """The methods of a subclass may do anything, so zhit uses those of the base class."""
+    """The methods of a subclass may do anything, so zhit uses the base class's methods."""
     return io.BytesIO if isinstance(file, io.BytesIO) else io.StringIO if isinstance(file, io.StringIO) else None
 
 

@@ -72,7 +72,7 @@ def describe(record: logging.LogRecord) -> Message:
 
 
 def rebuild(note: Message) -> logging.LogRecord:
-    """The page's factory of records runs, and its fields replace those of the server."""
+    """The page's factory of records runs, and its fields replace the server's fields."""
     error = failures.rebuild(note["error"]) if "error" in note else None
     message = note["msg"]
     if "msg_error" in note:

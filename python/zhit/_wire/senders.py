@@ -187,7 +187,7 @@ def _global_names(code: CodeType) -> set[str]:
 
 class _Received(NamedTuple):
     item: Any
-    definitions: list[Any]  # Those that it uses. Their keys last as long as they do.
+    definitions: list[Any]  # The definitions that it uses. Their keys last as long as they do.
     in_script: dict[str, Any]
 
 
@@ -199,7 +199,7 @@ _lock = threading.RLock()
 
 
 def fix_globals() -> None:
-    """From now on, the globals that this server has are those of all its pages. Call this after code that has prepared them."""
+    """From now on, all pages use this server's current globals. Call this after code that has prepared them."""
     for names in _modules.values():
         names[_STAMPS] = dict.fromkeys(names, _FIXED)
         _fixed[names.get("__file__")] = names
