@@ -138,6 +138,10 @@ fn run(mut listener: Listener<'_>, options: &ListenOptions, stop: &Stop) -> Resu
             return Ok(exit);
         }
         listener.turn()?;
+        if phase.is_done(&listener) {
+            // No event would end the wait.
+            continue;
+        }
         let command = command
             .as_ref()
             .filter(|_| !is_over)
