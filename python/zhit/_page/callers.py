@@ -43,7 +43,6 @@ class Served:
     wants_records: bool = False  # The argument `logging`.
     sender: Sender = field(default_factory=Sender)
     methods: set[tuple[str, str]] = field(default_factory=set)  # Classes and names of which a server has said that they are methods.
-    knows_methods: bool = False  # Whether a reply to `open` has listed the methods of the instance.
 
     @functools.cached_property
     def load(self) -> Load | None:
@@ -84,8 +83,6 @@ class _Caller:
         message: Message = {"do": "open", "key": key}
         if self.served.handles:
             message["handles"] = self.served.handles
-        if not (self.served.knows_methods or self.is_async):
-            message["methods"] = True
         return message
 
     def _job(self, key: str, method: str) -> Message:
@@ -95,9 +92,6 @@ class _Caller:
         if self.served.uses_pickle and "pickle" not in reply:
             raise ValueError("cannot use pickle: the server's zhit is too old; upgrade it, and add --pickle to zhit.host")
         self._opened, name = reply, reply.get("class", self.served.name)
-        if "methods" in reply:
-            self.served.methods.update([(name, method) for method in reply["methods"]])
-            self.served.knows_methods = True
         return proxies.make(self, None, name, reply)
 
     def _request(

@@ -314,14 +314,7 @@ class Session:
             reply["close"] = reply["exit"] = True
         if self._pickles:
             reply["pickle"] = True
-            if "methods" in request:
-                reply["methods"] = self._plain_methods(self._handles.instance)
         return pack(reply)
-
-    def _plain_methods(self, instance: object) -> list[str]:
-        """`_get` would call each of these a method, so the page need not ask."""
-        names = classes.plain_methods(instance)
-        return [name for name in names if name not in self._hooks and not self._handles.keeps(getattr(instance, name))]
 
     def _create(self, args: Any = (), kwargs: Any = None) -> None:
         instance = self._factory(*args, **(kwargs or {}))

@@ -155,25 +155,6 @@ def is_method(cls: type, name: str) -> bool:
     return isinstance(member, _WRAPPERS) or (callable(member) and not isinstance(member, type))
 
 
-def plain_methods(instance: object) -> list[str]:
-    """Returns the public names under which the instance has a function of its class. To read them runs no code of the class."""
-    cls = type(instance)
-    if _member(cls, "__getattribute__") is not object.__getattribute__:
-        return []
-    members = {
-        name: member for base in reversed(cls.__mro__[:-1]) for name, member in vars(base).items() if type(name) is str and name[:1] != "_"
-    }
-    try:
-        own = object.__getattribute__(instance, "__dict__")
-    except AttributeError:
-        own = ()
-    return [
-        name
-        for name, member in members.items()
-        if name not in own and type(member.__func__ if type(member) in (classmethod, staticmethod) else member) is FunctionType
-    ]
-
-
 def check_method(cls: type, name: str, hooks: tuple[str, ...] = ()) -> None:
     """Raises `AttributeError` unless a page without pickle may call this method."""
     check_public(cls, name, hooks)

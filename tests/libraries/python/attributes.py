@@ -5,7 +5,6 @@
 import asyncio
 import sys
 import threading
-from unittest import mock
 
 from support import ROOT, equal, raises
 
@@ -123,6 +122,12 @@ class Shelf:
     def kind(cls):
         return "shelf"
 
+    def load(self):
+        self.title = "loaded"
+
+    def title(self):
+        raise AssertionError
+
     def hidden(self):
         raise AssertionError
 
@@ -135,9 +140,9 @@ class Shelf:
 
 
 with zhit.Pool(Shelf, in_process=True).open() as shelf:
-    link = shelf._caller.link
-    with mock.patch.object(link, "exchange", wraps=link.exchange) as exchange:
-        equal((shelf.count(), shelf.kind(), exchange.call_count), (1, "shelf", 2))  # Even the first use is a single request.
+    equal((shelf.count(), shelf.kind()), (1, "shelf"))
+    shelf.load()
+    equal(shelf.title, "loaded")  # The class has a method of this name.
     equal((shelf.hidden, shelf.width), (7, 80))
     with raises(AttributeError, "zhit calls it"):
         shelf.close  # noqa: B018
