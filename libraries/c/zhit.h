@@ -1042,6 +1042,8 @@ static inline int zhit_send_all_(zhit_fd_ fd, const char *from, size_t length) {
 typedef struct zhit_slot_ zhit_slot_;
 typedef struct zhit_service_ zhit_service_;
 
+#define ZHIT_METHOD_SIZE_ 128 /* the bytes of a name such as "Doc.render", with its 0 byte */
+
 /** The state of one connection of a server. */
 struct zhit_hit {
     zhit_server server;
@@ -1077,6 +1079,14 @@ struct zhit_hit {
     int line;           /* the connection to the worker while `fd` is the client's own */
     int offered;        /* the connection that the worker offers, or -1 */
     int has_ended_loan; /* the thread had the loan until the end of the Hit */
+
+    /* The method of the current request, and the shared memory for its name; or NULL. */
+    int has_method;
+    int has_raised;
+    size_t method_row;
+    struct zhit_totals_ *totals;
+    struct zhit_calls_ *calls;
+    uint64_t first_stamp;
 
     /* The watchdog. */
     zhit_hit *next_watched;
@@ -1325,6 +1335,10 @@ static inline int zhit_begin_(zhit_hit *hit) {
 #define zhit_watch_loan_(hit) 0
 #define zhit_share_end_(hit) (void)0
 #define zhit_share_request_(hit, code) (void)(code)
+#define zhit_find_calls_(hit) (void)0
+#define zhit_share_method_(hit, name, row, rows) (void)((row) + (rows))
+#define zhit_share_raised_(hit, name) (void)0
+#define zhit_share_call_end_(hit) (void)0
 #define zhit_end_loan_(hit) 0
 #define zhit_release_slot_(hit, is_finished) (void)(is_finished)
 
@@ -1661,10 +1675,12 @@ static inline void zhit_leave_(zhit_hit *hit, int is_over) {
     __atomic_compare_exchange_n(at, found, wanted, 0, __ATOMIC_SEQ_CST, __ATOMIC_SEQ_CST)
 #define ZHIT_LOAD_(at) __atomic_load_n(at, __ATOMIC_ACQUIRE)
 #define ZHIT_STORE_(at, number) __atomic_store_n(at, number, __ATOMIC_RELEASE)
+#define ZHIT_ADD_SHARED_(at, number) (void)__atomic_fetch_add(at, number, __ATOMIC_RELEASE)
 #else
 #define ZHIT_SWAP_(at, found, wanted) 0
 #define ZHIT_LOAD_(at) 0
 #define ZHIT_STORE_(at, number) (void)0
+#define ZHIT_ADD_SHARED_(at, number) (void)(number)
 #endif
 #define ZHIT_ADD_(at, number) ZHIT_STORE_(at, ZHIT_LOAD_(at) + (number))
 
@@ -1965,11 +1981,9 @@ static inline void zhit_complete_(zhit_hit *hit) {
 /** Copies the start of a text into `count` words of the memory. At least one 0 byte ends it. */
 static inline void zhit_share_text_(uint64_t *to, size_t count, const char *text) {
     size_t length = zhit_min_(strlen(text), count * 8 - 1);
-    for (size_t i = 0; i < count; i++) {
+    for (size_t i = length / 8 + 1; i-- > 0;) { /* the end first, so that a reader always finds one */
         uint64_t word = 0;
-        if (i * 8 < length) {
-            memcpy(&word, text + i * 8, zhit_min_(length - i * 8, 8));
-        }
+        memcpy(&word, text + i * 8, zhit_min_(length - i * 8, 8));
         ZHIT_STORE_(&to[i], word);
     }
 }
@@ -2105,7 +2119,7 @@ static inline zhit_slot_ *zhit_lend_(size_t *count) {
         return NULL;
     }
     close(atoi(fd));
-    *count = (size_t)file.st_size / sizeof *first;
+    *count = (first->in ? (size_t)first->in : (size_t)file.st_size) / sizeof *first; /* the calls may follow */
     if (!zhit_now_()) {
         return NULL;
     }
@@ -2119,6 +2133,90 @@ static inline int zhit_retire(zhit_hit *hit) {
     }
     ZHIT_STORE_(&hit->slots->ended, 1); /* the first page belongs to no slot */
     return 0;
+}
+
+/* ======== calls_linux.h ======== */
+
+/*
+ * The memory in which a server names its methods to the worker. It lies behind the pages of the slots, and
+ * src/worker/server/calls.rs has the same layout.
+ */
+
+#define ZHIT_COUNTED_ 1024  /* so many methods have totals of their own */
+#define ZHIT_CALLS_KEPT_ 64 /* the last calls of each slot */
+
+/** The calls that were answered over lent connections. The worker takes these numbers, and leaves 0. */
+struct zhit_totals_ {
+    uint64_t used; /* the number of rows */
+    struct {
+        uint64_t calls;
+        uint64_t micros;
+        uint64_t raised;
+    } rows[ZHIT_COUNTED_];
+    uint64_t names[ZHIT_COUNTED_][ZHIT_METHOD_SIZE_ / 8];
+};
+
+/** A stamp is the sum of `first` and the number of a request. */
+struct zhit_calls_ {
+    uint64_t first;   /* the worker chooses it for each Hit */
+    uint64_t running; /* the stamp of the call that runs, or 0 */
+    struct {
+        uint64_t stamp; /* 0 while the names change */
+        uint64_t method[ZHIT_METHOD_SIZE_ / 8];
+        uint64_t raised[8];
+    } last[ZHIT_CALLS_KEPT_];
+};
+
+/** Finds the memory for the calls of a Hit. A worker of release 0.4.0 has none. */
+static inline void zhit_find_calls_(zhit_hit *hit) {
+    uint64_t offset = hit->own ? ZHIT_LOAD_(&hit->slots->in) : 0; /* the first page belongs to no slot */
+    if (offset > 0) {
+        hit->totals = (struct zhit_totals_ *)(void *)((char *)hit->slots + offset);
+        hit->calls = (struct zhit_calls_ *)(void *)(hit->totals + 1) + (hit->own - hit->slots);
+        hit->first_stamp = ZHIT_LOAD_(&hit->calls->first);
+    }
+}
+
+static inline void zhit_share_method_(zhit_hit *hit, const char *name, size_t row, size_t rows) {
+    if (!hit->calls) {
+        return;
+    }
+    uint64_t stamp = hit->first_stamp + hit->request;
+    size_t place = (size_t)(stamp % ZHIT_CALLS_KEPT_);
+    ZHIT_STORE_(&hit->calls->last[place].stamp, (uint64_t)0);
+    zhit_share_text_(hit->calls->last[place].method, ZHIT_METHOD_SIZE_ / 8, name);
+    ZHIT_STORE_(&hit->calls->last[place].raised[0], (uint64_t)0);
+    ZHIT_STORE_(&hit->calls->last[place].stamp, stamp);
+    ZHIT_STORE_(&hit->calls->running, stamp);
+    hit->method_row = zhit_min_(row, ZHIT_COUNTED_ - 1);
+    if (hit->slot && ZHIT_LOAD_(&hit->totals->rows[hit->method_row].calls) == 0) {
+        zhit_share_text_(hit->totals->names[hit->method_row], ZHIT_METHOD_SIZE_ / 8,
+                         row < ZHIT_COUNTED_ - 1 ? name : "(other)");
+        ZHIT_STORE_(&hit->totals->used, (uint64_t)zhit_min_(rows, ZHIT_COUNTED_));
+    }
+}
+
+static inline void zhit_share_raised_(zhit_hit *hit, const char *name) {
+    uint64_t stamp = hit->first_stamp + hit->request;
+    size_t place = (size_t)(stamp % ZHIT_CALLS_KEPT_);
+    if (hit->calls && ZHIT_LOAD_(&hit->calls->last[place].stamp) == stamp) {
+        zhit_share_text_(hit->calls->last[place].raised, sizeof hit->calls->last[place].raised / 8, name);
+    }
+}
+
+/** After the reply: the call no longer runs. If the worker has carried the reply, it counts the call itself. */
+static inline void zhit_share_call_end_(zhit_hit *hit) {
+    if (!hit->calls || !hit->has_method) {
+        return;
+    }
+    uint64_t stamp = hit->first_stamp + hit->request; /* after a hang, the slot may have another Hit already */
+    (void)ZHIT_SWAP_(&hit->calls->running, &stamp, 0);
+    if (hit->slot && hit->is_answered) {
+        uint64_t micros = ZHIT_LOAD_(&hit->slot->ended) - ZHIT_LOAD_(&hit->slot->began);
+        ZHIT_ADD_SHARED_(&hit->totals->rows[hit->method_row].micros, micros);
+        ZHIT_ADD_SHARED_(&hit->totals->rows[hit->method_row].raised, (uint64_t)hit->has_raised);
+        ZHIT_ADD_SHARED_(&hit->totals->rows[hit->method_row].calls, (uint64_t)1);
+    }
 }
 
 /* ======== watchdog_linux.h ======== */
@@ -2538,6 +2636,7 @@ static inline void zhit_finish_(zhit_hit *hit) {
     if (hit->is_answered) {
         zhit_send_frame_(hit, hit->has_failed ? 'F' : 'E');
     }
+    zhit_share_call_end_(hit);
     zhit_share_request_(hit, code);
 }
 
@@ -2560,6 +2659,50 @@ static inline void zhit_serve_request_(zhit_hit *hit, void *state, long process)
     hit->is_cancelled = 0;
     hit->has_failed = 0;
     hit->is_answered = 0;
+    hit->has_method = 0;
+    hit->has_raised = 0;
+}
+
+/* ======== calls.h ======== */
+
+/* zhit_methods.h names each method and its error to the worker, for reports, logs and metrics. */
+
+/** Without shared memory, a name travels as a frame. It leaves at once, because the method may crash. */
+static inline void zhit_send_name_(zhit_hit *hit, char type, const char *name) {
+    char frame[ZHIT_HEAD_ + ZHIT_METHOD_SIZE_];
+    if (hit->slots || hit->is_broadcast || hit->is_output_closed) {
+        return;
+    }
+    size_t length = zhit_fit_text_(name, ZHIT_METHOD_SIZE_ - 1);
+    zhit_put_head_(frame, type, length);
+    memcpy(frame + ZHIT_HEAD_, name, length);
+    hit->is_output_closed = !zhit_send_all_(hit->fd, frame, ZHIT_HEAD_ + length);
+}
+
+/** The request calls a method, which has this row in a table of `rows`. `owner` is the name of its type, or NULL. */
+static inline void zhit_name_method_(zhit_hit *hit, const char *owner, const char *method, size_t row, size_t rows) {
+    char name[ZHIT_METHOD_SIZE_];
+    size_t length = 0;
+    if (owner) {
+        length = zhit_fit_text_(owner, sizeof name / 2 - 1);
+        memcpy(name, owner, length);
+        name[length++] = '.';
+    }
+    size_t rest = zhit_fit_text_(method, sizeof name / 2 - 1);
+    memcpy(name + length, method, rest);
+    name[length + rest] = 0;
+    hit->has_method = 1;
+    zhit_share_method_(hit, name, row, rows);
+    zhit_send_name_(hit, 'M', name);
+}
+
+/** The method has raised this error. */
+static inline void zhit_name_error_(zhit_hit *hit, const char *name) {
+    if (hit->has_method) {
+        hit->has_raised = 1;
+        zhit_share_raised_(hit, name);
+        zhit_send_name_(hit, 'R', name);
+    }
 }
 
 /* ======== server_hit.h ======== */
@@ -2601,6 +2744,7 @@ static inline void zhit_run_hit_(zhit_hit *hit) {
     }
     if (hit->slot_name) {
         zhit_take_slot_(hit, hit->slot_name);
+        zhit_find_calls_(hit);
     }
     zhit_add_watched_(hit);
     long process = zhit_process_();

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A server in Python that adds numbers. Each Hit has its own thread and sum. Start it: zhit worker --server -- ./server.py
+"""A server in Python that adds numbers. Each Hit has its own thread and sum. Start it: zhit serve --listen sum.sock -- ./server.py
 To call your own library, copy this file, and replace the functions at its end. Or install the Python package of zhit, which contains
 this file, and call `zhit.serve`."""
 

@@ -93,10 +93,12 @@ static inline void zhit_leave_(zhit_hit *hit, int is_over) {
     __atomic_compare_exchange_n(at, found, wanted, 0, __ATOMIC_SEQ_CST, __ATOMIC_SEQ_CST)
 #define ZHIT_LOAD_(at) __atomic_load_n(at, __ATOMIC_ACQUIRE)
 #define ZHIT_STORE_(at, number) __atomic_store_n(at, number, __ATOMIC_RELEASE)
+#define ZHIT_ADD_SHARED_(at, number) (void)__atomic_fetch_add(at, number, __ATOMIC_RELEASE)
 #else
 #define ZHIT_SWAP_(at, found, wanted) 0
 #define ZHIT_LOAD_(at) 0
 #define ZHIT_STORE_(at, number) (void)0
+#define ZHIT_ADD_SHARED_(at, number) (void)(number)
 #endif
 #define ZHIT_ADD_(at, number) ZHIT_STORE_(at, ZHIT_LOAD_(at) + (number))
 
@@ -397,11 +399,9 @@ static inline void zhit_complete_(zhit_hit *hit) {
 /** Copies the start of a text into `count` words of the memory. At least one 0 byte ends it. */
 static inline void zhit_share_text_(uint64_t *to, size_t count, const char *text) {
     size_t length = zhit_min_(strlen(text), count * 8 - 1);
-    for (size_t i = 0; i < count; i++) {
+    for (size_t i = length / 8 + 1; i-- > 0;) { /* the end first, so that a reader always finds one */
         uint64_t word = 0;
-        if (i * 8 < length) {
-            memcpy(&word, text + i * 8, zhit_min_(length - i * 8, 8));
-        }
+        memcpy(&word, text + i * 8, zhit_min_(length - i * 8, 8));
         ZHIT_STORE_(&to[i], word);
     }
 }
@@ -537,7 +537,7 @@ static inline zhit_slot_ *zhit_lend_(size_t *count) {
         return NULL;
     }
     close(atoi(fd));
-    *count = (size_t)file.st_size / sizeof *first;
+    *count = (first->in ? (size_t)first->in : (size_t)file.st_size) / sizeof *first; /* the calls may follow */
     if (!zhit_now_()) {
         return NULL;
     }

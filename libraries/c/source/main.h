@@ -67,12 +67,16 @@
 
 #include "loan.h"
 
+#include "calls_linux.h"
+
 #include "watchdog_linux.h"
 #endif
 
 #include "watchdog.h"
 
 #include "server.h"
+
+#include "calls.h"
 
 #include "server_hit.h"
 

@@ -299,6 +299,7 @@ static inline void zhit_finish_(zhit_hit *hit) {
     if (hit->is_answered) {
         zhit_send_frame_(hit, hit->has_failed ? 'F' : 'E');
     }
+    zhit_share_call_end_(hit);
     zhit_share_request_(hit, code);
 }
 
@@ -321,4 +322,6 @@ static inline void zhit_serve_request_(zhit_hit *hit, void *state, long process)
     hit->is_cancelled = 0;
     hit->has_failed = 0;
     hit->is_answered = 0;
+    hit->has_method = 0;
+    hit->has_raised = 0;
 }

@@ -35,6 +35,7 @@ static inline void zhit_run_hit_(zhit_hit *hit) {
     }
     if (hit->slot_name) {
         zhit_take_slot_(hit, hit->slot_name);
+        zhit_find_calls_(hit);
     }
     zhit_add_watched_(hit);
     long process = zhit_process_();

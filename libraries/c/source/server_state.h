@@ -1,6 +1,8 @@
 typedef struct zhit_slot_ zhit_slot_;
 typedef struct zhit_service_ zhit_service_;
 
+#define ZHIT_METHOD_SIZE_ 128 /* the bytes of a name such as "Doc.render", with its 0 byte */
+
 /** The state of one connection of a server. */
 struct zhit_hit {
     zhit_server server;
@@ -36,6 +38,14 @@ struct zhit_hit {
     int line;           /* the connection to the worker while `fd` is the client's own */
     int offered;        /* the connection that the worker offers, or -1 */
     int has_ended_loan; /* the thread had the loan until the end of the Hit */
+
+    /* The method of the current request, and the shared memory for its name; or NULL. */
+    int has_method;
+    int has_raised;
+    size_t method_row;
+    struct zhit_totals_ *totals;
+    struct zhit_calls_ *calls;
+    uint64_t first_stamp;
 
     /* The watchdog. */
     zhit_hit *next_watched;

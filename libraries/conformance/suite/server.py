@@ -41,8 +41,8 @@ class Server(Connection):
 
     @staticmethod
     def _checked(frame: Frame) -> Frame:
-        if frame.kind not in "DEFPX":
-            raise Mismatch(f"{frame}, but servers send only D, E, F, P and X")
+        if frame.kind not in "DEFMPRX":
+            raise Mismatch(f"{frame}, but servers send only D, E, F, M, P, R and X")
         if frame.kind in "FPX" and frame.data.decode(errors="ignore").encode() != frame.data:
             raise Mismatch(f"{frame}, whose text is not UTF-8")
         return frame

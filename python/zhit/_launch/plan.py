@@ -71,7 +71,7 @@ class Planner:
             "path": [os.path.join(directory, entry).removesuffix("/") or "/" for entry in sys.path if isinstance(entry, str)],
             "socket": shown[:NAME_CHARS] + ".sock",
             "program": os.path.abspath(program()),
-            "server": [python, *options, "-c", f"{_SERVER}; from zhit import boot; boot.main()", os.path.join(_TOP, "boot.py")],
+            "server": _server_command(python, options, recipe["name"]),
             "start_seconds": start_seconds,
             "grace_seconds": self.grace_seconds,
         }
@@ -86,6 +86,11 @@ class Planner:
             if not self._directory:
                 raise
         return self._directory
+
+
+def _server_command(python: str, options: list[str], name: str) -> list[str]:
+    """Python ignores this option -X. It shows the class in `ps`."""
+    return [python, "-X", f"zhit={name}", *options, "-c", f"{_SERVER}; from zhit import boot; boot.main()", os.path.join(_TOP, "boot.py")]
 
 
 def keeper_command(base: str, family: str, tried: list[str]) -> list[str]:

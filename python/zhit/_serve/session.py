@@ -12,7 +12,7 @@ from operator import length_hint
 from types import GeneratorType
 from typing import Any, Union
 
-from zhit._serve import chunks, forwarding, traces
+from zhit._serve import chunks, forwarding, functions, naming, traces
 from zhit._serve.files import Files, Watched
 from zhit._serve.handles import Handles, change_attribute, refuse_async
 from zhit._serve.streams import Request, Stream, as_pieces, may_have_stream
@@ -38,11 +38,24 @@ Parts = Iterator[Union[bytes, memoryview]]  # A reply whose method runs while th
 class Session:
     """The instance of one page. `key` is what a page must send to use pickle, or None if no page may."""
 
-    __slots__ = ("_cls", "_factory", "_handles", "_hooks", "_is_closed", "_is_server", "_key", "_next_job", "_pickles", "_watched")
+    __slots__ = (
+        "_cls",
+        "_factory",
+        "_handles",
+        "_hooks",
+        "_is_closed",
+        "_is_server",
+        "_key",
+        "_namer",
+        "_next_job",
+        "_pickles",
+        "_watched",
+    )
 
     def __init__(self, target: Target, key: str | None = None, is_server: bool = False, next_job: Callable[[], bool] | None = None) -> None:
         """`next_job` runs between two jobs of one Hit, and returns whether the server takes the second one."""
         self._next_job = next_job
+        self._namer = naming.of_this_hit() if is_server else naming.Silent()
         self._factory, self._key, self._is_server = target, key, is_server
         self._cls = target if isinstance(target, type) else object  # The class of a function's result is unknown until it has run.
         self._hooks = classes.hooks_of(target)
@@ -68,7 +81,8 @@ class Session:
         if wants_more and self._is_closed and self._next_job and isinstance(reply, (bytes, list)) and self._next_job():
             request.clear()
             self._drop_instance()
-            return chunks.marked(reply, b"more")
+            reply = chunks.marked(reply, b"more")
+        self._namer.end()
         return reply
 
     def _drop_instance(self) -> None:
@@ -124,6 +138,7 @@ class Session:
 
     def _error_reply(self, error: BaseException) -> Packed:
         _exit_if_child(error)
+        self._namer.raised(error)
         return pack_error(error, Encoder(self._handles.refuse), self._pickles)
 
     def close(self) -> None:
@@ -174,6 +189,7 @@ class Session:
         if action == "get":
             return self._get(self._target(request), _required(request, "name"))
         if action == "close":
+            self._namer.begin("", "__exit__" if classes.is_context_manager(self._cls) else "close")
             self._close(self._failure(request["raised"]) if "raised" in request else None)
             return b'{"value":null}\n'
         if action == "list":
@@ -190,6 +206,8 @@ class Session:
             raise
         except BaseException as error:  # noqa: BLE001 - the page gets it
             reply = self._error_reply(error)
+        finally:
+            self._namer.end()
         if stream:
             stream.raise_if_cut()
         yield from [reply] if isinstance(reply, bytes) else reply
@@ -233,6 +251,8 @@ class Session:
         if self._handles.instance is not None or not args or type(args[0]) is not list:
             raise ValueError("cannot run a chunk: it needs a list of items, and a page without an instance")
         try:
+            if self._cls is object or hasattr(self._cls, call["method"]):
+                self._name_call(call, args[0][0] if args[0] else ())
             outcomes = self._run_items(call, args[0])
             reply = _pack_result({}, [outcomes.values, outcomes.replies], self._handles.refuse, self._pickles)
         except Exception as error:  # noqa: BLE001 - the page gets it
@@ -304,6 +324,7 @@ class Session:
             raise ValueError("cannot open an instance: this page already has one")
         if self._pickles:
             self._handles.names = request.get("handles", ())
+        self._namer.begin("", "__init__" if self._cls is self._factory else label(self._factory))
         self._create(request.get("args", ()), request.get("kwargs", {}))
         reply: Message = {"value": None, **self._handles.describe(self._handles.instance)}
         if self._cls is not self._factory:
@@ -341,7 +362,23 @@ class Session:
 
     def _call(self, request: Message) -> Any:
         """Each call of a page's method passes here."""
-        return self._method(request)(*request.get("args", ()), **request.get("kwargs", {}))
+        args = request.get("args", ())
+        if self._handles.instance is None and hasattr(self._cls, request.get("method", "")):
+            self._name_call(request, args)  # The constructor of a job is a part of its call.
+            method = self._method(request)
+        else:
+            method = self._method(request)
+            self._name_call(request, args)  # Only now, so that wrong names do not fill the metrics.
+        return method(*args, **request.get("kwargs", {}))
+
+    def _name_call(self, request: Message, args: Any) -> None:
+        if self._cls is functions.Executor and args:
+            self._namer.begin("", functions.name_of(args[0]))
+        else:
+            self._namer.begin(self._owner_of(self._target(request)) if "object" in request else "", request["method"])
+
+    def _owner_of(self, target: object) -> str:
+        return "" if target is self._handles.instance else type(target).__name__
 
     def _method(self, request: Message) -> Any:
         name = _required(request, "method")
@@ -364,6 +401,8 @@ class Session:
         is_method = classes.is_method(type(target), name)
         if not self._pickles and not is_method:
             raise AttributeError(f"cannot read the attribute {name:.100}: add a method that returns it; or {_NEEDS_PICKLE}")
+        if not is_method and hasattr(type(target), name):  # A property runs code.
+            self._namer.begin(self._owner_of(target), name)
         if not self._pickles or (callable(value := getattr(target, name)) and not self._handles.keeps(value)):
             return pack({"value": None, "callable": "method" if is_method else "attribute"})
         return self._reply({}, value, note="")
@@ -371,6 +410,7 @@ class Session:
     def _next(self, generator: object) -> Packed:
         if not isinstance(generator, GeneratorType):
             raise ValueError("cannot get the next item: this object is not a generator")  # noqa: TRY004 - the message is invalid
+        self._namer.begin("", generator.__name__)
         try:
             item = next(generator)
         except StopIteration as end:

@@ -99,6 +99,9 @@ static inline int zhitm_choose_method_(zhit_call *call, zhitm_object_ **self) {
         return ZHITM_REFUSE_(call, "AttributeError", "cannot call %s: %s has no such method", name,
                              owner ? owner->name : table);
     }
+    const zhitm_table_ *methods = zhitm_table_of_(call->page);
+    zhit_name_method_(call->hit, owner ? owner->name : NULL, name, (size_t)(call->signature - methods->signatures),
+                      methods->count);
     return 1;
 }
 
@@ -198,6 +201,9 @@ static inline void zhitm_answer_(zhitm_page_ *page, zhit_hit *hit) {
     call.has_more = !page->is_broadcast;
     zhitm_do_request_(&call);
     zhitm_reply_(&call);
+    if (call.error_module) {
+        zhit_name_error_(hit, page->error_name);
+    }
     if (call.first_handle && (call.error_module || !zhit_may_write_(hit))) { /* the page never learns of these */
         zhitm_drop_handles_(&page->handles, call.first_handle, 1);
     }

@@ -1,0 +1,39 @@
+/* zhit_methods.h names each method and its error to the worker, for reports, logs and metrics. */
+
+/** Without shared memory, a name travels as a frame. It leaves at once, because the method may crash. */
+static inline void zhit_send_name_(zhit_hit *hit, char type, const char *name) {
+    char frame[ZHIT_HEAD_ + ZHIT_METHOD_SIZE_];
+    if (hit->slots || hit->is_broadcast || hit->is_output_closed) {
+        return;
+    }
+    size_t length = zhit_fit_text_(name, ZHIT_METHOD_SIZE_ - 1);
+    zhit_put_head_(frame, type, length);
+    memcpy(frame + ZHIT_HEAD_, name, length);
+    hit->is_output_closed = !zhit_send_all_(hit->fd, frame, ZHIT_HEAD_ + length);
+}
+
+/** The request calls a method, which has this row in a table of `rows`. `owner` is the name of its type, or NULL. */
+static inline void zhit_name_method_(zhit_hit *hit, const char *owner, const char *method, size_t row, size_t rows) {
+    char name[ZHIT_METHOD_SIZE_];
+    size_t length = 0;
+    if (owner) {
+        length = zhit_fit_text_(owner, sizeof name / 2 - 1);
+        memcpy(name, owner, length);
+        name[length++] = '.';
+    }
+    size_t rest = zhit_fit_text_(method, sizeof name / 2 - 1);
+    memcpy(name + length, method, rest);
+    name[length + rest] = 0;
+    hit->has_method = 1;
+    zhit_share_method_(hit, name, row, rows);
+    zhit_send_name_(hit, 'M', name);
+}
+
+/** The method has raised this error. */
+static inline void zhit_name_error_(zhit_hit *hit, const char *name) {
+    if (hit->has_method) {
+        hit->has_raised = 1;
+        zhit_share_raised_(hit, name);
+        zhit_send_name_(hit, 'R', name);
+    }
+}

@@ -1,0 +1,81 @@
+/*
+ * The memory in which a server names its methods to the worker. It lies behind the pages of the slots, and
+ * src/worker/server/calls.rs has the same layout.
+ */
+
+#define ZHIT_COUNTED_ 1024  /* so many methods have totals of their own */
+#define ZHIT_CALLS_KEPT_ 64 /* the last calls of each slot */
+
+/** The calls that were answered over lent connections. The worker takes these numbers, and leaves 0. */
+struct zhit_totals_ {
+    uint64_t used; /* the number of rows */
+    struct {
+        uint64_t calls;
+        uint64_t micros;
+        uint64_t raised;
+    } rows[ZHIT_COUNTED_];
+    uint64_t names[ZHIT_COUNTED_][ZHIT_METHOD_SIZE_ / 8];
+};
+
+/** A stamp is the sum of `first` and the number of a request. */
+struct zhit_calls_ {
+    uint64_t first;   /* the worker chooses it for each Hit */
+    uint64_t running; /* the stamp of the call that runs, or 0 */
+    struct {
+        uint64_t stamp; /* 0 while the names change */
+        uint64_t method[ZHIT_METHOD_SIZE_ / 8];
+        uint64_t raised[8];
+    } last[ZHIT_CALLS_KEPT_];
+};
+
+/** Finds the memory for the calls of a Hit. A worker of release 0.4.0 has none. */
+static inline void zhit_find_calls_(zhit_hit *hit) {
+    uint64_t offset = hit->own ? ZHIT_LOAD_(&hit->slots->in) : 0; /* the first page belongs to no slot */
+    if (offset > 0) {
+        hit->totals = (struct zhit_totals_ *)(void *)((char *)hit->slots + offset);
+        hit->calls = (struct zhit_calls_ *)(void *)(hit->totals + 1) + (hit->own - hit->slots);
+        hit->first_stamp = ZHIT_LOAD_(&hit->calls->first);
+    }
+}
+
+static inline void zhit_share_method_(zhit_hit *hit, const char *name, size_t row, size_t rows) {
+    if (!hit->calls) {
+        return;
+    }
+    uint64_t stamp = hit->first_stamp + hit->request;
+    size_t place = (size_t)(stamp % ZHIT_CALLS_KEPT_);
+    ZHIT_STORE_(&hit->calls->last[place].stamp, (uint64_t)0);
+    zhit_share_text_(hit->calls->last[place].method, ZHIT_METHOD_SIZE_ / 8, name);
+    ZHIT_STORE_(&hit->calls->last[place].raised[0], (uint64_t)0);
+    ZHIT_STORE_(&hit->calls->last[place].stamp, stamp);
+    ZHIT_STORE_(&hit->calls->running, stamp);
+    hit->method_row = zhit_min_(row, ZHIT_COUNTED_ - 1);
+    if (hit->slot && ZHIT_LOAD_(&hit->totals->rows[hit->method_row].calls) == 0) {
+        zhit_share_text_(hit->totals->names[hit->method_row], ZHIT_METHOD_SIZE_ / 8,
+                         row < ZHIT_COUNTED_ - 1 ? name : "(other)");
+        ZHIT_STORE_(&hit->totals->used, (uint64_t)zhit_min_(rows, ZHIT_COUNTED_));
+    }
+}
+
+static inline void zhit_share_raised_(zhit_hit *hit, const char *name) {
+    uint64_t stamp = hit->first_stamp + hit->request;
+    size_t place = (size_t)(stamp % ZHIT_CALLS_KEPT_);
+    if (hit->calls && ZHIT_LOAD_(&hit->calls->last[place].stamp) == stamp) {
+        zhit_share_text_(hit->calls->last[place].raised, sizeof hit->calls->last[place].raised / 8, name);
+    }
+}
+
+/** After the reply: the call no longer runs. If the worker has carried the reply, it counts the call itself. */
+static inline void zhit_share_call_end_(zhit_hit *hit) {
+    if (!hit->calls || !hit->has_method) {
+        return;
+    }
+    uint64_t stamp = hit->first_stamp + hit->request; /* after a hang, the slot may have another Hit already */
+    (void)ZHIT_SWAP_(&hit->calls->running, &stamp, 0);
+    if (hit->slot && hit->is_answered) {
+        uint64_t micros = ZHIT_LOAD_(&hit->slot->ended) - ZHIT_LOAD_(&hit->slot->began);
+        ZHIT_ADD_SHARED_(&hit->totals->rows[hit->method_row].micros, micros);
+        ZHIT_ADD_SHARED_(&hit->totals->rows[hit->method_row].raised, (uint64_t)hit->has_raised);
+        ZHIT_ADD_SHARED_(&hit->totals->rows[hit->method_row].calls, (uint64_t)1);
+    }
+}
