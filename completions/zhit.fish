@@ -74,6 +74,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l kill-after -d 'With 
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l access-log -d 'Write a line of JSON for each request to this file; - means stdout' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l record -d 'Record the requests and replies of each Hit in this directory, for zhit client --replay' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l record-failed -d 'Like --record, but keep only Hits that were lost or had a failed request' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l record-max -d 'Largest document that a record keeps whole [default: 64MiB]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l crashes -d 'Directory for reports about a server that crashes or hangs [default: crashes in the runtime directory]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l interval -d 'Time between two heartbeats [default: the layout\'s, or 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
@@ -86,6 +87,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l broadcast-to-server 
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l no-deadlines -d 'Wait for the server without a limit, because you debug it'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l stop-first -d 'End the old server before a new one starts, because two cannot run at the same time'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l plain-output -d 'Pass the output of the server to stderr unchanged, for example lines of JSON'
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l record-raised -d 'With --record-failed, also keep Hits in which a method has raised an error'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
@@ -233,6 +235,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand worker" -l kill-after -d 'With
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l access-log -d 'Write a line of JSON for each request to this file; - means stdout' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l record -d 'Record the requests and replies of each Hit in this directory, for zhit client --replay' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l record-failed -d 'Like --record, but keep only Hits that were lost or had a failed request' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l record-max -d 'Largest document that a record keeps whole [default: 64MiB]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l crashes -d 'Directory for reports about a server that crashes or hangs [default: crashes in the runtime directory]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l interval -d 'Time between two heartbeats [default: the layout\'s, or 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
@@ -242,6 +245,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand worker" -l broadcast-to-server
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l no-deadlines -d 'Wait for the server without a limit, because you debug it'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l stop-first -d 'End the old server before a new one starts, because two cannot run at the same time'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l plain-output -d 'Pass the output of the server to stderr unchanged, for example lines of JSON'
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l record-raised -d 'With --record-failed, also keep Hits in which a method has raised an error'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r

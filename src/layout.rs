@@ -46,7 +46,7 @@ pub use files::{STDIN, Search, absolute, copy_of_stream, find, name_of, read_fil
 pub use handler::{
     AnyFraming, BROADCAST_VARIABLE, Builtin, Framing, Handler, SLOTS_MAX, Server, ServerAddress, ServerSource, Upkeep,
 };
-pub use journals::Journals;
+pub use journals::{Journals, Kept, RecordBytes, Recording};
 pub use kind::Kind;
 pub use listen::{Listen, ListenAddress, Mode};
 pub use place::{DURATION_MAX, DURATION_MIN, INTERVAL_MIN, Place, identify};

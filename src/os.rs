@@ -29,6 +29,7 @@ mod waker;
 pub mod watched;
 
 pub use archive::{Archive, ArchiveLimits};
+pub use cgroup::kills_for_memory;
 pub use debugger::{Debugged, thread_named};
 pub use descriptors::{descriptors_max, raise_descriptor_limit};
 pub use limited::read_limited;

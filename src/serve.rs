@@ -95,7 +95,7 @@ fn follow_keeper(options: &ServeOptions, stop: &Arc<Stop>) -> io::Result<String>
 /// Takes the first look at the files of `--reload`.
 fn watch(options: &ServeOptions, dir: &RuntimeDir) -> Result<Option<WatchedFiles>, String> {
     let worker = &options.worker;
-    let records = worker.record.as_ref().map(|(dir, _)| dir);
+    let records = worker.record.as_ref().map(|record| &record.dir);
     let outputs = [records, worker.access_log.as_ref(), worker.crashes.as_ref()]
         .into_iter()
         .flatten();

@@ -52,7 +52,7 @@ use crate::permissions::{Access, AccessRole, Principal};
 use crate::protocol::frame::Head;
 use crate::protocol::ids::Side;
 use crate::protocol::limits::{
-    BUSY_LISTED_MAX, PONG_WORKERS_MAX, POOLS_LISTED_MAX, UNUSED_BROKER_LIFETIME, WAITING_LISTED_MAX,
+    BUSY_LISTED_MAX, PONG_METHODS_MAX, PONG_WORKERS_MAX, POOLS_LISTED_MAX, UNUSED_BROKER_LIFETIME, WAITING_LISTED_MAX,
 };
 use crate::protocol::mesh::{LayoutDigest, Relay};
 use crate::protocol::message::{
@@ -231,7 +231,12 @@ impl Machine {
         let hidden = workers.extract_if(.., |worker| self.shared.registry.hides(&worker.pool, from));
         workers_total -= hidden.count();
         let (busy, held) = (self.shared.backlogs.busy_slots(), self.shared.backlogs.lengths());
+        let mut methods_left = PONG_METHODS_MAX;
         for worker in &mut workers {
+            if let Some(work) = &mut worker.work {
+                work.methods.truncate(methods_left);
+                methods_left -= work.methods.len();
+            }
             let its = busy.range(SlotId::new(worker.worker, 0)..=SlotId::new(worker.worker, worker.slots));
             worker.busy = worker.busy.max(its.count() as u32);
         }

@@ -25,6 +25,8 @@ const PROGRESS: u8 = b'P';
 pub const OPTIONS: u8 = b'H';
 /// The type of the frame that gives a server the label of the page whose requests follow.
 pub const LABEL: u8 = b'N';
+const METHOD: u8 = b'M';
+const RAISED: u8 = b'R';
 const KEY: u8 = b'K';
 const WAITED: u8 = b'W';
 const BUSY: u8 = b'B';
@@ -32,6 +34,8 @@ const BUSY: u8 = b'B';
 pub const OVER: u8 = b'X';
 /// The type of a frame that only files have (`record.rs`): a part of the body is missing here.
 pub const CUT: u8 = b'T';
+/// The type of another frame that only files have: the last bytes of the missing part.
+pub const TAIL: u8 = b'Z';
 /// The type of two frames between a worker and `zhit.h`: an offer to lend a connection, and its return.
 const LENT: u8 = b'L';
 
@@ -56,6 +60,10 @@ pub enum Frame {
     },
     /// `P`: the progress of the request.
     Progress(Progress),
+    /// `M`: the name of the method that the request calls.
+    Method(Bytes),
+    /// `R`: the name of the error that this method has raised.
+    Raised(Bytes),
     /// `K`: the name of the Hit, by which a later connection can continue it.
     Key(String),
     /// `X`: the Hit is over.
@@ -206,7 +214,7 @@ fn begin(kind: u8, length: u32) -> Result<State, String> {
     }
     let length = length as usize;
     Ok(match kind {
-        CANCEL | FAILED | PROGRESS | KEY | OVER | LENT => State::Whole {
+        CANCEL | FAILED | PROGRESS | KEY | OVER | LENT | METHOD | RAISED => State::Whole {
             kind,
             length,
             payload: BytesMut::new(),
@@ -220,6 +228,11 @@ pub fn is_one_request(bytes: &[u8]) -> bool {
     let mut rest = Bytes::copy_from_slice(bytes);
     let first = Decoder::default().next(&mut rest);
     matches!(first, Ok(Some(Frame::Body { last: true, .. }))) && rest.is_empty()
+}
+
+/// Whether these bytes are a frame `M`, and nothing else.
+pub fn is_one_method(bytes: &[u8]) -> bool {
+    matches!(bytes, [METHOD, 0, 0, 0, length, name @ ..] if name.len() == usize::from(*length))
 }
 
 /// Compares `count` bytes with one request. `Less`: they are its beginning. `Greater`: something follows it, or they are something else.
@@ -245,7 +258,7 @@ pub fn compare_with_request(first: &[u8], count: usize) -> Ordering {
     }
 }
 
-/// Reads the payload of a frame `C`, `F`, `P`, `K` or `X`.
+/// Reads the payload of a frame that is not part of a body.
 pub fn whole(kind: u8, payload: &[u8]) -> Result<Frame, String> {
     let mut rest = payload;
     let short = |_| {
@@ -264,6 +277,8 @@ pub fn whole(kind: u8, payload: &[u8]) -> Result<Frame, String> {
             total: rest.try_get_u64().map_err(short)?,
             note: text(rest),
         }),
+        METHOD => Frame::Method(Bytes::copy_from_slice(payload)),
+        RAISED => Frame::Raised(Bytes::copy_from_slice(payload)),
         KEY => Frame::Key(text(rest)),
         LENT => Frame::GivenBack(Bytes::copy_from_slice(payload)),
         _ => Frame::Over(Over {
@@ -335,6 +350,11 @@ pub fn progress(progress: &Progress) -> Bytes {
 /// `T`: this many bytes of the body are missing here; 0: the rest of the Hit is missing.
 pub fn cut(missing: u64) -> Bytes {
     frame(CUT, &missing.to_be_bytes(), "")
+}
+
+/// `Z`, with at most [`SOCKET_TEXT_BYTES_MAX`] bytes.
+pub fn tail(bytes: &[u8]) -> Bytes {
+    frame(TAIL, bytes, "")
 }
 
 /// `L`: offers to lend a connection. `word` is the state of the slot in the shared memory.

@@ -18,6 +18,7 @@ mod leasing;
 pub mod limits;
 pub mod mesh;
 pub mod message;
+mod methods;
 pub mod mutation;
 mod pace;
 mod ping;

@@ -26,6 +26,8 @@ enum Stdin {
     Lines,
     /// The whole input is one request.
     Whole,
+    /// Stdin is not used, and [`Source::push`] adds further requests.
+    Replaced,
     /// Stdin has ended, or is not used.
     Done,
 }
@@ -49,16 +51,21 @@ impl Source {
             Input::Arguments(requests) => (requests, Stdin::Done),
             Input::Lines => (Vec::new(), Stdin::Lines),
             Input::Stdin => (Vec::new(), Stdin::Whole),
-            Input::Replay(record) => {
-                let requests = record.requests.into_iter().map(|(request, _)| request.bytes);
-                (requests.collect(), Stdin::Done)
-            }
+            Input::Replay(_) => (Vec::new(), Stdin::Replaced),
         };
         Self {
             parts: arguments.into_iter().map(|request| (request.into(), true)).collect(),
             stdin,
             is_mid_request: stdin == Stdin::Whole,
             start: Vec::new(),
+        }
+    }
+
+    /// Adds a request of a replay.
+    pub(super) fn push(&mut self, request: Vec<u8>, is_last: bool) {
+        self.parts.push_back((request.into(), true));
+        if is_last {
+            self.stdin = Stdin::Done;
         }
     }
 
@@ -88,7 +95,7 @@ impl Source {
     /// Whether to read stdin now.
     pub(super) fn should_read_stdin(&self, session: &Session) -> bool {
         let has_room = || session.room().is_some_and(|room| room >= READ_ROOM_MIN);
-        self.stdin != Stdin::Done && self.parts.is_empty() && has_room()
+        matches!(self.stdin, Stdin::Lines | Stdin::Whole) && self.parts.is_empty() && has_room()
     }
 
     /// Reads from stdin once. Call this when stdin is readable. Returns a warning about the encoding of lines, at most once.

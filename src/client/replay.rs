@@ -1,4 +1,7 @@
-//! Compares the replies of `zhit client --replay` with the recorded ones. Pure.
+//! Chooses the requests of `zhit client --replay`, and compares their replies with the recorded ones. Pure.
+
+mod calls;
+mod scalars;
 
 use zhit_core::Exit;
 use zhit_core::protocol::Status;
@@ -7,13 +10,14 @@ use zhit_core::protocol::stream::Piece;
 use zhit_core::text::human::count;
 use zhit_core::text::one_line;
 
-use crate::sockets::record::{Record, Reply};
+use self::calls::{Answer, Handles};
+use crate::sockets::record::{Body, Record, Reply};
 
 /// How many bytes of two replies a message shows, from the first difference on.
 const SHOWN_BYTES: usize = 60;
 
 /// The state of the comparison.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Replay {
     record: Record,
     /// Number of complete replies, and of different ones.
@@ -23,33 +27,52 @@ pub(super) struct Replay {
     is_repaired: bool,
     /// Whether a request has reached its deadline, as in the record.
     still_hangs: bool,
-    /// Length of the current reply so far.
-    length: u64,
-    /// Where the current reply differs first, and its bytes there.
-    difference: Option<(u64, String)>,
+    /// Number of requests that were sent.
+    sent: usize,
+    /// The current reply so far.
+    reply: Body,
+    /// The method of the current request, if it is a call.
+    method: Option<String>,
+    handles: Handles,
 }
 
 impl Replay {
     /// Expects the replies of this record.
-    pub(super) const fn new(record: Record) -> Self {
+    pub(super) fn new(record: Record) -> Self {
         Self {
             record,
-            replies: 0,
-            different: 0,
-            is_repaired: false,
-            still_hangs: false,
-            length: 0,
-            difference: None,
+            ..Self::default()
         }
     }
 
-    /// Compares a part of a reply. If the reply is complete and differs, returns a sentence about that.
+    /// The next request, and whether it is the last one. Each waits for the reply before, which may have its handles.
+    pub(super) fn next_request(&mut self) -> Option<(Vec<u8>, bool)> {
+        let (request, _) = self
+            .record
+            .requests
+            .get_mut(self.sent)
+            .filter(|_| self.sent == self.replies)?;
+        let mut request = std::mem::take(&mut request.bytes);
+        if calls::is_call(&request) {
+            self.method = Some(self.handles.method_of(&request));
+            request = self.handles.translate(&request);
+        }
+        self.sent += 1;
+        Some((request, self.sent == self.record.requests.len()))
+    }
+
+    /// A sentence about the call that has no reply, if there is one.
+    pub(super) fn unanswered(&self) -> Option<String> {
+        Some(format!("request {}, {}: no reply", self.sent, self.method.as_ref()?))
+    }
+
+    /// Takes a part of a reply. If the reply is complete, and differs or belongs to a call, returns a sentence about it.
     pub(super) fn on_piece(&mut self, piece: &Piece) -> Option<String> {
         if piece.channel == Channel::Body {
-            self.compare(&piece.bytes);
+            self.reply.push(&piece.bytes);
         }
         let status = piece.end?;
-        let number = self.replies + 1;
+        let call = self.method.take().map(|method| (method, self.read_answer(status)));
         let how = match (self.is_unfinished(), is_unfinished(status.code())) {
             (true, true) => {
                 self.still_hangs = true;
@@ -65,8 +88,28 @@ impl Replay {
                 how
             }
         };
-        (self.replies, self.length, self.difference) = (number, 0, None);
-        how.map(|how| format!("request {number}: {how}"))
+        let number = self.replies + 1;
+        (self.replies, self.reply) = (number, Body::default());
+        match (call, how) {
+            (Some((method, outcome)), Some(how)) => Some(format!("request {number}, {method}: {outcome}; {how}")),
+            (Some((method, outcome)), None) => Some(format!("request {number}, {method}: {outcome}")),
+            (None, how) => how.map(|how| format!("request {number}: {how}")),
+        }
+    }
+
+    /// Learns the handles of a call's reply, and prepares both replies for their comparison. Returns the outcome, for people.
+    fn read_answer(&mut self, status: Status) -> String {
+        let new = Answer::of(&self.reply);
+        if let Some((_, Some(Reply::Answer(recorded)))) = self.record.requests.get_mut(self.replies) {
+            let old = Answer::of(recorded);
+            self.handles.learn(old.handles, new.handles);
+            (*recorded, self.reply) = (old.body, new.body);
+        }
+        match new.raised {
+            _ if !status.is_ok() => status.to_string(),
+            Some(error) => format!("raised {error}"),
+            None => "ok".to_owned(),
+        }
     }
 
     /// Whether the server crashed or hung during the recorded request.
@@ -82,35 +125,11 @@ impl Replay {
         self.record.requests.get(self.replies)?.1.as_ref()
     }
 
-    fn compare(&mut self, bytes: &[u8]) {
-        if let Some(Reply::Answer(body)) = self.expected()
-            && self.difference.is_none()
-        {
-            let rest = body.bytes.get(self.length as usize..).unwrap_or_default();
-            let different = bytes.iter().zip(rest).position(|(new, old)| new != old);
-            // Nothing is known about bytes that were not recorded.
-            let is_longer = bytes.len() > rest.len() && body.missing == 0;
-            if let Some(at) = different.or(is_longer.then_some(rest.len())) {
-                self.difference = Some((self.length + at as u64, excerpt(&bytes[at..])));
-            }
-        }
-        self.length += bytes.len() as u64;
-    }
-
     /// How the complete reply differs from the recorded one; `None`: not at all.
     fn describe(&self, status: Status) -> Option<String> {
         match (self.expected(), status) {
             (None, _) => Some("it has a reply now; the record is incomplete".to_owned()),
-            (Some(Reply::Answer(body)), Status::Ok) => {
-                let length = body.missing.saturating_add(body.bytes.len() as u64);
-                if body.missing > 0 && self.difference.is_none() && self.length != length {
-                    return Some(format!("the reply has {} bytes instead of {length}", self.length));
-                }
-                let ended = || (self.length != length).then(|| (self.length, excerpt(b"")));
-                let (at, new) = self.difference.clone().or_else(ended)?;
-                let old = excerpt(body.bytes.get(at as usize..).unwrap_or_default());
-                Some(format!("the reply differs at byte {}: {new} instead of {old}", at + 1))
-            }
+            (Some(Reply::Answer(body)), Status::Ok) => difference(&self.reply, body),
             (Some(Reply::Answer(_)), _) => Some("it has failed now, and succeeded in the record".to_owned()),
             (Some(Reply::Failed(code, _)), status) if status.code() == *code => None,
             (Some(Reply::Failed(code, why)), status) => {
@@ -148,6 +167,19 @@ impl Replay {
     }
 }
 
+/// How a reply differs from the recorded one. Nothing is known about bytes that were not recorded.
+fn difference(new: &Body, old: &Body) -> Option<String> {
+    let [length, recorded] = [new, old].map(|body| body.missing.saturating_add(body.bytes.len() as u64));
+    let at = match new.bytes.iter().zip(&old.bytes).position(|(new, old)| new != old) {
+        Some(at) => at,
+        None if length == recorded => return None,
+        None if old.missing > 0 => return Some(format!("the reply has {length} bytes instead of {recorded}")),
+        None => new.bytes.len().min(old.bytes.len()),
+    };
+    let [new, old] = [new, old].map(|body| excerpt(&body.bytes[at..]));
+    Some(format!("the reply differs at byte {}: {new} instead of {old}", at + 1))
+}
+
 /// Whether a request with this code has failed only because its deadline passed, or its client gave up.
 const fn is_unfinished(code: u32) -> bool {
     code == Status::Deadline.code() || code == Status::Cancelled.code()
@@ -168,11 +200,14 @@ mod tests {
     use zhit_core::frame::Over;
 
     use super::*;
-    use crate::sockets::record::Body;
 
     fn answer(text: &str, missing: u64) -> Reply {
         let bytes = text.as_bytes().to_vec();
-        Reply::Answer(Body { bytes, missing })
+        Reply::Answer(Body {
+            bytes,
+            missing,
+            ..Body::default()
+        })
     }
 
     /// The message if the new reply comes in these parts.

@@ -82,7 +82,7 @@ fn wait_for_connection(broker: &mut BrokerClient, waker: &Waker, until: Moment) 
 
 impl Client {
     fn new(
-        options: ClientOptions,
+        mut options: ClientOptions,
         dealer: Dealer,
         home: &runtime::RuntimePath,
         waker: &Waker,
@@ -100,8 +100,8 @@ impl Client {
             started_at = clock::now();
         }
         let is_exact = options.input == Input::Stdin;
-        let replay = match &options.input {
-            Input::Replay(record) => Some(Replay::new(record.clone())),
+        let replay = match &mut options.input {
+            Input::Replay(record) => Some(Replay::new(std::mem::take(record))),
             _ => None,
         };
         let source = Source::new(options.input);
@@ -208,6 +208,9 @@ impl Client {
             self.command = Some(started?);
             return Ok(None);
         }
+        if let Some(text) = self.replay.as_ref().and_then(Replay::unanswered) {
+            term::note(&format_args!("client: {text}"));
+        }
         let exit = report::explain_end(session, &mut self.broker).unwrap_or_else(|| match &self.replay {
             Some(replay) => {
                 let (result, exit) = replay.result();
@@ -266,6 +269,9 @@ impl Client {
     }
 
     fn pump(&mut self) {
+        if let Some((request, is_last)) = self.replay.as_mut().and_then(Replay::next_request) {
+            self.source.push(request, is_last);
+        }
         let now = clock::now();
         let session = &mut self.driver.session;
         let from = session.seq();

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use zhit_core::key::PublicKey;
 use zhit_core::protocol::SocketFraming;
+use zhit_core::text::human::size;
 use zhit_core::text::quoted;
 
-use super::{Guest, Host, Journals, Layout, Pool};
+use super::{Guest, Host, Journals, Kept, Layout, Pool, Recording};
 
 /// Describes what changes if a cluster gets the layout `next` instead of `now`: a line for each change.
 pub fn changes(now: &Layout, next: &Layout) -> Vec<String> {
@@ -133,15 +134,22 @@ fn pool_changes(name: &str, now: &Pool, next: &Pool) -> Vec<String> {
 
 /// The keys that a worker reads only at its start.
 fn worker_facts(pool: &Pool) -> Facts {
+    let recording = pool.journals.record.as_ref();
     let record = |only_failed| {
-        let record = pool.journals.record.as_ref().filter(|record| record.1 == only_failed);
-        path(record.map(|(dir, _)| dir))
+        let record = recording.filter(|record| (record.kept != Kept::All) == only_failed);
+        path(record.map(|record| &record.dir))
     };
+    let keeps_raised = recording.is_some_and(|record| record.kept == Kept::FailedOrRaised);
     let command = pool.on_broadcast.as_ref().map(|text| quoted(&text.to_string_lossy()));
     vec![
         ("access_log", path(pool.journals.access_log.as_ref())),
         ("record", record(false)),
         ("record_failed", record(true)),
+        ("record_raised", keeps_raised.to_string()),
+        (
+            "record_max",
+            size(recording.map_or(Recording::DOCUMENT_BYTES, |record| record.document_bytes)),
+        ),
         ("crashes", path(pool.journals.crashes.as_ref())),
         ("on_broadcast", list(&command)),
         ("broadcast_to_server", pool.broadcast_to_server.to_string()),

@@ -12,10 +12,10 @@ use super::commands::check_shell_text;
 use super::entries::{Bases, Entry, names, optional, read_keys};
 use super::kind::{Kind, Parsed, value};
 use super::scalars::{Count, FrameBytes, Name, OneOf, Span, SpanOrZero};
-use super::{AnyFraming, Handler, Journals, Listen, POOLS_MAX, Pool, SLOTS_MAX};
+use super::{AnyFraming, Handler, Journals, Listen, POOLS_MAX, Pool, RecordBytes, Recording, SLOTS_MAX};
 
-read_keys!(PoolKeys of Pool: handler, slots, framing, warm, grace, tags, limits, listen, access_log, record, record_failed, crashes,
-    on_broadcast, broadcast_to_server);
+read_keys!(PoolKeys of Pool: handler, slots, framing, warm, grace, tags, limits, listen, access_log, record, record_failed,
+    record_raised, record_max, crashes, on_broadcast, broadcast_to_server);
 
 /// The keys of a pool.
 #[derive(Deserialize)]
@@ -32,6 +32,8 @@ struct PoolKeys {
     access_log: Option<Parsed<PathBuf>>,
     record: Option<Parsed<PathBuf>>,
     record_failed: Option<Parsed<PathBuf>>,
+    record_raised: Option<Parsed<bool>>,
+    record_max: Option<Parsed<RecordBytes>>,
     crashes: Option<Parsed<PathBuf>>,
     on_broadcast: Option<Parsed<ShellText>>,
     broadcast_to_server: Option<Parsed<bool>>,
@@ -64,8 +66,18 @@ impl Kind for Pool {
                     "\"record\" also keeps failed Hits: remove it, or \"record_failed\"",
                 ));
             }
-            (all, failed) => all.map(|dir| (dir, false)).or(failed.map(|dir| (dir, true))),
+            (all, failed) => Recording::of(all, failed),
         };
+        let (keeps_raised, record_max) = (
+            optional(pool.record_raised).unwrap_or_default(),
+            optional(pool.record_max),
+        );
+        if record.is_none() && (keeps_raised || record_max.is_some()) {
+            return Err(A::Error::custom(
+                "\"record_raised\" and \"record_max\" need records: add record_failed: DIR",
+            ));
+        }
+        let record = record.map(|record| record.with(keeps_raised, record_max));
         let broadcast_to_server = optional(pool.broadcast_to_server).unwrap_or_default();
         if broadcast_to_server && pool.on_broadcast.is_some() {
             return Err(A::Error::custom(

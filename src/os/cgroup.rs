@@ -1,5 +1,5 @@
-//! Kills processes of other users by their control group (`cgroups(7)`). The kernel allows this if a service manager has
-//! delegated the control group of this process to its user, for example with `Delegate=yes` in a systemd unit.
+//! Control groups (`cgroups(7)`): counts their kills, and kills processes of other users. The kernel allows that if a service
+//! manager has delegated the control group of this process to its user, for example with `Delegate=yes` in a systemd unit.
 
 use std::fs;
 use std::io;
@@ -42,6 +42,20 @@ pub(crate) fn kill(processes: &[(u32, u64)]) -> io::Result<KilledGroup> {
     }
     fs::write(group.0.join("cgroup.kill"), "1")?;
     Ok(group)
+}
+
+/// How many processes of this control group the kernel has killed for lack of memory; `None`: unknown.
+pub fn kills_for_memory() -> Option<u64> {
+    let of_version_1 = || {
+        let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
+        let (_, path) = groups.lines().find_map(|line| line.split_once(":memory:"))?;
+        fs::read_to_string(format!("/sys/fs/cgroup/memory{path}/memory.oom_control")).ok()
+    };
+    let events = own().and_then(|group| fs::read_to_string(group.join("memory.events")));
+    let events = events.ok().or_else(of_version_1)?;
+    events
+        .lines()
+        .find_map(|line| line.strip_prefix("oom_kill ")?.parse().ok())
 }
 
 /// The control group of this process.

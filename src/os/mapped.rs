@@ -111,6 +111,20 @@ impl Words {
             .is_ok()
     }
 
+    /// Returns a number, and stores 0 in the same step.
+    ///
+    /// # Panics
+    /// If the index is too high.
+    pub fn take(&self, index: usize) -> u64 {
+        self.source.all()[self.first + index].swap(0, Ordering::SeqCst)
+    }
+
+    /// The bytes of at most `count` numbers from this index on, up to the first zero byte.
+    pub fn until_zero(&self, first: usize, count: usize) -> Vec<u8> {
+        let bytes = (first..first + count).flat_map(|index| self.load(index).to_ne_bytes());
+        bytes.take_while(|byte| *byte > 0).collect()
+    }
+
     /// The current number at this index; zero if the index is too high.
     pub fn load(&self, index: usize) -> u64 {
         let word = self.source.all().get(self.first + index);

@@ -1,14 +1,14 @@
 //! Describes a host in the text format of Prometheus. Pure.
 //!
 //! Workers count their requests, so the numbers go on when the host gets a new broker. Only the broker's totals of pools begin
-//! again. The labels are pool and worker. More labels, such as the client, would need too many time series.
+//! again. The labels are pool, worker and method. More labels, such as the client, would need too many time series.
 
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write as _};
 use std::slice;
 
 use zhit_core::protocol::limits::REQUEST_MICROS;
-use zhit_core::protocol::message::{Pong, PongWorker, PoolTotals, ServerHistory, Work};
+use zhit_core::protocol::message::{MethodWork, Pong, PongWorker, PoolTotals, ServerHistory, Work};
 
 use super::hosts::SlotCounts;
 
@@ -50,6 +50,27 @@ const SERVER_COUNTERS: [Counter<ServerHistory>; 3] = [
     ("zhit_server_hangs_total", "Servers that have hung.", |all| all.hangs),
 ];
 
+const METHOD_COUNTERS: [Counter<MethodWork>; 4] = [
+    ("zhit_method_calls_total", "Calls that have ended.", |method| {
+        method.calls
+    }),
+    (
+        "zhit_method_raised_total",
+        "Calls that have raised an error.",
+        |method| method.raised,
+    ),
+    (
+        "zhit_method_deadlines_total",
+        "Calls that have passed their deadline.",
+        |method| method.deadlines,
+    ),
+    (
+        "zhit_method_crashes_total",
+        "Calls during which the server has ended.",
+        |method| method.crashes,
+    ),
+];
+
 /// The label of the pools for which the broker has no totals of their own. No pool can have this name.
 const OTHER_POOLS: &str = "(other)";
 
@@ -87,6 +108,7 @@ pub(super) fn describe(pong: Option<&Pong>, is_healthy: bool) -> String {
         page.family("zhit_broker_info", "gauge", "The version of the broker.");
         page.sample("zhit_broker_info", &[("version", &pong.version)], 1);
         workers(&mut page, &pong.workers);
+        methods(&mut page, &pong.workers);
         servers(&mut page, &pong.workers);
         pools(&mut page, pong);
     }
@@ -132,6 +154,27 @@ fn workers(page: &mut Page, workers: &[PongWorker]) {
     for (labels, work) in counting() {
         page.histogram(DURATION, &labels.each_ref().map(as_str), &work.times, work.micros);
     }
+}
+
+fn methods(page: &mut Page, workers: &[PongWorker]) {
+    let mut counter = |name, help, value: &dyn Fn(&MethodWork) -> String| {
+        page.family(name, "counter", help);
+        for worker in workers {
+            let [pool, id] = &labels(worker);
+            for method in worker.work.iter().flat_map(|work| &work.methods) {
+                page.sample(
+                    name,
+                    &[as_str(pool), as_str(id), ("method", &method.name)],
+                    value(method),
+                );
+            }
+        }
+    };
+    for (name, help, value) in METHOD_COUNTERS {
+        counter(name, help, &|method| value(method).to_string());
+    }
+    let seconds = |method: &MethodWork| (method.micros as f64 / MICROS_PER_SECOND).to_string();
+    counter("zhit_method_seconds_total", "Time of all calls.", &seconds);
 }
 
 fn servers(page: &mut Page, workers: &[PongWorker]) {

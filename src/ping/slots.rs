@@ -160,6 +160,7 @@ pub(super) fn object(seen: &Seen<'_>) -> Value {
         "label": leased.map(|state| &state.label).filter(|label| !label.is_empty()),
         "state": state.map(state_name),
         "seq": leased.map(|state| state.seq),
+        "method": leased.map(|state| &state.method).filter(|method| !method.is_empty()),
         "elapsed_ms": leased.map(|state| state.elapsed_ms),
         "idle_ms": leased.and_then(|state| state.idle_ms),
         "pid": leased.map(|state| state.pid).filter(|pid| *pid != 0),
@@ -214,12 +215,17 @@ fn state_cell(state: &State) -> Cell {
     Cell::painted(state_name(state), paint)
 }
 
-/// The progress that the handler reports, such as `42% (21 of 50) halfway`. Without a report, the number of bytes that
-/// it has read and written. Empty if no request runs.
+/// The method that runs and its progress, such as `Doc.render: 42% (21 of 50) halfway`. Empty if no request runs.
 pub(super) fn progress(state: &State) -> String {
-    if state.idle_ms.is_some() {
-        return String::new();
+    match &*state.method {
+        _ if state.idle_ms.is_some() => String::new(),
+        "" => amount_done(state),
+        method => format!("{}: {}", one_line(method), amount_done(state)),
     }
+}
+
+/// The progress that the handler reports. Without a report, the number of bytes that it has read and written.
+fn amount_done(state: &State) -> String {
     let Some(progress) = &state.progress else {
         return format!("{} in, {} out", bytes(state.bytes_in), bytes(state.bytes_out));
     };

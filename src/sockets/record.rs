@@ -1,19 +1,28 @@
 //! The files of `zhit worker --record`: the frames of a Hit, in order. Pure. docs/how-it-works.md describes them.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use bytes::{Buf as _, Bytes};
+use bytes::{Buf as _, Bytes, BytesMut};
 use zhit_core::frame;
-use zhit_core::frame::{BODY, CUT, FAILED, Frame, HEAD_BYTES, LAST, OPTIONS, OVER, Over};
+use zhit_core::frame::{BODY, CUT, FAILED, Frame, HEAD_BYTES, LAST, OPTIONS, OVER, Over, TAIL};
 
-/// Most bytes of a request or reply in a record. A slot keeps both in memory until the reply is complete.
+use super::caller::keep_tail;
+
+/// Most bytes of a reply in a record. A slot keeps them in memory until the reply is complete.
 pub const BODY_BYTES_MAX: usize = 1024 * 1024;
 
-/// Most bytes of one Hit. Further requests are not recorded.
-pub const HIT_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// So many of the last bytes of a longer reply are kept, too. After its pieces, they have the handles of a call.
+const TAIL_BYTES: usize = 64 * 1024;
 
-/// Most MiB of a file to read. Beside the bytes of its Hit, a record has only some facts.
-pub const FILE_MIB_MAX: usize = 2 * HIT_BYTES_MAX / (1024 * 1024);
+/// Most MiB of a file to read: a Hit with the highest `--record-max`.
+pub const FILE_MIB_MAX: usize = 2100;
+
+/// The same with the default, for a pipe or a device, which may never end.
+pub const PIPE_MIB_MAX: usize = 150;
+
+/// If a server crashes during an upload, the page has this long to send the rest for the record.
+pub const REST_WITHIN: Duration = Duration::from_secs(10);
 
 /// A recorded request or reply.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,23 +31,27 @@ pub struct Body {
     pub bytes: Vec<u8>,
     /// How many more it had.
     pub missing: u64,
+    /// The last ones of these, if they are known.
+    pub tail: BytesMut,
 }
 
 impl Body {
-    /// Adds bytes at the end, as far as there is room.
+    /// Adds bytes at the end of a reply, as far as there is room.
     pub fn push(&mut self, bytes: &[u8]) {
-        let kept = bytes.len().min(BODY_BYTES_MAX - self.bytes.len());
-        self.bytes.extend_from_slice(&bytes[..kept]);
-        self.missing += (bytes.len() - kept) as u64;
+        let (kept, rest) = bytes.split_at(bytes.len().min(BODY_BYTES_MAX - self.bytes.len()));
+        self.bytes.extend_from_slice(kept);
+        self.missing += rest.len() as u64;
+        keep_tail(&mut self.tail, rest, TAIL_BYTES);
     }
 
     /// Its frames.
     pub fn write(&self, out: &mut Vec<u8>) {
         let is_whole = self.missing == 0;
         out.extend(frame::head_of_body(self.bytes.len(), is_whole));
-        out.extend(&self.bytes);
+        out.extend_from_slice(&self.bytes);
         if !is_whole {
             out.extend(frame::cut(self.missing));
+            out.extend_from_slice(&frame::tail(&self.tail));
             out.extend(frame::head_of_body(0, true));
         }
     }
@@ -81,9 +94,10 @@ impl Record {
         record.facts = facts.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
         while let Some((kind, mut payload)) = next_frame(&mut file) {
             match kind {
-                BODY => body.bytes.extend(payload),
+                BODY => body.bytes.extend_from_slice(&payload),
+                TAIL => body.tail = payload[..].into(),
                 LAST => {
-                    body.bytes.extend(payload);
+                    body.bytes.extend_from_slice(&payload);
                     let body = std::mem::take(&mut body);
                     match record.requests.last_mut() {
                         Some((_, reply @ None)) => *reply = Some(Reply::Answer(body)),
@@ -111,7 +125,7 @@ impl Record {
                 _ => {}
             }
         }
-        record.is_cut |= !file.is_empty();
+        record.is_cut |= !file.is_empty() || !body.bytes.is_empty();
         Ok(record)
     }
 }

@@ -2,9 +2,11 @@
 
 mod access_log;
 mod background;
+pub(super) mod gaps;
 mod hit;
 mod journals;
 pub(super) mod records;
+mod tape;
 
 pub(super) use hit::{HitClient, Journal};
 pub(super) use journals::Journals;

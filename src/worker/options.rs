@@ -10,7 +10,7 @@ use zhit_core::key::PublicKey;
 use zhit_core::protocol::Timing;
 use zhit_core::text::human::count;
 
-use crate::layout::{Handler, Place};
+use crate::layout::{Handler, Place, Recording};
 use crate::net::Remote;
 use crate::os::descriptors_max;
 
@@ -60,8 +60,8 @@ pub struct WorkerOptions {
     pub handler: Handler,
     /// Longest time for a request, even if its client allows more or sets no deadline.
     pub timeout_max: Option<Duration>,
-    /// Directory for recorded Hits, and whether to keep only failed ones.
-    pub record: Option<(PathBuf, bool)>,
+    /// The Hits to record.
+    pub record: Option<Recording>,
     /// File for a line about each request; `-`: stdout.
     pub access_log: Option<PathBuf>,
     /// Directory for reports about servers that crash or hang; `None`: in the runtime directory.

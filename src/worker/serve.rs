@@ -169,7 +169,7 @@ impl Entry {
             reports,
             id,
             presence.file().clone(),
-            journals.recorder.as_ref().map(|recorder| recorder.archive().clone()),
+            journals.recorder.clone(),
             control_waker.clone(),
         );
         let scratch = dir.path().join("scratch");

@@ -12,6 +12,7 @@
 //! | `debugger`, `silence` | remember what debuggers do with a server, and how long it has not answered |
 //! | `claim`, `dial` | the share of a Hit in a server, and how it connects |
 //! | `connection`, `lend` | serve a Hit over its connection |
+//! | `calls` | reads the names that a server gives to its methods |
 //! | `broadcast` | sends a broadcast to all server processes |
 //! | `crashes` | writes reports about servers that crash or hang |
 //!
@@ -22,6 +23,7 @@
 
 mod attempt;
 mod broadcast;
+mod calls;
 mod claim;
 mod connection;
 pub(super) mod crashes;
@@ -43,6 +45,7 @@ mod socket;
 mod supervisor;
 
 pub(super) use self::broadcast::ServerBroadcast;
+pub use self::calls::Call;
 pub use self::claim::{Claim, Connecting};
 pub use self::connection::Connection;
 pub use self::lent::Lent;

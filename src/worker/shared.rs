@@ -8,6 +8,7 @@ use std::time::Duration;
 use tracing::{info, warn};
 use zhit_core::protocol::message::{Register, ServerState, Work};
 use zhit_core::protocol::{Member, SlotId};
+use zhit_core::text::human::size;
 
 use super::handler::RequestContext;
 use super::journal::Journals;
@@ -15,6 +16,7 @@ use super::scratch::Scratch;
 use super::server::Servers;
 use super::{Foreground, OnBroadcast, WorkerOptions};
 use crate::layout::Handler;
+use crate::layout::{Kept, Recording};
 use crate::net::Context;
 use crate::os::start_ticks;
 use crate::runtime::Presence;
@@ -156,8 +158,12 @@ fn changes_after_restart(now: &WorkerOptions, wanted: &WorkerOptions) -> String 
     let values = |options: &WorkerOptions| {
         let span = |span| humantime::format_duration(span).to_string();
         let path = |path: Option<&PathBuf>| path.map_or_else(|| "none".to_owned(), |path| path.display().to_string());
-        let records = path(options.record.as_ref().map(|(dir, _)| dir));
-        let is_of_failures = options.record.as_ref().is_some_and(|(_, only_failed)| *only_failed);
+        let record = options.record.as_ref();
+        let kept = match record.map(|record| record.kept) {
+            None | Some(Kept::All) => "",
+            Some(Kept::Failed) => " for failed Hits",
+            Some(Kept::FailedOrRaised) => " for failed Hits and raised errors",
+        };
         let broadcasts = match &options.on_broadcast {
             OnBroadcast::Stats => "statistics".to_owned(),
             OnBroadcast::Command(command) => command.display().to_string(),
@@ -166,9 +172,10 @@ fn changes_after_restart(now: &WorkerOptions, wanted: &WorkerOptions) -> String 
         [
             ("access_log", path(options.access_log.as_ref())),
             ("crashes", path(options.crashes.as_ref())),
+            ("records", path(record.map(|record| &record.dir)) + kept),
             (
-                "records",
-                records + if is_of_failures { " for failed Hits" } else { "" },
+                "record_max",
+                size(record.map_or(Recording::DOCUMENT_BYTES, |record| record.document_bytes)),
             ),
             ("broadcasts to", broadcasts),
             ("slots", options.slots.to_string()),

@@ -669,6 +669,14 @@ fn work() -> Work {
         times: vec![40, 20],
         lost: 2,
         deadlines: 3,
+        methods: vec![MethodWork {
+            name: "Doc.render".to_owned(),
+            calls: 50,
+            micros: 80_000,
+            raised: 4,
+            deadlines: 3,
+            crashes: 1,
+        }],
     }
 }
 

@@ -45,6 +45,7 @@ fn state() -> State {
         progress: None,
         user: "www-data".to_owned(),
         program: "php-fpm".to_owned(),
+        method: "Doc.render".to_owned(),
         idle_ms: None,
     }
 }

@@ -154,6 +154,15 @@ pub const ENDPOINT_BYTES_MAX: usize = 256;
 /// Most hosts in one PLACEMENT.
 pub const HINTS_MAX: usize = 256;
 
+/// Most bytes in the name of a method, such as `Doc.render`, or of its error. `zhit.h` and Python have the same limit.
+pub const METHOD_BYTES_MAX: usize = 127;
+
+/// Most methods for which a worker has totals. Each one makes five time series.
+pub const METHODS_COUNTED_MAX: usize = 200;
+
+/// Most totals of methods in one PONG. They take at most half of its frame.
+pub const PONG_METHODS_MAX: usize = 2800;
+
 /// Most server processes that a worker lists.
 pub const LISTED_PROCESSES_MAX: usize = 256;
 

@@ -14,6 +14,7 @@ use super::mesh::{Greeting, News, Relay, Room, Want};
 pub use super::broadcast::*;
 pub use super::hit::*;
 pub use super::leasing::*;
+pub use super::methods::*;
 pub use super::ping::*;
 pub use super::registration::*;
 

@@ -8,9 +8,10 @@ use super::fields::{self, wire_enum};
 use super::hit::{Progress, WorkState};
 use super::ids::{HitId, ReturnPath, SlotId, Term, TraceId, WorkerId};
 use super::limits::{
-    BUSY_LISTED_MAX, LABEL_BYTES_MAX, NAME_BYTES_MAX, PONG_WORKERS_MAX, POOLS_COUNTED_MAX, POOLS_LISTED_MAX,
-    REQUEST_MICROS, REQUEST_TIMES, WAITING_LISTED_MAX,
+    BUSY_LISTED_MAX, LABEL_BYTES_MAX, METHOD_BYTES_MAX, METHODS_COUNTED_MAX, NAME_BYTES_MAX, PONG_WORKERS_MAX,
+    POOLS_COUNTED_MAX, POOLS_LISTED_MAX, REQUEST_MICROS, REQUEST_TIMES, WAITING_LISTED_MAX,
 };
+use super::methods::MethodWork;
 use super::registration::{Processes, ServerState};
 
 /// PING: asks whether a broker works.
@@ -184,6 +185,13 @@ pub struct Work {
     /// Number of requests that have passed their deadline.
     #[cbor(n(8), skip_if = "fields::is_default")]
     pub deadlines: u64,
+    /// The requests whose server has named their method.
+    #[cbor(
+        n(9),
+        skip_if = "fields::is_default",
+        decode_with = "fields::list::<METHODS_COUNTED_MAX, _, _>"
+    )]
+    pub methods: Vec<MethodWork>,
 }
 
 impl Work {
@@ -295,6 +303,13 @@ pub struct State {
     /// Milliseconds since the last request ended, or since the slot was leased; `None` if a request runs.
     #[n(18)]
     pub idle_ms: Option<u64>,
+    /// The method that the server runs; empty: none, or unknown.
+    #[cbor(
+        n(19),
+        skip_if = "fields::is_default",
+        decode_with = "fields::text::<METHOD_BYTES_MAX, _>"
+    )]
+    pub method: String,
 }
 
 /// USAGE: who uses the slots of a host.

@@ -9,7 +9,8 @@ use zhit_core::protocol::{Timing, limits};
 
 use crate::cli::values::shell_text;
 use crate::layout::{
-    AtLeastOne, Count, Handler, Journals, Kind as _, Layout, MemoryBytes, Place, Pool, SLOTS_MAX, SpanOrZero, Upkeep,
+    AtLeastOne, Count, Handler, Journals, Kept, Kind as _, Layout, MemoryBytes, Place, Pool, RecordBytes, Recording,
+    SLOTS_MAX, SpanOrZero, Upkeep,
 };
 use crate::os::descriptors_max;
 use crate::worker::{OnBroadcast, WorkerOptions, slots_max};
@@ -100,12 +101,21 @@ struct JournalArgs {
     /// Record the requests and replies of each Hit in this directory, for zhit client --replay
     ///
     /// The files contain all data of your users, and only you can read them. zhit keeps 10,000 files with 1 GiB for 7 days.
-    /// Requests and replies are cut after 1 MiB.
+    /// Replies are cut after 1 MiB.
     #[arg(hide_short_help = true, long, value_name = "DIR", conflicts_with = "record_failed", help_heading = RECORDS)]
     record: Option<PathBuf>,
     /// Like --record, but keep only Hits that were lost or had a failed request
     #[arg(hide_short_help = true, long, value_name = "DIR", help_heading = RECORDS)]
     record_failed: Option<PathBuf>,
+    /// With --record-failed, also keep Hits in which a method has raised an error
+    #[arg(hide_short_help = true, long, help_heading = RECORDS)]
+    record_raised: bool,
+    /// Largest document that a record keeps whole [default: 64MiB]
+    ///
+    /// A request may have 1 MiB more, for its other arguments, and a Hit twice this size and 16 MiB. If four such Hits have more than
+    /// 1 GiB, zhit keeps that much instead.
+    #[arg(hide_short_help = true, long, value_name = "SIZE", value_parser = RecordBytes::read, help_heading = RECORDS)]
+    record_max: Option<u64>,
     /// Directory for reports about a server that crashes or hangs [default: crashes in the runtime directory]
     ///
     /// A report has the stacks of all threads and the Hits that the server served. It can contain data of users. zhit keeps
@@ -216,15 +226,26 @@ impl UpkeepArgs {
 impl JournalArgs {
     /// The absolute paths of these flags, and of the layout's `keys` where there is no flag.
     fn or(self, keys: Journals) -> Result<Journals, String> {
-        let all = self.record.map(|dir| (dir, false));
-        let record = all.or(self.record_failed.map(|dir| (dir, true))).or(keys.record);
+        let keeps_raised = self.record_raised
+            || keys
+                .record
+                .as_ref()
+                .is_some_and(|keys| keys.kept == Kept::FailedOrRaised);
+        let record_max = self.record_max.or(keys.record.as_ref().map(|keys| keys.document_bytes));
+        let record = Recording::of(self.record, self.record_failed).or(keys.record);
         Ok(Journals {
             access_log: match self.access_log.or(keys.access_log) {
                 Some(file) if file != Path::new(Journals::STDOUT) => Some(absolute(&file)?),
                 stdout => stdout,
             },
             record: match record {
-                Some((dir, only_failed)) => Some((absolute(&dir)?, only_failed)),
+                Some(record) => Some(Recording {
+                    dir: absolute(&record.dir)?,
+                    ..record.with(keeps_raised, record_max)
+                }),
+                None if keeps_raised || record_max.is_some() => {
+                    return Err("--record-raised and --record-max need records: add --record-failed DIR".to_owned());
+                }
                 None => None,
             },
             crashes: self.crashes.or(keys.crashes).map(|dir| absolute(&dir)).transpose()?,

@@ -5,6 +5,7 @@ use std::path::Path;
 use zhit_core::protocol::SocketFraming;
 
 use super::*;
+use crate::layout::Recording;
 use crate::layout::ServerAddress;
 use crate::worker::OnBroadcast;
 
@@ -80,7 +81,7 @@ fn the_keys_of_a_pool_are_the_defaults_and_their_paths_begin_beside_the_layout()
     } = serve("--pool full");
     assert_eq!(worker.access_log, Some(beside_layout(&worker.place, "log/full.jsonl")));
     assert_eq!(worker.crashes, Some(beside_layout(&worker.place, "crashes")));
-    assert_eq!(worker.record, Some(("/var/hits".into(), true)));
+    assert_eq!(worker.record, Recording::of(None, Some("/var/hits".into())));
     assert_eq!((worker.slots, worker.on_broadcast), (2, OnBroadcast::Servers));
     for options in [served, listen("--pool full")] {
         assert_eq!(
@@ -118,7 +119,7 @@ fn flags_override_the_keys_and_their_paths_begin_in_the_working_directory() {
     assert_eq!((options.address, options.mode), (ServerAddress::Path(here("s")), 0o600));
     assert_eq!(
         (worker.record, worker.access_log),
-        (Some((here("all"), false)), Some(here("l")))
+        (Recording::of(Some(here("all")), None), Some(here("l")))
     );
     assert_eq!(worker.on_broadcast, OnBroadcast::Command("date".into()));
     assert_eq!(listen("--pool tls s").tls, None);

@@ -23,6 +23,7 @@ fn pong() -> Pong {
 
 fn state(number: u32) -> State {
     State {
+        method: String::new(),
         nonce: 1,
         slot: SlotId::new(WorkerId(3), number),
         path: ReturnPath::default(),

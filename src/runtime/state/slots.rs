@@ -151,6 +151,7 @@ impl SlotFile {
             label: self.0.text(LABEL, LABEL_WORDS),
             trace: TraceId(self.0.bytes(TRACE)),
             thread: 0,
+            method: String::new(),
         })
     }
 
@@ -209,6 +210,8 @@ pub struct ServedHit {
     pub trace: TraceId,
     /// The thread that serves it, as gdb shows it; 0: unknown. The state file does not have it.
     pub thread: u64,
+    /// The method that it runs; empty: unknown. The state file does not have it either.
+    pub method: String,
 }
 
 /// The process groups of a slot's spare processes.

@@ -28,6 +28,9 @@ use crate::runtime::RuntimeDir;
 use crate::worker::options::WorkerOptions;
 use zhit_core::protocol::Member;
 
+/// Most bytes that wait for the disk.
+const QUEUE_BYTES_MAX: usize = 32 * 1024 * 1024;
+
 /// How long the thread collects entries. Waking it for each one takes longer than writing the line.
 const COLLECT: Duration = Duration::from_millis(100);
 
@@ -109,12 +112,14 @@ impl AccessLog {
     /// Adds an entry. This never waits.
     pub(in crate::worker) fn add(&self, at: Moment, client: &Arc<Client>, event: Event) {
         let texts = match &event {
-            Event::Request(request) => request.note.len() + request.stderr.len(),
+            Event::Request(request) => {
+                request.note.len() + request.stderr.len() + request.method.len() + request.raised.len()
+            }
             Event::Lost(_, why) => why.len(),
             Event::Missing(_) | Event::Unused | Event::NoSlot => 0,
         };
         let bytes = size_of::<Entry>() + texts;
-        if self.writer.has_room(bytes) {
+        if self.writer.waiting_bytes() + bytes <= QUEUE_BYTES_MAX {
             let client = Arc::clone(client);
             self.writer.send(bytes, Entry { at, client, event });
         } else {

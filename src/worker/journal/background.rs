@@ -9,9 +9,6 @@ use zhit_core::protocol::limits::LINGER;
 
 use crate::os::signals;
 
-/// Most bytes that wait for the disk.
-const QUEUE_BYTES_MAX: usize = 32 * 1024 * 1024;
-
 /// A thread with a queue of jobs.
 pub(in crate::worker) struct Background<J> {
     queue: Arc<Queue<J>>,
@@ -50,12 +47,12 @@ impl<J: Send + 'static> Background<J> {
         &self.queue
     }
 
-    /// Whether the queue has room for so many bytes.
-    pub(in crate::worker) fn has_room(&self, bytes: usize) -> bool {
-        self.queue.lock().bytes + bytes <= QUEUE_BYTES_MAX
+    /// How many bytes wait for the disk.
+    pub(in crate::worker) fn waiting_bytes(&self) -> usize {
+        self.queue.lock().bytes
     }
 
-    /// Adds a job, which holds so many bytes, also if there is no room.
+    /// Adds a job, which holds so many bytes.
     pub(in crate::worker) fn send(&self, bytes: usize, job: J) {
         let mut waiting = self.queue.lock();
         waiting.bytes += bytes;

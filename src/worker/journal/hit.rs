@@ -6,17 +6,18 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use tracing::warn;
-use zhit_core::protocol::message::Channel;
+use zhit_core::protocol::message::{Channel, MethodWork};
 use zhit_core::protocol::{HitId, Moment, SlotId, Status};
 use zhit_core::slot::{End, Hit, Next};
 use zhit_core::text::one_line;
 
 use super::access_log::{Client, Event, Process, Request};
 use super::journals::Journals;
-use super::records::Tape;
+use super::tape::Tape;
 use crate::os::{clock, flood};
 use crate::runtime::state::SlotFile;
 use crate::sockets::{failure, keep_tail};
+use crate::worker::server::Call;
 use crate::worker::server::lend::{Answered, AnsweredRequest};
 
 /// How many bytes of its handler's standard error are logged for a failed request.
@@ -63,8 +64,8 @@ pub(in crate::worker) struct Journal {
 }
 
 impl Journal {
-    /// The journal of a Hit that begins now.
-    pub(in crate::worker) fn begin(journals: &Arc<Journals>, slot: SlotId, hit: HitId) -> Self {
+    /// The journal of a Hit that begins now. `file` describes it.
+    pub(in crate::worker) fn begin(journals: &Arc<Journals>, slot: SlotId, hit: HitId, file: &SlotFile) -> Self {
         let unknown = |_| {
             Arc::new(Client {
                 slot,
@@ -76,7 +77,10 @@ impl Journal {
             slot,
             hit,
             stderr: BytesMut::new(),
-            tape: journals.recorder.clone().map(|recorder| Tape::new(recorder, slot)),
+            tape: journals
+                .recorder
+                .clone()
+                .map(|recorder| Tape::new(recorder, slot, hit, file.clone())),
             client: journals.access_log.as_ref().map(unknown),
             unanswered: None,
             logged: Logged::Nothing,
@@ -149,11 +153,11 @@ impl Journal {
         }
     }
 
-    /// The handler has ended a request, or itself. `file` describes the Hit.
-    pub(in crate::worker) fn on_end(&mut self, now: Moment, hit: &Hit, end: &End, file: &SlotFile) {
+    /// The handler has ended a request, or itself. A server has named its `call`, and may have crashed during it.
+    pub(in crate::worker) fn on_end(&mut self, now: Moment, hit: &Hit, end: &End, (call, has_crashed): (Call, bool)) {
         self.is_running = false;
         if let Some(tape) = &mut self.tape {
-            tape.on_end(hit, end, file.served().as_ref());
+            tape.on_end(hit, end, !call.raised.is_empty());
         }
         if let Next::NotBegun(_) = end.next {
             return self.on_moved();
@@ -169,7 +173,19 @@ impl Journal {
         let mut work = self.journals.work();
         work.add(1, u64::from(!is_ok), bytes);
         work.add_time(took);
-        work.deadlines += u64::from(status == Some(Status::Deadline));
+        let deadlines = u64::from(status == Some(Status::Deadline));
+        work.deadlines += deadlines;
+        if !call.method.is_empty() {
+            let method = MethodWork {
+                name: call.method.clone(),
+                calls: 1,
+                micros: took.as_micros() as u64,
+                raised: u64::from(!call.raised.is_empty()),
+                deadlines,
+                crashes: has_crashed.into(),
+            };
+            method.add_to(&mut work.methods);
+        }
         drop(work);
         if is_ok {
             self.stderr.clear();
@@ -197,6 +213,8 @@ impl Journal {
             status,
             note,
             stderr,
+            method: call.method,
+            raised: call.raised,
         };
         if matches!(status, None | Some(Status::Cancelled)) {
             self.add_unanswered();
@@ -217,11 +235,17 @@ impl Journal {
             bytes,
             times,
             lines,
+            methods,
         } = answered;
-        self.logged = self.logged.max(Logged::Requests);
+        if requests > 0 {
+            self.logged = self.logged.max(Logged::Requests);
+        }
         let mut work = self.journals.work();
         work.add(requests, failed, bytes);
         work.add_times(&times.0, times.1);
+        for method in methods {
+            method.add_to(&mut work.methods);
+        }
         drop(work);
         let missing = requests - lines.len() as u64;
         if missing > 0 {
@@ -234,6 +258,7 @@ impl Journal {
             bytes,
             code,
             reason,
+            call,
         } in lines
         {
             let status = if code == 0 { Status::Ok } else { Status::of_code(code) };
@@ -252,6 +277,8 @@ impl Journal {
                     note: reason
                         .map(|reason| Status::of_failure(code, &reason).1)
                         .unwrap_or_default(),
+                    method: call.method,
+                    raised: call.raised,
                     ..Request::default()
                 }),
             );

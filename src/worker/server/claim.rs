@@ -13,6 +13,7 @@ use zhit_core::fleet::{Event, ServerId};
 use zhit_core::protocol::limits::KILL_AFTER;
 use zhit_core::protocol::{HitId, Moment, SlotId, SocketFraming};
 
+use super::calls::SlotCalls;
 use super::debugger::Debugger;
 use super::lend::Memory;
 use super::record::ProcessRecord;
@@ -70,6 +71,7 @@ impl Connecting {
         };
         // Dropping the claim locks the state again.
         drop(guard);
+        claim.calls().inspect(SlotCalls::begin_hit);
         let to_address = || {
             let connect = |address| dial::connect(address, servers.context.wait_max());
             let begun = claim.server.address().map_or(Ok(None), connect)?;
@@ -141,7 +143,7 @@ pub struct Claim {
     pub(super) kill_after: Option<Duration>,
     silence: Asker,
     /// Whether the server has lost its request.
-    has_lost: Cell<bool>,
+    pub(super) has_lost: Cell<bool>,
     /// The process that has the connection; `None`: the server is not a process of this worker.
     pub(super) record: Option<Arc<ProcessRecord>>,
 }
@@ -241,6 +243,11 @@ impl Claim {
     /// The memory for lending connections to the server; `None`: it is not a process of this worker.
     pub fn memory(&self) -> Option<&Memory> {
         self.record.as_ref()?.memory.as_ref()
+    }
+
+    /// The memory in which the server names the methods of this Hit.
+    pub(super) fn calls(&self) -> Option<SlotCalls> {
+        Some(self.memory()?.calls.of_slot(self.slot?))
     }
 
     /// The Hit is over, but the server has not closed this connection, so it may still run the Hit. It gets no other Hit in its place until

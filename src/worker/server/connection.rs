@@ -23,6 +23,7 @@ use zhit_core::slot::{End, Next, Reply, Resume};
 
 use self::first_request::FirstRequest;
 use self::line::Line;
+use super::calls::{Call, during};
 use super::claim::{Claim, Connecting};
 use super::crashes::with_report;
 use super::lend::Memory;
@@ -30,6 +31,7 @@ use crate::net::{Interest, Poll};
 use crate::os::clock;
 use crate::sockets::Stream;
 use crate::sockets::handover::HANDED_BACK_BYTES_MAX;
+use crate::sockets::record::REST_WITHIN;
 use crate::worker::handler::{RequestContext, RunningHandler, TURN_BYTES_MAX, TurnResult};
 
 /// The shortest pause between two checks whether a debugger still holds the server.
@@ -55,6 +57,8 @@ pub struct Connection {
     pub(super) has_page_left: bool,
     /// Whether the worker exits at once. Then the server had no time to end the Hit.
     is_cut_off: bool,
+    /// So many bytes of each request are recorded.
+    recorded_bytes: u64,
 }
 
 /// The phases of a connection.
@@ -85,6 +89,21 @@ struct Request {
     has_reply_begun: bool,
     progress: Option<Progress>,
     cancel: Cancel,
+    /// How many more bytes of it the record takes.
+    record_room: u64,
+    /// After the server's end: until when the rest of it may arrive, for the record.
+    rest_until: Option<Moment>,
+}
+
+impl Request {
+    /// The server has ended. Returns whether the client should still send the rest, because only a whole request can be replayed.
+    fn awaits_rest(&mut self, now: Moment) -> bool {
+        if self.is_complete || self.cancel != Cancel::No || self.record_room == 0 {
+            return false;
+        }
+        self.rest_until = earliest(self.rest_until.or(Some(now + REST_WITHIN)), self.timeout_at.take());
+        self.rest_until > Some(now)
+    }
 }
 
 /// Whether a request is cancelled.
@@ -107,10 +126,12 @@ pub struct Late {
 }
 
 impl Connection {
-    /// The handler of a Hit that has connected to its server.
-    pub fn of(connecting: Connecting, grace: Duration) -> Self {
+    /// The handler of a Hit that has connected to its server. So many bytes of each request are recorded.
+    pub fn of(connecting: Connecting, grace: Duration, recorded_bytes: u64) -> Self {
         let (stream, claim) = connecting.into_parts();
-        Self::new(stream, claim.server.framing, claim, grace)
+        let mut connection = Self::new(stream, claim.server.framing, claim, grace);
+        connection.recorded_bytes = recorded_bytes;
+        connection
     }
 
     /// A new connection, over which nothing was sent.
@@ -127,12 +148,23 @@ impl Connection {
             unwritten_bytes: 0,
             has_page_left: false,
             is_cut_off: false,
+            recorded_bytes: 0,
         }
     }
 
     /// The late replies, if there are any.
     pub const fn late(&self) -> Option<Late> {
         self.late
+    }
+
+    /// The call of the last request, and whether the server has ended or has closed the connection during it.
+    pub fn last_call(&self) -> (Call, bool) {
+        (self.line.call(self.requests_sent), self.line.claim.has_lost.get())
+    }
+
+    /// The method that the server runs; empty: none, or unknown.
+    pub fn method(&self) -> String {
+        self.line.method()
     }
 
     /// The process and thread that serve this slot, if the server tells which is whose.
@@ -240,7 +272,7 @@ impl Connection {
     /// A loan has ended, which the server `has_taken` or not. `resume`: where the Hit goes on; `None`: the server has ended it in order.
     pub(super) fn after_loan(&mut self, has_taken: bool, resume: Option<&Resume>) {
         if has_taken {
-            self.line.on_loan_taken();
+            self.line.on_taken();
         }
         self.requests_sent = resume.map_or(0, |resume| resume.answered);
         self.phase = match resume.map(|resume| resume.running) {
@@ -435,7 +467,7 @@ impl Connection {
     }
 
     /// The server has closed the line during a request. Returns the end of the request, unless the Hit waits for another server.
-    fn on_closed(&mut self, request: &Request, now: Moment) -> Option<End> {
+    fn on_closed(&mut self, request: &mut Request, now: Moment) -> Option<End> {
         let line = &mut self.line;
         if line.has_run_nothing() {
             if request.cancel != Cancel::Sent && line.find_other_server(now, request.is_complete) {
@@ -459,6 +491,9 @@ impl Connection {
             .error()
             .map_or_else(String::new, |error| format!(" ({error})"));
         let why = line.describe_loss(now, &format!(" before it had replied{how}"))?;
+        if line.framing == SocketFraming::Zhit && request.awaits_rest(now) {
+            return None;
+        }
         if !line.has_replied() {
             line.claim.report_lost();
         }
@@ -470,6 +505,7 @@ impl Connection {
     fn pass_deadline(&mut self, request: &mut Request, now: Moment) -> End {
         let timeout = request.timeout.unwrap_or_default();
         let note = format!("the deadline of {} passed", format_duration(timeout));
+        let note = during(&self.method(), note);
         self.line.claim.report_late(now, self.grace);
         // The server cannot reply to a request that is not written completely.
         request.is_complete &= self.line.stream.unwritten() == 0;
@@ -539,6 +575,7 @@ impl RunningHandler for Connection {
             timeout: context.timeout,
             timeout_at: context.timeout.map(|timeout| began_at + timeout),
             is_complete: matches!(self.phase, Phase::Resumed { is_complete: true }),
+            record_room: self.recorded_bytes,
             ..Request::default()
         });
         if context.broadcast.is_some() {
@@ -562,6 +599,7 @@ impl RunningHandler for Connection {
             return;
         };
         request.is_complete = end;
+        request.record_room = request.record_room.saturating_sub(bytes.len() as u64);
         // Without a server, one turn can take several pieces.
         self.unwritten_bytes += bytes.len() as u64;
         if self.line.framing == SocketFraming::Zhit {
@@ -604,6 +642,14 @@ impl RunningHandler for Connection {
                 self.turn_idle(now).map(lost)
             }
         };
+        if let Some(End {
+            reply: None,
+            next: Next::Nothing(why),
+        }) = &mut result.end
+            && !why.is_empty()
+        {
+            *why = during(&self.method(), std::mem::take(why));
+        }
         let unwritten = if result.end.is_some() {
             0
         } else {

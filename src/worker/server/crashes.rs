@@ -5,12 +5,14 @@
 //! |---|---|
 //! | `core_file` | allows core files, and finds the one of a crashed process |
 //! | `culprit` | marks the Hit that has crashed the server |
+//! | `head` | describes the end of the server, and its Hits |
 //! | `stacks` | reads the stacks of a process or a core file with gdb or eu-stack |
 //!
 //! A thread writes each report, so no loop waits for a debugger or a disk. A new server can start meanwhile.
 
 mod core_file;
 mod culprit;
+mod head;
 mod stacks;
 
 use std::collections::BTreeSet;
@@ -23,12 +25,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use humantime::format_rfc3339_seconds;
-use nix::sys::signal::Signal;
 use tracing::warn;
-use zhit_core::protocol::{HitId, Moment, SlotId, Status, WorkerId};
+use zhit_core::protocol::{HitId, Moment, SlotId, WorkerId};
 use zhit_core::text::one_line;
 
+pub(super) use self::head::{cause_of_kill, signal_name};
+use self::head::{describe, is_crash};
 use self::stacks::Subject;
 use super::record::ProcessRecord;
 use crate::os::spawn::allow_debuggers;
@@ -37,7 +39,7 @@ use crate::runtime::state::{HitStage, ServedHit, WorkerFile};
 use crate::sockets::keep_tail;
 use crate::term::shell;
 use crate::worker::handler::Exit;
-use crate::worker::journal::records;
+use crate::worker::journal::records::Recorder;
 
 /// A server that crashes at each start must not fill the disk.
 const LIMITS: ArchiveLimits = ArchiveLimits {
@@ -61,9 +63,6 @@ const JUST_ENDED: Duration = Duration::from_secs(1);
 
 /// How much of a server's last output a report has. `AddressSanitizer` writes about 5 KB.
 const OUTPUT_BYTES_MAX: usize = 16 * 1024;
-
-/// Signals by which the kernel or the library itself ends a program after an error (signal(7), "Core").
-const CRASHES: [u8; 10] = [3, 4, 5, 6, 7, 8, 11, 24, 25, 31];
 
 /// The program of a server, its working directory and its last output. After a crash, the kernel does not tell them any more.
 #[derive(Clone, Debug)]
@@ -125,7 +124,7 @@ pub struct CrashReports {
     /// Names the Hits of each slot.
     file: WorkerFile,
     /// Where Hits are recorded.
-    records: Option<Archive>,
+    records: Option<Arc<Recorder>>,
     /// Wakes the thread that ends servers.
     waker: Waker,
     /// There is a second reference while a core file is read. A server that crashes at each start must not occupy all processors
@@ -140,11 +139,11 @@ pub(in crate::worker) fn archive(dir: PathBuf) -> Archive {
 
 impl CrashReports {
     /// Reports about the servers of this worker. `waker` wakes the thread that ends them.
-    pub fn new(
+    pub(in crate::worker) fn new(
         archive: Archive,
         worker: WorkerId,
         file: WorkerFile,
-        records: Option<Archive>,
+        records: Option<Arc<Recorder>>,
         waker: Waker,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -158,13 +157,14 @@ impl CrashReports {
     }
 
     /// A server has ended. If it has crashed, or has left Hits without being asked to exit, this begins a report and returns its
-    /// path.
+    /// path. `cause`: why it was probably killed.
     pub(super) fn on_end(
         self: &Arc<Self>,
         process: &Arc<ProcessRecord>,
         exit: Exit,
         program: &Program,
         ending: Ending,
+        cause: Option<&str>,
     ) -> Option<PathBuf> {
         let (pid, is_crash) = (process.pid, is_crash(exit.status));
         let mut hits = self.hits_of(process);
@@ -181,14 +181,18 @@ impl CrashReports {
             return None;
         }
         let end = Some(exit.status).filter(|_| ending != Ending::Aborted);
-        let mut head = describe(pid, end, &hits, self.records.as_ref());
+        let mut rest = String::new();
         if !program.output.is_empty() {
             let output = String::from_utf8_lossy(&program.output);
-            let _ = writeln!(head, "Last output of the server:\n{output}");
+            let _ = writeln!(rest, "Last output of the server:\n{output}");
         }
-        if !is_crash {
-            head += "There are no stacks, because the server has not crashed.\n";
+        if let Some(cause) = cause {
+            let _ = writeln!(rest, "SIGKILL leaves no stacks. zhit has not sent it: {cause}.");
+        } else if !is_crash {
+            rest += "There are no stacks, because the server has not crashed.\n";
         }
+        let records = self.records.clone();
+        let head = move || describe(pid, end, &hits, records.as_deref()) + &rest;
         // This comes before the next server starts, because the core file of its crash would replace this one.
         let core = is_crash.then(|| self.find_core_file(pid, program, exit));
         let program = program.file.clone();
@@ -221,10 +225,12 @@ impl CrashReports {
         if !begin_reading(&mut process.read_until(), clock::now()) {
             return Some(self.path_of(pid));
         }
-        let head = describe(pid, None, &self.hits_of(process), self.records.as_ref());
-        self.write(process, head, move |report| {
-            stacks::read(&Subject::Process { pid, start_ticks }, report)
-        })
+        let head = describe(pid, None, &self.hits_of(process), self.records.as_deref());
+        self.write(
+            process,
+            || head,
+            move |report| stacks::read(&Subject::Process { pid, start_ticks }, report),
+        )
     }
 
     fn stop_reading(&self, process: &ProcessRecord) {
@@ -272,12 +278,13 @@ impl CrashReports {
     fn write(
         self: &Arc<Self>,
         process: &Arc<ProcessRecord>,
-        head: String,
+        head: impl FnOnce() -> String + Send + 'static,
         add_stacks: impl FnOnce(&File) -> Result<(), String> + Send + 'static,
     ) -> Option<PathBuf> {
         let pid = process.pid;
         let (reports, record, name) = (Arc::clone(self), Arc::clone(process), self.name_of(pid));
         let write = move || {
+            let head = head();
             let written = reports.archive.append(&name).and_then(|mut report| {
                 // The file can have earlier reports about this process.
                 let start = report.metadata()?.len();
@@ -318,10 +325,11 @@ fn is_listed(hits: &[(u32, ServedHit)], id: HitId) -> bool {
     hits.iter().any(|(_, hit)| hit.hit == id)
 }
 
-/// Adds what only the process knows about the Hit of a slot: its thread, and the request on a lent connection.
+/// Adds what only the process knows about the Hit of a slot: its thread, its method, and the request on a lent connection.
 fn with_thread(process: &ProcessRecord, slot: u32, mut hit: ServedHit) -> ServedHit {
     let Some(memory) = &process.memory else { return hit };
     hit.thread = memory.thread_of(slot);
+    hit.method = memory.calls.of_slot(slot).running();
     if hit.request == u64::MAX {
         let (request, is_running) = memory.request_of(slot);
         hit.request = request;
@@ -342,16 +350,6 @@ fn mark_culprit(mut report: &File, path: &Path, start: u64, head: &str) -> io::R
     report.write_all(&[head.as_bytes(), stacks].concat())
 }
 
-fn is_crash(status: Status) -> bool {
-    matches!(status, Status::Signal(number) if CRASHES.contains(&number))
-}
-
-/// The name of the signal that has ended a process, such as `SIGSEGV`.
-pub(super) fn signal_name(status: Status) -> Option<&'static str> {
-    let Status::Signal(number) = status else { return None };
-    Signal::try_from(i32::from(number)).ok().map(Signal::as_str)
-}
-
 /// Whether the stacks of this hung server must be read now. Then they count as being read.
 fn begin_reading(until: &mut Option<Moment>, now: Moment) -> bool {
     let must_read = until.is_none_or(|read_at| now.since(read_at) >= REPORT_EVERY);
@@ -359,57 +357,6 @@ fn begin_reading(until: &mut Option<Moment>, now: Moment) -> bool {
         *until = Some(now + WAIT_MAX);
     }
     must_read
-}
-
-/// The first lines of a report: how the server has ended, or that it hangs, and its Hits with the labels of their clients.
-fn describe(pid: u32, end: Option<Status>, hits: &[(SlotId, ServedHit)], records: Option<&Archive>) -> String {
-    let now = format_rfc3339_seconds(clock::system_time());
-    let what = end.map_or_else(|| "hangs".to_owned(), |status| format!("has ended ({status})"));
-    let signal = end.and_then(signal_name).map(|name| format!(": {name}"));
-    let mut text = format!("{now}: the server (pid {pid}) {what}{}\n", signal.unwrap_or_default());
-    let running = hits.iter().filter(|(_, hit)| hit.stage == HitStage::Runs).count();
-    for (slot, hit) in hits {
-        let does = match hit.stage {
-            HitStage::Runs => "runs",
-            HitStage::Waits => "waits after",
-            HitStage::Ends => "ends after",
-            HitStage::Ended => "has just ended after",
-        };
-        let _ = write!(text, "Slot {slot} {does} request {} of Hit {}", hit.request, hit.hit);
-        if hit.thread > 0 {
-            let _ = write!(text, " on thread {:#x}", hit.thread);
-        }
-        if hit.client > 0 {
-            let _ = write!(text, ", client pid {}", hit.client);
-        }
-        if !hit.trace.is_none() {
-            let _ = write!(text, ", trace {}", hit.trace);
-        }
-        if !hit.label.is_empty() {
-            let _ = write!(text, ": {}", one_line(&hit.label));
-        }
-        text.push('\n');
-        if end.is_some_and(is_crash) && (running, hit.stage) == (1, HitStage::Runs) {
-            text += culprit::SUSPECT;
-        }
-        // With --record-failed, a Hit that has ended in time has no record.
-        let is_recorded = match hit.stage {
-            HitStage::Runs | HitStage::Waits => true,
-            HitStage::Ends => end.is_none(),
-            HitStage::Ended => false,
-        };
-        if let Some(records) = records.filter(|_| is_recorded) {
-            let path = records.path_of(&records::name_of(*slot, hit.hit));
-            let _ = writeln!(
-                text,
-                "    {} client --pool debug --replay {}",
-                shell::zhit(),
-                shell::quote(path)
-            );
-        }
-    }
-    text.push('\n');
-    text
 }
 
 /// Adds the path of a report to a sentence about a server. The log says why, if the file is missing or has no stacks.
@@ -422,12 +369,11 @@ pub(in crate::worker) fn with_report(text: String, report: Option<&Path>) -> Str
 
 #[cfg(test)]
 mod tests {
-    use zhit_core::protocol::{Attach, HitKey, Incarnation};
+    use zhit_core::protocol::{Attach, HitKey, Incarnation, Status};
     use zhit_core::state::Step;
 
     use super::*;
     use crate::runtime::state::WorkerInfo;
-    use zhit_core::protocol::TraceId;
 
     fn file(slots: u32) -> WorkerFile {
         let info = WorkerInfo {
@@ -441,47 +387,6 @@ mod tests {
     fn reports(dir: &Path, file: WorkerFile) -> Arc<CrashReports> {
         let waker = Waker::new().unwrap();
         CrashReports::new(archive(dir.into()), WorkerId(1), file, None, waker)
-    }
-
-    #[test]
-    fn a_report_names_the_hits_with_their_clients_and_records() {
-        let hit = ServedHit {
-            hit: HitId(0xab),
-            group: 7,
-            request: 2,
-            stage: HitStage::Runs,
-            client: 11,
-            label: "/orders\n?x".to_owned(),
-            thread: 0x7f01,
-            trace: TraceId::NONE,
-        };
-        let unknown = ServedHit {
-            stage: HitStage::Ends,
-            client: 0,
-            label: String::new(),
-            thread: 0,
-            ..hit.clone()
-        };
-        let slot = |number| SlotId {
-            worker: WorkerId(1),
-            number,
-        };
-        let records = records::archive(PathBuf::from("/records"));
-        let text = describe(7, None, &[(slot(3), hit), (slot(4), unknown)], Some(&records));
-        let (first, rest) = text.split_once('\n').unwrap();
-        assert!(first.ends_with("Z: the server (pid 7) hangs"), "{first}");
-        let lines: Vec<_> = rest.lines().collect();
-        assert!(
-            lines[0].starts_with(
-                "Slot w1/3 runs request 2 of Hit 00000000000000ab on thread 0x7f01, client pid 11: /orders"
-            )
-        );
-        assert_eq!(
-            lines[1],
-            "    zhit client --pool debug --replay /records/w1.3-00000000000000ab.zhit"
-        );
-        assert_eq!(lines[2], "Slot w1/4 ends after request 2 of Hit 00000000000000ab");
-        assert_eq!(lines.len(), 5);
     }
 
     /// Each crash can give the waiting connections of several pages to the next process.
@@ -526,7 +431,9 @@ mod tests {
         };
         let reading = Arc::clone(&reports.core_file);
         let process = |pid| Arc::new(ProcessRecord::new(pid, None));
-        let report = reports.on_end(&process(4711), exit, &program, Ending::No).unwrap();
+        let report = reports
+            .on_end(&process(4711), exit, &program, Ending::No, None)
+            .unwrap();
         while !fs::read_to_string(&report).is_ok_and(|text| text.contains("Stacks are missing")) {
             std::thread::yield_now();
         }
@@ -535,7 +442,9 @@ mod tests {
         // Where the kernel leaves core files, the next one has its own name before another server can crash.
         let is_left = fs::read_to_string("/proc/sys/kernel/core_pattern").is_ok_and(|pattern| pattern == "core\n");
         if is_left && core_file::limit().is_some() {
-            reports.on_end(&process(4712), exit, &program, Ending::No).unwrap();
+            reports
+                .on_end(&process(4712), exit, &program, Ending::No, None)
+                .unwrap();
             assert_eq!(fs::read_to_string(dir.path().join("core.w1")).unwrap(), "core");
         }
     }

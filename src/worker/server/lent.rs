@@ -11,6 +11,7 @@ use zhit_core::protocol::limits::CALLER_BYTES_MAX;
 use zhit_core::protocol::message::WorkState;
 use zhit_core::protocol::time::earliest;
 
+use super::calls::during;
 use super::connection::Connection;
 use super::lend::{Answered, EndedLoan, Loan, Terms};
 use crate::net::{Interest, Poll};
@@ -69,10 +70,11 @@ impl Lent {
         if loan.is_running() {
             line.claim.report_request(now, connection.grace);
         }
-        let answered = loan.read_answered(now);
+        let mut answered = loan.read_answered(now);
         if answered.requests > answered.failed {
             line.on_success();
         }
+        add_methods(&mut answered, &connection);
         ControlFlow::Continue((Self { loan, connection }, answered))
     }
 
@@ -109,6 +111,15 @@ impl Lent {
     }
 }
 
+fn add_methods(answered: &mut Answered, connection: &Connection) {
+    for request in &mut answered.lines {
+        request.call = connection.line.call(request.seq);
+    }
+    if let Some(memory) = connection.line.claim.memory() {
+        answered.methods = memory.calls.take_totals();
+    }
+}
+
 /// Prepares the connection to the server for the rest of the Hit.
 fn end(mut ended: EndedLoan, mut connection: Box<Connection>) -> (EndedLoan, Box<Connection>) {
     connection.after_loan(ended.is_taken, Some(&ended.resume).filter(|_| !ended.is_finished));
@@ -133,6 +144,7 @@ fn end(mut ended: EndedLoan, mut connection: Box<Connection>) -> (EndedLoan, Box
         (AfterLoan::Lost, Some(Cause::Recall)) => Some("has used the connection until the worker ended the Hit"),
         _ => None,
     };
-    ended.why_lost = why_lost.map(|why| line.describe(why));
+    ended.why_lost = why_lost.map(|why| during(&line.method(), line.describe(why)));
+    add_methods(&mut ended.answered, &connection);
     (ended, connection)
 }

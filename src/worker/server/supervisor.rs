@@ -17,7 +17,7 @@ use zhit_core::protocol::message::{Processes, ServerProcess};
 use zhit_core::protocol::{Moment, SocketFraming};
 use zhit_core::text::human::size;
 
-use super::crashes::{Ending, with_report};
+use super::crashes::{Ending, cause_of_kill, signal_name, with_report};
 use super::debugger::LOOK_EVERY;
 use super::dial;
 use super::entry::Entry;
@@ -366,13 +366,18 @@ impl Supervisor {
                 is_new
             });
             if let Some(exit) = exit {
-                let report = servers.reports.on_end(record, exit, program, process.ending);
+                let is_killed = signal_name(exit.status) == Some("SIGKILL") && process.ending == Ending::No;
+                let cause = is_killed.then(|| cause_of_kill(process.memory_bytes));
+                let report = servers
+                    .reports
+                    .on_end(record, exit, program, process.ending, cause.as_deref());
+                let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
                 (servers.lock().history).on_end(clock::now(), record, exit.status, process.ending, report.as_deref());
                 let how = match process.ending {
                     Ending::Aborted => {
                         format!("the server (pid {pid}) was killed, because it did not end its Hit in time")
                     }
-                    _ => format!("the server (pid {pid}) has ended ({})", exit.status),
+                    _ => format!("the server (pid {pid}) has ended ({}){cause}", exit.status),
                 };
                 let how = with_report(how, report.as_deref());
                 if report.is_some() || (process.ending == Ending::No && start_lines.is_none()) {
@@ -401,7 +406,10 @@ impl Supervisor {
         self.measure_at = now + limit.map_or(MEMORY_EVERY, |_| LIMITED_MEMORY_EVERY);
         for (id, process) in processes(&mut self.watched) {
             let bytes = process.leader.resident_bytes();
-            process.memory_bytes = bytes;
+            // A process that has just ended keeps its last size, for its report.
+            if bytes > 0 {
+                process.memory_bytes = bytes;
+            }
             if limit.is_some_and(|limit| bytes > limit) {
                 self.servers.treat(id, None, Symptom::Grown { bytes });
             }

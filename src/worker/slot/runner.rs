@@ -14,7 +14,7 @@ use zhit_core::state::Step;
 use super::factory::HandlerFactory;
 use super::hang_check::HangCheck;
 use super::remains::Remains;
-use crate::layout::Handler;
+use crate::layout::{Handler, Recording};
 use crate::net::{Interest, Poll};
 use crate::os::fault::Point;
 use crate::os::{clock, fault};
@@ -118,7 +118,7 @@ impl Runner {
         match step {
             Step::Leased { key, .. } => {
                 fault::at(Point::Leased);
-                self.journal = Some(Journal::begin(&self.worker.journals, self.slot, key.id()));
+                self.journal = Some(Journal::begin(&self.worker.journals, self.slot, key.id(), &self.file));
                 if matches!(self.handler, HitHandler::None) {
                     self.options = self.worker.latest_options();
                 }
@@ -182,7 +182,8 @@ impl Runner {
                 let (pid, started_at) = connecting.process();
                 // Rule O9: if this worker dies, the broker ends the server's remaining processes.
                 self.file.set_group(pid, started_at);
-                self.handler = HitHandler::Server(Box::new(Connection::of(connecting, self.options.grace)));
+                let recorded = self.worker.options.record.as_ref().map_or(0, Recording::request_bytes);
+                self.handler = HitHandler::Server(Box::new(Connection::of(connecting, self.options.grace, recorded)));
                 Reserved::Server
             }
             Some(false) => {
@@ -381,7 +382,8 @@ impl Runner {
         self.hang_check.on_request_end(now);
         self.file.set_hung(false);
         if let Some(journal) = &mut self.journal {
-            journal.on_end(now, hit, &end, &self.file);
+            let call = self.handler.server().map(Connection::last_call).unwrap_or_default();
+            journal.on_end(now, hit, &end, call);
         }
         let has_frames =
             matches!(&self.options.handler, Handler::Server(server) if server.framing == SocketFraming::Zhit);
@@ -431,6 +433,7 @@ impl Runner {
         let thread = server.and_then(|server| server.thread_of(self.slot));
         (state.pid, state.thread) =
             thread.unwrap_or_else(|| (pid.or_else(|| self.worker.servers.pid()).unwrap_or(0), 0));
+        state.method = server.map(Connection::method).unwrap_or_default();
         if let (Some(late), Some(served)) = (server.and_then(Connection::late), self.file.served()) {
             state.seq = served.request;
             state.elapsed_ms = now.since(late.since).as_millis() as u64;

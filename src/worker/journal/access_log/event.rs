@@ -44,6 +44,9 @@ pub(in crate::worker) struct Request {
     /// Why it has failed, and the end of its stderr.
     pub(in crate::worker) note: String,
     pub(in crate::worker) stderr: String,
+    /// Its method, and the error that this has raised, if the server has named them.
+    pub(in crate::worker) method: String,
+    pub(in crate::worker) raised: String,
 }
 
 /// What has happened.

@@ -34,6 +34,8 @@ pub(super) struct Line<'a> {
     server_since: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     seq: Option<u64>,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    method: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     bytes_in: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -44,6 +46,8 @@ pub(super) struct Line<'a> {
     work_ms: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     status: Option<Shown<Ending>>,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    raised: &'a str,
     #[serde(skip_serializing_if = "str::is_empty")]
     note: &'a str,
     #[serde(skip_serializing_if = "str::is_empty")]
@@ -71,11 +75,13 @@ impl<'a> Line<'a> {
             pid: None,
             server_since: "",
             seq: None,
+            method: "",
             bytes_in: None,
             bytes_out: None,
             wait_ms: None,
             work_ms: None,
             status: None,
+            raised: "",
             note: "",
             stderr: "",
             missing: None,
@@ -114,6 +120,8 @@ impl<'a> Line<'a> {
                     wait_ms: if request.seq == 1 { waited } else { Some(0.0) },
                     work_ms: Some(millis(request.took)),
                     status: Some(Shown(request.status.map_or(Ending::Lost, Ending::Status))),
+                    method: &request.method,
+                    raised: &request.raised,
                     note: &request.note,
                     stderr: &request.stderr,
                     ..self

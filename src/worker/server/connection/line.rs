@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
 use rustix::io::Errno;
-use zhit_core::frame::{Decoder, Frame};
+use zhit_core::frame::{self, Decoder, Frame};
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, SocketFraming};
 
 use super::first_request::{FirstRequest, Retry, Search};
 use crate::os::clock;
 use crate::sockets::Stream;
+use crate::worker::server::calls::{self, Call};
 use crate::worker::server::claim::Claim;
 use crate::worker::server::socket::REFUSAL_BYTES;
 
@@ -29,8 +30,8 @@ enum Heard {
     Nothing,
     /// The worker's refusal: the server has never accepted the line.
     Refusal,
-    /// The server has taken a loan.
-    Loan,
+    /// The server has taken a loan, or has named a method.
+    Taken,
     /// The server has sent something, and the worker knows that.
     Output,
     /// A request has succeeded, and the worker knows that.
@@ -50,6 +51,10 @@ pub(in crate::worker::server) struct Line {
     /// How many more frames or pieces this turn may read.
     reads_left: u32,
     heard: Heard,
+    /// Number of replies that have ended on this line.
+    replies: u64,
+    /// The last request whose method the server has named in a frame, and its call.
+    named: (u64, Call),
     /// When to ask again how the server has ended.
     inquiry: Option<Retry>,
     /// Whether it has connected to another server, which the slot has not recorded yet.
@@ -67,6 +72,8 @@ impl Line {
             input: Bytes::new(),
             reads_left: READS_MAX,
             heard: Heard::Nothing,
+            replies: 0,
+            named: Default::default(),
             inquiry: None,
             has_moved: false,
         }
@@ -98,7 +105,13 @@ impl Line {
                     Some(bytes) => self.input = bytes,
                     None => return Ok(None),
                 }
-                self.on_output(clock::now());
+                let is_at_frame = self.framing == SocketFraming::Zhit && self.decoder.is_between_frames();
+                if is_at_frame && frame::is_one_method(&self.input) {
+                    // A server whose library hangs still names its methods, so this is not a sign of life.
+                    self.on_taken();
+                } else {
+                    self.on_output(clock::now());
+                }
             }
             // Late and first replies are read with more room than the current one, so `input` can be longer than `room`.
             let count = room.min(self.input.len());
@@ -111,10 +124,42 @@ impl Line {
             self.input.advance(count - piece.len());
             let invalid = |error| self.describe(format_args!("sent an invalid frame (see docs/sockets.md): {error}"));
             if let Some(frame) = found.map_err(invalid)? {
+                self.note_names(&frame);
                 return Ok(Some(frame));
             }
         }
         Ok(None)
+    }
+
+    fn note_names(&mut self, frame: &Frame) {
+        match frame {
+            Frame::Method(name) => {
+                let (method, raised) = (calls::name(name), String::new());
+                self.named = (self.replies + 1, Call { method, raised });
+            }
+            Frame::Raised(name) => self.named.1.raised = calls::name(name),
+            Frame::Body { last: true, .. } | Frame::Failed { .. } => self.replies += 1,
+            _ => {}
+        }
+    }
+
+    /// The call of this request, as the server has named it in frames or in the shared memory.
+    pub(in crate::worker::server) fn call(&self, request: u64) -> Call {
+        if self.named.0 == request {
+            return self.named.1.clone();
+        }
+        self.claim
+            .calls()
+            .map(|calls| calls.of_request(request))
+            .unwrap_or_default()
+    }
+
+    /// The method that the server runs; empty: none, or unknown.
+    pub(in crate::worker::server) fn method(&self) -> String {
+        if self.named.0 > self.replies {
+            return self.named.1.method.clone();
+        }
+        self.claim.calls().map(|calls| calls.running()).unwrap_or_default()
     }
 
     /// Writes a part of a request.
@@ -146,14 +191,14 @@ impl Line {
         }
     }
 
-    /// The server has taken a loan, so the Hit belongs to it.
-    pub(super) fn on_loan_taken(&mut self) {
-        (self.heard, self.first) = (self.heard.max(Heard::Loan), FirstRequest::Taken);
+    /// The server has taken a loan or a request, so the Hit belongs to it.
+    pub(super) fn on_taken(&mut self) {
+        (self.heard, self.first) = (self.heard.max(Heard::Taken), FirstRequest::Taken);
     }
 
     /// Whether the server has sent anything, or has taken a loan.
     pub(super) fn has_replied(&self) -> bool {
-        self.heard >= Heard::Loan
+        self.heard >= Heard::Taken
     }
 
     /// Whether the server has closed the line, and all its bytes were read.
@@ -175,7 +220,7 @@ impl Line {
                 !self.stream.has_written() || (is_reset && self.first.is_indivisible() && self.claim.has_ended())
             }
             Heard::Refusal => true,
-            Heard::Loan | Heard::Output | Heard::Success => false,
+            Heard::Taken | Heard::Output | Heard::Success => false,
         }
     }
 

@@ -10,8 +10,10 @@ use std::time::Duration;
 use zhit_core::lender::{Phase, Word};
 use zhit_core::protocol::Moment;
 use zhit_core::protocol::limits::REQUEST_TIMES;
+use zhit_core::protocol::message::MethodWork;
 
 use super::memory::{LINES, SlotMemory, TIME_WORDS};
+use crate::worker::server::calls::Call;
 
 /// Most bytes that a thread can move in a microsecond: 100 GB a second.
 const BYTES_PER_MICRO_MAX: u64 = 100_000;
@@ -34,6 +36,8 @@ pub struct AnsweredRequest {
     pub code: u32,
     /// The start of the text with which it failed; `None`: it did not, or the memory has only the text of a later failure.
     pub reason: Option<String>,
+    /// Its method and error.
+    pub call: Call,
 }
 
 /// The requests that a server has answered itself since the last look.
@@ -49,6 +53,8 @@ pub struct Answered {
     pub times: ([u64; REQUEST_TIMES], u64),
     /// The last ones, in order. Of the others, nothing else is known.
     pub lines: Vec<AnsweredRequest>,
+    /// The totals by method. They can include the calls of other slots, which then do not count them.
+    pub methods: Vec<MethodWork>,
 }
 
 /// What was read of a loan.
@@ -98,6 +104,7 @@ impl Reader {
             bytes: [bytes_in, bytes_out].map(|bytes| possible(bytes, micros)),
             times: self.times(now, page),
             lines,
+            methods: Vec::new(),
         }
     }
 
@@ -131,6 +138,7 @@ impl Reader {
                     bytes: [bytes_in, bytes_out].map(|bytes| possible(bytes, took.as_micros() as u64 + 1)),
                     code: u32::try_from(code).unwrap_or(u32::MAX),
                     reason: (code != 0).then(|| page.failure(word)).flatten(),
+                    call: Call::default(),
                 }
             })
             .collect();

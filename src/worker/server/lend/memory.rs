@@ -1,5 +1,5 @@
-//! The memory that a server process shares with its worker: a page for the server, and one for each slot. `zhit.h` has the
-//! same layout. Only the worker's user and root can open it.
+//! The memory that a server process shares with its worker: a page for the server, one for each slot, and then its [`Calls`].
+//! `zhit.h` has the same layout. Only the worker's user and root can open it.
 
 use std::fs::File;
 use std::io;
@@ -14,6 +14,7 @@ use zhit_core::protocol::limits::REQUEST_TIMES;
 use zhit_core::protocol::message::Progress;
 
 use crate::os::Words;
+use crate::worker::server::calls::Calls;
 
 const PAGE_WORDS: usize = FAILURE + 64;
 
@@ -23,6 +24,8 @@ const MARK: u64 = 0x3464_6e65_6c74_697a;
 const VERSION: usize = 1;
 /// Not 0: the server asks to be replaced. Servers in Python write this word, too.
 const RETIRES: usize = 2;
+/// The number of bytes before the calls.
+const CALLS: usize = 3;
 
 /// `ZHIT_LOANS_` in `zhit.h`.
 const LOANS: u64 = 2;
@@ -61,6 +64,7 @@ const FD_MIN: i32 = 4;
 #[derive(Debug)]
 pub struct Memory {
     words: Words,
+    pub(in crate::worker::server) calls: Calls,
     /// Number of loans so far.
     loans: AtomicU64,
 }
@@ -73,14 +77,17 @@ impl Memory {
     pub fn new(slots: u32) -> io::Result<(Self, OwnedFd)> {
         let file = rustix::fs::memfd_create("zhit-lend", MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING)?;
         let file = rustix::io::fcntl_dupfd_cloexec(&file, FD_MIN)?;
-        let bytes = (slots as usize + 1) * PAGE_WORDS * size_of::<u64>();
+        let (pages, calls) = ((slots as usize + 1) * PAGE_WORDS, Calls::words_for(slots));
+        let bytes = (pages + calls) * size_of::<u64>();
         rustix::fs::ftruncate(&file, bytes as u64)?;
         rustix::fs::fcntl_add_seals(&file, SealFlags::SHRINK | SealFlags::GROW | SealFlags::SEAL)?;
         let file = File::from(file);
         let words = Words::map(&file)?;
         words.store(0, MARK);
+        words.store(CALLS, (pages * size_of::<u64>()) as u64);
+        let calls = Calls(words.part(pages, calls));
         let loans = AtomicU64::new(0);
-        Ok((Self { words, loans }, file.into()))
+        Ok((Self { words, calls, loans }, file.into()))
     }
 
     /// Whether the server takes loans.
@@ -209,8 +216,7 @@ impl SlotMemory {
     }
 
     fn text(&self, words: Range<usize>) -> String {
-        let bytes = words.flat_map(|index| self.0.load(index).to_ne_bytes());
-        String::from_utf8_lossy(&bytes.take_while(|byte| *byte > 0).collect::<Vec<_>>()).into_owned()
+        String::from_utf8_lossy(&self.0.until_zero(words.start, words.len())).into_owned()
     }
 }
 

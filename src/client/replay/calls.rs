@@ -1,0 +1,223 @@
+//! The replay of calls (docs/calls.md). Each server gives other numbers to its handles, so the recorded ones must be translated. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use zhit_core::text::{one_line, shortened};
+
+use super::scalars::{Scalar, replaced, scalars};
+use crate::sockets::record::Body;
+
+/// A handle or generator in a reply.
+#[derive(Debug, Default)]
+pub(super) struct Handle {
+    number: Vec<u8>,
+    class: String,
+}
+
+/// The handles of the replay, by their recorded numbers.
+#[derive(Debug, Default)]
+pub(super) struct Handles(BTreeMap<Vec<u8>, Handle>);
+
+/// The reply to a call.
+#[derive(Debug, Default)]
+pub(super) struct Answer {
+    /// The reply without the parts that differ in each run: numbers of handles, log records, and the borders of pieces.
+    pub(super) body: Body,
+    pub(super) handles: Vec<Handle>,
+    /// The class of its error.
+    pub(super) raised: Option<String>,
+}
+
+/// Whether this request has the format of calls.
+pub(super) fn is_call(request: &[u8]) -> bool {
+    let line = line_of(request);
+    line.starts_with(b"{") && value_of(line, b"method").or_else(|| value_of(line, b"do")).is_some()
+}
+
+impl Handles {
+    /// Pairs the handles of a recorded reply with those of the new one.
+    pub(super) fn learn(&mut self, recorded: Vec<Handle>, new: Vec<Handle>) {
+        self.0.extend(recorded.into_iter().map(|handle| handle.number).zip(new));
+    }
+
+    /// A recorded request with the new numbers.
+    pub(super) fn translate(&self, request: &[u8]) -> Vec<u8> {
+        let line = line_of(request);
+        let markers = markers_of(line);
+        let numbers = scalars(line).filter(|scalar| match scalar.key {
+            b"object" | b"release" => scalar.object == 0,
+            key => key == b"v" && markers.contains(&scalar.object),
+        });
+        replaced(
+            request,
+            numbers.filter_map(|old| Some((old.place, &*self.0.get(old.value)?.number))),
+        )
+    }
+
+    /// The method of a recorded request, such as `Doc.render`, or another action, such as `open`.
+    pub(super) fn method_of(&self, request: &[u8]) -> String {
+        let line = line_of(request);
+        let name = [&b"method"[..], b"name", b"do"]
+            .into_iter()
+            .find_map(|key| value_of(line, key));
+        let name = text(name.unwrap_or_default());
+        match value_of(line, b"object").and_then(|number| self.0.get(number)) {
+            Some(Handle { class, .. }) if !class.is_empty() => format!("{class}.{name}"),
+            _ => name,
+        }
+    }
+}
+
+impl Answer {
+    pub(super) fn of(reply: &Body) -> Self {
+        let is_known = reply.missing == reply.tail.len() as u64;
+        let known = [&reply.bytes[..], if is_known { &reply.tail[..] } else { &[] }].concat();
+        let (mut answer, mut rest) = (Self::default(), &known[..]);
+        while rest.starts_with(b"{\"piece\":") || rest.starts_with(b"{\"note\":") {
+            let line = line_of(rest);
+            let size = value_of(line, b"piece").and_then(|size| str::from_utf8(size).ok()?.parse().ok());
+            let piece;
+            (piece, rest) = rest[line.len()..].split_at(size.unwrap_or(0).min(rest.len() - line.len()));
+            answer.body.bytes.extend_from_slice(piece);
+        }
+        if is_known || line_of(rest).ends_with(b"\n") || rest.len() == known.len() {
+            let message = answer.read(rest);
+            answer.body.bytes.extend(message);
+            answer.body.missing = if is_known { 0 } else { reply.missing };
+        } else {
+            // The pieces were too long for the record. Their lines count as missing bytes, too, so their length is unknown.
+            answer.body.missing = u64::MAX;
+            let is_start = |bytes: &[u8]| matches!(bytes, b"{\"value\":" | b"{\"error\":");
+            let starts = reply.tail.windows(9).enumerate().filter(|(_, bytes)| is_start(bytes));
+            let mut messages = starts.map(|(at, _)| &reply.tail[at..]);
+            let message = messages.find(|message| is_whole_message(message));
+            answer.read(message.unwrap_or_default());
+        }
+        answer
+    }
+
+    /// Notes the handles and the error of a message, and returns it without their numbers.
+    fn read(&mut self, message: &[u8]) -> Vec<u8> {
+        let line = line_of(message);
+        let (markers, mut handles, mut places) = (markers_of(line), BTreeMap::<_, Handle>::new(), Vec::new());
+        for Scalar {
+            object,
+            key,
+            value,
+            place,
+        } in scalars(line)
+        {
+            let is_marker = markers.contains(&object);
+            match key {
+                b"v" if is_marker => {
+                    handles.entry(object).or_default().number = value.to_vec();
+                    places.push(place);
+                }
+                b"id" if is_marker || object == 0 => places.push(place),
+                b"class" if is_marker => handles.entry(object).or_default().class = class_name(value),
+                b"classes" if self.raised.is_none() && is_error(&line[..object]) => {
+                    self.raised = Some(class_name(value))
+                }
+                _ => {}
+            }
+        }
+        self.handles = handles.into_values().collect();
+        replaced(message, places.into_iter().map(|place| (place, &b"#"[..])))
+    }
+}
+
+/// Whether the object after this start of a line is the message's error.
+fn is_error(before: &[u8]) -> bool {
+    before.trim_ascii_end().ends_with(b"\"error\":") && !before[1..].contains(&b'{')
+}
+
+/// Whether these bytes are a line and exactly its buffers.
+fn is_whole_message(bytes: &[u8]) -> bool {
+    let line = line_of(bytes);
+    let sizes = scalars(line).filter(|scalar| scalar.object == 0 && scalar.key == b"buffers");
+    let sizes = sizes.filter_map(|size| str::from_utf8(size.value).ok()?.parse().ok());
+    sizes.fold(line.len(), usize::saturating_add) == bytes.len()
+}
+
+/// The first line, with its line feed.
+fn line_of(message: &[u8]) -> &[u8] {
+    message
+        .split_inclusive(|byte| *byte == b'\n')
+        .next()
+        .unwrap_or_default()
+}
+
+fn value_of<'a>(line: &'a [u8], key: &[u8]) -> Option<&'a [u8]> {
+    scalars(line)
+        .find(|scalar| scalar.object == 0 && scalar.key == key)
+        .map(|scalar| scalar.value)
+}
+
+/// Where the markers of handles and generators begin.
+fn markers_of(line: &[u8]) -> BTreeSet<usize> {
+    let kinds = scalars(line).filter(|scalar| scalar.key == b"$" && matches!(scalar.value, b"handle" | b"generator"));
+    kinds.map(|scalar| scalar.object).collect()
+}
+
+/// `Doc` for `native:Doc`.
+fn class_name(value: &[u8]) -> String {
+    text(value.rsplit(|byte| *byte == b':').next().unwrap_or_default())
+}
+
+fn text(value: &[u8]) -> String {
+    shortened(&one_line(&String::from_utf8_lossy(value)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn answer(reply: &str) -> Answer {
+        let mut body = Body::default();
+        body.push(reply.as_bytes());
+        Answer::of(&body)
+    }
+
+    fn handle(number: u32) -> String {
+        format!("{{\"value\":{{\"$\":\"handle\",\"class\":\"native:Doc\",\"v\":{number},\"id\":\"{number}\"}}}}\n")
+    }
+
+    #[test]
+    fn only_the_numbers_of_handles_change() {
+        let (old, new, mut handles) = (answer(&handle(7)), answer(&handle(1234)), Handles::default());
+        assert_eq!(old.body, new.body);
+        handles.learn(old.handles, new.handles);
+        let request = |number| {
+            let data = r#"7, 1.50, {"object":7, "v":7}, {"$":"bytes","v":7}, "\"object\":7\\""#;
+            let args = format!(r#"[{data}, {{"v" : {number}, "$":"handle"}}]"#);
+            format!(
+                "{{\"args\":{args},\"method\":\"add\",\"object\":{number},\"release\":[8,{number}]}}\n{{\"object\":7}}"
+            )
+        };
+        assert_eq!(handles.translate(request(7).as_bytes()), request(1234).as_bytes());
+        assert_eq!(handles.method_of(request(7).as_bytes()), "Doc.add");
+    }
+
+    #[test]
+    fn a_handle_is_found_behind_pieces_of_any_size() {
+        for size in [0, 5, 1024 * 1024 - 30, 1024 * 1024, 3_000_000] {
+            let answer = answer(&format!("{{\"piece\":{size}}}\n{}{}", "x".repeat(size), handle(7)));
+            assert_eq!(answer.handles[0].number, b"7", "{size}");
+        }
+    }
+
+    #[test]
+    fn only_the_error_of_the_message_counts_as_raised() {
+        let error = r#"{"error":{"classes":["shop:Broken","builtins:Exception"]}}"#;
+        assert_eq!(answer(error).raised.unwrap(), "Broken");
+        assert_eq!(answer(&format!("{{\"value\":{error}}}")).raised, None);
+    }
+
+    #[test]
+    fn a_reply_may_end_at_any_byte() {
+        let reply = format!("{{\"note\":\"\\\"\"}}\n{{\"piece\":2}}\nab{}", handle(7));
+        for length in 0..reply.len() {
+            assert_ne!(answer(&reply[..length]).body, answer(&reply).body);
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! Finds the texts and numbers in a line of JSON. Pure.
+//!
+//! A replay must keep all other bytes as they are, and a line may have lone surrogates. So a parser that builds values does not fit.
+
+use std::ops::Range;
+
+/// A text without its quotes, a number or a word.
+#[derive(Debug)]
+pub(super) struct Scalar<'a> {
+    /// Where the nearest object around it begins. 0 is the message itself.
+    pub(super) object: usize,
+    /// Its key in that object. The items of an array have the key of the array.
+    pub(super) key: &'a [u8],
+    pub(super) value: &'a [u8],
+    pub(super) place: Range<usize>,
+}
+
+/// The scalars of a line, in order. Invalid JSON gives any scalars.
+pub(super) fn scalars(line: &[u8]) -> impl Iterator<Item = Scalar<'_>> {
+    let (mut at, mut objects) = (0, Vec::<(usize, &[u8])>::new());
+    std::iter::from_fn(move || {
+        loop {
+            let (start, byte) = (at, *line.get(at)?);
+            at += 1;
+            let place = match byte {
+                b'"' => {
+                    while *line.get(at)? != b'"' {
+                        at += 1 + usize::from(line[at] == b'\\');
+                    }
+                    at += 1;
+                    start + 1..at - 1
+                }
+                _ if is_in_word(byte) => {
+                    at += line[at..].iter().take_while(|byte| is_in_word(**byte)).count();
+                    start..at
+                }
+                b'{' => {
+                    objects.push((start, b""));
+                    continue;
+                }
+                b'}' => {
+                    objects.pop();
+                    continue;
+                }
+                _ => continue,
+            };
+            let ((object, key), value) = (objects.last_mut()?, &line[place.clone()]);
+            if !line[at..].trim_ascii_start().starts_with(b":") {
+                return Some(Scalar {
+                    object: *object,
+                    key,
+                    value,
+                    place,
+                });
+            }
+            *key = value;
+        }
+    })
+}
+
+const fn is_in_word(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'+' | b'.')
+}
+
+/// These bytes with new ones at some places, which must be in order.
+pub(super) fn replaced<'a>(bytes: &[u8], changes: impl Iterator<Item = (Range<usize>, &'a [u8])>) -> Vec<u8> {
+    let (mut result, mut done) = (Vec::with_capacity(bytes.len()), 0);
+    for (place, new) in changes {
+        result.extend_from_slice(&bytes[done..place.start]);
+        result.extend_from_slice(new);
+        done = place.end;
+    }
+    result.extend_from_slice(&bytes[done..]);
+    result
+}

@@ -1,0 +1,63 @@
+//! Knows which records cannot be replayed, so that no report offers them.
+
+use std::collections::VecDeque;
+use std::sync::{Condvar, Mutex, PoisonError};
+use std::time::Duration;
+
+/// A report names only recent Hits, so older gaps are forgotten.
+const GAPS_MAX: usize = 4096;
+
+/// Why a record lacks a request, or a part of one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::worker) enum Gap {
+    /// The rest of a request may still arrive. Only this gap can close.
+    Arriving,
+    /// A request has ended before all of it had arrived.
+    Unsent,
+    TooLarge,
+    Disk,
+}
+
+impl Gap {
+    /// The cause and the fix, for people.
+    pub(in crate::worker) const fn advice(self) -> &'static str {
+        match self {
+            Self::Arriving | Self::Unsent => "the page had not sent all of its request",
+            Self::TooLarge => "the page has sent too much; raise --record-max",
+            Self::Disk => "the disk was full or too slow; choose another directory for --record-failed",
+        }
+    }
+}
+
+/// The gaps, by the names of their records.
+#[derive(Default)]
+pub(in crate::worker) struct Gaps {
+    all: Mutex<VecDeque<(String, Gap)>>,
+    changed: Condvar,
+}
+
+impl Gaps {
+    /// Notes the first gap of a record. `None`: the request that was arriving is complete.
+    pub(super) fn set(&self, name: &str, gap: Option<Gap>) {
+        let mut all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
+        all.retain(|(known, gap)| *gap != Gap::Arriving || known != name);
+        if let Some(gap) = gap.filter(|_| find(&all, name).is_none()) {
+            all.truncate(GAPS_MAX - 1);
+            all.push_front((name.to_owned(), gap));
+        }
+        self.changed.notify_all();
+    }
+
+    /// The gap of a record. Waits at most this long for a request that is arriving.
+    pub(in crate::worker) fn of(&self, name: &str, longest: Duration) -> Option<Gap> {
+        let all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
+        let waited = self
+            .changed
+            .wait_timeout_while(all, longest, |all| find(all, name) == Some(Gap::Arriving));
+        find(&waited.unwrap_or_else(PoisonError::into_inner).0, name)
+    }
+}
+
+fn find(all: &VecDeque<(String, Gap)>, name: &str) -> Option<Gap> {
+    all.iter().find(|(known, _)| known == name).map(|(_, gap)| *gap)
+}

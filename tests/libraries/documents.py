@@ -1,0 +1,82 @@
+"""The same small library in C and in Python, for the tests of reports, metrics and replays. It crashes unless $REPAIRED is set."""
+
+import json
+import re
+import resource
+import sys
+
+from common import compile_c
+from support import LIBRARIES, ROOT, eventually
+
+IN_C = """
+#include "zhit_methods.h"
+
+static void load(zhit_call *c) {
+    char piece[65536];
+    int64_t *size = calloc(1, sizeof *size);
+    for (ssize_t count; (count = zhit_receive(c, piece, sizeof piece)) > 0; *size += count)
+        if (memchr(piece, '!', count) && !getenv("REPAIRED")) abort();
+    zhit_return_handle(c, "Doc", size);
+}
+static void create(zhit_call *c) { zhit_return_handle(c, "Doc", calloc(1, 8)); }
+static void size(zhit_call *c) { zhit_return_int64(c, *(int64_t *)zhit_self(c)); }
+static void fail(zhit_call *c) { zhit_raise(c, "Broken", "%s", zhit_text(c, 0)); }
+static void hang(zhit_call *c) { for (;;) pause(); }
+static void merge(zhit_call *c) { if (!getenv("REPAIRED")) abort(); }
+static void die(zhit_call *c) { raise(SIGKILL); }
+static const zhit_type types[] = {{"Doc", free}, {0}};
+static const zhit_method methods[] = {{"load(stream file)", load}, {"create()", create}, {"fail(text why)", fail}, {"die()", die},
+    {"Doc.size()", size}, {"Doc.hang()", hang}, {"Doc.merge(Doc other)", merge}, {0}};
+
+int main(int count, char **words) {
+    zhit_methods server = {.size = sizeof server, .methods = methods, .types = types};
+    return zhit_serve_methods(&server, count > 1 ? words[1] : NULL);
+}
+"""
+IN_PYTHON = """
+import os, sys, threading
+
+class Broken(Exception): pass
+
+class Doc:
+    length = 0
+    def size(self): return self.length
+    def hang(self): threading.Event().wait()
+    def merge(self, other):
+        if "REPAIRED" not in os.environ: os.abort()
+
+class Library:
+    handles = (Doc,)
+    def load(self, file):
+        doc = Doc()
+        while piece := file.read(65536):
+            if b"!" in piece and "REPAIRED" not in os.environ: os.abort()
+            doc.length += len(piece)
+        return doc
+    def create(self): return Doc()
+    def fail(self, why): raise Broken(why)
+    def die(self): os.kill(os.getpid(), 9)
+
+if __name__ == "__main__":
+    import zhit.host, zhit.server
+    zhit.server.DEFAULT_ADDRESS = sys.argv[-1]
+    zhit.host.main(["library:Library"])
+"""
+
+
+def servers(site):
+    """Returns the command of each language. With an address as a further word, it listens there."""
+    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+    site.env["PYTHONPATH"] = str(ROOT / "python")
+    in_c = compile_c(site, site.write("library.c", IN_C), f"-I{LIBRARIES / 'c'}", "-w", "-O0")
+    return {"c": [in_c], "python": [sys.executable, site.write("library.py", IN_PYTHON)]}
+
+
+def report_of(site, error):
+    """Returns the report that an error names, as soon as it has its Hits."""
+    path = site.folder / re.search(r"see the report ([^;]+)", str(error))[1]
+    return eventually("the report is written", lambda: path.exists() and path.read_text())
+
+
+def lines_of(text):
+    return [json.loads(line) for line in text.split("\n")[:-1]]
