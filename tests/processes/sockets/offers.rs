@@ -250,6 +250,8 @@ fn a_worker_that_goes_on_never_gets_the_rest_of_a_request() {
     let mut page = eventually("a page at the stopped worker", || {
         site.host.worker().signal(Signal::CONT);
         drop(page_without_lease(&site));
+        // A slot offers itself only after it has ended its Hit.
+        site.host.wait_for_slots(1);
         site.host.worker().signal(Signal::STOP);
         let mut page = site.connect();
         page.write_raw(b"D\0\0\0\x06never ");
