@@ -41,7 +41,7 @@ impl MethodWork {
         match find(&self.name) {
             Err(place) => all.insert(place, self),
             Ok(place) => {
-                let known = &mut all[place];
+                let Some(known) = all.get_mut(place) else { return };
                 known.calls = known.calls.saturating_add(self.calls);
                 known.micros = known.micros.saturating_add(self.micros);
                 known.raised = known.raised.saturating_add(self.raised);

@@ -116,7 +116,7 @@ impl Answer {
                 b"id" if is_marker || object == 0 => places.push(place),
                 b"class" if is_marker => handles.entry(object).or_default().class = class_name(value),
                 b"classes" if self.raised.is_none() && is_error(&line[..object]) => {
-                    self.raised = Some(class_name(value))
+                    self.raised = Some(class_name(value));
                 }
                 _ => {}
             }
