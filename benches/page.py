@@ -15,11 +15,9 @@ from pool import measure as pool
 from rounds import FAULTS, LARGE_BYTES, SMALL_BYTES, TIMEOUT_SECONDS, Figures
 from roundtrip import measure as roundtrip
 
-NOISE = 1.1  # Smaller ratios do not count as slower.
 LARGE = f"{LARGE_BYTES / 1e6:.0f} MB"
 NAMES = {c.THREADS: f"zhit `{c.THREADS}`", c.PROCESSES: f"zhit `{c.PROCESSES}`", "zhit": "`zhit.Pool`", "lock": "a lock"}
 RESULTS = {"rows": f"{ROWS:,} rows", "frame": f"DataFrame of {FRAME_ROWS:,} rows", "dict": f"{LARGE} in a dict"}
-SLOWER = "Where zhit is slower"
 
 
 def duration(seconds: float) -> str:
@@ -170,63 +168,15 @@ def forwarded_section(rows: dict[str, Figures]) -> Iterator[str]:
     yield "Each connection passes two processes of zhit and reserves a slot, so keep connections open."
 
 
-def slower(what: str, ours: float, theirs: Figures) -> Iterator[str]:
-    """Yields a point for the last section if zhit needs more time than some of the others."""
-    ratios = sorted(((ours / time, NAMES.get(name, name)) for name, time in theirs.items() if ours / time >= NOISE), reverse=True)
-    if ratios:
-        yield f"{what}: " + ", ".join(f"{ratio:,.{1 if ratio < 10 else 0}f} × {name}" for ratio, name in ratios)
-
-
-def slower_in_c(results: c.Results) -> Iterator[str]:
-    for name, times in results.times.items():
-        yield from slower(name, max(times[c.THREADS], times[c.PROCESSES]), {peer: times[peer] for peer in (c.PLAIN, c.HAPROXY)})
-
-
-def slower_in_python(results: pool.Results) -> Iterator[str]:
-    for key, name in (("call", "call"), ("page", "page"), ("large", "large body")):
-        yield from slower(name, results.speed[key]["zhit"], rivals(results.speed[key]))
-    for kind, fetches in results.fetches.items():
-        yield from slower(RESULTS[kind], fetches["zhit"], rivals(fetches))
-    pdf_times = {peer: 1 / rate for peer, rate in results.speed["pdfium"].items()}
-    yield from slower("PDF request", pdf_times.pop("zhit"), pdf_times)
-    for fault, outcomes in results.recoveries.items():
-        times = {peer: outcome for peer, outcome in outcomes.items() if not isinstance(outcome, str)}
-        if "zhit" in times:
-            yield from slower(f"recovery from a {fault}", times["zhit"], rivals(times))
-
-
-def slower_when_full(in_c: full.InC, in_python: full.InPython) -> Iterator[str]:
-    """Names only the worst case of each table, because the tables have all ratios."""
-    load, turns = min(in_c.items(), key=lambda row: row[1]["zhit"].rate / row[1][c.HAPROXY].rate)
-    yield from slower(f"C, at worst ({load})", 1 / turns["zhit"].rate, {c.HAPROXY: 1 / turns[c.HAPROXY].rate})
-    for peer in (pool.PINNED, "pebble"):
-        _, load = min((rates["zhit"] / rates[peer], load) for load, rates in in_python.items())
-        yield from slower(f"Python, at worst ({load})", 1 / in_python[load]["zhit"], {peer: 1 / in_python[load][peer]})
-
-
-def slower_in_jobs(rows: dict[jobs.Batch, Figures]) -> Iterator[str]:
-    for batch, rates in rows.items():
-        yield from slower(str(batch), 1 / rates["zhit"], {peer: 1 / rates[peer] for peer in jobs.PEERS[1:]})
-
-
-def slower_in_rows(rows: dict[str, Figures]) -> Iterator[str]:
-    for name, times in rows.items():
-        yield from slower(name, times["zhit"], rivals(times))
-
-
 class Page:
-    """The sections of an existing page, and its points under `SLOWER`. A run replaces some of them, and keeps the others."""
+    """The sections of an existing page. A run replaces some of them, and keeps the others."""
 
-    def __init__(self, text: str, labels: dict[str, str]) -> None:
-        """`labels` has for each heading, in the order of the page, the words that begin its points."""
-        self.labels = labels
+    def __init__(self, text: str, headings: list[str]) -> None:
+        self.headings = headings
         self.bodies = {heading: body.strip() for heading, body in re.findall(r"^## (.*)\n((?:(?!## ).*\n)*)", text, re.MULTILINE)}
-        points = re.findall(r"^- .*(?:\n  .*)*", self.bodies.get(SLOWER, ""), re.MULTILINE)
-        self.points = {heading: [point for point in points if point.startswith(f"- {label}, ")] for heading, label in labels.items()}
 
-    def replace(self, heading: str, blocks: Iterable[str], points: Iterable[str]) -> None:
+    def replace(self, heading: str, blocks: Iterable[str]) -> None:
         self.bodies[heading] = "\n\n".join(blocks)
-        self.points[heading] = [paragraph(f"- {self.labels[heading]}, {point}", "  ") for point in points]
 
     def blocks(self) -> Iterator[str]:
         yield "<!-- benches/run.py writes this page. Edit benches/page.py instead. -->\n# Benchmarks"
@@ -239,17 +189,8 @@ class Page:
             f"bytes and gets them back, and a *large body* does this with {LARGE}. *Recovery* is the time from the start of a call that "
             f"crashes or hangs until a new page has its reply. For a hang, this includes the call's deadline of {TIMEOUT_SECONDS} s."
         )
-        yield from (f"## {heading}\n\n{self.bodies[heading]}" for heading in self.labels if heading in self.bodies)
-        yield f"## {SLOWER}"
-        if points := [point for points in self.points.values() for point in points]:
-            yield paragraph(f"In these cases, zhit takes at least {NOISE} times as long as another way:")
-            yield "\n".join(points)
-        else:
-            yield f"In no case above does zhit take {NOISE} times as long as another way."
-        yield paragraph(
-            "Pages a second count as the time for one page. If zhit has two columns, the slower one counts. A lock counts only for PDF "
-            "requests, because its other calls copy nothing and reach no other process."
-        )
+        yield from (f"## {heading}\n\n{self.bodies[heading]}" for heading in self.headings if heading in self.bodies)
+        yield "## Why zhit is slower for short calls"
         yield paragraph(
             "zhit reserves a slot for each page, and each call is a round trip to this slot. A plain socket reserves nothing, and a "
             "process pool gets the whole page in one message. A page also passes two threads of zhit, the listener and the slot, and "

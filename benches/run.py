@@ -77,14 +77,14 @@ def main() -> None:
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))  # So the subjects are killed, too.
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))  # Otherwise the time of a recovery would depend on the disk.
     plan = Plan(os.path.abspath(shutil.which(options.program) or ""), *((1, 0.25) if options.quick else (ROUNDS, 1)))
-    labels = {section.heading: section.label for section in SECTIONS.values()}
-    result, start = page.Page(options.page.read_text() if options.page.is_file() else "", labels), time.monotonic()
+    headings = [section.heading for section in SECTIONS.values()]
+    result, start = page.Page(options.page.read_text() if options.page.is_file() else "", headings), time.monotonic()
     for section in sections:
         try:
             report = section.measure(plan)
         except (Exited, subprocess.SubprocessError) as error:
             sys.exit(str(error))
-        result.replace(section.heading, [describe(plan, report.peers), *report.blocks], report.slower)
+        result.replace(section.heading, [describe(plan, report.peers), *report.blocks])
         options.page.write_text(result.text())
         print(*(f"{section.label}: {line}" for line in report.aims), sep="\n")
     print(f"wrote {options.page} after {time.monotonic() - start:.0f} s")

@@ -22,14 +22,13 @@ from roundtrip import measure as roundtrip
 class Report:
     peers: list[str]  # With their versions.
     blocks: Iterable[str]  # Paragraphs and tables.
-    slower: Iterable[str]  # Points for "Where zhit is slower".
     aims: list[str]  # Lines for the terminal.
 
 
 @dataclass(frozen=True)
 class Section:
     heading: str
-    label: str  # Begins its points under "Where zhit is slower".
+    label: str  # Begins its lines in the terminal.
     programs: tuple[str, ...]
     libraries: tuple[str, ...]  # Their names for pkg-config.
     measure: Callable[[Plan], Report]
@@ -67,7 +66,7 @@ def report_c(plan: Plan) -> Report:
         aim("page beside a hang / without", results.beside_hang["beside"] / results.beside_hang["without"], "at most", 1.1),
         f"the longest page took {page.duration(longest['beside'])} beside a hang, and {page.duration(longest['without'])} without",
     ]
-    return Report([f"HAProxy {version('haproxy', '-v')}"], page.c_section(results), page.slower_in_c(results), aims)
+    return Report([f"HAProxy {version('haproxy', '-v')}"], page.c_section(results), aims)
 
 
 def report_python(plan: Plan) -> Report:
@@ -88,7 +87,7 @@ def report_python(plan: Plan) -> Report:
     # In whole MB, because the kernel counts memory only roughly.
     aims.append(aim("largest peak of a process / body", round(max(results.memory["zhit"].values()), -6) / LARGE_BYTES, "at most", 2))
     peers = python_peers(python, "pandas", "Pebble", "pypdfium2", "Pyro5", "rpyc")
-    return Report(peers, page.python_section(results), page.slower_in_python(results), aims)
+    return Report(peers, page.python_section(results), aims)
 
 
 def report_full(plan: Plan) -> Report:
@@ -102,7 +101,7 @@ def report_full(plan: Plan) -> Report:
     for load, peer, limit in ((full.JOBS, "pebble", 0.85), (full.LONG_PAGES, pool.PINNED, 0.95), (full.SHORT_PAGES, pool.PINNED, 0.95)):
         aims.append(aim(f"{load}, zhit / {peer}", in_python[load]["zhit"] / in_python[load][peer], "at least", limit))
     peers = [f"HAProxy {version('haproxy', '-v')}", *python_peers(python, "Pebble")]
-    return Report(peers, page.full_section(in_c, in_python), page.slower_when_full(in_c, in_python), aims)
+    return Report(peers, page.full_section(in_c, in_python), aims)
 
 
 def report_jobs(plan: Plan) -> Report:
@@ -114,7 +113,7 @@ def report_jobs(plan: Plan) -> Report:
         for peer in jobs.PEERS[1:]
         if batch.has_aim()
     ]
-    return Report(python_peers(python, "Pebble"), page.jobs_section(rows), page.slower_in_jobs(rows), aims)
+    return Report(python_peers(python, "Pebble"), page.jobs_section(rows), aims)
 
 
 def report_roundtrip(plan: Plan) -> Report:
@@ -122,14 +121,14 @@ def report_roundtrip(plan: Plan) -> Report:
     aims = [aim(f"{row}, zhit / libzmq", times["zhit"] / times["libzmq"], "at most", 1.15) for row, times in rows.items()]
     aims.append(aim("NATS / zhit's direct route", rows[roundtrip.BROKER]["NATS"] / rows[roundtrip.DIRECT]["zhit"], "at least", 2))
     peers = [f"libzmq {version('pkg-config', '--modversion', 'libzmq')}", f"NATS {version('nats-server', '--version')}"]
-    return Report(peers, page.roundtrip_section(rows), page.slower_in_rows(rows), aims)
+    return Report(peers, page.roundtrip_section(rows), aims)
 
 
 def report_forwarded(plan: Plan) -> Report:
     rows = forwarded.measure(plan)
     aims = [aim(f"{row}, zhit / HAProxy", times["zhit"] / times[c.HAPROXY], "at most", 1.3) for row, times in rows.items()]
     peers = [f"HAProxy {version('haproxy', '-v')}", f"Redis {version('redis-server', '--version')}"]
-    return Report(peers, page.forwarded_section(rows), page.slower_in_rows(rows), aims)
+    return Report(peers, page.forwarded_section(rows), aims)
 
 
 SECTIONS = {

@@ -96,15 +96,19 @@ fn the_manual_lists_each_metric_and_the_examples_use_no_others() {
         .lines()
         .filter_map(|line| line.strip_prefix("# HELP ")?.split(' ').next())
         .collect();
-    let manual = include_str!("../../../docs/monitor.md");
+    let manual = include_str!("../../../man/source/notes/metrics.txt");
     let listed = manual
         .lines()
-        .filter_map(|line| line.strip_prefix("| `zhit_")?.split('`').next());
+        .filter_map(|line| line.strip_prefix("zhit_")?.split(' ').next());
     let listed: BTreeSet<String> = listed.map(|name| format!("zhit_{name}")).collect();
     assert_eq!(listed, known.iter().map(ToString::to_string).collect());
     for example in [
         include_str!("../../../examples/prometheus/alerts.yml"),
         include_str!("../../../examples/prometheus/dashboard.json"),
+        include_str!("../../../docs/monitor.md")
+            .split_once("## Collect metrics")
+            .unwrap()
+            .1,
     ] {
         let words = example.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
         for name in words.filter(|word| word.starts_with("zhit_")) {
