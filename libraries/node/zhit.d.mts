@@ -19,6 +19,11 @@
  * @property {(progress: Progress) => void} [onProgress] Gets the server's reports of progress.
  */
 /**
+ * `into` gets the pieces that the method sends, and stays open. After an error, its bytes are invalid.
+ *
+ * @typedef {AskOptions & { into?: import("node:stream").Writable }} CallOptions
+ */
+/**
  * @typedef {object} Progress
  * @property {number} done
  * @property {number} total 0 if the server does not know it.
@@ -229,17 +234,17 @@ export class Instance {
      */
     private constructor();
     /**
-     * Calls a public method, and returns its result.
+     * Calls a public method, and returns its result. One argument may be a readable stream or an async generator of bytes.
      *
      * @template [T=any]
      * @param {string} method
      * @param {readonly unknown[]} [args]
      * @param {Record<string, unknown>} [kwargs]
-     * @param {AskOptions} [options]
+     * @param {CallOptions} [options]
      * @returns {Promise<T>}
      * @throws {Raised | Failed | Lost}
      */
-    call<T = any>(method: string, args?: readonly unknown[], kwargs?: Record<string, unknown>, options?: AskOptions): Promise<T>;
+    call<T = any>(method: string, args?: readonly unknown[], kwargs?: Record<string, unknown>, options?: CallOptions): Promise<T>;
     /**
      * Returns the signature of each method, as text for people.
      *
@@ -269,11 +274,11 @@ export class Handle {
      * @param {string} method
      * @param {readonly unknown[]} [args]
      * @param {Record<string, unknown>} [kwargs]
-     * @param {AskOptions} [options]
+     * @param {CallOptions} [options]
      * @returns {Promise<T>}
      * @throws {Raised | Failed | Lost}
      */
-    call<T = any>(method: string, args?: readonly unknown[], kwargs?: Record<string, unknown>, options?: AskOptions): Promise<T>;
+    call<T = any>(method: string, args?: readonly unknown[], kwargs?: Record<string, unknown>, options?: CallOptions): Promise<T>;
     /** Lets the server drop the object at the next call. */
     release(): void;
     /** Releases the handle at the end of a block with `using`. */
@@ -330,6 +335,12 @@ export type AskOptions = {
      * Gets the server's reports of progress.
      */
     onProgress?: ((progress: Progress) => void) | undefined;
+};
+/**
+ * `into` gets the pieces that the method sends, and stays open. After an error, its bytes are invalid.
+ */
+export type CallOptions = AskOptions & {
+    into?: import("node:stream").Writable;
 };
 export type Progress = {
     done: number;

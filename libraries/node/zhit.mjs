@@ -1,4 +1,4 @@
-// A client of zhit. `zhit listen tcl.sock --wait 5s` creates the socket. Then:
+// A client of zhit. `zhit serve --listen tcl.sock -- ./tcl` runs your server. Then:
 //
 //     await using hit = new Hit("tcl.sock", { label: path, wait: 2000 });
 //     const reply = await hit.ask("set x 20");
@@ -47,6 +47,7 @@ const MESSAGE_BYTES = 2 ** 31;
 const BUFFERS = 1_000_000;
 const DEPTH = 100;
 const PIECE_LENGTH = 65536; // The encoder counts the bytes of its line after so many characters.
+const PIECE_LINE_BYTES = 1024; // A longer line does not announce a piece.
 const BUFFER_TYPES = ["bytes", "bytearray", "str", "ndarray", "npscalar"];
 const BYTE_ORDER = os.endianness() === "LE" ? "<" : ">";
 /** The typed array for each dtype. A Uint8Array travels as bytes. */
@@ -67,6 +68,7 @@ const FLOATS = new Map(Object.entries({ nan: NaN, inf: Infinity, "-inf": -Infini
 const LISTENER_OPTIONS = /** @type {const} */ (["label", "pool", "ttl", "hit", "wait", "timeout"]);
 const OPTIONS = [...LISTENER_OPTIONS, "deadline", "certificate", "ca"];
 const DURATIONS = ["ttl", "wait", "timeout"];
+const HIT_ENDED = "hitEnded"; // A socket emits this event at the end of its Hit.
 const EMPTY = Buffer.alloc(0);
 
 /**
@@ -89,6 +91,12 @@ const EMPTY = Buffer.alloc(0);
  * @property {AbortSignal} [signal] Cancels the request. The call throws `signal.reason` at once, and the Hit goes on.
  *   But if the request still has pieces to send, the Hit ends.
  * @property {(progress: Progress) => void} [onProgress] Gets the server's reports of progress.
+ */
+
+/**
+ * `into` gets the pieces that the method sends, and stays open. After an error, its bytes are invalid.
+ *
+ * @typedef {AskOptions & { into?: import("node:stream").Writable }} CallOptions
  */
 
 /**
@@ -480,7 +488,9 @@ export class Hit {
   #end(error) {
     this.socket.destroy();
     this.#endTurn(); // A stream that nobody reads would keep its turn forever.
-    return (this.over ??= error);
+    this.over ??= error;
+    this.socket.emit(HIT_ENDED, this.over);
+    return this.over;
   }
 
   /** @param {string} reason */
@@ -592,13 +602,13 @@ export class Instance {
   }
 
   /**
-   * Calls a public method, and returns its result.
+   * Calls a public method, and returns its result. One argument may be a readable stream or an async generator of bytes.
    *
    * @template [T=any]
    * @param {string} method
    * @param {readonly unknown[]} [args]
    * @param {Record<string, unknown>} [kwargs]
-   * @param {AskOptions} [options]
+   * @param {CallOptions} [options]
    * @returns {Promise<T>}
    * @throws {Raised | Failed | Lost}
    */
@@ -635,6 +645,9 @@ export class Instance {
 /** @type {WeakMap<Handle, { calls: Calls, number: number }>} The handles that are not released. */
 const held = new WeakMap();
 
+/** @type {WeakMap<object, Calls>} As the stream of a call, such a generator would wait for the end of that call. */
+const remoteGenerators = new WeakMap();
+
 /** An object that stays in the server until you release it or close the instance. Only calls return handles. */
 export class Handle {
   /** The Python class, as "module:Name", or the type of a C server, as "native:Name". */
@@ -647,7 +660,7 @@ export class Handle {
    * @param {string} method
    * @param {readonly unknown[]} [args]
    * @param {Record<string, unknown>} [kwargs]
-   * @param {AskOptions} [options]
+   * @param {CallOptions} [options]
    * @returns {Promise<T>}
    * @throws {Raised | Failed | Lost}
    */
@@ -677,6 +690,7 @@ class Calls {
   hasTypedArrays = false;
   #hit;
   #mustClose = false;
+  #running = 0;
 
   /** @param {Hit} hit */
   constructor(hit) {
@@ -702,9 +716,16 @@ class Calls {
     this.#mustClose = false;
     try {
       if (mustClose) await this.ask({ do: "close" });
+      else await this.#releaseInSession();
     } finally {
       await this.#hit.close();
     }
+  }
+
+  /** The objects of a session outlive this page. The request has no other effect, so its reply does not matter. */
+  async #releaseInSession() {
+    const isDue = this.released.length > 0 && this.#running === 0 && /^ttl=/m.test(this.#hit.options);
+    if (isDue) await this.ask({ do: "list" }).catch(ignore);
   }
 
   /**
@@ -729,7 +750,7 @@ class Calls {
    * @param {Record<string, unknown>} head
    * @param {readonly unknown[]} [args]
    * @param {Record<string, unknown>} [kwargs]
-   * @param {AskOptions} [options]
+   * @param {CallOptions} [options]
    */
   async ask(head, args = [], kwargs = {}, options = {}) {
     if (!Array.isArray(args) || !isPlain(kwargs)) {
@@ -737,11 +758,122 @@ class Calls {
     }
     options.signal?.throwIfAborted();
     const release = this.released.length > 0 ? this.released : undefined;
-    const accept = this.hasTypedArrays ? ["ndarray"] : undefined;
+    const pieces = options.into ? new PieceWriter(this.#hit, options.into) : undefined;
+    const forms = [...(this.hasTypedArrays ? ["ndarray"] : []), ...(pieces ? ["pieces"] : [])];
+    const accept = forms.length > 0 ? forms : undefined;
     const request = new Encoder(this).request({ ...head, release, accept }, args, kwargs);
     this.released = [];
-    return new Decoder(this, await this.#hit.ask(request, options)).reply();
+    this.#running++;
+    try {
+      return new Decoder(this, await (pieces ?? this.#hit).ask(request, options)).reply();
+    } finally {
+      this.#running--;
+    }
   }
+}
+
+/** Writes the pieces of one reply to a stream, as fast as the stream takes them. */
+class PieceWriter {
+  /** @type {Buffer[]} The message after the pieces, as far as it has arrived. */
+  #message = [];
+  /** @type {Buffer} The start of a line that may announce a piece. */
+  #line = EMPTY;
+  /** The rest of the current piece, in bytes. */
+  #missing = 0;
+  /** @type {{ error: unknown } | undefined} */
+  #failure;
+  #wake = ignore;
+  #hit;
+  #into;
+
+  /**
+   * @param {Hit} hit
+   * @param {import("node:stream").Writable} into
+   */
+  constructor(hit, into) {
+    if (typeof into.write !== "function" || typeof into.on !== "function" || into.destroyed || into.writableEnded) {
+      throw new TypeError("cannot use the option into: it must be a writable stream of Node that is still open");
+    }
+    this.#hit = hit;
+    this.#into = into;
+  }
+
+  /**
+   * Returns the message that follows the pieces.
+   *
+   * @param {Buffer | Pieces} request
+   * @param {AskOptions} options
+   */
+  async ask(request, options) {
+    const { socket } = this.#hit;
+    const drain = () => this.#wake();
+    const fail = (/** @type {unknown} */ error) => {
+      this.#failure ??= { error };
+      this.#wake();
+    };
+    const close = () => fail(new Error("cannot write a piece: the stream of the option into is closed"));
+    this.#into.on("drain", drain).on("error", fail).on("close", close);
+    try {
+      for await (const bytes of this.#hit.stream(request, options)) {
+        socket.off(HIT_ENDED, fail).on(HIT_ENDED, fail); // Calls that wait for their turn need no listener.
+        for (const piece of this.#split(bytes)) await this.#write(piece, options.signal);
+      }
+    } finally {
+      this.#into.off("drain", drain).off("error", fail).off("close", close);
+      socket.off(HIT_ENDED, fail);
+    }
+    if (this.#failure) throw this.#failure.error;
+    return Buffer.concat(this.#message);
+  }
+
+  /**
+   * @param {Buffer} piece
+   * @param {AbortSignal | undefined} signal
+   */
+  async #write(piece, signal) {
+    const drained = new Promise((resolve) => (this.#wake = () => resolve(undefined)));
+    if (!this.#failure && !this.#into.write(piece)) await (signal ? abortable(drained, signal) : drained);
+    if (this.#failure) throw this.#failure.error;
+  }
+
+  /**
+   * Yields the bytes of pieces, and keeps the others.
+   *
+   * @param {Buffer} bytes
+   */
+  *#split(bytes) {
+    while (bytes.length > 0 && this.#message.length === 0) {
+      const part = bytes.subarray(0, this.#missing || bytes.indexOf("\n") + 1 || bytes.length);
+      bytes = bytes.subarray(part.length);
+      if (this.#missing > 0) {
+        this.#missing -= part.length;
+        yield part;
+      } else {
+        this.#addToLine(part);
+      }
+    }
+    if (bytes.length > 0) this.#message.push(bytes);
+  }
+
+  /** @param {Buffer} part */
+  #addToLine(part) {
+    this.#line = Buffer.concat([this.#line, part]);
+    const isShort = this.#line.length <= PIECE_LINE_BYTES;
+    if (isShort && !part.includes("\n")) return;
+    const size = isShort ? parseJson(this.#line.toString())?.piece : undefined;
+    if (Number.isSafeInteger(size) && size >= 0) this.#missing = size;
+    else this.#message.push(this.#line);
+    this.#line = EMPTY;
+  }
+}
+
+/**
+ * @param {Buffer} message
+ * @param {AsyncIterable<Bytes>} stream
+ */
+async function* withStream(message, stream) {
+  yield message;
+  yield* stream;
 }
 
 /**
@@ -758,6 +890,8 @@ class Encoder {
   #bufferBytes = 0;
   /** @type {object[]} The objects that contain the current value. */
   #parents = [];
+  /** @type {AsyncIterable<Bytes> | undefined} */
+  #stream;
   #calls;
 
   /** @param {Calls} calls */
@@ -778,7 +912,26 @@ class Encoder {
     const sizes = this.#buffers.map((buffer) => Buffer.byteLength(buffer));
     this.#write(`,${JSON.stringify({ ...head, buffers: sizes }).slice(1)}`);
     this.#endPiece();
-    return Buffer.concat([...this.#pieces, Buffer.from("\n"), ...this.#buffers.map(bytesOf)]);
+    const message = Buffer.concat([...this.#pieces, Buffer.from("\n"), ...this.#buffers.map(bytesOf)]);
+    if (!this.#stream) return message;
+    if (head.do) throw new TypeError("cannot open a class with a stream: pass it to a method");
+    holdErrors(this.#stream);
+    return withStream(message, this.#stream);
+  }
+
+  /**
+   * @param {AsyncIterable<Bytes>} stream
+   * @param {number} depth 1 for an argument.
+   */
+  #addStream(stream, depth) {
+    if (this.#stream || depth !== 1) {
+      throw new TypeError("cannot send this stream: a call takes only one, as an argument of its own");
+    }
+    if (remoteGenerators.get(stream) === this.#calls) {
+      throw new TypeError("cannot send a generator of the same instance: collect its items first");
+    }
+    this.#stream = stream;
+    this.#write(marker("stream", 0));
   }
 
   /** @param {string} json */
@@ -832,6 +985,7 @@ class Encoder {
     if (types.isMap(value)) return this.#marker(new Value("dict", value), depth);
     if (types.isDate(value))
       return this.#write(marker("datetime", `"${value.toISOString().replace("Z", "000+00:00")}"`));
+    if (value[Symbol.asyncIterator]) return this.#addStream(value, depth);
     if (!isPlain(value)) {
       const type = value.constructor?.name || typeof value;
       throw new TypeError(`cannot send ${type}: convert it to a plain object, an array, a string or a Buffer`);
@@ -1027,7 +1181,11 @@ class Decoder {
     if (OTHER_TYPES.includes(type)) return new Value(type, this.#value(content, depth - 1), details);
     checkReply(type === "handle" || type === "generator", `the type ${type} is unknown; update this client`);
     checkReply(Number.isSafeInteger(content), `the number of a ${type} is invalid`);
-    if (type === "generator") return this.#calls.items(content);
+    if (type === "generator") {
+      const items = this.#calls.items(content);
+      remoteGenerators.set(items, this.#calls);
+      return items;
+    }
     const handle = Object.assign(new Handle(), { class: details.class ?? "" });
     held.set(handle, { calls: this.#calls, number: content });
     return handle;

@@ -1,7 +1,7 @@
 <?php
 
 /**
- * A client of zhit. `zhit listen tcl.sock --wait 5s` creates the socket. Then:
+ * A client of zhit. `zhit serve --listen tcl.sock -- ./tcl` runs your server. Then:
  *
  *     $hit = new Zhit\Hit('tcl.sock', label: $path, wait: 2);
  *     echo $hit->ask('set x 20');
@@ -629,6 +629,9 @@ final class Calls
     /** @var list<int> The next request releases these handles and generators. */
     private array $released = [];
 
+    /** A forked child that only closes its copy must not send a request: that would take the Hit from its parent. */
+    private int|false $lastCaller = false;
+
     public function __construct(private Hit $hit)
     {
     }
@@ -650,9 +653,21 @@ final class Calls
             if ($this->mustClose) {
                 $this->mustClose = false;
                 $this->ask(['do' => 'close']);
+            } elseif ($this->released && $this->hit->key !== null && $this->lastCaller === getmypid()) {
+                $this->releaseInSession();
             }
         } finally {
             $this->hit->close();
+        }
+    }
+
+    /** The objects of a session outlive this page. The request has no other effect, so its reply does not matter. */
+    private function releaseInSession(): void
+    {
+        try {
+            $this->ask(['do' => 'list']);
+        } catch (HitException) {
+            return;
         }
     }
 
@@ -677,6 +692,7 @@ final class Calls
      */
     public function ask(array $head, array $arguments = []): array
     {
+        $this->lastCaller = getmypid();
         $released = $this->released;
         $request = (new Encoder($this))->request($released ? $head + ['release' => $released] : $head, $arguments);
         array_splice($this->released, 0, count($released));

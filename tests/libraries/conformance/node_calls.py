@@ -4,4 +4,4 @@
 
 from support import conformance
 
-conformance("calls-client", "node-calls", "ndarray", "list")
+conformance("calls-client", "node-calls", "ndarray", "list", "stream", "pieces")

@@ -5,6 +5,7 @@
 declare(strict_types=1);
 
 use Zhit\Bytes;
+use Zhit\Hit;
 use Zhit\Instance;
 use Zhit\Lost;
 use Zhit\Raised;
@@ -45,6 +46,17 @@ unset($thing);
 same([$part->call('name'), $server->call('destroyed')], ['a/b', '']);
 unset($part);
 same($server->call('destroyed'), 'b a ');
+
+// A session gets the last releases of each page.
+$key = null;
+foreach (['', 'last ', 'last '] as $destroyed) {
+    $hit = new Hit($argv[1], ttl: 60, hit: $key);
+    $page = Instance::open($hit);
+    same($page->call('destroyed'), $destroyed);
+    $page->call('make', 'last');
+    $page->close();
+    $key ??= $hit->key;
+}
 
 thrown(Lost::class, '', fn () => $server->call('crash'));
 $server->close();

@@ -1,6 +1,7 @@
 // The driver of Instance. libraries/conformance/README.md describes its commands.
 
 import readline from "node:readline";
+import { Readable, Writable } from "node:stream";
 import { isDeepStrictEqual } from "node:util";
 import { Failed, Instance, Raised } from "../../../node/zhit.mjs";
 
@@ -16,11 +17,14 @@ const SAMPLES = {
   arrays: [Int32Array.of(1, -2), BigInt64Array.of(2n ** 62n), Float64Array.of(0.5, -0)],
 };
 
+const PERIOD = 251;
+const ADLER_MODULUS = 65521;
+
 const toHex = (text) => Buffer.from(text).toString("hex") || "-";
 let instance;
 
 const commands = {
-  abilities: () => "abilities ndarray list",
+  abilities: () => "abilities ndarray list stream pieces",
   async open(hex, withArguments) {
     const address = Buffer.from(hex, "hex").toString();
     instance = await (withArguments ? Instance.open(address, ["a"], { size: 2 }) : Instance.connect(address));
@@ -41,6 +45,23 @@ const commands = {
     let line = "items";
     for await (const item of await instance.call("count", [2])) line += ` ${item}`;
     return line;
+  },
+  async upload(length) {
+    const pattern = Buffer.alloc(Number(length)).map((_, index) => index % PERIOD);
+    return `text ${toHex(await instance.call("digest", [Readable.from(pattern)]))}`;
+  },
+  async download(length) {
+    let [count, low, high] = [0, 1, 0];
+    function write(piece, _, done) {
+      count += piece.length;
+      for (const byte of piece) {
+        low = (low + byte) % ADLER_MODULUS;
+        high = (high + low) % ADLER_MODULUS;
+      }
+      done();
+    }
+    await instance.call("pattern", [Number(length)], {}, { into: new Writable({ write }) });
+    return `sum ${count} ${high * 2 ** 16 + low}`;
   },
   signatures: async () => `text ${toHex((await instance.signatures()).join(";"))}`,
   async close() {
