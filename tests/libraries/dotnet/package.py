@@ -1,7 +1,9 @@
 """An empty project of .NET 8 installs the NuGet package from its file, and serves a page. So does a program for .NET Framework.
 
-Both name their host, because .NET 8 and 9 refuse a host name on a socket that already has options for keepalive."""
+Both name their host, because .NET 8 and 9 refuse a host name on a socket that already has options for keepalive.
+The test runs alone, with the longer time limit, because it starts an SDK that no other test has read from the disk, and may install it."""
 # needs: mono mcs micromamba
+# alone
 
 from pathlib import Path
 
@@ -42,10 +44,10 @@ class Page
 
 with Site() as site:
     dotnet = site.run(LIBRARIES / "dotnet/compile", "--oldest", seconds=INSTALL_SECONDS).strip()
-    package = Path(site.run(LIBRARIES / "dotnet/package", "out").strip())
+    package = Path(site.run(LIBRARIES / "dotnet/package", "out", seconds=INSTALL_SECONDS).strip())
     version = package.stem.removeprefix("Zhit.")
-    port = free_port()
     site.worker("--builtin", "echo")
+    port = free_port()
     site.listener("--wait", "30s", address=f"127.0.0.1:{port}")
     site.env.update(
         HOME=str(site.folder),
