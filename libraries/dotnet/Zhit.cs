@@ -1,3 +1,5 @@
+// `zhit serve --listen app.sock -- ./server` runs your server, and `new Zhit("app.sock")` reserves one of its threads.
+//
 // The client of zhit for .NET 6 or later, and for .NET Framework 4.6.2 or later. Copy this file into your project, or into App_Code.
 // It uses only C# 5, because IIS compiles App_Code with that version.
 // In zhit's repository, edit the files in libraries/dotnet/source/. libraries/join writes Zhit.cs from them.
@@ -14,9 +16,7 @@ using System;
 using System.Collections;
 using System.Collections.Concurrent;
 using System.Collections.Generic;
-#if NET
 using System.Diagnostics;
-#endif
 using System.Globalization;
 using System.IO;
 using System.Linq;
@@ -25,6 +25,11 @@ using System.Net.Security;
 using System.Net.Sockets;
 using System.Reflection;
 using System.Runtime.ExceptionServices;
+#if !NET
+using System.Runtime.Remoting;
+using System.Runtime.Remoting.Messaging;
+using System.Runtime.Remoting.Proxies;
+#endif
 using System.Security.Authentication;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
@@ -95,10 +100,12 @@ public sealed class Zhit : IDisposable
     private readonly TimeSpan? _deadline;
     private readonly SemaphoreSlim _turn = new SemaphoreSlim(1);
     private readonly TaskCompletionSource<bool> _aborted = new TaskCompletionSource<bool>(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly TaskCompletionSource<bool> _abortedAtOnce = new TaskCompletionSource<bool>(); // For blocking waits: it needs no pool.
     private readonly Releases _released = new Releases();
     private readonly Tracing _tracing; // Null if nobody traces this page.
     private Queue<Address> _addresses;
     private volatile bool _mustClose;
+    private volatile bool _hasNativeObjects;
     private volatile Connection _connection;
     private volatile string _abortReason;
     private long _asked;
@@ -266,7 +273,7 @@ public sealed class Zhit : IDisposable
         return Call<object>(method, arguments);
     }
 
-    /// <summary>Like <see cref="Call(string, object[])"/>, and converts the result with <see cref="As{T}"/>.</summary>
+    /// <summary>Like <see cref="Call(string, object[])"/>, and converts the result with <see cref="As{T}(object)"/>.</summary>
     /// <typeparam name="T">The type of the result. Use a tuple for several results.</typeparam>
     /// <param name="method">The name of the method.</param>
     /// <param name="arguments">As for <see cref="Call(string, object[])"/>.</param>
@@ -316,7 +323,7 @@ public sealed class Zhit : IDisposable
     }
 
     /// <summary>Converts a result, or a part of one. It never rounds a number.</summary>
-    /// <typeparam name="T">A number, text, handle, array, list, dictionary or tuple, among others.</typeparam>
+    /// <typeparam name="T">A number, text, handle, array, list, dictionary, tuple, record or interface, among others.</typeparam>
     /// <param name="value">A value from a server.</param>
     /// <returns>The same value in this type.</returns>
     /// <exception cref="InvalidCastException">The value does not fit into this type.</exception>
@@ -325,9 +332,70 @@ public sealed class Zhit : IDisposable
         return Conversion.To<T>(value, "the value", "");
     }
 
+    /// <summary>Returns an object whose methods call the server. <c>PageCount</c> and <c>PageCountAsync</c> mean page_count or pageCount.</summary>
+    /// <typeparam name="T">
+    /// Your interface. Its methods take the arguments of <see cref="Call(string, object[])"/>, and block unless they return a task.
+    /// Further interfaces stand for handles.
+    /// </typeparam>
+    /// <returns>An object for this Hit. If the server lacks a method, its call throws <see cref="MissingMethodException"/>.</returns>
+    public T As<T>()
+        where T : class
+    {
+        return Proxy.Create<T>(new Remote(this, null));
+    }
+
+    /// <summary>Compares an interface, its records and its handles with the server's signatures. Call it when your application starts.</summary>
+    /// <typeparam name="T">The interface for <see cref="As{T}()"/>.</typeparam>
+    /// <param name="cancellationToken">Ends the wait for the server.</param>
+    /// <exception cref="Mismatch">They differ. The exception lists all differences.</exception>
+    public void Check<T>(CancellationToken cancellationToken = default(CancellationToken))
+        where T : class
+    {
+        CompareAsync(typeof(T), false, cancellationToken).GetAwaiter().GetResult();
+    }
+
+    /// <summary>Like <see cref="Check{T}"/>, but blocks no thread.</summary>
+    /// <typeparam name="T">The interface for <see cref="As{T}()"/>.</typeparam>
+    /// <param name="cancellationToken">Ends the wait for the server.</param>
+    /// <returns>A task that fails with <see cref="Mismatch"/> if they differ.</returns>
+    public Task CheckAsync<T>(CancellationToken cancellationToken = default(CancellationToken))
+        where T : class
+    {
+        return CompareAsync(typeof(T), true, cancellationToken);
+    }
+
+    /// <summary>Gives the exact name that a method, parameter, field or type has in the server.</summary>
+    [AttributeUsage(AttributeTargets.Method | AttributeTargets.Parameter | AttributeTargets.Property | AttributeTargets.Field
+        | AttributeTargets.Interface | AttributeTargets.Class | AttributeTargets.Struct)]
+    public sealed class ServerNameAttribute : Attribute
+    {
+        /// <summary>Creates the attribute.</summary>
+        /// <param name="name">The name in the server.</param>
+        public ServerNameAttribute(string name)
+        {
+            Name = NotNull(name, "name");
+        }
+
+        /// <summary>Gets the name in the server.</summary>
+        public string Name { get; private set; }
+    }
+
+    /// <summary>An interface differs from the server's signatures.</summary>
+    public sealed class Mismatch : Exception
+    {
+        internal Mismatch(Type type, List<string> differences)
+            : base("cannot use " + type.Name + " with this server:" + string.Concat(differences.Select(one => Environment.NewLine + "  " + one)))
+        {
+            Differences = differences.AsReadOnly();
+        }
+
+        /// <summary>Gets one line for each difference.</summary>
+        public IReadOnlyList<string> Differences { get; private set; }
+    }
+
     /// <summary>
     /// Ends the Hit like <see cref="Dispose"/>, as a success. After <see cref="Open"/>, it throws the error of the class's <c>close</c> or
-    /// <c>__exit__</c>.
+    /// <c>__exit__</c>. If the page has got handles from a C server, it waits until their objects are destroyed.
     /// </summary>
     public void Close()
     {
@@ -543,7 +611,7 @@ public sealed class Zhit : IDisposable
         }
 
         var isOver = true;
-        var timer = _deadline == null ? null : new Timer(PassDeadline, null, _deadline.Value, Timeout.InfiniteTimeSpan);
+        var timer = _deadline == null ? null : new Alarm(PassDeadline).Start((long)_deadline.Value.TotalMilliseconds);
         try
         {
             ThrowIfOver();
@@ -667,6 +735,7 @@ public sealed class Zhit : IDisposable
     {
         var request = new RequestWriter(this, "method", NotNull(method, "method"), target);
         request.AddArguments(arguments);
+        request.FillGaps(request.NeedsCatalog ? await ListAsync(isAsync, request.Token).ConfigureAwait(false) : _catalog ?? Catalog.None);
         var reply = await ExchangeAsync(request, isAsync).ConfigureAwait(false);
         var value = reply.Decode("value");
         try
@@ -694,6 +763,7 @@ public sealed class Zhit : IDisposable
     {
         var request = new RequestWriter(this, "do", "open", null);
         request.AddArguments(arguments);
+        request.FillGaps(Catalog.None); // Only a class takes arguments here.
         if (request.Source != null || request.Into != null)
         {
             throw new ArgumentException("cannot open a class with a Stream or an Into: pass it to a method");
@@ -745,6 +815,78 @@ public sealed class Zhit : IDisposable
         return reply;
     }
 
+    private const int MaxKnownServers = 1000; // Beyond this, the client forgets all signatures, and asks for them again.
+
+    // By addresses and pool, so that only the first page asks for the signatures.
+    private static readonly ConcurrentDictionary<string, Catalog> Catalogs = new ConcurrentDictionary<string, Catalog>();
+
+    private volatile Catalog _catalog;
+
+    // Returns null unless this Hit or an earlier one has asked for it.
+    private Catalog KnownCatalog()
+    {
+        var catalog = _catalog;
+        if (catalog == null && Catalogs.TryGetValue(ServerKey(), out catalog))
+        {
+            _catalog = catalog;
+        }
+
+        return catalog;
+    }
+
+    // A session without the option `pool` may belong to any pool, so it has a key of its own.
+    private string ServerKey()
+    {
+        var options = "\n" + Encoding.UTF8.GetString(_options) + "\n";
+        var start = options.LastIndexOf("\npool=", StringComparison.Ordinal);
+        start = start >= 0 ? start : options.LastIndexOf("\nhit=", StringComparison.Ordinal);
+        return start < 0 ? _addressList : _addressList + options.Substring(start, options.IndexOf('\n', start + 1) - start);
+    }
+
+    // The server may have restarted with other methods or fields. No call is repeated, but the next one asks for the signatures.
+    private void DoubtCatalog(Raised error)
+    {
+        Catalog forgotten;
+        if (_catalog != null && (error.Name == "AttributeError" || error.Name == "TypeError"))
+        {
+            Catalogs.TryRemove(ServerKey(), out forgotten);
+            _catalog = null;
+        }
+    }
+
+    private async Task<Catalog> ListAsync(bool isAsync, CancellationToken token)
+    {
+        try
+        {
+            return await AskCatalogAsync(isAsync, token).ConfigureAwait(false);
+        }
+        catch (Raised)
+        {
+            return _catalog = Catalog.None; // A class of 0.3.0 has no list.
+        }
+    }
+
+    private async Task<Catalog> AskCatalogAsync(bool isAsync, CancellationToken token)
+    {
+        var catalog = new Catalog(await ExchangeAsync(new RequestWriter(this, "do", "list", null) { Token = token }, isAsync).ConfigureAwait(false));
+        if (Catalogs.Count >= MaxKnownServers)
+        {
+            Catalogs.Clear();
+        }
+
+        return _catalog = Catalogs[ServerKey()] = catalog;
+    }
+
+    private async Task CompareAsync(Type type, bool isAsync, CancellationToken token)
+    {
+        Remote.RequireInterface(type);
+        var differences = Comparison.Run(type, await AskCatalogAsync(isAsync, token).ConfigureAwait(false));
+        if (differences.Count > 0)
+        {
+            throw new Mismatch(type, differences);
+        }
+    }
+
     private async Task EndAsync(bool isSuccess, bool isAsync)
     {
         var mustClose = _mustClose && (isSuccess || _turn.CurrentCount > 0); // Dispose does not wait for a call that still runs.
@@ -755,9 +897,14 @@ public sealed class Zhit : IDisposable
             {
                 await CloseInstanceAsync(isSuccess, isAsync).ConfigureAwait(false);
             }
+            else if (_turn.CurrentCount > 0 && _abortReason == null)
+            {
+                await DropObjectsAsync(isSuccess, isAsync).ConfigureAwait(false);
+            }
         }
         catch (Exception error)
         {
+            Abort("the Hit is closed");
             if (isSuccess || !(error is ZhitException || error is InvalidDataException))
             {
                 throw;
@@ -772,6 +919,29 @@ public sealed class Zhit : IDisposable
         }
 
         await DisconnectAsync(isAsync).ConfigureAwait(false);
+    }
+
+    // A session gets the last releases of its page. Otherwise, Close waits until a C server has destroyed all objects.
+    private async Task DropObjectsAsync(bool isSuccess, bool isAsync)
+    {
+        try
+        {
+            if (_keepsSession && !_released.IsEmpty)
+            {
+                await ListAsync(isAsync, CancellationToken.None).ConfigureAwait(false); // This request has no other effect.
+            }
+            else if (!_keepsSession && isSuccess && _hasNativeObjects)
+            {
+                await CloseInstanceAsync(true, isAsync).ConfigureAwait(false);
+            }
+        }
+        catch (Lost lost)
+        {
+            if (lost.MayHaveRun > lost.Answered) // Otherwise the objects have ended earlier, with the Hit.
+            {
+                throw;
+            }
+        }
     }
 
     private async Task CloseInstanceAsync(bool isSuccess, bool isAsync)
@@ -818,7 +988,7 @@ public sealed class Zhit : IDisposable
         }
     }
 
-    private void PassDeadline(object unused)
+    private void PassDeadline()
     {
         Abort("no reply within the client's deadline of " + ((Duration)_deadline).Text);
     }
@@ -834,6 +1004,7 @@ public sealed class Zhit : IDisposable
             connection.Dispose();
         }
 
+        _abortedAtOnce.TrySetResult(true);
         _aborted.TrySetResult(true);
     }
 
@@ -1545,6 +1716,11 @@ public sealed class Zhit : IDisposable
     {
         private readonly List<long> _numbers = new List<long>();
 
+        public bool IsEmpty
+        {
+            get { return _numbers.Count == 0; }
+        }
+
         public void Add(long[] numbers)
         {
             lock (_numbers)
@@ -1586,6 +1762,13 @@ public sealed class Zhit : IDisposable
             }
 
             return this;
+        }
+
+        public void Copy(byte[] json, int offset, int count)
+        {
+            Reserve(count);
+            Buffer.BlockCopy(json, offset, _bytes, _count, count);
+            _count += count;
         }
 
         // Writes a comma, unless an array or object has just begun.
@@ -1665,7 +1848,7 @@ public sealed class Zhit : IDisposable
 
         private readonly Zhit _hit;
         private readonly string _name;
-        private readonly JsonWriter _json = new JsonWriter();
+        private JsonWriter _json = new JsonWriter();
         private List<Array> _buffers;
         private long _bufferBytes;
         private bool _hasToken;
@@ -1872,13 +2055,26 @@ public sealed class Zhit : IDisposable
                     Begin("datetime").Text(Times.Format(Convert.ToDateTime(value, culture))).Raw("}");
                     break;
                 case TypeCode.Object:
-                    WriteObject(value, depth);
+                    WriteObject(Unwrap(value), depth);
                     break;
                 default:
                     var number = Convert.ToInt64(value, culture);
                     WriteInteger(number < 0, unchecked((ulong)(number < 0 ? -number : number)));
                     break;
             }
+        }
+
+        // Returns the handle behind an interface, or the items of a Memory<T> as an array. .NET Framework has that type only in a package.
+        private object Unwrap(object value)
+        {
+            var remote = Proxy.RemoteOf(value);
+            if (remote != null && remote.Handle == null)
+            {
+                throw Refusal("it stands for the server, not for a handle");
+            }
+
+            var isMemory = value is ValueType && Conversion.IsMemory(value.GetType());
+            return remote != null ? remote.Handle : isMemory ? value.GetType().GetMethod("ToArray").Invoke(value, null) : value;
         }
 
         private void WriteObject(object value, int depth)
@@ -1895,6 +2091,10 @@ public sealed class Zhit : IDisposable
             else if (Dtype.OfArray(type) != null)
             {
                 WriteNumbers((Array)value, Dtype.OfArray(type));
+            }
+            else if (Dtype.OfNumbers(type) != null)
+            {
+                WriteFurtherNumbers((Array)value, depth);
             }
             else if (type == typeof(Marker))
             {
@@ -1946,9 +2146,13 @@ public sealed class Zhit : IDisposable
             {
                 throw Refusal("a " + value.GetType().Name + " cannot be a part of another value; pass it as an argument of its own");
             }
+            else if (RecordType.Of(value.GetType()) != null)
+            {
+                WriteRecord(value, RecordType.Of(value.GetType()), depth);
+            }
             else
             {
-                throw Refusal("its type is " + value.GetType() + "; use numbers, text, byte[], handles, lists, dictionaries or tuples");
+                throw Refusal("its type is " + value.GetType() + "; use numbers, text, byte[], handles, lists, dictionaries, tuples or records");
             }
         }
 
@@ -2068,6 +2272,117 @@ public sealed class Zhit : IDisposable
         private JsonWriter Begin(string kind)
         {
             return _json.Raw("{\"$\":\"").Raw(kind).Raw("\",\"v\":");
+        }
+
+        // Two things depend on the server: the names of fields, and whether arrays such as float[] travel raw. The line has gaps for them until
+        // the client knows the server. Writing the arguments twice would run their enumerators twice.
+        private const int FewItems = 4096; // So many numbers take less time as JSON than a request for the signatures.
+
+        private List<Gap> _gaps;
+        private long _itemsInGaps;
+
+        public bool NeedsCatalog { get; private set; }
+
+        public void FillGaps(Catalog catalog)
+        {
+            if (_gaps == null)
+            {
+                return;
+            }
+
+            var draft = _json.Bytes.Array;
+            var length = _json.Bytes.Count;
+            try
+            {
+                Rewrite(draft, length, catalog, catalog.IsNative);
+            }
+            catch (ArgumentException)
+            {
+                if (catalog.IsNative)
+                {
+                    throw;
+                }
+
+                Rewrite(draft, length, catalog, true); // A class gets lists, unless they exceed MaxLineBytes.
+            }
+        }
+
+        private void Rewrite(byte[] draft, int length, Catalog catalog, bool isRaw)
+        {
+            var start = 0;
+            _json = new JsonWriter();
+            foreach (var gap in _gaps)
+            {
+                _json.Copy(draft, start, gap.Offset - start);
+                _position = gap.Argument;
+                start = gap.Offset + 1;
+                if (gap.Record != null)
+                {
+                    _json.Text(catalog.FieldsOf(gap.Record)[gap.Field]);
+                }
+                else if (isRaw)
+                {
+                    WriteNumbers(gap.Numbers, Dtype.OfNumbers(gap.Numbers.GetType()));
+                }
+                else
+                {
+                    WriteList(gap.Numbers, 0);
+                }
+            }
+
+            _json.Copy(draft, start, length - start);
+        }
+
+        private void WriteFurtherNumbers(Array numbers, int depth)
+        {
+            CheckDepth(depth);
+            _itemsInGaps += numbers.Length;
+            NeedsCatalog = NeedsCatalog || (_itemsInGaps > FewItems && _hit.KnownCatalog() == null);
+            Leave(new Gap { Numbers = numbers });
+        }
+
+        private void WriteRecord(object value, RecordType record, int depth)
+        {
+            CheckDepth(depth);
+            var catalog = NeedsCatalog ? null : _hit.KnownCatalog();
+            var names = catalog == null ? null : catalog.FieldsOf(record);
+            NeedsCatalog = catalog == null;
+            _json.Raw("{");
+            for (var i = 0; i < record.Fields.Length; i++)
+            {
+                _json.Next();
+                if (names == null)
+                {
+                    Leave(new Gap { Record = record, Field = i });
+                }
+                else
+                {
+                    _json.Text(names[i]);
+                }
+
+                _json.Raw(":");
+                Write(record.Fields[i].Get(value), depth + 1);
+            }
+
+            _json.Raw("}");
+        }
+
+        private void Leave(Gap gap)
+        {
+            gap.Offset = _json.Bytes.Count;
+            gap.Argument = _position;
+            _gaps = _gaps ?? new List<Gap>();
+            _gaps.Add(gap);
+            _json.Raw("?");
+        }
+
+        private struct Gap
+        {
+            public int Offset;
+            public int Argument;
+            public Array Numbers;
+            public RecordType Record;
+            public int Field;
         }
 
         // Returns the index of the buffer.
@@ -2433,7 +2748,6 @@ public sealed class Zhit : IDisposable
     private sealed class ReplyReader : Incoming
     {
         private readonly Zhit _hit;
-        private readonly Into _into;
         private List<byte[]> _lineParts; // The start of a line that is incomplete.
         private int _lineBytes;
         private long _pieceBytes; // The rest of the current piece.
@@ -2447,7 +2761,7 @@ public sealed class Zhit : IDisposable
         public ReplyReader(Zhit hit, Into into)
         {
             _hit = hit;
-            _into = into;
+            Sink = into == null ? null : into.Stream;
         }
 
         public override async Task AddAsync(byte[] bytes, int offset, int count, Transfer transfer)
@@ -2462,7 +2776,7 @@ public sealed class Zhit : IDisposable
 
                 taken = (int)Math.Min(_pieceBytes, count);
                 _pieceBytes -= taken;
-                await transfer.WriteAsync(_into.Stream, bytes, offset, taken).ConfigureAwait(false);
+                await transfer.WriteAsync(Sink, bytes, offset, taken).ConfigureAwait(false);
             }
         }
 
@@ -2483,8 +2797,15 @@ public sealed class Zhit : IDisposable
             object error;
             if (_line.TryGetValue("error", out error))
             {
-                throw _values.ReadError(error);
+                var raised = _values.ReadError(error);
+                _hit.DoubtCatalog(raised);
+                throw raised;
             }
+        }
+
+        public bool Has(string key)
+        {
+            return _line.ContainsKey(key);
         }
 
         public bool IsSet(string key)
@@ -2563,7 +2884,7 @@ public sealed class Zhit : IDisposable
         private void Begin(Dictionary<string, object> line)
         {
             object json;
-            if (_into != null && line.TryGetValue("piece", out json))
+            if (Sink != null && line.TryGetValue("piece", out json))
             {
                 _pieceBytes = Size(json);
                 return;
@@ -2737,7 +3058,7 @@ public sealed class Zhit : IDisposable
                 case "float":
                     return ReadFloat(Expect<string>(content, "the marker float"));
                 case "handle":
-                    return new Handle(TakeLease(content), WithoutModule(Member(marker, "class") ?? ""));
+                    return ReadHandle(TakeLease(content), Expect<string>(Member(marker, "class") ?? "", "the name of a class"));
                 case "generator":
                     return new Generator(TakeLease(content));
                 case "dict":
@@ -2757,6 +3078,12 @@ public sealed class Zhit : IDisposable
 
                     return new Marker(kind, Read(content, depth), ReadMembers(marker, depth));
             }
+        }
+
+        private Handle ReadHandle(Lease lease, string type)
+        {
+            _hit._hasNativeObjects = type.StartsWith("native:", StringComparison.Ordinal);
+            return new Handle(lease, WithoutModule(type));
         }
 
         private object ReadPairs(List<object> json, int depth)
@@ -2833,6 +3160,12 @@ public sealed class Zhit : IDisposable
         {
             var isRaw = BitConverter.IsLittleEndian && (type == typeof(int[]) || type == typeof(long[]) || type == typeof(double[]));
             return isRaw ? Array.Find(All, dtype => dtype._array == type) : null;
+        }
+
+        // Also knows the arrays that travel raw only to a C server.
+        public static Dtype OfNumbers(Type type)
+        {
+            return BitConverter.IsLittleEndian && type.IsArray && type != typeof(bool[]) ? Array.Find(All, dtype => dtype._array == type) : null;
         }
 
         // Returns an array if this would go back as the same marker. Otherwise it returns the marker.
@@ -3021,6 +3354,28 @@ public sealed class Zhit : IDisposable
             return pairs;
         }
 
+        public static bool IsMemory(Type type)
+        {
+            return type.Namespace == "System" && (type.Name == "Memory`1" || type.Name == "ReadOnlyMemory`1");
+        }
+
+        // Returns null unless a list can become this type.
+        public static Type ItemTypeOf(Type type)
+        {
+            if (type.IsArray)
+            {
+                return type.GetArrayRank() == 1 ? type.GetElementType() : null;
+            }
+
+            return CollectionFor(type) == null ? null : type.GetGenericArguments()[0];
+        }
+
+        private static Type CollectionFor(Type type)
+        {
+            var wrapsArray = type.IsGenericType && (IsMemory(type) || type.GetGenericTypeDefinition() == typeof(ArraySegment<>));
+            return wrapsArray ? type : Implement(type, typeof(List<>)) ?? Implement(type, typeof(HashSet<>));
+        }
+
         private static object To(object value, Type type)
         {
             if (value == null && (!type.IsValueType || Nullable.GetUnderlyingType(type) != null))
@@ -3059,6 +3414,16 @@ public sealed class Zhit : IDisposable
             if (value is Marker)
             {
                 return FromMarker((Marker)value, type);
+            }
+
+            if (value is Handle)
+            {
+                return Remote.IsInterface(type) ? Remote.Wrap((Handle)value, type) : null;
+            }
+
+            if (from == typeof(byte[]) && ItemTypeOf(type) != typeof(byte))
+            {
+                return null; // The bytes may hold numbers of any type, in any order.
             }
 
             if (value is IList)
@@ -3113,7 +3478,7 @@ public sealed class Zhit : IDisposable
                 case "ndarray":
                 case "npscalar":
                     var numbers = Dtype.Unpack(marker);
-                    return numbers == marker ? null : TryTo(numbers, type);
+                    return numbers == marker ? null : TryTo(numbers, type) ?? (numbers is Array ? FromList((Array)numbers, type) : null);
                 case "decimal":
                     return type == typeof(decimal) && text != null ? ParseDecimal(text) : null;
                 case "uuid":
@@ -3165,12 +3530,23 @@ public sealed class Zhit : IDisposable
                 return items.Count == tuple.ItemTypes.Length ? ToTuple(items, tuple) : null;
             }
 
-            var list = Implement(type, typeof(List<>)) ?? Implement(type, typeof(HashSet<>));
+            var record = RecordType.Of(type);
+            if (record != null)
+            {
+                return record.FromItems(items);
+            }
+
+            var list = CollectionFor(type);
             return list == null ? null : Activator.CreateInstance(list, new object[] { ToArray(items, type.GetGenericArguments()[0]) });
         }
 
         private static Array ToArray(IList items, Type itemType)
         {
+            if (items.GetType().GetElementType() == itemType)
+            {
+                return (Array)((Array)items).Clone();
+            }
+
             var array = Array.CreateInstance(itemType, items.Count);
             for (var i = 0; i < items.Count; i++)
             {
@@ -3191,12 +3567,12 @@ public sealed class Zhit : IDisposable
             return tuple.Create(converted);
         }
 
-        private static IDictionary FromPairs(List<KeyValuePair<object, object>> pairs, Type type)
+        private static object FromPairs(List<KeyValuePair<object, object>> pairs, Type type)
         {
             var concrete = Implement(type, typeof(Dictionary<,>));
             if (concrete == null)
             {
-                return null;
+                return RecordType.Of(type) == null ? null : RecordType.Of(type).FromPairs(pairs);
             }
 
             var types = type.GetGenericArguments();
@@ -3215,7 +3591,7 @@ public sealed class Zhit : IDisposable
             return dictionary;
         }
 
-        private static object ToItem<TKey>(object item, Type type, TKey key)
+        public static object ToItem<TKey>(object item, Type type, TKey key)
         {
             try
             {
@@ -3228,7 +3604,7 @@ public sealed class Zhit : IDisposable
         }
 
         // Returns the collection with the type arguments of `wanted`, if it is a `wanted`.
-        private static Type Implement(Type wanted, Type collection)
+        public static Type Implement(Type wanted, Type collection)
         {
             var arguments = wanted.GetGenericArguments();
             var concrete = arguments.Length == collection.GetGenericArguments().Length ? collection.MakeGenericType(arguments) : null;
@@ -3242,6 +3618,11 @@ public sealed class Zhit : IDisposable
                 return "this " + ((Marker)value).Kind;
             }
 
+            if (value is byte[])
+            {
+                return "a buffer of " + ((byte[])value).Length + " bytes";
+            }
+
             if (value is ICollection)
             {
                 return (value is IDictionary ? "a dictionary of " : "a list of ") + ((ICollection)value).Count + " items";
@@ -3249,6 +3630,965 @@ public sealed class Zhit : IDisposable
 
             var number = value is ValueType ? " " + Convert.ToString(value, CultureInfo.InvariantCulture) : "";
             return value == null ? "null" : "the " + value.GetType().Name + number;
+        }
+    }
+
+    // A record, class or struct of the application. Its fields are the public members that its constructor takes, or that can be set.
+    private sealed class RecordType
+    {
+        public readonly Spelling Name;
+        public readonly Field[] Fields; // Those of the constructor come first.
+
+        private static readonly ConcurrentDictionary<Type, RecordType> Known = new ConcurrentDictionary<Type, RecordType>();
+
+        private readonly Type _type;
+        private readonly ConstructorInfo _constructor; // A struct may have none.
+
+        private RecordType(Type type)
+        {
+            const BindingFlags Public = BindingFlags.Public | BindingFlags.Instance;
+            var members = type.GetProperties(Public).Where(one => one.GetGetMethod() != null && one.GetIndexParameters().Length == 0)
+                .Concat<MemberInfo>(type.GetFields(Public)).ToList();
+            Func<ParameterInfo, MemberInfo> memberOf = parameter => members.Find(member => member.Name == parameter.Name)
+                ?? members.Find(member => string.Equals(member.Name, parameter.Name, StringComparison.OrdinalIgnoreCase));
+            _type = type;
+            _constructor = type.GetConstructors().Where(one => one.GetParameters().All(parameter => memberOf(parameter) != null))
+                .OrderBy(one => one.GetParameters().Length).LastOrDefault();
+            var parameters = _constructor == null ? Array.Empty<ParameterInfo>() : _constructor.GetParameters();
+            var others = members.Except(parameters.Select(memberOf)).Where(CanSet).Select(member => new Field(member, null));
+            Fields = parameters.Select(parameter => new Field(memberOf(parameter), parameter)).Concat(others).ToArray();
+            Name = new Spelling(type.Name, type.Name, type);
+        }
+
+        // Only a constructor gives the fields an order.
+        public bool IsPositional
+        {
+            get { return Fields[Fields.Length - 1].Parameter != null; }
+        }
+
+        // Returns null for other types.
+        public static RecordType Of(Type type)
+        {
+            return Known.GetOrAdd(type, one => Inspect(one));
+        }
+
+        public static bool IsOfApplication(Type type)
+        {
+            var root = (type.Namespace ?? "").Split('.')[0];
+            return root != "System" && root != "Microsoft" && type != typeof(Zhit) && type.DeclaringType != typeof(Zhit);
+        }
+
+        // Returns null if the items do not fit.
+        public object FromItems(IList items)
+        {
+            var fits = IsPositional && items.Count == Fields.Length;
+            return fits ? Create(Fields.Select((field, i) => Conversion.ToItem(items[i], field.Type, field.Name.Own)).ToArray()) : null;
+        }
+
+        // It ignores further keys, so that a server can add fields.
+        public object FromPairs(List<KeyValuePair<object, object>> pairs)
+        {
+            var keys = pairs.ConvertAll(pair => pair.Key as string);
+            return Create(Array.ConvertAll(Fields, field =>
+            {
+                var index = field.Name.IndexIn(keys);
+                if (index < 0 && !field.HasDefault)
+                {
+                    throw new InvalidCastException("it has no single field for " + Name.Own + "." + field.Name.Own);
+                }
+
+                return index < 0 ? Type.Missing : Conversion.ToItem(pairs[index].Value, field.Type, keys[index]);
+            }));
+        }
+
+        private static RecordType Inspect(Type type)
+        {
+            if (!IsOfApplication(type) || type.IsAbstract || type.IsEnum || typeof(IEnumerable).IsAssignableFrom(type))
+            {
+                return null;
+            }
+
+            var record = new RecordType(type);
+            return record.Fields.Length > 0 && (record._constructor != null || type.IsValueType) ? record : null;
+        }
+
+        private static bool CanSet(MemberInfo member)
+        {
+            return member is FieldInfo || ((PropertyInfo)member).CanWrite;
+        }
+
+        private object Create(object[] values)
+        {
+            try
+            {
+                var count = Fields.Count(field => field.Parameter != null);
+                var record = _constructor == null ? Activator.CreateInstance(_type) : _constructor.Invoke(values.Take(count).ToArray());
+                for (var i = count; i < values.Length; i++)
+                {
+                    Fields[i].Set(record, values[i]);
+                }
+
+                return record;
+            }
+            catch (TargetInvocationException error)
+            {
+                throw new InvalidCastException(Name.Own + " refuses it: " + error.InnerException.Message);
+            }
+        }
+
+        public sealed class Field
+        {
+            public readonly Spelling Name;
+            public readonly Type Type;
+            public readonly ParameterInfo Parameter; // Null unless the constructor takes it.
+            public readonly bool HasDefault;
+            public readonly Func<object, object> Get;
+            public readonly Action<object, object> Set;
+
+            public Field(MemberInfo member, ParameterInfo parameter)
+            {
+                var field = member as FieldInfo;
+                var property = member as PropertyInfo;
+                Name = new Spelling(member.Name, member.Name, member, parameter);
+                Type = parameter != null ? parameter.ParameterType : field != null ? field.FieldType : property.PropertyType;
+                Parameter = parameter;
+                HasDefault = parameter != null && parameter.IsOptional;
+                Get = field != null ? (Func<object, object>)field.GetValue : property.GetValue;
+                Set = field != null ? (Action<object, object>)field.SetValue : property.SetValue;
+            }
+        }
+    }
+
+    // What stands behind an interface: the server of a Hit, or one of its handles.
+    internal sealed class Remote
+    {
+        public readonly Zhit Hit;
+        public readonly Handle Handle; // Null for the server.
+
+        private static readonly ConcurrentDictionary<Type, Func<Remote, object>> Factories = new ConcurrentDictionary<Type, Func<Remote, object>>();
+
+        public Remote(Zhit hit, Handle handle)
+        {
+            Hit = hit;
+            Handle = handle;
+        }
+
+        // The name of the handle's type, or an empty text.
+        public string Owner
+        {
+            get { return Handle == null ? "" : Handle.Name; }
+        }
+
+        public static bool IsInterface(Type type)
+        {
+            return type.IsInterface && RecordType.IsOfApplication(type);
+        }
+
+        public static void RequireInterface(Type type)
+        {
+            if (!type.IsInterface)
+            {
+                throw new ArgumentException("cannot call a server through " + type.Name + ": it is not an interface");
+            }
+        }
+
+        public static object Wrap(Handle handle, Type type)
+        {
+            var create = Factories.GetOrAdd(type, one => (Func<Remote, object>)Delegate.CreateDelegate(
+                typeof(Func<Remote, object>), typeof(Proxy).GetMethod("Create").MakeGenericMethod(one)));
+            return create(new Remote(handle.Lease.Hit, handle));
+        }
+
+        public Task EndAsync(bool isAsync)
+        {
+            if (Handle == null)
+            {
+                return Hit.EndAsync(false, isAsync);
+            }
+
+            Handle.Dispose();
+            return Task.CompletedTask;
+        }
+    }
+
+#if NET
+#pragma warning disable CA1852 // .NET derives a class from it for each interface.
+    internal class Proxy : DispatchProxy
+#pragma warning restore CA1852
+    {
+        private Remote _remote;
+
+        public static T Create<T>(Remote remote)
+            where T : class
+        {
+            Remote.RequireInterface(typeof(T));
+            var proxy = Create<T, Proxy>();
+            ((Proxy)(object)proxy)._remote = remote;
+            return proxy;
+        }
+
+        // Returns null for other objects.
+        public static Remote RemoteOf(object value)
+        {
+            return value is Proxy ? ((Proxy)value)._remote : null;
+        }
+
+        protected override object Invoke(MethodInfo targetMethod, object[] args)
+        {
+            return Operation.Of(targetMethod).Run(_remote, args);
+        }
+    }
+#else
+    // .NET Framework has DispatchProxy only in a package.
+    private sealed class Proxy : RealProxy
+    {
+        private readonly Remote _remote;
+
+        private Proxy(Type type, Remote remote)
+            : base(type)
+        {
+            _remote = remote;
+        }
+
+        public static T Create<T>(Remote remote)
+            where T : class
+        {
+            Remote.RequireInterface(typeof(T));
+            return (T)new Proxy(typeof(T), remote).GetTransparentProxy();
+        }
+
+        // Returns null for other objects.
+        public static Remote RemoteOf(object value)
+        {
+            var proxy = RemotingServices.IsTransparentProxy(value) ? RemotingServices.GetRealProxy(value) as Proxy : null;
+            return proxy == null ? null : proxy._remote;
+        }
+
+        public override IMessage Invoke(IMessage message)
+        {
+            var call = (IMethodCallMessage)message;
+            var method = (MethodInfo)call.MethodBase;
+            var result = method.DeclaringType == typeof(object) ? RunHere(method, call.Args) : Operation.Of(method).Run(_remote, call.Args);
+            return new ReturnMessage(result, null, 0, call.LogicalCallContext, call);
+        }
+
+        private object RunHere(MethodInfo method, object[] arguments)
+        {
+            if (method.Name == "Equals")
+            {
+                return RemoteOf(arguments[0]) == _remote;
+            }
+
+            return method.Name == "GetType" ? GetProxiedType() : method.Invoke(_remote, arguments);
+        }
+    }
+#endif
+
+    // A method of an interface.
+    private sealed class Operation
+    {
+        public readonly Spelling Name;
+        public readonly string Title;
+        public readonly ParameterInfo[] Parameters;
+        public readonly Type Result; // Without its task. Null if there is none.
+        public readonly string Defect; // Null unless no server can have such a method.
+        public readonly bool IsDispose;
+        public readonly Func<Remote, object[], object> Run;
+
+        private static readonly ConcurrentDictionary<MethodInfo, Operation> Known = new ConcurrentDictionary<MethodInfo, Operation>();
+
+        private readonly bool _isAsync;
+        private readonly bool _isValueTask;
+        private volatile Binding _last; // Most methods only ever meet one type of one server.
+
+        private Operation(MethodInfo method)
+        {
+            var type = method.ReturnType;
+            Name = new Spelling(method.Name, Regex.Replace(method.Name, "(?<=.)Async$", ""), method);
+            Title = method.DeclaringType.Name + "." + method.Name;
+            Parameters = method.GetParameters();
+            IsDispose = method.DeclaringType == typeof(IDisposable) || method.DeclaringType.FullName == "System.IAsyncDisposable";
+            _isValueTask = type.Namespace == typeof(Task).Namespace && type.Name.StartsWith("ValueTask", StringComparison.Ordinal);
+            _isAsync = _isValueTask || typeof(Task).IsAssignableFrom(type);
+            Result = _isAsync ? type.GetGenericArguments().FirstOrDefault() : type == typeof(void) ? null : type;
+            Defect = DefectOf(method);
+            var run = typeof(Operation).GetMethod("RunFor").MakeGenericMethod(Defect == null && Result != null ? Result : typeof(object));
+            Run = (Func<Remote, object[], object>)Delegate.CreateDelegate(typeof(Func<Remote, object[], object>), this, run);
+        }
+
+        public static Operation Of(MethodInfo method)
+        {
+            return Known.GetOrAdd(method, one => new Operation(one));
+        }
+
+        // Returns whether the argument is meant for this client, and not for the method.
+        public static bool IsOption(ParameterInfo parameter)
+        {
+            var type = Nullable.GetUnderlyingType(parameter.ParameterType) ?? parameter.ParameterType;
+            return type == typeof(CancellationToken) || type == typeof(Into) || typeof(IProgress<Progress>).IsAssignableFrom(type);
+        }
+
+        public object RunFor<T>(Remote remote, object[] arguments)
+        {
+            if (Defect != null)
+            {
+                throw new NotSupportedException("cannot call " + Title + ": " + Defect);
+            }
+
+            var task = IsDispose ? remote.EndAsync(_isAsync) : CallAsync<T>(remote, arguments);
+#if NET
+            if (_isValueTask)
+            {
+                return Result == null ? (object)new ValueTask(task) : new ValueTask<T>((Task<T>)task);
+            }
+#endif
+            if (_isAsync)
+            {
+                return task;
+            }
+
+            task.GetAwaiter().GetResult();
+            return Result == null ? null : (object)((Task<T>)task).Result;
+        }
+
+        private string DefectOf(MethodInfo method)
+        {
+#if !NET
+            if (_isValueTask)
+            {
+                return "ValueTask needs .NET 6; return a Task";
+            }
+#endif
+            if (method.IsSpecialName || method.IsGenericMethod)
+            {
+                return "it is a property, an event or generic; write a plain method";
+            }
+
+            var hasReference = method.ReturnType.IsByRef || Parameters.Any(parameter => parameter.ParameterType.IsByRef);
+            return hasReference ? "it uses ref, in or out; return a tuple or a record" : null;
+        }
+
+        private Task<T> CallAsync<T>(Remote remote, object[] arguments)
+        {
+            var catalog = remote.Hit.KnownCatalog();
+            var binding = _last;
+            if (catalog != null && (binding == null || binding.Catalog != catalog || binding.Owner != remote.Owner))
+            {
+                _last = binding = catalog.Bind(this, remote.Owner);
+            }
+
+            return catalog == null || binding.Defect != null ? ListAndCallAsync<T>(remote, arguments) : CallAsync<T>(remote, binding, arguments);
+        }
+
+        private async Task<T> ListAndCallAsync<T>(Remote remote, object[] arguments)
+        {
+            var catalog = await remote.Hit.ListAsync(_isAsync, arguments.OfType<CancellationToken>().FirstOrDefault()).ConfigureAwait(false);
+            var binding = catalog.Bind(this, remote.Owner);
+            if (binding.Defect != null)
+            {
+                throw new MissingMethodException("cannot call " + Title + ": " + binding.Defect);
+            }
+
+            return await CallAsync<T>(remote, binding, arguments).ConfigureAwait(false);
+        }
+
+        private Task<T> CallAsync<T>(Remote remote, Binding binding, object[] arguments)
+        {
+            return remote.Hit.CallMethodAsync<T>(remote.Handle == null ? null : remote.Handle.Lease, binding.Name, binding.Arrange(arguments), _isAsync);
+        }
+    }
+
+    // A name in .NET, and the names that it can have in a server.
+    private sealed class Spelling
+    {
+        public readonly string Own;
+        public readonly string Usual; // For a server that does not list this name.
+
+        private readonly string _stem; // Null if an attribute gives the exact name.
+
+        // `stem` is the name without a prefix or suffix of .NET, such as Async.
+        public Spelling(string own, string stem, params ICustomAttributeProvider[] places)
+        {
+            var exact = places.Where(place => place != null).SelectMany(place => place.GetCustomAttributes(typeof(ServerNameAttribute), false))
+                .Cast<ServerNameAttribute>().FirstOrDefault();
+            Own = own;
+            Usual = exact != null ? exact.Name : Regex.Replace(stem, "(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])", "_").ToLowerInvariant();
+            _stem = exact != null ? null : stem;
+        }
+
+        // Returns the names that fit best. Several names are a tie.
+        public string[] AllIn(IEnumerable<string> names)
+        {
+            var best = names.Distinct().ToLookup(Fit).Where(group => group.Key > 0).OrderBy(group => group.Key).LastOrDefault();
+            return best == null ? Array.Empty<string>() : best.ToArray();
+        }
+
+        // Returns -1 unless one name fits best.
+        public int IndexIn(IList<string> names)
+        {
+            int found = -1, best = 0;
+            for (var i = 0; i < names.Count; i++)
+            {
+                var fit = Fit(names[i]);
+                found = fit > best ? i : fit == best ? -1 : found;
+                best = Math.Max(best, fit);
+            }
+
+            return found;
+        }
+
+        private static bool AreAlike(string one, string other)
+        {
+            return string.Equals(one.Replace("_", ""), other.Replace("_", ""), StringComparison.OrdinalIgnoreCase);
+        }
+
+        // Returns 0 for another name, and more for a closer one.
+        private int Fit(string name)
+        {
+            if (_stem == null || name == null)
+            {
+                return name == Usual ? 1 : 0;
+            }
+
+            return name == Own ? 3 : AreAlike(name, Own) ? 2 : AreAlike(name, _stem) ? 1 : 0;
+        }
+    }
+
+    // One line of the server's list, such as "Doc.render(int page, double box[4])" in C, or "render(page, *, dpi=...)" in Python.
+    private sealed class Signature
+    {
+        public readonly string Text;
+        public readonly string Owner; // Empty for a method of the server itself.
+        public readonly string Name;
+        public readonly List<Parameter> Parameters = new List<Parameter>();
+        public readonly bool TakesMore;
+        public readonly Shape Result; // Null if the server does not say.
+
+        public Signature(string text)
+        {
+            var parts = Regex.Match(text, @"\A\s*(?:(\w+)\s*\.\s*)?([^\s(]+)\s*\(([^)]*)\)\s*(?:->(.*))?", RegexOptions.Singleline).Groups;
+            var needsName = false;
+            Text = text;
+            Owner = parts[1].Value;
+            Name = parts[2].Value;
+            Result = parts[4].Success ? new Shape(parts[4].Value) : null;
+            foreach (var word in parts[3].Value.Split(',').Select(one => one.Trim()).Where(one => one.Length > 0 && one != "/"))
+            {
+                needsName |= word[0] == '*';
+                TakesMore |= word == "..." || Regex.IsMatch(word, @"\A\*\w");
+                if (word[0] != '*' && word != "...")
+                {
+                    Parameters.Add(new Parameter(word, needsName));
+                }
+            }
+        }
+    }
+
+    // A parameter, or a field of a record.
+    private sealed class Parameter
+    {
+        public readonly string Name;
+        public readonly Shape Shape; // Null in Python.
+        public readonly bool IsOptional;
+        public readonly bool NeedsName;
+
+        public Parameter(string text, bool needsName)
+        {
+            var parts = Regex.Match(text, @"\A(.*?)(\w+)\s*((?:\[[^\]]*\]\s*)*)(=.*)?\z", RegexOptions.Singleline).Groups;
+            Name = parts[2].Value;
+            Shape = parts[1].Length == 0 ? null : new Shape(parts[1].Value + parts[3].Value);
+            IsOptional = parts[4].Success;
+            NeedsName = needsName;
+        }
+    }
+
+    // A type of a C server.
+    private sealed class Shape
+    {
+        public readonly string Text;
+        public readonly string Kind; // "list", "map", "optional", or the name of a type.
+        public readonly Shape Item;
+
+        public Shape(string text)
+        {
+            Text = Kind = Regex.Replace(text, @"\s", "");
+            var list = Regex.Match(Text, @"\A(.+)\[\w*\]\z");
+            if (list.Success)
+            {
+                Kind = "list";
+                Item = new Shape(list.Groups[1].Value);
+            }
+        }
+    }
+
+    // The reply to `list`. Many Hits share it.
+    private sealed class Catalog
+    {
+        public static readonly Catalog None = new Catalog(Array.Empty<Signature>(), Array.Empty<Signature>());
+
+        public readonly ILookup<string, Signature> Methods; // By their owner.
+        public readonly Signature[] Records;
+        public readonly bool IsNative;
+
+        private readonly ConcurrentDictionary<Tuple<Operation, string>, Binding> _bindings = new ConcurrentDictionary<Tuple<Operation, string>, Binding>();
+        private readonly ConcurrentDictionary<RecordType, string[]> _fields = new ConcurrentDictionary<RecordType, string[]>();
+
+        public Catalog(ReplyReader reply)
+            : this(Parse(reply.Decode("value")), reply.Has("records") ? Parse(reply.Decode("records")) : Array.Empty<Signature>())
+        {
+        }
+
+        private Catalog(Signature[] methods, Signature[] records)
+        {
+            Methods = methods.ToLookup(method => method.Owner);
+            Records = records;
+            IsNative = methods.Any(method => method.Result != null || method.Parameters.Exists(parameter => parameter.Shape != null));
+        }
+
+        // The types of handles that have methods.
+        public IEnumerable<string> Owners
+        {
+            get { return Methods.Select(group => group.Key).Where(owner => owner.Length > 0); }
+        }
+
+        public Binding Bind(Operation operation, string owner)
+        {
+            return _bindings.GetOrAdd(Tuple.Create(operation, owner), key => new Binding(this, key.Item1, key.Item2));
+        }
+
+        // Returns the server's name for each field.
+        public string[] FieldsOf(RecordType record)
+        {
+            return _fields.GetOrAdd(record, FindFields);
+        }
+
+        private static Signature[] Parse(object list)
+        {
+            return Expect<List<object>>(list, "the list of signatures").Select(text => new Signature(Expect<string>(text, "a signature"))).ToArray();
+        }
+
+        // Takes the spelling from the server's record that has the most of these fields. Among equals, the name of the record decides.
+        private string[] FindFields(RecordType record)
+        {
+            var names = Records.OrderByDescending(one => record.Name.IndexIn(new[] { one.Name }))
+                .Select(one => one.Parameters.ConvertAll(field => field.Name))
+                .OrderByDescending(theirs => record.Fields.Count(field => field.Name.IndexIn(theirs) >= 0)).FirstOrDefault() ?? new List<string>();
+            return Array.ConvertAll(record.Fields, field => names.ElementAtOrDefault(field.Name.IndexIn(names)) ?? field.Name.Usual);
+        }
+    }
+
+    // The method of one server that an operation calls.
+    private sealed class Binding
+    {
+        public readonly Catalog Catalog;
+        public readonly string Owner;
+        public readonly string Name;
+        public readonly Signature Signature; // Null if the server does not list it.
+        public readonly string Defect; // Null unless the server lacks the method.
+        public readonly Parameter[] Targets; // For each parameter of the operation. Null for an option, and if the server has none.
+
+        private readonly ParameterInfo[] _parameters;
+        private readonly bool _hasNames;
+
+        public Binding(Catalog catalog, Operation operation, string owner)
+        {
+            // A class lists neither the subclasses of its handles, nor, in 0.3.0, anything at all.
+            var isListed = catalog.IsNative || catalog.Methods.Contains(owner);
+            var methods = (isListed ? catalog.Methods[owner] : catalog.Owners.SelectMany(one => catalog.Methods[one])).ToList();
+            var names = operation.Name.AllIn(methods.Select(method => method.Name));
+            Catalog = catalog;
+            Owner = owner;
+            Name = names.Length == 1 ? names[0] : operation.Name.Usual;
+            Signature = names.Length == 1 && methods.Count(one => one.Name == Name) == 1 ? methods.Find(one => one.Name == Name) : null;
+            if (names.Length > 1 || (names.Length == 0 && isListed))
+            {
+                Defect = (owner.Length == 0 ? "the server" : owner) + " has " + (names.Length == 0 ? "no method " + Name : string.Join(" and ", names))
+                    + "; name the right one with [Zhit.ServerName]";
+            }
+
+            _parameters = operation.Parameters;
+            Targets = FindTargets(Signature == null ? new List<Parameter>() : Signature.Parameters);
+            _hasNames = Targets.Any(target => target != null && target.NeedsName);
+        }
+
+        // Leaves out null for options, and for parameters that are optional on both sides. The arguments after such a gap get their names.
+        public object[] Arrange(object[] arguments)
+        {
+            if (!_hasNames && Array.IndexOf(arguments, null) < 0)
+            {
+                return arguments;
+            }
+
+            var arranged = new List<object>(arguments.Length);
+            var hasGap = false;
+            for (var i = 0; i < arguments.Length; i++)
+            {
+                var target = Targets[i];
+                if (arguments[i] == null && (target == null ? Operation.IsOption(_parameters[i]) : target.IsOptional && IsNullByDefault(_parameters[i])))
+                {
+                    hasGap |= target != null;
+                }
+                else
+                {
+                    arranged.Add(target != null && (hasGap || target.NeedsName) ? new Named(target.Name, arguments[i]) : arguments[i]);
+                }
+            }
+
+            return arranged.ToArray();
+        }
+
+        private static bool IsNullByDefault(ParameterInfo parameter)
+        {
+            return parameter.IsOptional && parameter.DefaultValue == null;
+        }
+
+        // Parameters match by position, except for Python's keyword-only ones.
+        private Parameter[] FindTargets(List<Parameter> theirs)
+        {
+            var positional = new Queue<Parameter>(theirs.Where(one => !one.NeedsName));
+            var named = theirs.FindAll(one => one.NeedsName);
+            return Array.ConvertAll(_parameters, own =>
+            {
+                var index = new Spelling(own.Name, own.Name, own).IndexIn(named.ConvertAll(one => one.Name));
+                return Operation.IsOption(own) ? null : index >= 0 ? named[index] : positional.Count > 0 ? positional.Dequeue() : null;
+            });
+        }
+    }
+
+    // Finds the differences between an interface and a server.
+    private sealed class Comparison
+    {
+        private readonly Catalog _catalog;
+        private readonly List<string> _differences = new List<string>();
+        private readonly HashSet<object> _seen = new HashSet<object>(); // Types may refer to themselves.
+
+        private Comparison(Catalog catalog)
+        {
+            _catalog = catalog;
+        }
+
+        public static List<string> Run(Type type, Catalog catalog)
+        {
+            var comparison = new Comparison(catalog);
+            comparison.CompareMethods(type, "");
+            return comparison._differences.Distinct().ToList();
+        }
+
+        private static IEnumerable<Operation> OperationsOf(Type type)
+        {
+            return new[] { type }.Concat(type.GetInterfaces()).SelectMany(one => one.GetMethods(BindingFlags.Public | BindingFlags.Instance))
+                .Select(Operation.Of).Where(operation => !operation.IsDispose);
+        }
+
+        private void CompareMethods(Type type, string owner)
+        {
+            if (!_seen.Add(Tuple.Create(type, owner)))
+            {
+                return;
+            }
+
+            foreach (var operation in OperationsOf(type))
+            {
+                var binding = _catalog.Bind(operation, owner);
+                var defect = operation.Defect ?? binding.Defect ?? (binding.Signature == null ? "the server lists no method " + binding.Name : null);
+                if (defect != null)
+                {
+                    _differences.Add(operation.Title + ": " + defect);
+                }
+                else
+                {
+                    CompareParameters(operation, binding);
+                }
+
+                if (operation.Result != null)
+                {
+                    Compare(operation.Title + ", result", operation.Result, defect == null ? binding.Signature.Result : null, false);
+                }
+            }
+        }
+
+        private void CompareParameters(Operation operation, Binding binding)
+        {
+            var signature = binding.Signature;
+            foreach (var own in operation.Parameters.Where(one => !Operation.IsOption(one)))
+            {
+                var place = operation.Title + ", parameter " + own.Name;
+                var target = binding.Targets[own.Position];
+                var namesake = new Spelling(own.Name, own.Name, own).IndexIn(signature.Parameters.ConvertAll(one => one.Name));
+                if (namesake >= 0 && signature.Parameters[namesake] != target)
+                {
+                    _differences.Add(place + ": it has another position in " + signature.Text);
+                }
+                else if (target != null)
+                {
+                    Compare(place, own.ParameterType, target.Shape, true);
+                }
+                else if (!signature.TakesMore)
+                {
+                    _differences.Add(place + ": " + signature.Text + " does not take it");
+                }
+            }
+
+            foreach (var missing in signature.Parameters.Except(binding.Targets).Where(one => !one.IsOptional))
+            {
+                _differences.Add(operation.Title + ": it lacks the parameter " + missing.Name + " of " + signature.Text);
+            }
+        }
+
+        // Finds the interfaces in a type about which the server says nothing.
+        private void Explore(Type type)
+        {
+            if (!_seen.Add(type))
+            {
+                return;
+            }
+
+            if (Remote.IsInterface(type))
+            {
+                var name = new Spelling(type.Name, Regex.Replace(type.Name, "^I(?=[A-Z])", ""), type);
+                var nearest = _catalog.Owners.OrderBy(owner => OperationsOf(type).Count(one => _catalog.Bind(one, owner).Defect != null));
+                CompareMethods(type, name.AllIn(_catalog.Owners).Concat(nearest).FirstOrDefault() ?? name.Usual);
+                return;
+            }
+
+            var record = RecordType.Of(type);
+            var parts = type.IsArray ? new[] { type.GetElementType() } : type.GetGenericArguments();
+            Array.ForEach(record == null ? parts : Array.ConvertAll(record.Fields, field => field.Type), Explore);
+        }
+
+        private static string Describe(Type type)
+        {
+            var arguments = type.IsGenericType ? "<" + string.Join(", ", type.GetGenericArguments().Select(Describe)) + ">" : "";
+            return type.IsArray ? Describe(type.GetElementType()) + "[]" : type.Name.Split('`')[0] + arguments;
+        }
+
+        // A page can send more kinds of collections than it can receive. Returns null for other types.
+        private static Type ItemTypeOf(Type type, bool isSent)
+        {
+            var item = Conversion.ItemTypeOf(type);
+            if (item != null || !isSent || type == typeof(string))
+            {
+                return item;
+            }
+
+            return type.GetInterfaces().Where(one => one.IsGenericType && one.GetGenericTypeDefinition() == typeof(IEnumerable<>))
+                .Select(one => one.GetGenericArguments()[0]).FirstOrDefault();
+        }
+
+        private static bool IsBytes(Type type)
+        {
+            return Conversion.ItemTypeOf(type) == typeof(byte) && (type.IsArray || type.IsValueType);
+        }
+
+        private void Compare(string place, Type type, Shape shape, bool isSent)
+        {
+            if (shape == null)
+            {
+                Explore(type);
+            }
+            else if (!Fits(type, shape, isSent))
+            {
+                _differences.Add(place + ": it is " + Describe(type) + ", but the server has " + shape.Text);
+            }
+        }
+
+        // The size of an integer is no difference, because each call checks its value.
+        private bool Fits(Type declared, Shape shape, bool isSent)
+        {
+            var type = Nullable.GetUnderlyingType(declared) ?? declared;
+            var code = Type.GetTypeCode(type);
+            var isInteger = code >= TypeCode.SByte && code <= TypeCode.UInt64;
+            var isReal = code == TypeCode.Double || code == TypeCode.Single;
+            if (type == typeof(object) || type == typeof(Marker))
+            {
+                return true;
+            }
+
+            switch (shape.Kind)
+            {
+                case "int":
+                case "int64":
+                case "int16":
+                case "uint8":
+                    return isInteger || (!isSent && (isReal || code == TypeCode.Decimal));
+                case "float":
+                case "double":
+                    return isSent ? isInteger || isReal : code == TypeCode.Double || (isReal && shape.Kind == "float");
+                case "bool":
+                    return code == TypeCode.Boolean;
+                case "text":
+                    return code == TypeCode.String || (isSent && code == TypeCode.Char);
+                case "bytes":
+                    return isSent ? IsBytes(type) : Conversion.ItemTypeOf(type) == typeof(byte);
+                case "stream":
+                    return IsBytes(type) || typeof(Stream).IsAssignableFrom(type);
+                case "optional":
+                    return (isSent || !type.IsValueType || type != declared) && Fits(type, shape.Item, isSent);
+                case "list":
+                    return FitsList(type, shape.Item, isSent);
+                case "map":
+                    var pair = type.GetGenericArguments();
+                    var isMap = Conversion.Implement(type, typeof(Dictionary<,>)) != null || (isSent && typeof(IDictionary).IsAssignableFrom(type));
+                    return isMap && (pair.Length != 2 || (pair[0].IsAssignableFrom(typeof(string)) && Fits(pair[1], shape.Item, isSent)));
+                default:
+                    var record = Array.Find(_catalog.Records, one => one.Name == shape.Kind);
+                    return record != null ? FitsRecord(type, record, isSent) : FitsHandle(type, shape.Kind);
+            }
+        }
+
+        private bool FitsList(Type type, Shape item, bool isSent)
+        {
+            if (isSent && IsBytes(type))
+            {
+                return item.Kind == "uint8";
+            }
+
+            var itemType = ItemTypeOf(type, isSent);
+            var parts = itemType != null ? new[] { itemType } : PartsOf(type, isSent);
+            return parts != null && parts.All(part => Fits(part, item, isSent));
+        }
+
+        // Returns null unless the type has a fixed number of items.
+        private static Type[] PartsOf(Type type, bool isSent)
+        {
+            var tuple = TupleType.Of(type);
+            var record = isSent ? null : RecordType.Of(type);
+            return tuple != null ? tuple.ItemTypes : record != null && record.IsPositional ? Array.ConvertAll(record.Fields, field => field.Type) : null;
+        }
+
+        private bool FitsHandle(Type type, string owner)
+        {
+            if (Remote.IsInterface(type))
+            {
+                CompareMethods(type, owner);
+            }
+
+            return Remote.IsInterface(type) || type.IsAssignableFrom(typeof(Handle));
+        }
+
+        private bool FitsRecord(Type type, Signature theirs, bool isSent)
+        {
+            var record = RecordType.Of(type);
+            if (record != null && _seen.Add(Tuple.Create(record, theirs, isSent)))
+            {
+                CompareFields(record, theirs, isSent);
+            }
+
+            return record != null || Conversion.Implement(type, typeof(Dictionary<,>)) != null;
+        }
+
+        private void CompareFields(RecordType record, Signature theirs, bool isSent)
+        {
+            var names = theirs.Parameters.ConvertAll(field => field.Name);
+            var sent = _catalog.FieldsOf(record);
+            for (var i = 0; i < sent.Length; i++)
+            {
+                var field = record.Fields[i];
+                var place = record.Name.Own + "." + field.Name.Own;
+                var index = isSent ? names.IndexOf(sent[i]) : field.Name.IndexIn(names);
+                if (index >= 0)
+                {
+                    Compare(place, field.Type, theirs.Parameters[index].Shape, isSent);
+                }
+                else if (isSent || !field.HasDefault)
+                {
+                    _differences.Add(place + ": " + theirs.Text + " has no field " + sent[i]);
+                }
+            }
+
+            foreach (var missing in theirs.Parameters.Where(field => isSent && !field.IsOptional && !sent.Contains(field.Name)))
+            {
+                _differences.Add(record.Name.Own + ": it lacks the field " + missing.Name + " of " + theirs.Text);
+            }
+        }
+    }
+
+    // Aborts a Hit after a time. A Timer would need a thread of the pool, and blocking pages may hold all of them.
+    private sealed class Alarm : IDisposable, IComparable<Alarm>
+    {
+        private const int IdleMilliseconds = 5000; // Without alarms, their thread exits after this time.
+
+        private static readonly Stopwatch Clock = Stopwatch.StartNew();
+        private static readonly SortedSet<Alarm> Pending = new SortedSet<Alarm>(); // Its lock guards all fields.
+        private static long s_count;
+        private static long? s_wakesAt; // Null without a thread.
+
+        private readonly Action _ring;
+        private long _due;
+        private long _number;
+
+        // `ring` must neither block nor throw.
+        public Alarm(Action ring)
+        {
+            _ring = ring;
+        }
+
+        public Alarm Start(long milliseconds)
+        {
+            lock (Pending)
+            {
+                _due = Clock.ElapsedMilliseconds + milliseconds + 1; // The clock rounds down.
+                _number = ++s_count;
+                if (s_wakesAt == null)
+                {
+                    new Thread(RingAll) { IsBackground = true, Name = "zhit alarms" }.Start();
+                    s_wakesAt = 0;
+                }
+                else if (_due < s_wakesAt)
+                {
+                    Monitor.Pulse(Pending);
+                }
+
+                Pending.Add(this);
+                return this;
+            }
+        }
+
+        public void Dispose()
+        {
+            lock (Pending)
+            {
+                Pending.Remove(this);
+            }
+        }
+
+        public int CompareTo(Alarm other)
+        {
+            return _due == other._due ? _number.CompareTo(other._number) : _due.CompareTo(other._due);
+        }
+
+        private static void RingAll()
+        {
+            for (var alarm = AwaitNext(); alarm != null; alarm = AwaitNext())
+            {
+                alarm._ring();
+            }
+        }
+
+        // Returns null if the thread must exit.
+        private static Alarm AwaitNext()
+        {
+            lock (Pending)
+            {
+                for (long seen = -1; Pending.Count > 0 || seen != s_count;)
+                {
+                    var first = Pending.Min;
+                    var now = Clock.ElapsedMilliseconds;
+                    if (first != null && first._due <= now)
+                    {
+                        Pending.Remove(first);
+                        return first;
+                    }
+
+                    var pause = first == null ? IdleMilliseconds : Math.Min(first._due - now, IdleMilliseconds);
+                    seen = s_count;
+                    s_wakesAt = now + pause;
+                    Monitor.Wait(Pending, (int)pause);
+                }
+
+                s_wakesAt = null;
+                return null;
+            }
         }
     }
 
@@ -3260,6 +4600,8 @@ public sealed class Zhit : IDisposable
         public readonly IProgress<Progress> Progress;
         public readonly CancellationToken Token;
         public readonly bool IsAsync;
+
+        private volatile bool _isAbandoned;
 
         public Transfer(Outgoing request, Incoming reply, IProgress<Progress> progress, bool isAsync, CancellationToken token)
         {
@@ -3282,8 +4624,19 @@ public sealed class Zhit : IDisposable
 
         public bool HasBegun { get; set; }
 
+        // The call ends during a write. No further write may follow that one.
+        public void Abandon()
+        {
+            _isAbandoned = true;
+        }
+
         public Task WriteAsync(Stream sink, byte[] bytes, int offset, int count)
         {
+            if (_isAbandoned)
+            {
+                throw new OperationCanceledException();
+            }
+
             if (IsAsync)
             {
                 return sink.WriteAsync(bytes, offset, count, Token);
@@ -3412,6 +4765,9 @@ public sealed class Zhit : IDisposable
     // Takes the bytes of a reply as they arrive.
     private abstract class Incoming
     {
+        // The caller's stream, or null.
+        public Stream Sink { get; protected set; }
+
         public abstract Task AddAsync(byte[] bytes, int offset, int count, Transfer transfer);
 
         public virtual bool HasRoomFor(long count)
@@ -3451,22 +4807,22 @@ public sealed class Zhit : IDisposable
 
     private sealed class StreamReply : Incoming
     {
-        private readonly Stream _sink;
-
         public StreamReply(Stream sink)
         {
-            _sink = sink;
+            Sink = sink;
         }
 
         public override Task AddAsync(byte[] bytes, int offset, int count, Transfer transfer)
         {
-            return transfer.WriteAsync(_sink, bytes, offset, count);
+            return transfer.WriteAsync(Sink, bytes, offset, count);
         }
     }
 
     // One request and its reply, on one connection.
     private sealed class Exchange
     {
+        private const int LastWriteMilliseconds = 200; // After the end of the Hit, a write to the caller's stream gets this long to finish.
+
         private readonly Zhit _hit;
         private readonly Transfer _transfer;
         private readonly Connection _link;
@@ -3498,12 +4854,12 @@ public sealed class Zhit : IDisposable
                 _sender = StartSender();
             }
 
-            using (var limit = _transfer.Token.CanBeCanceled ? new Timer(GiveUp) : null)
+            using (var limit = _transfer.Token.CanBeCanceled ? new Alarm(GiveUp) : null)
             {
                 Failed failure;
                 using (limit == null ? default(CancellationTokenRegistration) : _transfer.Token.Register(Cancel, limit))
                 {
-                    failure = await ReceiveAsync().ConfigureAwait(false);
+                    failure = await (MustWatchSink() ? ReceiveUntilAbortAsync() : ReceiveAsync()).ConfigureAwait(false);
                     await AwaitSenderAsync().ConfigureAwait(false);
                 }
 
@@ -3516,17 +4872,58 @@ public sealed class Zhit : IDisposable
         public async Task AwaitSenderAsync()
         {
             var sender = _sender;
-            if (!sender.IsCompleted && _transfer.IsAsync)
-            {
-                await Task.WhenAny(sender, _hit._aborted.Task).ConfigureAwait(false);
-            }
-            else if (!sender.IsCompleted)
-            {
-                Task.WaitAny(sender, _hit._aborted.Task);
-            }
-
+            await AwaitOrAbortAsync(sender).ConfigureAwait(false);
             Check(sender.IsCompleted);
             ThrowRequestError();
+        }
+
+        private Task AwaitOrAbortAsync(Task task)
+        {
+            if (!task.IsCompleted && _transfer.IsAsync)
+            {
+                return Task.WhenAny(task, _hit._aborted.Task);
+            }
+
+            if (!task.IsCompleted)
+            {
+                Task.WaitAny(task, _hit._abortedAtOnce.Task);
+            }
+
+            return Task.CompletedTask;
+        }
+
+        // For a blocking call, this costs a thread. So it needs a deadline or a token.
+        private bool MustWatchSink()
+        {
+            var sink = _transfer.Reply.Sink;
+            var canStall = sink != null && sink.GetType() != typeof(MemoryStream);
+            return canStall && (_transfer.IsAsync || _hit._deadline != null || _transfer.Token.CanBeCanceled);
+        }
+
+        // The receiver may be stuck in the caller's stream, too.
+        private async Task<Failed> ReceiveUntilAbortAsync()
+        {
+            var receiver = _transfer.IsAsync ? ReceiveAsync() : Task.Factory.StartNew(
+                () => ReceiveAsync().GetAwaiter().GetResult(), CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default);
+            await AwaitOrAbortAsync(receiver).ConfigureAwait(false);
+            if (receiver.IsCompleted)
+            {
+                return await receiver.ConfigureAwait(false);
+            }
+
+            _transfer.Abandon();
+            Task ended = receiver.ContinueWith( // Reading the exception keeps it from the event UnobservedTaskException.
+                task => task.Exception, CancellationToken.None, TaskContinuationOptions.ExecuteSynchronously, TaskScheduler.Default);
+            if (_transfer.IsAsync)
+            {
+                await Task.WhenAny(ended, Task.Delay(LastWriteMilliseconds)).ConfigureAwait(false);
+            }
+            else
+            {
+                ended.Wait(LastWriteMilliseconds);
+            }
+
+            throw Disconnected();
         }
 
         // The server may answer before it has read the whole request. So a long request is written while the reply is read.
@@ -3571,12 +4968,14 @@ public sealed class Zhit : IDisposable
                 return;
             }
 
-            ((Timer)limit).Change(CancelMilliseconds, Timeout.Infinite);
+            ((Alarm)limit).Start(CancelMilliseconds);
             var frame = Frame('C', BitConverter.GetBytes(IPAddress.HostToNetworkOrder(_number)));
-            _sender = _sender.ContinueWith(sent => _link.TryWriteAsync(frame, _transfer.IsAsync), TaskScheduler.Default).Unwrap();
+            var options = _transfer.IsAsync ? TaskContinuationOptions.None : TaskContinuationOptions.LongRunning;
+            _sender = _sender.ContinueWith(
+                sent => _link.TryWriteAsync(frame, _transfer.IsAsync), CancellationToken.None, options, TaskScheduler.Default).Unwrap();
         }
 
-        private void GiveUp(object unused)
+        private void GiveUp()
         {
             _hit.Abort("a cancelled request did not end within " + CancelMilliseconds + " ms (CancelMilliseconds)");
         }
@@ -3668,19 +5067,17 @@ public sealed class Zhit : IDisposable
 
         private void Check(bool isConnected)
         {
-            if (isConnected)
+            if (!isConnected)
             {
-                return;
+                throw Disconnected();
             }
+        }
 
+        private Exception Disconnected()
+        {
             ThrowRequestError();
             var lost = Lose(_hit._abortReason ?? "the connection ended");
-            if (_transfer.Token.IsCancellationRequested)
-            {
-                throw new OperationCanceledException(lost.Reason, lost, _transfer.Token);
-            }
-
-            throw lost;
+            return _transfer.Token.IsCancellationRequested ? new OperationCanceledException(lost.Reason, lost, _transfer.Token) : (Exception)lost;
         }
 
         private void ThrowRequestError()
@@ -3784,7 +5181,7 @@ public sealed class Zhit : IDisposable
 
             // Closing with unread session tickets would reset the connection. So wait until the listener closes it.
             ShutDown(SocketShutdown.Send);
-            using (new Timer(unused => Dispose(), null, ConnectMilliseconds, Timeout.Infinite))
+            using (new Alarm(Dispose).Start(ConnectMilliseconds))
             {
                 await FillAsync(MaxControlBytes, isAsync).ConfigureAwait(false);
             }

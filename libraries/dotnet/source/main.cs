@@ -1,3 +1,5 @@
+// `zhit serve --listen app.sock -- ./server` runs your server, and `new Zhit("app.sock")` reserves one of its threads.
+//
 // The client of zhit for .NET 6 or later, and for .NET Framework 4.6.2 or later. Copy this file into your project, or into App_Code.
 // It uses only C# 5, because IIS compiles App_Code with that version.
 // In zhit's repository, edit the files in libraries/dotnet/source/. libraries/join writes Zhit.cs from them.
@@ -14,9 +16,7 @@ using System;
 using System.Collections;
 using System.Collections.Concurrent;
 using System.Collections.Generic;
-#if NET
 using System.Diagnostics;
-#endif
 using System.Globalization;
 using System.IO;
 using System.Linq;
@@ -25,6 +25,11 @@ using System.Net.Security;
 using System.Net.Sockets;
 using System.Reflection;
 using System.Runtime.ExceptionServices;
+#if !NET
+using System.Runtime.Remoting;
+using System.Runtime.Remoting.Messaging;
+using System.Runtime.Remoting.Proxies;
+#endif
 using System.Security.Authentication;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
@@ -56,6 +61,8 @@ public sealed class Zhit : IDisposable
 
     // #include "api/Call.cs"
 
+    // #include "api/Interfaces.cs"
+
     // #include "api/Close.cs"
 
     // #include "api/CommandLine.cs"
@@ -69,6 +76,8 @@ public sealed class Zhit : IDisposable
     // #include "hit/Requests.cs"
 
     // #include "hit/Calls.cs"
+
+    // #include "hit/Catalogs.cs"
 
     // #include "hit/Ending.cs"
 
@@ -111,6 +120,24 @@ public sealed class Zhit : IDisposable
     // #include "calls/Times.cs"
 
     // #include "calls/Conversion.cs"
+
+    // #include "calls/RecordType.cs"
+
+    // #include "interfaces/Remote.cs"
+
+    // #include "interfaces/Operation.cs"
+
+    // #include "interfaces/Spelling.cs"
+
+    // #include "interfaces/Signature.cs"
+
+    // #include "interfaces/Catalog.cs"
+
+    // #include "interfaces/Binding.cs"
+
+    // #include "interfaces/Comparison.cs"
+
+    // #include "transport/Alarm.cs"
 
     // #include "transport/Transfer.cs"
 

@@ -12,7 +12,7 @@ using System.Threading;
 using System.Threading.Tasks;
 using static Zhit;
 
-internal static class Calls
+internal static partial class Calls
 {
     private const int Seed = 64;
     private const long MaxMemoryBytes = 100000000;
@@ -45,13 +45,19 @@ internal static class Calls
             CutUploadsNeverCount(words[0]);
             CutUploadsNeverCount(words[1]);
             OnlyCloseCommits(words[1]);
+            On(words[0], BytesAreNoNumbers, FloatsTravelRaw, DisposeEndsAStalledDownload);
+            On(words[1], ClassesGetLists);
+            SessionGetsTheLastReleases(words[0]);
         }
 
         if (words.Length > 2)
         {
             On(words[0], hit => SolveAsync(hit).GetAwaiter().GetResult());
+            On(words[0], hit => InterfaceCallsATableAsync(hit).GetAwaiter().GetResult(), CheckListsTheDifferencesToATable);
+            On(words[1], InterfaceCallsAClass);
             On(words[0], hit => Fails<Lost>("", () => hit.Call("crash")));
             On(words[0], hit => Equal(hit.Call<int>("alive"), 0));
+            BlockingCallsEndWithoutThePool(words[0]);
         }
 
         Console.WriteLine("done");
@@ -238,6 +244,77 @@ internal static class Calls
         On(address, hit => { Fails<Raised>("TypeError", () => hit.Open(1, 2, 3)); Fails<Lost>("opened", () => hit.Call("point")); });
     }
 
+    private static void BytesAreNoNumbers(Zhit hit)
+    {
+        var bytes = BitConverter.GetBytes(1.5f);
+        Fails<InvalidCastException>("a buffer of 4 bytes", () => Call<float[]>(hit, "echo_bytes", bytes));
+        Fails<InvalidCastException>("a buffer of 4 bytes", () => Call<List<short>>(hit, "echo_bytes", bytes));
+        Fails<InvalidCastException>("a buffer of 4 bytes", () => Call<(int, int, int, int)>(hit, "echo_bytes", bytes));
+        Same(Call<List<byte>>(hit, "echo_bytes", bytes), bytes);
+#if NET
+        Same(Call<ReadOnlyMemory<byte>>(hit, "echo_bytes", bytes.AsMemory(1, 2)).ToArray(), bytes.Skip(1).Take(2));
+#endif
+    }
+
+    private static void FloatsTravelRaw(Zhit hit)
+    {
+        var floats = Enumerable.Repeat(0.1f, 4000000).ToArray(); // Their JSON would exceed MaxLineBytes.
+        Fails<Raised>("4000000", () => Call<double>(hit, "volume", floats));
+        Equal(Call<double>(hit, "dot", new[] { 0.1f, 0 }, new short[] { -2, 1 }), -2.0 * 0.1f);
+    }
+
+    private static void ClassesGetLists(Zhit hit)
+    {
+        var rows = new Queue<short[]>(new[] { new short[5000], new short[] { 7 } });
+        var once = Enumerable.Range(0, 2).Select(unused => rows.Dequeue());
+        Same((List<object>)Call<List<object>>(hit, "echo", once)[1], new object[] { 7L });
+#if NET
+        if (s_isAsync)
+        {
+            Equal(Call<bool>(hit, "is_list", Enumerable.Repeat(ulong.MaxValue, 2000000).ToArray()), false);
+        }
+#endif
+    }
+
+    private static void DisposeEndsAStalledDownload(Zhit hit)
+    {
+        using (var cancel = new CancellationTokenSource())
+        {
+            Fails<Lost>("closed", () => Call<long>(hit, "pattern", 9, new Into(new Stalled(hit.Dispose)), cancel.Token));
+        }
+    }
+
+    private static void SessionGetsTheLastReleases(string address)
+    {
+        var first = new Zhit(address, ttl: "60s");
+        Call<Handle>(first, "make", "last").Dispose();
+        first.Dispose();
+        using (var second = new Zhit(address, hit: first.Key))
+        {
+            Equal(Call<string>(second, "destroyed"), "last ");
+        }
+    }
+
+    // The pool stays full until the program exits.
+    private static void BlockingCallsEndWithoutThePool(string address)
+    {
+        var threads = Environment.ProcessorCount;
+        Equal(ThreadPool.SetMinThreads(threads, threads) && ThreadPool.SetMaxThreads(threads, threads), true);
+        var taken = new SemaphoreSlim(0);
+        for (var i = 0; i < threads; i++)
+        {
+            ThreadPool.QueueUserWorkItem(unused => { taken.Release(); Thread.Sleep(Timeout.Infinite); });
+            taken.Wait();
+        }
+
+        s_isAsync = false;
+        On(address, CancelledCallKeepsTheHit);
+        using (var hit = new Zhit(address, deadline: TimeSpan.FromMilliseconds(300)))
+        {
+            Fails<Lost>("deadline", () => hit.Call("pattern", 9, new Into(new Stalled(() => { }))));
+        }
+    }
+
     private static void LargeStreamNeedsLittleMemory(Zhit hit, long length)
     {
         Upper(hit, length);
@@ -309,6 +386,25 @@ internal static class Calls
         {
             Text = value.Text;
             _report(value);
+        }
+    }
+
+    // Its first write never ends, and ignores the token.
+    private sealed class Stalled : MemoryStream
+    {
+        private readonly Action _atWrite;
+
+        public Stalled(Action atWrite)
+        {
+            _atWrite = atWrite;
+        }
+
+        public override void Write(byte[] buffer, int offset, int count) => WriteAsync(buffer, offset, count).Wait();
+
+        public override Task WriteAsync(byte[] buffer, int offset, int count, CancellationToken cancellationToken)
+        {
+            _atWrite();
+            return new TaskCompletionSource<bool>().Task;
         }
     }
 

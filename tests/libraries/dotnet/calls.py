@@ -9,7 +9,7 @@ from pathlib import Path
 
 from support import LIBRARIES, ROOT, Site, equal, free_port
 
-SOURCES = [LIBRARIES / "dotnet/Zhit.cs", Path(__file__).resolve().with_name("Calls.cs")]
+SOURCES = [LIBRARIES / "dotnet/Zhit.cs", *map(Path(__file__).resolve().with_name, ["Calls.cs", "Interfaces.cs"])]
 DRIVERS = LIBRARIES / "conformance/drivers"
 STREAM_BYTES = os.environ.get("STREAM_BYTES", "120000000")  # More than the page may keep in memory.
 STREAM_SECONDS = 600
@@ -22,6 +22,7 @@ from sample import Point, Sample
 class Store(Sample):
     whole_streams = 0
     event = ""
+    _arguments = "store"
 
     def __init__(self, name=""):
         self._name = name
@@ -59,6 +60,12 @@ class Store(Sample):
 
     def tiny(self):
         return decimal.Decimal("1e-40")
+
+    def is_list(self, value):
+        return isinstance(value, list)
+
+    def joinWords(self, first, second="b", third="c"):
+        return first + second + third
 
     def point(self):
         return Point(1, 2)

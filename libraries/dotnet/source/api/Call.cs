@@ -14,7 +14,7 @@ public object Call(string method, params object[] arguments)
     return Call<object>(method, arguments);
 }
 
-/// <summary>Like <see cref="Call(string, object[])"/>, and converts the result with <see cref="As{T}"/>.</summary>
+/// <summary>Like <see cref="Call(string, object[])"/>, and converts the result with <see cref="As{T}(object)"/>.</summary>
 /// <typeparam name="T">The type of the result. Use a tuple for several results.</typeparam>
 /// <param name="method">The name of the method.</param>
 /// <param name="arguments">As for <see cref="Call(string, object[])"/>.</param>
@@ -64,7 +64,7 @@ public Task OpenAsync(params object[] arguments)
 }
 
 /// <summary>Converts a result, or a part of one. It never rounds a number.</summary>
-/// <typeparam name="T">A number, text, handle, array, list, dictionary or tuple, among others.</typeparam>
+/// <typeparam name="T">A number, text, handle, array, list, dictionary, tuple, record or interface, among others.</typeparam>
 /// <param name="value">A value from a server.</param>
 /// <returns>The same value in this type.</returns>
 /// <exception cref="InvalidCastException">The value does not fit into this type.</exception>

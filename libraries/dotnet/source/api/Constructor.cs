@@ -6,10 +6,12 @@ private readonly Credentials _credentials;
 private readonly TimeSpan? _deadline;
 private readonly SemaphoreSlim _turn = new SemaphoreSlim(1);
 private readonly TaskCompletionSource<bool> _aborted = new TaskCompletionSource<bool>(TaskCreationOptions.RunContinuationsAsynchronously);
+private readonly TaskCompletionSource<bool> _abortedAtOnce = new TaskCompletionSource<bool>(); // For blocking waits: it needs no pool.
 private readonly Releases _released = new Releases();
 private readonly Tracing _tracing; // Null if nobody traces this page.
 private Queue<Address> _addresses;
 private volatile bool _mustClose;
+private volatile bool _hasNativeObjects;
 private volatile Connection _connection;
 private volatile string _abortReason;
 private long _asked;

@@ -32,6 +32,28 @@ private static class Conversion
         return pairs;
     }
 
+    public static bool IsMemory(Type type)
+    {
+        return type.Namespace == "System" && (type.Name == "Memory`1" || type.Name == "ReadOnlyMemory`1");
+    }
+
+    // Returns null unless a list can become this type.
+    public static Type ItemTypeOf(Type type)
+    {
+        if (type.IsArray)
+        {
+            return type.GetArrayRank() == 1 ? type.GetElementType() : null;
+        }
+
+        return CollectionFor(type) == null ? null : type.GetGenericArguments()[0];
+    }
+
+    private static Type CollectionFor(Type type)
+    {
+        var wrapsArray = type.IsGenericType && (IsMemory(type) || type.GetGenericTypeDefinition() == typeof(ArraySegment<>));
+        return wrapsArray ? type : Implement(type, typeof(List<>)) ?? Implement(type, typeof(HashSet<>));
+    }
+
     private static object To(object value, Type type)
     {
         if (value == null && (!type.IsValueType || Nullable.GetUnderlyingType(type) != null))
@@ -70,6 +92,16 @@ private static class Conversion
         if (value is Marker)
         {
             return FromMarker((Marker)value, type);
+        }
+
+        if (value is Handle)
+        {
+            return Remote.IsInterface(type) ? Remote.Wrap((Handle)value, type) : null;
+        }
+
+        if (from == typeof(byte[]) && ItemTypeOf(type) != typeof(byte))
+        {
+            return null; // The bytes may hold numbers of any type, in any order.
         }
 
         if (value is IList)
@@ -124,7 +156,7 @@ private static class Conversion
             case "ndarray":
             case "npscalar":
                 var numbers = Dtype.Unpack(marker);
-                return numbers == marker ? null : TryTo(numbers, type);
+                return numbers == marker ? null : TryTo(numbers, type) ?? (numbers is Array ? FromList((Array)numbers, type) : null);
             case "decimal":
                 return type == typeof(decimal) && text != null ? ParseDecimal(text) : null;
             case "uuid":
@@ -176,12 +208,23 @@ private static class Conversion
             return items.Count == tuple.ItemTypes.Length ? ToTuple(items, tuple) : null;
         }
 
-        var list = Implement(type, typeof(List<>)) ?? Implement(type, typeof(HashSet<>));
+        var record = RecordType.Of(type);
+        if (record != null)
+        {
+            return record.FromItems(items);
+        }
+
+        var list = CollectionFor(type);
         return list == null ? null : Activator.CreateInstance(list, new object[] { ToArray(items, type.GetGenericArguments()[0]) });
     }
 
     private static Array ToArray(IList items, Type itemType)
     {
+        if (items.GetType().GetElementType() == itemType)
+        {
+            return (Array)((Array)items).Clone();
+        }
+
         var array = Array.CreateInstance(itemType, items.Count);
         for (var i = 0; i < items.Count; i++)
         {
@@ -202,12 +245,12 @@ private static class Conversion
         return tuple.Create(converted);
     }
 
-    private static IDictionary FromPairs(List<KeyValuePair<object, object>> pairs, Type type)
+    private static object FromPairs(List<KeyValuePair<object, object>> pairs, Type type)
     {
         var concrete = Implement(type, typeof(Dictionary<,>));
         if (concrete == null)
         {
-            return null;
+            return RecordType.Of(type) == null ? null : RecordType.Of(type).FromPairs(pairs);
         }
 
         var types = type.GetGenericArguments();
@@ -226,7 +269,7 @@ private static class Conversion
         return dictionary;
     }
 
-    private static object ToItem<TKey>(object item, Type type, TKey key)
+    public static object ToItem<TKey>(object item, Type type, TKey key)
     {
         try
         {
@@ -239,7 +282,7 @@ private static class Conversion
     }
 
     // Returns the collection with the type arguments of `wanted`, if it is a `wanted`.
-    private static Type Implement(Type wanted, Type collection)
+    public static Type Implement(Type wanted, Type collection)
     {
         var arguments = wanted.GetGenericArguments();
         var concrete = arguments.Length == collection.GetGenericArguments().Length ? collection.MakeGenericType(arguments) : null;
@@ -251,6 +294,11 @@ private static class Conversion
         if (value is Marker)
         {
             return "this " + ((Marker)value).Kind;
+        }
+
+        if (value is byte[])
+        {
+            return "a buffer of " + ((byte[])value).Length + " bytes";
         }
 
         if (value is ICollection)

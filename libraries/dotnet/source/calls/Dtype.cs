@@ -28,6 +28,12 @@ private sealed class Dtype
         return isRaw ? Array.Find(All, dtype => dtype._array == type) : null;
     }
 
+    // Also knows the arrays that travel raw only to a C server.
+    public static Dtype OfNumbers(Type type)
+    {
+        return BitConverter.IsLittleEndian && type.IsArray && type != typeof(bool[]) ? Array.Find(All, dtype => dtype._array == type) : null;
+    }
+
     // Returns an array if this would go back as the same marker. Otherwise it returns the marker.
     public static object Read(Marker marker)
     {

@@ -22,6 +22,13 @@ private sealed class JsonWriter
         return this;
     }
 
+    public void Copy(byte[] json, int offset, int count)
+    {
+        Reserve(count);
+        Buffer.BlockCopy(json, offset, _bytes, _count, count);
+        _count += count;
+    }
+
     // Writes a comma, unless an array or object has just begun.
     public JsonWriter Next()
     {

@@ -41,6 +41,11 @@ private sealed class Releases
 {
     private readonly List<long> _numbers = new List<long>();
 
+    public bool IsEmpty
+    {
+        get { return _numbers.Count == 0; }
+    }
+
     public void Add(long[] numbers)
     {
         lock (_numbers)

@@ -2,7 +2,6 @@
 private sealed class ReplyReader : Incoming
 {
     private readonly Zhit _hit;
-    private readonly Into _into;
     private List<byte[]> _lineParts; // The start of a line that is incomplete.
     private int _lineBytes;
     private long _pieceBytes; // The rest of the current piece.
@@ -16,7 +15,7 @@ private sealed class ReplyReader : Incoming
     public ReplyReader(Zhit hit, Into into)
     {
         _hit = hit;
-        _into = into;
+        Sink = into == null ? null : into.Stream;
     }
 
     public override async Task AddAsync(byte[] bytes, int offset, int count, Transfer transfer)
@@ -31,7 +30,7 @@ private sealed class ReplyReader : Incoming
 
             taken = (int)Math.Min(_pieceBytes, count);
             _pieceBytes -= taken;
-            await transfer.WriteAsync(_into.Stream, bytes, offset, taken).ConfigureAwait(false);
+            await transfer.WriteAsync(Sink, bytes, offset, taken).ConfigureAwait(false);
         }
     }
 
@@ -52,8 +51,15 @@ private sealed class ReplyReader : Incoming
         object error;
         if (_line.TryGetValue("error", out error))
         {
-            throw _values.ReadError(error);
+            var raised = _values.ReadError(error);
+            _hit.DoubtCatalog(raised);
+            throw raised;
         }
+    }
+
+    public bool Has(string key)
+    {
+        return _line.ContainsKey(key);
     }
 
     public bool IsSet(string key)
@@ -132,7 +138,7 @@ private sealed class ReplyReader : Incoming
     private void Begin(Dictionary<string, object> line)
     {
         object json;
-        if (_into != null && line.TryGetValue("piece", out json))
+        if (Sink != null && line.TryGetValue("piece", out json))
         {
             _pieceBytes = Size(json);
             return;

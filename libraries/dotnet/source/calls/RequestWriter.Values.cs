@@ -27,13 +27,26 @@ private void Write(object value, int depth)
             Begin("datetime").Text(Times.Format(Convert.ToDateTime(value, culture))).Raw("}");
             break;
         case TypeCode.Object:
-            WriteObject(value, depth);
+            WriteObject(Unwrap(value), depth);
             break;
         default:
             var number = Convert.ToInt64(value, culture);
             WriteInteger(number < 0, unchecked((ulong)(number < 0 ? -number : number)));
             break;
     }
+}
+
+// Returns the handle behind an interface, or the items of a Memory<T> as an array. .NET Framework has that type only in a package.
+private object Unwrap(object value)
+{
+    var remote = Proxy.RemoteOf(value);
+    if (remote != null && remote.Handle == null)
+    {
+        throw Refusal("it stands for the server, not for a handle");
+    }
+
+    var isMemory = value is ValueType && Conversion.IsMemory(value.GetType());
+    return remote != null ? remote.Handle : isMemory ? value.GetType().GetMethod("ToArray").Invoke(value, null) : value;
 }
 
 private void WriteObject(object value, int depth)
@@ -50,6 +63,10 @@ private void WriteObject(object value, int depth)
     else if (Dtype.OfArray(type) != null)
     {
         WriteNumbers((Array)value, Dtype.OfArray(type));
+    }
+    else if (Dtype.OfNumbers(type) != null)
+    {
+        WriteFurtherNumbers((Array)value, depth);
     }
     else if (type == typeof(Marker))
     {
@@ -101,9 +118,13 @@ private void WriteCollection(object value, int depth)
     {
         throw Refusal("a " + value.GetType().Name + " cannot be a part of another value; pass it as an argument of its own");
     }
+    else if (RecordType.Of(value.GetType()) != null)
+    {
+        WriteRecord(value, RecordType.Of(value.GetType()), depth);
+    }
     else
     {
-        throw Refusal("its type is " + value.GetType() + "; use numbers, text, byte[], handles, lists, dictionaries or tuples");
+        throw Refusal("its type is " + value.GetType() + "; use numbers, text, byte[], handles, lists, dictionaries, tuples or records");
     }
 }
 

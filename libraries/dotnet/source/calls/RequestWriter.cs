@@ -6,7 +6,7 @@ private sealed class RequestWriter
 
     private readonly Zhit _hit;
     private readonly string _name;
-    private readonly JsonWriter _json = new JsonWriter();
+    private JsonWriter _json = new JsonWriter();
     private List<Array> _buffers;
     private long _bufferBytes;
     private bool _hasToken;
@@ -185,6 +185,8 @@ private sealed class RequestWriter
     }
 
     // #include "calls/RequestWriter.Values.cs"
+
+    // #include "calls/RequestWriter.Gaps.cs"
 
     // Returns the index of the buffer.
     private int AddBuffer(Array items, int itemBytes)

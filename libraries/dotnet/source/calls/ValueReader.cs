@@ -116,7 +116,7 @@ private sealed class ValueReader
             case "float":
                 return ReadFloat(Expect<string>(content, "the marker float"));
             case "handle":
-                return new Handle(TakeLease(content), WithoutModule(Member(marker, "class") ?? ""));
+                return ReadHandle(TakeLease(content), Expect<string>(Member(marker, "class") ?? "", "the name of a class"));
             case "generator":
                 return new Generator(TakeLease(content));
             case "dict":
@@ -136,6 +136,12 @@ private sealed class ValueReader
 
                 return new Marker(kind, Read(content, depth), ReadMembers(marker, depth));
         }
+    }
+
+    private Handle ReadHandle(Lease lease, string type)
+    {
+        _hit._hasNativeObjects = type.StartsWith("native:", StringComparison.Ordinal);
+        return new Handle(lease, WithoutModule(type));
     }
 
     private object ReadPairs(List<object> json, int depth)

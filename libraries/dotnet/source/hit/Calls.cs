@@ -2,6 +2,7 @@ private async Task<T> CallMethodAsync<T>(Lease target, string method, object[] a
 {
     var request = new RequestWriter(this, "method", NotNull(method, "method"), target);
     request.AddArguments(arguments);
+    request.FillGaps(request.NeedsCatalog ? await ListAsync(isAsync, request.Token).ConfigureAwait(false) : _catalog ?? Catalog.None);
     var reply = await ExchangeAsync(request, isAsync).ConfigureAwait(false);
     var value = reply.Decode("value");
     try
@@ -29,6 +30,7 @@ private async Task OpenInstanceAsync(object[] arguments, bool isAsync)
 {
     var request = new RequestWriter(this, "do", "open", null);
     request.AddArguments(arguments);
+    request.FillGaps(Catalog.None); // Only a class takes arguments here.
     if (request.Source != null || request.Into != null)
     {
         throw new ArgumentException("cannot open a class with a Stream or an Into: pass it to a method");

@@ -8,9 +8,14 @@ private async Task EndAsync(bool isSuccess, bool isAsync)
         {
             await CloseInstanceAsync(isSuccess, isAsync).ConfigureAwait(false);
         }
+        else if (_turn.CurrentCount > 0 && _abortReason == null)
+        {
+            await DropObjectsAsync(isSuccess, isAsync).ConfigureAwait(false);
+        }
     }
     catch (Exception error)
     {
+        Abort("the Hit is closed");
         if (isSuccess || !(error is ZhitException || error is InvalidDataException))
         {
             throw;
@@ -25,6 +30,29 @@ private async Task EndAsync(bool isSuccess, bool isAsync)
     }
 
     await DisconnectAsync(isAsync).ConfigureAwait(false);
+}
+
+// A session gets the last releases of its page. Otherwise, Close waits until a C server has destroyed all objects.
+private async Task DropObjectsAsync(bool isSuccess, bool isAsync)
+{
+    try
+    {
+        if (_keepsSession && !_released.IsEmpty)
+        {
+            await ListAsync(isAsync, CancellationToken.None).ConfigureAwait(false); // This request has no other effect.
+        }
+        else if (!_keepsSession && isSuccess && _hasNativeObjects)
+        {
+            await CloseInstanceAsync(true, isAsync).ConfigureAwait(false);
+        }
+    }
+    catch (Lost lost)
+    {
+        if (lost.MayHaveRun > lost.Answered) // Otherwise the objects have ended earlier, with the Hit.
+        {
+            throw;
+        }
+    }
 }
 
 private async Task CloseInstanceAsync(bool isSuccess, bool isAsync)
@@ -71,7 +99,7 @@ private async Task DisconnectAsync(bool isAsync)
     }
 }
 
-private void PassDeadline(object unused)
+private void PassDeadline()
 {
     Abort("no reply within the client's deadline of " + ((Duration)_deadline).Text);
 }
@@ -87,5 +115,6 @@ private void Abort(string reason)
         connection.Dispose();
     }
 
+    _abortedAtOnce.TrySetResult(true);
     _aborted.TrySetResult(true);
 }

@@ -27,7 +27,7 @@ private async Task<byte[]> RunAsync(Transfer transfer)
     }
 
     var isOver = true;
-    var timer = _deadline == null ? null : new Timer(PassDeadline, null, _deadline.Value, Timeout.InfiniteTimeSpan);
+    var timer = _deadline == null ? null : new Alarm(PassDeadline).Start((long)_deadline.Value.TotalMilliseconds);
     try
     {
         ThrowIfOver();

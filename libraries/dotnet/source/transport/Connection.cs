@@ -82,7 +82,7 @@ private sealed class Connection : IDisposable
 
         // Closing with unread session tickets would reset the connection. So wait until the listener closes it.
         ShutDown(SocketShutdown.Send);
-        using (new Timer(unused => Dispose(), null, ConnectMilliseconds, Timeout.Infinite))
+        using (new Alarm(Dispose).Start(ConnectMilliseconds))
         {
             await FillAsync(MaxControlBytes, isAsync).ConfigureAwait(false);
         }

@@ -1,6 +1,8 @@
 // One request and its reply, on one connection.
 private sealed class Exchange
 {
+    private const int LastWriteMilliseconds = 200; // After the end of the Hit, a write to the caller's stream gets this long to finish.
+
     private readonly Zhit _hit;
     private readonly Transfer _transfer;
     private readonly Connection _link;
@@ -32,12 +34,12 @@ private sealed class Exchange
             _sender = StartSender();
         }
 
-        using (var limit = _transfer.Token.CanBeCanceled ? new Timer(GiveUp) : null)
+        using (var limit = _transfer.Token.CanBeCanceled ? new Alarm(GiveUp) : null)
         {
             Failed failure;
             using (limit == null ? default(CancellationTokenRegistration) : _transfer.Token.Register(Cancel, limit))
             {
-                failure = await ReceiveAsync().ConfigureAwait(false);
+                failure = await (MustWatchSink() ? ReceiveUntilAbortAsync() : ReceiveAsync()).ConfigureAwait(false);
                 await AwaitSenderAsync().ConfigureAwait(false);
             }
 
@@ -50,17 +52,58 @@ private sealed class Exchange
     public async Task AwaitSenderAsync()
     {
         var sender = _sender;
-        if (!sender.IsCompleted && _transfer.IsAsync)
-        {
-            await Task.WhenAny(sender, _hit._aborted.Task).ConfigureAwait(false);
-        }
-        else if (!sender.IsCompleted)
-        {
-            Task.WaitAny(sender, _hit._aborted.Task);
-        }
-
+        await AwaitOrAbortAsync(sender).ConfigureAwait(false);
         Check(sender.IsCompleted);
         ThrowRequestError();
+    }
+
+    private Task AwaitOrAbortAsync(Task task)
+    {
+        if (!task.IsCompleted && _transfer.IsAsync)
+        {
+            return Task.WhenAny(task, _hit._aborted.Task);
+        }
+
+        if (!task.IsCompleted)
+        {
+            Task.WaitAny(task, _hit._abortedAtOnce.Task);
+        }
+
+        return Task.CompletedTask;
+    }
+
+    // For a blocking call, this costs a thread. So it needs a deadline or a token.
+    private bool MustWatchSink()
+    {
+        var sink = _transfer.Reply.Sink;
+        var canStall = sink != null && sink.GetType() != typeof(MemoryStream);
+        return canStall && (_transfer.IsAsync || _hit._deadline != null || _transfer.Token.CanBeCanceled);
+    }
+
+    // The receiver may be stuck in the caller's stream, too.
+    private async Task<Failed> ReceiveUntilAbortAsync()
+    {
+        var receiver = _transfer.IsAsync ? ReceiveAsync() : Task.Factory.StartNew(
+            () => ReceiveAsync().GetAwaiter().GetResult(), CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default);
+        await AwaitOrAbortAsync(receiver).ConfigureAwait(false);
+        if (receiver.IsCompleted)
+        {
+            return await receiver.ConfigureAwait(false);
+        }
+
+        _transfer.Abandon();
+        Task ended = receiver.ContinueWith( // Reading the exception keeps it from the event UnobservedTaskException.
+            task => task.Exception, CancellationToken.None, TaskContinuationOptions.ExecuteSynchronously, TaskScheduler.Default);
+        if (_transfer.IsAsync)
+        {
+            await Task.WhenAny(ended, Task.Delay(LastWriteMilliseconds)).ConfigureAwait(false);
+        }
+        else
+        {
+            ended.Wait(LastWriteMilliseconds);
+        }
+
+        throw Disconnected();
     }
 
     // The server may answer before it has read the whole request. So a long request is written while the reply is read.
@@ -105,12 +148,14 @@ private sealed class Exchange
             return;
         }
 
-        ((Timer)limit).Change(CancelMilliseconds, Timeout.Infinite);
+        ((Alarm)limit).Start(CancelMilliseconds);
         var frame = Frame('C', BitConverter.GetBytes(IPAddress.HostToNetworkOrder(_number)));
-        _sender = _sender.ContinueWith(sent => _link.TryWriteAsync(frame, _transfer.IsAsync), TaskScheduler.Default).Unwrap();
+        var options = _transfer.IsAsync ? TaskContinuationOptions.None : TaskContinuationOptions.LongRunning;
+        _sender = _sender.ContinueWith(
+            sent => _link.TryWriteAsync(frame, _transfer.IsAsync), CancellationToken.None, options, TaskScheduler.Default).Unwrap();
     }
 
-    private void GiveUp(object unused)
+    private void GiveUp()
     {
         _hit.Abort("a cancelled request did not end within " + CancelMilliseconds + " ms (CancelMilliseconds)");
     }
@@ -202,19 +247,17 @@ private sealed class Exchange
 
     private void Check(bool isConnected)
     {
-        if (isConnected)
+        if (!isConnected)
         {
-            return;
+            throw Disconnected();
         }
+    }
 
+    private Exception Disconnected()
+    {
         ThrowRequestError();
         var lost = Lose(_hit._abortReason ?? "the connection ended");
-        if (_transfer.Token.IsCancellationRequested)
-        {
-            throw new OperationCanceledException(lost.Reason, lost, _transfer.Token);
-        }
-
-        throw lost;
+        return _transfer.Token.IsCancellationRequested ? new OperationCanceledException(lost.Reason, lost, _transfer.Token) : (Exception)lost;
     }
 
     private void ThrowRequestError()

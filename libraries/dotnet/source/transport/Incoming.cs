@@ -1,6 +1,9 @@
 // Takes the bytes of a reply as they arrive.
 private abstract class Incoming
 {
+    // The caller's stream, or null.
+    public Stream Sink { get; protected set; }
+
     public abstract Task AddAsync(byte[] bytes, int offset, int count, Transfer transfer);
 
     public virtual bool HasRoomFor(long count)
@@ -40,15 +43,13 @@ private sealed class ArrayReply : Incoming
 
 private sealed class StreamReply : Incoming
 {
-    private readonly Stream _sink;
-
     public StreamReply(Stream sink)
     {
-        _sink = sink;
+        Sink = sink;
     }
 
     public override Task AddAsync(byte[] bytes, int offset, int count, Transfer transfer)
     {
-        return transfer.WriteAsync(_sink, bytes, offset, count);
+        return transfer.WriteAsync(Sink, bytes, offset, count);
     }
 }

@@ -7,6 +7,8 @@ private sealed class Transfer
     public readonly CancellationToken Token;
     public readonly bool IsAsync;
 
+    private volatile bool _isAbandoned;
+
     public Transfer(Outgoing request, Incoming reply, IProgress<Progress> progress, bool isAsync, CancellationToken token)
     {
         Request = request;
@@ -28,8 +30,19 @@ private sealed class Transfer
 
     public bool HasBegun { get; set; }
 
+    // The call ends during a write. No further write may follow that one.
+    public void Abandon()
+    {
+        _isAbandoned = true;
+    }
+
     public Task WriteAsync(Stream sink, byte[] bytes, int offset, int count)
     {
+        if (_isAbandoned)
+        {
+            throw new OperationCanceledException();
+        }
+
         if (IsAsync)
         {
             return sink.WriteAsync(bytes, offset, count, Token);

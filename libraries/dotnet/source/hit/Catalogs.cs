@@ -1,0 +1,71 @@
+private const int MaxKnownServers = 1000; // Beyond this, the client forgets all signatures, and asks for them again.
+
+// By addresses and pool, so that only the first page asks for the signatures.
+private static readonly ConcurrentDictionary<string, Catalog> Catalogs = new ConcurrentDictionary<string, Catalog>();
+
+private volatile Catalog _catalog;
+
+// Returns null unless this Hit or an earlier one has asked for it.
+private Catalog KnownCatalog()
+{
+    var catalog = _catalog;
+    if (catalog == null && Catalogs.TryGetValue(ServerKey(), out catalog))
+    {
+        _catalog = catalog;
+    }
+
+    return catalog;
+}
+
+// A session without the option `pool` may belong to any pool, so it has a key of its own.
+private string ServerKey()
+{
+    var options = "\n" + Encoding.UTF8.GetString(_options) + "\n";
+    var start = options.LastIndexOf("\npool=", StringComparison.Ordinal);
+    start = start >= 0 ? start : options.LastIndexOf("\nhit=", StringComparison.Ordinal);
+    return start < 0 ? _addressList : _addressList + options.Substring(start, options.IndexOf('\n', start + 1) - start);
+}
+
+// The server may have restarted with other methods or fields. No call is repeated, but the next one asks for the signatures.
+private void DoubtCatalog(Raised error)
+{
+    Catalog forgotten;
+    if (_catalog != null && (error.Name == "AttributeError" || error.Name == "TypeError"))
+    {
+        Catalogs.TryRemove(ServerKey(), out forgotten);
+        _catalog = null;
+    }
+}
+
+private async Task<Catalog> ListAsync(bool isAsync, CancellationToken token)
+{
+    try
+    {
+        return await AskCatalogAsync(isAsync, token).ConfigureAwait(false);
+    }
+    catch (Raised)
+    {
+        return _catalog = Catalog.None; // A class of 0.3.0 has no list.
+    }
+}
+
+private async Task<Catalog> AskCatalogAsync(bool isAsync, CancellationToken token)
+{
+    var catalog = new Catalog(await ExchangeAsync(new RequestWriter(this, "do", "list", null) { Token = token }, isAsync).ConfigureAwait(false));
+    if (Catalogs.Count >= MaxKnownServers)
+    {
+        Catalogs.Clear();
+    }
+
+    return _catalog = Catalogs[ServerKey()] = catalog;
+}
+
+private async Task CompareAsync(Type type, bool isAsync, CancellationToken token)
+{
+    Remote.RequireInterface(type);
+    var differences = Comparison.Run(type, await AskCatalogAsync(isAsync, token).ConfigureAwait(false));
+    if (differences.Count > 0)
+    {
+        throw new Mismatch(type, differences);
+    }
+}

@@ -1,0 +1,77 @@
+// The method of one server that an operation calls.
+private sealed class Binding
+{
+    public readonly Catalog Catalog;
+    public readonly string Owner;
+    public readonly string Name;
+    public readonly Signature Signature; // Null if the server does not list it.
+    public readonly string Defect; // Null unless the server lacks the method.
+    public readonly Parameter[] Targets; // For each parameter of the operation. Null for an option, and if the server has none.
+
+    private readonly ParameterInfo[] _parameters;
+    private readonly bool _hasNames;
+
+    public Binding(Catalog catalog, Operation operation, string owner)
+    {
+        // A class lists neither the subclasses of its handles, nor, in 0.3.0, anything at all.
+        var isListed = catalog.IsNative || catalog.Methods.Contains(owner);
+        var methods = (isListed ? catalog.Methods[owner] : catalog.Owners.SelectMany(one => catalog.Methods[one])).ToList();
+        var names = operation.Name.AllIn(methods.Select(method => method.Name));
+        Catalog = catalog;
+        Owner = owner;
+        Name = names.Length == 1 ? names[0] : operation.Name.Usual;
+        Signature = names.Length == 1 && methods.Count(one => one.Name == Name) == 1 ? methods.Find(one => one.Name == Name) : null;
+        if (names.Length > 1 || (names.Length == 0 && isListed))
+        {
+            Defect = (owner.Length == 0 ? "the server" : owner) + " has " + (names.Length == 0 ? "no method " + Name : string.Join(" and ", names))
+                + "; name the right one with [Zhit.ServerName]";
+        }
+
+        _parameters = operation.Parameters;
+        Targets = FindTargets(Signature == null ? new List<Parameter>() : Signature.Parameters);
+        _hasNames = Targets.Any(target => target != null && target.NeedsName);
+    }
+
+    // Leaves out null for options, and for parameters that are optional on both sides. The arguments after such a gap get their names.
+    public object[] Arrange(object[] arguments)
+    {
+        if (!_hasNames && Array.IndexOf(arguments, null) < 0)
+        {
+            return arguments;
+        }
+
+        var arranged = new List<object>(arguments.Length);
+        var hasGap = false;
+        for (var i = 0; i < arguments.Length; i++)
+        {
+            var target = Targets[i];
+            if (arguments[i] == null && (target == null ? Operation.IsOption(_parameters[i]) : target.IsOptional && IsNullByDefault(_parameters[i])))
+            {
+                hasGap |= target != null;
+            }
+            else
+            {
+                arranged.Add(target != null && (hasGap || target.NeedsName) ? new Named(target.Name, arguments[i]) : arguments[i]);
+            }
+        }
+
+        return arranged.ToArray();
+    }
+
+    private static bool IsNullByDefault(ParameterInfo parameter)
+    {
+        return parameter.IsOptional && parameter.DefaultValue == null;
+    }
+
+    // Parameters match by position, except for Python's keyword-only ones.
+    private Parameter[] FindTargets(List<Parameter> theirs)
+    {
+        var positional = new Queue<Parameter>(theirs.Where(one => !one.NeedsName));
+        var named = theirs.FindAll(one => one.NeedsName);
+        return Array.ConvertAll(_parameters, own =>
+        {
+            var index = new Spelling(own.Name, own.Name, own).IndexIn(named.ConvertAll(one => one.Name));
+            return Operation.IsOption(own) ? null : index >= 0 ? named[index] : positional.Count > 0 ? positional.Dequeue() : null;
+        });
+    }
+}

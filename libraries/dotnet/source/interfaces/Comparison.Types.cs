@@ -1,0 +1,145 @@
+private static string Describe(Type type)
+{
+    var arguments = type.IsGenericType ? "<" + string.Join(", ", type.GetGenericArguments().Select(Describe)) + ">" : "";
+    return type.IsArray ? Describe(type.GetElementType()) + "[]" : type.Name.Split('`')[0] + arguments;
+}
+
+// A page can send more kinds of collections than it can receive. Returns null for other types.
+private static Type ItemTypeOf(Type type, bool isSent)
+{
+    var item = Conversion.ItemTypeOf(type);
+    if (item != null || !isSent || type == typeof(string))
+    {
+        return item;
+    }
+
+    return type.GetInterfaces().Where(one => one.IsGenericType && one.GetGenericTypeDefinition() == typeof(IEnumerable<>))
+        .Select(one => one.GetGenericArguments()[0]).FirstOrDefault();
+}
+
+private static bool IsBytes(Type type)
+{
+    return Conversion.ItemTypeOf(type) == typeof(byte) && (type.IsArray || type.IsValueType);
+}
+
+private void Compare(string place, Type type, Shape shape, bool isSent)
+{
+    if (shape == null)
+    {
+        Explore(type);
+    }
+    else if (!Fits(type, shape, isSent))
+    {
+        _differences.Add(place + ": it is " + Describe(type) + ", but the server has " + shape.Text);
+    }
+}
+
+// The size of an integer is no difference, because each call checks its value.
+private bool Fits(Type declared, Shape shape, bool isSent)
+{
+    var type = Nullable.GetUnderlyingType(declared) ?? declared;
+    var code = Type.GetTypeCode(type);
+    var isInteger = code >= TypeCode.SByte && code <= TypeCode.UInt64;
+    var isReal = code == TypeCode.Double || code == TypeCode.Single;
+    if (type == typeof(object) || type == typeof(Marker))
+    {
+        return true;
+    }
+
+    switch (shape.Kind)
+    {
+        case "int":
+        case "int64":
+        case "int16":
+        case "uint8":
+            return isInteger || (!isSent && (isReal || code == TypeCode.Decimal));
+        case "float":
+        case "double":
+            return isSent ? isInteger || isReal : code == TypeCode.Double || (isReal && shape.Kind == "float");
+        case "bool":
+            return code == TypeCode.Boolean;
+        case "text":
+            return code == TypeCode.String || (isSent && code == TypeCode.Char);
+        case "bytes":
+            return isSent ? IsBytes(type) : Conversion.ItemTypeOf(type) == typeof(byte);
+        case "stream":
+            return IsBytes(type) || typeof(Stream).IsAssignableFrom(type);
+        case "optional":
+            return (isSent || !type.IsValueType || type != declared) && Fits(type, shape.Item, isSent);
+        case "list":
+            return FitsList(type, shape.Item, isSent);
+        case "map":
+            var pair = type.GetGenericArguments();
+            var isMap = Conversion.Implement(type, typeof(Dictionary<,>)) != null || (isSent && typeof(IDictionary).IsAssignableFrom(type));
+            return isMap && (pair.Length != 2 || (pair[0].IsAssignableFrom(typeof(string)) && Fits(pair[1], shape.Item, isSent)));
+        default:
+            var record = Array.Find(_catalog.Records, one => one.Name == shape.Kind);
+            return record != null ? FitsRecord(type, record, isSent) : FitsHandle(type, shape.Kind);
+    }
+}
+
+private bool FitsList(Type type, Shape item, bool isSent)
+{
+    if (isSent && IsBytes(type))
+    {
+        return item.Kind == "uint8";
+    }
+
+    var itemType = ItemTypeOf(type, isSent);
+    var parts = itemType != null ? new[] { itemType } : PartsOf(type, isSent);
+    return parts != null && parts.All(part => Fits(part, item, isSent));
+}
+
+// Returns null unless the type has a fixed number of items.
+private static Type[] PartsOf(Type type, bool isSent)
+{
+    var tuple = TupleType.Of(type);
+    var record = isSent ? null : RecordType.Of(type);
+    return tuple != null ? tuple.ItemTypes : record != null && record.IsPositional ? Array.ConvertAll(record.Fields, field => field.Type) : null;
+}
+
+private bool FitsHandle(Type type, string owner)
+{
+    if (Remote.IsInterface(type))
+    {
+        CompareMethods(type, owner);
+    }
+
+    return Remote.IsInterface(type) || type.IsAssignableFrom(typeof(Handle));
+}
+
+private bool FitsRecord(Type type, Signature theirs, bool isSent)
+{
+    var record = RecordType.Of(type);
+    if (record != null && _seen.Add(Tuple.Create(record, theirs, isSent)))
+    {
+        CompareFields(record, theirs, isSent);
+    }
+
+    return record != null || Conversion.Implement(type, typeof(Dictionary<,>)) != null;
+}
+
+private void CompareFields(RecordType record, Signature theirs, bool isSent)
+{
+    var names = theirs.Parameters.ConvertAll(field => field.Name);
+    var sent = _catalog.FieldsOf(record);
+    for (var i = 0; i < sent.Length; i++)
+    {
+        var field = record.Fields[i];
+        var place = record.Name.Own + "." + field.Name.Own;
+        var index = isSent ? names.IndexOf(sent[i]) : field.Name.IndexIn(names);
+        if (index >= 0)
+        {
+            Compare(place, field.Type, theirs.Parameters[index].Shape, isSent);
+        }
+        else if (isSent || !field.HasDefault)
+        {
+            _differences.Add(place + ": " + theirs.Text + " has no field " + sent[i]);
+        }
+    }
+
+    foreach (var missing in theirs.Parameters.Where(field => isSent && !field.IsOptional && !sent.Contains(field.Name)))
+    {
+        _differences.Add(record.Name.Own + ": it lacks the field " + missing.Name + " of " + theirs.Text);
+    }
+}

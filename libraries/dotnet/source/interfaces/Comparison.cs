@@ -1,0 +1,103 @@
+// Finds the differences between an interface and a server.
+private sealed class Comparison
+{
+    private readonly Catalog _catalog;
+    private readonly List<string> _differences = new List<string>();
+    private readonly HashSet<object> _seen = new HashSet<object>(); // Types may refer to themselves.
+
+    private Comparison(Catalog catalog)
+    {
+        _catalog = catalog;
+    }
+
+    public static List<string> Run(Type type, Catalog catalog)
+    {
+        var comparison = new Comparison(catalog);
+        comparison.CompareMethods(type, "");
+        return comparison._differences.Distinct().ToList();
+    }
+
+    private static IEnumerable<Operation> OperationsOf(Type type)
+    {
+        return new[] { type }.Concat(type.GetInterfaces()).SelectMany(one => one.GetMethods(BindingFlags.Public | BindingFlags.Instance))
+            .Select(Operation.Of).Where(operation => !operation.IsDispose);
+    }
+
+    private void CompareMethods(Type type, string owner)
+    {
+        if (!_seen.Add(Tuple.Create(type, owner)))
+        {
+            return;
+        }
+
+        foreach (var operation in OperationsOf(type))
+        {
+            var binding = _catalog.Bind(operation, owner);
+            var defect = operation.Defect ?? binding.Defect ?? (binding.Signature == null ? "the server lists no method " + binding.Name : null);
+            if (defect != null)
+            {
+                _differences.Add(operation.Title + ": " + defect);
+            }
+            else
+            {
+                CompareParameters(operation, binding);
+            }
+
+            if (operation.Result != null)
+            {
+                Compare(operation.Title + ", result", operation.Result, defect == null ? binding.Signature.Result : null, false);
+            }
+        }
+    }
+
+    private void CompareParameters(Operation operation, Binding binding)
+    {
+        var signature = binding.Signature;
+        foreach (var own in operation.Parameters.Where(one => !Operation.IsOption(one)))
+        {
+            var place = operation.Title + ", parameter " + own.Name;
+            var target = binding.Targets[own.Position];
+            var namesake = new Spelling(own.Name, own.Name, own).IndexIn(signature.Parameters.ConvertAll(one => one.Name));
+            if (namesake >= 0 && signature.Parameters[namesake] != target)
+            {
+                _differences.Add(place + ": it has another position in " + signature.Text);
+            }
+            else if (target != null)
+            {
+                Compare(place, own.ParameterType, target.Shape, true);
+            }
+            else if (!signature.TakesMore)
+            {
+                _differences.Add(place + ": " + signature.Text + " does not take it");
+            }
+        }
+
+        foreach (var missing in signature.Parameters.Except(binding.Targets).Where(one => !one.IsOptional))
+        {
+            _differences.Add(operation.Title + ": it lacks the parameter " + missing.Name + " of " + signature.Text);
+        }
+    }
+
+    // Finds the interfaces in a type about which the server says nothing.
+    private void Explore(Type type)
+    {
+        if (!_seen.Add(type))
+        {
+            return;
+        }
+
+        if (Remote.IsInterface(type))
+        {
+            var name = new Spelling(type.Name, Regex.Replace(type.Name, "^I(?=[A-Z])", ""), type);
+            var nearest = _catalog.Owners.OrderBy(owner => OperationsOf(type).Count(one => _catalog.Bind(one, owner).Defect != null));
+            CompareMethods(type, name.AllIn(_catalog.Owners).Concat(nearest).FirstOrDefault() ?? name.Usual);
+            return;
+        }
+
+        var record = RecordType.Of(type);
+        var parts = type.IsArray ? new[] { type.GetElementType() } : type.GetGenericArguments();
+        Array.ForEach(record == null ? parts : Array.ConvertAll(record.Fields, field => field.Type), Explore);
+    }
+
+    // #include "interfaces/Comparison.Types.cs"
+}

@@ -1,0 +1,113 @@
+// A method of an interface.
+private sealed class Operation
+{
+    public readonly Spelling Name;
+    public readonly string Title;
+    public readonly ParameterInfo[] Parameters;
+    public readonly Type Result; // Without its task. Null if there is none.
+    public readonly string Defect; // Null unless no server can have such a method.
+    public readonly bool IsDispose;
+    public readonly Func<Remote, object[], object> Run;
+
+    private static readonly ConcurrentDictionary<MethodInfo, Operation> Known = new ConcurrentDictionary<MethodInfo, Operation>();
+
+    private readonly bool _isAsync;
+    private readonly bool _isValueTask;
+    private volatile Binding _last; // Most methods only ever meet one type of one server.
+
+    private Operation(MethodInfo method)
+    {
+        var type = method.ReturnType;
+        Name = new Spelling(method.Name, Regex.Replace(method.Name, "(?<=.)Async$", ""), method);
+        Title = method.DeclaringType.Name + "." + method.Name;
+        Parameters = method.GetParameters();
+        IsDispose = method.DeclaringType == typeof(IDisposable) || method.DeclaringType.FullName == "System.IAsyncDisposable";
+        _isValueTask = type.Namespace == typeof(Task).Namespace && type.Name.StartsWith("ValueTask", StringComparison.Ordinal);
+        _isAsync = _isValueTask || typeof(Task).IsAssignableFrom(type);
+        Result = _isAsync ? type.GetGenericArguments().FirstOrDefault() : type == typeof(void) ? null : type;
+        Defect = DefectOf(method);
+        var run = typeof(Operation).GetMethod("RunFor").MakeGenericMethod(Defect == null && Result != null ? Result : typeof(object));
+        Run = (Func<Remote, object[], object>)Delegate.CreateDelegate(typeof(Func<Remote, object[], object>), this, run);
+    }
+
+    public static Operation Of(MethodInfo method)
+    {
+        return Known.GetOrAdd(method, one => new Operation(one));
+    }
+
+    // Returns whether the argument is meant for this client, and not for the method.
+    public static bool IsOption(ParameterInfo parameter)
+    {
+        var type = Nullable.GetUnderlyingType(parameter.ParameterType) ?? parameter.ParameterType;
+        return type == typeof(CancellationToken) || type == typeof(Into) || typeof(IProgress<Progress>).IsAssignableFrom(type);
+    }
+
+    public object RunFor<T>(Remote remote, object[] arguments)
+    {
+        if (Defect != null)
+        {
+            throw new NotSupportedException("cannot call " + Title + ": " + Defect);
+        }
+
+        var task = IsDispose ? remote.EndAsync(_isAsync) : CallAsync<T>(remote, arguments);
+#if NET
+        if (_isValueTask)
+        {
+            return Result == null ? (object)new ValueTask(task) : new ValueTask<T>((Task<T>)task);
+        }
+#endif
+        if (_isAsync)
+        {
+            return task;
+        }
+
+        task.GetAwaiter().GetResult();
+        return Result == null ? null : (object)((Task<T>)task).Result;
+    }
+
+    private string DefectOf(MethodInfo method)
+    {
+#if !NET
+        if (_isValueTask)
+        {
+            return "ValueTask needs .NET 6; return a Task";
+        }
+#endif
+        if (method.IsSpecialName || method.IsGenericMethod)
+        {
+            return "it is a property, an event or generic; write a plain method";
+        }
+
+        var hasReference = method.ReturnType.IsByRef || Parameters.Any(parameter => parameter.ParameterType.IsByRef);
+        return hasReference ? "it uses ref, in or out; return a tuple or a record" : null;
+    }
+
+    private Task<T> CallAsync<T>(Remote remote, object[] arguments)
+    {
+        var catalog = remote.Hit.KnownCatalog();
+        var binding = _last;
+        if (catalog != null && (binding == null || binding.Catalog != catalog || binding.Owner != remote.Owner))
+        {
+            _last = binding = catalog.Bind(this, remote.Owner);
+        }
+
+        return catalog == null || binding.Defect != null ? ListAndCallAsync<T>(remote, arguments) : CallAsync<T>(remote, binding, arguments);
+    }
+
+    private async Task<T> ListAndCallAsync<T>(Remote remote, object[] arguments)
+    {
+        var catalog = await remote.Hit.ListAsync(_isAsync, arguments.OfType<CancellationToken>().FirstOrDefault()).ConfigureAwait(false);
+        var binding = catalog.Bind(this, remote.Owner);
+        if (binding.Defect != null)
+        {
+            throw new MissingMethodException("cannot call " + Title + ": " + binding.Defect);
+        }
+
+        return await CallAsync<T>(remote, binding, arguments).ConfigureAwait(false);
+    }
+
+    private Task<T> CallAsync<T>(Remote remote, Binding binding, object[] arguments)
+    {
+        return remote.Hit.CallMethodAsync<T>(remote.Handle == null ? null : remote.Handle.Lease, binding.Name, binding.Arrange(arguments), _isAsync);
+    }
+}
