@@ -1,3 +1,5 @@
+// `zhit serve --listen app.sock -- ./server` runs your server, and `Zhit.connect("app.sock")` reserves one of its threads.
+//
 // The client of zhit for Java 11 or later. Copy this file into your project, and add a line with your package if you use one.
 // In zhit's repository, edit the files in libraries/java/source/. libraries/join writes Zhit.java from them.
 
@@ -13,6 +15,7 @@ import java.io.UncheckedIOException;
 import java.lang.reflect.Array;
 import java.lang.reflect.Constructor;
 import java.lang.reflect.InvocationTargetException;
+import java.lang.reflect.Method;
 import java.lang.reflect.ParameterizedType;
 import java.lang.reflect.Type;
 import java.math.BigDecimal;
@@ -78,6 +81,7 @@ import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.SynchronousQueue;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Function;
@@ -97,7 +101,7 @@ import jdk.net.ExtendedSocketOptions;
 /**
  * A Hit: one unit of work, such as a web page. All its requests run in order on one thread of the server.
  *
- * <p>{@code zhit listen tcl.sock --wait 5s} creates the socket. Then:
+ * <p>{@code zhit serve --listen tcl.sock -- ./tcl} runs the server. Then:
  *
  * <pre>{@code
  * try (var hit = Zhit.builder("tcl.sock").label(path).timeout(Duration.ofSeconds(10)).connect()) {
@@ -166,6 +170,8 @@ public final class Zhit implements Closeable {
     private final ReentrantLock turn = new ReentrantLock();
     private final Queue<Long> released = new ConcurrentLinkedQueue<>(); // The next call tells the server to drop these objects.
     private volatile boolean mustCloseInstance;
+    private volatile boolean hasNativeObjects;
+    private volatile Catalog catalog; // Null until a call needs it.
     private volatile Connection connection;
     private volatile String abortReason;
     private volatile Future<?> awaitedSender;
@@ -402,7 +408,7 @@ public final class Zhit implements Closeable {
 
     /**
      * Ends the Hit, and frees its slot. With the option {@code ttl}, the Hit waits for the next page instead. If another thread waits for a
-     * reply, it gets {@link Lost}.
+     * reply, it gets {@link Lost}. If the page has got handles from a C server, this waits until their objects are destroyed.
      *
      * @throws Raised if the instance of {@link #open} fails to close. The Hit ends nevertheless
      * @throws IOException if this page should end a session without a request, and cannot send its options
@@ -449,6 +455,18 @@ public final class Zhit implements Closeable {
             new Call("close", null).run();
         } else if (keepsSession && !released.isEmpty()) {
             new Call("list", null).send(); // This request has no other effect, so its reply does not matter.
+        } else if (!keepsSession && hasNativeObjects && !Thread.currentThread().isInterrupted()) {
+            destroyObjects();
+        }
+    }
+
+    private void destroyObjects() throws IOException {
+        try {
+            new Call("close", null).run();
+        } catch (Lost lost) {
+            if (lost.mayHaveRun > lost.answered) { // Otherwise the objects have ended earlier, with the Hit.
+                throw lost;
+            }
         }
     }
 
@@ -540,6 +558,9 @@ public final class Zhit implements Closeable {
 
     /** One request and its reply, on one connection. */
     private final class Exchange {
+        private static final int WATCH_MILLIS = 200; // While the caller's stream stalls, the request checks so often whether it must end.
+        private static final int CANCELLED_WRITE_MILLIS = 5000; // After a cancellation, a write that stalls for longer ends the Hit.
+
         private final Connection link = connection;
         private final Request request;
         private final OutputStream reply;
@@ -697,9 +718,51 @@ public final class Zhit implements Closeable {
             }
             for (int left = length; left > 0;) {
                 int count = read(piece, 0, Math.min(left, piece.length));
-                reply.write(piece, 0, count);
+                if (mustWatchStream()) {
+                    awaitWriter(Threads.SENDERS.submit(() -> {
+                        reply.write(piece, 0, count);
+                        return null;
+                    }));
+                } else {
+                    reply.write(piece, 0, count);
+                }
                 left -= count;
             }
+        }
+
+        /** A deadline or a cancellation can end the request only if another thread writes to the caller's stream. */
+        private boolean mustWatchStream() {
+            boolean canStall = reply instanceof Reply ? ((Reply) reply).into != null : !(reply instanceof WholeReply);
+            return canStall && (deadline != null || request.control != null);
+        }
+
+        private void awaitWriter(Future<?> writer) throws IOException {
+            for (int cancelledMillis = 0; !hasWritten(writer);) {
+                cancelledMillis += request.control != null && request.control.isCancelled() ? WATCH_MILLIS : 0;
+                if (cancelledMillis >= CANCELLED_WRITE_MILLIS) {
+                    abort("the request was cancelled, and the stream of its reply has stalled for " + cancelledMillis + " ms");
+                }
+                if (abortReason != null) {
+                    writer.cancel(true);
+                    throw lose(abortReason);
+                }
+            }
+        }
+
+        private boolean hasWritten(Future<?> writer) throws IOException {
+            try {
+                writer.get(WATCH_MILLIS, TimeUnit.MILLISECONDS);
+            } catch (TimeoutException error) {
+                return false;
+            } catch (InterruptedException error) {
+                writer.cancel(true);
+                Thread.currentThread().interrupt();
+                throw lose("the thread was interrupted");
+            } catch (ExecutionException error) {
+                requestError = error.getCause();
+                throwRequestError();
+            }
+            return true;
         }
 
         /** Handles a frame other than D and E. Returns null if the reply goes on. */
@@ -883,6 +946,7 @@ public final class Zhit implements Closeable {
         Reference(long number, String kind) {
             this.number = number;
             this.kind = kind;
+            hasNativeObjects = kind.startsWith("native:");
         }
 
         Call begin(String action) {
@@ -916,11 +980,13 @@ public final class Zhit implements Closeable {
         private final Encoder encoder = new Encoder(Zhit.this);
         private final List<Object> positional = new ArrayList<>();
         private final Map<String, Object> named = new LinkedHashMap<>();
+        private final boolean isOpen; // Only a class takes arguments for it, and a request for the list could create its instance.
         private InputStream stream;
         private Into into;
         private Control control;
 
         Call(String action, Long object) {
+            isOpen = action.equals("open");
             encoder.key("do").value(action, 0);
             if (object != null) {
                 encoder.key("object").value(object, 0);
@@ -933,13 +999,26 @@ public final class Zhit implements Closeable {
             return with(method, args).run().value(type, method);
         }
 
-        Call with(String method, Object[] args) {
+        Call with(String method, Object[] args) throws IOException {
             // Java passes a single null or String[] as the array of all arguments.
             for (Object argument : args == null || args.getClass() != Object[].class ? new Object[] {args} : args) {
                 sort(method, argument);
             }
-            encoder.arguments(method, positional, named);
+            if (!encoder.arguments(method, positional, named, isOpen ? Catalog.NONE : catalog)) {
+                catalog = askCatalog();
+                encoder.arguments(method, positional, named, catalog);
+            }
             return this;
+        }
+
+        private Catalog askCatalog() throws IOException {
+            var list = new Call("list", null);
+            list.control = control;
+            try {
+                return new Catalog(list.run());
+            } catch (Raised error) {
+                return Catalog.NONE; // A class of 0.3.0 has no list.
+            }
         }
 
         Reply run() throws IOException {
@@ -999,6 +1078,7 @@ public final class Zhit implements Closeable {
     private static final class Encoder {
         private static final int EXACT_BITS = 53; // Every reader of JSON keeps an integer with this many bits.
         private static final int LONG_TEXT_CHARS = 65536; // Longer text goes into a buffer.
+        private static final int FEW_ITEMS = 4096; // So many numbers take less time as JSON than a request for the signatures.
         private static final DateTimeFormatter LOCAL_TIME = DateTimeFormatter.ofPattern("uuuu-MM-dd'T'HH:mm:ss.SSSSSS", Locale.ROOT);
         private static final DateTimeFormatter OFFSET_TIME = DateTimeFormatter.ofPattern("uuuu-MM-dd'T'HH:mm:ss.SSSSSSxxxxx", Locale.ROOT);
 
@@ -1006,6 +1086,10 @@ public final class Zhit implements Closeable {
         private final StringBuilder line = new StringBuilder("{");
         private final List<byte[]> buffers = new ArrayList<>();
         private long bufferBytes;
+        private Catalog catalog; // Null if the Hit has not asked for it.
+        private boolean needsCatalog; // If true, the line is incomplete.
+        private boolean packsAll; // Whether float[] and short[] travel raw.
+        private long furtherItems; // The items of these arrays.
 
         Encoder(Zhit hit) {
             this.hit = hit;
@@ -1018,7 +1102,35 @@ public final class Zhit implements Closeable {
             return this;
         }
 
-        void arguments(String method, List<Object> positional, Map<String, Object> named) {
+        /** Writes nothing and returns false if `known` is null, and the form of an argument depends on it. */
+        boolean arguments(String method, List<Object> positional, Map<String, Object> named, Catalog known) {
+            int start = line.length();
+            catalog = known;
+            needsCatalog = false;
+            packsAll = known != null && known.isNative;
+            try {
+                writeArguments(method, positional, named);
+            } catch (IllegalArgumentException error) {
+                if (line.length() <= LINE_BYTES || furtherItems == 0) {
+                    throw error;
+                }
+                rewind(start); // A class gets lists, unless they exceed the limit.
+                packsAll = true;
+                writeArguments(method, positional, named);
+            }
+            if (needsCatalog) {
+                rewind(start);
+            }
+            return !needsCatalog;
+        }
+
+        private void rewind(int length) {
+            line.setLength(length);
+            buffers.clear();
+            bufferBytes = 0;
+        }
+
+        private void writeArguments(String method, List<Object> positional, Map<String, Object> named) {
             key("args").line.append('[');
             for (int i = 0; i < positional.size(); i++) {
                 separate();
@@ -1069,6 +1181,8 @@ public final class Zhit implements Closeable {
                 map((Map<?, ?>) value, depth);
             } else if (value instanceof Handle) {
                 marker("handle").line.append(((Handle) value).reference.numberFor(hit)).append('}');
+            } else if (Component.isRecord(value.getClass())) {
+                record(value, depth);
             } else {
                 foreign(value instanceof Value ? (Value) value : toValue(value), depth);
             }
@@ -1129,12 +1243,27 @@ public final class Zhit implements Closeable {
             }
         }
 
+        private void record(Object record, int depth) {
+            List<Component> components = Component.OF_RECORD.get(record.getClass());
+            List<String> names = (catalog == null ? Catalog.NONE : catalog).fieldsOf(record.getClass());
+            Map<String, Object> fields = new LinkedHashMap<>();
+            for (int i = 0; i < names.size(); i++) {
+                needsCatalog |= catalog == null && names.get(i).chars().anyMatch(Character::isUpperCase);
+                fields.put(names.get(i), components.get(i).valueIn(record));
+            }
+            map(fields, depth);
+        }
+
         private void array(Object array, int depth) {
+            boolean isFurther = Ndarray.FURTHER_DTYPES.containsKey(array.getClass());
+            furtherItems += isFurther ? Array.getLength(array) : 0;
             if (array instanceof byte[]) {
                 marker("bytes").buffer((byte[]) array);
                 line.append('}');
-            } else if (Ndarray.DTYPES.containsKey(array.getClass())) {
+            } else if (Ndarray.DTYPES.containsKey(array.getClass()) || isFurther && packsAll) {
                 foreign(Ndarray.pack(array), 0);
+            } else if (catalog == null && furtherItems > FEW_ITEMS) {
+                needsCatalog = true;
             } else {
                 list(view(Array.getLength(array), index -> Array.get(array, index)), depth);
             }
@@ -1222,7 +1351,7 @@ public final class Zhit implements Closeable {
             } else if (value instanceof Progress) {
                 return "write new Zhit.Control().onProgress(progress)";
             }
-            return "send numbers, text, arrays, lists, maps or handles";
+            return "send numbers, text, arrays, lists, maps, records or handles";
         }
 
         private static String tooLong() {
@@ -1728,6 +1857,7 @@ public final class Zhit implements Closeable {
     /** Converts between the buffers of the markers ndarray and npscalar, and the numbers of Java. */
     private static final class Ndarray {
         private static final Map<Class<?>, String> DTYPES = Map.of(int[].class, "<i4", long[].class, "<i8", double[].class, "<f8");
+        private static final Map<Class<?>, String> FURTHER_DTYPES = Map.of(float[].class, "<f4", short[].class, "<i2");
         private static final Pattern NUMERIC = Pattern.compile("[<>|](?:b1|[iu][1248]|f[48])");
 
         private final ByteBuffer bytes;
@@ -1750,10 +1880,11 @@ public final class Zhit implements Closeable {
             return isNumeric && shape instanceof List ? new Ndarray(value, (String) dtype, (List<?>) shape) : null;
         }
 
-        /** Takes an array with a class of DTYPES. */
+        /** Takes an array with a class of DTYPES or FURTHER_DTYPES. */
         static Value pack(Object array) {
             int length = Array.getLength(array);
-            long size = (long) length * (array instanceof int[] ? Integer.BYTES : Long.BYTES);
+            String dtype = DTYPES.getOrDefault(array.getClass(), FURTHER_DTYPES.get(array.getClass()));
+            long size = (long) length * (dtype.charAt(2) - '0');
             if (size > MAX_REPLY_BYTES) {
                 throw new IllegalArgumentException("the array has " + size + " bytes, too many for a call (MESSAGE_BYTES); send an InputStream");
             }
@@ -1762,10 +1893,14 @@ public final class Zhit implements Closeable {
                 bytes.asIntBuffer().put((int[]) array);
             } else if (array instanceof long[]) {
                 bytes.asLongBuffer().put((long[]) array);
+            } else if (array instanceof float[]) {
+                bytes.asFloatBuffer().put((float[]) array);
+            } else if (array instanceof short[]) {
+                bytes.asShortBuffer().put((short[]) array);
             } else {
                 bytes.asDoubleBuffer().put((double[]) array);
             }
-            return new Value("ndarray", bytes.array(), Map.of("dtype", DTYPES.get(array.getClass()), "shape", List.of(length)));
+            return new Value("ndarray", bytes.array(), Map.of("dtype", dtype, "shape", List.of(length)));
         }
 
         /** Returns an array if {@link #pack} would turn it into the same value, and otherwise the value. */
@@ -1781,6 +1916,21 @@ public final class Zhit implements Closeable {
         /** Returns a number, or one level of lists for each dimension. */
         Object toItems() {
             return slice(0, 0);
+        }
+
+        /** Like {@link #toItems}, but copies a vector at once if the target has its type of items. Java keeps uint8 in a byte[]. */
+        Object toItemsFor(Class<?> target) {
+            String vector = shape.size() == 1 ? String.valueOf(kind) + itemBytes : "";
+            if (target == float[].class && vector.equals("f4")) {
+                float[] floats = new float[length(0)];
+                bytes.asFloatBuffer().get(floats);
+                return floats;
+            } else if (target == short[].class && vector.equals("i2")) {
+                short[] shorts = new short[length(0)];
+                bytes.asShortBuffer().get(shorts);
+                return shorts;
+            }
+            return target == byte[].class && vector.equals("u1") ? bytes.array().clone() : toItems();
         }
 
         private Object toArray() {
@@ -1885,12 +2035,12 @@ public final class Zhit implements Closeable {
             } else if (box.isInstance(value)) {
                 return value;
             } else if (value instanceof Value && Ndarray.of((Value) value) != null) {
-                return to(type, Ndarray.of((Value) value).toItems());
+                return to(type, Ndarray.of((Value) value).toItemsFor(target));
             } else if (target.isArray()) {
                 return array(target, items(value, target));
             } else if (target == Tuple.class || target == List.class) {
                 return target == Tuple.class ? new Tuple(items(value, target)) : new ArrayList<>(items(value, target));
-            } else if (target.getSuperclass() != null && target.getSuperclass().getName().equals("java.lang.Record")) {
+            } else if (Component.isRecord(target)) {
                 return record(target, value);
             }
             try {
@@ -1936,17 +2086,16 @@ public final class Zhit implements Closeable {
             return array;
         }
 
-        /** With reflection, this file also compiles and runs before Java 16, which has brought records. */
         private static Object record(Class<?> target, Object value) {
+            List<Component> components = Component.OF_RECORD.get(target);
+            Class<?>[] classes = new Class<?>[components.size()];
+            Object[] arguments = new Object[classes.length];
+            for (int i = 0; i < classes.length; i++) {
+                Component component = components.get(i);
+                classes[i] = component.accessor.getReturnType();
+                arguments[i] = part(component.accessor.getGenericReturnType(), field(target, value, component, i, classes.length), component.name);
+            }
             try {
-                Object[] components = (Object[]) Class.class.getMethod("getRecordComponents").invoke(target);
-                Class<?>[] classes = new Class<?>[components.length];
-                Object[] arguments = new Object[components.length];
-                for (int i = 0; i < components.length; i++) {
-                    String name = (String) property(components[i], "getName");
-                    classes[i] = (Class<?>) property(components[i], "getType");
-                    arguments[i] = part((Type) property(components[i], "getGenericType"), field(target, value, name, i, components.length), name);
-                }
                 Constructor<?> constructor = target.getDeclaredConstructor(classes);
                 constructor.trySetAccessible();
                 return constructor.newInstance(arguments);
@@ -1958,16 +2107,13 @@ public final class Zhit implements Closeable {
             }
         }
 
-        private static Object property(Object component, String getter) throws ReflectiveOperationException {
-            return component.getClass().getMethod(getter).invoke(component);
-        }
-
         /** Finds a component of a record: by its name in a dict, a dataclass or a named tuple, and by its position in a list. */
-        private static Object field(Class<?> target, Object value, String name, int index, int count) {
+        private static Object field(Class<?> target, Object value, Component component, int index, int count) {
             Object fields = value instanceof Value ? ((Value) value).content : value;
             if (fields instanceof Map) {
-                if (!((Map<?, ?>) fields).containsKey(name)) {
-                    throw new ClassCastException("it has no field " + name);
+                String name = component.findIn(((Map<?, ?>) fields).keySet());
+                if (name == null) {
+                    throw new ClassCastException("it has no field " + component.name);
                 }
                 return ((Map<?, ?>) fields).get(name);
             }
@@ -2034,6 +2180,97 @@ public final class Zhit implements Closeable {
                 return "the " + (value instanceof Double ? "double " : "integer ") + value;
             }
             return value instanceof List ? "a list" : value instanceof Map ? "a map" : "a " + value.getClass().getSimpleName();
+        }
+    }
+
+    /** A component of a record. With reflection, this file also compiles and runs before Java 16, which has brought records. */
+    private static final class Component {
+        private static final ClassValue<List<Component>> OF_RECORD = new ClassValue<>() {
+            @Override
+            protected List<Component> computeValue(Class<?> type) {
+                List<Component> components = new ArrayList<>();
+                try {
+                    for (Object one : (Object[]) Class.class.getMethod("getRecordComponents").invoke(type)) {
+                        components.add(new Component((Method) one.getClass().getMethod("getAccessor").invoke(one)));
+                    }
+                } catch (ReflectiveOperationException error) {
+                    throw new IllegalArgumentException("cannot list the components of " + type.getName(), error);
+                }
+                return components;
+            }
+        };
+
+        private final Method accessor;
+        private final String name;
+
+        private Component(Method accessor) {
+            this.accessor = accessor;
+            this.name = accessor.getName();
+            accessor.trySetAccessible();
+        }
+
+        static boolean isRecord(Class<?> type) {
+            return type.getSuperclass() != null && type.getSuperclass().getName().equals("java.lang.Record");
+        }
+
+        /** Returns this name if `names` has it. Otherwise, pageCount also finds page_count. Returns null unless exactly one name fits. */
+        String findIn(Collection<?> names) {
+            if (names.contains(name)) {
+                return name;
+            }
+            Object[] found = names.stream().filter(one -> one instanceof String && ((String) one).replace("_", "").equalsIgnoreCase(name)).toArray();
+            return found.length == 1 ? (String) found[0] : null;
+        }
+
+        Object valueIn(Object record) {
+            try {
+                return accessor.invoke(record);
+            } catch (ReflectiveOperationException error) {
+                Throwable cause = error instanceof InvocationTargetException ? error.getCause() : error;
+                throw new IllegalArgumentException("cannot read " + name + " of " + record.getClass().getName() + ": " + cause, cause);
+            }
+        }
+    }
+
+    /** What the server's signatures say about the form of arguments. */
+    private static final class Catalog {
+        private static final Catalog NONE = new Catalog();
+        private static final Pattern TYPED_PARAMETER = Pattern.compile("[\\w\\]>?]\\s+\\w"); // A class lists only names.
+        private static final Pattern FIELD = Pattern.compile("(\\w+)\\s*(?:\\[[^\\]]*]\\s*)*[,)]");
+
+        private final boolean isNative;
+        private final Map<String, List<String>> records = new LinkedHashMap<>();
+        private final Map<Class<?>, List<String>> fields = new ConcurrentHashMap<>();
+
+        private Catalog() {
+            isNative = false;
+        }
+
+        Catalog(Reply list) {
+            isNative = Arrays.stream(list.value(String[].class, "list")).anyMatch(TYPED_PARAMETER.asPredicate());
+            Object texts = list.head.containsKey("records") ? list.head.get("records") : List.of();
+            for (String text : Converter.convert(texts, String[].class, "the list of records")) {
+                records.put(text.split("\\(")[0].strip(), List.of(FIELD.matcher(text).results().map(field -> field.group(1)).toArray(String[]::new)));
+            }
+        }
+
+        /** Returns the server's name for each component of a record. */
+        List<String> fieldsOf(Class<?> type) {
+            return records.isEmpty() ? findFields(type) : fields.computeIfAbsent(type, this::findFields); // NONE must not keep classes alive.
+        }
+
+        /** Takes the spelling from a record that has all components, preferably from that with the same name. */
+        private List<String> findFields(Class<?> type) {
+            List<Component> components = Component.OF_RECORD.get(type);
+            List<List<String>> candidates = new ArrayList<>(records.values());
+            candidates.add(0, records.getOrDefault(type.getSimpleName(), List.of()));
+            for (List<String> theirs : candidates) {
+                List<String> names = Arrays.asList(components.stream().map(component -> component.findIn(theirs)).toArray(String[]::new));
+                if (!names.contains(null)) {
+                    return names;
+                }
+            }
+            return List.of(components.stream().map(component -> component.name).toArray(String[]::new));
         }
     }
 

@@ -1,3 +1,5 @@
+// `zhit serve --listen app.sock -- ./server` runs your server, and `Zhit.connect("app.sock")` reserves one of its threads.
+//
 // The client of zhit for Java 11 or later. Copy this file into your project, and add a line with your package if you use one.
 // In zhit's repository, edit the files in libraries/java/source/. libraries/join writes Zhit.java from them.
 
@@ -13,6 +15,7 @@ import java.io.UncheckedIOException;
 import java.lang.reflect.Array;
 import java.lang.reflect.Constructor;
 import java.lang.reflect.InvocationTargetException;
+import java.lang.reflect.Method;
 import java.lang.reflect.ParameterizedType;
 import java.lang.reflect.Type;
 import java.math.BigDecimal;
@@ -78,6 +81,7 @@ import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.SynchronousQueue;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Function;
@@ -97,7 +101,7 @@ import jdk.net.ExtendedSocketOptions;
 /**
  * A Hit: one unit of work, such as a web page. All its requests run in order on one thread of the server.
  *
- * <p>{@code zhit listen tcl.sock --wait 5s} creates the socket. Then:
+ * <p>{@code zhit serve --listen tcl.sock -- ./tcl} runs the server. Then:
  *
  * <pre>{@code
  * try (var hit = Zhit.builder("tcl.sock").label(path).timeout(Duration.ofSeconds(10)).connect()) {
@@ -160,6 +164,10 @@ public final class Zhit implements Closeable {
     // #include "calls/Ndarray.java"
 
     // #include "calls/Converter.java"
+
+    // #include "calls/Component.java"
+
+    // #include "calls/Catalog.java"
 
     // #include "transport/Address.java"
 

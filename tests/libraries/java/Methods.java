@@ -1,8 +1,11 @@
 import java.io.ByteArrayOutputStream;
 import java.io.IOException;
+import java.io.OutputStream;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.List;
 import java.util.Random;
+import java.util.concurrent.Semaphore;
 
 /** The page of calls.py for the C server of the conformance tests: java -Xmx32m Methods ADDRESS. The listener has one slot. */
 final class Methods {
@@ -18,6 +21,7 @@ final class Methods {
             progressAndCancelling(hit);
         }
         cutStreamIsNotWhole(words[0]);
+        closeEndsACallWhoseStreamStalls(words[0]);
         try (var hit = Zhit.connect(words[0])) {
             Calls.equal(Calls.fails(Zhit.Lost.class, "", () -> hit.call("crash")).mayHaveRun, 1L);
         }
@@ -38,6 +42,12 @@ final class Methods {
             Calls.equal(hit.call("echo_doubles", doubles), doubles);
         }
         Calls.equal(hit.call(double[].class, "echo_doubles", List.of(1.5, 1e-300, -0.0)), new double[] {1.5, 1e-300, -0.0});
+        float[] floats = new float[1_500_000]; // Their JSON would not fit into the heap.
+        Arrays.fill(floats, 0.1f);
+        Calls.fails(Zhit.Raised.class, "1500000", () -> hit.call("volume", floats));
+        Calls.equal(hit.call("echo_doubles", new float[] {0.1f}), new double[] {0.1f});
+        Calls.equal(hit.call("echo_ints", new short[] {-2, 300}), new int[] {-2, 300});
+        Calls.fails(ClassCastException.class, "byte[]", () -> hit.call(float[].class, "echo_bytes", new byte[4]));
         Calls.equal(hit.call("echo_int64", Long.MIN_VALUE), Long.MIN_VALUE);
         Calls.equal(hit.call("echo_text", "ä😀".repeat(30_000)), "ä😀".repeat(30_000));
     }
@@ -79,6 +89,18 @@ final class Methods {
         });
         Calls.equal(Calls.fails(Zhit.Failed.class, "", () -> hit.call("wait", control)).code, 125);
         Calls.equal(List.of(reports.get(0), hit.call("count")), List.of("waiting", 1L));
+    }
+
+    private static void closeEndsACallWhoseStreamStalls(String address) throws IOException {
+        var hit = Zhit.connect(address);
+        var stalled = new OutputStream() {
+            @Override
+            public void write(int one) throws IOException {
+                hit.close();
+                new Semaphore(0).acquireUninterruptibly();
+            }
+        };
+        Calls.fails(Zhit.Lost.class, "closed", () -> hit.call("pattern", 9, new Zhit.Into(stalled), new Zhit.Control()));
     }
 
     private static void cutStreamIsNotWhole(String address) throws IOException {

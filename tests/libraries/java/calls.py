@@ -52,6 +52,9 @@ class Records {
             Calls.equal(hit.call(Solution.class, "echo", List.of(5, 1.5)), new Solution(5, 1.5));
             Calls.equal(hit.call(Size.class, "echo", Map.of("height", 2, "width", 1)), new Size(1, 2));
             Calls.equal(hit.call(Shapes.class, "shapes"), new Shapes(new Point(List.of(2, 3), 1), new Size(4, 5)));
+            var shapes = new Shapes(new Point(List.of(2), 1), null);
+            Calls.equal(hit.call(Shapes.class, "echo", shapes), shapes);
+            Calls.equal(hit.call("echo", new short[5000]) instanceof List, true);
             Calls.fails(ClassCastException.class, "in item status", () -> hit.call(Solution.class, "echo", List.of(1.5, 5)));
             Calls.fails(ClassCastException.class, "has 3 items", () -> hit.call(Solution.class, "echo", List.of(1, 2, 3)));
             Calls.fails(ClassCastException.class, "no field height", () -> hit.call(Size.class, "echo", Map.of("width", 1)));

@@ -3,11 +3,13 @@ private final class Call {
     private final Encoder encoder = new Encoder(Zhit.this);
     private final List<Object> positional = new ArrayList<>();
     private final Map<String, Object> named = new LinkedHashMap<>();
+    private final boolean isOpen; // Only a class takes arguments for it, and a request for the list could create its instance.
     private InputStream stream;
     private Into into;
     private Control control;
 
     Call(String action, Long object) {
+        isOpen = action.equals("open");
         encoder.key("do").value(action, 0);
         if (object != null) {
             encoder.key("object").value(object, 0);
@@ -20,13 +22,26 @@ private final class Call {
         return with(method, args).run().value(type, method);
     }
 
-    Call with(String method, Object[] args) {
+    Call with(String method, Object[] args) throws IOException {
         // Java passes a single null or String[] as the array of all arguments.
         for (Object argument : args == null || args.getClass() != Object[].class ? new Object[] {args} : args) {
             sort(method, argument);
         }
-        encoder.arguments(method, positional, named);
+        if (!encoder.arguments(method, positional, named, isOpen ? Catalog.NONE : catalog)) {
+            catalog = askCatalog();
+            encoder.arguments(method, positional, named, catalog);
+        }
         return this;
+    }
+
+    private Catalog askCatalog() throws IOException {
+        var list = new Call("list", null);
+        list.control = control;
+        try {
+            return new Catalog(list.run());
+        } catch (Raised error) {
+            return Catalog.NONE; // A class of 0.3.0 has no list.
+        }
     }
 
     Reply run() throws IOException {

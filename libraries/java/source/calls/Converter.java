@@ -34,12 +34,12 @@ private static final class Converter {
         } else if (box.isInstance(value)) {
             return value;
         } else if (value instanceof Value && Ndarray.of((Value) value) != null) {
-            return to(type, Ndarray.of((Value) value).toItems());
+            return to(type, Ndarray.of((Value) value).toItemsFor(target));
         } else if (target.isArray()) {
             return array(target, items(value, target));
         } else if (target == Tuple.class || target == List.class) {
             return target == Tuple.class ? new Tuple(items(value, target)) : new ArrayList<>(items(value, target));
-        } else if (target.getSuperclass() != null && target.getSuperclass().getName().equals("java.lang.Record")) {
+        } else if (Component.isRecord(target)) {
             return record(target, value);
         }
         try {
@@ -85,17 +85,16 @@ private static final class Converter {
         return array;
     }
 
-    /** With reflection, this file also compiles and runs before Java 16, which has brought records. */
     private static Object record(Class<?> target, Object value) {
+        List<Component> components = Component.OF_RECORD.get(target);
+        Class<?>[] classes = new Class<?>[components.size()];
+        Object[] arguments = new Object[classes.length];
+        for (int i = 0; i < classes.length; i++) {
+            Component component = components.get(i);
+            classes[i] = component.accessor.getReturnType();
+            arguments[i] = part(component.accessor.getGenericReturnType(), field(target, value, component, i, classes.length), component.name);
+        }
         try {
-            Object[] components = (Object[]) Class.class.getMethod("getRecordComponents").invoke(target);
-            Class<?>[] classes = new Class<?>[components.length];
-            Object[] arguments = new Object[components.length];
-            for (int i = 0; i < components.length; i++) {
-                String name = (String) property(components[i], "getName");
-                classes[i] = (Class<?>) property(components[i], "getType");
-                arguments[i] = part((Type) property(components[i], "getGenericType"), field(target, value, name, i, components.length), name);
-            }
             Constructor<?> constructor = target.getDeclaredConstructor(classes);
             constructor.trySetAccessible();
             return constructor.newInstance(arguments);
@@ -107,16 +106,13 @@ private static final class Converter {
         }
     }
 
-    private static Object property(Object component, String getter) throws ReflectiveOperationException {
-        return component.getClass().getMethod(getter).invoke(component);
-    }
-
     /** Finds a component of a record: by its name in a dict, a dataclass or a named tuple, and by its position in a list. */
-    private static Object field(Class<?> target, Object value, String name, int index, int count) {
+    private static Object field(Class<?> target, Object value, Component component, int index, int count) {
         Object fields = value instanceof Value ? ((Value) value).content : value;
         if (fields instanceof Map) {
-            if (!((Map<?, ?>) fields).containsKey(name)) {
-                throw new ClassCastException("it has no field " + name);
+            String name = component.findIn(((Map<?, ?>) fields).keySet());
+            if (name == null) {
+                throw new ClassCastException("it has no field " + component.name);
             }
             return ((Map<?, ?>) fields).get(name);
         }

@@ -2,6 +2,7 @@
 private static final class Encoder {
     private static final int EXACT_BITS = 53; // Every reader of JSON keeps an integer with this many bits.
     private static final int LONG_TEXT_CHARS = 65536; // Longer text goes into a buffer.
+    private static final int FEW_ITEMS = 4096; // So many numbers take less time as JSON than a request for the signatures.
     private static final DateTimeFormatter LOCAL_TIME = DateTimeFormatter.ofPattern("uuuu-MM-dd'T'HH:mm:ss.SSSSSS", Locale.ROOT);
     private static final DateTimeFormatter OFFSET_TIME = DateTimeFormatter.ofPattern("uuuu-MM-dd'T'HH:mm:ss.SSSSSSxxxxx", Locale.ROOT);
 
@@ -9,6 +10,10 @@ private static final class Encoder {
     private final StringBuilder line = new StringBuilder("{");
     private final List<byte[]> buffers = new ArrayList<>();
     private long bufferBytes;
+    private Catalog catalog; // Null if the Hit has not asked for it.
+    private boolean needsCatalog; // If true, the line is incomplete.
+    private boolean packsAll; // Whether float[] and short[] travel raw.
+    private long furtherItems; // The items of these arrays.
 
     Encoder(Zhit hit) {
         this.hit = hit;
@@ -21,7 +26,35 @@ private static final class Encoder {
         return this;
     }
 
-    void arguments(String method, List<Object> positional, Map<String, Object> named) {
+    /** Writes nothing and returns false if `known` is null, and the form of an argument depends on it. */
+    boolean arguments(String method, List<Object> positional, Map<String, Object> named, Catalog known) {
+        int start = line.length();
+        catalog = known;
+        needsCatalog = false;
+        packsAll = known != null && known.isNative;
+        try {
+            writeArguments(method, positional, named);
+        } catch (IllegalArgumentException error) {
+            if (line.length() <= LINE_BYTES || furtherItems == 0) {
+                throw error;
+            }
+            rewind(start); // A class gets lists, unless they exceed the limit.
+            packsAll = true;
+            writeArguments(method, positional, named);
+        }
+        if (needsCatalog) {
+            rewind(start);
+        }
+        return !needsCatalog;
+    }
+
+    private void rewind(int length) {
+        line.setLength(length);
+        buffers.clear();
+        bufferBytes = 0;
+    }
+
+    private void writeArguments(String method, List<Object> positional, Map<String, Object> named) {
         key("args").line.append('[');
         for (int i = 0; i < positional.size(); i++) {
             separate();
@@ -72,6 +105,8 @@ private static final class Encoder {
             map((Map<?, ?>) value, depth);
         } else if (value instanceof Handle) {
             marker("handle").line.append(((Handle) value).reference.numberFor(hit)).append('}');
+        } else if (Component.isRecord(value.getClass())) {
+            record(value, depth);
         } else {
             foreign(value instanceof Value ? (Value) value : toValue(value), depth);
         }
@@ -132,12 +167,27 @@ private static final class Encoder {
         }
     }
 
+    private void record(Object record, int depth) {
+        List<Component> components = Component.OF_RECORD.get(record.getClass());
+        List<String> names = (catalog == null ? Catalog.NONE : catalog).fieldsOf(record.getClass());
+        Map<String, Object> fields = new LinkedHashMap<>();
+        for (int i = 0; i < names.size(); i++) {
+            needsCatalog |= catalog == null && names.get(i).chars().anyMatch(Character::isUpperCase);
+            fields.put(names.get(i), components.get(i).valueIn(record));
+        }
+        map(fields, depth);
+    }
+
     private void array(Object array, int depth) {
+        boolean isFurther = Ndarray.FURTHER_DTYPES.containsKey(array.getClass());
+        furtherItems += isFurther ? Array.getLength(array) : 0;
         if (array instanceof byte[]) {
             marker("bytes").buffer((byte[]) array);
             line.append('}');
-        } else if (Ndarray.DTYPES.containsKey(array.getClass())) {
+        } else if (Ndarray.DTYPES.containsKey(array.getClass()) || isFurther && packsAll) {
             foreign(Ndarray.pack(array), 0);
+        } else if (catalog == null && furtherItems > FEW_ITEMS) {
+            needsCatalog = true;
         } else {
             list(view(Array.getLength(array), index -> Array.get(array, index)), depth);
         }
@@ -225,7 +275,7 @@ private static final class Encoder {
         } else if (value instanceof Progress) {
             return "write new Zhit.Control().onProgress(progress)";
         }
-        return "send numbers, text, arrays, lists, maps or handles";
+        return "send numbers, text, arrays, lists, maps, records or handles";
     }
 
     private static String tooLong() {

@@ -1,6 +1,7 @@
 /** Converts between the buffers of the markers ndarray and npscalar, and the numbers of Java. */
 private static final class Ndarray {
     private static final Map<Class<?>, String> DTYPES = Map.of(int[].class, "<i4", long[].class, "<i8", double[].class, "<f8");
+    private static final Map<Class<?>, String> FURTHER_DTYPES = Map.of(float[].class, "<f4", short[].class, "<i2");
     private static final Pattern NUMERIC = Pattern.compile("[<>|](?:b1|[iu][1248]|f[48])");
 
     private final ByteBuffer bytes;
@@ -23,10 +24,11 @@ private static final class Ndarray {
         return isNumeric && shape instanceof List ? new Ndarray(value, (String) dtype, (List<?>) shape) : null;
     }
 
-    /** Takes an array with a class of DTYPES. */
+    /** Takes an array with a class of DTYPES or FURTHER_DTYPES. */
     static Value pack(Object array) {
         int length = Array.getLength(array);
-        long size = (long) length * (array instanceof int[] ? Integer.BYTES : Long.BYTES);
+        String dtype = DTYPES.getOrDefault(array.getClass(), FURTHER_DTYPES.get(array.getClass()));
+        long size = (long) length * (dtype.charAt(2) - '0');
         if (size > MAX_REPLY_BYTES) {
             throw new IllegalArgumentException("the array has " + size + " bytes, too many for a call (MESSAGE_BYTES); send an InputStream");
         }
@@ -35,10 +37,14 @@ private static final class Ndarray {
             bytes.asIntBuffer().put((int[]) array);
         } else if (array instanceof long[]) {
             bytes.asLongBuffer().put((long[]) array);
+        } else if (array instanceof float[]) {
+            bytes.asFloatBuffer().put((float[]) array);
+        } else if (array instanceof short[]) {
+            bytes.asShortBuffer().put((short[]) array);
         } else {
             bytes.asDoubleBuffer().put((double[]) array);
         }
-        return new Value("ndarray", bytes.array(), Map.of("dtype", DTYPES.get(array.getClass()), "shape", List.of(length)));
+        return new Value("ndarray", bytes.array(), Map.of("dtype", dtype, "shape", List.of(length)));
     }
 
     /** Returns an array if {@link #pack} would turn it into the same value, and otherwise the value. */
@@ -54,6 +60,21 @@ private static final class Ndarray {
     /** Returns a number, or one level of lists for each dimension. */
     Object toItems() {
         return slice(0, 0);
+    }
+
+    /** Like {@link #toItems}, but copies a vector at once if the target has its type of items. Java keeps uint8 in a byte[]. */
+    Object toItemsFor(Class<?> target) {
+        String vector = shape.size() == 1 ? String.valueOf(kind) + itemBytes : "";
+        if (target == float[].class && vector.equals("f4")) {
+            float[] floats = new float[length(0)];
+            bytes.asFloatBuffer().get(floats);
+            return floats;
+        } else if (target == short[].class && vector.equals("i2")) {
+            short[] shorts = new short[length(0)];
+            bytes.asShortBuffer().get(shorts);
+            return shorts;
+        }
+        return target == byte[].class && vector.equals("u1") ? bytes.array().clone() : toItems();
     }
 
     private Object toArray() {

@@ -4,6 +4,18 @@ private void finishCalls() throws IOException {
         new Call("close", null).run();
     } else if (keepsSession && !released.isEmpty()) {
         new Call("list", null).send(); // This request has no other effect, so its reply does not matter.
+    } else if (!keepsSession && hasNativeObjects && !Thread.currentThread().isInterrupted()) {
+        destroyObjects();
+    }
+}
+
+private void destroyObjects() throws IOException {
+    try {
+        new Call("close", null).run();
+    } catch (Lost lost) {
+        if (lost.mayHaveRun > lost.answered) { // Otherwise the objects have ended earlier, with the Hit.
+            throw lost;
+        }
     }
 }
 

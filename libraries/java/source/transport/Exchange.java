@@ -1,5 +1,8 @@
 /** One request and its reply, on one connection. */
 private final class Exchange {
+    private static final int WATCH_MILLIS = 200; // While the caller's stream stalls, the request checks so often whether it must end.
+    private static final int CANCELLED_WRITE_MILLIS = 5000; // After a cancellation, a write that stalls for longer ends the Hit.
+
     private final Connection link = connection;
     private final Request request;
     private final OutputStream reply;
@@ -157,9 +160,51 @@ private final class Exchange {
         }
         for (int left = length; left > 0;) {
             int count = read(piece, 0, Math.min(left, piece.length));
-            reply.write(piece, 0, count);
+            if (mustWatchStream()) {
+                awaitWriter(Threads.SENDERS.submit(() -> {
+                    reply.write(piece, 0, count);
+                    return null;
+                }));
+            } else {
+                reply.write(piece, 0, count);
+            }
             left -= count;
         }
+    }
+
+    /** A deadline or a cancellation can end the request only if another thread writes to the caller's stream. */
+    private boolean mustWatchStream() {
+        boolean canStall = reply instanceof Reply ? ((Reply) reply).into != null : !(reply instanceof WholeReply);
+        return canStall && (deadline != null || request.control != null);
+    }
+
+    private void awaitWriter(Future<?> writer) throws IOException {
+        for (int cancelledMillis = 0; !hasWritten(writer);) {
+            cancelledMillis += request.control != null && request.control.isCancelled() ? WATCH_MILLIS : 0;
+            if (cancelledMillis >= CANCELLED_WRITE_MILLIS) {
+                abort("the request was cancelled, and the stream of its reply has stalled for " + cancelledMillis + " ms");
+            }
+            if (abortReason != null) {
+                writer.cancel(true);
+                throw lose(abortReason);
+            }
+        }
+    }
+
+    private boolean hasWritten(Future<?> writer) throws IOException {
+        try {
+            writer.get(WATCH_MILLIS, TimeUnit.MILLISECONDS);
+        } catch (TimeoutException error) {
+            return false;
+        } catch (InterruptedException error) {
+            writer.cancel(true);
+            Thread.currentThread().interrupt();
+            throw lose("the thread was interrupted");
+        } catch (ExecutionException error) {
+            requestError = error.getCause();
+            throwRequestError();
+        }
+        return true;
     }
 
     /** Handles a frame other than D and E. Returns null if the reply goes on. */
