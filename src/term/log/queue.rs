@@ -1,6 +1,7 @@
 //! The lines that wait for the reader of stderr. Pure.
 
 use std::collections::VecDeque;
+use std::io::{BufRead, Read};
 
 /// Most bytes that wait: a burst of 50,000 lines of 600 bytes. Further lines are dropped, and a note has their number.
 const WAITING_BYTES_MAX: usize = 32 * 1024 * 1024;
@@ -55,13 +56,17 @@ impl Queue {
             let note = format!("({dropped} lines are missing: the reader of this log was too slow)\n");
             self.append(Author::Zhit, note.as_bytes());
         }
-        let is_end = |byte: &u8| *byte == b'\n';
-        let last = (self.bytes() > bytes_max).then(|| {
-            let fitting = self.text.range(..bytes_max).rposition(is_end);
-            fitting.or_else(|| self.text.iter().position(is_end))
-        });
-        let end = last.flatten().map_or(self.bytes(), |last| last + 1);
-        let lines = self.text.drain(..end).collect();
+        // These reads cannot fail. They search and copy in blocks, so the writer stays faster than the servers.
+        let mut lines = Vec::new();
+        let _ = self.text.read_until(b'\n', &mut lines);
+        let room = bytes_max.saturating_sub(lines.len());
+        let further = if self.bytes() <= room {
+            self.bytes()
+        } else {
+            let last = self.text.range(..room).rposition(|byte| *byte == b'\n');
+            last.map_or(0, |last| last + 1)
+        };
+        let _ = Read::take(&mut self.text, further as u64).read_to_end(&mut lines);
         if self.text.is_empty() {
             self.text.shrink_to(KEPT_BYTES);
         }
