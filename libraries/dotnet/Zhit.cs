@@ -364,9 +364,9 @@ public sealed class Zhit : IDisposable
         return CompareAsync(typeof(T), true, cancellationToken);
     }
 
-    /// <summary>Gives the exact name that a method, parameter, field or type has in the server.</summary>
+    /// <summary>Gives the exact name that a method, parameter, field or type of handles has in the server.</summary>
     [AttributeUsage(AttributeTargets.Method | AttributeTargets.Parameter | AttributeTargets.Property | AttributeTargets.Field
-        | AttributeTargets.Interface | AttributeTargets.Class | AttributeTargets.Struct)]
+        | AttributeTargets.Interface)]
     public sealed class ServerNameAttribute : Attribute
     {
         /// <summary>Creates the attribute.</summary>
@@ -843,7 +843,7 @@ public sealed class Zhit : IDisposable
         return start < 0 ? _addressList : _addressList + options.Substring(start, options.IndexOf('\n', start + 1) - start);
     }
 
-    // The server may have restarted with other methods or fields. No call is repeated, but the next one asks for the signatures.
+    // The server may have restarted with other methods. No call is repeated, but the next one asks for the signatures.
     private void DoubtCatalog(Raised error)
     {
         Catalog forgotten;
@@ -2237,6 +2237,12 @@ public sealed class Zhit : IDisposable
             _json.Raw("]}");
         }
 
+        // A C server ignores case and underscores in these names.
+        private void WriteRecord(object value, RecordType record, int depth)
+        {
+            WriteDictionary(record.Fields.Select(field => new KeyValuePair<object, object>(field.Name.Usual, field.Get(value))).ToList(), depth);
+        }
+
         private void WriteMarker(Marker marker, int depth)
         {
             if (marker.Kind == "dict")
@@ -2274,8 +2280,8 @@ public sealed class Zhit : IDisposable
             return _json.Raw("{\"$\":\"").Raw(kind).Raw("\",\"v\":");
         }
 
-        // Two things depend on the server: the names of fields, and whether arrays such as float[] travel raw. The line has gaps for them until
-        // the client knows the server. Writing the arguments twice would run their enumerators twice.
+        // Arrays such as float[] travel raw to a C server, and as lists to a class. The line has gaps for them until the client knows the server.
+        // Writing the arguments twice would run their enumerators twice.
         private const int FewItems = 4096; // So many numbers take less time as JSON than a request for the signatures.
 
         private List<Gap> _gaps;
@@ -2294,7 +2300,7 @@ public sealed class Zhit : IDisposable
             var length = _json.Bytes.Count;
             try
             {
-                Rewrite(draft, length, catalog, catalog.IsNative);
+                Rewrite(draft, length, catalog.IsNative);
             }
             catch (ArgumentException)
             {
@@ -2303,11 +2309,11 @@ public sealed class Zhit : IDisposable
                     throw;
                 }
 
-                Rewrite(draft, length, catalog, true); // A class gets lists, unless they exceed MaxLineBytes.
+                Rewrite(draft, length, true); // A class gets lists, unless they exceed MaxLineBytes.
             }
         }
 
-        private void Rewrite(byte[] draft, int length, Catalog catalog, bool isRaw)
+        private void Rewrite(byte[] draft, int length, bool isRaw)
         {
             var start = 0;
             _json = new JsonWriter();
@@ -2316,11 +2322,7 @@ public sealed class Zhit : IDisposable
                 _json.Copy(draft, start, gap.Offset - start);
                 _position = gap.Argument;
                 start = gap.Offset + 1;
-                if (gap.Record != null)
-                {
-                    _json.Text(catalog.FieldsOf(gap.Record)[gap.Field]);
-                }
-                else if (isRaw)
+                if (isRaw)
                 {
                     WriteNumbers(gap.Numbers, Dtype.OfNumbers(gap.Numbers.GetType()));
                 }
@@ -2338,41 +2340,8 @@ public sealed class Zhit : IDisposable
             CheckDepth(depth);
             _itemsInGaps += numbers.Length;
             NeedsCatalog = NeedsCatalog || (_itemsInGaps > FewItems && _hit.KnownCatalog() == null);
-            Leave(new Gap { Numbers = numbers });
-        }
-
-        private void WriteRecord(object value, RecordType record, int depth)
-        {
-            CheckDepth(depth);
-            var catalog = NeedsCatalog ? null : _hit.KnownCatalog();
-            var names = catalog == null ? null : catalog.FieldsOf(record);
-            NeedsCatalog = catalog == null;
-            _json.Raw("{");
-            for (var i = 0; i < record.Fields.Length; i++)
-            {
-                _json.Next();
-                if (names == null)
-                {
-                    Leave(new Gap { Record = record, Field = i });
-                }
-                else
-                {
-                    _json.Text(names[i]);
-                }
-
-                _json.Raw(":");
-                Write(record.Fields[i].Get(value), depth + 1);
-            }
-
-            _json.Raw("}");
-        }
-
-        private void Leave(Gap gap)
-        {
-            gap.Offset = _json.Bytes.Count;
-            gap.Argument = _position;
             _gaps = _gaps ?? new List<Gap>();
-            _gaps.Add(gap);
+            _gaps.Add(new Gap { Offset = _json.Bytes.Count, Argument = _position, Numbers = numbers });
             _json.Raw("?");
         }
 
@@ -2381,8 +2350,6 @@ public sealed class Zhit : IDisposable
             public int Offset;
             public int Argument;
             public Array Numbers;
-            public RecordType Record;
-            public int Field;
         }
 
         // Returns the index of the buffer.
@@ -3636,7 +3603,7 @@ public sealed class Zhit : IDisposable
     // A record, class or struct of the application. Its fields are the public members that its constructor takes, or that can be set.
     private sealed class RecordType
     {
-        public readonly Spelling Name;
+        public readonly string Name;
         public readonly Field[] Fields; // Those of the constructor come first.
 
         private static readonly ConcurrentDictionary<Type, RecordType> Known = new ConcurrentDictionary<Type, RecordType>();
@@ -3657,7 +3624,7 @@ public sealed class Zhit : IDisposable
             var parameters = _constructor == null ? Array.Empty<ParameterInfo>() : _constructor.GetParameters();
             var others = members.Except(parameters.Select(memberOf)).Where(CanSet).Select(member => new Field(member, null));
             Fields = parameters.Select(parameter => new Field(memberOf(parameter), parameter)).Concat(others).ToArray();
-            Name = new Spelling(type.Name, type.Name, type);
+            Name = type.Name;
         }
 
         // Only a constructor gives the fields an order.
@@ -3694,7 +3661,7 @@ public sealed class Zhit : IDisposable
                 var index = field.Name.IndexIn(keys);
                 if (index < 0 && !field.HasDefault)
                 {
-                    throw new InvalidCastException("it has no single field for " + Name.Own + "." + field.Name.Own);
+                    throw new InvalidCastException("it has no single field for " + Name + "." + field.Name.Own);
                 }
 
                 return index < 0 ? Type.Missing : Conversion.ToItem(pairs[index].Value, field.Type, keys[index]);
@@ -3732,7 +3699,7 @@ public sealed class Zhit : IDisposable
             }
             catch (TargetInvocationException error)
             {
-                throw new InvalidCastException(Name.Own + " refuses it: " + error.InnerException.Message);
+                throw new InvalidCastException(Name + " refuses it: " + error.InnerException.Message);
             }
         }
 
@@ -4054,7 +4021,7 @@ public sealed class Zhit : IDisposable
         }
     }
 
-    // One line of the server's list, such as "Doc.render(int page, double box[4])" in C, or "render(page, *, dpi=...)" in Python.
+    // One line of the server's list, such as "Doc.render(int page, double[4] box) -> bytes" in C, or "render(page, *, dpi=...)" in Python.
     private sealed class Signature
     {
         public readonly string Text;
@@ -4097,7 +4064,7 @@ public sealed class Zhit : IDisposable
             var parts = Regex.Match(text, @"\A(.*?)(\w+)\s*((?:\[[^\]]*\]\s*)*)(=.*)?\z", RegexOptions.Singleline).Groups;
             Name = parts[2].Value;
             Shape = parts[1].Length == 0 ? null : new Shape(parts[1].Value + parts[3].Value);
-            IsOptional = parts[4].Success;
+            IsOptional = parts[4].Success || (Shape != null && Shape.Kind == "?");
             NeedsName = needsName;
         }
     }
@@ -4106,17 +4073,18 @@ public sealed class Zhit : IDisposable
     private sealed class Shape
     {
         public readonly string Text;
-        public readonly string Kind; // "list", "map", "optional", or the name of a type.
+        public readonly string Kind; // The name of a type, or "[]" for a list, "<>" for a map and "?" for an optional value.
         public readonly Shape Item;
 
         public Shape(string text)
         {
             Text = Kind = Regex.Replace(text, @"\s", "");
-            var list = Regex.Match(Text, @"\A(.+)\[\w*\]\z");
-            if (list.Success)
+            var outer = Regex.Match(Text, @"\A(?:(?<item>.+)(?:\[\w*\]|\?)|map<(?<item>.+)>)\z");
+            if (outer.Success)
             {
-                Kind = "list";
-                Item = new Shape(list.Groups[1].Value);
+                var last = Text[Text.Length - 1];
+                Kind = last == ']' ? "[]" : last == '?' ? "?" : "<>";
+                Item = new Shape(outer.Groups["item"].Value);
             }
         }
     }
@@ -4131,7 +4099,6 @@ public sealed class Zhit : IDisposable
         public readonly bool IsNative;
 
         private readonly ConcurrentDictionary<Tuple<Operation, string>, Binding> _bindings = new ConcurrentDictionary<Tuple<Operation, string>, Binding>();
-        private readonly ConcurrentDictionary<RecordType, string[]> _fields = new ConcurrentDictionary<RecordType, string[]>();
 
         public Catalog(ReplyReader reply)
             : this(Parse(reply.Decode("value")), reply.Has("records") ? Parse(reply.Decode("records")) : Array.Empty<Signature>())
@@ -4156,24 +4123,9 @@ public sealed class Zhit : IDisposable
             return _bindings.GetOrAdd(Tuple.Create(operation, owner), key => new Binding(this, key.Item1, key.Item2));
         }
 
-        // Returns the server's name for each field.
-        public string[] FieldsOf(RecordType record)
-        {
-            return _fields.GetOrAdd(record, FindFields);
-        }
-
         private static Signature[] Parse(object list)
         {
             return Expect<List<object>>(list, "the list of signatures").Select(text => new Signature(Expect<string>(text, "a signature"))).ToArray();
-        }
-
-        // Takes the spelling from the server's record that has the most of these fields. Among equals, the name of the record decides.
-        private string[] FindFields(RecordType record)
-        {
-            var names = Records.OrderByDescending(one => record.Name.IndexIn(new[] { one.Name }))
-                .Select(one => one.Parameters.ConvertAll(field => field.Name))
-                .OrderByDescending(theirs => record.Fields.Count(field => field.Name.IndexIn(theirs) >= 0)).FirstOrDefault() ?? new List<string>();
-            return Array.ConvertAll(record.Fields, field => names.ElementAtOrDefault(field.Name.IndexIn(names)) ?? field.Name.Usual);
         }
     }
 
@@ -4414,6 +4366,8 @@ public sealed class Zhit : IDisposable
                 case "float":
                 case "double":
                     return isSent ? isInteger || isReal : code == TypeCode.Double || (isReal && shape.Kind == "float");
+                case "void":
+                    return false;
                 case "bool":
                     return code == TypeCode.Boolean;
                 case "text":
@@ -4422,11 +4376,11 @@ public sealed class Zhit : IDisposable
                     return isSent ? IsBytes(type) : Conversion.ItemTypeOf(type) == typeof(byte);
                 case "stream":
                     return IsBytes(type) || typeof(Stream).IsAssignableFrom(type);
-                case "optional":
+                case "?":
                     return (isSent || !type.IsValueType || type != declared) && Fits(type, shape.Item, isSent);
-                case "list":
+                case "[]":
                     return FitsList(type, shape.Item, isSent);
-                case "map":
+                case "<>":
                     var pair = type.GetGenericArguments();
                     var isMap = Conversion.Implement(type, typeof(Dictionary<,>)) != null || (isSent && typeof(IDictionary).IsAssignableFrom(type));
                     return isMap && (pair.Length != 2 || (pair[0].IsAssignableFrom(typeof(string)) && Fits(pair[1], shape.Item, isSent)));
@@ -4480,26 +4434,23 @@ public sealed class Zhit : IDisposable
         private void CompareFields(RecordType record, Signature theirs, bool isSent)
         {
             var names = theirs.Parameters.ConvertAll(field => field.Name);
-            var sent = _catalog.FieldsOf(record);
-            for (var i = 0; i < sent.Length; i++)
+            var missing = theirs.Parameters.FindAll(field => isSent && !field.IsOptional);
+            foreach (var field in record.Fields)
             {
-                var field = record.Fields[i];
-                var place = record.Name.Own + "." + field.Name.Own;
-                var index = isSent ? names.IndexOf(sent[i]) : field.Name.IndexIn(names);
+                var place = record.Name + "." + field.Name.Own;
+                var index = field.Name.IndexIn(names);
                 if (index >= 0)
                 {
+                    missing.Remove(theirs.Parameters[index]);
                     Compare(place, field.Type, theirs.Parameters[index].Shape, isSent);
                 }
                 else if (isSent || !field.HasDefault)
                 {
-                    _differences.Add(place + ": " + theirs.Text + " has no field " + sent[i]);
+                    _differences.Add(place + ": " + theirs.Text + " has no field " + field.Name.Usual);
                 }
             }
 
-            foreach (var missing in theirs.Parameters.Where(field => isSent && !field.IsOptional && !sent.Contains(field.Name)))
-            {
-                _differences.Add(record.Name.Own + ": it lacks the field " + missing.Name + " of " + theirs.Text);
-            }
+            _differences.AddRange(missing.Select(field => record.Name + ": it lacks the field " + field.Name + " of " + theirs.Text));
         }
     }
 

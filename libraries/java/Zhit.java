@@ -171,7 +171,7 @@ public final class Zhit implements Closeable {
     private final Queue<Long> released = new ConcurrentLinkedQueue<>(); // The next call tells the server to drop these objects.
     private volatile boolean mustCloseInstance;
     private volatile boolean hasNativeObjects;
-    private volatile Catalog catalog; // Null until a call needs it.
+    private volatile Server server = Server.UNKNOWN;
     private volatile Connection connection;
     private volatile String abortReason;
     private volatile Future<?> awaitedSender;
@@ -1004,20 +1004,22 @@ public final class Zhit implements Closeable {
             for (Object argument : args == null || args.getClass() != Object[].class ? new Object[] {args} : args) {
                 sort(method, argument);
             }
-            if (!encoder.arguments(method, positional, named, isOpen ? Catalog.NONE : catalog)) {
-                catalog = askCatalog();
-                encoder.arguments(method, positional, named, catalog);
+            if (!encoder.arguments(method, positional, named, isOpen ? Server.CLASS : server)) {
+                server = identifyServer();
+                encoder.arguments(method, positional, named, server);
             }
             return this;
         }
 
-        private Catalog askCatalog() throws IOException {
+        /** Only a C server lists a type before the name of a parameter. */
+        private Server identifyServer() throws IOException {
             var list = new Call("list", null);
             list.control = control;
             try {
-                return new Catalog(list.run());
+                String signatures = String.join(",", list.run().value(String[].class, "list"));
+                return Pattern.compile("\\w\\s+\\w|[\\[<?]").matcher(signatures).find() ? Server.NATIVE : Server.CLASS;
             } catch (Raised error) {
-                return Catalog.NONE; // A class of 0.3.0 has no list.
+                return Server.CLASS; // A class of 0.3.0 has no list.
             }
         }
 
@@ -1074,6 +1076,9 @@ public final class Zhit implements Closeable {
         }
     }
 
+    /** The kind of server decides how a float[] or short[] travels. */
+    private enum Server { UNKNOWN, NATIVE, CLASS }
+
     /** Writes the line of a request, and collects its buffers. It throws IllegalArgumentException for a value that it cannot send. */
     private static final class Encoder {
         private static final int EXACT_BITS = 53; // Every reader of JSON keeps an integer with this many bits.
@@ -1086,8 +1091,8 @@ public final class Zhit implements Closeable {
         private final StringBuilder line = new StringBuilder("{");
         private final List<byte[]> buffers = new ArrayList<>();
         private long bufferBytes;
-        private Catalog catalog; // Null if the Hit has not asked for it.
-        private boolean needsCatalog; // If true, the line is incomplete.
+        private Server server;
+        private boolean needsServer; // If true, the line is incomplete.
         private boolean packsAll; // Whether float[] and short[] travel raw.
         private long furtherItems; // The items of these arrays.
 
@@ -1102,12 +1107,12 @@ public final class Zhit implements Closeable {
             return this;
         }
 
-        /** Writes nothing and returns false if `known` is null, and the form of an argument depends on it. */
-        boolean arguments(String method, List<Object> positional, Map<String, Object> named, Catalog known) {
+        /** Writes nothing and returns false if the kind of server is unknown, and the form of an argument depends on it. */
+        boolean arguments(String method, List<Object> positional, Map<String, Object> named, Server kind) {
             int start = line.length();
-            catalog = known;
-            needsCatalog = false;
-            packsAll = known != null && known.isNative;
+            server = kind;
+            needsServer = false;
+            packsAll = kind == Server.NATIVE;
             try {
                 writeArguments(method, positional, named);
             } catch (IllegalArgumentException error) {
@@ -1118,10 +1123,10 @@ public final class Zhit implements Closeable {
                 packsAll = true;
                 writeArguments(method, positional, named);
             }
-            if (needsCatalog) {
+            if (needsServer) {
                 rewind(start);
             }
-            return !needsCatalog;
+            return !needsServer;
         }
 
         private void rewind(int length) {
@@ -1244,13 +1249,8 @@ public final class Zhit implements Closeable {
         }
 
         private void record(Object record, int depth) {
-            List<Component> components = Component.OF_RECORD.get(record.getClass());
-            List<String> names = (catalog == null ? Catalog.NONE : catalog).fieldsOf(record.getClass());
             Map<String, Object> fields = new LinkedHashMap<>();
-            for (int i = 0; i < names.size(); i++) {
-                needsCatalog |= catalog == null && names.get(i).chars().anyMatch(Character::isUpperCase);
-                fields.put(names.get(i), components.get(i).valueIn(record));
-            }
+            Component.OF_RECORD.get(record.getClass()).forEach(component -> fields.put(component.name, component.valueIn(record)));
             map(fields, depth);
         }
 
@@ -1262,8 +1262,8 @@ public final class Zhit implements Closeable {
                 line.append('}');
             } else if (Ndarray.DTYPES.containsKey(array.getClass()) || isFurther && packsAll) {
                 foreign(Ndarray.pack(array), 0);
-            } else if (catalog == null && furtherItems > FEW_ITEMS) {
-                needsCatalog = true;
+            } else if (server == Server.UNKNOWN && furtherItems > FEW_ITEMS) {
+                needsServer = true;
             } else {
                 list(view(Array.getLength(array), index -> Array.get(array, index)), depth);
             }
@@ -2229,48 +2229,6 @@ public final class Zhit implements Closeable {
                 Throwable cause = error instanceof InvocationTargetException ? error.getCause() : error;
                 throw new IllegalArgumentException("cannot read " + name + " of " + record.getClass().getName() + ": " + cause, cause);
             }
-        }
-    }
-
-    /** What the server's signatures say about the form of arguments. */
-    private static final class Catalog {
-        private static final Catalog NONE = new Catalog();
-        private static final Pattern TYPED_PARAMETER = Pattern.compile("[\\w\\]>?]\\s+\\w"); // A class lists only names.
-        private static final Pattern FIELD = Pattern.compile("(\\w+)\\s*(?:\\[[^\\]]*]\\s*)*[,)]");
-
-        private final boolean isNative;
-        private final Map<String, List<String>> records = new LinkedHashMap<>();
-        private final Map<Class<?>, List<String>> fields = new ConcurrentHashMap<>();
-
-        private Catalog() {
-            isNative = false;
-        }
-
-        Catalog(Reply list) {
-            isNative = Arrays.stream(list.value(String[].class, "list")).anyMatch(TYPED_PARAMETER.asPredicate());
-            Object texts = list.head.containsKey("records") ? list.head.get("records") : List.of();
-            for (String text : Converter.convert(texts, String[].class, "the list of records")) {
-                records.put(text.split("\\(")[0].strip(), List.of(FIELD.matcher(text).results().map(field -> field.group(1)).toArray(String[]::new)));
-            }
-        }
-
-        /** Returns the server's name for each component of a record. */
-        List<String> fieldsOf(Class<?> type) {
-            return records.isEmpty() ? findFields(type) : fields.computeIfAbsent(type, this::findFields); // NONE must not keep classes alive.
-        }
-
-        /** Takes the spelling from a record that has all components, preferably from that with the same name. */
-        private List<String> findFields(Class<?> type) {
-            List<Component> components = Component.OF_RECORD.get(type);
-            List<List<String>> candidates = new ArrayList<>(records.values());
-            candidates.add(0, records.getOrDefault(type.getSimpleName(), List.of()));
-            for (List<String> theirs : candidates) {
-                List<String> names = Arrays.asList(components.stream().map(component -> component.findIn(theirs)).toArray(String[]::new));
-                if (!names.contains(null)) {
-                    return names;
-                }
-            }
-            return List.of(components.stream().map(component -> component.name).toArray(String[]::new));
         }
     }
 

@@ -167,8 +167,6 @@ public final class Zhit implements Closeable {
 
     // #include "calls/Component.java"
 
-    // #include "calls/Catalog.java"
-
     // #include "transport/Address.java"
 
     // #include "transport/Connection.java"

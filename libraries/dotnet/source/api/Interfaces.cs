@@ -30,9 +30,9 @@ public Task CheckAsync<T>(CancellationToken cancellationToken = default(Cancella
     return CompareAsync(typeof(T), true, cancellationToken);
 }
 
-/// <summary>Gives the exact name that a method, parameter, field or type has in the server.</summary>
+/// <summary>Gives the exact name that a method, parameter, field or type of handles has in the server.</summary>
 [AttributeUsage(AttributeTargets.Method | AttributeTargets.Parameter | AttributeTargets.Property | AttributeTargets.Field
-    | AttributeTargets.Interface | AttributeTargets.Class | AttributeTargets.Struct)]
+    | AttributeTargets.Interface)]
 public sealed class ServerNameAttribute : Attribute
 {
     /// <summary>Creates the attribute.</summary>

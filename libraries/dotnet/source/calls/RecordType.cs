@@ -1,7 +1,7 @@
 // A record, class or struct of the application. Its fields are the public members that its constructor takes, or that can be set.
 private sealed class RecordType
 {
-    public readonly Spelling Name;
+    public readonly string Name;
     public readonly Field[] Fields; // Those of the constructor come first.
 
     private static readonly ConcurrentDictionary<Type, RecordType> Known = new ConcurrentDictionary<Type, RecordType>();
@@ -22,7 +22,7 @@ private sealed class RecordType
         var parameters = _constructor == null ? Array.Empty<ParameterInfo>() : _constructor.GetParameters();
         var others = members.Except(parameters.Select(memberOf)).Where(CanSet).Select(member => new Field(member, null));
         Fields = parameters.Select(parameter => new Field(memberOf(parameter), parameter)).Concat(others).ToArray();
-        Name = new Spelling(type.Name, type.Name, type);
+        Name = type.Name;
     }
 
     // Only a constructor gives the fields an order.
@@ -59,7 +59,7 @@ private sealed class RecordType
             var index = field.Name.IndexIn(keys);
             if (index < 0 && !field.HasDefault)
             {
-                throw new InvalidCastException("it has no single field for " + Name.Own + "." + field.Name.Own);
+                throw new InvalidCastException("it has no single field for " + Name + "." + field.Name.Own);
             }
 
             return index < 0 ? Type.Missing : Conversion.ToItem(pairs[index].Value, field.Type, keys[index]);
@@ -97,7 +97,7 @@ private sealed class RecordType
         }
         catch (TargetInvocationException error)
         {
-            throw new InvalidCastException(Name.Own + " refuses it: " + error.InnerException.Message);
+            throw new InvalidCastException(Name + " refuses it: " + error.InnerException.Message);
         }
     }
 

@@ -1,5 +1,5 @@
-// Two things depend on the server: the names of fields, and whether arrays such as float[] travel raw. The line has gaps for them until
-// the client knows the server. Writing the arguments twice would run their enumerators twice.
+// Arrays such as float[] travel raw to a C server, and as lists to a class. The line has gaps for them until the client knows the server.
+// Writing the arguments twice would run their enumerators twice.
 private const int FewItems = 4096; // So many numbers take less time as JSON than a request for the signatures.
 
 private List<Gap> _gaps;
@@ -18,7 +18,7 @@ public void FillGaps(Catalog catalog)
     var length = _json.Bytes.Count;
     try
     {
-        Rewrite(draft, length, catalog, catalog.IsNative);
+        Rewrite(draft, length, catalog.IsNative);
     }
     catch (ArgumentException)
     {
@@ -27,11 +27,11 @@ public void FillGaps(Catalog catalog)
             throw;
         }
 
-        Rewrite(draft, length, catalog, true); // A class gets lists, unless they exceed MaxLineBytes.
+        Rewrite(draft, length, true); // A class gets lists, unless they exceed MaxLineBytes.
     }
 }
 
-private void Rewrite(byte[] draft, int length, Catalog catalog, bool isRaw)
+private void Rewrite(byte[] draft, int length, bool isRaw)
 {
     var start = 0;
     _json = new JsonWriter();
@@ -40,11 +40,7 @@ private void Rewrite(byte[] draft, int length, Catalog catalog, bool isRaw)
         _json.Copy(draft, start, gap.Offset - start);
         _position = gap.Argument;
         start = gap.Offset + 1;
-        if (gap.Record != null)
-        {
-            _json.Text(catalog.FieldsOf(gap.Record)[gap.Field]);
-        }
-        else if (isRaw)
+        if (isRaw)
         {
             WriteNumbers(gap.Numbers, Dtype.OfNumbers(gap.Numbers.GetType()));
         }
@@ -62,41 +58,8 @@ private void WriteFurtherNumbers(Array numbers, int depth)
     CheckDepth(depth);
     _itemsInGaps += numbers.Length;
     NeedsCatalog = NeedsCatalog || (_itemsInGaps > FewItems && _hit.KnownCatalog() == null);
-    Leave(new Gap { Numbers = numbers });
-}
-
-private void WriteRecord(object value, RecordType record, int depth)
-{
-    CheckDepth(depth);
-    var catalog = NeedsCatalog ? null : _hit.KnownCatalog();
-    var names = catalog == null ? null : catalog.FieldsOf(record);
-    NeedsCatalog = catalog == null;
-    _json.Raw("{");
-    for (var i = 0; i < record.Fields.Length; i++)
-    {
-        _json.Next();
-        if (names == null)
-        {
-            Leave(new Gap { Record = record, Field = i });
-        }
-        else
-        {
-            _json.Text(names[i]);
-        }
-
-        _json.Raw(":");
-        Write(record.Fields[i].Get(value), depth + 1);
-    }
-
-    _json.Raw("}");
-}
-
-private void Leave(Gap gap)
-{
-    gap.Offset = _json.Bytes.Count;
-    gap.Argument = _position;
     _gaps = _gaps ?? new List<Gap>();
-    _gaps.Add(gap);
+    _gaps.Add(new Gap { Offset = _json.Bytes.Count, Argument = _position, Numbers = numbers });
     _json.Raw("?");
 }
 
@@ -105,6 +68,4 @@ private struct Gap
     public int Offset;
     public int Argument;
     public Array Numbers;
-    public RecordType Record;
-    public int Field;
 }

@@ -209,6 +209,12 @@ private void WriteDictionary(List<KeyValuePair<object, object>> pairs, int depth
     _json.Raw("]}");
 }
 
+// A C server ignores case and underscores in these names.
+private void WriteRecord(object value, RecordType record, int depth)
+{
+    WriteDictionary(record.Fields.Select(field => new KeyValuePair<object, object>(field.Name.Usual, field.Get(value))).ToList(), depth);
+}
+
 private void WriteMarker(Marker marker, int depth)
 {
     if (marker.Kind == "dict")

@@ -26,7 +26,7 @@ private string ServerKey()
     return start < 0 ? _addressList : _addressList + options.Substring(start, options.IndexOf('\n', start + 1) - start);
 }
 
-// The server may have restarted with other methods or fields. No call is repeated, but the next one asks for the signatures.
+// The server may have restarted with other methods. No call is repeated, but the next one asks for the signatures.
 private void DoubtCatalog(Raised error)
 {
     Catalog forgotten;

@@ -8,7 +8,6 @@ private sealed class Catalog
     public readonly bool IsNative;
 
     private readonly ConcurrentDictionary<Tuple<Operation, string>, Binding> _bindings = new ConcurrentDictionary<Tuple<Operation, string>, Binding>();
-    private readonly ConcurrentDictionary<RecordType, string[]> _fields = new ConcurrentDictionary<RecordType, string[]>();
 
     public Catalog(ReplyReader reply)
         : this(Parse(reply.Decode("value")), reply.Has("records") ? Parse(reply.Decode("records")) : Array.Empty<Signature>())
@@ -33,23 +32,8 @@ private sealed class Catalog
         return _bindings.GetOrAdd(Tuple.Create(operation, owner), key => new Binding(this, key.Item1, key.Item2));
     }
 
-    // Returns the server's name for each field.
-    public string[] FieldsOf(RecordType record)
-    {
-        return _fields.GetOrAdd(record, FindFields);
-    }
-
     private static Signature[] Parse(object list)
     {
         return Expect<List<object>>(list, "the list of signatures").Select(text => new Signature(Expect<string>(text, "a signature"))).ToArray();
-    }
-
-    // Takes the spelling from the server's record that has the most of these fields. Among equals, the name of the record decides.
-    private string[] FindFields(RecordType record)
-    {
-        var names = Records.OrderByDescending(one => record.Name.IndexIn(new[] { one.Name }))
-            .Select(one => one.Parameters.ConvertAll(field => field.Name))
-            .OrderByDescending(theirs => record.Fields.Count(field => field.Name.IndexIn(theirs) >= 0)).FirstOrDefault() ?? new List<string>();
-        return Array.ConvertAll(record.Fields, field => names.ElementAtOrDefault(field.Name.IndexIn(names)) ?? field.Name.Usual);
     }
 }

@@ -56,6 +56,8 @@ private bool Fits(Type declared, Shape shape, bool isSent)
         case "float":
         case "double":
             return isSent ? isInteger || isReal : code == TypeCode.Double || (isReal && shape.Kind == "float");
+        case "void":
+            return false;
         case "bool":
             return code == TypeCode.Boolean;
         case "text":
@@ -64,11 +66,11 @@ private bool Fits(Type declared, Shape shape, bool isSent)
             return isSent ? IsBytes(type) : Conversion.ItemTypeOf(type) == typeof(byte);
         case "stream":
             return IsBytes(type) || typeof(Stream).IsAssignableFrom(type);
-        case "optional":
+        case "?":
             return (isSent || !type.IsValueType || type != declared) && Fits(type, shape.Item, isSent);
-        case "list":
+        case "[]":
             return FitsList(type, shape.Item, isSent);
-        case "map":
+        case "<>":
             var pair = type.GetGenericArguments();
             var isMap = Conversion.Implement(type, typeof(Dictionary<,>)) != null || (isSent && typeof(IDictionary).IsAssignableFrom(type));
             return isMap && (pair.Length != 2 || (pair[0].IsAssignableFrom(typeof(string)) && Fits(pair[1], shape.Item, isSent)));
@@ -122,24 +124,21 @@ private bool FitsRecord(Type type, Signature theirs, bool isSent)
 private void CompareFields(RecordType record, Signature theirs, bool isSent)
 {
     var names = theirs.Parameters.ConvertAll(field => field.Name);
-    var sent = _catalog.FieldsOf(record);
-    for (var i = 0; i < sent.Length; i++)
+    var missing = theirs.Parameters.FindAll(field => isSent && !field.IsOptional);
+    foreach (var field in record.Fields)
     {
-        var field = record.Fields[i];
-        var place = record.Name.Own + "." + field.Name.Own;
-        var index = isSent ? names.IndexOf(sent[i]) : field.Name.IndexIn(names);
+        var place = record.Name + "." + field.Name.Own;
+        var index = field.Name.IndexIn(names);
         if (index >= 0)
         {
+            missing.Remove(theirs.Parameters[index]);
             Compare(place, field.Type, theirs.Parameters[index].Shape, isSent);
         }
         else if (isSent || !field.HasDefault)
         {
-            _differences.Add(place + ": " + theirs.Text + " has no field " + sent[i]);
+            _differences.Add(place + ": " + theirs.Text + " has no field " + field.Name.Usual);
         }
     }
 
-    foreach (var missing in theirs.Parameters.Where(field => isSent && !field.IsOptional && !sent.Contains(field.Name)))
-    {
-        _differences.Add(record.Name.Own + ": it lacks the field " + missing.Name + " of " + theirs.Text);
-    }
+    _differences.AddRange(missing.Select(field => record.Name + ": it lacks the field " + field.Name + " of " + theirs.Text));
 }

@@ -1,4 +1,4 @@
-// One line of the server's list, such as "Doc.render(int page, double box[4])" in C, or "render(page, *, dpi=...)" in Python.
+// One line of the server's list, such as "Doc.render(int page, double[4] box) -> bytes" in C, or "render(page, *, dpi=...)" in Python.
 private sealed class Signature
 {
     public readonly string Text;
@@ -41,7 +41,7 @@ private sealed class Parameter
         var parts = Regex.Match(text, @"\A(.*?)(\w+)\s*((?:\[[^\]]*\]\s*)*)(=.*)?\z", RegexOptions.Singleline).Groups;
         Name = parts[2].Value;
         Shape = parts[1].Length == 0 ? null : new Shape(parts[1].Value + parts[3].Value);
-        IsOptional = parts[4].Success;
+        IsOptional = parts[4].Success || (Shape != null && Shape.Kind == "?");
         NeedsName = needsName;
     }
 }
@@ -50,17 +50,18 @@ private sealed class Parameter
 private sealed class Shape
 {
     public readonly string Text;
-    public readonly string Kind; // "list", "map", "optional", or the name of a type.
+    public readonly string Kind; // The name of a type, or "[]" for a list, "<>" for a map and "?" for an optional value.
     public readonly Shape Item;
 
     public Shape(string text)
     {
         Text = Kind = Regex.Replace(text, @"\s", "");
-        var list = Regex.Match(Text, @"\A(.+)\[\w*\]\z");
-        if (list.Success)
+        var outer = Regex.Match(Text, @"\A(?:(?<item>.+)(?:\[\w*\]|\?)|map<(?<item>.+)>)\z");
+        if (outer.Success)
         {
-            Kind = "list";
-            Item = new Shape(list.Groups[1].Value);
+            var last = Text[Text.Length - 1];
+            Kind = last == ']' ? "[]" : last == '?' ? "?" : "<>";
+            Item = new Shape(outer.Groups["item"].Value);
         }
     }
 }

@@ -27,20 +27,22 @@ private final class Call {
         for (Object argument : args == null || args.getClass() != Object[].class ? new Object[] {args} : args) {
             sort(method, argument);
         }
-        if (!encoder.arguments(method, positional, named, isOpen ? Catalog.NONE : catalog)) {
-            catalog = askCatalog();
-            encoder.arguments(method, positional, named, catalog);
+        if (!encoder.arguments(method, positional, named, isOpen ? Server.CLASS : server)) {
+            server = identifyServer();
+            encoder.arguments(method, positional, named, server);
         }
         return this;
     }
 
-    private Catalog askCatalog() throws IOException {
+    /** Only a C server lists a type before the name of a parameter. */
+    private Server identifyServer() throws IOException {
         var list = new Call("list", null);
         list.control = control;
         try {
-            return new Catalog(list.run());
+            String signatures = String.join(",", list.run().value(String[].class, "list"));
+            return Pattern.compile("\\w\\s+\\w|[\\[<?]").matcher(signatures).find() ? Server.NATIVE : Server.CLASS;
         } catch (Raised error) {
-            return Catalog.NONE; // A class of 0.3.0 has no list.
+            return Server.CLASS; // A class of 0.3.0 has no list.
         }
     }
 
@@ -96,3 +98,6 @@ private final class Call {
         return argument;
     }
 }
+
+/** The kind of server decides how a float[] or short[] travels. */
+private enum Server { UNKNOWN, NATIVE, CLASS }

@@ -10,8 +10,8 @@ private static final class Encoder {
     private final StringBuilder line = new StringBuilder("{");
     private final List<byte[]> buffers = new ArrayList<>();
     private long bufferBytes;
-    private Catalog catalog; // Null if the Hit has not asked for it.
-    private boolean needsCatalog; // If true, the line is incomplete.
+    private Server server;
+    private boolean needsServer; // If true, the line is incomplete.
     private boolean packsAll; // Whether float[] and short[] travel raw.
     private long furtherItems; // The items of these arrays.
 
@@ -26,12 +26,12 @@ private static final class Encoder {
         return this;
     }
 
-    /** Writes nothing and returns false if `known` is null, and the form of an argument depends on it. */
-    boolean arguments(String method, List<Object> positional, Map<String, Object> named, Catalog known) {
+    /** Writes nothing and returns false if the kind of server is unknown, and the form of an argument depends on it. */
+    boolean arguments(String method, List<Object> positional, Map<String, Object> named, Server kind) {
         int start = line.length();
-        catalog = known;
-        needsCatalog = false;
-        packsAll = known != null && known.isNative;
+        server = kind;
+        needsServer = false;
+        packsAll = kind == Server.NATIVE;
         try {
             writeArguments(method, positional, named);
         } catch (IllegalArgumentException error) {
@@ -42,10 +42,10 @@ private static final class Encoder {
             packsAll = true;
             writeArguments(method, positional, named);
         }
-        if (needsCatalog) {
+        if (needsServer) {
             rewind(start);
         }
-        return !needsCatalog;
+        return !needsServer;
     }
 
     private void rewind(int length) {
@@ -168,13 +168,8 @@ private static final class Encoder {
     }
 
     private void record(Object record, int depth) {
-        List<Component> components = Component.OF_RECORD.get(record.getClass());
-        List<String> names = (catalog == null ? Catalog.NONE : catalog).fieldsOf(record.getClass());
         Map<String, Object> fields = new LinkedHashMap<>();
-        for (int i = 0; i < names.size(); i++) {
-            needsCatalog |= catalog == null && names.get(i).chars().anyMatch(Character::isUpperCase);
-            fields.put(names.get(i), components.get(i).valueIn(record));
-        }
+        Component.OF_RECORD.get(record.getClass()).forEach(component -> fields.put(component.name, component.valueIn(record)));
         map(fields, depth);
     }
 
@@ -186,8 +181,8 @@ private static final class Encoder {
             line.append('}');
         } else if (Ndarray.DTYPES.containsKey(array.getClass()) || isFurther && packsAll) {
             foreign(Ndarray.pack(array), 0);
-        } else if (catalog == null && furtherItems > FEW_ITEMS) {
-            needsCatalog = true;
+        } else if (server == Server.UNKNOWN && furtherItems > FEW_ITEMS) {
+            needsServer = true;
         } else {
             list(view(Array.getLength(array), index -> Array.get(array, index)), depth);
         }

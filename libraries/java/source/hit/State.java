@@ -14,7 +14,7 @@ private final ReentrantLock turn = new ReentrantLock();
 private final Queue<Long> released = new ConcurrentLinkedQueue<>(); // The next call tells the server to drop these objects.
 private volatile boolean mustCloseInstance;
 private volatile boolean hasNativeObjects;
-private volatile Catalog catalog; // Null until a call needs it.
+private volatile Server server = Server.UNKNOWN;
 private volatile Connection connection;
 private volatile String abortReason;
 private volatile Future<?> awaitedSender;
