@@ -820,7 +820,14 @@ class _Sigterm:
 
 def _has_handler(number: int) -> bool:
     """Returns whether a signal has a handler. Unlike `signal.getsignal`, this also finds the handlers of libraries in C."""
-    return bool(int(_status("SigCgt") or "0", 16) >> (number - 1) & 1)
+    if not int(_status("SigCgt") or "0", 16) >> (number - 1) & 1:
+        return False
+    with contextlib.suppress(ImportError, AttributeError):  # Under QEMU, the kernel lists the handlers of the emulator.
+        import ctypes
+
+        handler = ctypes.PYFUNCTYPE(ctypes.c_size_t, ctypes.c_int)(("PyOS_getsig", ctypes.pythonapi))(number)
+        return handler not in (signal.SIG_DFL, signal.SIG_IGN)
+    return True
 
 
 def _status(key: str) -> str | None:

@@ -14,9 +14,6 @@ use crate::os::{HeldProcess, signals, spawn};
 use crate::runtime::{HostLog, RuntimeDir};
 use crate::term::shell;
 
-/// The program of this process, even if its file has been replaced since.
-const SELF: &str = "/proc/self/exe";
-
 /// Starts a broker. The new process exits at once if the host already has one. The caller must collect its exit status
 /// with [`HeldProcess::exited`], or a zombie remains.
 ///
@@ -34,7 +31,7 @@ pub(super) fn start_broker(dir: &RuntimeDir, place: &Place, timing: Timing) -> R
         )
     };
     let log = HostLog::open(dir).map_err(|error| error.to_string())?;
-    let mut command = Command::new(SELF);
+    let mut command = Command::new(spawn::own_program());
     command
         .arg0("zhit")
         .args(["broker", "--elected", "--host", &place.dir])

@@ -15,7 +15,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use std::{fmt, fs};
+use std::{fmt, fs, iter};
 
 use nix::unistd::getpgid;
 use rustix::fs::fstat;
@@ -46,14 +46,17 @@ const TRIES: u32 = 8;
 /// Whether handlers have started all processes that this one adopts. Process 1 of a container also adopts others.
 static ADOPTS_ONLY_OURS: AtomicBool = AtomicBool::new(false);
 
+/// Whether this process has failed to adopt orphans. QEMU's user emulation does not allow it.
+static CANNOT_ADOPT: AtomicBool = AtomicBool::new(false);
+
 /// Makes the kernel give orphans to this process: descendants whose parents have exited. Otherwise they would become
 /// children of process 1. Call this before the first handler starts.
 pub fn adopt_orphans() {
     // A shell may have started processes, and then become this one by exec.
     let is_alone = std::process::id() != 1 && adopted().is_some_and(|children| children.is_empty());
-    ADOPTS_ONLY_OURS.store(is_alone, Ordering::Relaxed);
-    // All kernels have this call.
-    let _ = set_child_subreaper(Some(getpid()));
+    let adopts = set_child_subreaper(Some(getpid())).is_ok();
+    ADOPTS_ONLY_OURS.store(adopts && is_alone, Ordering::Relaxed);
+    CANNOT_ADOPT.store(!adopts, Ordering::Relaxed);
 }
 
 /// Removes adopted processes that have exited from the kernel's table of processes.
@@ -101,12 +104,27 @@ fn complete(read: impl Fn() -> Option<BTreeSet<u32>>) -> Option<BTreeSet<u32>> {
     Some(all)
 }
 
+/// If this process cannot adopt orphans, one of its ancestors or process 1 gets them. These are their running children that are
+/// not older than this process. Most of them have nothing to do with zhit.
+fn adopted_by_others() -> BTreeMap<u32, Stat> {
+    let Some(own) = CANNOT_ADOPT.load(Ordering::Relaxed).then(Stat::own).flatten() else {
+        return BTreeMap::new();
+    };
+    let mut all: BTreeMap<u32, Stat> = all_processes().collect();
+    let ancestors = iter::successors(Some(std::process::id()), |pid| Some(all.remove(pid)?.parent));
+    let adopters: Vec<_> = ancestors.chain([1]).filter(|pid| *pid != std::process::id()).collect();
+    all.retain(|_, stat| adopters.contains(&stat.parent) && stat.start_ticks >= own.start_ticks && !stat.has_ended());
+    all
+}
+
 /// Processes that may be orphans of a handler.
 fn orphans() -> BTreeSet<u32> {
-    adopted().unwrap_or_else(|| {
+    let mut orphans = adopted().unwrap_or_else(|| {
         let children = all_processes().filter(|(_, stat)| stat.parent == std::process::id());
         children.map(|(pid, _)| pid).collect()
-    })
+    });
+    orphans.extend(adopted_by_others().into_keys());
+    orphans
 }
 
 /// The process group of a process, even if `/proc` hides it; `None`: it has ended, or its group is outside this container.
@@ -133,6 +151,7 @@ fn descendants(leader: u32) -> (Vec<(u32, Stat)>, bool) {
     let mut next = children.remove(&leader).unwrap_or_default();
     // The parents of these have exited.
     let adopted = children.remove(&std::process::id()).unwrap_or_default().into_iter();
+    let adopted = adopted.chain(adopted_by_others());
     next.extend(adopted.filter(|(pid, stat)| stat.group == leader && *pid != leader));
     let (mut found, mut keeps_some) = (Vec::new(), false);
     while let Some((pid, stat)) = next.pop() {
@@ -306,7 +325,8 @@ impl Family {
 
     /// The processes of `leader` whose parents have exited, except those that outlive it.
     pub fn orphans(&self, leader: u32) -> impl Iterator<Item = u32> {
-        adopted().into_iter().flatten().filter(move |pid| {
+        let all = adopted().into_iter().flatten().chain(adopted_by_others().into_keys());
+        all.filter(move |pid| {
             let marks = Marks::of(*pid);
             let is_its = marks.as_ref().is_some_and(|marks| marks.owner == self.mark) || group_of(*pid) == Some(leader);
             is_its && marks.is_none_or(|marks| !marks.keep)

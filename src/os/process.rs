@@ -13,7 +13,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use rustix::event::{PollFd, PollFlags, poll};
-use rustix::fs::{Mode, OFlags, open};
+use rustix::fs::{CWD, Mode, OFlags, open, openat};
 use rustix::io::{Errno, retry_on_intr};
 use rustix::process::{
     Pid, PidfdFlags, Signal, WaitId, WaitIdOptions, kill_process, pidfd_open, pidfd_send_signal, test_kill_process,
@@ -70,17 +70,22 @@ const EXITING: u64 = 4;
 impl Stat {
     /// The state of this process; `None`: it does not exist.
     pub fn of(pid: u32) -> Option<Self> {
-        Self::read(&CString::new(format!("/proc/{pid}/stat")).ok()?)
+        if pid == std::process::id() {
+            return Self::own();
+        }
+        Self::read(CWD, &CString::new(format!("/proc/{pid}/stat")).ok()?)
     }
 
     /// The state of the calling process. This allocates no memory, so a child may call it between fork and exec.
     pub fn own() -> Option<Self> {
-        Self::read(c"/proc/self/stat")
+        // If QEMU emulates this process and sees the whole path, it invents the file, with another start time than others read.
+        let directory = open(c"/proc/self", OFlags::PATH | OFlags::CLOEXEC, Mode::empty()).ok()?;
+        Self::read(directory.as_fd(), c"stat")
     }
 
-    fn read(path: &CStr) -> Option<Self> {
+    fn read(directory: BorrowedFd<'_>, path: &CStr) -> Option<Self> {
         let mut text = [0; STAT_BYTES_MAX];
-        let file = open(path, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty()).ok()?;
+        let file = openat(directory, path, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty()).ok()?;
         let length = rustix::io::read(&file, &mut text).ok()?;
         Self::parse(text.get(..length)?)
     }

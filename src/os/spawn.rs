@@ -6,9 +6,11 @@
 
 #![allow(unsafe_code, reason = "only `pre_exec` can run code between fork and exec")]
 
+use std::fs::{self, File};
 use std::io;
 use std::os::fd::{AsRawFd as _, BorrowedFd, FromRawFd as _, IntoRawFd as _, OwnedFd, RawFd};
 use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Once;
 
@@ -38,6 +40,18 @@ const FIRST_OTHER_FD: libc::c_uint = 4;
 
 /// The variable with the number of the descriptor through which a server borrows connections.
 pub const LENDING_VARIABLE: &str = "ZHIT_LEND";
+
+/// A path that starts the program of this process, even if its file has been replaced since.
+pub fn own_program() -> PathBuf {
+    const LINK: &str = "/proc/self/exe";
+    // Under QEMU, the link leads to the emulator, which hides this from open(2) and readlink(2), but not from stat(2). If
+    // this program was started by a relative path, QEMU 7 cannot run the link in another directory.
+    let opened = File::open(LINK).and_then(|file| file.metadata());
+    match (opened, fs::metadata(LINK), fs::read_link(LINK)) {
+        (Ok(program), Ok(emulator), Ok(path)) if program.len() != emulator.len() => path,
+        _ => LINK.into(),
+    }
+}
 
 /// Makes the process of `command` the leader of a new process group. The kernel kills this leader (SIGKILL) when the
 /// calling *thread* ends. The process inherits only its three standard files, and `control` as descriptor 3.
