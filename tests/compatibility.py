@@ -1,0 +1,180 @@
+#!/usr/bin/env python3
+"""Runs what was written for earlier releases with this checkout's libraries: their examples, the scripts of their manuals, and their tests
+of Python. It needs the history of git, root, and the programs that .ci/run installs."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass
+from fnmatch import fnmatch
+from pathlib import Path
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, str(Path(__file__).resolve().parent / "libraries"))
+from support import LIBRARIES, ROOT, Site, cache, equal
+
+RELEASES = {"0.4.0": "f3f2e052", "0.3.0": "94a00897"}
+DOCUMENTS = ("README.md", "docs/*.md", "libraries/python/README.md", "tests/surroundings/recipes.md")
+TESTS = ("example/*.py", "old/*.py", "c/tcl.py", "python/*.py")  # In tests/libraries. The first three run the examples.
+CASE_SECONDS = 600
+
+EXCLUDED = {
+    "*/python/values": "it tests the private modules values, messages and session",
+    "0.4.0/example/values": "it tests the private module messages",
+    "0.4.0/python/frames": "it tests the private parser of frames",
+    "0.4.0/python/life": "it tests the private module life",
+}
+
+# These tests run with a change: their name, the old text, the new text, and the reason.
+CHANGED = [
+    ("*/python/classes", "zhit.errors import read_failure", "zhit._wire.failures import read_failure", "a private name has moved"),
+    ("0.4.0/python/trust", "_place._launcher.", "_place.", "a private name has moved"),
+    ("0.4.0/python/attributes", " and full != same", "", "the old result was wrong: equal objects differed after their page"),
+    ("*/python/classes", '"setup": lambda self:', '"setup": lambda cls:', "an ordinary method `setup` is no longer refused"),
+    ("0.3.0/python/package", '"--no-index",', '"--no-index", "--no-deps",', "the wheel depends on cloudpickle since 0.4.0"),
+    ("0.3.0/python/pool_start", "assert advice in site.run(", "continue  # ", "classes that servers cannot import work since 0.4.0"),
+]
+
+
+@dataclass
+class Case:
+    name: str
+    tree: Path
+    source: str
+    test: Path | None = None  # Without it, `source` is a script of bash.
+    prints: str = ""
+
+    def content(self) -> tuple[str | bytes, ...]:
+        """Cases with the same content run only once. It includes the examples and documents that the source names."""
+        named = [self.tree / name for name in re.findall(r"\b(?:examples|docs|README)[\w./-]*", self.source)]
+        files = sorted(file for path in named for file in (path, *path.rglob("*")) if file.is_file())
+        return (self.source, self.prints, *(file.read_bytes() for file in files))
+
+    def run(self) -> None:
+        with Site() as site:
+            if self.test:
+                self.test.write_text(self._changed_source(), encoding="utf-8")
+                del site.env["ZHIT_LOG"]
+                site.run(sys.executable, self.test, env={"PYTHONPATH": str(self.tree / "tests/libraries")}, seconds=CASE_SECONDS)
+                return
+            room = site.folder / "room"
+            room.mkdir()
+            for name in "examples", "libraries":
+                (room / name).symlink_to(self.tree / name)
+            printed = site.run("bash", "-c", self.source, env={"PYTHONPATH": str(ROOT / "python")}, cwd=room, seconds=CASE_SECONDS)
+            equal(printed, self.prints)
+
+    def _changed_source(self) -> str:
+        source = self.source
+        for pattern, old, new, _ in CHANGED:
+            if fnmatch(self.name, pattern):
+                assert old in source, f"cannot change the test: it lacks {old!r}; correct CHANGED"
+                source = source.replace(old, new)
+        return source
+
+
+def unpack(commit: str, tree: Path) -> None:
+    archive = subprocess.run(["git", "-C", ROOT, "archive", commit], stdout=subprocess.PIPE, check=False)
+    if archive.returncode:
+        sys.exit(f"cannot read the commit {commit}: git does not have it; run: git fetch --unshallow")
+    tree.mkdir()
+    subprocess.run(["tar", "-xC", tree], input=archive.stdout, check=True)
+
+
+def replace_libraries(tree: Path) -> None:
+    for folder in ROOT / "python", LIBRARIES:
+        shutil.rmtree(tree / folder.name)
+        (tree / folder.name).symlink_to(folder)
+
+
+def blocks(document: Path) -> Iterator[tuple[str, str, str]]:
+    """Yields each fenced block: the last heading before it, the words behind its fence, and its text."""
+    heading = ""
+    for found in re.finditer(r"^```(.*)\n((?s:.*?))^```$|^#.*", document.read_text(encoding="utf-8"), re.MULTILINE):
+        if found[1] is None:
+            heading = "_".join(re.findall(r"\w+", found[0].lower()))
+        else:
+            yield heading, found[1], found[2]
+
+
+def scripts(tree: Path) -> Iterator[Case]:
+    """A script is a block `sh`, and its output is the next block `text`."""
+    preamble = next(text for _, kind, text in blocks(tree / "docs/shell.md") if kind == "sh preamble")
+    for document in (path for pattern in DOCUMENTS for path in sorted(tree.glob(pattern))):
+        found = list(blocks(document))
+        for (heading, kind, script), (next_heading, next_kind, prints) in zip(found, found[1:]):
+            if kind.split()[:1] == ["sh"] and (next_heading, next_kind) == (heading, "text"):
+                yield Case(f"{tree.name}/manual/{document.stem}/{heading}", tree, preamble + script, prints=prints)
+
+
+def tests(tree: Path) -> Iterator[Case]:
+    for test in (path for pattern in TESTS for path in sorted((tree / "tests/libraries").glob(pattern))):
+        yield Case(f"{tree.name}/{test.parent.name}/{test.stem}", tree, test.read_text(encoding="utf-8"), test)
+
+
+def select(folder: Path, names: list[str]) -> list[Case]:
+    selected: dict[object, Case] = {}
+    for release, commit in RELEASES.items():
+        tree = folder / release
+        unpack(commit, tree)
+        cases = [*scripts(tree), *tests(tree)]
+        replace_libraries(tree)
+        for case in cases:
+            if not names or any(name in case.name for name in names):
+                selected.setdefault(case.content(), case)
+    return list(selected.values())
+
+
+def judge(case: Case, only_lists: bool) -> tuple[str, str]:
+    """Returns the result, and a remark."""
+    for pattern, reason in EXCLUDED.items():
+        if fnmatch(case.name, pattern):
+            return "excluded", reason
+    changes = [f"changed, because {reason}" for pattern, _, _, reason in CHANGED if fnmatch(case.name, pattern)]
+    if only_lists:
+        return "listed", "; ".join(changes)
+    began = time.monotonic()
+    try:
+        case.run()
+    except (AssertionError, subprocess.TimeoutExpired) as error:
+        return "FAILED", str(error).strip()
+    return "passed", "; ".join([f"{time.monotonic() - began:.0f} s", *changes])
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("program", help="the path of this checkout's zhit")
+    parser.add_argument("names", nargs="*", default=[], help="run only cases whose name contains one of these, such as 0.3.0/manual")
+    parser.add_argument("--list", action="store_true", help="print the cases, and run none")
+    arguments = parser.parse_args()
+    if not (program := shutil.which(arguments.program)):
+        parser.error(f"cannot run {arguments.program}: it is no program; name one, such as target/release/zhit")
+    os.environ["ZHIT"] = os.path.abspath(program)
+    os.environ["PATH"] += f":{cache('') / 'dotnet/bin'}:{cache('') / 'dotnet/lib/dotnet'}"
+    os.environ["DOTNET_CLI_TELEMETRY_OPTOUT"] = "1"
+    os.environ.pop("PYTHONOPTIMIZE", None)
+    signal.signal(signal.SIGINT, signal.default_int_handler)  # After `&` in a script, the tests would inherit that it is ignored.
+    results = []
+    with tempfile.TemporaryDirectory() as folder:
+        os.chmod(folder, 0o755)  # A test runs as other users.
+        for case in select(Path(folder), arguments.names):
+            result, remark = judge(case, arguments.list)
+            print(f"{result:8} {case.name}  {remark}".rstrip(), flush=True)
+            results.append(result)
+    if not results:
+        parser.error("cannot select cases: none has such a name; see --list")
+    print(", ".join(f"{results.count(result)} {result}" for result in sorted(set(results))))
+    sys.exit("FAILED" in results)
+
+
+if __name__ == "__main__":
+    main()
