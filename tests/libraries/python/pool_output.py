@@ -14,7 +14,8 @@ from support import PATIENCE, Site, equal, eventually
 
 BURST = "[print(f'{n:099}') for n in range(50000)] and 0"
 BURST_TEXT = "".join(f"{n:099}\n" for n in range(50000))
-FLOOD = "[print('x' * 9999) for n in range(5000)] and 0"
+FLOOD_LINES = 7000  # More than the queues of `zhit serve` and of the keeper hold together: 32 MiB each.
+FLOOD = f"[print('x' * 9999) for n in range({FLOOD_LINES})] and 0"
 
 
 def run(user, code):
@@ -32,7 +33,7 @@ def close_and_read(user, reader):
 def user_with_pipe(site, is_blocking=True):
     reader, writer = os.pipe()
     os.set_blocking(writer, is_blocking)
-    user = User(site, "'probe:Probe', processes=1", stderr=writer)
+    user = User(site, f"'probe:Probe', processes=1, timeout={PATIENCE}", stderr=writer)
     os.close(writer)
     return user, reader
 
@@ -72,7 +73,7 @@ def a_flood_blocks_no_server_and_is_counted(site):
     text = close_and_read(user, reader).replace("x" * 9999, "x")
     missing = sum(map(int, re.findall(r"^zhit: \D*(\d+) lines .*are missing", text, re.MULTILINE)))
     assert missing > 0
-    equal(text.splitlines().count("x") + missing, 5000)
+    equal(text.splitlines().count("x") + missing, FLOOD_LINES)
 
 
 def output_of_serve(site, code, *flags, layout=None):
