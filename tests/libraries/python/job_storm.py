@@ -1,6 +1,7 @@
 """20,000 jobs, of which some crash, hang or are cancelled, while servers are killed. No job runs twice, and none gets lost."""
 
 # needs: python3
+# alone
 
 import collections
 import concurrent.futures
