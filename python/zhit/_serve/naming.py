@@ -9,12 +9,11 @@ import functools
 import mmap
 import socket
 import struct
-from typing import Protocol
 
 from zhit import server
+from zhit.server import thread
 
 METHOD_BYTES, ERROR_BYTES = 127, 63  # Longer names are cut.
-NAMES_KEPT = 1024  # So many encoded names are cached.
 
 _WORD, _CALL, _RAISED = struct.Struct("=Q"), struct.Struct(f"=Q{METHOD_BYTES}s2x"), struct.Struct(f"{ERROR_BYTES}sx")
 _OFFSET_AT, _TOTALS_BYTES = 24, 8 * (1 + 1024 * 19)
@@ -22,87 +21,64 @@ _CALLS_KEPT, _CALL_BYTES, _RAISED_AT = 64, 200, 136
 _SLOT_BYTES = 16 + _CALLS_KEPT * _CALL_BYTES
 
 
-class Namer(Protocol):
-    def begin(self, owner: str, method: str) -> None:
-        """The current request calls this method. `owner` is the class of a handle, or empty."""
+class Namer:
+    """This base class names nothing."""
+
+    __slots__ = ()
+
+    def begin(self, method: str) -> None:
+        """The current request calls this method. The reply ends the call."""
 
     def raised(self, error: BaseException) -> None:
         """Does nothing unless the request has a method."""
 
-    def end(self) -> None:
-        """The method no longer runs."""
 
-
-class Silent:
-    __slots__ = ()
-
-    def begin(self, owner: str, method: str) -> None:
-        pass
-
-    def raised(self, error: BaseException) -> None:
-        pass
-
-    def end(self) -> None:
-        pass
-
-
-class _InMemory:
-    __slots__ = ("_first", "_memory", "_slot_at", "_stamp")
+class _InMemory(Namer):
+    __slots__ = ("_calls_at", "_first", "_memory", "_running_at")
 
     def __init__(self, memory: mmap.mmap, slot_at: int) -> None:
-        self._memory, self._slot_at, self._stamp = memory, slot_at, 0
+        self._memory, self._running_at, self._calls_at = memory, slot_at + 8, slot_at + 16
         self._first: int = _WORD.unpack_from(memory, slot_at)[0]
 
-    def begin(self, owner: str, method: str) -> None:
-        if connection := server.thread.connection:
-            stamp = self._stamp = self._first + connection.request
-            _CALL.pack_into(self._memory, self._slot_at + 16 + stamp % _CALLS_KEPT * _CALL_BYTES, stamp, _encoded(owner, method))
-            _WORD.pack_into(self._memory, self._slot_at + 8, stamp)
+    def begin(self, method: str) -> None:
+        if connection := thread.connection:
+            stamp = self._first + connection.request
+            _CALL.pack_into(self._memory, self._calls_at + stamp % _CALLS_KEPT * _CALL_BYTES, stamp, method.encode("utf-8", "replace"))
+            _WORD.pack_into(self._memory, self._running_at, stamp)
 
     def raised(self, error: BaseException) -> None:
-        if self._is_running():
-            call_at = self._slot_at + 16 + self._stamp % _CALLS_KEPT * _CALL_BYTES
-            _RAISED.pack_into(self._memory, call_at + _RAISED_AT, _encoded("", type(error).__name__))
-
-    def end(self) -> None:
-        if self._is_running():
-            _WORD.pack_into(self._memory, self._slot_at + 8, 0)
-
-    def _is_running(self) -> bool:
-        """After a hang, the slot may have another Hit already."""
-        return bool(self._stamp and _WORD.unpack_from(self._memory, self._slot_at + 8)[0] == self._stamp)
+        stamp = _WORD.unpack_from(self._memory, self._running_at)[0]  # After a hang, the slot may have another Hit already.
+        if thread.connection and stamp == self._first + thread.connection.request:
+            _RAISED.pack_into(self._memory, self._calls_at + stamp % _CALLS_KEPT * _CALL_BYTES + _RAISED_AT, type(error).__name__.encode())
 
 
-class _InFrames:
-    __slots__ = ("_sent",)
+class _InFrames(Namer):
+    __slots__ = ("_request",)
 
     def __init__(self) -> None:
-        self._sent = b""
+        self._request = 0
 
-    def begin(self, owner: str, method: str) -> None:
-        if (name := _encoded(owner, method)) != self._sent and (connection := server.thread.connection):
-            self._sent = name
-            connection.write(server.frame(b"M", name))
+    def begin(self, method: str) -> None:
+        if connection := thread.connection:
+            self._request = connection.request
+            connection.write(server.frame(b"M", method.encode("utf-8", "replace")[:METHOD_BYTES]))
             connection.flush()  # The method may crash.
 
     def raised(self, error: BaseException) -> None:
-        if self._sent and (connection := server.thread.connection):
-            connection.write(server.frame(b"R", _encoded("", type(error).__name__)))
-
-    def end(self) -> None:
-        self._sent = b""
+        if thread.connection and thread.connection.request == self._request:
+            thread.connection.write(server.frame(b"R", type(error).__name__.encode()[:ERROR_BYTES]))
 
 
 def of_this_hit() -> Namer:
-    if not (connection := server.thread.connection):
-        return Silent()
+    if not (connection := thread.connection):
+        return Namer()
     if server._memory is None:
         with contextlib.suppress(OSError):  # Otherwise the reply would wait until TCP has confirmed the name.
             connection.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         return _InFrames()
     (memory, offset), number = _mapped(server._memory), connection.slot.rpartition("/")[2]
     slot_at = offset + _TOTALS_BYTES + int(number) * _SLOT_BYTES if number.isdecimal() else len(memory)
-    return _InMemory(memory, slot_at) if offset and slot_at < len(memory) else Silent()
+    return _InMemory(memory, slot_at) if offset and slot_at < len(memory) else Namer()
 
 
 @functools.cache
@@ -110,8 +86,3 @@ def _mapped(file: int) -> tuple[mmap.mmap, int]:
     """Returns the memory, and the offset of its calls. That is 0 with a worker of release 0.4.0."""
     memory = mmap.mmap(file, 0)
     return memory, _WORD.unpack_from(memory, _OFFSET_AT)[0]
-
-
-@functools.lru_cache(NAMES_KEPT)
-def _encoded(owner: str, method: str) -> bytes:
-    return (f"{owner}.{method}" if owner else method).encode(errors="replace")[:METHOD_BYTES]

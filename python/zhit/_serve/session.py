@@ -55,7 +55,7 @@ class Session:
     def __init__(self, target: Target, key: str | None = None, is_server: bool = False, next_job: Callable[[], bool] | None = None) -> None:
         """`next_job` runs between two jobs of one Hit, and returns whether the server takes the second one."""
         self._next_job = next_job
-        self._namer = naming.of_this_hit() if is_server else naming.Silent()
+        self._namer = naming.of_this_hit() if is_server else naming.Namer()
         self._factory, self._key, self._is_server = target, key, is_server
         self._cls = target if isinstance(target, type) else object  # The class of a function's result is unknown until it has run.
         self._hooks = classes.hooks_of(target)
@@ -81,8 +81,7 @@ class Session:
         if wants_more and self._is_closed and self._next_job and isinstance(reply, (bytes, list)) and self._next_job():
             request.clear()
             self._drop_instance()
-            reply = chunks.marked(reply, b"more")
-        self._namer.end()
+            return chunks.marked(reply, b"more")
         return reply
 
     def _drop_instance(self) -> None:
@@ -189,7 +188,7 @@ class Session:
         if action == "get":
             return self._get(self._target(request), _required(request, "name"))
         if action == "close":
-            self._namer.begin("", "__exit__" if classes.is_context_manager(self._cls) else "close")
+            self._namer.begin("__exit__" if classes.is_context_manager(self._cls) else "close")
             self._close(self._failure(request["raised"]) if "raised" in request else None)
             return b'{"value":null}\n'
         if action == "list":
@@ -206,8 +205,6 @@ class Session:
             raise
         except BaseException as error:  # noqa: BLE001 - the page gets it
             reply = self._error_reply(error)
-        finally:
-            self._namer.end()
         if stream:
             stream.raise_if_cut()
         yield from [reply] if isinstance(reply, bytes) else reply
@@ -252,7 +249,7 @@ class Session:
             raise ValueError("cannot run a chunk: it needs a list of items, and a page without an instance")
         try:
             if self._cls is object or hasattr(self._cls, call["method"]):
-                self._name_call(call, args[0][0] if args[0] else ())
+                self._name_job(call["method"], args[0][0] if args[0] else ())
             outcomes = self._run_items(call, args[0])
             reply = _pack_result({}, [outcomes.values, outcomes.replies], self._handles.refuse, self._pickles)
         except Exception as error:  # noqa: BLE001 - the page gets it
@@ -324,7 +321,7 @@ class Session:
             raise ValueError("cannot open an instance: this page already has one")
         if self._pickles:
             self._handles.names = request.get("handles", ())
-        self._namer.begin("", "__init__" if self._cls is self._factory else label(self._factory))
+        self._namer.begin("__init__" if self._cls is self._factory else label(self._factory))
         self._create(request.get("args", ()), request.get("kwargs", {}))
         reply: Message = {"value": None, **self._handles.describe(self._handles.instance)}
         if self._cls is not self._factory:
@@ -364,21 +361,18 @@ class Session:
         """Each call of a page's method passes here."""
         args = request.get("args", ())
         if self._handles.instance is None and hasattr(self._cls, request.get("method", "")):
-            self._name_call(request, args)  # The constructor of a job is a part of its call.
+            self._name_job(request["method"], args)  # The constructor of a job is a part of its call.
             method = self._method(request)
         else:
-            method = self._method(request)
-            self._name_call(request, args)  # Only now, so that wrong names do not fill the metrics.
+            method = self._method(request)  # This comes first, so that wrong names do not fill the metrics.
+            self._namer.begin(self._name_in(self._target(request), request["method"]) if "object" in request else request["method"])
         return method(*args, **request.get("kwargs", {}))
 
-    def _name_call(self, request: Message, args: Any) -> None:
-        if self._cls is functions.Executor and args:
-            self._namer.begin("", functions.name_of(args[0]))
-        else:
-            self._namer.begin(self._owner_of(self._target(request)) if "object" in request else "", request["method"])
+    def _name_job(self, method: str, args: Any) -> None:
+        self._namer.begin(functions.name_of(args[0]) if self._cls is functions.Executor and args else method)
 
-    def _owner_of(self, target: object) -> str:
-        return "" if target is self._handles.instance else type(target).__name__
+    def _name_in(self, target: object, name: str) -> str:
+        return name if target is self._handles.instance else f"{type(target).__name__}.{name}"
 
     def _method(self, request: Message) -> Any:
         name = _required(request, "method")
@@ -402,7 +396,7 @@ class Session:
         if not self._pickles and not is_method:
             raise AttributeError(f"cannot read the attribute {name:.100}: add a method that returns it; or {_NEEDS_PICKLE}")
         if not is_method and hasattr(type(target), name):  # A property runs code.
-            self._namer.begin(self._owner_of(target), name)
+            self._namer.begin(self._name_in(target, name))
         if not self._pickles or (callable(value := getattr(target, name)) and not self._handles.keeps(value)):
             return pack({"value": None, "callable": "method" if is_method else "attribute"})
         return self._reply({}, value, note="")
@@ -410,7 +404,7 @@ class Session:
     def _next(self, generator: object) -> Packed:
         if not isinstance(generator, GeneratorType):
             raise ValueError("cannot get the next item: this object is not a generator")  # noqa: TRY004 - the message is invalid
-        self._namer.begin("", generator.__name__)
+        self._namer.begin(generator.__name__)
         try:
             item = next(generator)
         except StopIteration as end:

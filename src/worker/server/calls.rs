@@ -100,6 +100,11 @@ impl SlotCalls {
             .store(FIRST, self.0.load(FIRST).wrapping_add(HIT_STAMPS) % (1 << 63));
     }
 
+    /// The reply to this request has ended. Only a server that takes loans must say so itself.
+    pub(super) fn on_reply(&self, request: u64) {
+        self.0.replace(RUNNING, self.0.load(FIRST).wrapping_add(request), 0);
+    }
+
     /// The call of one of the Hit's last requests.
     pub(super) fn of_request(&self, request: u64) -> Call {
         self.read(self.0.load(FIRST).wrapping_add(request)).unwrap_or_default()

@@ -138,7 +138,10 @@ impl Line {
                 self.named = (self.replies + 1, Call { method, raised });
             }
             Frame::Raised(name) => self.named.1.raised = calls::name(name),
-            Frame::Body { last: true, .. } | Frame::Failed { .. } => self.replies += 1,
+            Frame::Body { last: true, .. } | Frame::Failed { .. } => {
+                self.replies += 1;
+                self.claim.calls().inspect(|calls| calls.on_reply(self.replies));
+            }
             _ => {}
         }
     }
