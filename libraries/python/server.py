@@ -95,6 +95,7 @@ _servers: set[_Server] = set()  # Several threads may call `serve`. SIGTERM stop
 _process = os.getpid()  # Changes in a forked child.
 _memory: int | None = None  # See `_find_memory`.
 _MEMORY_MARK, _LOANS_AT, _RETIRES_AT = struct.pack("=Q", 0x3464_6E65_6C74_697A), 8, 16  # As in zhit.h.
+_retirement: threading.Event | None = None  # Replaces that memory in the servers that a `Pool` starts without the program.
 _freeing = threading.Lock()  # Only one thread at a time collects garbage. Otherwise it could free the state of another one.
 
 
@@ -226,6 +227,9 @@ def label() -> str:
 def retire() -> bool:
     """Asks zhit to replace this process, for example because a program below it has died. Open Hits finish, and the process gets no other
     one. Returns false if no worker has started this process, and so none replaces it. Any thread may call this."""
+    if _retirement and not thread.caller:
+        _retirement.set()
+        return True
     if _memory is None or thread.caller:
         return False
     os.pwrite(_memory, struct.pack("=Q", 1), _RETIRES_AT)

@@ -21,6 +21,7 @@ from zhit.pool import Pool
 if TYPE_CHECKING:
     from typing_extensions import ParamSpec
 
+    from zhit._children.place import Children
     from zhit._launch.launcher import Launcher
 
     P = ParamSpec("P")
@@ -81,9 +82,7 @@ class Executor(concurrent.futures.Executor):
             pool=pool,
         )
         self._pool._served.load = pickles.load  # A result may import its module.
-        if not hasattr(self._pool._place, "terminate"):
-            raise OSError("cannot create a zhit.Executor: zhit runs only on Linux; use ProcessPoolExecutor on this system")
-        self._launcher: Launcher = self._pool._place  # type: ignore[assignment]
+        self._launcher: Launcher | Children = self._pool._place  # type: ignore[assignment]
         self._launcher.lends_stdout = not pool
         self._is_shut_down = False
         self._finalizer = weakref.finalize(self, _close_later, self._pool)

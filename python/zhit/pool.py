@@ -12,18 +12,20 @@ from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypedDict, TypeVar, overload
 
+from zhit._children import place as children
+from zhit._children.group import Limits
 from zhit._keeper.life import START_SECONDS
 from zhit._load import setup_arguments
-from zhit._page import jobs, maps, serve_flags, spans
+from zhit._page import advice, jobs, maps, serve_flags, spans
 from zhit._page.callers import Served, connect, connect_async
 from zhit._page.methods import job_method_name
 from zhit._page.pages import Page
-from zhit._page.places import Elsewhere, Here, Nowhere, Options, Place
+from zhit._page.places import Elsewhere, Here, Options, Place
 from zhit._serve.session import to_base64
 from zhit._wire import classes, pickles
 from zhit._wire.messages import Message, unpack
 from zhit._wire.values import Encoder
-from zhit.client import Duration, Progress
+from zhit.client import Busy, Duration, Progress
 
 if sys.platform == "linux":  # A fork during a later import would leave its lock to the child.
     from zhit._launch.launcher import Launcher
@@ -158,8 +160,16 @@ class Pool(Generic[P, T]):
             pool = serve_flags.pool_name(pool)
             if start_wait is not None:
                 start_seconds = serve_flags.seconds("start_wait", start_wait)
-            self._place, at_a_time = Nowhere(), slots or processes or 1
-            if sys.platform == "linux":
+            if children.is_chosen():
+                at_a_time, times = processes or 1, {"wait": wait, "timeout": timeout, "grace": grace, "idle": idle}
+                seconds = {key: serve_flags.seconds(key, value) for key, value in times.items() if value is not None}
+                given = {"slots": (slots or 1) > at_a_time, "max_memory": max_memory, "watch": serve_flags.paths(watch), "pool": pool}
+                ignored = [key for key, value in {**given, "isolated": isolated is False}.items() if value]
+                limits = Limits(at_a_time, max_hits, start_seconds, **seconds)
+                place = children.Children(target, setup_arguments.checked(setup_args), limits, ignored)
+                self._place, self._served.sender = place, place.origin.sender
+            elif sys.platform == "linux":
+                at_a_time = slots or processes or 1
                 planner = Planner(target, flags, serve_flags.paths(watch), isolated, setup_arguments.checked(setup_args), pool)
                 if grace is not None:
                     planner.grace_seconds = serve_flags.seconds("grace", grace)
@@ -190,7 +200,12 @@ class Pool(Generic[P, T]):
     async def call_async(self, method: Any, /, *args: Any, **kwargs: Any) -> Any:
         """`call` for asyncio."""
         name = self._name_of(method)
-        return await (await connect_async(self._served, self._place, self._options)).run_job(name, args, kwargs)
+        try:
+            caller = await connect_async(self._served, self._place, self._options)
+        except Busy as busy:
+            advice.name_submit(busy)
+            raise
+        return await caller.run_job(name, args, kwargs)
 
     @overload
     def submit(self, method: Callable[Concatenate[T, Q], R], /, *args: Q.args, **kwargs: Q.kwargs) -> Future[R]: ...

@@ -42,7 +42,20 @@ for line in iter(sys.stdin.readline, ""):
 """
 
 
+# Some tests take the kind of their pools as an argument: "program" or "children".
+WITH_CHILDREN, IN_PROCESS = sys.argv[1:] == ["children"], not sys.argv[1:]
+
+
+def run_tests(kind: str, *names: str) -> None:
+    with Site() as site:
+        variables = {"ZHIT_CHILD_SERVERS": str(int(kind == "children")), "PYTHONPATH": str(ROOT / "tests/libraries")}
+        for name in names:
+            site.run(sys.executable, ROOT / f"tests/libraries/python/{name}.py", kind, env=variables, seconds=170)
+
+
 def prepare(site: Site) -> None:
+    if WITH_CHILDREN:
+        site.env["ZHIT_CHILD_SERVERS"] = "1"
     site.env["PYTHONPATH"] = str(ROOT / "python")
     del site.env["ZHIT_LOG"]
     site.write("probe.py", PROBE)

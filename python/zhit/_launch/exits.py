@@ -9,9 +9,10 @@ import sys
 import threading
 from collections.abc import Callable
 
+_closers: set[Callable[[bool], None]] = set()  # One for each kind of pool.
+
 
 class _Exit:
-    close_all: Callable[[bool], None] | None = None
     pid = 0  # The process for which `prepare` has run.
     thread: int | None = None  # The thread that has closed the pools.
 
@@ -20,17 +21,19 @@ def prepare(close_all: Callable[[bool], None]) -> None:
     """Call this before you join a pool. `close_all` gets whether Ctrl-C ends the program."""
     if _Exit.thread not in (None, threading.get_ident()):
         threading.Event().wait()  # This daemon thread ends with the program, and must not start the pool again.
+    _closers.add(close_all)
     if _Exit.pid != os.getpid():
-        _Exit.pid, _Exit.close_all = os.getpid(), close_all
+        _Exit.pid = os.getpid()
         if (multiprocessing := sys.modules.get("multiprocessing")) and multiprocessing.parent_process():
             sys.modules["multiprocessing.util"].Finalize(None, _close_in_child, exitpriority=0)
 
 
 def _close() -> None:
-    if _Exit.close_all and _Exit.thread is None:
+    if _closers and _Exit.thread is None:
         _Exit.thread = threading.get_ident()
         is_interactive = hasattr(sys, "ps1")  # Then the last exception has not ended the program.
-        _Exit.close_all(not is_interactive and isinstance(getattr(sys, "last_value", None), KeyboardInterrupt))
+        for close_all in _closers.copy():
+            close_all(not is_interactive and isinstance(getattr(sys, "last_value", None), KeyboardInterrupt))
 
 
 def _close_in_child() -> None:

@@ -17,7 +17,7 @@ from zhit._launch import exits
 from zhit._launch.plan import Planner
 from zhit._launch.seat import Failure, Outcome, Seat, close_and_wait
 from zhit._launch.watched import AsyncWatchedLink, OpenPages, WatchedLink
-from zhit._load import nesting, origins, script
+from zhit._load import nesting, origins
 from zhit._page import broadcasts
 from zhit._page.forks import PerProcess
 from zhit._page.links import AsyncLink, Link
@@ -138,7 +138,7 @@ class Launcher(PerProcess):
         return outcome
 
     def _take_seat(self) -> Seat:
-        _refuse_in_server(self._name)
+        nesting.refuse_in_server(self._name)
         exits.prepare(_close_all)
         self._notice_fork()
         with self._lock:
@@ -290,16 +290,6 @@ def _leave_outdated(folder: str) -> None:
 def _all_launchers() -> list[Launcher]:
     """Other threads may create Pools meanwhile."""
     return [launcher for reference in _launchers.data.copy() if (launcher := reference())]  # type: ignore[attr-defined]
-
-
-def _refuse_in_server(target: str) -> None:
-    if nesting.forbids(target):
-        script.stop_loading()
-        raise RuntimeError(
-            f"cannot start the pool of {target} inside a server, or in a child program of its own servers: each server would "
-            "start more servers; use the pool only in functions or below `if __name__ == '__main__':`, and not during an import. "
-            "A server can use other pools with address= or in_process=True"
-        )
 
 
 os.register_at_fork(after_in_child=_abandoned.clear)

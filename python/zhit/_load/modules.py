@@ -56,9 +56,9 @@ def _lineage(module: str) -> list[str]:
 def _root_of(module: str, file: str) -> str | None:
     """Returns the entry of `sys.path` below which this file has this name."""
     folder, name = os.path.split(file)
-    stem = os.path.join(folder, name.partition(".")[0]).removesuffix("/__init__")
-    tail = "/" + module.replace(".", "/")
-    return (stem.removesuffix(tail) or "/") if stem.endswith(tail) else None
+    stem = os.path.join(folder, name.partition(".")[0]).removesuffix(os.sep + "__init__")
+    tail = os.sep + module.replace(".", os.sep)
+    return os.path.dirname(stem.removesuffix(tail) + os.sep) if stem.endswith(tail) else None
 
 
 class _Finder:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 
 from zhit import server
+from zhit._load import script
 
 _CLASSES = "ZHIT_SERVED_CLASSES"  # The classes of all servers above this process, one a line.
 
@@ -26,3 +27,13 @@ def forbids(name: str) -> bool:
         return name in os.environ[_CLASSES].splitlines()
     # The server of `zhit serve` removes the last of these variables when it begins to serve.
     return "ZHIT_PROCESS" in os.environ and "ZHIT_POOL" in os.environ and (bool(server._servers) or "ZHIT_SERVER_SOCKET" in os.environ)
+
+
+def refuse_in_server(target: str) -> None:
+    if forbids(target):
+        script.stop_loading()
+        raise RuntimeError(
+            f"cannot start the pool of {target} inside a server, or in a child program of its own servers: each server would "
+            "start more servers; use the pool only in functions or below `if __name__ == '__main__':`, and not during an import. "
+            "A server can use other pools with address= or in_process=True"
+        )

@@ -1,4 +1,4 @@
-"""The places where the class of a `Pool` can run: behind an address, or in the caller. _launch has the pool that runs by itself."""
+"""The places where the class of a `Pool` can run: behind an address, or in the caller. _launch and _children have the others."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import copy
 import os
 import threading
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, NoReturn, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 from zhit._page.links import AsyncHitLink, AsyncLink, AsyncLocalLink, HitLink, Link, LocalLink
 from zhit._page.serve_flags import limit
@@ -125,18 +125,6 @@ class Here:
             classes.set_up(cls, self._setup_args)
             self._used = self._thread.cls = cls
         return cls
-
-
-class Nowhere:
-    """Stands for a pool that runs by itself on other systems than Linux. A module can create it there, but a page cannot use it."""
-
-    def _refuse(self, *_: object, **__: object) -> NoReturn:
-        raise OSError("cannot start the pool: zhit runs only on Linux; pass address= or in_process=True")
-
-    start = connect = connect_async = ask_all = _refuse
-
-    def close(self) -> None:
-        pass
 
 
 def _connect(address: str, options: str, *files: Any) -> Link:

@@ -13,7 +13,6 @@ from zhit._serve.ending import Ending
 from zhit._serve.session import Session, call_classmethod
 from zhit._wire import classes
 from zhit._wire.factories import Target
-from zhit.server import serve
 
 Report = Callable[[BaseException], None]
 
@@ -25,6 +24,7 @@ def serve_class(
     report: Report,
     ending: Ending | None = None,
     shares_hits: bool = True,
+    serve: Callable[..., NoReturn] = server.serve,
 ) -> NoReturn:
     """`Session` gets `key`. `report` gets the exception of a failed start. Only the servers of a keeper have an `ending`.
 
@@ -53,7 +53,7 @@ def serve_class(
     def next_job() -> bool:
         traces.forget()
         databases.renew_connections()
-        return not _has_retired()
+        return not has_retired()
 
     def close_page(session: Session) -> None:
         try:
@@ -80,8 +80,10 @@ def serve_class(
     )
 
 
-def _has_retired() -> bool:
+def has_retired() -> bool:
     """Returns whether the class has called `zhit.retire`."""
+    if server._retirement:
+        return server._retirement.is_set()
     return server._memory is not None and any(os.pread(server._memory, 8, server._RETIRES_AT))
 
 

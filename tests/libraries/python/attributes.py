@@ -6,6 +6,7 @@ import asyncio
 import sys
 import threading
 
+from pools import IN_PROCESS
 from support import ROOT, equal, raises
 
 sys.path.insert(0, str(ROOT / "python"))
@@ -87,7 +88,7 @@ class Writer:
         self.events.append("write")
 
 
-books = zhit.Pool(Book, in_process=True, handles=[Sheet, "__main__:Pen"])
+books = zhit.Pool(Book, in_process=IN_PROCESS, handles=[Sheet, "__main__:Pen"])
 with books.open() as book:
     equal((book.is_locked, book.size, hasattr(book, "missing")), (False, 3, False))
     equal((book.add(20).add(22).total, book.hook(), book.is_me(book)), (42, 42, True))
@@ -105,7 +106,10 @@ with books.open() as book:
 assert full == full  # noqa: PLR0124
 with raises(zhit.Lost, "the page has ended"):
     assert full != same
-with books.open() as book:
+here = zhit.Pool(Book, in_process=True)
+with here.open() as book:
+    book.add(1)
+with here.open() as book:
     Book.reads = 0
     book.add(1)
     equal(Book.reads, 1)  # The pool knows that it is a method.
@@ -139,7 +143,7 @@ class Shelf:
         pass
 
 
-with zhit.Pool(Shelf, in_process=True).open() as shelf:
+with zhit.Pool(Shelf, in_process=IN_PROCESS).open() as shelf:
     equal((shelf.count(), shelf.kind()), (1, "shelf"))
     shelf.load()
     equal(shelf.title, "loaded")  # The class has a method of this name.
@@ -164,7 +168,7 @@ async def check_asyncio():
 
 asyncio.run(check_asyncio())
 
-with zhit.Pool(PlainBook, in_process=True, pickle=False).open() as book:
+with zhit.Pool(PlainBook, in_process=IN_PROCESS, pickle=False).open() as book:
     for wrong in lambda: bool(book.is_locked), lambda: book.size == 3, lambda: book.size != 3, lambda: book.size < 3:
         with raises(TypeError, "pickle=True"):
             wrong()

@@ -133,6 +133,9 @@ from concurrent.futures import BrokenExecutor
 from pools import wait_for_end
 from support import PATIENCE, equal, eventually, raises
 
+has_children = "ZHIT_CHILD_SERVERS" in os.environ
+owner = os.getpid if has_children else os.getppid
+
 def hang(name):
     pathlib.Path(name).touch()
     time.sleep(1000)
@@ -155,7 +158,7 @@ for kind, name, value in (ValueError, "max_workers", 0), (TypeError, "initialize
 
 with zhit.Executor(2) as executor, zhit.Executor(2) as other:
     assert isinstance(executor, concurrent.futures.Executor)
-    assert executor.submit(os.getppid).result() != other.submit(os.getppid).result()
+    assert executor.submit(owner).result() != other.submit(owner).result()
     futures = [executor.submit(signal.raise_signal, signal.SIGKILL) if n == 3 else executor.submit(abs, -n) for n in range(8)]
     assert isinstance(futures.pop(3).exception(), zhit.Lost)
     equal([future.result() for future in futures], [0, 1, 2, 4, 5, 6, 7])
@@ -198,7 +201,7 @@ wait_for_end(zhit.Executor(1).submit(os.getpid).result())
 
 with named() as executor:
     pid = executor.submit(os.getpid).result()
-    equal(int(subprocess.check_output([sys.executable, __file__, "other"])), pid)
+    equal(int(subprocess.check_output([sys.executable, __file__, "other"])) == pid, not has_children)
 
 zhit.Executor(1).submit(print, "at the exit")
 """

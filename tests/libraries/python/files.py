@@ -10,6 +10,7 @@ import sys
 import weakref
 import zipfile
 
+from pools import IN_PROCESS
 from support import ROOT, equal, raises
 
 sys.path.insert(0, str(ROOT / "python"))
@@ -98,7 +99,8 @@ async def awaited(name, *args):
 
 
 gc.disable()  # So the cycle of `litter` outlives its call.
-pool = zhit.Pool(Writer, in_process=True)
+pool = zhit.Pool(Writer, in_process=IN_PROCESS, processes=2)
+pool.start()
 SAMPLES = [
     (lambda: io.BytesIO(b"old"), b"new"),
     (lambda: Upload(b"old"), b"large" * 50_000),
@@ -134,13 +136,13 @@ with warnings("keeps a copy of the BytesIO of keep()", "has closed its copy"), p
 
 with warnings("BytesIO of open() in the pool of zipfile:ZipFile"):
     for _ in range(2):
-        with zhit.Pool(zipfile.ZipFile, in_process=True).open(io.BytesIO(), "w") as archive:
+        with zhit.Pool(zipfile.ZipFile, in_process=IN_PROCESS).open(io.BytesIO(), "w") as archive:
             archive.writestr("a", "b")
 
 # A kept upload causes a warning only if the server changes it later.
 with zipfile.ZipFile(upload := io.BytesIO(), "w") as archive:
     archive.writestr("a", "b")
-archives = zhit.Pool(zipfile.ZipFile, in_process=True)
+archives = zhit.Pool(zipfile.ZipFile, in_process=IN_PROCESS)
 with warnings(), archives.open(upload) as archive:
     equal(archive.read("a"), b"b")
 with warnings("has changed its copy of the BytesIO of open()"), archives.open(upload, "a") as archive:
@@ -151,4 +153,4 @@ with warnings("has changed its copy of the BytesIO of keep()"), pool.open() as w
     equal(writer.has_noted(), False)
 
 with raises(TypeError, "BytesIO"):
-    zhit.Pool(Writer, in_process=True, pickle=False).call(Writer.read, io.BytesIO())
+    zhit.Pool(Writer, in_process=IN_PROCESS, pickle=False).call(Writer.read, io.BytesIO())

@@ -33,11 +33,14 @@ class Base:
         return value
 
 class Engine(Base):
-    connection, hits = None, 0
+    session, hits = None, 0
 
     def hit(self, _=None):
-        if Engine.connection is not zhit.server.thread.connection:
-            Engine.connection, Engine.hits = zhit.server.thread.connection, Engine.hits + 1
+        frame = __import__("sys")._getframe()
+        while frame.f_code.co_name != "answer":
+            frame = frame.f_back
+        if Engine.session is not (session := frame.f_locals["self"]):  # Each Hit has one.
+            Engine.session, Engine.hits = session, Engine.hits + 1
         self.calls = getattr(self, "calls", 0) + 1
         return os.getpid(), Engine.hits, self.calls
 

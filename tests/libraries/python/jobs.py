@@ -12,7 +12,7 @@ import sys
 import threading
 from pathlib import Path
 
-from pools import prepare, wait_for_end
+from pools import WITH_CHILDREN, prepare, wait_for_end
 from support import PATIENCE, ROOT, Site, equal, eventually, raises
 
 sys.path.insert(0, str(ROOT / "python"))
@@ -221,7 +221,7 @@ with Site() as site:
     PID = "import sys, zhit; print(zhit.Pool('model:Model', setup_args=[set(sys.argv[1])]).call('describe')[0])"
     with zhit.Pool(Model, setup_args=[set("abcdefgh")]) as pool:
         same, other = (int(site.run(sys.executable, "-c", PID, letters)) for letters in ("hgfedcba", "ab"))
-        assert pool.call(Model.describe)[0] == same != other
+        equal((pool.call(Model.describe)[0] == same, same == other), (not WITH_CHILDREN, False))  # Children are never shared.
     with zhit.Pool(Model, setup_args=[{"a": 0, "b": 0}]), zhit.Pool(Model, setup_args=[{"b": 0, "a": 0}]) as pool:
         equal(list(pool.call(Model.describe)[1][0]), ["b", "a"])
     with raises(TypeError, "write a tuple"):

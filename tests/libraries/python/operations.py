@@ -18,6 +18,7 @@ import threading
 from fractions import Fraction
 from types import GeneratorType
 
+from pools import IN_PROCESS
 from support import ROOT, equal, raises
 
 sys.path.insert(0, str(ROOT / "python"))
@@ -233,13 +234,16 @@ def judge(kind, shelf, end=None):
             assert end or finish(shelf.state(proxy)) == state(local), f"{where}; the objects differ"
 
 
-pools = {"pickle": zhit.Pool(Shelf, in_process=True), "JSON": zhit.Pool(Shelf, in_process=True, pickle=False)}
+pools = {"pickle": zhit.Pool(Shelf, in_process=IN_PROCESS), "JSON": zhit.Pool(Shelf, in_process=IN_PROCESS, pickle=False)}
 
 for kind, pool in pools.items():
     with pool.open() as shelf:
         judge(kind, shelf)
     page = pool.open()
     judge(f"{kind} after the block", page.__enter__(), lambda page=page: page.__exit__(None, None, None))
+
+if not IN_PROCESS:  # The other checks change the classes, or need calls that never wait.
+    sys.exit()
 
 
 def check_unread(shelf):

@@ -22,6 +22,7 @@ import uuid
 import zoneinfo
 from typing import NamedTuple
 
+from pools import IN_PROCESS
 from support import ROOT, equal
 
 sys.path.insert(0, str(ROOT / "python"))
@@ -247,7 +248,7 @@ def nested(depth, wrap):
     return value
 
 
-for seed, may_pickle in itertools.product(range(SEEDS), (False, True)):
+for seed, may_pickle in itertools.product(range(SEEDS if IN_PROCESS else 0), (False, True)):
     rng = random.Random(seed)
     value = KEYS + FORGED if seed == 0 else random_value(rng, 4)
     data, made = wire(value, may_pickle), len(Box.made)
@@ -264,7 +265,7 @@ for seed, may_pickle in itertools.product(range(SEEDS), (False, True)):
             assert str(error).startswith("cannot "), f"seed {seed}: {error!r}"
 
 for may_pickle in False, True:
-    with zhit.Pool(Echo, in_process=True, pickle=may_pickle).open() as page:
+    with zhit.Pool(Echo, in_process=IN_PROCESS, pickle=may_pickle).open() as page:
         mine = [[1]]
         assert page.echo(mine) == mine and page.echo(mine)[0] is not mine[0]
         assert page.echo(10**5000) == 10**5000
@@ -293,7 +294,7 @@ for may_pickle in False, True:
     assert arrived["value"] == large and tracemalloc.get_traced_memory()[1] < 22_000_000
     tracemalloc.stop()
 
-with zhit.Pool(Echo, in_process=True).open() as page:
+with zhit.Pool(Echo, in_process=IN_PROCESS).open() as page:
     for value in collections.Counter("aab"), collections.OrderedDict(b=1, a=2), range(3), Output(), types.SimpleNamespace(a=1):
         equal(shape(page.echo(value)), shape(value))
     equal((page.echo(Status(7)).value, page.echo(Metres(5))), (7, 5000))
@@ -305,7 +306,7 @@ with zhit.Pool(Echo, in_process=True).open() as page:
     assert (copy := page.echo(mine))[1] is copy
     fails(TypeError, "cannot send", page.echo, nested(100_000, lambda item: [item]))
 
-with zhit.Pool(Echo, in_process=True, pickle=False).open() as page:
+with zhit.Pool(Echo, in_process=IN_PROCESS, pickle=False).open() as page:
     for wrap in (lambda item: [item]), (lambda item: {1: item}):
         fails(ValueError, "(DEPTH)", page.echo, nested(values.DEPTH + 1, wrap))
     shared = nested(values.DEPTH - 1, lambda item: [item])

@@ -1,0 +1,196 @@
+"""The servers of one pool, from their start to their end. Each has a thread, which takes the waiting pages in order, and replaces it."""
+
+from __future__ import annotations
+
+import itertools
+import os
+import threading
+import time
+from collections import deque
+from collections.abc import Callable
+from functools import partial
+from typing import NamedTuple
+
+from zhit._children.child import TICK_SECONDS, Child, Gone
+from zhit._children.leases import WAKE_SECONDS, Lease, Steps, Wake
+from zhit._children.processes import Process
+from zhit._warning import warn_once
+from zhit._wire import failures, pickles
+from zhit._wire.messages import unpack
+from zhit.client import Busy
+
+RETRY_SECONDS = 2  # The pause after a failed start, if the pool has worked before.
+
+Failure = Callable[[], BaseException]  # Each page gets its own exception.
+
+
+class Limits(NamedTuple):
+    """The arguments of `Pool`. Times are in seconds."""
+
+    processes: int
+    max_hits: int | None
+    start_wait: float
+    wait: float = 10
+    timeout: float = 30
+    grace: float = 10
+    idle: float = float("inf")
+
+
+class Group:
+    def __init__(self, name: str, plan: bytes, limits: Limits) -> None:
+        self._name, self._plan, self._limits = name, plan, limits
+        self._spawn = partial(Process, name, os.getcwd(), dict(os.environ))
+        self._changed = threading.Condition()
+        self._waiting: deque[Lease] = deque()
+        self._idle = 0  # So many threads wait for a page.
+        self._served_at: float | None = None
+        self._last_failure: Failure | None = None  # Until a server starts.
+        self.failure: Failure | None = None  # Why no page gets a server anymore.
+        self.is_closing = False
+        self.pid = os.getpid()
+        self.threads: dict[threading.Thread, Child | None] = {}
+
+    def start(self) -> None:
+        for _ in range(self._limits.processes):
+            thread = threading.Thread(target=self._keep_server, name="zhit server", daemon=True)
+            try:
+                with self._changed:
+                    thread.start()
+                    self.threads[thread] = None
+            except RuntimeError as error:  # Python exits, or has no thread left.
+                self.fail(partial(Busy, f"cannot start the pool of {self._name}: {error}"))
+
+    def children(self) -> list[Child]:
+        return list(filter(None, self.threads.copy().values()))
+
+    def enqueue(self, lease: Lease) -> None:
+        with self._changed:
+            self._waiting.append(lease)
+            self._changed.notify_all()
+
+    def wait_for_server(self, lease: Lease, wait: float) -> Steps[None]:
+        since = time.monotonic()
+        try:
+            while not lease.is_granted:
+                if self.failure:
+                    raise self.failure()
+                with self._changed:
+                    end = since + self._limits.start_wait if self._served_at is None else max(since, self._served_at) + wait
+                    if (left := end - time.monotonic()) <= 0 and lease in itertools.islice(self._waiting, self._idle, None):
+                        raise self._late_start() if self._served_at is None else self._busy(wait)
+                yield left if left > 0 else TICK_SECONDS
+        except BaseException:
+            lease.end()
+            with self._changed:
+                if lease in self._waiting:
+                    self._waiting.remove(lease)
+            raise
+
+    def wait_for_all(self, _: Wake) -> Steps[None]:
+        end = time.monotonic() + self._limits.start_wait
+        while sum(child.is_ready for child in self.children()) < self._limits.processes:
+            if failure := self.failure or self._last_failure:
+                raise failure()
+            if self.is_closing:
+                return
+            if time.monotonic() > end:
+                raise self._late_start()
+            yield TICK_SECONDS
+
+    def _late_start(self) -> Busy:
+        return Busy(f"cannot start the pool of {self._name} within {self._limits.start_wait:g} s (start_wait): the start goes on")
+
+    def _busy(self, wait: float) -> Busy:
+        if any(child.is_ready for child in self.children()):
+            cause, text = "full", "all servers have a page; raise `wait` or `processes`"
+        elif failure := self._last_failure:
+            cause, text = "other", f"the last start has raised {failures.summary(failure())}"
+        else:
+            cause, text = "starting", "a new server still starts; raise `wait`"
+        busy = Busy(f"cannot get a server of {self._name} within {wait:g} s: {text}")
+        busy._cause = cause
+        return busy
+
+    def fail(self, failure: Failure) -> None:
+        with self._changed:
+            self.failure, self.is_closing = self.failure or failure, True
+            while self._waiting:
+                self._waiting.pop().wake()
+            self._changed.notify_all()
+
+    def close(self) -> None:
+        """Waits for the end of the servers. A server with an open page ends later."""
+        with self._changed:
+            self.is_closing = True
+            self._changed.notify_all()
+        for thread in self.threads.copy():
+            while thread.is_alive() and not ((child := self.threads.get(thread)) and (lease := child.lease) and not lease.end_reason):
+                thread.join(WAKE_SECONDS)
+
+    def _is_over(self) -> bool:
+        return bool(self.failure) or (self.is_closing and not self._waiting)
+
+    def _keep_server(self) -> None:
+        while not self._is_over():
+            try:
+                failure = self._run_server()
+            except Gone as gone:
+                failure = partial(RuntimeError, f"cannot start the pool of {self._name}: the server {gone}")
+            except Exception as error:  # noqa: BLE001 - the pages get it
+                failure = partial(Busy, f"cannot run a server of {self._name}: {failures.summary(error)}")
+            if failure and self._served_at is None:
+                self.fail(failure)
+            elif failure and not self._is_over():
+                self._last_failure = failure
+                warn_once(f"cannot start a server of {self._name}: {failures.summary(failure())}")
+                self._pause()
+        with self._changed:
+            del self.threads[threading.current_thread()]
+
+    def _pause(self) -> None:
+        with self._changed:
+            self._changed.wait_for(self._is_over, RETRY_SECONDS)
+
+    def _run_server(self) -> Failure | None:
+        """Returns the exception of a failed start."""
+        child = Child(self._spawn(), self._limits.grace)
+        try:
+            with self._changed:
+                self.threads[threading.current_thread()] = child
+            if error := child.load(self._plan, self._is_over):
+                return lambda: failures.rebuild(unpack(error)["error"], lambda parts: pickles.load(parts, self._name))
+            self._last_failure = None
+            self._serve_pages(child)
+            child.is_ready = False
+            if not child.requests and child.process.popen.poll() is not None:  # Its successors may die at once, too.
+                self._pause()
+            child.quit()
+            return None
+        finally:
+            self.threads[threading.current_thread()] = None
+            if child.lease:
+                child.lease.end(f"the server (pid {child.pid}) has ended")
+            child.process.kill()
+
+    def _serve_pages(self, child: Child) -> None:
+        for _ in itertools.islice(itertools.count(), self._limits.max_hits):
+            if not (lease := self._next_page(child)):
+                return
+            if not child.accepts(lease):
+                with self._changed:
+                    child.lease = None
+                    self._waiting.appendleft(lease)
+                    self._changed.notify_all()
+                return
+            if not child.serve(lease, self._limits.idle):
+                return
+
+    def _next_page(self, child: Child) -> Lease | None:
+        with self._changed:
+            child.is_ready, self._served_at = True, self._served_at or time.monotonic()
+            self._idle += 1
+            while not self._waiting and not self.is_closing and child.process.popen.poll() is None:
+                self._changed.wait(WAKE_SECONDS)
+            self._idle -= 1
+            child.lease = self._waiting.popleft() if self._waiting and not self.failure else None
+            return child.lease

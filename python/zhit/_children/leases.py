@@ -1,0 +1,148 @@
+"""A page hands its calls to the thread of its server, and waits. So Ctrl-C or a cancelled task never leaves half a frame in a socket."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import queue
+import threading
+from collections import deque
+from collections.abc import Callable, Generator
+from functools import partial
+from typing import TypeVar
+
+from zhit._serve.session import ANY_KEY
+from zhit._wire.messages import Packed, Reader
+from zhit._wire.notes import Notes
+from zhit.client import Error, Lost, Progress, _take_frames
+
+WAKE_SECONDS = 0.25  # The longest single wait. On Windows, Ctrl-C does not interrupt the wait for a lock.
+REPORTS = 10_000  # So many reports of progress wait for a page. Then it misses the oldest ones.
+
+T = TypeVar("T")
+Wake = Callable[[], None]
+Steps = Generator[float, None, T]  # Yields the seconds to wait, unless its `Wake` is called earlier.
+
+
+def run(begin: Callable[[Wake], Steps[T]]) -> T:
+    woken = threading.Event()
+    with contextlib.closing(begin(woken.set)) as steps:
+        try:
+            while True:
+                woken.wait(min(next(steps), WAKE_SECONDS))
+                woken.clear()
+        except StopIteration as end:
+            result: T = end.value
+            return result
+
+
+async def run_async(begin: Callable[[Wake], Steps[T]]) -> T:
+    import asyncio
+
+    loop, woken = asyncio.get_running_loop(), asyncio.Event()
+
+    def wake() -> None:
+        with contextlib.suppress(RuntimeError):  # The event loop has ended.
+            loop.call_soon_threadsafe(woken.set)
+
+    with contextlib.closing(begin(wake)) as steps:
+        try:
+            while True:
+                timer = loop.call_later(min(next(steps), WAKE_SECONDS), woken.set)
+                await woken.wait()
+                timer.cancel()
+                woken.clear()
+        except StopIteration as end:
+            result: T = end.value
+            return result
+
+
+class Call:
+    def __init__(self, request: Packed, notes: Notes | None, wake: Wake) -> None:
+        """Copies the request, and empties a list of parts, so that the page can resize its buffers."""
+        self.frames = b"".join(_take_frames([request] if isinstance(request, bytes) else request))
+        self.reply, self.wake = notes or Notes(), wake
+        self.reports: deque[tuple[int, int, str]] = deque(maxlen=REPORTS)
+        self.error: Error | None = None
+        self.is_done = self.is_cancelled = False
+
+    def finish(self, error: Error | None = None) -> None:
+        if not self.is_done:
+            self.error, self.is_done = error, True
+            self.wake()
+
+
+class Lease:
+    """The state that a page shares with the thread of its server."""
+
+    def __init__(self, label: str, timeout: float, wake: Wake) -> None:
+        self.label, self.timeout, self.wake = label, timeout, wake
+        self.calls: queue.SimpleQueue[Call | None] = queue.SimpleQueue()
+        self.is_granted = False
+        self.answered = self.begun = 0
+        self.end_reason = ""
+
+    def end(self, reason: str = "cannot call the server: the page has ended") -> None:
+        """Takes no lock, so the garbage collector may call it."""
+        self.end_reason = self.end_reason or reason
+        self.calls.put(None)
+
+
+class _Link:
+    pool_key = ANY_KEY
+
+    def __init__(self, lease: Lease) -> None:
+        self._lease, self._pid = lease, os.getpid()
+        self._calls: list[Call] = []
+
+    def __del__(self) -> None:
+        self._lease.end()
+
+    def cancel(self) -> None:
+        for call in self._calls[:1]:
+            call.is_cancelled = True
+
+    def _exchange(self, request: Packed, progress: Progress | None, notes: Notes | None, wake: Wake) -> Steps[bytes | Reader]:
+        lease, call = self._lease, Call(request, notes, wake)
+        if self._pid != os.getpid():
+            lease.end("cannot use this page after a fork: its server belongs to the parent; open a page in each process")
+        self._calls.append(call)
+        try:
+            if not lease.end_reason:
+                lease.calls.put(call)
+            while True:
+                has_ended, is_done = bool(lease.end_reason), call.is_done
+                while progress and call.reports:
+                    progress(*call.reports.popleft())
+                if is_done:
+                    break
+                if has_ended:
+                    raise Lost(lease.end_reason, lease.answered, lease.begun)
+                yield WAKE_SECONDS
+        except BaseException:
+            lease.end("the last request was interrupted")
+            raise
+        finally:
+            self._calls.remove(call)
+        if call.error:
+            raise call.error
+        return call.reply.reply(call.reply)
+
+
+class ChildLink(_Link):
+    def exchange(self, request: Packed, progress: Progress | None = None, notes: Notes | None = None) -> bytes | Reader:
+        return run(partial(self._exchange, request, progress, notes))
+
+    def expect_end(self) -> None:
+        pass
+
+    def close(self) -> None:
+        self._lease.end()
+
+
+class AsyncChildLink(_Link):
+    async def exchange(self, request: Packed, progress: Progress | None = None, notes: Notes | None = None) -> bytes | Reader:
+        return await run_async(partial(self._exchange, request, progress, notes))
+
+    async def close(self) -> None:
+        self._lease.end()

@@ -1,0 +1,190 @@
+"""The `Place` of a pool whose servers are children of this process."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import sys
+import threading
+import time
+import weakref
+from concurrent.futures import BrokenExecutor
+from functools import partial
+from typing import Any
+
+from zhit._children.child import ASK_SECONDS, Child
+from zhit._children.group import Failure, Group, Limits
+from zhit._children.leases import AsyncChildLink, ChildLink, Lease, Steps, Wake, run, run_async
+from zhit._launch import exits
+from zhit._load import modules, nesting, origins, setup_arguments
+from zhit._page.forks import PerProcess
+from zhit._page.links import AsyncLink, Link
+from zhit._page.places import Decode, Options, Request
+from zhit._page.serve_flags import seconds
+from zhit._serve.session import ANY_KEY
+from zhit._warning import warn_once
+from zhit._wire.factories import Target
+from zhit.client import Busy, Lost
+from zhit.everywhere import Answers
+from zhit.server import program
+
+VARIABLE = "ZHIT_CHILD_SERVERS"
+
+_groups: set[Group] = set()
+
+
+def is_chosen() -> bool:
+    if (choice := os.environ.get(VARIABLE, "")) not in ("", "0", "1"):
+        raise ValueError(f"cannot use {VARIABLE}={choice!r:.100}: write 1 for servers without the program zhit, or 0 to require it")
+    if sys.platform != "linux" or choice == "1":
+        return True
+    with contextlib.suppress(FileNotFoundError):
+        return not (choice or program())
+    return True
+
+
+class Children(PerProcess):
+    """`ignored` names the arguments of the `Pool` that need the program."""
+
+    def __init__(self, target: Target | str, setup_args: tuple[Any, ...], limits: Limits, ignored: list[str]) -> None:
+        self.origin, self._limits, self._ignored = origins.Origin(target), limits, ignored
+        self._setup_args = setup_arguments.pack(setup_args, self.origin.sender)
+        self._is_fallback = sys.platform == "linux" and not os.environ.get(VARIABLE)
+        self._django: object = None
+        self.lends_stdout = False  # Whether the servers write to the stdout of this process, and not to its stderr.
+        self.refusal: Failure | None = None  # Why the pool never starts again.
+        super().__init__()
+
+    def _reset(self) -> None:
+        self._lock = threading.RLock()
+        self._group: Group | None = None
+
+    def _prepare(self) -> None:
+        nesting.refuse_in_server(self.origin.name)
+        exits.prepare(_close_all)
+        self._notice_fork()
+
+    def _running(self) -> Group:
+        """Call this with the lock."""
+        if self.refusal:
+            raise self.refusal()
+        django = origins.django_settings()
+        if self._group and django != self._django:  # A test runner has switched the databases.
+            self._group.close()
+        if not self._group or self._group.is_closing:
+            self._warn()
+            plan = {"recipe": self.origin.recipe(), "django": django, "setup_args": self._setup_args}
+            process = {"path": modules.search_path(), "argv": list(map(str, sys.argv)), "lends_stdout": self.lends_stdout}
+            self._group, self._django = Group(self.origin.name, json.dumps({**plan, **process}).encode(), self._limits), django
+            weakref.finalize(self, _abandon, weakref.ref(self._group)).atexit = False
+            self._group.start()
+            _groups.difference_update([group for group in _groups.copy() if not group.threads])
+            _groups.add(self._group)
+        return self._group
+
+    def _warn(self) -> None:
+        if self._is_fallback:
+            warn_once(
+                "cannot find the program zhit, so each process starts its own servers, without reports and monitoring; "
+                f"install the wheel for Linux, or set {VARIABLE}=1"
+            )
+        if self._ignored:
+            warn_once(f"the pool of {self.origin.name} ignores {', '.join(self._ignored)}, because it runs without the program zhit")
+
+    def _lease(self, options: Options, wake: Wake) -> Steps[Lease]:
+        wait, timeout = (seconds(name, options.named.get(name, getattr(self._limits, name))) for name in ("wait", "timeout"))
+        lease = Lease(options.label(), timeout, wake)
+        self._prepare()
+        with self._lock:
+            group = self._running()
+            group.enqueue(lease)
+        try:
+            yield from group.wait_for_server(lease, wait)
+        except BrokenExecutor:
+            self.refusal = group.failure
+            raise
+        return lease
+
+    def connect(self, options: Options) -> Link:
+        return ChildLink(run(partial(self._lease, options)))
+
+    async def connect_async(self, options: Options) -> AsyncLink:
+        return AsyncChildLink(await run_async(partial(self._lease, options)))
+
+    def start(self) -> None:
+        if not nesting.forbids(self.origin.name):  # A server imports the module that starts the pool.
+            self._started()
+
+    def _started(self) -> Group:
+        self._prepare()
+        with self._lock:
+            group = self._running()
+        run(group.wait_for_all)
+        return group
+
+    def ask_all(self, request: Request, decode: Decode) -> Answers[Any]:
+        children = {f"child/{child.pid}": child for child in self._started().children()}
+        packed, answers = request(ANY_KEY), Answers[Any]()
+
+        def ask(name: str, child: Child) -> None:
+            try:
+                if (reply := child.broadcast(packed)) is not None:
+                    answers.results[name] = decode(reply)
+            except Exception as error:  # noqa: BLE001 - the other answers still count
+                answers.failed[name] = error
+
+        threads = [threading.Thread(target=ask, args=each, name="zhit ask_all", daemon=True) for each in children.items()]
+        for thread in threads:
+            thread.start()
+        end = time.monotonic() + ASK_SECONDS
+        for thread in threads:
+            thread.join(max(0, end - time.monotonic()))
+        results, failed = answers.results.copy(), answers.failed.copy()
+        return Answers(results, failed, [name for name in children if name not in results and name not in failed])
+
+    def _closing(self) -> Group | None:
+        self._notice_fork()
+        with self._lock:
+            if self._group:
+                self._group.is_closing = True
+            return self._group
+
+    def close(self) -> None:
+        if group := self._closing():
+            if exits.is_interrupted():
+                _end_pages(group, is_interrupted=True)
+            group.close()
+
+    def terminate(self) -> None:
+        """Kills the servers, and starts no others."""
+        self.refusal = partial(Lost, f"cannot run the job: the servers of {self.origin.name} were terminated")
+        if group := self._closing():
+            group.fail(self.refusal)
+            for child in group.children():
+                child.process.popen.kill()
+            _end_pages(group, is_interrupted=False)
+            group.close()
+
+
+def _abandon(reference: weakref.ref[Group]) -> None:
+    """The garbage collector calls this, so it takes no lock."""
+    if group := reference():
+        group.is_closing = True
+
+
+def _end_pages(group: Group, is_interrupted: bool) -> None:
+    group.fail(partial(Busy, "cannot get a server: the pool has ended"))
+    for child in group.children():
+        if lease := child.lease:
+            lease.end("cannot call the server: its pool has ended")
+            if is_interrupted and child.method:
+                child.process.interrupt()
+
+
+def _close_all(is_interrupted: bool) -> None:
+    groups = [group for group in _groups.copy() if group.pid == os.getpid()]
+    for group in groups:
+        _end_pages(group, is_interrupted)
+    for group in groups:
+        group.close()

@@ -1,0 +1,124 @@
+"""Starts a server, connects to it, and makes sure that it ends with this process. The systems differ in all three."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import socket
+import struct
+import subprocess
+import sys
+from collections.abc import Callable
+
+from zhit._launch.plan import interpreter
+
+_ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+_SERVER = "import sys; sys.path.insert(0, sys.argv[1]); from zhit._children import serving; serving.main()"
+
+# A call that holds the GIL would stop a thread in the server, so the guard is a process. The page's exit or exec closes its stdin, unless
+# a fork has a copy.
+_GUARD = """import os, select, sys
+while os.getppid() == int(sys.argv[1]) and not select.select([0], [], [], 0.5)[0]: pass
+os.killpg(int(sys.argv[2]), 9)"""
+
+
+class Process:
+    """`sockets` has one socket for pages, and one for `ask_all`. Nothing listens, so no other process can connect."""
+
+    def __init__(self, name: str, directory: str, environment: dict[str, str]) -> None:
+        options: list[str] = getattr(subprocess, "_args_from_interpreter_flags", list)()
+        command = [interpreter(), "-X", f"zhit={name}", *options, "-c", _SERVER, _ROOT]
+        self.sockets: list[socket.socket] = []
+        with contextlib.ExitStack() as cleanup, contextlib.ExitStack() as passed:
+            theirs = []
+            for _ in range(2):
+                one, other = socket.socketpair()
+                self.sockets.append(cleanup.enter_context(one))
+                theirs.append(passed.enter_context(other))
+                _prepare(one, other)
+            self.popen = _start(command, directory, environment, theirs, cleanup)
+            self.kill: Callable[[], None] = cleanup.pop_all().close  # Also kills the programs that the server has started.
+
+    def interrupt(self) -> None:
+        self.popen.send_signal(signal.SIGTERM if sys.platform == "win32" else signal.SIGINT)
+
+    def describe_end(self, seconds: float) -> str:
+        """Waits so long for the exit."""
+        try:
+            code = self.popen.wait(seconds)
+        except subprocess.TimeoutExpired:
+            return "has closed its connection"
+        if code < 0:
+            return f"was killed by {next((each.name for each in signal.Signals if each == -code), f'signal {-code}')}"
+        return f"has exited with {code if code < 256 else hex(code)}"
+
+
+def _reap(popen: subprocess.Popen[bytes]) -> None:
+    with popen:
+        popen.kill()
+
+
+if sys.platform == "win32":
+    import ctypes
+
+    _kernel = ctypes.WinDLL("kernel32", use_last_error=True)
+    _kernel.CreateJobObjectW.restype = ctypes.c_void_p
+    _EXTENDED_LIMITS, _KILL_ON_CLOSE, _NO_CRASH_DIALOG = 9, 0x2000, 0x400
+    _LIMITS = struct.pack("16xI", _KILL_ON_CLOSE | _NO_CRASH_DIALOG).ljust(144 if sys.maxsize > 1 << 32 else 112, b"\0")
+
+    def _prepare(one: socket.socket, other: socket.socket) -> None:
+        """Python makes the pair with TCP. Before 3.12.5, it does not check who has connected."""
+        for near, far in (one, other), (other, one):
+            if near.getpeername() != far.getsockname():
+                raise ConnectionError("another program has connected to the socket for the server")
+            near.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+
+    def _checked(result: int | None) -> int:
+        if not result:
+            raise ctypes.WinError(ctypes.get_last_error())
+        return result
+
+    def _start(
+        command: list[str], directory: str, environment: dict[str, str], sockets: list[socket.socket], cleanup: contextlib.ExitStack
+    ) -> subprocess.Popen[bytes]:
+        if (real := getattr(sys, "_base_executable", command[0])) != command[0]:  # The python.exe of a venv only starts this one.
+            command, environment = [real, *command[1:]], {**environment, "__PYVENV_LAUNCHER__": command[0]}
+        job = ctypes.c_void_p(_checked(_kernel.CreateJobObjectW(None, None)))
+        cleanup.callback(_kernel.CloseHandle, job)
+        _checked(_kernel.SetInformationJobObject(job, _EXTENDED_LIMITS, _LIMITS, len(_LIMITS)))
+        flags = subprocess.CREATE_NEW_PROCESS_GROUP  # Ctrl-C reaches only the page.
+        popen = subprocess.Popen(command, bufsize=0, stdin=subprocess.PIPE, cwd=directory, env=environment, creationflags=flags)
+        cleanup.callback(_reap, popen)
+        _checked(_kernel.AssignProcessToJobObject(job, ctypes.c_void_p(int(vars(popen)["_handle"]))))
+        assert popen.stdin
+        with popen.stdin:
+            # Windows needs the originals until the server has opened its copies.
+            popen.stdin.write(" ".join(cleanup.enter_context(each.dup()).share(popen.pid).hex() for each in sockets).encode())
+        return popen
+
+else:
+
+    def _prepare(one: socket.socket, other: socket.socket) -> None:
+        """The buffers of macOS have only 8 KiB."""
+        for each in one, other:
+            for option in socket.SO_SNDBUF, socket.SO_RCVBUF:
+                with contextlib.suppress(OSError):
+                    each.setsockopt(socket.SOL_SOCKET, option, 1 << 18)
+
+    def _kill_group(pid: int) -> None:
+        with contextlib.suppress(ProcessLookupError, PermissionError):  # macOS raises the second one for a zombie.
+            os.killpg(pid, signal.SIGKILL)
+
+    def _start(
+        command: list[str], directory: str, environment: dict[str, str], sockets: list[socket.socket], cleanup: contextlib.ExitStack
+    ) -> subprocess.Popen[bytes]:
+        files, null = [each.fileno() for each in sockets], subprocess.DEVNULL
+        popen = subprocess.Popen(
+            [*command, *map(str, files)], stdin=null, cwd=directory, env=environment, pass_fds=files, start_new_session=True
+        )
+        cleanup.callback(_reap, popen)
+        guard = [command[0], "-S" if "PYTHONHOME" in os.environ else "-IS", "-c", _GUARD, str(os.getpid()), str(popen.pid)]
+        cleanup.callback(_reap, subprocess.Popen(guard, stdin=subprocess.PIPE, stdout=null, stderr=null, cwd="/", start_new_session=True))
+        cleanup.callback(_kill_group, popen.pid)
+        return popen

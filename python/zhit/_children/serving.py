@@ -1,0 +1,135 @@
+"""The program of a server that is a child of its page's process."""
+
+from __future__ import annotations
+
+import contextlib
+import faulthandler
+import functools
+import io
+import json
+import os
+import signal
+import socket
+import sys
+import threading
+from collections.abc import Iterator
+from typing import Any, NoReturn
+
+from zhit import server
+from zhit._children.frames import BEGIN, END, QUIT, READY, RETIRED
+from zhit._load import nesting, origins, setup_arguments
+from zhit._serve import hosting
+from zhit._serve.session import ANY_KEY
+from zhit._wire import failures
+from zhit.client import _READ, _Poller
+
+Frames = Iterator[tuple[bytes, bytes]]
+
+
+class _Connection(server._Connection):
+    def __init__(self, own: socket.socket) -> None:
+        super().__init__(own)
+        own.setblocking(True)
+        own.set_inheritable(False)
+        server._sockets.add(own)
+
+    def is_cancelled(self) -> bool:
+        if self.owner == os.getpid() and _Poller(self.socket).wait(_READ, 0):
+            self._receive()
+        return self._has_ended or self._cancelled == self.request
+
+    def _recv(self, flags: int = 0) -> bytes:
+        return super()._recv()  # Not each socket of Windows supports MSG_WAITALL.
+
+    def send(self, kind: bytes, payload: bytes = b"") -> None:
+        self.write(server.frame(kind, payload))
+        self.flush()
+
+
+def main() -> None:
+    if sys.platform == "win32":
+        sockets = [socket.fromshare(bytes.fromhex(word)) for word in sys.stdin.read().split()]
+    else:
+        sockets = [socket.socket(socket.AF_UNIX, socket.SOCK_STREAM, 0, int(word)) for word in sys.argv[2:]]
+    pages, broadcasts = map(_Connection, sockets)
+    frames = server.read_frames(pages)
+    plan = json.loads(b"".join(server.read_request(b"D", b"", frames)))
+    sys.path[:], sys.argv[:] = plan["path"], plan["argv"]
+    nesting.note_server(plan["recipe"]["name"])
+    _prepare_output(plan["lends_stdout"])
+    server._retirement = threading.Event()
+
+    def report(error: BaseException) -> None:
+        packed = failures.pack_error(error, may_pickle=True)
+        pages.send(b"E", packed if isinstance(packed, bytes) else b"".join(packed))
+        sys.exit(1)
+
+    hosting.serve_class(
+        lambda: origins.load(plan["recipe"], plan["django"], lambda *_: None),
+        lambda: setup_arguments.load(plan["setup_args"]),
+        ANY_KEY,
+        report,
+        serve=functools.partial(_serve, pages, frames, broadcasts),
+    )
+
+
+def _prepare_output(lends_stdout: bool) -> None:
+    with contextlib.suppress(OSError, ValueError, RuntimeError):  # A program with windows has no stderr.
+        if not lends_stdout:
+            os.dup2(2, 1)
+            sys.stdout = sys.stderr
+        elif isinstance(sys.stdout, io.TextIOWrapper):
+            sys.stdout.reconfigure(line_buffering=True)
+        faulthandler.enable()
+
+
+def _serve(pages: _Connection, frames: Frames, broadcasts: _Connection, *functions: Any, **named: Any) -> NoReturn:
+    """The last arguments are those of `zhit.serve`."""
+    library = server._Library(*functions, **named)
+
+    def interrupt_call(*_: object) -> None:
+        if pages.is_answering:
+            raise KeyboardInterrupt
+
+    if signal.getsignal(signal.SIGINT) is signal.default_int_handler:
+        signal.signal(signal.SIGINT, interrupt_call)
+    server.thread.owner = os.getpid()
+    if library.setup:
+        library.setup()
+    threading.Thread(target=_answer_broadcasts, args=(broadcasts, library), name="broadcast", daemon=True).start()
+    pages.send(READY)
+    with contextlib.suppress(KeyboardInterrupt, ConnectionError):
+        _serve_pages(pages, frames, server._Hit(library, library.open))
+    if library.teardown:
+        server._call_and_log(library.teardown)
+    sys.exit()
+
+
+def _answer_broadcasts(connection: _Connection, library: server._Library) -> None:
+    server.thread.is_broadcast, server.thread.owner = True, os.getpid()
+    server._Hit(library, library.open).serve(connection)
+
+
+def _serve_pages(connection: _Connection, frames: Frames, hit: server._Hit) -> None:
+    server.thread.connection = connection
+    try:
+        for kind, payload in frames:
+            if kind == QUIT:
+                return
+            if kind in (BEGIN, END):
+                hit.end()
+                connection.label = payload.decode()
+                connection.send(RETIRED if connection.request and hosting.has_retired() else READY)  # `setup` may retire each server.
+            elif kind in b"DE":
+                connection.begin_request()
+                request = iter((payload,)) if kind == b"E" else server.read_request(kind, payload, frames)
+                for frame in server.reply_frames(hit.answer, request):
+                    connection.write(frame)
+                for _ in request:  # The rest of an invalid request.
+                    pass
+                connection.is_answering = False
+                connection.flush()
+    finally:
+        connection.is_answering = False
+        server._exit_if_child(sys.exc_info()[1])
+        hit.end()

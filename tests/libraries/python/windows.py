@@ -1,0 +1,53 @@
+"""With Windows' Python and the pure wheel: the README's example, the checks of all pools, examples/pdf, and `address`."""
+
+# needs: wine wineserver ${XDG_CACHE_HOME:-$HOME/.cache}/zhit/python-windows/Lib/site-packages/pypdfium2
+
+import re
+import shutil
+import sys
+
+from support import LIBRARIES, ROOT, cache, equal, free_port
+from wine import wine_site
+
+PDF = """
+import io, app, pypdfium2
+document, file, client = pypdfium2.PdfDocument.new(), io.BytesIO(), app.app.test_client()
+document.new_page(123, 45)
+document.save(file)
+app.pdfs = app.pdfs.options(timeout=60)
+png = client.post("/render/0", data=file.getvalue()).data
+print(png[1:4].decode(), png[19], client.post("/render/0", data=b"no PDF").status_code)
+"""
+ADDRESS = """
+import asyncio, sys, zhit
+pool = zhit.Pool("shop:Basket", address=sys.argv[1])
+print(pool.call("run", "select 1"), asyncio.run(pool.call_async("run", "select 2")))
+"""
+
+
+def python(*words, program=None):
+    variables = {"WINEPATH": f"Z:{home};Z:{home}/Library/bin", "PYTHONPATH": f"Z:{site.folder}/wheel", "PYTHONDONTWRITEBYTECODE": ""}
+    # Under wine, Python cannot start if its streams are files.
+    command = ["bash", "-c", 'set -o pipefail; : | wine "$@" 2> >(cat >&2) | cat', "-", program or home / "python.exe", *words]
+    return site.run(*command, env=variables, seconds=150).strip()
+
+
+with wine_site() as site:
+    home = cache("python-windows")
+    shutil.unpack_archive(site.run(sys.executable, LIBRARIES / "python/package", "out").strip(), site.folder / "wheel", "zip")
+    for name in "tests/libraries/portable.py", "tests/libraries/support.py", "examples/pdf/app.py":
+        site.write(name.replace("examples/pdf/", ""), (ROOT / name).read_text().replace("start_wait=20", "start_wait=120"))
+    site.write("shop.py", re.search(r"shop.py <<'PY'\n(.*?)\nPY\n", (ROOT / "README.md").read_text(), re.DOTALL)[1])
+    site.write("wheel/_wmi.py", "raise ImportError")  # With this module, `platform.system()` crashes wine 8.
+    site.run("wineserver", "--persistent")
+    site.run("wine", "cmd", "/c", "exit")  # Otherwise wine's services would keep the first pipe open.
+
+    python("-m", "venv", "--without-pip", "env")
+    equal(python("-c", "import shop; print(shop.page())", program="env/Scripts/python.exe"), "total: 42")
+    python("tests/libraries/portable.py")
+    equal(python(site.write("pdf.py", PDF).name), "PNG 123 400")
+
+    site.worker("--server", "--", sys.executable, "-m", "zhit.host", "shop:Basket", env={"PYTHONPATH": str(site.folder / "wheel")})
+    address = site.listener("--wait", "60s", address=f"127.0.0.1:{free_port()}")
+    equal(python(site.write("address.py", ADDRESS).name, f"tcp://{address}"), "[(1,)] [(2,)]")
+    assert "zhit: warning" not in site.log("run")
