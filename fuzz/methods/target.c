@@ -11,7 +11,6 @@
 #define _GNU_SOURCE
 #define ZHIT_MESSAGE_MAX ((size_t)20000)
 #define ZHIT_LINE_MAX ((size_t)65536)
-#define ZHITM_SMALL_ 0
 #include "../../libraries/conformance/drivers/c-methods/sample.h"
 
 #include "../server/frames.h"

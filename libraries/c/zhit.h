@@ -28,6 +28,27 @@
 #define ZHIT_BODY_MAX ((size_t)256 << 20)
 #endif
 
+/* ======== compiler.h ======== */
+
+/* What compilers spell differently. On Windows, the headers need no extension of GCC. */
+
+#ifdef __GNUC__
+#define ZHIT_ATTRIBUTE_(attribute) __attribute__((attribute))
+#define ZHIT_NORETURN_ __attribute__((noreturn))
+#define ZHIT_READ_FLAG_(at) __atomic_load_n(at, __ATOMIC_SEQ_CST)
+#define ZHIT_INCREMENT_(at) __atomic_add_fetch(at, 1, __ATOMIC_RELAXED)
+#else
+#define ZHIT_ATTRIBUTE_(attribute)
+#define ZHIT_NORETURN_ __declspec(noreturn)
+#define ZHIT_READ_FLAG_(at) InterlockedCompareExchange((long *)(at), 0, 0)
+#define ZHIT_INCREMENT_(at) ((uint64_t)InterlockedIncrement64((LONG64 *)(at)))
+#endif
+
+#if defined(_MSC_VER) && !defined(_SSIZE_T_DEFINED) && !defined(ssize_t)
+#define _SSIZE_T_DEFINED
+typedef intptr_t ssize_t;
+#endif
+
 /* ======== server_interface.h ======== */
 
 /** A Hit, as your `call` gets it. */
@@ -1223,7 +1244,7 @@ struct zhit_service_ {
 };
 
 static inline int zhit_is_stopping_(const zhit_service_ *service) {
-    return service && __atomic_load_n(&service->is_stopping, __ATOMIC_SEQ_CST);
+    return service && ZHIT_READ_FLAG_(&service->is_stopping);
 }
 
 /** Whether the threads serve one Hit after another. */
@@ -1278,7 +1299,7 @@ static inline int zhit_start_task_(zhit_task_ *task) {
 /* Windows runs the handler of Ctrl+C on a thread of its own, so it may take the lock. */
 static inline void zhit_stop_(zhit_service_ *service) {
     zhit_acquire_(&service->system);
-    __atomic_store_n(&service->is_stopping, 1, __ATOMIC_SEQ_CST);
+    InterlockedExchange(&service->is_stopping, 1);
     zhit_announce_change_(&service->system);
     zhit_release_(&service->system);
 }
@@ -1409,7 +1430,7 @@ static inline void zhit_pause_(int milliseconds) {
 }
 
 /* ExitProcess and _Exit would run the DllMain of each DLL. */
-__attribute__((noreturn)) static inline void zhit_exit_at_once_(int code, const char *text) {
+ZHIT_NORETURN_ static inline void zhit_exit_at_once_(int code, const char *text) {
     DWORD count = 0;
     WriteFile(GetStdHandle(STD_ERROR_HANDLE), text, (DWORD)strlen(text), &count, NULL);
     TerminateProcess(GetCurrentProcess(), (UINT)code);
@@ -2317,7 +2338,7 @@ static inline int zhit_has_overdue_hit_(zhit_service_ *service) {
 }
 
 /** Runs until the process ends, also while the server stops. So a stop must not wait for this thread. */
-__attribute__((noreturn)) static inline void *zhit_watchdog_thread_(void *argument) {
+ZHIT_NORETURN_ static inline void *zhit_watchdog_thread_(void *argument) {
     zhit_service_ *service = (zhit_service_ *)argument;
     char reason[256];
     snprintf(reason, sizeof reason,
@@ -2873,7 +2894,7 @@ static inline void zhit_start_watchdog_(zhit_service_ *service) {
 }
 
 /** Waits until the other threads have left the user's code. Then runs the exit handlers, and ends the process. */
-__attribute__((noreturn)) static inline void zhit_exit_in_order_(zhit_service_ *service) {
+ZHIT_NORETURN_ static inline void zhit_exit_in_order_(zhit_service_ *service) {
     zhit_acquire_(&service->system);
     while (service->threads > 0) {
         zhit_await_change_(&service->system);

@@ -44,17 +44,20 @@
 #define ZHIT_DEPTH_MAX 310       /* levels of brackets in a request */
 #define ZHIT_NUMBER_MAX 1100     /* characters of a number. That is enough for the exact value of each double */
 #define ZHIT_NAME_MAX 63         /* bytes of the name of a method, parameter, type or error */
-#define ZHIT_PARAMETERS_MAX 32   /* of a method */
+#define ZHIT_PARAMETERS_MAX 32   /* of a method, and fields of a record */
 #define ZHIT_HANDLES_MAX 10000   /* that a page holds at a time */
 #define ZHIT_OBJECTS_MAX 100000  /* of a page, including the parents that only their children keep alive */
 #define ZHIT_ERROR_MAX 4000      /* bytes of the message of an error. A longer one is cut */
+#define ZHIT_LINKS_MAX 4000000   /* between the objects of a page and their parents */
+#define ZHIT_VALUES_MAX 2000000  /* items and fields of all arguments. An array of numbers counts as one */
+#define ZHIT_NESTING_MAX 90      /* levels of lists, maps and records in a result. Pages read 100 */
 
 /* ======== interface.h ======== */
 
 #ifdef __MINGW_PRINTF_FORMAT
-#define ZHITM_PRINTF_(text, first) __attribute__((format(__MINGW_PRINTF_FORMAT, text, first)))
+#define ZHITM_PRINTF_(text, first) ZHIT_ATTRIBUTE_(format(__MINGW_PRINTF_FORMAT, text, first))
 #else
-#define ZHITM_PRINTF_(text, first) __attribute__((format(printf, text, first)))
+#define ZHITM_PRINTF_(text, first) ZHIT_ATTRIBUTE_(format(printf, text, first))
 #endif
 
 /** One call of a method. It is valid until the method returns, and only on its thread. */
@@ -65,9 +68,12 @@ typedef struct zhit_method {
     /**
      * Such as "create(text name)", or "Problem.load(int rows[n], double values[n])" for a method of a handle.
      *
-     * The types are int, int64, double, bool, text, bytes, stream, and the names in your table of types. The first
-     * three can be arrays: `a[]` has any length, and `a[3]` has three items. All arrays with `[n]` are equally long; if
-     * `n` is also a parameter, that is their length. A method has at most one stream.
+     * The types are int, int64, int16, uint8, double, float, bool, text, bytes, stream, and the names of your types and
+     * records. `T[]` is an array of numbers or a list of other things, `map<T>` has text as keys, and `T?` may be null
+     * or missing. They combine, as in `text[][]?`. The last brackets may also follow the parameter's name.
+     *
+     * `[3]` means three items. All parameters with `[n]` are equally long; if `n` is also a parameter, that is their
+     * length. A method has at most one stream. The signature may end with `-> T` or `-> void`, for pages that check it.
      *
      * The method runs only if all arguments fit. Pages may pass them by their names.
      */
@@ -109,6 +115,8 @@ typedef struct zhit_methods {
     int (*setup)(void *context, void **thread_context);
     void (*teardown)(void *thread_context);
     int exit_after_lost_ms;
+    /** Rows such as "Word(text text, double box[4])". The last row is NULL. */
+    const char *const *records;
 } zhit_methods;
 
 /** Like zhit_serve. If a table is invalid, it prints the reason and returns 1. */
@@ -116,13 +124,16 @@ static inline int zhit_serve_methods(const zhit_methods *server, const char *add
 
 /*
  * Arguments. `index` counts the parameters of the signature, from 0. If the signature has another type there, the
- * process aborts with a message. Text, bytes and arrays are never NULL, and are valid until the method returns. You may
- * change bytes and arrays.
+ * process aborts with a message. Text, bytes and arrays are NULL only if optional, and are valid until the method
+ * returns. You may change bytes and arrays.
  */
 
 static inline int zhit_int(zhit_call *call, int index);
 static inline int64_t zhit_int64(zhit_call *call, int index);
 static inline double zhit_double(zhit_call *call, int index);
+static inline float zhit_float(zhit_call *call, int index);
+static inline int16_t zhit_int16(zhit_call *call, int index);
+static inline uint8_t zhit_uint8(zhit_call *call, int index);
 static inline int zhit_bool(zhit_call *call, int index);
 
 /** Valid UTF-8. Its only 0 byte is at its end. */
@@ -132,8 +143,23 @@ static inline void *zhit_bytes(zhit_call *call, int index);
 static inline int *zhit_ints(zhit_call *call, int index);
 static inline int64_t *zhit_int64s(zhit_call *call, int index);
 static inline double *zhit_doubles(zhit_call *call, int index);
+static inline float *zhit_floats(zhit_call *call, int index);
+static inline int16_t *zhit_int16s(zhit_call *call, int index);
+static inline uint8_t *zhit_uint8s(zhit_call *call, int index);
 
-/** The number of items of an array, or the number of bytes of text or bytes. */
+/** Whether an optional argument has a value. Otherwise it reads as 0 or NULL, and its length is 0. */
+static inline int zhit_has(zhit_call *call, int index);
+
+/** The index of an item of a list or map, for all these functions: zhit_text(call, zhit_item(call, 0, i)). */
+static inline int zhit_item(zhit_call *call, int index, size_t position);
+
+/** The same for a field of a record. */
+static inline int zhit_field(zhit_call *call, int index, const char *name);
+
+/** The key of an item of a map. For other indexes, the name of the parameter or field. */
+static inline const char *zhit_name(zhit_call *call, int index);
+
+/** The number of items of an array, list or map, or the number of bytes of text or bytes. */
 static inline size_t zhit_length(zhit_call *call, int index);
 
 /** The object of an argument that is a handle. */
@@ -156,10 +182,25 @@ static inline void zhit_return_bool(zhit_call *call, int value);
 /** NULL becomes null, and each byte that is invalid in UTF-8 becomes U+FFFD. */
 static inline void zhit_return_text(zhit_call *call, const char *text);
 
+/** The same for text with a length. It may have 0 bytes. */
+static inline void zhit_return_chars(zhit_call *call, const char *text, size_t length);
+
 static inline void zhit_return_bytes(zhit_call *call, const void *bytes, size_t length);
 static inline void zhit_return_ints(zhit_call *call, const int *items, size_t count);
 static inline void zhit_return_int64s(zhit_call *call, const int64_t *items, size_t count);
 static inline void zhit_return_doubles(zhit_call *call, const double *items, size_t count);
+static inline void zhit_return_floats(zhit_call *call, const float *items, size_t count);
+static inline void zhit_return_int16s(zhit_call *call, const int16_t *items, size_t count);
+static inline void zhit_return_uint8s(zhit_call *call, const uint8_t *items, size_t count);
+
+/** The results between these two calls make one list. Lists and maps may be nested. */
+static inline void zhit_begin_list(zhit_call *call);
+static inline void zhit_end_list(zhit_call *call);
+
+/** The same for a map or a record. Call zhit_return_key before each value. */
+static inline void zhit_begin_map(zhit_call *call);
+static inline void zhit_return_key(zhit_call *call, const char *key);
+static inline void zhit_end_map(zhit_call *call);
 
 /**
  * Returns a handle for an object of one of your types. NULL becomes null.
@@ -173,9 +214,43 @@ static inline void zhit_return_handle(zhit_call *call, const char *type, void *o
 /** The same for an object that needs no parents, such as a resized copy of an image. */
 static inline void zhit_return_independent(zhit_call *call, const char *type, void *object);
 
+/** The same for a part of zhit_self, or else of the first handle among the arguments. It is never destroyed. */
+static inline void zhit_return_borrowed(zhit_call *call, const char *type, void *object);
+
+/**
+ * The same for an object that counts its references. `share` stands for one reference, and `release` gets it instead of
+ * `destroy`: at once, if the page has one already.
+ */
+static inline void zhit_return_shared(zhit_call *call, const char *type, void *object, void *share,
+                                      void (*release)(void *share));
+
+/** The `share` of an argument, or NULL if it is not from zhit_return_shared. */
+static inline void *zhit_share(zhit_call *call, int index);
+
+/** All objects that this call returns from now on are independent. */
+static inline void zhit_no_parents(zhit_call *call);
+
+/**
+ * Lets an argument live as long as zhit_self, which becomes its child. Call it before you store the pointer.
+ * If the argument already keeps zhit_self alive, it fails the call and returns -1, otherwise 0.
+ */
+static inline int zhit_keep(zhit_call *call, int index);
+
+/**
+ * The method takes over the object of an argument. Its handles become invalid, and zhit_self keeps its parents alive.
+ * If it is borrowed, shared, passed twice or has children, this fails the call and returns -1, otherwise 0.
+ */
+static inline int zhit_take(zhit_call *call, int index);
+
 /** The method has freed this object, or the library owns it now. Its handles become invalid, and `destroy` never runs.
  */
 static inline void zhit_forget(zhit_call *call, const char *type, void *object);
+
+/** Destroys the children of an object now, and theirs, unless they are borrowed. All their handles become invalid. */
+static inline void zhit_destroy_children(zhit_call *call, const char *type, void *object);
+
+/** zhit_destroy_children, and then zhit_forget. Call it before you free the object. */
+static inline void zhit_forget_with_children(zhit_call *call, const char *type, void *object);
 
 /** Makes the results a list, even if there is only one, or none. */
 static inline void zhit_return_list(zhit_call *call);
@@ -189,6 +264,11 @@ static inline void zhit_return_list(zhit_call *call);
  */
 ZHITM_PRINTF_(3, 4) static inline void zhit_raise(zhit_call *call, const char *name, const char *format, ...);
 
+/** Fails the call like a wrong argument: "NAME must be WANTED". */
+static inline void zhit_refuse(zhit_call *call, int index, const char *wanted);
+
+static inline int zhit_has_failed(zhit_call *call);
+
 /* Large objects. */
 
 /**
@@ -196,7 +276,7 @@ ZHITM_PRINTF_(3, 4) static inline void zhit_raise(zhit_call *call, const char *n
  * Returns 0 only if the whole stream has arrived. Returns -1 from then on if it is cut: the call has failed, so undo
  * its work and return.
  */
-__attribute__((warn_unused_result)) static inline ssize_t zhit_receive(zhit_call *call, void *bytes, size_t size);
+ZHIT_ATTRIBUTE_(warn_unused_result) static inline ssize_t zhit_receive(zhit_call *call, void *bytes, size_t size);
 
 /**
  * Sends a piece to the page, before the results. Returns -1 if the call has failed or the page no longer waits,
@@ -222,6 +302,9 @@ static inline void *zhit_state(zhit_call *call);
  */
 static inline zhit_hit *zhit_hit_of(zhit_call *call);
 
+/** The row of the running method. */
+static inline const zhit_method *zhit_method_of(zhit_call *call);
+
 /** In `around`: runs the method. It may leave with longjmp or an exception. */
 static inline void zhit_run(zhit_call *call);
 
@@ -237,13 +320,30 @@ static inline void zhit_forget_handles(zhit_call *call);
 #define ZHITM_ALIGNMENT_ 16 /* enough for all numbers */
 #define ZHITM_BLOCK_ 16384  /* small allocations share a block of this size */
 #define ZHITM_KEPT_ 65536   /* a larger buffer is freed after its call */
-#ifndef ZHITM_SMALL_        /* the fuzzer defines 0, so that its sanitizer sees each allocation */
-#define ZHITM_SMALL_ 4096
+#define ZHITM_SMALL_ 4096   /* a larger allocation has its own block */
+
+#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_HWADDRESS__) || defined(__SANITIZE_THREAD__)
+#define ZHITM_SANITIZED_
+#elif defined(__has_feature)
+#if __has_feature(address_sanitizer) || __has_feature(hwaddress_sanitizer) || __has_feature(memory_sanitizer) ||       \
+    __has_feature(thread_sanitizer)
+#define ZHITM_SANITIZED_
+#endif
 #endif
 
-typedef union zhitm_block_ {
-    union zhitm_block_ *next;
-    char padding[ZHITM_ALIGNMENT_];
+/** Whether a sanitizer or valgrind checks this process. */
+static inline int zhitm_is_checked_(void) {
+#ifdef ZHITM_SANITIZED_
+    return 1;
+#else
+    const char *preloaded = getenv("LD_PRELOAD");
+    return preloaded && (strstr(preloaded, "vgpreload") || strstr(preloaded, "asan"));
+#endif
+}
+
+typedef struct zhitm_block_ {
+    struct zhitm_block_ *next;
+    void *memory; /* apart from this struct, so that a sanitizer guards both ends */
 } zhitm_block_;
 
 /** Allocations that are freed together. */
@@ -252,21 +352,23 @@ typedef struct zhitm_arena_ {
     zhitm_block_ *kept; /* the first shared block, which zhitm_clear_arena_ keeps */
     char *unused;       /* the rest of the newest shared block */
     size_t left;
+    int is_checked; /* then no allocations share a block */
 } zhitm_arena_;
 
 static inline void *zhitm_add_block_(zhitm_arena_ *arena, size_t size) {
-    zhitm_block_ *block = size < PTRDIFF_MAX - sizeof *block ? (zhitm_block_ *)malloc(sizeof *block + size) : NULL;
-    if (!block) {
+    zhitm_block_ *block = size < PTRDIFF_MAX ? (zhitm_block_ *)malloc(sizeof *block) : NULL;
+    if (!block || !(block->memory = malloc(size > 0 ? size : 1))) {
+        free(block);
         return NULL;
     }
     block->next = arena->blocks;
     arena->blocks = block;
-    return block + 1;
+    return block->memory;
 }
 
 /** Returns NULL only without memory, not for the size 0. */
 static inline void *zhitm_allocate_(zhitm_arena_ *arena, size_t size) {
-    if (size >= ZHITM_SMALL_) {
+    if (size >= ZHITM_SMALL_ || arena->is_checked) {
         return zhitm_add_block_(arena, size);
     }
     size = (size / ZHITM_ALIGNMENT_ + 1) * ZHITM_ALIGNMENT_;
@@ -286,6 +388,7 @@ static inline void zhitm_clear_arena_(zhitm_arena_ *arena) {
     for (zhitm_block_ *block = arena->blocks, *next; block; block = next) {
         next = block->next;
         if (block != arena->kept) {
+            free(block->memory);
             free(block);
         }
     }
@@ -293,7 +396,7 @@ static inline void zhitm_clear_arena_(zhitm_arena_ *arena) {
     arena->unused = NULL;
     if (arena->kept) {
         arena->kept->next = NULL;
-        arena->unused = (char *)(arena->kept + 1);
+        arena->unused = (char *)arena->kept->memory;
         arena->left = ZHITM_BLOCK_;
     }
 }
@@ -393,6 +496,54 @@ static inline size_t zhitm_put_character_(char *to, uint32_t code) {
     to[0] = (char)(first_bits[length] | code);
     return length;
 }
+
+/* ======== rounding.h ======== */
+
+/* strtod, printf and casts obey the thread's rounding mode, which a library may change. 0 means "to the nearest". */
+
+#if !defined(_WIN32) && defined(__SSE__)
+
+/* fesetround would need -lm. The x87 and SSE each have a mode, in different bits. */
+#define ZHITM_X87_MODE_ 0x0c00U
+#define ZHITM_SSE_MODE_ 0x6000U
+
+/** Sets the mode, and returns the earlier one. */
+static inline unsigned zhitm_swap_rounding_(unsigned mode) {
+    uint16_t x87 = 0;
+    uint32_t sse = 0;
+    __asm__ volatile("fnstcw %0; stmxcsr %1" : "=m"(x87), "=m"(sse));
+    unsigned earlier = (x87 & ZHITM_X87_MODE_) | (sse & ZHITM_SSE_MODE_);
+    if (earlier != mode) {
+        x87 = (uint16_t)((x87 & ~ZHITM_X87_MODE_) | (mode & ZHITM_X87_MODE_));
+        sse = (sse & ~ZHITM_SSE_MODE_) | (mode & ZHITM_SSE_MODE_);
+        __asm__ volatile("fldcw %0; ldmxcsr %1" : : "m"(x87), "m"(sse) : "memory");
+    }
+    return earlier;
+}
+
+#else
+
+#ifdef _WIN32
+#include <fenv.h>
+#define ZHITM_GET_ROUNDING_() fegetround()
+#define ZHITM_SET_ROUNDING_(mode) fesetround(mode)
+#else
+/* Weak references need no -lm. A library that sets the mode has loaded these functions. */
+static int zhitm_fegetround_(void) __attribute__((weakref("fegetround")));
+static int zhitm_fesetround_(int mode) __attribute__((weakref("fesetround")));
+#define ZHITM_GET_ROUNDING_() (zhitm_fegetround_ && zhitm_fesetround_ ? zhitm_fegetround_() : 0)
+#define ZHITM_SET_ROUNDING_(mode) zhitm_fesetround_(mode)
+#endif
+
+static inline unsigned zhitm_swap_rounding_(unsigned mode) {
+    unsigned earlier = (unsigned)ZHITM_GET_ROUNDING_();
+    if (earlier != mode) {
+        ZHITM_SET_ROUNDING_((int)mode);
+    }
+    return earlier;
+}
+
+#endif
 
 /* ======== json_reader.h ======== */
 
@@ -657,7 +808,9 @@ static inline void zhitm_add_integer_(zhitm_buffer_ *buffer, int64_t value) {
 
 static inline void zhitm_add_finite_(zhitm_buffer_ *buffer, double value) {
     char text[48];
+    unsigned rounding = zhitm_swap_rounding_(0);
     snprintf(text, sizeof text, "%.17g", value);
+    zhitm_swap_rounding_(rounding);
     size_t whole = strspn(text, "-0123456789");
     const char *rest = text + whole;
     zhitm_add_(buffer, text, whole);
@@ -702,18 +855,23 @@ static inline void zhitm_add_escape_(zhitm_buffer_ *buffer, unsigned char byte) 
     }
 }
 
+/** Adds the content of a string. `end` must point to a 0 byte. */
+static inline void zhitm_add_escaped_(zhitm_buffer_ *buffer, const char *text, const char *end) {
+    while (text < end && buffer->room == ZHITM_HAS_ROOM_) {
+        size_t length = zhitm_plain_length_(text);
+        zhitm_add_(buffer, text, length);
+        text += length;
+        if (text < end) {
+            zhitm_add_escape_(buffer, (unsigned char)*text++);
+        }
+    }
+}
+
 /** Adds a string that consists of a `prefix`, which needs no escapes, and any text. */
 static inline void zhitm_add_string_(zhitm_buffer_ *buffer, const char *prefix, const char *text) {
     zhitm_add_plain_(buffer, "\"");
     zhitm_add_plain_(buffer, prefix);
-    while (*text && buffer->room == ZHITM_HAS_ROOM_) {
-        size_t length = zhitm_plain_length_(text);
-        zhitm_add_(buffer, text, length);
-        text += length;
-        if (*text) {
-            zhitm_add_escape_(buffer, (unsigned char)*text++);
-        }
-    }
+    zhitm_add_escaped_(buffer, text, text + strlen(text));
     zhitm_add_plain_(buffer, "\"");
 }
 
@@ -762,10 +920,10 @@ static inline zhitm_number_ zhitm_signed_(int is_negative, uint64_t magnitude) {
 static inline const char *zhitm_read_digits_(const char *at, int base, uint64_t *number) {
     *number = 0;
     for (int digit; (digit = zhitm_hex_digit_(*at)) >= 0 && digit < base; at++) {
-        if (__builtin_mul_overflow(*number, (uint64_t)base, number) ||
-            __builtin_add_overflow(*number, (uint64_t)digit, number)) {
+        if (*number >> 59 && *number > (UINT64_MAX - (uint64_t)digit) / (uint64_t)base) { /* it rarely divides */
             return NULL;
         }
+        *number = *number * (uint64_t)base + (uint64_t)digit;
     }
     return at;
 }
@@ -868,7 +1026,11 @@ typedef struct zhitm_dtype_ {
     size_t size;
 } zhitm_dtype_;
 
-#define ZHITM_OWN_ORDER_ (__BYTE_ORDER__ == __ORDER_BIG_ENDIAN__ ? '>' : '<')
+#if defined(__BYTE_ORDER__) && __BYTE_ORDER__ == __ORDER_BIG_ENDIAN__
+#define ZHITM_OWN_ORDER_ '>'
+#else
+#define ZHITM_OWN_ORDER_ '<'
+#endif
 
 /** Returns 0 for other types than bools, integers, and floats of 32 or 64 bits. */
 static inline int zhitm_read_dtype_(const char *json, zhitm_dtype_ *dtype) {
@@ -910,59 +1072,99 @@ static inline zhitm_number_ zhitm_read_item_(const char *item, const zhitm_dtype
     return zhitm_new_number_(ZHITM_REAL_, 0, (double)real);
 }
 
-/* ======== signatures.h ======== */
+/* ======== types.h ======== */
 
-/* Parses the signature of a method. */
+/* The types of parameters, and the parsed form of signatures. */
 
-/** The first three can be the items of arrays. */
 typedef enum zhitm_kind_ {
-    ZHITM_INT_,
+    ZHITM_INT16_,
+    ZHITM_UINT8_,
+    ZHITM_FLOAT_,
+    ZHITM_INT_, /* a user's type may have one of the names above, but none from here to `stream` */
     ZHITM_INT64_,
-    ZHITM_DOUBLE_,
+    ZHITM_DOUBLE_, /* the last number */
     ZHITM_BOOL_,
     ZHITM_TEXT_,
     ZHITM_BYTES_,
     ZHITM_STREAM_,
-    ZHITM_HANDLE_
+    ZHITM_HANDLE_,
+    ZHITM_RECORD_,
+    ZHITM_LIST_,
+    ZHITM_MAP_
 } zhitm_kind_;
 
 static inline const char *zhitm_kind_name_(zhitm_kind_ kind) {
-    static const char *const names[] = {"int", "int64", "double", "bool", "text", "bytes", "stream", "handle"};
+    static const char *const names[] = {"int16", "uint8", "float",  "int",    "int64",  "double", "bool",
+                                        "text",  "bytes", "stream", "handle", "record", "list",   "map"};
     return names[kind];
 }
 
 /** Returns ZHITM_HANDLE_ for all names that are not built in. */
 static inline zhitm_kind_ zhitm_kind_of_(const char *name) {
-    int kind = ZHITM_INT_;
+    int kind = 0;
     while (kind < ZHITM_HANDLE_ && strcmp(name, zhitm_kind_name_((zhitm_kind_)kind)) != 0) {
         kind++;
     }
     return (zhitm_kind_)kind;
 }
 
-static inline size_t zhitm_item_size_(zhitm_kind_ kind) {
-    return kind == ZHITM_INT_ ? sizeof(int) : sizeof(int64_t);
+typedef struct zhitm_numeric_ {
+    char letter; /* of its dtype */
+    size_t size;
+    int64_t least;
+    int64_t most;
+    const char *range;
+} zhitm_numeric_;
+
+/** Describes a kind of number. */
+static inline const zhitm_numeric_ *zhitm_numeric_of_(zhitm_kind_ kind) {
+    static const zhitm_numeric_ numerics[] = {
+        {'i', 2, INT16_MIN, INT16_MAX, "within 16 bits"}, {'u', 1, 0, UINT8_MAX, "between 0 and 255"},
+        {'f', 4, 0, 0, "within the range of float"},      {'i', sizeof(int), INT_MIN, INT_MAX, "within 32 bits"},
+        {'i', 8, INT64_MIN, INT64_MAX, "within 64 bits"}, {'f', 8, 0, 0, "within the range of double"}};
+    return &numerics[kind];
 }
 
+/** A parameter, a field of a record, or the type of their items. */
 typedef struct zhitm_parameter_ {
-    zhitm_name_ name;
+    zhitm_name_ name; /* items have that of their parameter */
     zhitm_kind_ kind;
     const zhit_type *type; /* of a handle */
-    int is_array;
+    const struct zhitm_signature_ *record;
+    struct zhitm_parameter_ *item; /* of a list or map */
+    int is_array;                  /* a list, or an array of the numbers that `kind` names */
+    int is_optional;
     zhitm_name_ length;   /* the word between its brackets */
     int64_t fixed_length; /* or -1 */
     int length_from;      /* the index of the parameter that sets its length, or -1 */
 } zhitm_parameter_;
 
+/** A method, or a record. */
 typedef struct zhitm_signature_ {
-    const zhit_method *method;
-    const zhit_type *owner; /* or NULL */
+    const zhit_method *method; /* NULL for a record */
+    const zhit_type *owner;    /* or NULL */
     zhitm_name_ name;
     zhitm_parameter_ *parameters;
     int count;
     int has_stream;
     int has_handles;
 } zhitm_signature_;
+
+typedef struct zhitm_table_ {
+    zhitm_signature_ *signatures;
+    size_t count;
+} zhitm_table_;
+
+static inline const zhitm_signature_ *zhitm_find_method_(const zhitm_table_ *table, const zhit_type *owner,
+                                                         const char *name) {
+    for (size_t i = 0; i < table->count; i++) {
+        const zhitm_signature_ *signature = &table->signatures[i];
+        if (signature->owner == owner && signature->name[0] == name[0] && strcmp(signature->name, name) == 0) {
+            return signature;
+        }
+    }
+    return NULL;
+}
 
 static inline const zhit_type *zhitm_find_type_(const zhit_type *types, const char *name) {
     for (; types && types->name; types++) {
@@ -983,10 +1185,16 @@ static inline int zhitm_find_parameter_(const zhitm_signature_ *signature, const
     return -1;
 }
 
+/* ======== signatures.h ======== */
+
+/* Parses the signature of a method or record. */
+
 typedef struct zhitm_parser_ {
     const char *text;
     const char *at;
     const zhit_type *types;
+    const zhitm_table_ *records;
+    zhitm_arena_ *arena;
 } zhitm_parser_;
 
 /** Prints why a row of a table is invalid, and returns 0. */
@@ -1036,11 +1244,38 @@ static inline int zhitm_take_name_(zhitm_parser_ *parser, zhitm_name_ name, cons
     return zhitm_take_word_(parser, name);
 }
 
-/** Parses what follows the opening bracket of an array. */
-static inline int zhitm_parse_length_(zhitm_parser_ *parser, zhitm_parameter_ *parameter) {
-    if (parameter->kind > ZHITM_DOUBLE_) {
-        return zhitm_refuse_row_(parser->text, "only int, int64 and double can be arrays; change ", parameter->name);
+static inline void zhitm_reset_type_(zhitm_parameter_ *type, zhitm_kind_ kind) {
+    memset(type, 0, sizeof *type);
+    type->kind = kind;
+    type->fixed_length = -1;
+    type->length_from = -1;
+}
+
+/** Turns a type into a list or map of this type. */
+static inline int zhitm_wrap_type_(zhitm_parser_ *parser, zhitm_parameter_ *type, zhitm_kind_ kind) {
+    if (type->kind == ZHITM_STREAM_) {
+        return zhitm_refuse_row_(parser->text, "a list or map has no streams; write bytes", "");
     }
+    if (type->length[0] && type->fixed_length < 0) {
+        return zhitm_refuse_row_(parser->text, "only the outermost length can have a name; remove ", type->length);
+    }
+    zhitm_parameter_ *item = (zhitm_parameter_ *)zhitm_allocate_(parser->arena, sizeof *item);
+    if (!item) {
+        return zhitm_refuse_row_(parser->text, "out of memory", "");
+    }
+    *item = *type;
+    zhitm_reset_type_(type, kind);
+    type->item = item;
+    return 1;
+}
+
+/** Parses what follows the opening bracket of an array or list. */
+static inline int zhitm_parse_length_(zhitm_parser_ *parser, zhitm_parameter_ *parameter) {
+    int is_number = parameter->kind <= ZHITM_DOUBLE_ && !parameter->is_array && !parameter->is_optional;
+    if (!is_number && !zhitm_wrap_type_(parser, parameter, ZHITM_LIST_)) {
+        return 0;
+    }
+    parameter->is_array = 1;
     if (!zhitm_take_word_(parser, parameter->length)) {
         return 0;
     }
@@ -1055,24 +1290,64 @@ static inline int zhitm_parse_length_(zhitm_parser_ *parser, zhitm_parameter_ *p
     return zhitm_take_sign_(parser, ']') || zhitm_expected_(parser, "]");
 }
 
+static inline int zhitm_resolve_type_(const zhitm_parser_ *parser, zhitm_parameter_ *type, const char *name) {
+    zhitm_reset_type_(type, zhitm_kind_of_(name));
+    if ((type->type = zhitm_find_type_(parser->types, name))) {
+        type->kind = ZHITM_HANDLE_;
+    } else if ((type->record = zhitm_find_method_(parser->records, NULL, name))) {
+        type->kind = ZHITM_RECORD_;
+    } else if (type->kind == ZHITM_HANDLE_) {
+        return zhitm_refuse_row_(parser->text,
+                                 "write int, int64, int16, uint8, double, float, bool, text, bytes, stream, a record "
+                                 "or a name in `types` instead of ",
+                                 name);
+    }
+    return 1;
+}
+
+static inline int zhitm_parse_type_(zhitm_parser_ *parser, zhitm_parameter_ *type) {
+    zhitm_name_ name;
+    int is_valid = zhitm_take_name_(parser, name, "a type");
+    if (is_valid && strcmp(name, "map") == 0 && zhitm_take_sign_(parser, '<')) {
+        is_valid = zhitm_parse_type_(parser, type) && zhitm_wrap_type_(parser, type, ZHITM_MAP_) &&
+                   (zhitm_take_sign_(parser, '>') || zhitm_expected_(parser, ">"));
+    } else if (is_valid) {
+        is_valid = zhitm_resolve_type_(parser, type, name);
+    }
+    while (is_valid) {
+        if (zhitm_take_sign_(parser, '?')) {
+            type->is_optional = 1;
+        } else if (zhitm_take_sign_(parser, '[')) {
+            is_valid = zhitm_parse_length_(parser, type);
+        } else {
+            return 1;
+        }
+    }
+    return 0;
+}
+
 static inline int zhitm_parse_parameter_(zhitm_parser_ *parser, zhitm_parameter_ *parameter) {
-    zhitm_name_ type;
-    memset(parameter, 0, sizeof *parameter);
-    parameter->fixed_length = -1;
-    parameter->length_from = -1;
-    if (!zhitm_take_name_(parser, type, "a type")) {
+    zhitm_name_ name = "";
+    if (!zhitm_parse_type_(parser, parameter) || !zhitm_take_name_(parser, name, "the name of a parameter") ||
+        (zhitm_take_sign_(parser, '[') && !zhitm_parse_length_(parser, parameter))) {
         return 0;
     }
-    parameter->kind = zhitm_kind_of_(type);
-    if (parameter->kind == ZHITM_HANDLE_ && !(parameter->type = zhitm_find_type_(parser->types, type))) {
-        return zhitm_refuse_row_(
-            parser->text, "write int, int64, double, bool, text, bytes, stream or a name in `types` instead of ", type);
+    for (; parameter; parameter = parameter->item) {
+        memcpy(parameter->name, name, sizeof name);
     }
-    if (!zhitm_take_name_(parser, parameter->name, "the name of a parameter")) {
-        return 0;
+    return 1;
+}
+
+/** Checks the type behind `->`, if there is one. Only pages use it. */
+static inline int zhitm_parse_result_(zhitm_parser_ *parser) {
+    zhitm_parameter_ result;
+    const char *type = zhitm_skip_word_(zhitm_skip_spaces_(parser->at), "->");
+    parser->at = type ? zhitm_skip_spaces_(type) : parser->at;
+    if (type && strcmp(parser->at, "void") == 0) {
+        return 1;
     }
-    parameter->is_array = zhitm_take_sign_(parser, '[');
-    return !parameter->is_array || zhitm_parse_length_(parser, parameter);
+    return (!type || zhitm_parse_type_(parser, &result)) &&
+           (zhitm_take_sign_(parser, 0) || zhitm_expected_(parser, "the end"));
 }
 
 /** Parses what follows the opening parenthesis. */
@@ -1103,12 +1378,13 @@ static inline int zhitm_parse_parameters_(zhitm_parser_ *parser, zhitm_signature
 }
 
 /** Ties an array with `[n]` to the parameter `n`, or else to the first array with `[n]`. */
-static inline int zhitm_tie_length_(const zhitm_signature_ *signature, zhitm_parameter_ *array) {
+static inline int zhitm_tie_length_(const zhitm_parser_ *parser, const zhitm_signature_ *signature,
+                                    zhitm_parameter_ *array) {
     const zhitm_parameter_ *parameters = signature->parameters;
     int index = zhitm_find_parameter_(signature, array->length);
-    if (index >= 0 && (parameters[index].kind > ZHITM_INT64_ || parameters[index].is_array)) {
-        return zhitm_refuse_row_(signature->method->signature, "a length must be an int or int64; change ",
-                                 array->length);
+    if (index >= 0 &&
+        (parameters[index].kind < ZHITM_INT_ || parameters[index].kind > ZHITM_INT64_ || parameters[index].is_array)) {
+        return zhitm_refuse_row_(parser->text, "a length must be an int or int64; change ", array->length);
     }
     for (int i = 0; index < 0; i++) {
         index = strcmp(parameters[i].length, array->length) == 0 ? i : -1;
@@ -1132,46 +1408,38 @@ static inline int zhitm_parse_names_(zhitm_parser_ *parser, zhitm_signature_ *si
     return zhitm_take_name_(parser, signature->name, "the name of a method");
 }
 
-/** `signature` has its method, and room for ZHIT_PARAMETERS_MAX. On failure, it prints the reason and returns 0. */
-static inline int zhitm_parse_signature_(zhitm_signature_ *signature, const zhit_type *types) {
-    zhitm_parser_ parser = {signature->method->signature, signature->method->signature, types};
-    if (!zhitm_parse_names_(&parser, signature)) {
+/** On failure, it prints the reason and returns 0. */
+static inline int zhitm_parse_signature_(zhitm_parser_ *parser, zhitm_signature_ *signature, const char *text) {
+    size_t most = 1;
+    for (const char *at = text; *at; at++) {
+        most += *at == ',';
+    }
+    parser->text = parser->at = text;
+    if (!(signature->parameters =
+              (zhitm_parameter_ *)zhitm_allocate_(parser->arena, most * sizeof(zhitm_parameter_)))) {
+        return zhitm_refuse_row_(text, "out of memory", "");
+    }
+    if (!zhitm_parse_names_(parser, signature)) {
         return 0;
     }
-    if (!zhitm_take_sign_(&parser, '(')) {
-        return zhitm_expected_(&parser, "(");
+    if (!zhitm_take_sign_(parser, '(')) {
+        return zhitm_expected_(parser, "(");
     }
-    if (!zhitm_parse_parameters_(&parser, signature)) {
+    if (!zhitm_parse_parameters_(parser, signature)) {
         return 0;
     }
     for (int i = 0; i < signature->count; i++) {
         zhitm_parameter_ *parameter = &signature->parameters[i];
-        if (parameter->length[0] && parameter->fixed_length < 0 && !zhitm_tie_length_(signature, parameter)) {
+        if (parameter->length[0] && parameter->fixed_length < 0 && !zhitm_tie_length_(parser, signature, parameter)) {
             return 0;
         }
     }
-    return zhitm_take_sign_(&parser, 0) || zhitm_expected_(&parser, "the end");
+    return zhitm_parse_result_(parser);
 }
 
 /* ======== tables.h ======== */
 
-/* Checks the user's tables at the start, and finds methods in them. On failure, a check prints why and returns 0. */
-
-typedef struct zhitm_table_ {
-    zhitm_signature_ *signatures;
-    size_t count;
-} zhitm_table_;
-
-static inline const zhitm_signature_ *zhitm_find_method_(const zhitm_table_ *table, const zhit_type *owner,
-                                                         const char *name) {
-    for (size_t i = 0; i < table->count; i++) {
-        const zhitm_signature_ *signature = &table->signatures[i];
-        if (signature->owner == owner && signature->name[0] == name[0] && strcmp(signature->name, name) == 0) {
-            return signature;
-        }
-    }
-    return NULL;
-}
+/* Checks the user's tables at the start. On failure, a check prints why and returns 0. */
 
 static inline int zhitm_check_types_(const zhit_type *types) {
     for (const zhit_type *type = types; type && type->name; type++) {
@@ -1179,56 +1447,83 @@ static inline int zhitm_check_types_(const zhit_type *types) {
         if (length == 0 || length > ZHIT_NAME_MAX || type->name[length] || zhitm_is_digit_(type->name[0])) {
             return zhitm_refuse_row_(type->name, "the name of a type must be an identifier within ZHIT_NAME_MAX", "");
         }
-        if (zhitm_kind_of_(type->name) != ZHITM_HANDLE_ || zhitm_find_type_(types, type->name) != type) {
+        zhitm_kind_ kind = zhitm_kind_of_(type->name);
+        if ((kind >= ZHITM_INT_ && kind != ZHITM_HANDLE_) || zhitm_find_type_(types, type->name) != type) {
             return zhitm_refuse_row_(type->name, "this type exists already; choose another name", "");
         }
     }
     return 1;
 }
 
-static inline int zhitm_add_method_(zhitm_table_ *table, const zhit_method *method, const zhit_type *types,
-                                    zhitm_arena_ *arena) {
-    zhitm_parameter_ parameters[ZHIT_PARAMETERS_MAX];
-    zhitm_signature_ signature;
-    memset(&signature, 0, sizeof signature);
-    signature.method = method;
-    signature.parameters = parameters;
-    if (!zhitm_parse_signature_(&signature, types)) {
+static inline int zhitm_reserve_table_(zhitm_parser_ *parser, zhitm_table_ *table, size_t count) {
+    if (!(table->signatures = (zhitm_signature_ *)zhitm_allocate_(parser->arena, count * sizeof *table->signatures))) {
+        fputs("cannot serve: out of memory\n", stderr);
+        return 0;
+    }
+    memset(table->signatures, 0, count * sizeof *table->signatures);
+    table->count = 0;
+    return 1;
+}
+
+static inline int zhitm_add_method_(zhitm_parser_ *parser, zhitm_table_ *table, const zhit_method *method) {
+    zhitm_signature_ *signature = &table->signatures[table->count];
+    signature->method = method;
+    if (!zhitm_parse_signature_(parser, signature, method->signature)) {
         return 0;
     }
     if (!method->run) {
         return zhitm_refuse_row_(method->signature, "its function is NULL", "");
     }
-    if (zhitm_find_method_(table, signature.owner, signature.name)) {
-        return zhitm_refuse_row_(method->signature, "two methods have the name ", signature.name);
+    if (zhitm_find_method_(table, signature->owner, signature->name)) {
+        return zhitm_refuse_row_(method->signature, "two methods have the name ", signature->name);
     }
-    size_t size = (size_t)signature.count * sizeof *parameters;
-    if (!(signature.parameters = (zhitm_parameter_ *)zhitm_allocate_(arena, size))) {
-        return zhitm_refuse_row_(method->signature, "out of memory", "");
-    }
-    memcpy(signature.parameters, parameters, size);
-    table->signatures[table->count++] = signature;
+    table->count++;
     return 1;
 }
 
 /** `methods` may be NULL. */
-static inline int zhitm_parse_table_(zhitm_table_ *table, const zhit_method *methods, const zhit_type *types,
-                                     zhitm_arena_ *arena) {
+static inline int zhitm_parse_table_(zhitm_parser_ *parser, zhitm_table_ *table, const zhit_method *methods) {
     size_t count = 0;
     while (methods && methods[count].signature) {
         count++;
     }
-    if (!(table->signatures = (zhitm_signature_ *)zhitm_allocate_(arena, count * sizeof *table->signatures))) {
-        fputs("cannot serve: out of memory\n", stderr);
+    int is_valid = zhitm_reserve_table_(parser, table, count);
+    for (size_t i = 0; is_valid && i < count; i++) {
+        is_valid = zhitm_add_method_(parser, table, &methods[i]);
+    }
+    return is_valid;
+}
+
+static inline int zhitm_declare_record_(zhitm_parser_ *parser, zhitm_table_ *table, const char *row) {
+    char *name = table->signatures[table->count].name;
+    parser->text = parser->at = row;
+    if (!zhitm_take_name_(parser, name, "the name of a record")) {
         return 0;
     }
-    table->count = 0;
-    for (size_t i = 0; i < count; i++) {
-        if (!zhitm_add_method_(table, &methods[i], types, arena)) {
-            return 0;
-        }
+    if (zhitm_kind_of_(name) != ZHITM_HANDLE_ || zhitm_find_type_(parser->types, name) ||
+        zhitm_find_method_(table, NULL, name)) {
+        return zhitm_refuse_row_(row, "this type exists already; choose another name", "");
     }
+    table->count++;
     return 1;
+}
+
+/** It reads all names first, because records may contain each other. `rows` may be NULL. */
+static inline int zhitm_parse_records_(zhitm_parser_ *parser, zhitm_table_ *table, const char *const *rows) {
+    size_t count = 0;
+    while (rows && rows[count]) {
+        count++;
+    }
+    int is_valid = zhitm_reserve_table_(parser, table, count);
+    for (size_t i = 0; is_valid && i < count; i++) {
+        is_valid = zhitm_declare_record_(parser, table, rows[i]);
+    }
+    for (size_t i = 0; is_valid && i < count; i++) {
+        is_valid =
+            zhitm_parse_signature_(parser, &table->signatures[i], rows[i]) &&
+            (!table->signatures[i].has_stream || zhitm_refuse_row_(rows[i], "a record has no stream; write bytes", ""));
+    }
+    return is_valid;
 }
 
 static inline int zhitm_check_broadcasts_(const zhitm_table_ *table) {
@@ -1241,82 +1536,243 @@ static inline int zhitm_check_broadcasts_(const zhitm_table_ *table) {
     return 1;
 }
 
+/* ======== objects.h ======== */
+
+/* The objects of a page. Each keeps its parents alive, and they form no cycle. Chains are long, so nothing recurses. */
+
+#define ZHITM_FIRST_BUCKET_BITS_ 6
+
+typedef struct zhitm_object_ zhitm_object_;
+
+/** A link is in two lists: the parents of its child, and the children of its parent. */
+typedef struct zhitm_link_ {
+    zhitm_object_ *parent;
+    zhitm_object_ *child;
+    struct zhitm_link_ *next_parent;
+    struct zhitm_link_ *next_child;
+    struct zhitm_link_ **place; /* what points to it among the children */
+} zhitm_link_;
+
+struct zhitm_object_ {
+    zhitm_object_ *next;   /* in its bucket, or among the objects to destroy */
+    const zhit_type *type; /* NULL: it is forgotten, and in no bucket */
+    void *pointer;
+    zhitm_object_ *owner; /* itself; if it is borrowed, the ancestor that owns it, or NULL */
+    void *share;          /* of zhit_return_shared */
+    void (*release)(void *share);
+    size_t handle_count;
+    zhitm_link_ *parents;
+    zhitm_link_ *children;
+    size_t uses;          /* how often the running call has it as zhit_self or as an argument */
+    uint64_t walk;        /* the last walk that has visited it */
+    zhitm_link_ *arrival; /* the link over which that walk came */
+};
+
+typedef struct zhitm_objects_ {
+    zhitm_object_ **buckets; /* by their pointers */
+    int bucket_bits;
+    size_t count;
+    size_t link_count;
+    uint64_t walks;
+} zhitm_objects_;
+
+/** Returns what points to this object, or the end of its bucket. The buckets must exist. */
+static inline zhitm_object_ **zhitm_entry_of_(const zhitm_objects_ *all, const zhit_type *type, const void *pointer) {
+    uint64_t hash = (uint64_t)(uintptr_t)pointer * 0x9e3779b97f4a7c15U; /* Fibonacci hashing */
+    zhitm_object_ **entry = &all->buckets[hash >> (64 - all->bucket_bits)];
+    while (*entry && ((*entry)->pointer != pointer || (*entry)->type != type)) {
+        entry = &(*entry)->next;
+    }
+    return entry;
+}
+
+static inline zhitm_object_ *zhitm_object_at_(const zhitm_objects_ *all, const zhit_type *type, const void *pointer) {
+    return all->buckets ? *zhitm_entry_of_(all, type, pointer) : NULL;
+}
+
+/** Provides a bucket for each object. Returns 0 without memory. */
+static inline int zhitm_reserve_bucket_(zhitm_objects_ *all) {
+    zhitm_object_ **old = all->buckets;
+    size_t old_count = old ? (size_t)1 << all->bucket_bits : 0;
+    if (old && all->count < old_count) {
+        return 1;
+    }
+    int bits = old ? all->bucket_bits + 1 : ZHITM_FIRST_BUCKET_BITS_;
+    zhitm_object_ **buckets = (zhitm_object_ **)calloc((size_t)1 << bits, sizeof(zhitm_object_ *));
+    if (!buckets) {
+        return 0;
+    }
+    all->buckets = buckets;
+    all->bucket_bits = bits;
+    for (size_t i = 0; i < old_count; i++) {
+        for (zhitm_object_ *object = old[i], *next; object; object = next) {
+            next = object->next;
+            object->next = NULL;
+            *zhitm_entry_of_(all, object->type, object->pointer) = object;
+        }
+    }
+    free((void *)old);
+    return 1;
+}
+
+/** Returns NULL without memory. */
+static inline zhitm_object_ *zhitm_add_object_(zhitm_objects_ *all, const zhit_type *type, void *pointer) {
+    zhitm_object_ *object = zhitm_reserve_bucket_(all) ? (zhitm_object_ *)calloc(1, sizeof *object) : NULL;
+    if (object) {
+        object->type = type;
+        object->pointer = pointer;
+        *zhitm_entry_of_(all, type, pointer) = object;
+        all->count++;
+    }
+    return object;
+}
+
+/** Returns 0 without memory. */
+static inline int zhitm_add_link_(zhitm_objects_ *all, zhitm_object_ *child, zhitm_object_ *parent) {
+    zhitm_link_ *link = (zhitm_link_ *)malloc(sizeof *link);
+    if (!link) {
+        return 0;
+    }
+    link->parent = parent;
+    link->child = child;
+    link->next_parent = child->parents;
+    link->next_child = parent->children;
+    link->place = &parent->children;
+    if (link->next_child) {
+        link->next_child->place = &link->next_child;
+    }
+    child->parents = parent->children = link;
+    all->link_count++;
+    return 1;
+}
+
+/** Searches both lists in turns, so the shorter one sets the time. */
+static inline int zhitm_has_link_(const zhitm_object_ *child, const zhitm_object_ *parent) {
+    const zhitm_link_ *down = parent->children;
+    for (const zhitm_link_ *up = child->parents; up && down; up = up->next_parent, down = down->next_child) {
+        if (up->parent == parent || down->child == child) {
+            return 1;
+        }
+    }
+    return 0;
+}
+
+static inline int zhitm_descends_from_(zhitm_objects_ *all, const zhitm_object_ *start, const zhitm_object_ *ancestor) {
+    const zhitm_object_ *at = start;
+    all->walks++;
+    for (zhitm_link_ *link = ancestor->children ? at->parents : NULL; at != ancestor && (link || at != start);) {
+        if (!link) {
+            link = at->arrival->next_parent;
+            at = at->arrival->child;
+        } else if (link->parent->walk == all->walks) {
+            link = link->next_parent;
+        } else {
+            link->parent->walk = all->walks;
+            link->parent->arrival = link;
+            at = link->parent;
+            link = at->parents;
+        }
+    }
+    return at == ancestor;
+}
+
+/** The object stays for its handles and children, but leaves its bucket, because a new object can get its address. */
+static inline void zhitm_forget_object_(zhitm_objects_ *all, zhitm_object_ *object, int destroys) {
+    const zhit_type *type = object->type;
+    if (!type) {
+        return;
+    }
+    *zhitm_entry_of_(all, type, object->pointer) = object->next;
+    object->type = NULL;
+    if (destroys && object->release) {
+        object->release(object->share);
+    } else if (destroys && object->owner == object && type->destroy) {
+        type->destroy(object->pointer);
+    }
+}
+
+/** Destroys all descendants, each before its parents. */
+static inline void zhitm_destroy_children_(zhitm_objects_ *all, zhitm_object_ *start) {
+    zhitm_object_ *at = start;
+    all->walks++;
+    for (zhitm_link_ *link = at->children; link || at != start;) {
+        if (!link) {
+            zhitm_forget_object_(all, at, 1);
+            link = at->arrival->next_child;
+            at = at->arrival->parent;
+        } else if (link->child->walk == all->walks) {
+            link = link->next_child;
+        } else {
+            at = link->child;
+            at->walk = all->walks;
+            at->arrival = link;
+            link = at->children;
+        }
+    }
+}
+
+/** If nothing keeps the object alive, it ends, and moves to the list `unused`. */
+static inline void zhitm_end_if_unused_(zhitm_objects_ *all, zhitm_object_ *object, int destroys,
+                                        zhitm_object_ **unused) {
+    if (object->handle_count == 0 && !object->children) {
+        zhitm_forget_object_(all, object, destroys);
+        object->next = *unused;
+        *unused = object;
+    }
+}
+
+/** Removes an object if it is unused, and then the parents that only it has kept alive. */
+static inline void zhitm_collect_(zhitm_objects_ *all, zhitm_object_ *object, int destroys) {
+    zhitm_object_ *unused = NULL;
+    zhitm_end_if_unused_(all, object, destroys, &unused);
+    while ((object = unused)) {
+        unused = object->next;
+        for (zhitm_link_ *link = object->parents, *next; link; link = next) {
+            next = link->next_parent;
+            if ((*link->place = link->next_child)) {
+                link->next_child->place = link->place;
+            }
+            zhitm_end_if_unused_(all, link->parent, destroys, &unused);
+            all->link_count--;
+            free(link);
+        }
+        all->count--;
+        free(object);
+    }
+}
+
 /* ======== handles.h ======== */
 
-/* The handles of a page, and the objects they keep alive. A parent is older than its child, so no cycle forms. */
-
-#define ZHITM_BUCKET_BITS_ 9
-
-typedef struct zhitm_object_ {
-    struct zhitm_object_ *next; /* in its bucket, or among the objects to destroy */
-    const zhit_type *type;      /* NULL: it is forgotten */
-    void *pointer;
-    size_t users; /* its handles and children */
-    struct zhitm_object_ **parents;
-    size_t parent_count;
-} zhitm_object_;
+/* The handles of a page. Each keeps its object alive. */
 
 typedef struct zhitm_handle_ {
     uint64_t number;
-    zhitm_object_ *object;
+    zhitm_object_ *object; /* NULL: it is released, and leaves a gap */
 } zhitm_handle_;
 
 typedef struct zhitm_handles_ {
     zhitm_handle_ *handles; /* in the order of their numbers */
-    size_t count;
+    size_t count;           /* including the gaps */
+    size_t held;
     size_t size;
-    size_t object_count;
-    zhitm_object_ *buckets[1 << ZHITM_BUCKET_BITS_]; /* the objects, by their pointers */
+    zhitm_objects_ objects;
 } zhitm_handles_;
 
-/** Returns the link to this object, or the empty link at the end of its bucket. */
-static inline zhitm_object_ **zhitm_link_of_(zhitm_handles_ *all, const zhit_type *type, const void *pointer) {
-    uint32_t hash = (uint32_t)((uintptr_t)pointer >> 3) * 2654435769U; /* Fibonacci hashing */
-    zhitm_object_ **link = &all->buckets[hash >> (32 - ZHITM_BUCKET_BITS_)];
-    while (*link && ((*link)->pointer != pointer || (*link)->type != type)) {
-        link = &(*link)->next;
+static inline void zhitm_close_gaps_(zhitm_handles_ *all) {
+    size_t count = 0;
+    for (size_t i = 0; i < all->count; i++) {
+        if (all->handles[i].object) {
+            all->handles[count++] = all->handles[i];
+        }
     }
-    return link;
-}
-
-/** Returns the object of a pointer. Only a new one gets the parents. Returns NULL without memory. */
-static inline zhitm_object_ *zhitm_object_of_(zhitm_handles_ *all, const zhit_type *type, void *pointer,
-                                              zhitm_object_ *const *parents, size_t parent_count) {
-    zhitm_object_ **link = zhitm_link_of_(all, type, pointer);
-    if (*link) {
-        return *link;
-    }
-    zhitm_object_ *object = (zhitm_object_ *)calloc(1, sizeof *object + parent_count * sizeof(zhitm_object_ *));
-    if (!object) {
-        return NULL;
-    }
-    object->type = type;
-    object->pointer = pointer;
-    object->parents = (zhitm_object_ **)(void *)(object + 1);
-    object->parent_count = parent_count;
-    for (size_t i = 0; i < parent_count; i++) {
-        object->parents[i] = parents[i];
-        parents[i]->users++;
-    }
-    all->object_count++;
-    return *link = object;
-}
-
-/** The object stays for its handles and children, but under another key, because a new object can get its address. */
-static inline void zhitm_forget_object_(zhitm_handles_ *all, const zhit_type *type, const void *pointer) {
-    zhitm_object_ **link = zhitm_link_of_(all, type, pointer);
-    zhitm_object_ *object = *link;
-    if (object) {
-        *link = object->next;
-        object->next = NULL;
-        object->type = NULL;
-        object->pointer = object;
-        *zhitm_link_of_(all, NULL, object) = object;
-    }
+    all->count = count;
 }
 
 /** Makes room for one more handle. Returns 0 without memory. */
 static inline int zhitm_reserve_handle_(zhitm_handles_ *all) {
+    if (all->held < all->count / 2) {
+        zhitm_close_gaps_(all);
+    }
     if (all->count < all->size) {
         return 1;
     }
@@ -1334,7 +1790,8 @@ static inline int zhitm_reserve_handle_(zhitm_handles_ *all) {
 static inline void zhitm_add_handle_(zhitm_handles_ *all, uint64_t number, zhitm_object_ *object) {
     all->handles[all->count].number = number;
     all->handles[all->count++].object = object;
-    object->users++;
+    all->held++;
+    object->handle_count++;
 }
 
 static inline zhitm_handle_ *zhitm_find_handle_(const zhitm_handles_ *all, uint64_t number) {
@@ -1347,42 +1804,24 @@ static inline zhitm_handle_ *zhitm_find_handle_(const zhitm_handles_ *all, uint6
             high = middle;
         }
     }
-    return low < all->count && all->handles[low].number == number ? &all->handles[low] : NULL;
+    return low < all->count && all->handles[low].number == number && all->handles[low].object ? &all->handles[low]
+                                                                                              : NULL;
 }
 
-/** Takes a user from an object. If it was the last one, the object moves to the list `unused`. */
-static inline void zhitm_remove_user_(zhitm_handles_ *all, zhitm_object_ *object, zhitm_object_ **unused) {
-    if (--object->users == 0) {
-        *zhitm_link_of_(all, object->type, object->pointer) = object->next;
-        all->object_count--;
-        object->next = *unused;
-        *unused = object;
-    }
-}
-
-/** Removes a handle, and the objects that only it has kept alive. It does not recurse, because a chain can be long. */
+/** Removes a handle, and the objects that only it has kept alive. */
 static inline void zhitm_drop_handle_(zhitm_handles_ *all, zhitm_handle_ *handle, int destroys) {
-    zhitm_object_ *unused = NULL;
-    zhitm_remove_user_(all, handle->object, &unused);
-    all->count--;
-    memmove(handle, handle + 1, (all->count - (size_t)(handle - all->handles)) * sizeof *handle);
-    while (unused) {
-        zhitm_object_ *object = unused;
-        unused = object->next;
-        if (destroys && object->type && object->type->destroy) {
-            object->type->destroy(object->pointer);
-        }
-        for (size_t i = 0; i < object->parent_count; i++) {
-            zhitm_remove_user_(all, object->parents[i], &unused);
-        }
-        free(object);
+    if (handle->object) {
+        handle->object->handle_count--;
+        zhitm_collect_(&all->objects, handle->object, destroys);
+        handle->object = NULL;
+        all->held--;
     }
 }
 
 /** Drops all handles from the number `first` on, the newest first. */
 static inline void zhitm_drop_handles_(zhitm_handles_ *all, uint64_t first, int destroys) {
     while (all->count > 0 && all->handles[all->count - 1].number >= first) {
-        zhitm_drop_handle_(all, &all->handles[all->count - 1], destroys);
+        zhitm_drop_handle_(all, &all->handles[--all->count], destroys);
     }
 }
 
@@ -1403,9 +1842,19 @@ struct zhitm_service_ {
     zhitm_context_ context;
     zhitm_table_ methods;
     zhitm_table_ broadcasts;
+    zhitm_table_ records;
+    int is_checked;
     zhitm_arena_ arena;
-    uint64_t last_handle __attribute__((aligned(8))); /* of all pages, so that one's numbers are invalid in another */
+    uint64_t last_handle ZHIT_ATTRIBUTE_(aligned(8)); /* of all pages, so that one's numbers are invalid in another */
 };
+
+/** A list or map of the results that has not ended yet. */
+typedef struct zhitm_level_ {
+    size_t start; /* in `results` */
+    size_t count; /* of its items, or of its keys and values */
+    int is_map;
+    int needs_marker;
+} zhitm_level_;
 
 /** A Hit, or a broadcast. */
 typedef struct zhitm_page_ {
@@ -1422,6 +1871,7 @@ typedef struct zhitm_page_ {
     zhitm_buffer_ results;   /* the line of the reply, from its first result on */
     zhitm_buffer_ collected; /* the pieces, if the page does not take them one by one */
     zhitm_buffer_ reply;     /* only of a broadcast */
+    zhitm_level_ levels[ZHIT_NESTING_MAX];
     zhitm_name_ error_name;
     char error_message[ZHIT_ERROR_MAX + 1];
 } zhitm_page_;
@@ -1433,8 +1883,14 @@ typedef struct zhitm_span_ {
 } zhitm_span_;
 
 typedef struct zhitm_argument_ {
-    const char *json;
+    const zhitm_parameter_ *parameter;
+    const char *json; /* NULL: it is null or missing */
+    const char *key;  /* in a map */
     union {
+        size_t first; /* the index of its first item or field */
+        int16_t integer16;
+        uint8_t byte;
+        float single;
         int integer; /* also a bool */
         int64_t integer64;
         double real;
@@ -1483,17 +1939,22 @@ struct zhit_call {
     /* The method. */
     const zhitm_signature_ *signature;
     void *self;
-    zhitm_argument_ *arguments;
+    zhitm_argument_ *arguments; /* those of the parameters, and then their items and fields */
+    size_t argument_count;
+    size_t argument_room;
     int has_stream_marker;
     zhitm_span_ stream_bytes; /* if the page has passed bytes as the stream */
     zhitm_object_ **parents;  /* of new objects */
     size_t parent_count;
+    size_t parent_room;
     int has_returned;
 
     /* The reply. */
     const char *error_module; /* "native:" or "builtins:"; NULL until the call fails */
     size_t result_count;
+    int depth; /* how many `levels` are open */
     int is_list;
+    int lists_records;
     uint64_t first_handle; /* that this call has returned, or 0 */
     zhitm_part_ *parts;
     zhitm_part_ *last_part;
@@ -1563,17 +2024,35 @@ static inline int zhitm_out_of_memory_(zhit_call *call) {
 
 /** Allocates until the end of the call. Without memory, it fails the call and returns NULL. */
 static inline void *zhitm_new_(zhit_call *call, size_t count, size_t size) {
-    size_t total;
-    void *memory = __builtin_mul_overflow(count, size, &total) ? NULL : zhitm_allocate_(&call->page->arena, total);
+    void *memory = count > SIZE_MAX / size ? NULL : zhitm_allocate_(&call->page->arena, count * size);
     if (!memory) {
         zhitm_out_of_memory_(call);
     }
     return memory;
 }
 
+/** Returns a copy of `count` items, with room for `room` items. */
+static inline void *zhitm_enlarge_(zhit_call *call, const void *items, size_t count, size_t room, size_t size) {
+    void *copy = zhitm_new_(call, room, size);
+    return copy && items ? memcpy(copy, items, count * size) : copy;
+}
+
+/** Returns a copy that ends with a 0 byte. */
+static inline char *zhitm_copy_text_(zhit_call *call, const char *text, size_t length) {
+    char *copy = (char *)zhitm_enlarge_(call, text, length, length + 1, 1);
+    if (copy) {
+        copy[length] = 0;
+    }
+    return copy;
+}
+
+static inline int zhit_has_failed(zhit_call *call) {
+    return call->error_module != NULL;
+}
+
 /** Ends the process, because a method contradicts its own tables. No page can cause this. */
 ZHITM_PRINTF_(2, 3)
-__attribute__((noreturn)) static inline void zhitm_abort_(const zhit_call *call, const char *format, ...) {
+ZHIT_NORETURN_ static inline void zhitm_abort_(const zhit_call *call, const char *format, ...) {
     va_list values;
     va_start(values, format);
     fprintf(stderr, "cannot run %s: ", call->signature->method->signature);
@@ -1771,14 +2250,16 @@ static inline zhitm_form_ zhitm_form_of_marker_(const char *name, const char *co
     static const struct {
         const char *name;
         zhitm_form_ form;
-    } markers[] = {{"handle", ZHITM_IS_HANDLE_}, {"bytes", ZHITM_IS_BYTES_},     {"ndarray", ZHITM_IS_NDARRAY_},
-                   {"stream", ZHITM_IS_STREAM_}, {"bytearray", ZHITM_IS_BYTES_}, {"str", ZHITM_IS_LONG_TEXT_},
-                   {"int", ZHITM_IS_HEX_},       {"float", ZHITM_IS_NONFINITE_}, {"npscalar", ZHITM_IS_NPSCALAR_},
-                   {"tuple", ZHITM_IS_LIST_},    {"dict", ZHITM_IS_PAIRS_}};
+    } markers[] = {{"handle", ZHITM_IS_HANDLE_},    {"bytes", ZHITM_IS_BYTES_},     {"ndarray", ZHITM_IS_NDARRAY_},
+                   {"stream", ZHITM_IS_STREAM_},    {"bytearray", ZHITM_IS_BYTES_}, {"str", ZHITM_IS_LONG_TEXT_},
+                   {"int", ZHITM_IS_HEX_},          {"float", ZHITM_IS_NONFINITE_}, {"npscalar", ZHITM_IS_NPSCALAR_},
+                   {"tuple", ZHITM_IS_LIST_},       {"dict", ZHITM_IS_PAIRS_},      {"dataclass", ZHITM_IS_OBJECT_},
+                   {"namedtuple", ZHITM_IS_OBJECT_}};
     for (size_t i = 0; content && i < sizeof markers / sizeof *markers; i++) {
         if (strcmp(name, markers[i].name) == 0) {
             int needs_array = markers[i].form == ZHITM_IS_LIST_ || markers[i].form == ZHITM_IS_PAIRS_;
-            return needs_array && *content != '[' ? ZHITM_IS_OTHER_ : markers[i].form;
+            int fits = needs_array ? *content == '[' : markers[i].form != ZHITM_IS_OBJECT_ || *content == '{';
+            return fits ? markers[i].form : ZHITM_IS_OTHER_;
         }
     }
     return ZHITM_IS_OTHER_;
@@ -1830,6 +2311,37 @@ static inline void zhitm_inspect_(const char *json, zhitm_value_ *value) {
     }
 }
 
+/** An empty array counts, because PHP has no other empty dict. */
+static inline int zhitm_is_dict_(const zhitm_value_ *value) {
+    return value->form == ZHITM_IS_OBJECT_ || value->form == ZHITM_IS_PAIRS_ ||
+           (value->form == ZHITM_IS_LIST_ && !zhitm_first_(value->content));
+}
+
+/** A position in a dict. */
+typedef struct zhitm_entry_ {
+    int is_pair;
+    const char *next;
+    const char *key;
+    const char *value;
+} zhitm_entry_;
+
+static inline zhitm_entry_ zhitm_entries_of_(const zhitm_value_ *dict) {
+    zhitm_entry_ entry = {dict->form == ZHITM_IS_PAIRS_, zhitm_first_(dict->content), NULL, NULL};
+    return entry;
+}
+
+/** Returns 0 at the end, or if the dict is invalid. */
+static inline int zhitm_next_entry_(zhit_call *call, zhitm_entry_ *entry) {
+    const char *at = entry->next;
+    if (at && entry->is_pair && (*at != '[' || zhitm_count_items_(at) != 2)) {
+        return zhitm_invalid_request_(call, "a dict must have pairs");
+    }
+    entry->key = entry->is_pair ? zhitm_first_(at) : at;
+    entry->value = zhitm_next_(entry->key);
+    entry->next = zhitm_next_(entry->is_pair ? at : entry->value);
+    return entry->key && entry->value;
+}
+
 /** Takes the buffer of a marker. Returns 0 if there is none, or if another marker has used it. */
 static inline int zhitm_take_buffer_(zhit_call *call, const zhitm_value_ *value, zhitm_span_ *buffer) {
     uint64_t index;
@@ -1878,35 +2390,67 @@ static inline zhitm_number_ zhitm_number_of_(zhit_call *call, const zhitm_value_
                                              : zhitm_new_number_(ZHITM_NO_NUMBER_, 0, 0);
 }
 
-/* ======== conversions.h ======== */
+/* ======== places.h ======== */
 
-/* Converts one value of a request to the type of its parameter. */
+/* Names the part of an argument that is wrong, such as words[2].box[0]. */
 
 #define ZHITM_NO_ITEM_ SIZE_MAX
 
-/** A parameter, or one of its items. */
+/** A parameter, a field, an item of a list, or a value of a map. */
 typedef struct zhitm_place_ {
     zhit_call *call;
     const zhitm_parameter_ *parameter;
+    const struct zhitm_place_ *outer; /* NULL for a parameter */
     size_t item;
+    const char *key;
 } zhitm_place_;
+
+static inline void zhitm_add_place_(const zhitm_place_ *place, char *message) {
+    if (place->outer) {
+        zhitm_add_place_(place->outer, message);
+    }
+    size_t length = strlen(message);
+    size_t room = ZHIT_ERROR_MAX + 1 - length;
+    if (place->key) {
+        snprintf(message + length, room, "[\"%.*s\"]", ZHIT_NAME_MAX, place->key);
+    } else if (place->item != ZHITM_NO_ITEM_) {
+        snprintf(message + length, room, "[%lu]", (unsigned long)place->item);
+    } else {
+        snprintf(message + length, room, "%s%s", place->outer ? "." : "", place->parameter->name);
+    }
+}
+
+/** Like zhitm_fail_, with the place before the text. */
+ZHITM_PRINTF_(3, 4)
+static inline void zhitm_fail_at_(const zhitm_place_ *place, const char *name, const char *format, ...) {
+    if (!place->call->error_module) {
+        zhitm_fail_(place->call, name, "%s", "");
+        zhitm_add_place_(place, place->call->page->error_message);
+        va_list values;
+        va_start(values, format);
+        zhitm_add_to_message_(place->call, format, values);
+        va_end(values);
+    }
+}
+
+#define ZHITM_REFUSE_AT_(...) (zhitm_fail_at_(__VA_ARGS__), 0)
 
 /** Fails with a message such as "rows[2] must be int, not text". `got` may be NULL. */
 static inline int zhitm_must_be_(const zhitm_place_ *place, const char *error, const char *wanted, const char *got) {
-    char item[24] = "";
-    if (place->item != ZHITM_NO_ITEM_) {
-        snprintf(item, sizeof item, "[%lu]", (unsigned long)place->item);
-    }
-    return ZHITM_REFUSE_(place->call, error, "%s%s must be %s%s%s", place->parameter->name, item, wanted,
-                         got ? ", not " : "", got ? got : "");
+    return ZHITM_REFUSE_AT_(place, error, " must be %s%s%s", wanted, got ? ", not " : "", got ? got : "");
 }
 
 static inline int zhitm_wrong_type_(const zhitm_place_ *place, const char *wanted, const zhitm_value_ *value) {
     return zhitm_must_be_(place, ZHITM_TYPE_ERROR_, wanted, value->description ? value->description : value->marker);
 }
 
+/* ======== conversions.h ======== */
+
+/* Converts one value of a request to the type of its parameter. */
+
+#define ZHITM_FLOAT_END_ ((uint64_t)0x47effffff << 28) /* the bits of the first double that overflows a float */
+
 static inline int zhitm_check_number_(const zhitm_place_ *place, const zhitm_number_ *number) {
-    static const char *const ranges[] = {"within 32 bits", "within 64 bits", "within the range of double"};
     zhitm_kind_ kind = place->parameter->kind;
     int is_truth = number->kind == ZHITM_TRUTH_;
     if (is_truth != (kind == ZHITM_BOOL_)) {
@@ -1915,21 +2459,25 @@ static inline int zhitm_check_number_(const zhitm_place_ *place, const zhitm_num
     if (kind == ZHITM_BOOL_) {
         return 1;
     }
-    if (number->kind == ZHITM_REAL_ && kind != ZHITM_DOUBLE_) {
+    const zhitm_numeric_ *numeric = zhitm_numeric_of_(kind);
+    if (number->kind == ZHITM_REAL_ && numeric->letter != 'f') {
         return zhitm_must_be_(place, ZHITM_TYPE_ERROR_, zhitm_kind_name_(kind), "a float");
     }
     if (kind == ZHITM_DOUBLE_ && number->kind == ZHITM_INTEGER_ &&
         (number->real >= (double)INT64_MAX || (int64_t)number->real != number->integer)) {
         return zhitm_must_be_(place, ZHITM_VALUE_ERROR_, "a float, or an integer that a double holds exactly", NULL);
     }
-    int fits = kind == ZHITM_DOUBLE_ ? number->kind != ZHITM_OVERFLOW_ : number->kind == ZHITM_INTEGER_;
-    if (kind == ZHITM_INT_ && (number->integer < INT_MIN || number->integer > INT_MAX)) {
+    uint64_t magnitude = zhitm_bits_of_(number->real) & ~ZHITM_SIGN_;
+    int fits = number->kind != ZHITM_OVERFLOW_;
+    if (numeric->letter != 'f') {
+        fits = number->kind == ZHITM_INTEGER_ && number->integer >= numeric->least && number->integer <= numeric->most;
+    } else if (kind == ZHITM_FLOAT_ && magnitude >= ZHITM_FLOAT_END_ && magnitude < ZHITM_INFINITY_) {
         fits = 0;
     }
-    return fits || zhitm_must_be_(place, ZHITM_VALUE_ERROR_, ranges[kind], NULL);
+    return fits || zhitm_must_be_(place, ZHITM_VALUE_ERROR_, numeric->range, NULL);
 }
 
-/** Stores an int, int64, double or bool. */
+/** Stores a number or a bool. */
 static inline int zhitm_store_number_(const zhitm_place_ *place, zhitm_number_ number, void *to) {
     if (!zhitm_check_number_(place, &number)) {
         return 0;
@@ -1938,6 +2486,12 @@ static inline int zhitm_store_number_(const zhitm_place_ *place, zhitm_number_ n
         *(double *)to = number.real;
     } else if (place->parameter->kind == ZHITM_INT64_) {
         *(int64_t *)to = number.integer;
+    } else if (place->parameter->kind == ZHITM_FLOAT_) {
+        *(float *)to = (float)number.real;
+    } else if (place->parameter->kind == ZHITM_INT16_) {
+        *(int16_t *)to = (int16_t)number.integer;
+    } else if (place->parameter->kind == ZHITM_UINT8_) {
+        *(uint8_t *)to = (uint8_t)number.integer;
     } else {
         *(int *)to = (int)number.integer;
     }
@@ -1952,11 +2506,11 @@ static inline int zhitm_convert_number_(const zhitm_place_ *place, const zhitm_v
     return zhitm_store_number_(place, number, to);
 }
 
-static inline int zhitm_convert_list_(zhitm_place_ place, const char *list, zhitm_argument_ *argument) {
-    size_t size = zhitm_item_size_(place.parameter->kind);
+static inline int zhitm_convert_numbers_(const zhitm_place_ *array, const char *list, zhitm_argument_ *argument) {
+    zhitm_place_ place = {array->call, array->parameter, array, 0, NULL};
+    size_t size = zhitm_numeric_of_(place.parameter->kind)->size;
     argument->length = zhitm_count_items_(list);
     char *items = (char *)(argument->as.pointer = zhitm_new_(place.call, argument->length, size));
-    place.item = 0;
     for (const char *item = zhitm_first_(list); items && item; item = zhitm_next_(item), place.item++) {
         zhitm_value_ value;
         zhitm_inspect_(item, &value);
@@ -1967,14 +2521,20 @@ static inline int zhitm_convert_list_(zhitm_place_ place, const char *list, zhit
     return items != NULL;
 }
 
+/** The memory has spare bytes at its end. They would hide an overflow from a sanitizer, so that gets an exact copy. */
+static inline int zhitm_point_to_(zhit_call *call, zhitm_argument_ *argument, void *memory, size_t size) {
+    argument->as.pointer = call->page->arena.is_checked ? zhitm_enlarge_(call, memory, size, size, 1) : memory;
+    return argument->as.pointer != NULL;
+}
+
 /** If the items have the parameter's type, the method gets the buffer itself. */
-static inline int zhitm_convert_items_(zhitm_place_ place, const zhitm_dtype_ *dtype, char *buffer,
+static inline int zhitm_convert_items_(const zhitm_place_ *array, const zhitm_dtype_ *dtype, char *buffer,
                                        zhitm_argument_ *argument) {
-    size_t size = zhitm_item_size_(place.parameter->kind);
-    char kind = place.parameter->kind == ZHITM_DOUBLE_ ? 'f' : 'i';
-    if (dtype->kind == kind && dtype->size == size && dtype->order == ZHITM_OWN_ORDER_) {
-        argument->as.pointer = buffer;
-        return 1;
+    zhitm_place_ place = {array->call, array->parameter, array, 0, NULL};
+    size_t size = zhitm_numeric_of_(place.parameter->kind)->size;
+    char kind = zhitm_numeric_of_(place.parameter->kind)->letter;
+    if (dtype->kind == kind && dtype->size == size && (size == 1 || dtype->order == ZHITM_OWN_ORDER_)) {
+        return zhitm_point_to_(place.call, argument, buffer, argument->length * size);
     }
     char *items = (char *)(argument->as.pointer = zhitm_new_(place.call, argument->length, size));
     for (place.item = 0; items && place.item < argument->length; place.item++) {
@@ -1986,27 +2546,34 @@ static inline int zhitm_convert_items_(zhitm_place_ place, const zhitm_dtype_ *d
     return items != NULL;
 }
 
+/** Returns the items of an `ndarray` with one dimension, or NULL. */
+static inline char *zhitm_take_row_(const zhitm_place_ *place, const zhitm_value_ *value, const zhitm_dtype_ *dtype,
+                                    size_t *length) {
+    uint64_t count;
+    const char *extent = zhitm_begins_(value->shape, '[') ? zhitm_first_(value->shape) : NULL;
+    if (!zhitm_read_natural_(extent, &count) || zhitm_next_(extent)) {
+        zhitm_must_be_(place, ZHITM_VALUE_ERROR_, "an array with one dimension", NULL);
+        return NULL;
+    }
+    zhitm_span_ buffer = {NULL, 0};
+    *length = (size_t)count;
+    return zhitm_take_items_(place->call, value, dtype, count, &buffer) ? buffer.bytes : NULL;
+}
+
 static inline int zhitm_convert_ndarray_(const zhitm_place_ *place, const zhitm_value_ *value,
                                          zhitm_argument_ *argument) {
     zhitm_dtype_ dtype;
     if (!zhitm_read_dtype_(value->dtype, &dtype)) {
         return zhitm_must_be_(place, ZHITM_TYPE_ERROR_, "an array of integers, or of floats with 32 or 64 bits", NULL);
     }
-    uint64_t count;
-    const char *extent = zhitm_begins_(value->shape, '[') ? zhitm_first_(value->shape) : NULL;
-    if (!zhitm_read_natural_(extent, &count) || zhitm_next_(extent)) {
-        return zhitm_must_be_(place, ZHITM_VALUE_ERROR_, "an array with one dimension", NULL);
-    }
-    zhitm_span_ buffer;
-    argument->length = (size_t)count;
-    return zhitm_take_items_(place->call, value, &dtype, count, &buffer) &&
-           zhitm_convert_items_(*place, &dtype, buffer.bytes, argument);
+    char *items = zhitm_take_row_(place, value, &dtype, &argument->length);
+    return items && zhitm_convert_items_(place, &dtype, items, argument);
 }
 
 static inline int zhitm_convert_array_(const zhitm_place_ *place, const zhitm_value_ *value,
                                        zhitm_argument_ *argument) {
     if (value->form == ZHITM_IS_LIST_) {
-        return zhitm_convert_list_(*place, value->content, argument);
+        return zhitm_convert_numbers_(place, value->content, argument);
     }
     return value->form == ZHITM_IS_NDARRAY_ ? zhitm_convert_ndarray_(place, value, argument)
                                             : zhitm_wrong_type_(place, "an array", value);
@@ -2031,10 +2598,10 @@ static inline int zhitm_convert_text_(const zhitm_place_ *place, const zhitm_val
                   : zhitm_decode_text_(place->call, value->content, &text))) {
         return 0;
     }
-    argument->as.pointer = text.bytes;
     argument->length = text.length;
-    return zhitm_valid_length_(text.bytes) == text.length ||
-           zhitm_must_be_(place, ZHITM_VALUE_ERROR_, "valid UTF-8, without 0 bytes and lone surrogates", NULL);
+    return zhitm_valid_length_(text.bytes) == text.length
+               ? zhitm_point_to_(place->call, argument, text.bytes, text.length + 1)
+               : zhitm_must_be_(place, ZHITM_VALUE_ERROR_, "valid UTF-8, without 0 bytes and lone surrogates", NULL);
 }
 
 static inline int zhitm_convert_bytes_(const zhitm_place_ *place, const zhitm_value_ *value,
@@ -2046,9 +2613,8 @@ static inline int zhitm_convert_bytes_(const zhitm_place_ *place, const zhitm_va
     if (!zhitm_take_buffer_(place->call, value, &buffer)) {
         return 0;
     }
-    argument->as.pointer = buffer.bytes;
     argument->length = buffer.length;
-    return 1;
+    return zhitm_point_to_(place->call, argument, buffer.bytes, buffer.length);
 }
 
 static inline int zhitm_convert_stream_(const zhitm_place_ *place, const zhitm_value_ *value) {
@@ -2072,6 +2638,23 @@ static inline zhitm_object_ *zhitm_find_object_(const zhit_call *call, const cha
     return handle && handle->object->type ? handle->object : NULL;
 }
 
+/** Makes an object a parent of the call's new objects. */
+static inline int zhitm_use_object_(zhit_call *call, zhitm_object_ *object) {
+    if (call->parent_count == call->parent_room) {
+        size_t room = 2 * call->parent_room + 4;
+        void *larger = zhitm_enlarge_(call, (void *)call->parents, call->parent_count, room, sizeof(zhitm_object_ *));
+        if (!larger) {
+            return 0;
+        }
+        call->parents = (zhitm_object_ **)larger;
+        call->parent_room = room;
+    }
+    if (object->uses++ == 0) {
+        call->parents[call->parent_count++] = object;
+    }
+    return 1;
+}
+
 static inline int zhitm_convert_handle_(const zhitm_place_ *place, const zhitm_value_ *value,
                                         zhitm_argument_ *argument) {
     const zhit_type *type = place->parameter->type;
@@ -2087,35 +2670,251 @@ static inline int zhitm_convert_handle_(const zhitm_place_ *place, const zhitm_v
         return zhitm_must_be_(place, ZHITM_TYPE_ERROR_, type->name, object->type->name);
     }
     argument->as.pointer = object->pointer;
-    place->call->parents[place->call->parent_count++] = object;
-    return 1;
+    return zhitm_use_object_(place->call, object);
 }
 
-static inline int zhitm_convert_(zhit_call *call, const zhitm_parameter_ *parameter, zhitm_argument_ *argument) {
-    zhitm_place_ place = {call, parameter, ZHITM_NO_ITEM_};
-    zhitm_value_ value;
-    zhitm_inspect_(argument->json, &value);
+/** Converts all but lists, maps and records. */
+static inline int zhitm_convert_plain_(const zhitm_place_ *place, const zhitm_value_ *value,
+                                       zhitm_argument_ *argument) {
+    const zhitm_parameter_ *parameter = place->parameter;
     if (parameter->is_array) {
-        return zhitm_convert_array_(&place, &value, argument);
+        int is_bytes = parameter->kind == ZHITM_UINT8_ && value->form == ZHITM_IS_BYTES_;
+        return is_bytes ? zhitm_convert_bytes_(place, value, argument) : zhitm_convert_array_(place, value, argument);
     }
     if (parameter->kind == ZHITM_TEXT_) {
-        return zhitm_convert_text_(&place, &value, argument);
+        return zhitm_convert_text_(place, value, argument);
     }
     if (parameter->kind == ZHITM_BYTES_) {
-        return zhitm_convert_bytes_(&place, &value, argument);
+        return zhitm_convert_bytes_(place, value, argument);
     }
     if (parameter->kind == ZHITM_STREAM_) {
-        return zhitm_convert_stream_(&place, &value);
+        return zhitm_convert_stream_(place, value);
     }
     if (parameter->kind == ZHITM_HANDLE_) {
-        return zhitm_convert_handle_(&place, &value, argument);
+        return zhitm_convert_handle_(place, value, argument);
     }
-    return zhitm_convert_number_(&place, &value, &argument->as);
+    return zhitm_convert_number_(place, value, &argument->as);
 }
 
 /* ======== arguments.h ======== */
 
-/* Assigns the arguments of a request to the parameters of its method, and checks them. */
+/*
+ * Assigns the values of a request to parameters, items and fields, and checks them. All get a place in the call's
+ * `arguments`, which moves when it grows. The recursion is as deep as the request, so ZHIT_DEPTH_MAX limits it.
+ */
+
+static inline int zhitm_convert_(const zhitm_place_ *place, size_t index);
+
+/** Adds `count` empty arguments, and sets `first` to the index of the first one. */
+static inline int zhitm_add_arguments_(zhit_call *call, size_t count, size_t *first) {
+    *first = call->argument_count;
+    if (count > ZHIT_VALUES_MAX - *first) {
+        return zhitm_invalid_request_(call, "it has more values than ZHIT_VALUES_MAX; pass arrays of numbers");
+    }
+    if (!call->arguments || *first + count > call->argument_room) {
+        size_t room = zhit_min_(2 * *first + count, ZHIT_VALUES_MAX);
+        void *larger = zhitm_enlarge_(call, call->arguments, *first, room, sizeof *call->arguments);
+        if (!larger) {
+            return 0;
+        }
+        call->arguments = (zhitm_argument_ *)larger;
+        call->argument_room = room;
+    }
+    memset(call->arguments + *first, 0, count * sizeof *call->arguments);
+    call->argument_count += count;
+    return 1;
+}
+
+/** The parameters of the method, or the fields of one record. */
+typedef struct zhitm_fields_ {
+    zhit_call *call;
+    const zhitm_signature_ *signature;
+    const zhitm_place_ *record; /* or NULL */
+    size_t first;               /* the index of their first argument */
+} zhitm_fields_;
+
+static inline zhitm_argument_ *zhitm_field_at_(const zhitm_fields_ *fields, int index) {
+    return &fields->call->arguments[fields->first + (size_t)index];
+}
+
+static inline zhitm_place_ zhitm_place_of_(const zhitm_fields_ *fields, int index) {
+    zhitm_place_ place = {fields->call, &fields->signature->parameters[index], fields->record, ZHITM_NO_ITEM_, NULL};
+    return place;
+}
+
+/** Whether two names differ only in case and underscores, as PageCount and page_count do. */
+static inline int zhitm_is_alike_(const char *a, const char *b) {
+    for (;; a++, b++) {
+        a += strspn(a, "_");
+        b += strspn(b, "_");
+        int is_letter = (*a | 0x20) >= 'a' && (*a | 0x20) <= 'z';
+        if (!*a || (*a != *b && (!is_letter || (*a ^ 0x20) != *b))) {
+            return *a == *b;
+        }
+    }
+}
+
+static inline int zhitm_assign_name_(const zhitm_fields_ *fields, const zhitm_entry_ *entry) {
+    zhitm_name_ name;
+    zhitm_read_name_(entry->key, name);
+    int index = zhitm_find_parameter_(fields->signature, name);
+    for (int i = 0; index < 0 && fields->record && i < fields->signature->count; i++) {
+        index = zhitm_is_alike_(fields->signature->parameters[i].name, name) ? i : -1;
+    }
+    if (index < 0) {
+        return fields->record ? ZHITM_REFUSE_AT_(fields->record, ZHITM_TYPE_ERROR_, " has no field %s", name)
+                              : ZHITM_REFUSE_(fields->call, ZHITM_TYPE_ERROR_, "it has no parameter %s", name);
+    }
+    if (zhitm_field_at_(fields, index)->json) {
+        zhitm_place_ place = zhitm_place_of_(fields, index);
+        return ZHITM_REFUSE_AT_(&place, ZHITM_TYPE_ERROR_, " is given twice");
+    }
+    zhitm_field_at_(fields, index)->json = entry->value;
+    return 1;
+}
+
+static inline int zhitm_assign_names_(const zhitm_fields_ *fields, const zhitm_value_ *dict) {
+    zhitm_entry_ entry = zhitm_entries_of_(dict);
+    while (zhitm_next_entry_(fields->call, &entry) && zhitm_assign_name_(fields, &entry)) {
+    }
+    return !fields->call->error_module;
+}
+
+/** The length that an argument sets for arrays: its own length, or its value. */
+static inline int64_t zhitm_length_set_by_(const zhitm_parameter_ *parameter, const zhitm_argument_ *argument) {
+    if (parameter->is_array) {
+        return (int64_t)argument->length;
+    }
+    return parameter->kind == ZHITM_INT_ ? argument->as.integer : argument->as.integer64;
+}
+
+static inline int zhitm_check_tied_length_(const zhitm_fields_ *fields, int index) {
+    zhitm_place_ place = zhitm_place_of_(fields, index);
+    int from = place.parameter->length_from;
+    if (from < 0) {
+        return 1;
+    }
+    const zhitm_parameter_ *source = &fields->signature->parameters[from];
+    long long wanted = zhitm_length_set_by_(source, zhitm_field_at_(fields, from));
+    long long length = (long long)zhitm_field_at_(fields, index)->length;
+    return length == wanted ||
+           ZHITM_REFUSE_AT_(&place, ZHITM_VALUE_ERROR_, " must have the length %lld because of %s, not %lld", wanted,
+                            source->name, length);
+}
+
+static inline int zhitm_convert_fields_(const zhitm_fields_ *fields) {
+    int is_valid = 1;
+    for (int i = 0; is_valid && i < fields->signature->count; i++) {
+        zhitm_place_ place = zhitm_place_of_(fields, i);
+        is_valid = zhitm_convert_(&place, fields->first + (size_t)i);
+    }
+    for (int i = 0; is_valid && i < fields->signature->count; i++) {
+        is_valid = zhitm_check_tied_length_(fields, i);
+    }
+    return is_valid;
+}
+
+static inline int zhitm_convert_record_(const zhitm_place_ *place, const zhitm_value_ *value,
+                                        zhitm_argument_ *argument) {
+    zhitm_fields_ fields = {place->call, place->parameter->record, place, 0};
+    if (!zhitm_is_dict_(value)) {
+        return zhitm_wrong_type_(place, fields.signature->name, value);
+    }
+    int has_room = zhitm_add_arguments_(place->call, (size_t)fields.signature->count, &fields.first);
+    argument->as.first = fields.first;
+    return has_room && zhitm_assign_names_(&fields, value) && zhitm_convert_fields_(&fields);
+}
+
+/** Clients send an array of bools as an `ndarray`, too. Returns its items, or NULL. */
+static inline const char *zhitm_take_bools_(const zhitm_place_ *place, const zhitm_value_ *value, size_t *count) {
+    zhitm_dtype_ dtype;
+    if (value->form != ZHITM_IS_NDARRAY_ || place->parameter->item->kind != ZHITM_BOOL_ ||
+        !zhitm_read_dtype_(value->dtype, &dtype) || dtype.kind != 'b') {
+        zhitm_wrong_type_(place, "a list", value);
+        return NULL;
+    }
+    return zhitm_take_row_(place, value, &dtype, count);
+}
+
+static inline int zhitm_convert_list_(const zhitm_place_ *place, const zhitm_value_ *value, zhitm_argument_ *argument) {
+    const char *bools = NULL;
+    const char *json = NULL;
+    if (value->form == ZHITM_IS_LIST_) {
+        argument->length = zhitm_count_items_(value->content);
+        json = zhitm_first_(value->content);
+    } else if (!(bools = zhitm_take_bools_(place, value, &argument->length))) {
+        return 0;
+    }
+    int is_valid = zhitm_add_arguments_(place->call, argument->length, &argument->as.first);
+    for (size_t i = 0; is_valid && i < argument->length; i++, json = zhitm_next_(json)) {
+        zhitm_place_ item = {place->call, place->parameter->item, place, i, NULL};
+        place->call->arguments[argument->as.first + i].json = !bools ? json : bools[i] ? "true" : "false";
+        is_valid = zhitm_convert_(&item, argument->as.first + i);
+    }
+    return is_valid;
+}
+
+static inline int zhitm_convert_entry_(const zhitm_place_ *map, const zhitm_entry_ *entry, size_t index) {
+    zhitm_value_ key;
+    zhitm_argument_ text;
+    zhitm_inspect_(entry->key, &key);
+    if (key.form != ZHITM_IS_STRING_ && key.form != ZHITM_IS_LONG_TEXT_) {
+        return zhitm_wrong_type_(map, "a dict whose keys are text", &key);
+    }
+    if (!zhitm_convert_text_(map, &key, &text)) {
+        return 0;
+    }
+    zhitm_place_ place = {map->call, map->parameter->item, map, ZHITM_NO_ITEM_, (const char *)text.as.pointer};
+    map->call->arguments[index].json = entry->value;
+    map->call->arguments[index].key = place.key;
+    return zhitm_convert_(&place, index);
+}
+
+static inline int zhitm_convert_map_(const zhitm_place_ *place, const zhitm_value_ *value, zhitm_argument_ *argument) {
+    if (!zhitm_is_dict_(value)) {
+        return zhitm_wrong_type_(place, "a dict", value);
+    }
+    zhitm_entry_ entry = zhitm_entries_of_(value);
+    argument->length = zhitm_count_items_(value->content) / (entry.is_pair ? 1 : 2);
+    int is_valid = zhitm_add_arguments_(place->call, argument->length, &argument->as.first);
+    for (size_t i = 0; is_valid && i < argument->length; i++) {
+        is_valid =
+            zhitm_next_entry_(place->call, &entry) && zhitm_convert_entry_(place, &entry, argument->as.first + i);
+    }
+    return is_valid;
+}
+
+static inline int zhitm_convert_value_(const zhitm_place_ *place, zhitm_argument_ *argument) {
+    zhitm_value_ value;
+    zhitm_inspect_(argument->json, &value);
+    if (place->parameter->kind == ZHITM_RECORD_) {
+        return zhitm_convert_record_(place, &value, argument);
+    }
+    if (place->parameter->kind == ZHITM_LIST_) {
+        return zhitm_convert_list_(place, &value, argument);
+    }
+    return place->parameter->kind == ZHITM_MAP_ ? zhitm_convert_map_(place, &value, argument)
+                                                : zhitm_convert_plain_(place, &value, argument);
+}
+
+/** Converts the argument with this index, which has only its `json` and `key` so far. */
+static inline int zhitm_convert_(const zhitm_place_ *place, size_t index) {
+    zhitm_argument_ argument = place->call->arguments[index];
+    long long wanted = place->parameter->fixed_length;
+    argument.parameter = place->parameter;
+    if (place->parameter->is_optional && (!argument.json || *argument.json == 'n')) {
+        argument.json = NULL;
+    } else if (!argument.json) {
+        return ZHITM_REFUSE_AT_(place, ZHITM_TYPE_ERROR_, " is missing");
+    } else if (!zhitm_convert_value_(place, &argument)) {
+        return 0;
+    } else if (wanted >= 0 && (long long)argument.length != wanted) {
+        return ZHITM_REFUSE_AT_(place, ZHITM_VALUE_ERROR_, " must have the length %lld, not %lld", wanted,
+                                (long long)argument.length);
+    }
+    place->call->arguments[index] = argument;
+    return 1;
+}
 
 static inline int zhitm_assign_args_(zhit_call *call) {
     const char *args = call->request[ZHITM_KEY_ARGS_];
@@ -2130,103 +2929,27 @@ static inline int zhitm_assign_args_(zhit_call *call) {
     return 1;
 }
 
-static inline int zhitm_assign_keyword_(zhit_call *call, const char *key, const char *json) {
-    zhitm_name_ name;
-    zhitm_read_name_(key, name);
-    int index = zhitm_find_parameter_(call->signature, name);
-    if (index < 0) {
-        return ZHITM_REFUSE_(call, ZHITM_TYPE_ERROR_, "it has no parameter %s", name);
-    }
-    if (call->arguments[index].json) {
-        return ZHITM_REFUSE_(call, ZHITM_TYPE_ERROR_, "%s is given twice", name);
-    }
-    call->arguments[index].json = json;
-    return 1;
-}
-
-/** Assigns the content of the marker `dict`. */
-static inline int zhitm_assign_pairs_(zhit_call *call, const char *pairs) {
-    for (const char *pair = zhitm_first_(pairs); pair; pair = zhitm_next_(pair)) {
-        if (*pair != '[' || zhitm_count_items_(pair) != 2) {
-            return zhitm_invalid_request_(call, "a dict must have pairs");
-        }
-        if (!zhitm_assign_keyword_(call, zhitm_first_(pair), zhitm_next_(zhitm_first_(pair)))) {
-            return 0;
-        }
-    }
-    return 1;
-}
-
-static inline int zhitm_assign_kwargs_(zhit_call *call) {
+static inline int zhitm_assign_kwargs_(const zhitm_fields_ *fields) {
     zhitm_value_ kwargs;
-    if (!call->request[ZHITM_KEY_KWARGS_]) {
+    if (!fields->call->request[ZHITM_KEY_KWARGS_]) {
         return 1;
     }
-    zhitm_inspect_(call->request[ZHITM_KEY_KWARGS_], &kwargs);
-    if (kwargs.form == ZHITM_IS_PAIRS_) {
-        return zhitm_assign_pairs_(call, kwargs.content);
+    zhitm_inspect_(fields->call->request[ZHITM_KEY_KWARGS_], &kwargs);
+    if (kwargs.form != ZHITM_IS_PAIRS_ && kwargs.form != ZHITM_IS_OBJECT_) {
+        return zhitm_invalid_request_(fields->call, "`kwargs` must be a dict");
     }
-    if (kwargs.form != ZHITM_IS_OBJECT_) {
-        return zhitm_invalid_request_(call, "`kwargs` must be a dict");
-    }
-    for (const char *key = zhitm_first_(kwargs.content), *json; (json = zhitm_next_(key)); key = zhitm_next_(json)) {
-        if (!zhitm_assign_keyword_(call, key, json)) {
-            return 0;
-        }
-    }
-    return 1;
+    return zhitm_assign_names_(fields, &kwargs);
 }
 
-/** The length that a parameter sets for arrays: its own length, or its value. */
-static inline int64_t zhitm_length_set_by_(const zhit_call *call, int index) {
-    const zhitm_parameter_ *parameter = &call->signature->parameters[index];
-    const zhitm_argument_ *argument = &call->arguments[index];
-    if (parameter->is_array) {
-        return (int64_t)argument->length;
-    }
-    return parameter->kind == ZHITM_INT_ ? argument->as.integer : argument->as.integer64;
-}
-
-static inline int zhitm_check_length_(zhit_call *call, int index) {
-    const zhitm_parameter_ *array = &call->signature->parameters[index];
-    int source = array->length_from;
-    if (source < 0 && array->fixed_length < 0) {
-        return 1;
-    }
-    long long wanted = source < 0 ? array->fixed_length : zhitm_length_set_by_(call, source);
-    long long length = (long long)call->arguments[index].length;
-    return length == wanted || ZHITM_REFUSE_(call, ZHITM_VALUE_ERROR_, "%s must have the length %lld%s%s, not %lld",
-                                             array->name, wanted, source < 0 ? "" : " because of ",
-                                             source < 0 ? "" : call->signature->parameters[source].name, length);
-}
-
-/** Makes room for the arguments. `self` may be NULL. */
-static inline int zhitm_begin_arguments_(zhit_call *call, zhitm_object_ *self) {
-    size_t count = (size_t)call->signature->count;
-    call->arguments = (zhitm_argument_ *)zhitm_new_(call, count, sizeof *call->arguments);
-    call->parents = (zhitm_object_ **)zhitm_new_(call, count + 1, sizeof(zhitm_object_ *));
-    if (!call->arguments || !call->parents) {
-        return 0;
-    }
-    memset(call->arguments, 0, count * sizeof *call->arguments);
-    if (self) {
-        call->self = self->pointer;
-        call->parents[call->parent_count++] = self;
-    }
-    return 1;
-}
-
+/** `self` may be NULL. */
 static inline int zhitm_take_arguments_(zhit_call *call, zhitm_object_ *self) {
-    const zhitm_signature_ *signature = call->signature;
-    int is_valid = zhitm_begin_arguments_(call, self) && zhitm_assign_args_(call) && zhitm_assign_kwargs_(call);
-    for (int i = 0; is_valid && i < signature->count; i++) {
-        const zhitm_parameter_ *parameter = &signature->parameters[i];
-        is_valid = call->arguments[i].json ? zhitm_convert_(call, parameter, &call->arguments[i])
-                                           : ZHITM_REFUSE_(call, ZHITM_TYPE_ERROR_, "%s is missing", parameter->name);
-    }
-    for (int i = 0; is_valid && i < signature->count; i++) {
-        is_valid = zhitm_check_length_(call, i);
-    }
+    zhitm_fields_ fields = {call, call->signature, NULL, 0};
+    call->self = self ? self->pointer : NULL;
+    unsigned rounding = zhitm_swap_rounding_(0);
+    int is_valid = (!self || zhitm_use_object_(call, self)) &&
+                   zhitm_add_arguments_(call, (size_t)call->signature->count, &fields.first) &&
+                   zhitm_assign_args_(call) && zhitm_assign_kwargs_(&fields) && zhitm_convert_fields_(&fields);
+    zhitm_swap_rounding_(rounding);
     return is_valid;
 }
 
@@ -2235,10 +2958,10 @@ static inline int zhitm_take_arguments_(zhit_call *call, zhitm_object_ *self) {
 /* What a method can ask about its call. */
 
 static inline const zhitm_parameter_ *zhitm_parameter_at_(const zhit_call *call, int index) {
-    if (index < 0 || index >= call->signature->count) {
+    if (index < 0 || (size_t)index >= call->argument_count) {
         zhitm_abort_(call, "it reads the argument %d, which the signature lacks; the first one has the index 0", index);
     }
-    return &call->signature->parameters[index];
+    return call->arguments[index].parameter;
 }
 
 static inline const zhitm_argument_ *zhitm_argument_at_(const zhit_call *call, int index, zhitm_kind_ kind,
@@ -2287,16 +3010,77 @@ static inline double *zhit_doubles(zhit_call *call, int index) {
     return (double *)zhitm_argument_at_(call, index, ZHITM_DOUBLE_, 1)->as.pointer;
 }
 
+static inline float zhit_float(zhit_call *call, int index) {
+    return zhitm_argument_at_(call, index, ZHITM_FLOAT_, 0)->as.single;
+}
+
+static inline float *zhit_floats(zhit_call *call, int index) {
+    return (float *)zhitm_argument_at_(call, index, ZHITM_FLOAT_, 1)->as.pointer;
+}
+
+static inline int16_t zhit_int16(zhit_call *call, int index) {
+    return zhitm_argument_at_(call, index, ZHITM_INT16_, 0)->as.integer16;
+}
+
+static inline int16_t *zhit_int16s(zhit_call *call, int index) {
+    return (int16_t *)zhitm_argument_at_(call, index, ZHITM_INT16_, 1)->as.pointer;
+}
+
+static inline uint8_t zhit_uint8(zhit_call *call, int index) {
+    return zhitm_argument_at_(call, index, ZHITM_UINT8_, 0)->as.byte;
+}
+
+static inline uint8_t *zhit_uint8s(zhit_call *call, int index) {
+    return (uint8_t *)zhitm_argument_at_(call, index, ZHITM_UINT8_, 1)->as.pointer;
+}
+
 static inline void *zhit_handle(zhit_call *call, int index) {
     return zhitm_argument_at_(call, index, ZHITM_HANDLE_, 0)->as.pointer;
 }
 
 static inline size_t zhit_length(zhit_call *call, int index) {
     const zhitm_parameter_ *parameter = zhitm_parameter_at_(call, index);
-    if (!parameter->is_array && parameter->kind != ZHITM_TEXT_ && parameter->kind != ZHITM_BYTES_) {
-        zhitm_abort_(call, "it calls zhit_length for %s, but only arrays, text and bytes have one", parameter->name);
+    if (!parameter->is_array && !parameter->item && parameter->kind != ZHITM_TEXT_ && parameter->kind != ZHITM_BYTES_) {
+        zhitm_abort_(call, "it calls zhit_length for %s, but only arrays, lists, maps, text and bytes have one",
+                     parameter->name);
     }
     return call->arguments[index].length;
+}
+
+static inline int zhit_has(zhit_call *call, int index) {
+    zhitm_parameter_at_(call, index);
+    return call->arguments[index].json != NULL;
+}
+
+static inline int zhit_item(zhit_call *call, int index, size_t position) {
+    const zhitm_parameter_ *parameter = zhitm_parameter_at_(call, index);
+    if (!parameter->item || position >= call->arguments[index].length) {
+        zhitm_abort_(call, "it calls zhit_item for %s, which is %s", parameter->name,
+                     parameter->item ? "too short" : "neither a list nor a map");
+    }
+    return (int)(call->arguments[index].as.first + position);
+}
+
+static inline int zhit_field(zhit_call *call, int index, const char *name) {
+    const zhitm_parameter_ *parameter = zhitm_parameter_at_(call, index);
+    int position = parameter->record && zhit_has(call, index) ? zhitm_find_parameter_(parameter->record, name) : -1;
+    if (position < 0) {
+        zhitm_abort_(call, "it calls zhit_field for %s, which is null or lacks the field %s", parameter->name, name);
+    }
+    return (int)call->arguments[index].as.first + position;
+}
+
+static inline const char *zhit_name(zhit_call *call, int index) {
+    const zhitm_parameter_ *parameter = zhitm_parameter_at_(call, index);
+    return call->arguments[index].key ? call->arguments[index].key : parameter->name;
+}
+
+static inline void zhit_refuse(zhit_call *call, int index, const char *wanted) {
+    zhitm_fail_(call, ZHITM_VALUE_ERROR_, "%s must be %s", zhitm_parameter_at_(call, index)->name, wanted);
+}
+
+static inline const zhit_method *zhit_method_of(zhit_call *call) {
+    return call->signature->method;
 }
 
 static inline void *zhit_self(zhit_call *call) {
@@ -2325,8 +3109,14 @@ static inline void *zhit_alloc(zhit_call *call, size_t size) {
 
 /** Returns the line, to which the caller must add one value. */
 static inline zhitm_buffer_ *zhitm_begin_result_(zhit_call *call) {
-    if (call->result_count++ > 0) {
-        zhitm_add_plain_(&call->page->results, ",");
+    zhitm_level_ *level = call->depth > 0 && !call->error_module ? &call->page->levels[call->depth - 1] : NULL;
+    size_t earlier = level ? level->count++ : call->result_count++;
+    int is_in_map = level && level->is_map;
+    if (is_in_map && earlier % 2 == 0) {
+        zhitm_abort_(call, "it returns a value of a map without a key; call zhit_return_key first");
+    }
+    if (earlier > 0) {
+        zhitm_add_plain_(&call->page->results, is_in_map ? ":" : ",");
     }
     return &call->page->results;
 }
@@ -2356,6 +3146,16 @@ static inline void zhit_return_text(zhit_call *call, const char *text) {
         zhitm_add_string_(zhitm_begin_result_(call), "", text);
     } else {
         zhit_return_null(call);
+    }
+}
+
+static inline void zhit_return_chars(zhit_call *call, const char *text, size_t length) {
+    const char *copy = zhitm_copy_text_(call, text, length);
+    if (copy) {
+        zhitm_buffer_ *line = zhitm_begin_result_(call);
+        zhitm_add_plain_(line, "\"");
+        zhitm_add_escaped_(line, copy, copy + length);
+        zhitm_add_plain_(line, "\"");
     }
 }
 
@@ -2407,8 +3207,9 @@ static inline void zhit_return_bytes(zhit_call *call, const void *bytes, size_t 
 
 static inline void zhitm_return_ndarray_(zhit_call *call, zhitm_kind_ kind, const void *items, size_t count) {
     zhitm_buffer_ *line = &call->page->results;
-    size_t size = zhitm_item_size_(kind);
-    const char dtype[] = {ZHITM_OWN_ORDER_, kind == ZHITM_DOUBLE_ ? 'f' : 'i', (char)('0' + size), 0};
+    size_t size = zhitm_numeric_of_(kind)->size;
+    const char dtype[] = {(char)(size == 1 ? '|' : ZHITM_OWN_ORDER_), zhitm_numeric_of_(kind)->letter,
+                          (char)('0' + size), 0};
     zhitm_add_copy_(call, "ndarray", items, count, size);
     zhitm_add_plain_(line, ",\"dtype\":");
     zhitm_add_string_(line, dtype, "");
@@ -2428,6 +3229,12 @@ static inline void zhitm_return_array_(zhit_call *call, zhitm_kind_ kind, const 
         zhitm_add_plain_(line, i > 0 ? "," : "");
         if (kind == ZHITM_DOUBLE_) {
             zhitm_add_double_(line, ((const double *)items)[i]);
+        } else if (kind == ZHITM_FLOAT_) {
+            zhitm_add_double_(line, (double)((const float *)items)[i]);
+        } else if (kind == ZHITM_INT16_) {
+            zhitm_add_integer_(line, ((const int16_t *)items)[i]);
+        } else if (kind == ZHITM_UINT8_) {
+            zhitm_add_integer_(line, ((const uint8_t *)items)[i]);
         } else {
             zhitm_add_integer_(line, kind == ZHITM_INT_ ? ((const int *)items)[i] : ((const int64_t *)items)[i]);
         }
@@ -2447,35 +3254,97 @@ static inline void zhit_return_doubles(zhit_call *call, const double *items, siz
     zhitm_return_array_(call, ZHITM_DOUBLE_, items, count);
 }
 
-/** Returns the number of a new handle, or 0. A failed call also needs one, so that its object is destroyed. */
-static inline uint64_t zhitm_new_handle_(zhit_call *call, const zhit_type *type, void *pointer) {
-    zhitm_handles_ *all = &call->page->handles;
-    zhitm_object_ *object =
-        zhitm_reserve_handle_(all) ? zhitm_object_of_(all, type, pointer, call->parents, call->parent_count) : NULL;
-    if (!object) {
-        zhitm_out_of_memory_(call);
-        return 0;
-    }
-    uint64_t number = __atomic_add_fetch(&call->page->service->last_handle, 1, __ATOMIC_RELAXED);
-    zhitm_add_handle_(all, number, object);
-    call->first_handle = call->first_handle ? call->first_handle : number;
-    return number;
+static inline void zhit_return_floats(zhit_call *call, const float *items, size_t count) {
+    zhitm_return_array_(call, ZHITM_FLOAT_, items, count);
 }
 
-static inline void zhitm_check_new_handle_(zhit_call *call) {
-    const zhitm_handles_ *all = &call->page->handles;
-    if (call->is_last || call->page->is_broadcast) {
-        zhitm_fail_(call, ZHITM_TYPE_ERROR_,
-                    "a job or broadcast cannot return a handle; call it in a page. The method has run");
-    } else if (all->count > ZHIT_HANDLES_MAX) {
-        zhitm_fail_(call, ZHITM_VALUE_ERROR_, "a page holds at most %d handles; release some. The method has run",
-                    ZHIT_HANDLES_MAX);
-    } else if (all->object_count > ZHIT_OBJECTS_MAX) {
-        zhitm_fail_(call, ZHITM_VALUE_ERROR_,
-                    "a page keeps at most %d objects alive, including the parents of its handles. The method has run",
-                    ZHIT_OBJECTS_MAX);
+static inline void zhit_return_int16s(zhit_call *call, const int16_t *items, size_t count) {
+    zhitm_return_array_(call, ZHITM_INT16_, items, count);
+}
+
+static inline void zhit_return_uint8s(zhit_call *call, const uint8_t *items, size_t count) {
+    zhitm_return_array_(call, ZHITM_UINT8_, items, count);
+}
+
+/* ======== nesting.h ======== */
+
+/* Lists, maps and records among the results. After an error, their text no longer matters. */
+
+static inline void zhitm_begin_level_(zhit_call *call, int is_map) {
+    if (call->depth == ZHIT_NESTING_MAX) {
+        zhitm_fail_(call, ZHITM_VALUE_ERROR_, "its result is nested deeper than ZHIT_NESTING_MAX. The method has run");
+    }
+    if (!call->error_module) {
+        zhitm_buffer_ *line = zhitm_begin_result_(call);
+        zhitm_level_ level = {line->length, 0, is_map, 0};
+        call->page->levels[call->depth++] = level;
+        zhitm_add_plain_(line, is_map ? "{" : "[");
     }
 }
+
+static inline void zhit_begin_list(zhit_call *call) {
+    zhitm_begin_level_(call, 0);
+}
+
+static inline void zhit_begin_map(zhit_call *call) {
+    zhitm_begin_level_(call, 1);
+}
+
+/** Returns the open list, or the open map whose last key has its value. */
+static inline zhitm_level_ *zhitm_open_level_(zhit_call *call, int is_map, const char *function) {
+    zhitm_level_ *level = call->depth > 0 ? &call->page->levels[call->depth - 1] : NULL;
+    if (!level || level->is_map != is_map || (is_map && level->count % 2 == 1)) {
+        zhitm_abort_(call, "it calls %s outside of a %s", function, is_map ? "map, or directly after a key" : "list");
+    }
+    return level;
+}
+
+static inline void zhit_return_key(zhit_call *call, const char *key) {
+    if (!call->error_module) {
+        zhitm_level_ *level = zhitm_open_level_(call, 1, "zhit_return_key");
+        level->needs_marker |= strcmp(key, "$") == 0;
+        zhitm_add_plain_(&call->page->results, level->count++ > 0 ? "," : "");
+        zhitm_add_string_(&call->page->results, "", key);
+    }
+}
+
+static inline void zhit_end_list(zhit_call *call) {
+    if (!call->error_module) {
+        zhitm_open_level_(call, 0, "zhit_end_list");
+        call->depth--;
+        zhitm_add_plain_(&call->page->results, "]");
+    }
+}
+
+/** Replaces the object at the end of the results with the marker `dict`, so that its key `$` forges no marker. */
+static inline void zhitm_rewrite_as_pairs_(zhit_call *call, size_t start) {
+    zhitm_buffer_ *line = &call->page->results;
+    const char *object = zhitm_copy_text_(call, line->bytes + start, line->length - start);
+    const char *before = "{\"$\":\"dict\",\"v\":[[";
+    line->length = start;
+    int is_key = 1;
+    for (const char *item = zhitm_first_(object); item; item = zhitm_next_(item), is_key = !is_key) {
+        zhitm_add_plain_(line, before);
+        zhitm_add_(line, item, (size_t)(zhitm_skip_value_(item, ZHIT_DEPTH_MAX) - item));
+        before = is_key ? "," : "],[";
+    }
+    zhitm_add_plain_(line, "]]}");
+}
+
+static inline void zhit_end_map(zhit_call *call) {
+    if (!call->error_module) {
+        const zhitm_level_ *level = zhitm_open_level_(call, 1, "zhit_end_map");
+        call->depth--;
+        zhitm_add_plain_(&call->page->results, "}");
+        if (level->needs_marker && call->page->results.room == ZHITM_HAS_ROOM_) {
+            zhitm_rewrite_as_pairs_(call, level->start);
+        }
+    }
+}
+
+/* ======== ownership.h ======== */
+
+/* How a method returns objects, and changes who owns them. */
 
 static inline const zhit_type *zhitm_type_named_(zhit_call *call, const char *type) {
     const zhit_type *row = zhitm_find_type_(call->page->service->user.types, type);
@@ -2485,19 +3354,89 @@ static inline const zhit_type *zhitm_type_named_(zhit_call *call, const char *ty
     return row;
 }
 
-static inline void zhit_return_handle(zhit_call *call, const char *type, void *object) {
-    const zhit_type *row = zhitm_type_named_(call, type);
-    if (!object) {
-        zhit_return_null(call);
-        return;
+static inline int zhitm_add_parent_(zhit_call *call, zhitm_object_ *child, zhitm_object_ *parent) {
+    zhitm_objects_ *all = &call->page->handles.objects;
+    if (all->link_count == ZHIT_LINKS_MAX) {
+        return ZHITM_REFUSE_(call, ZHITM_VALUE_ERROR_,
+                             "the page's objects have more parents than ZHIT_LINKS_MAX; release some");
     }
+    return zhitm_add_link_(all, child, parent) || zhitm_out_of_memory_(call);
+}
+
+/** Returns the object of a pointer, or NULL without memory. A new one is borrowed, and gets the call's parents. */
+static inline zhitm_object_ *zhitm_object_of_(zhit_call *call, const zhit_type *type, void *pointer) {
+    zhitm_objects_ *all = &call->page->handles.objects;
+    zhitm_object_ *object = zhitm_object_at_(all, type, pointer);
+    if (!object && (object = zhitm_add_object_(all, type, pointer))) {
+        for (size_t i = 0; i < call->parent_count && zhitm_add_parent_(call, object, call->parents[i]); i++) {
+            object->owner = call->parents[0]->owner;
+        }
+    }
+    return object;
+}
+
+static inline void zhitm_check_new_handle_(zhit_call *call) {
+    const zhitm_handles_ *all = &call->page->handles;
+    if (call->is_last || call->page->is_broadcast) {
+        zhitm_fail_(call, ZHITM_TYPE_ERROR_,
+                    "a job or broadcast cannot return a handle; call it in a page. The method has run");
+    } else if (all->held > ZHIT_HANDLES_MAX) {
+        zhitm_fail_(call, ZHITM_VALUE_ERROR_, "a page holds at most %d handles; release some. The method has run",
+                    ZHIT_HANDLES_MAX);
+    } else if (all->objects.count > ZHIT_OBJECTS_MAX) {
+        zhitm_fail_(call, ZHITM_VALUE_ERROR_,
+                    "a page keeps at most %d objects alive, including the parents of its handles. The method has run",
+                    ZHIT_OBJECTS_MAX);
+    }
+}
+
+/** Returns the object, or NULL. A failed call also gets a handle, so that its object is destroyed. */
+static inline zhitm_object_ *zhitm_return_object_(zhit_call *call, const char *type, void *pointer) {
+    const zhit_type *row = zhitm_type_named_(call, type);
+    if (!pointer) {
+        zhit_return_null(call);
+        return NULL;
+    }
+    zhitm_object_ *object = zhitm_reserve_handle_(&call->page->handles) ? zhitm_object_of_(call, row, pointer) : NULL;
+    if (!object) {
+        zhitm_out_of_memory_(call);
+        return NULL;
+    }
+    uint64_t number = ZHIT_INCREMENT_(&call->page->service->last_handle);
+    zhitm_add_handle_(&call->page->handles, number, object);
+    call->first_handle = call->first_handle ? call->first_handle : number;
+
     zhitm_buffer_ *line = zhitm_begin_result_(call);
     zhitm_add_plain_(line, "{\"$\":\"handle\",\"v\":");
-    zhitm_add_digits_(line, zhitm_new_handle_(call, row, object), 10);
+    zhitm_add_digits_(line, number, 10);
     zhitm_add_plain_(line, ",\"class\":");
     zhitm_add_string_(line, "native:", row->name);
     zhitm_add_plain_(line, "}");
     zhitm_check_new_handle_(call);
+    return object;
+}
+
+static inline void zhit_return_borrowed(zhit_call *call, const char *type, void *object) {
+    zhitm_return_object_(call, type, object);
+}
+
+static inline void zhit_return_handle(zhit_call *call, const char *type, void *object) {
+    zhitm_object_ *returned = zhitm_return_object_(call, type, object);
+    if (returned) {
+        returned->owner = returned;
+    }
+}
+
+static inline void zhit_return_shared(zhit_call *call, const char *type, void *object, void *share,
+                                      void (*release)(void *share)) {
+    zhitm_object_ *returned = zhitm_return_object_(call, type, object);
+    if (!returned || returned->owner == returned) {
+        release(share);
+        return;
+    }
+    returned->owner = returned;
+    returned->share = share;
+    returned->release = release;
 }
 
 static inline void zhit_return_independent(zhit_call *call, const char *type, void *object) {
@@ -2507,13 +3446,89 @@ static inline void zhit_return_independent(zhit_call *call, const char *type, vo
     call->parent_count = parent_count;
 }
 
+static inline void zhit_no_parents(zhit_call *call) {
+    for (; call->parent_count > 0; call->parent_count--) {
+        call->parents[call->parent_count - 1]->uses = 0;
+    }
+}
+
+/** Returns the object of an argument. NULL if that is null, or forgotten. */
+static inline zhitm_object_ *zhitm_object_in_(zhit_call *call, int index) {
+    const zhitm_argument_ *argument = zhitm_argument_at_(call, index, ZHITM_HANDLE_, 0);
+    return zhitm_object_at_(&call->page->handles.objects, argument->parameter->type, argument->as.pointer);
+}
+
+static inline void *zhit_share(zhit_call *call, int index) {
+    const zhitm_object_ *object = zhitm_object_in_(call, index);
+    return object ? object->share : NULL;
+}
+
+/** A borrowed zhit_self outlives its handles, so its owner gets the link. */
+static inline int zhitm_keep_(zhit_call *call, zhitm_object_ *kept, const char *name) {
+    zhitm_objects_ *all = &call->page->handles.objects;
+    const zhitm_object_ *self = zhitm_object_at_(all, call->signature->owner, zhit_self(call));
+    zhitm_object_ *keeper = self ? self->owner : NULL;
+    if (!keeper) {
+        return ZHITM_REFUSE_(call, ZHITM_VALUE_ERROR_, "the page does not own the object that would keep %s", name);
+    }
+    if (kept->owner == keeper || zhitm_has_link_(keeper, kept)) {
+        return 1;
+    }
+    if (zhitm_descends_from_(all, kept, keeper)) {
+        return ZHITM_REFUSE_(call, ZHITM_VALUE_ERROR_, "%s already keeps this object alive, so they would form a cycle",
+                             name);
+    }
+    return zhitm_add_parent_(call, keeper, kept);
+}
+
+static inline int zhit_keep(zhit_call *call, int index) {
+    zhitm_object_ *kept = zhitm_object_in_(call, index);
+    return !kept || zhitm_keep_(call, kept, zhit_name(call, index)) ? 0 : -1;
+}
+
+static inline int zhit_take(zhit_call *call, int index) {
+    zhitm_object_ *object = zhitm_object_in_(call, index);
+    if (!object) {
+        return 0;
+    }
+    if (object->owner != object || object->release || object->children || object->uses > 1) {
+        zhitm_fail_(call, ZHITM_VALUE_ERROR_, "it takes over %s, but that is %s", zhit_name(call, index),
+                    object->uses > 1   ? "passed twice"
+                    : object->children ? "needed by other objects; release them first"
+                                       : "borrowed or shared");
+        return -1;
+    }
+    for (const zhitm_link_ *link = object->parents; link && call->signature->owner; link = link->next_parent) {
+        if (!zhitm_keep_(call, link->parent, zhit_name(call, index))) {
+            return -1;
+        }
+    }
+    zhitm_forget_object_(&call->page->handles.objects, object, 0);
+    return 0;
+}
+
 static inline void zhit_forget(zhit_call *call, const char *type, void *object) {
-    zhitm_forget_object_(&call->page->handles, zhitm_type_named_(call, type), object);
+    zhitm_object_ *known = zhitm_object_at_(&call->page->handles.objects, zhitm_type_named_(call, type), object);
+    if (known) {
+        zhitm_forget_object_(&call->page->handles.objects, known, 0);
+    }
+}
+
+static inline void zhit_destroy_children(zhit_call *call, const char *type, void *object) {
+    zhitm_object_ *known = zhitm_object_at_(&call->page->handles.objects, zhitm_type_named_(call, type), object);
+    if (known) {
+        zhitm_destroy_children_(&call->page->handles.objects, known);
+    }
+}
+
+static inline void zhit_forget_with_children(zhit_call *call, const char *type, void *object) {
+    zhit_destroy_children(call, type, object);
+    zhit_forget(call, type, object);
 }
 
 static inline void zhit_forget_handles(zhit_call *call) {
+    zhit_no_parents(call);
     zhitm_drop_handles_(&call->page->handles, 0, 0);
-    call->parent_count = 0;
 }
 
 /* ======== streams.h ======== */
@@ -2608,15 +3623,29 @@ static inline void zhitm_return_collected_(zhit_call *call) {
     }
 }
 
+static inline void zhitm_add_records_(zhitm_buffer_ *line, const zhitm_service_ *service) {
+    for (size_t i = 0; i < service->records.count; i++) {
+        zhitm_add_plain_(line, i == 0 ? ",\"records\":[" : ",");
+        zhitm_add_string_(line, "", service->user.records[i]);
+    }
+    zhitm_add_plain_(line, "]");
+}
+
 /** Completes the line behind the results. */
 static inline void zhitm_end_results_(zhit_call *call) {
     zhitm_buffer_ *line = &call->page->results;
+    if (call->depth > 0) {
+        zhitm_abort_(call, "it returns without zhit_end_list or zhit_end_map");
+    }
     zhitm_return_collected_(call);
     call->is_list |= call->result_count > 1;
     if (call->is_list) {
         zhitm_add_plain_(line, "]");
     } else if (call->result_count == 0) {
         zhitm_add_plain_(line, "null");
+    }
+    if (call->lists_records) {
+        zhitm_add_records_(line, call->page->service);
     }
     for (const zhitm_part_ *part = call->parts; part; part = part->next) {
         zhitm_add_plain_(line, part == call->parts ? ",\"buffers\":[" : ",");
@@ -2677,6 +3706,7 @@ static inline zhitm_page_ *zhitm_new_page_(const zhitm_context_ *context) {
         page->service = context->service;
         page->context = context->own;
         page->state = context->own;
+        page->arena.is_checked = context->service->is_checked;
         page->line.most = ZHIT_LINE_MAX + 1; /* with its line feed */
         page->results.most = ZHIT_LINE_MAX - strlen(ZHITM_VALUE_START_);
         page->collected.most = ZHIT_MESSAGE_MAX;
@@ -2704,6 +3734,7 @@ static inline void zhitm_free_page_(zhitm_page_ *page) {
     zhitm_close_page_(page);
     zhitm_free_arena_(&page->arena);
     free(page->handles.handles);
+    free((void *)page->handles.objects.buckets);
     free(page->line.bytes);
     free(page->results.bytes);
     free(page->collected.bytes);
@@ -2808,6 +3839,7 @@ static inline void zhitm_do_open_(zhit_call *call) {
 static inline void zhitm_do_list_(zhit_call *call) {
     const zhitm_table_ *table = zhitm_table_of_(call->page);
     zhit_return_list(call);
+    call->lists_records = call->page->service->records.count > 0;
     for (size_t i = 0; i < table->count; i++) {
         zhit_return_text(call, table->signatures[i].method->signature);
     }
@@ -2870,6 +3902,7 @@ static inline void zhitm_answer_(zhitm_page_ *page, zhit_hit *hit) {
     call.hit = hit;
     call.has_more = !page->is_broadcast;
     zhitm_do_request_(&call);
+    zhit_no_parents(&call);
     zhitm_reply_(&call);
     if (call.error_module) {
         zhit_name_error_(hit, page->error_name);
@@ -3035,9 +4068,11 @@ static inline int zhitm_init_service_(zhitm_service_ *service, const zhit_method
               stderr);
         return 0;
     }
-    return zhitm_check_types_(user->types) &&
-           zhitm_parse_table_(&service->methods, user->methods, user->types, &service->arena) &&
-           zhitm_parse_table_(&service->broadcasts, user->broadcasts, user->types, &service->arena) &&
+    service->is_checked = zhitm_is_checked_();
+    zhitm_parser_ parser = {NULL, NULL, user->types, &service->records, &service->arena};
+    return zhitm_check_types_(user->types) && zhitm_parse_records_(&parser, &service->records, user->records) &&
+           zhitm_parse_table_(&parser, &service->methods, user->methods) &&
+           zhitm_parse_table_(&parser, &service->broadcasts, user->broadcasts) &&
            zhitm_check_broadcasts_(&service->broadcasts);
 }
 

@@ -28,6 +28,8 @@
 #define ZHIT_BODY_MAX ((size_t)256 << 20)
 #endif
 
+#include "compiler.h"
+
 #include "server_interface.h"
 
 #include "client_interface.h"

@@ -45,7 +45,7 @@ static inline void zhit_start_watchdog_(zhit_service_ *service) {
 }
 
 /** Waits until the other threads have left the user's code. Then runs the exit handlers, and ends the process. */
-__attribute__((noreturn)) static inline void zhit_exit_in_order_(zhit_service_ *service) {
+ZHIT_NORETURN_ static inline void zhit_exit_in_order_(zhit_service_ *service) {
     zhit_acquire_(&service->system);
     while (service->threads > 0) {
         zhit_await_change_(&service->system);

@@ -23,7 +23,7 @@ struct zhit_service_ {
 };
 
 static inline int zhit_is_stopping_(const zhit_service_ *service) {
-    return service && __atomic_load_n(&service->is_stopping, __ATOMIC_SEQ_CST);
+    return service && ZHIT_READ_FLAG_(&service->is_stopping);
 }
 
 /** Whether the threads serve one Hit after another. */

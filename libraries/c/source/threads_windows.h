@@ -31,7 +31,7 @@ static inline int zhit_start_task_(zhit_task_ *task) {
 /* Windows runs the handler of Ctrl+C on a thread of its own, so it may take the lock. */
 static inline void zhit_stop_(zhit_service_ *service) {
     zhit_acquire_(&service->system);
-    __atomic_store_n(&service->is_stopping, 1, __ATOMIC_SEQ_CST);
+    InterlockedExchange(&service->is_stopping, 1);
     zhit_announce_change_(&service->system);
     zhit_release_(&service->system);
 }

@@ -54,7 +54,7 @@ static inline int zhit_has_overdue_hit_(zhit_service_ *service) {
 }
 
 /** Runs until the process ends, also while the server stops. So a stop must not wait for this thread. */
-__attribute__((noreturn)) static inline void *zhit_watchdog_thread_(void *argument) {
+ZHIT_NORETURN_ static inline void *zhit_watchdog_thread_(void *argument) {
     zhit_service_ *service = (zhit_service_ *)argument;
     char reason[256];
     snprintf(reason, sizeof reason,

@@ -58,7 +58,7 @@ static inline void zhit_pause_(int milliseconds) {
 }
 
 /* ExitProcess and _Exit would run the DllMain of each DLL. */
-__attribute__((noreturn)) static inline void zhit_exit_at_once_(int code, const char *text) {
+ZHIT_NORETURN_ static inline void zhit_exit_at_once_(int code, const char *text) {
     DWORD count = 0;
     WriteFile(GetStdHandle(STD_ERROR_HANDLE), text, (DWORD)strlen(text), &count, NULL);
     TerminateProcess(GetCurrentProcess(), (UINT)code);

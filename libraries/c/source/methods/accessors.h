@@ -1,10 +1,10 @@
 /* What a method can ask about its call. */
 
 static inline const zhitm_parameter_ *zhitm_parameter_at_(const zhit_call *call, int index) {
-    if (index < 0 || index >= call->signature->count) {
+    if (index < 0 || (size_t)index >= call->argument_count) {
         zhitm_abort_(call, "it reads the argument %d, which the signature lacks; the first one has the index 0", index);
     }
-    return &call->signature->parameters[index];
+    return call->arguments[index].parameter;
 }
 
 static inline const zhitm_argument_ *zhitm_argument_at_(const zhit_call *call, int index, zhitm_kind_ kind,
@@ -53,16 +53,77 @@ static inline double *zhit_doubles(zhit_call *call, int index) {
     return (double *)zhitm_argument_at_(call, index, ZHITM_DOUBLE_, 1)->as.pointer;
 }
 
+static inline float zhit_float(zhit_call *call, int index) {
+    return zhitm_argument_at_(call, index, ZHITM_FLOAT_, 0)->as.single;
+}
+
+static inline float *zhit_floats(zhit_call *call, int index) {
+    return (float *)zhitm_argument_at_(call, index, ZHITM_FLOAT_, 1)->as.pointer;
+}
+
+static inline int16_t zhit_int16(zhit_call *call, int index) {
+    return zhitm_argument_at_(call, index, ZHITM_INT16_, 0)->as.integer16;
+}
+
+static inline int16_t *zhit_int16s(zhit_call *call, int index) {
+    return (int16_t *)zhitm_argument_at_(call, index, ZHITM_INT16_, 1)->as.pointer;
+}
+
+static inline uint8_t zhit_uint8(zhit_call *call, int index) {
+    return zhitm_argument_at_(call, index, ZHITM_UINT8_, 0)->as.byte;
+}
+
+static inline uint8_t *zhit_uint8s(zhit_call *call, int index) {
+    return (uint8_t *)zhitm_argument_at_(call, index, ZHITM_UINT8_, 1)->as.pointer;
+}
+
 static inline void *zhit_handle(zhit_call *call, int index) {
     return zhitm_argument_at_(call, index, ZHITM_HANDLE_, 0)->as.pointer;
 }
 
 static inline size_t zhit_length(zhit_call *call, int index) {
     const zhitm_parameter_ *parameter = zhitm_parameter_at_(call, index);
-    if (!parameter->is_array && parameter->kind != ZHITM_TEXT_ && parameter->kind != ZHITM_BYTES_) {
-        zhitm_abort_(call, "it calls zhit_length for %s, but only arrays, text and bytes have one", parameter->name);
+    if (!parameter->is_array && !parameter->item && parameter->kind != ZHITM_TEXT_ && parameter->kind != ZHITM_BYTES_) {
+        zhitm_abort_(call, "it calls zhit_length for %s, but only arrays, lists, maps, text and bytes have one",
+                     parameter->name);
     }
     return call->arguments[index].length;
+}
+
+static inline int zhit_has(zhit_call *call, int index) {
+    zhitm_parameter_at_(call, index);
+    return call->arguments[index].json != NULL;
+}
+
+static inline int zhit_item(zhit_call *call, int index, size_t position) {
+    const zhitm_parameter_ *parameter = zhitm_parameter_at_(call, index);
+    if (!parameter->item || position >= call->arguments[index].length) {
+        zhitm_abort_(call, "it calls zhit_item for %s, which is %s", parameter->name,
+                     parameter->item ? "too short" : "neither a list nor a map");
+    }
+    return (int)(call->arguments[index].as.first + position);
+}
+
+static inline int zhit_field(zhit_call *call, int index, const char *name) {
+    const zhitm_parameter_ *parameter = zhitm_parameter_at_(call, index);
+    int position = parameter->record && zhit_has(call, index) ? zhitm_find_parameter_(parameter->record, name) : -1;
+    if (position < 0) {
+        zhitm_abort_(call, "it calls zhit_field for %s, which is null or lacks the field %s", parameter->name, name);
+    }
+    return (int)call->arguments[index].as.first + position;
+}
+
+static inline const char *zhit_name(zhit_call *call, int index) {
+    const zhitm_parameter_ *parameter = zhitm_parameter_at_(call, index);
+    return call->arguments[index].key ? call->arguments[index].key : parameter->name;
+}
+
+static inline void zhit_refuse(zhit_call *call, int index, const char *wanted) {
+    zhitm_fail_(call, ZHITM_VALUE_ERROR_, "%s must be %s", zhitm_parameter_at_(call, index)->name, wanted);
+}
+
+static inline const zhit_method *zhit_method_of(zhit_call *call) {
+    return call->signature->method;
 }
 
 static inline void *zhit_self(zhit_call *call) {

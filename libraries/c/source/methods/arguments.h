@@ -1,4 +1,220 @@
-/* Assigns the arguments of a request to the parameters of its method, and checks them. */
+/*
+ * Assigns the values of a request to parameters, items and fields, and checks them. All get a place in the call's
+ * `arguments`, which moves when it grows. The recursion is as deep as the request, so ZHIT_DEPTH_MAX limits it.
+ */
+
+static inline int zhitm_convert_(const zhitm_place_ *place, size_t index);
+
+/** Adds `count` empty arguments, and sets `first` to the index of the first one. */
+static inline int zhitm_add_arguments_(zhit_call *call, size_t count, size_t *first) {
+    *first = call->argument_count;
+    if (count > ZHIT_VALUES_MAX - *first) {
+        return zhitm_invalid_request_(call, "it has more values than ZHIT_VALUES_MAX; pass arrays of numbers");
+    }
+    if (!call->arguments || *first + count > call->argument_room) {
+        size_t room = zhit_min_(2 * *first + count, ZHIT_VALUES_MAX);
+        void *larger = zhitm_enlarge_(call, call->arguments, *first, room, sizeof *call->arguments);
+        if (!larger) {
+            return 0;
+        }
+        call->arguments = (zhitm_argument_ *)larger;
+        call->argument_room = room;
+    }
+    memset(call->arguments + *first, 0, count * sizeof *call->arguments);
+    call->argument_count += count;
+    return 1;
+}
+
+/** The parameters of the method, or the fields of one record. */
+typedef struct zhitm_fields_ {
+    zhit_call *call;
+    const zhitm_signature_ *signature;
+    const zhitm_place_ *record; /* or NULL */
+    size_t first;               /* the index of their first argument */
+} zhitm_fields_;
+
+static inline zhitm_argument_ *zhitm_field_at_(const zhitm_fields_ *fields, int index) {
+    return &fields->call->arguments[fields->first + (size_t)index];
+}
+
+static inline zhitm_place_ zhitm_place_of_(const zhitm_fields_ *fields, int index) {
+    zhitm_place_ place = {fields->call, &fields->signature->parameters[index], fields->record, ZHITM_NO_ITEM_, NULL};
+    return place;
+}
+
+/** Whether two names differ only in case and underscores, as PageCount and page_count do. */
+static inline int zhitm_is_alike_(const char *a, const char *b) {
+    for (;; a++, b++) {
+        a += strspn(a, "_");
+        b += strspn(b, "_");
+        int is_letter = (*a | 0x20) >= 'a' && (*a | 0x20) <= 'z';
+        if (!*a || (*a != *b && (!is_letter || (*a ^ 0x20) != *b))) {
+            return *a == *b;
+        }
+    }
+}
+
+static inline int zhitm_assign_name_(const zhitm_fields_ *fields, const zhitm_entry_ *entry) {
+    zhitm_name_ name;
+    zhitm_read_name_(entry->key, name);
+    int index = zhitm_find_parameter_(fields->signature, name);
+    for (int i = 0; index < 0 && fields->record && i < fields->signature->count; i++) {
+        index = zhitm_is_alike_(fields->signature->parameters[i].name, name) ? i : -1;
+    }
+    if (index < 0) {
+        return fields->record ? ZHITM_REFUSE_AT_(fields->record, ZHITM_TYPE_ERROR_, " has no field %s", name)
+                              : ZHITM_REFUSE_(fields->call, ZHITM_TYPE_ERROR_, "it has no parameter %s", name);
+    }
+    if (zhitm_field_at_(fields, index)->json) {
+        zhitm_place_ place = zhitm_place_of_(fields, index);
+        return ZHITM_REFUSE_AT_(&place, ZHITM_TYPE_ERROR_, " is given twice");
+    }
+    zhitm_field_at_(fields, index)->json = entry->value;
+    return 1;
+}
+
+static inline int zhitm_assign_names_(const zhitm_fields_ *fields, const zhitm_value_ *dict) {
+    zhitm_entry_ entry = zhitm_entries_of_(dict);
+    while (zhitm_next_entry_(fields->call, &entry) && zhitm_assign_name_(fields, &entry)) {
+    }
+    return !fields->call->error_module;
+}
+
+/** The length that an argument sets for arrays: its own length, or its value. */
+static inline int64_t zhitm_length_set_by_(const zhitm_parameter_ *parameter, const zhitm_argument_ *argument) {
+    if (parameter->is_array) {
+        return (int64_t)argument->length;
+    }
+    return parameter->kind == ZHITM_INT_ ? argument->as.integer : argument->as.integer64;
+}
+
+static inline int zhitm_check_tied_length_(const zhitm_fields_ *fields, int index) {
+    zhitm_place_ place = zhitm_place_of_(fields, index);
+    int from = place.parameter->length_from;
+    if (from < 0) {
+        return 1;
+    }
+    const zhitm_parameter_ *source = &fields->signature->parameters[from];
+    long long wanted = zhitm_length_set_by_(source, zhitm_field_at_(fields, from));
+    long long length = (long long)zhitm_field_at_(fields, index)->length;
+    return length == wanted ||
+           ZHITM_REFUSE_AT_(&place, ZHITM_VALUE_ERROR_, " must have the length %lld because of %s, not %lld", wanted,
+                            source->name, length);
+}
+
+static inline int zhitm_convert_fields_(const zhitm_fields_ *fields) {
+    int is_valid = 1;
+    for (int i = 0; is_valid && i < fields->signature->count; i++) {
+        zhitm_place_ place = zhitm_place_of_(fields, i);
+        is_valid = zhitm_convert_(&place, fields->first + (size_t)i);
+    }
+    for (int i = 0; is_valid && i < fields->signature->count; i++) {
+        is_valid = zhitm_check_tied_length_(fields, i);
+    }
+    return is_valid;
+}
+
+static inline int zhitm_convert_record_(const zhitm_place_ *place, const zhitm_value_ *value,
+                                        zhitm_argument_ *argument) {
+    zhitm_fields_ fields = {place->call, place->parameter->record, place, 0};
+    if (!zhitm_is_dict_(value)) {
+        return zhitm_wrong_type_(place, fields.signature->name, value);
+    }
+    int has_room = zhitm_add_arguments_(place->call, (size_t)fields.signature->count, &fields.first);
+    argument->as.first = fields.first;
+    return has_room && zhitm_assign_names_(&fields, value) && zhitm_convert_fields_(&fields);
+}
+
+/** Clients send an array of bools as an `ndarray`, too. Returns its items, or NULL. */
+static inline const char *zhitm_take_bools_(const zhitm_place_ *place, const zhitm_value_ *value, size_t *count) {
+    zhitm_dtype_ dtype;
+    if (value->form != ZHITM_IS_NDARRAY_ || place->parameter->item->kind != ZHITM_BOOL_ ||
+        !zhitm_read_dtype_(value->dtype, &dtype) || dtype.kind != 'b') {
+        zhitm_wrong_type_(place, "a list", value);
+        return NULL;
+    }
+    return zhitm_take_row_(place, value, &dtype, count);
+}
+
+static inline int zhitm_convert_list_(const zhitm_place_ *place, const zhitm_value_ *value, zhitm_argument_ *argument) {
+    const char *bools = NULL;
+    const char *json = NULL;
+    if (value->form == ZHITM_IS_LIST_) {
+        argument->length = zhitm_count_items_(value->content);
+        json = zhitm_first_(value->content);
+    } else if (!(bools = zhitm_take_bools_(place, value, &argument->length))) {
+        return 0;
+    }
+    int is_valid = zhitm_add_arguments_(place->call, argument->length, &argument->as.first);
+    for (size_t i = 0; is_valid && i < argument->length; i++, json = zhitm_next_(json)) {
+        zhitm_place_ item = {place->call, place->parameter->item, place, i, NULL};
+        place->call->arguments[argument->as.first + i].json = !bools ? json : bools[i] ? "true" : "false";
+        is_valid = zhitm_convert_(&item, argument->as.first + i);
+    }
+    return is_valid;
+}
+
+static inline int zhitm_convert_entry_(const zhitm_place_ *map, const zhitm_entry_ *entry, size_t index) {
+    zhitm_value_ key;
+    zhitm_argument_ text;
+    zhitm_inspect_(entry->key, &key);
+    if (key.form != ZHITM_IS_STRING_ && key.form != ZHITM_IS_LONG_TEXT_) {
+        return zhitm_wrong_type_(map, "a dict whose keys are text", &key);
+    }
+    if (!zhitm_convert_text_(map, &key, &text)) {
+        return 0;
+    }
+    zhitm_place_ place = {map->call, map->parameter->item, map, ZHITM_NO_ITEM_, (const char *)text.as.pointer};
+    map->call->arguments[index].json = entry->value;
+    map->call->arguments[index].key = place.key;
+    return zhitm_convert_(&place, index);
+}
+
+static inline int zhitm_convert_map_(const zhitm_place_ *place, const zhitm_value_ *value, zhitm_argument_ *argument) {
+    if (!zhitm_is_dict_(value)) {
+        return zhitm_wrong_type_(place, "a dict", value);
+    }
+    zhitm_entry_ entry = zhitm_entries_of_(value);
+    argument->length = zhitm_count_items_(value->content) / (entry.is_pair ? 1 : 2);
+    int is_valid = zhitm_add_arguments_(place->call, argument->length, &argument->as.first);
+    for (size_t i = 0; is_valid && i < argument->length; i++) {
+        is_valid =
+            zhitm_next_entry_(place->call, &entry) && zhitm_convert_entry_(place, &entry, argument->as.first + i);
+    }
+    return is_valid;
+}
+
+static inline int zhitm_convert_value_(const zhitm_place_ *place, zhitm_argument_ *argument) {
+    zhitm_value_ value;
+    zhitm_inspect_(argument->json, &value);
+    if (place->parameter->kind == ZHITM_RECORD_) {
+        return zhitm_convert_record_(place, &value, argument);
+    }
+    if (place->parameter->kind == ZHITM_LIST_) {
+        return zhitm_convert_list_(place, &value, argument);
+    }
+    return place->parameter->kind == ZHITM_MAP_ ? zhitm_convert_map_(place, &value, argument)
+                                                : zhitm_convert_plain_(place, &value, argument);
+}
+
+/** Converts the argument with this index, which has only its `json` and `key` so far. */
+static inline int zhitm_convert_(const zhitm_place_ *place, size_t index) {
+    zhitm_argument_ argument = place->call->arguments[index];
+    long long wanted = place->parameter->fixed_length;
+    argument.parameter = place->parameter;
+    if (place->parameter->is_optional && (!argument.json || *argument.json == 'n')) {
+        argument.json = NULL;
+    } else if (!argument.json) {
+        return ZHITM_REFUSE_AT_(place, ZHITM_TYPE_ERROR_, " is missing");
+    } else if (!zhitm_convert_value_(place, &argument)) {
+        return 0;
+    } else if (wanted >= 0 && (long long)argument.length != wanted) {
+        return ZHITM_REFUSE_AT_(place, ZHITM_VALUE_ERROR_, " must have the length %lld, not %lld", wanted,
+                                (long long)argument.length);
+    }
+    place->call->arguments[index] = argument;
+    return 1;
+}
 
 static inline int zhitm_assign_args_(zhit_call *call) {
     const char *args = call->request[ZHITM_KEY_ARGS_];
@@ -13,102 +229,26 @@ static inline int zhitm_assign_args_(zhit_call *call) {
     return 1;
 }
 
-static inline int zhitm_assign_keyword_(zhit_call *call, const char *key, const char *json) {
-    zhitm_name_ name;
-    zhitm_read_name_(key, name);
-    int index = zhitm_find_parameter_(call->signature, name);
-    if (index < 0) {
-        return ZHITM_REFUSE_(call, ZHITM_TYPE_ERROR_, "it has no parameter %s", name);
-    }
-    if (call->arguments[index].json) {
-        return ZHITM_REFUSE_(call, ZHITM_TYPE_ERROR_, "%s is given twice", name);
-    }
-    call->arguments[index].json = json;
-    return 1;
-}
-
-/** Assigns the content of the marker `dict`. */
-static inline int zhitm_assign_pairs_(zhit_call *call, const char *pairs) {
-    for (const char *pair = zhitm_first_(pairs); pair; pair = zhitm_next_(pair)) {
-        if (*pair != '[' || zhitm_count_items_(pair) != 2) {
-            return zhitm_invalid_request_(call, "a dict must have pairs");
-        }
-        if (!zhitm_assign_keyword_(call, zhitm_first_(pair), zhitm_next_(zhitm_first_(pair)))) {
-            return 0;
-        }
-    }
-    return 1;
-}
-
-static inline int zhitm_assign_kwargs_(zhit_call *call) {
+static inline int zhitm_assign_kwargs_(const zhitm_fields_ *fields) {
     zhitm_value_ kwargs;
-    if (!call->request[ZHITM_KEY_KWARGS_]) {
+    if (!fields->call->request[ZHITM_KEY_KWARGS_]) {
         return 1;
     }
-    zhitm_inspect_(call->request[ZHITM_KEY_KWARGS_], &kwargs);
-    if (kwargs.form == ZHITM_IS_PAIRS_) {
-        return zhitm_assign_pairs_(call, kwargs.content);
+    zhitm_inspect_(fields->call->request[ZHITM_KEY_KWARGS_], &kwargs);
+    if (kwargs.form != ZHITM_IS_PAIRS_ && kwargs.form != ZHITM_IS_OBJECT_) {
+        return zhitm_invalid_request_(fields->call, "`kwargs` must be a dict");
     }
-    if (kwargs.form != ZHITM_IS_OBJECT_) {
-        return zhitm_invalid_request_(call, "`kwargs` must be a dict");
-    }
-    for (const char *key = zhitm_first_(kwargs.content), *json; (json = zhitm_next_(key)); key = zhitm_next_(json)) {
-        if (!zhitm_assign_keyword_(call, key, json)) {
-            return 0;
-        }
-    }
-    return 1;
+    return zhitm_assign_names_(fields, &kwargs);
 }
 
-/** The length that a parameter sets for arrays: its own length, or its value. */
-static inline int64_t zhitm_length_set_by_(const zhit_call *call, int index) {
-    const zhitm_parameter_ *parameter = &call->signature->parameters[index];
-    const zhitm_argument_ *argument = &call->arguments[index];
-    if (parameter->is_array) {
-        return (int64_t)argument->length;
-    }
-    return parameter->kind == ZHITM_INT_ ? argument->as.integer : argument->as.integer64;
-}
-
-static inline int zhitm_check_length_(zhit_call *call, int index) {
-    const zhitm_parameter_ *array = &call->signature->parameters[index];
-    int source = array->length_from;
-    if (source < 0 && array->fixed_length < 0) {
-        return 1;
-    }
-    long long wanted = source < 0 ? array->fixed_length : zhitm_length_set_by_(call, source);
-    long long length = (long long)call->arguments[index].length;
-    return length == wanted || ZHITM_REFUSE_(call, ZHITM_VALUE_ERROR_, "%s must have the length %lld%s%s, not %lld",
-                                             array->name, wanted, source < 0 ? "" : " because of ",
-                                             source < 0 ? "" : call->signature->parameters[source].name, length);
-}
-
-/** Makes room for the arguments. `self` may be NULL. */
-static inline int zhitm_begin_arguments_(zhit_call *call, zhitm_object_ *self) {
-    size_t count = (size_t)call->signature->count;
-    call->arguments = (zhitm_argument_ *)zhitm_new_(call, count, sizeof *call->arguments);
-    call->parents = (zhitm_object_ **)zhitm_new_(call, count + 1, sizeof(zhitm_object_ *));
-    if (!call->arguments || !call->parents) {
-        return 0;
-    }
-    memset(call->arguments, 0, count * sizeof *call->arguments);
-    if (self) {
-        call->self = self->pointer;
-        call->parents[call->parent_count++] = self;
-    }
-    return 1;
-}
-
+/** `self` may be NULL. */
 static inline int zhitm_take_arguments_(zhit_call *call, zhitm_object_ *self) {
-    const zhitm_signature_ *signature = call->signature;
-    int is_valid = zhitm_begin_arguments_(call, self) && zhitm_assign_args_(call) && zhitm_assign_kwargs_(call);
-    for (int i = 0; is_valid && i < signature->count; i++) {
-        const zhitm_parameter_ *parameter = &signature->parameters[i];
-        is_valid = call->arguments[i].json ? zhitm_convert_(call, parameter, &call->arguments[i])
-                                           : ZHITM_REFUSE_(call, ZHITM_TYPE_ERROR_, "%s is missing", parameter->name);
-    }
-    for (int i = 0; is_valid && i < signature->count; i++) {
-        is_valid = zhitm_check_length_(call, i);
-    }
+    zhitm_fields_ fields = {call, call->signature, NULL, 0};
+    call->self = self ? self->pointer : NULL;
+    unsigned rounding = zhitm_swap_rounding_(0);
+    int is_valid = (!self || zhitm_use_object_(call, self)) &&
+                   zhitm_add_arguments_(call, (size_t)call->signature->count, &fields.first) &&
+                   zhitm_assign_args_(call) && zhitm_assign_kwargs_(&fields) && zhitm_convert_fields_(&fields);
+    zhitm_swap_rounding_(rounding);
     return is_valid;
 }

@@ -1,30 +1,8 @@
 /* Converts one value of a request to the type of its parameter. */
 
-#define ZHITM_NO_ITEM_ SIZE_MAX
-
-/** A parameter, or one of its items. */
-typedef struct zhitm_place_ {
-    zhit_call *call;
-    const zhitm_parameter_ *parameter;
-    size_t item;
-} zhitm_place_;
-
-/** Fails with a message such as "rows[2] must be int, not text". `got` may be NULL. */
-static inline int zhitm_must_be_(const zhitm_place_ *place, const char *error, const char *wanted, const char *got) {
-    char item[24] = "";
-    if (place->item != ZHITM_NO_ITEM_) {
-        snprintf(item, sizeof item, "[%lu]", (unsigned long)place->item);
-    }
-    return ZHITM_REFUSE_(place->call, error, "%s%s must be %s%s%s", place->parameter->name, item, wanted,
-                         got ? ", not " : "", got ? got : "");
-}
-
-static inline int zhitm_wrong_type_(const zhitm_place_ *place, const char *wanted, const zhitm_value_ *value) {
-    return zhitm_must_be_(place, ZHITM_TYPE_ERROR_, wanted, value->description ? value->description : value->marker);
-}
+#define ZHITM_FLOAT_END_ ((uint64_t)0x47effffff << 28) /* the bits of the first double that overflows a float */
 
 static inline int zhitm_check_number_(const zhitm_place_ *place, const zhitm_number_ *number) {
-    static const char *const ranges[] = {"within 32 bits", "within 64 bits", "within the range of double"};
     zhitm_kind_ kind = place->parameter->kind;
     int is_truth = number->kind == ZHITM_TRUTH_;
     if (is_truth != (kind == ZHITM_BOOL_)) {
@@ -33,21 +11,25 @@ static inline int zhitm_check_number_(const zhitm_place_ *place, const zhitm_num
     if (kind == ZHITM_BOOL_) {
         return 1;
     }
-    if (number->kind == ZHITM_REAL_ && kind != ZHITM_DOUBLE_) {
+    const zhitm_numeric_ *numeric = zhitm_numeric_of_(kind);
+    if (number->kind == ZHITM_REAL_ && numeric->letter != 'f') {
         return zhitm_must_be_(place, ZHITM_TYPE_ERROR_, zhitm_kind_name_(kind), "a float");
     }
     if (kind == ZHITM_DOUBLE_ && number->kind == ZHITM_INTEGER_ &&
         (number->real >= (double)INT64_MAX || (int64_t)number->real != number->integer)) {
         return zhitm_must_be_(place, ZHITM_VALUE_ERROR_, "a float, or an integer that a double holds exactly", NULL);
     }
-    int fits = kind == ZHITM_DOUBLE_ ? number->kind != ZHITM_OVERFLOW_ : number->kind == ZHITM_INTEGER_;
-    if (kind == ZHITM_INT_ && (number->integer < INT_MIN || number->integer > INT_MAX)) {
+    uint64_t magnitude = zhitm_bits_of_(number->real) & ~ZHITM_SIGN_;
+    int fits = number->kind != ZHITM_OVERFLOW_;
+    if (numeric->letter != 'f') {
+        fits = number->kind == ZHITM_INTEGER_ && number->integer >= numeric->least && number->integer <= numeric->most;
+    } else if (kind == ZHITM_FLOAT_ && magnitude >= ZHITM_FLOAT_END_ && magnitude < ZHITM_INFINITY_) {
         fits = 0;
     }
-    return fits || zhitm_must_be_(place, ZHITM_VALUE_ERROR_, ranges[kind], NULL);
+    return fits || zhitm_must_be_(place, ZHITM_VALUE_ERROR_, numeric->range, NULL);
 }
 
-/** Stores an int, int64, double or bool. */
+/** Stores a number or a bool. */
 static inline int zhitm_store_number_(const zhitm_place_ *place, zhitm_number_ number, void *to) {
     if (!zhitm_check_number_(place, &number)) {
         return 0;
@@ -56,6 +38,12 @@ static inline int zhitm_store_number_(const zhitm_place_ *place, zhitm_number_ n
         *(double *)to = number.real;
     } else if (place->parameter->kind == ZHITM_INT64_) {
         *(int64_t *)to = number.integer;
+    } else if (place->parameter->kind == ZHITM_FLOAT_) {
+        *(float *)to = (float)number.real;
+    } else if (place->parameter->kind == ZHITM_INT16_) {
+        *(int16_t *)to = (int16_t)number.integer;
+    } else if (place->parameter->kind == ZHITM_UINT8_) {
+        *(uint8_t *)to = (uint8_t)number.integer;
     } else {
         *(int *)to = (int)number.integer;
     }
@@ -70,11 +58,11 @@ static inline int zhitm_convert_number_(const zhitm_place_ *place, const zhitm_v
     return zhitm_store_number_(place, number, to);
 }
 
-static inline int zhitm_convert_list_(zhitm_place_ place, const char *list, zhitm_argument_ *argument) {
-    size_t size = zhitm_item_size_(place.parameter->kind);
+static inline int zhitm_convert_numbers_(const zhitm_place_ *array, const char *list, zhitm_argument_ *argument) {
+    zhitm_place_ place = {array->call, array->parameter, array, 0, NULL};
+    size_t size = zhitm_numeric_of_(place.parameter->kind)->size;
     argument->length = zhitm_count_items_(list);
     char *items = (char *)(argument->as.pointer = zhitm_new_(place.call, argument->length, size));
-    place.item = 0;
     for (const char *item = zhitm_first_(list); items && item; item = zhitm_next_(item), place.item++) {
         zhitm_value_ value;
         zhitm_inspect_(item, &value);
@@ -85,14 +73,20 @@ static inline int zhitm_convert_list_(zhitm_place_ place, const char *list, zhit
     return items != NULL;
 }
 
+/** The memory has spare bytes at its end. They would hide an overflow from a sanitizer, so that gets an exact copy. */
+static inline int zhitm_point_to_(zhit_call *call, zhitm_argument_ *argument, void *memory, size_t size) {
+    argument->as.pointer = call->page->arena.is_checked ? zhitm_enlarge_(call, memory, size, size, 1) : memory;
+    return argument->as.pointer != NULL;
+}
+
 /** If the items have the parameter's type, the method gets the buffer itself. */
-static inline int zhitm_convert_items_(zhitm_place_ place, const zhitm_dtype_ *dtype, char *buffer,
+static inline int zhitm_convert_items_(const zhitm_place_ *array, const zhitm_dtype_ *dtype, char *buffer,
                                        zhitm_argument_ *argument) {
-    size_t size = zhitm_item_size_(place.parameter->kind);
-    char kind = place.parameter->kind == ZHITM_DOUBLE_ ? 'f' : 'i';
-    if (dtype->kind == kind && dtype->size == size && dtype->order == ZHITM_OWN_ORDER_) {
-        argument->as.pointer = buffer;
-        return 1;
+    zhitm_place_ place = {array->call, array->parameter, array, 0, NULL};
+    size_t size = zhitm_numeric_of_(place.parameter->kind)->size;
+    char kind = zhitm_numeric_of_(place.parameter->kind)->letter;
+    if (dtype->kind == kind && dtype->size == size && (size == 1 || dtype->order == ZHITM_OWN_ORDER_)) {
+        return zhitm_point_to_(place.call, argument, buffer, argument->length * size);
     }
     char *items = (char *)(argument->as.pointer = zhitm_new_(place.call, argument->length, size));
     for (place.item = 0; items && place.item < argument->length; place.item++) {
@@ -104,27 +98,34 @@ static inline int zhitm_convert_items_(zhitm_place_ place, const zhitm_dtype_ *d
     return items != NULL;
 }
 
+/** Returns the items of an `ndarray` with one dimension, or NULL. */
+static inline char *zhitm_take_row_(const zhitm_place_ *place, const zhitm_value_ *value, const zhitm_dtype_ *dtype,
+                                    size_t *length) {
+    uint64_t count;
+    const char *extent = zhitm_begins_(value->shape, '[') ? zhitm_first_(value->shape) : NULL;
+    if (!zhitm_read_natural_(extent, &count) || zhitm_next_(extent)) {
+        zhitm_must_be_(place, ZHITM_VALUE_ERROR_, "an array with one dimension", NULL);
+        return NULL;
+    }
+    zhitm_span_ buffer = {NULL, 0};
+    *length = (size_t)count;
+    return zhitm_take_items_(place->call, value, dtype, count, &buffer) ? buffer.bytes : NULL;
+}
+
 static inline int zhitm_convert_ndarray_(const zhitm_place_ *place, const zhitm_value_ *value,
                                          zhitm_argument_ *argument) {
     zhitm_dtype_ dtype;
     if (!zhitm_read_dtype_(value->dtype, &dtype)) {
         return zhitm_must_be_(place, ZHITM_TYPE_ERROR_, "an array of integers, or of floats with 32 or 64 bits", NULL);
     }
-    uint64_t count;
-    const char *extent = zhitm_begins_(value->shape, '[') ? zhitm_first_(value->shape) : NULL;
-    if (!zhitm_read_natural_(extent, &count) || zhitm_next_(extent)) {
-        return zhitm_must_be_(place, ZHITM_VALUE_ERROR_, "an array with one dimension", NULL);
-    }
-    zhitm_span_ buffer;
-    argument->length = (size_t)count;
-    return zhitm_take_items_(place->call, value, &dtype, count, &buffer) &&
-           zhitm_convert_items_(*place, &dtype, buffer.bytes, argument);
+    char *items = zhitm_take_row_(place, value, &dtype, &argument->length);
+    return items && zhitm_convert_items_(place, &dtype, items, argument);
 }
 
 static inline int zhitm_convert_array_(const zhitm_place_ *place, const zhitm_value_ *value,
                                        zhitm_argument_ *argument) {
     if (value->form == ZHITM_IS_LIST_) {
-        return zhitm_convert_list_(*place, value->content, argument);
+        return zhitm_convert_numbers_(place, value->content, argument);
     }
     return value->form == ZHITM_IS_NDARRAY_ ? zhitm_convert_ndarray_(place, value, argument)
                                             : zhitm_wrong_type_(place, "an array", value);
@@ -149,10 +150,10 @@ static inline int zhitm_convert_text_(const zhitm_place_ *place, const zhitm_val
                   : zhitm_decode_text_(place->call, value->content, &text))) {
         return 0;
     }
-    argument->as.pointer = text.bytes;
     argument->length = text.length;
-    return zhitm_valid_length_(text.bytes) == text.length ||
-           zhitm_must_be_(place, ZHITM_VALUE_ERROR_, "valid UTF-8, without 0 bytes and lone surrogates", NULL);
+    return zhitm_valid_length_(text.bytes) == text.length
+               ? zhitm_point_to_(place->call, argument, text.bytes, text.length + 1)
+               : zhitm_must_be_(place, ZHITM_VALUE_ERROR_, "valid UTF-8, without 0 bytes and lone surrogates", NULL);
 }
 
 static inline int zhitm_convert_bytes_(const zhitm_place_ *place, const zhitm_value_ *value,
@@ -164,9 +165,8 @@ static inline int zhitm_convert_bytes_(const zhitm_place_ *place, const zhitm_va
     if (!zhitm_take_buffer_(place->call, value, &buffer)) {
         return 0;
     }
-    argument->as.pointer = buffer.bytes;
     argument->length = buffer.length;
-    return 1;
+    return zhitm_point_to_(place->call, argument, buffer.bytes, buffer.length);
 }
 
 static inline int zhitm_convert_stream_(const zhitm_place_ *place, const zhitm_value_ *value) {
@@ -190,6 +190,23 @@ static inline zhitm_object_ *zhitm_find_object_(const zhit_call *call, const cha
     return handle && handle->object->type ? handle->object : NULL;
 }
 
+/** Makes an object a parent of the call's new objects. */
+static inline int zhitm_use_object_(zhit_call *call, zhitm_object_ *object) {
+    if (call->parent_count == call->parent_room) {
+        size_t room = 2 * call->parent_room + 4;
+        void *larger = zhitm_enlarge_(call, (void *)call->parents, call->parent_count, room, sizeof(zhitm_object_ *));
+        if (!larger) {
+            return 0;
+        }
+        call->parents = (zhitm_object_ **)larger;
+        call->parent_room = room;
+    }
+    if (object->uses++ == 0) {
+        call->parents[call->parent_count++] = object;
+    }
+    return 1;
+}
+
 static inline int zhitm_convert_handle_(const zhitm_place_ *place, const zhitm_value_ *value,
                                         zhitm_argument_ *argument) {
     const zhit_type *type = place->parameter->type;
@@ -205,28 +222,28 @@ static inline int zhitm_convert_handle_(const zhitm_place_ *place, const zhitm_v
         return zhitm_must_be_(place, ZHITM_TYPE_ERROR_, type->name, object->type->name);
     }
     argument->as.pointer = object->pointer;
-    place->call->parents[place->call->parent_count++] = object;
-    return 1;
+    return zhitm_use_object_(place->call, object);
 }
 
-static inline int zhitm_convert_(zhit_call *call, const zhitm_parameter_ *parameter, zhitm_argument_ *argument) {
-    zhitm_place_ place = {call, parameter, ZHITM_NO_ITEM_};
-    zhitm_value_ value;
-    zhitm_inspect_(argument->json, &value);
+/** Converts all but lists, maps and records. */
+static inline int zhitm_convert_plain_(const zhitm_place_ *place, const zhitm_value_ *value,
+                                       zhitm_argument_ *argument) {
+    const zhitm_parameter_ *parameter = place->parameter;
     if (parameter->is_array) {
-        return zhitm_convert_array_(&place, &value, argument);
+        int is_bytes = parameter->kind == ZHITM_UINT8_ && value->form == ZHITM_IS_BYTES_;
+        return is_bytes ? zhitm_convert_bytes_(place, value, argument) : zhitm_convert_array_(place, value, argument);
     }
     if (parameter->kind == ZHITM_TEXT_) {
-        return zhitm_convert_text_(&place, &value, argument);
+        return zhitm_convert_text_(place, value, argument);
     }
     if (parameter->kind == ZHITM_BYTES_) {
-        return zhitm_convert_bytes_(&place, &value, argument);
+        return zhitm_convert_bytes_(place, value, argument);
     }
     if (parameter->kind == ZHITM_STREAM_) {
-        return zhitm_convert_stream_(&place, &value);
+        return zhitm_convert_stream_(place, value);
     }
     if (parameter->kind == ZHITM_HANDLE_) {
-        return zhitm_convert_handle_(&place, &value, argument);
+        return zhitm_convert_handle_(place, value, argument);
     }
-    return zhitm_convert_number_(&place, &value, &argument->as);
+    return zhitm_convert_number_(place, value, &argument->as);
 }

@@ -55,17 +55,35 @@ static inline int zhitm_out_of_memory_(zhit_call *call) {
 
 /** Allocates until the end of the call. Without memory, it fails the call and returns NULL. */
 static inline void *zhitm_new_(zhit_call *call, size_t count, size_t size) {
-    size_t total;
-    void *memory = __builtin_mul_overflow(count, size, &total) ? NULL : zhitm_allocate_(&call->page->arena, total);
+    void *memory = count > SIZE_MAX / size ? NULL : zhitm_allocate_(&call->page->arena, count * size);
     if (!memory) {
         zhitm_out_of_memory_(call);
     }
     return memory;
 }
 
+/** Returns a copy of `count` items, with room for `room` items. */
+static inline void *zhitm_enlarge_(zhit_call *call, const void *items, size_t count, size_t room, size_t size) {
+    void *copy = zhitm_new_(call, room, size);
+    return copy && items ? memcpy(copy, items, count * size) : copy;
+}
+
+/** Returns a copy that ends with a 0 byte. */
+static inline char *zhitm_copy_text_(zhit_call *call, const char *text, size_t length) {
+    char *copy = (char *)zhitm_enlarge_(call, text, length, length + 1, 1);
+    if (copy) {
+        copy[length] = 0;
+    }
+    return copy;
+}
+
+static inline int zhit_has_failed(zhit_call *call) {
+    return call->error_module != NULL;
+}
+
 /** Ends the process, because a method contradicts its own tables. No page can cause this. */
 ZHITM_PRINTF_(2, 3)
-__attribute__((noreturn)) static inline void zhitm_abort_(const zhit_call *call, const char *format, ...) {
+ZHIT_NORETURN_ static inline void zhitm_abort_(const zhit_call *call, const char *format, ...) {
     va_list values;
     va_start(values, format);
     fprintf(stderr, "cannot run %s: ", call->signature->method->signature);

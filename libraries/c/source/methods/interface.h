@@ -1,7 +1,7 @@
 #ifdef __MINGW_PRINTF_FORMAT
-#define ZHITM_PRINTF_(text, first) __attribute__((format(__MINGW_PRINTF_FORMAT, text, first)))
+#define ZHITM_PRINTF_(text, first) ZHIT_ATTRIBUTE_(format(__MINGW_PRINTF_FORMAT, text, first))
 #else
-#define ZHITM_PRINTF_(text, first) __attribute__((format(printf, text, first)))
+#define ZHITM_PRINTF_(text, first) ZHIT_ATTRIBUTE_(format(printf, text, first))
 #endif
 
 /** One call of a method. It is valid until the method returns, and only on its thread. */
@@ -12,9 +12,12 @@ typedef struct zhit_method {
     /**
      * Such as "create(text name)", or "Problem.load(int rows[n], double values[n])" for a method of a handle.
      *
-     * The types are int, int64, double, bool, text, bytes, stream, and the names in your table of types. The first
-     * three can be arrays: `a[]` has any length, and `a[3]` has three items. All arrays with `[n]` are equally long; if
-     * `n` is also a parameter, that is their length. A method has at most one stream.
+     * The types are int, int64, int16, uint8, double, float, bool, text, bytes, stream, and the names of your types and
+     * records. `T[]` is an array of numbers or a list of other things, `map<T>` has text as keys, and `T?` may be null
+     * or missing. They combine, as in `text[][]?`. The last brackets may also follow the parameter's name.
+     *
+     * `[3]` means three items. All parameters with `[n]` are equally long; if `n` is also a parameter, that is their
+     * length. A method has at most one stream. The signature may end with `-> T` or `-> void`, for pages that check it.
      *
      * The method runs only if all arguments fit. Pages may pass them by their names.
      */
@@ -56,6 +59,8 @@ typedef struct zhit_methods {
     int (*setup)(void *context, void **thread_context);
     void (*teardown)(void *thread_context);
     int exit_after_lost_ms;
+    /** Rows such as "Word(text text, double box[4])". The last row is NULL. */
+    const char *const *records;
 } zhit_methods;
 
 /** Like zhit_serve. If a table is invalid, it prints the reason and returns 1. */
@@ -63,13 +68,16 @@ static inline int zhit_serve_methods(const zhit_methods *server, const char *add
 
 /*
  * Arguments. `index` counts the parameters of the signature, from 0. If the signature has another type there, the
- * process aborts with a message. Text, bytes and arrays are never NULL, and are valid until the method returns. You may
- * change bytes and arrays.
+ * process aborts with a message. Text, bytes and arrays are NULL only if optional, and are valid until the method
+ * returns. You may change bytes and arrays.
  */
 
 static inline int zhit_int(zhit_call *call, int index);
 static inline int64_t zhit_int64(zhit_call *call, int index);
 static inline double zhit_double(zhit_call *call, int index);
+static inline float zhit_float(zhit_call *call, int index);
+static inline int16_t zhit_int16(zhit_call *call, int index);
+static inline uint8_t zhit_uint8(zhit_call *call, int index);
 static inline int zhit_bool(zhit_call *call, int index);
 
 /** Valid UTF-8. Its only 0 byte is at its end. */
@@ -79,8 +87,23 @@ static inline void *zhit_bytes(zhit_call *call, int index);
 static inline int *zhit_ints(zhit_call *call, int index);
 static inline int64_t *zhit_int64s(zhit_call *call, int index);
 static inline double *zhit_doubles(zhit_call *call, int index);
+static inline float *zhit_floats(zhit_call *call, int index);
+static inline int16_t *zhit_int16s(zhit_call *call, int index);
+static inline uint8_t *zhit_uint8s(zhit_call *call, int index);
 
-/** The number of items of an array, or the number of bytes of text or bytes. */
+/** Whether an optional argument has a value. Otherwise it reads as 0 or NULL, and its length is 0. */
+static inline int zhit_has(zhit_call *call, int index);
+
+/** The index of an item of a list or map, for all these functions: zhit_text(call, zhit_item(call, 0, i)). */
+static inline int zhit_item(zhit_call *call, int index, size_t position);
+
+/** The same for a field of a record. */
+static inline int zhit_field(zhit_call *call, int index, const char *name);
+
+/** The key of an item of a map. For other indexes, the name of the parameter or field. */
+static inline const char *zhit_name(zhit_call *call, int index);
+
+/** The number of items of an array, list or map, or the number of bytes of text or bytes. */
 static inline size_t zhit_length(zhit_call *call, int index);
 
 /** The object of an argument that is a handle. */
@@ -103,10 +126,25 @@ static inline void zhit_return_bool(zhit_call *call, int value);
 /** NULL becomes null, and each byte that is invalid in UTF-8 becomes U+FFFD. */
 static inline void zhit_return_text(zhit_call *call, const char *text);
 
+/** The same for text with a length. It may have 0 bytes. */
+static inline void zhit_return_chars(zhit_call *call, const char *text, size_t length);
+
 static inline void zhit_return_bytes(zhit_call *call, const void *bytes, size_t length);
 static inline void zhit_return_ints(zhit_call *call, const int *items, size_t count);
 static inline void zhit_return_int64s(zhit_call *call, const int64_t *items, size_t count);
 static inline void zhit_return_doubles(zhit_call *call, const double *items, size_t count);
+static inline void zhit_return_floats(zhit_call *call, const float *items, size_t count);
+static inline void zhit_return_int16s(zhit_call *call, const int16_t *items, size_t count);
+static inline void zhit_return_uint8s(zhit_call *call, const uint8_t *items, size_t count);
+
+/** The results between these two calls make one list. Lists and maps may be nested. */
+static inline void zhit_begin_list(zhit_call *call);
+static inline void zhit_end_list(zhit_call *call);
+
+/** The same for a map or a record. Call zhit_return_key before each value. */
+static inline void zhit_begin_map(zhit_call *call);
+static inline void zhit_return_key(zhit_call *call, const char *key);
+static inline void zhit_end_map(zhit_call *call);
 
 /**
  * Returns a handle for an object of one of your types. NULL becomes null.
@@ -120,9 +158,43 @@ static inline void zhit_return_handle(zhit_call *call, const char *type, void *o
 /** The same for an object that needs no parents, such as a resized copy of an image. */
 static inline void zhit_return_independent(zhit_call *call, const char *type, void *object);
 
+/** The same for a part of zhit_self, or else of the first handle among the arguments. It is never destroyed. */
+static inline void zhit_return_borrowed(zhit_call *call, const char *type, void *object);
+
+/**
+ * The same for an object that counts its references. `share` stands for one reference, and `release` gets it instead of
+ * `destroy`: at once, if the page has one already.
+ */
+static inline void zhit_return_shared(zhit_call *call, const char *type, void *object, void *share,
+                                      void (*release)(void *share));
+
+/** The `share` of an argument, or NULL if it is not from zhit_return_shared. */
+static inline void *zhit_share(zhit_call *call, int index);
+
+/** All objects that this call returns from now on are independent. */
+static inline void zhit_no_parents(zhit_call *call);
+
+/**
+ * Lets an argument live as long as zhit_self, which becomes its child. Call it before you store the pointer.
+ * If the argument already keeps zhit_self alive, it fails the call and returns -1, otherwise 0.
+ */
+static inline int zhit_keep(zhit_call *call, int index);
+
+/**
+ * The method takes over the object of an argument. Its handles become invalid, and zhit_self keeps its parents alive.
+ * If it is borrowed, shared, passed twice or has children, this fails the call and returns -1, otherwise 0.
+ */
+static inline int zhit_take(zhit_call *call, int index);
+
 /** The method has freed this object, or the library owns it now. Its handles become invalid, and `destroy` never runs.
  */
 static inline void zhit_forget(zhit_call *call, const char *type, void *object);
+
+/** Destroys the children of an object now, and theirs, unless they are borrowed. All their handles become invalid. */
+static inline void zhit_destroy_children(zhit_call *call, const char *type, void *object);
+
+/** zhit_destroy_children, and then zhit_forget. Call it before you free the object. */
+static inline void zhit_forget_with_children(zhit_call *call, const char *type, void *object);
 
 /** Makes the results a list, even if there is only one, or none. */
 static inline void zhit_return_list(zhit_call *call);
@@ -136,6 +208,11 @@ static inline void zhit_return_list(zhit_call *call);
  */
 ZHITM_PRINTF_(3, 4) static inline void zhit_raise(zhit_call *call, const char *name, const char *format, ...);
 
+/** Fails the call like a wrong argument: "NAME must be WANTED". */
+static inline void zhit_refuse(zhit_call *call, int index, const char *wanted);
+
+static inline int zhit_has_failed(zhit_call *call);
+
 /* Large objects. */
 
 /**
@@ -143,7 +220,7 @@ ZHITM_PRINTF_(3, 4) static inline void zhit_raise(zhit_call *call, const char *n
  * Returns 0 only if the whole stream has arrived. Returns -1 from then on if it is cut: the call has failed, so undo
  * its work and return.
  */
-__attribute__((warn_unused_result)) static inline ssize_t zhit_receive(zhit_call *call, void *bytes, size_t size);
+ZHIT_ATTRIBUTE_(warn_unused_result) static inline ssize_t zhit_receive(zhit_call *call, void *bytes, size_t size);
 
 /**
  * Sends a piece to the page, before the results. Returns -1 if the call has failed or the page no longer waits,
@@ -168,6 +245,9 @@ static inline void *zhit_state(zhit_call *call);
  * to it.
  */
 static inline zhit_hit *zhit_hit_of(zhit_call *call);
+
+/** The row of the running method. */
+static inline const zhit_method *zhit_method_of(zhit_call *call);
 
 /** In `around`: runs the method. It may leave with longjmp or an exception. */
 static inline void zhit_run(zhit_call *call);

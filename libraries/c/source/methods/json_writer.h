@@ -32,7 +32,9 @@ static inline void zhitm_add_integer_(zhitm_buffer_ *buffer, int64_t value) {
 
 static inline void zhitm_add_finite_(zhitm_buffer_ *buffer, double value) {
     char text[48];
+    unsigned rounding = zhitm_swap_rounding_(0);
     snprintf(text, sizeof text, "%.17g", value);
+    zhitm_swap_rounding_(rounding);
     size_t whole = strspn(text, "-0123456789");
     const char *rest = text + whole;
     zhitm_add_(buffer, text, whole);
@@ -77,17 +79,22 @@ static inline void zhitm_add_escape_(zhitm_buffer_ *buffer, unsigned char byte) 
     }
 }
 
+/** Adds the content of a string. `end` must point to a 0 byte. */
+static inline void zhitm_add_escaped_(zhitm_buffer_ *buffer, const char *text, const char *end) {
+    while (text < end && buffer->room == ZHITM_HAS_ROOM_) {
+        size_t length = zhitm_plain_length_(text);
+        zhitm_add_(buffer, text, length);
+        text += length;
+        if (text < end) {
+            zhitm_add_escape_(buffer, (unsigned char)*text++);
+        }
+    }
+}
+
 /** Adds a string that consists of a `prefix`, which needs no escapes, and any text. */
 static inline void zhitm_add_string_(zhitm_buffer_ *buffer, const char *prefix, const char *text) {
     zhitm_add_plain_(buffer, "\"");
     zhitm_add_plain_(buffer, prefix);
-    while (*text && buffer->room == ZHITM_HAS_ROOM_) {
-        size_t length = zhitm_plain_length_(text);
-        zhitm_add_(buffer, text, length);
-        text += length;
-        if (*text) {
-            zhitm_add_escape_(buffer, (unsigned char)*text++);
-        }
-    }
+    zhitm_add_escaped_(buffer, text, text + strlen(text));
     zhitm_add_plain_(buffer, "\"");
 }

@@ -12,7 +12,10 @@
 #define ZHIT_DEPTH_MAX 310       /* levels of brackets in a request */
 #define ZHIT_NUMBER_MAX 1100     /* characters of a number. That is enough for the exact value of each double */
 #define ZHIT_NAME_MAX 63         /* bytes of the name of a method, parameter, type or error */
-#define ZHIT_PARAMETERS_MAX 32   /* of a method */
+#define ZHIT_PARAMETERS_MAX 32   /* of a method, and fields of a record */
 #define ZHIT_HANDLES_MAX 10000   /* that a page holds at a time */
 #define ZHIT_OBJECTS_MAX 100000  /* of a page, including the parents that only their children keep alive */
 #define ZHIT_ERROR_MAX 4000      /* bytes of the message of an error. A longer one is cut */
+#define ZHIT_LINKS_MAX 4000000   /* between the objects of a page and their parents */
+#define ZHIT_VALUES_MAX 2000000  /* items and fields of all arguments. An array of numbers counts as one */
+#define ZHIT_NESTING_MAX 90      /* levels of lists, maps and records in a result. Pages read 100 */

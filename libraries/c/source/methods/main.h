@@ -38,15 +38,21 @@
 
 #include "utf8.h"
 
+#include "rounding.h"
+
 #include "json_reader.h"
 
 #include "json_writer.h"
 
 #include "numbers.h"
 
+#include "types.h"
+
 #include "signatures.h"
 
 #include "tables.h"
+
+#include "objects.h"
 
 #include "handles.h"
 
@@ -58,6 +64,8 @@
 
 #include "values.h"
 
+#include "places.h"
+
 #include "conversions.h"
 
 #include "arguments.h"
@@ -65,6 +73,10 @@
 #include "accessors.h"
 
 #include "results.h"
+
+#include "nesting.h"
+
+#include "ownership.h"
 
 #include "streams.h"
 

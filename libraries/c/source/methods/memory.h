@@ -3,13 +3,30 @@
 #define ZHITM_ALIGNMENT_ 16 /* enough for all numbers */
 #define ZHITM_BLOCK_ 16384  /* small allocations share a block of this size */
 #define ZHITM_KEPT_ 65536   /* a larger buffer is freed after its call */
-#ifndef ZHITM_SMALL_        /* the fuzzer defines 0, so that its sanitizer sees each allocation */
-#define ZHITM_SMALL_ 4096
+#define ZHITM_SMALL_ 4096   /* a larger allocation has its own block */
+
+#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_HWADDRESS__) || defined(__SANITIZE_THREAD__)
+#define ZHITM_SANITIZED_
+#elif defined(__has_feature)
+#if __has_feature(address_sanitizer) || __has_feature(hwaddress_sanitizer) || __has_feature(memory_sanitizer) ||       \
+    __has_feature(thread_sanitizer)
+#define ZHITM_SANITIZED_
+#endif
 #endif
 
-typedef union zhitm_block_ {
-    union zhitm_block_ *next;
-    char padding[ZHITM_ALIGNMENT_];
+/** Whether a sanitizer or valgrind checks this process. */
+static inline int zhitm_is_checked_(void) {
+#ifdef ZHITM_SANITIZED_
+    return 1;
+#else
+    const char *preloaded = getenv("LD_PRELOAD");
+    return preloaded && (strstr(preloaded, "vgpreload") || strstr(preloaded, "asan"));
+#endif
+}
+
+typedef struct zhitm_block_ {
+    struct zhitm_block_ *next;
+    void *memory; /* apart from this struct, so that a sanitizer guards both ends */
 } zhitm_block_;
 
 /** Allocations that are freed together. */
@@ -18,21 +35,23 @@ typedef struct zhitm_arena_ {
     zhitm_block_ *kept; /* the first shared block, which zhitm_clear_arena_ keeps */
     char *unused;       /* the rest of the newest shared block */
     size_t left;
+    int is_checked; /* then no allocations share a block */
 } zhitm_arena_;
 
 static inline void *zhitm_add_block_(zhitm_arena_ *arena, size_t size) {
-    zhitm_block_ *block = size < PTRDIFF_MAX - sizeof *block ? (zhitm_block_ *)malloc(sizeof *block + size) : NULL;
-    if (!block) {
+    zhitm_block_ *block = size < PTRDIFF_MAX ? (zhitm_block_ *)malloc(sizeof *block) : NULL;
+    if (!block || !(block->memory = malloc(size > 0 ? size : 1))) {
+        free(block);
         return NULL;
     }
     block->next = arena->blocks;
     arena->blocks = block;
-    return block + 1;
+    return block->memory;
 }
 
 /** Returns NULL only without memory, not for the size 0. */
 static inline void *zhitm_allocate_(zhitm_arena_ *arena, size_t size) {
-    if (size >= ZHITM_SMALL_) {
+    if (size >= ZHITM_SMALL_ || arena->is_checked) {
         return zhitm_add_block_(arena, size);
     }
     size = (size / ZHITM_ALIGNMENT_ + 1) * ZHITM_ALIGNMENT_;
@@ -52,6 +71,7 @@ static inline void zhitm_clear_arena_(zhitm_arena_ *arena) {
     for (zhitm_block_ *block = arena->blocks, *next; block; block = next) {
         next = block->next;
         if (block != arena->kept) {
+            free(block->memory);
             free(block);
         }
     }
@@ -59,7 +79,7 @@ static inline void zhitm_clear_arena_(zhitm_arena_ *arena) {
     arena->unused = NULL;
     if (arena->kept) {
         arena->kept->next = NULL;
-        arena->unused = (char *)(arena->kept + 1);
+        arena->unused = (char *)arena->kept->memory;
         arena->left = ZHITM_BLOCK_;
     }
 }

@@ -41,10 +41,10 @@ static inline zhitm_number_ zhitm_signed_(int is_negative, uint64_t magnitude) {
 static inline const char *zhitm_read_digits_(const char *at, int base, uint64_t *number) {
     *number = 0;
     for (int digit; (digit = zhitm_hex_digit_(*at)) >= 0 && digit < base; at++) {
-        if (__builtin_mul_overflow(*number, (uint64_t)base, number) ||
-            __builtin_add_overflow(*number, (uint64_t)digit, number)) {
+        if (*number >> 59 && *number > (UINT64_MAX - (uint64_t)digit) / (uint64_t)base) { /* it rarely divides */
             return NULL;
         }
+        *number = *number * (uint64_t)base + (uint64_t)digit;
     }
     return at;
 }
@@ -147,7 +147,11 @@ typedef struct zhitm_dtype_ {
     size_t size;
 } zhitm_dtype_;
 
-#define ZHITM_OWN_ORDER_ (__BYTE_ORDER__ == __ORDER_BIG_ENDIAN__ ? '>' : '<')
+#if defined(__BYTE_ORDER__) && __BYTE_ORDER__ == __ORDER_BIG_ENDIAN__
+#define ZHITM_OWN_ORDER_ '>'
+#else
+#define ZHITM_OWN_ORDER_ '<'
+#endif
 
 /** Returns 0 for other types than bools, integers, and floats of 32 or 64 bits. */
 static inline int zhitm_read_dtype_(const char *json, zhitm_dtype_ *dtype) {

@@ -7,6 +7,7 @@ static inline zhitm_page_ *zhitm_new_page_(const zhitm_context_ *context) {
         page->service = context->service;
         page->context = context->own;
         page->state = context->own;
+        page->arena.is_checked = context->service->is_checked;
         page->line.most = ZHIT_LINE_MAX + 1; /* with its line feed */
         page->results.most = ZHIT_LINE_MAX - strlen(ZHITM_VALUE_START_);
         page->collected.most = ZHIT_MESSAGE_MAX;
@@ -34,6 +35,7 @@ static inline void zhitm_free_page_(zhitm_page_ *page) {
     zhitm_close_page_(page);
     zhitm_free_arena_(&page->arena);
     free(page->handles.handles);
+    free((void *)page->handles.objects.buckets);
     free(page->line.bytes);
     free(page->results.bytes);
     free(page->collected.bytes);
@@ -138,6 +140,7 @@ static inline void zhitm_do_open_(zhit_call *call) {
 static inline void zhitm_do_list_(zhit_call *call) {
     const zhitm_table_ *table = zhitm_table_of_(call->page);
     zhit_return_list(call);
+    call->lists_records = call->page->service->records.count > 0;
     for (size_t i = 0; i < table->count; i++) {
         zhit_return_text(call, table->signatures[i].method->signature);
     }
@@ -200,6 +203,7 @@ static inline void zhitm_answer_(zhitm_page_ *page, zhit_hit *hit) {
     call.hit = hit;
     call.has_more = !page->is_broadcast;
     zhitm_do_request_(&call);
+    zhit_no_parents(&call);
     zhitm_reply_(&call);
     if (call.error_module) {
         zhit_name_error_(hit, page->error_name);

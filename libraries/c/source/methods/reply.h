@@ -18,15 +18,29 @@ static inline void zhitm_return_collected_(zhit_call *call) {
     }
 }
 
+static inline void zhitm_add_records_(zhitm_buffer_ *line, const zhitm_service_ *service) {
+    for (size_t i = 0; i < service->records.count; i++) {
+        zhitm_add_plain_(line, i == 0 ? ",\"records\":[" : ",");
+        zhitm_add_string_(line, "", service->user.records[i]);
+    }
+    zhitm_add_plain_(line, "]");
+}
+
 /** Completes the line behind the results. */
 static inline void zhitm_end_results_(zhit_call *call) {
     zhitm_buffer_ *line = &call->page->results;
+    if (call->depth > 0) {
+        zhitm_abort_(call, "it returns without zhit_end_list or zhit_end_map");
+    }
     zhitm_return_collected_(call);
     call->is_list |= call->result_count > 1;
     if (call->is_list) {
         zhitm_add_plain_(line, "]");
     } else if (call->result_count == 0) {
         zhitm_add_plain_(line, "null");
+    }
+    if (call->lists_records) {
+        zhitm_add_records_(line, call->page->service);
     }
     for (const zhitm_part_ *part = call->parts; part; part = part->next) {
         zhitm_add_plain_(line, part == call->parts ? ",\"buffers\":[" : ",");

@@ -2,8 +2,14 @@
 
 /** Returns the line, to which the caller must add one value. */
 static inline zhitm_buffer_ *zhitm_begin_result_(zhit_call *call) {
-    if (call->result_count++ > 0) {
-        zhitm_add_plain_(&call->page->results, ",");
+    zhitm_level_ *level = call->depth > 0 && !call->error_module ? &call->page->levels[call->depth - 1] : NULL;
+    size_t earlier = level ? level->count++ : call->result_count++;
+    int is_in_map = level && level->is_map;
+    if (is_in_map && earlier % 2 == 0) {
+        zhitm_abort_(call, "it returns a value of a map without a key; call zhit_return_key first");
+    }
+    if (earlier > 0) {
+        zhitm_add_plain_(&call->page->results, is_in_map ? ":" : ",");
     }
     return &call->page->results;
 }
@@ -33,6 +39,16 @@ static inline void zhit_return_text(zhit_call *call, const char *text) {
         zhitm_add_string_(zhitm_begin_result_(call), "", text);
     } else {
         zhit_return_null(call);
+    }
+}
+
+static inline void zhit_return_chars(zhit_call *call, const char *text, size_t length) {
+    const char *copy = zhitm_copy_text_(call, text, length);
+    if (copy) {
+        zhitm_buffer_ *line = zhitm_begin_result_(call);
+        zhitm_add_plain_(line, "\"");
+        zhitm_add_escaped_(line, copy, copy + length);
+        zhitm_add_plain_(line, "\"");
     }
 }
 
@@ -84,8 +100,9 @@ static inline void zhit_return_bytes(zhit_call *call, const void *bytes, size_t 
 
 static inline void zhitm_return_ndarray_(zhit_call *call, zhitm_kind_ kind, const void *items, size_t count) {
     zhitm_buffer_ *line = &call->page->results;
-    size_t size = zhitm_item_size_(kind);
-    const char dtype[] = {ZHITM_OWN_ORDER_, kind == ZHITM_DOUBLE_ ? 'f' : 'i', (char)('0' + size), 0};
+    size_t size = zhitm_numeric_of_(kind)->size;
+    const char dtype[] = {(char)(size == 1 ? '|' : ZHITM_OWN_ORDER_), zhitm_numeric_of_(kind)->letter,
+                          (char)('0' + size), 0};
     zhitm_add_copy_(call, "ndarray", items, count, size);
     zhitm_add_plain_(line, ",\"dtype\":");
     zhitm_add_string_(line, dtype, "");
@@ -105,6 +122,12 @@ static inline void zhitm_return_array_(zhit_call *call, zhitm_kind_ kind, const 
         zhitm_add_plain_(line, i > 0 ? "," : "");
         if (kind == ZHITM_DOUBLE_) {
             zhitm_add_double_(line, ((const double *)items)[i]);
+        } else if (kind == ZHITM_FLOAT_) {
+            zhitm_add_double_(line, (double)((const float *)items)[i]);
+        } else if (kind == ZHITM_INT16_) {
+            zhitm_add_integer_(line, ((const int16_t *)items)[i]);
+        } else if (kind == ZHITM_UINT8_) {
+            zhitm_add_integer_(line, ((const uint8_t *)items)[i]);
         } else {
             zhitm_add_integer_(line, kind == ZHITM_INT_ ? ((const int *)items)[i] : ((const int64_t *)items)[i]);
         }
@@ -124,71 +147,14 @@ static inline void zhit_return_doubles(zhit_call *call, const double *items, siz
     zhitm_return_array_(call, ZHITM_DOUBLE_, items, count);
 }
 
-/** Returns the number of a new handle, or 0. A failed call also needs one, so that its object is destroyed. */
-static inline uint64_t zhitm_new_handle_(zhit_call *call, const zhit_type *type, void *pointer) {
-    zhitm_handles_ *all = &call->page->handles;
-    zhitm_object_ *object =
-        zhitm_reserve_handle_(all) ? zhitm_object_of_(all, type, pointer, call->parents, call->parent_count) : NULL;
-    if (!object) {
-        zhitm_out_of_memory_(call);
-        return 0;
-    }
-    uint64_t number = __atomic_add_fetch(&call->page->service->last_handle, 1, __ATOMIC_RELAXED);
-    zhitm_add_handle_(all, number, object);
-    call->first_handle = call->first_handle ? call->first_handle : number;
-    return number;
+static inline void zhit_return_floats(zhit_call *call, const float *items, size_t count) {
+    zhitm_return_array_(call, ZHITM_FLOAT_, items, count);
 }
 
-static inline void zhitm_check_new_handle_(zhit_call *call) {
-    const zhitm_handles_ *all = &call->page->handles;
-    if (call->is_last || call->page->is_broadcast) {
-        zhitm_fail_(call, ZHITM_TYPE_ERROR_,
-                    "a job or broadcast cannot return a handle; call it in a page. The method has run");
-    } else if (all->count > ZHIT_HANDLES_MAX) {
-        zhitm_fail_(call, ZHITM_VALUE_ERROR_, "a page holds at most %d handles; release some. The method has run",
-                    ZHIT_HANDLES_MAX);
-    } else if (all->object_count > ZHIT_OBJECTS_MAX) {
-        zhitm_fail_(call, ZHITM_VALUE_ERROR_,
-                    "a page keeps at most %d objects alive, including the parents of its handles. The method has run",
-                    ZHIT_OBJECTS_MAX);
-    }
+static inline void zhit_return_int16s(zhit_call *call, const int16_t *items, size_t count) {
+    zhitm_return_array_(call, ZHITM_INT16_, items, count);
 }
 
-static inline const zhit_type *zhitm_type_named_(zhit_call *call, const char *type) {
-    const zhit_type *row = zhitm_find_type_(call->page->service->user.types, type);
-    if (!row) {
-        zhitm_abort_(call, "it names a handle of the type %s, which the table `types` lacks", type);
-    }
-    return row;
-}
-
-static inline void zhit_return_handle(zhit_call *call, const char *type, void *object) {
-    const zhit_type *row = zhitm_type_named_(call, type);
-    if (!object) {
-        zhit_return_null(call);
-        return;
-    }
-    zhitm_buffer_ *line = zhitm_begin_result_(call);
-    zhitm_add_plain_(line, "{\"$\":\"handle\",\"v\":");
-    zhitm_add_digits_(line, zhitm_new_handle_(call, row, object), 10);
-    zhitm_add_plain_(line, ",\"class\":");
-    zhitm_add_string_(line, "native:", row->name);
-    zhitm_add_plain_(line, "}");
-    zhitm_check_new_handle_(call);
-}
-
-static inline void zhit_return_independent(zhit_call *call, const char *type, void *object) {
-    size_t parent_count = call->parent_count;
-    call->parent_count = 0;
-    zhit_return_handle(call, type, object);
-    call->parent_count = parent_count;
-}
-
-static inline void zhit_forget(zhit_call *call, const char *type, void *object) {
-    zhitm_forget_object_(&call->page->handles, zhitm_type_named_(call, type), object);
-}
-
-static inline void zhit_forget_handles(zhit_call *call) {
-    zhitm_drop_handles_(&call->page->handles, 0, 0);
-    call->parent_count = 0;
+static inline void zhit_return_uint8s(zhit_call *call, const uint8_t *items, size_t count) {
+    zhitm_return_array_(call, ZHITM_UINT8_, items, count);
 }

@@ -75,9 +75,11 @@ static inline int zhitm_init_service_(zhitm_service_ *service, const zhit_method
               stderr);
         return 0;
     }
-    return zhitm_check_types_(user->types) &&
-           zhitm_parse_table_(&service->methods, user->methods, user->types, &service->arena) &&
-           zhitm_parse_table_(&service->broadcasts, user->broadcasts, user->types, &service->arena) &&
+    service->is_checked = zhitm_is_checked_();
+    zhitm_parser_ parser = {NULL, NULL, user->types, &service->records, &service->arena};
+    return zhitm_check_types_(user->types) && zhitm_parse_records_(&parser, &service->records, user->records) &&
+           zhitm_parse_table_(&parser, &service->methods, user->methods) &&
+           zhitm_parse_table_(&parser, &service->broadcasts, user->broadcasts) &&
            zhitm_check_broadcasts_(&service->broadcasts);
 }
 

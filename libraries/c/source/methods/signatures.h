@@ -1,78 +1,11 @@
-/* Parses the signature of a method. */
-
-/** The first three can be the items of arrays. */
-typedef enum zhitm_kind_ {
-    ZHITM_INT_,
-    ZHITM_INT64_,
-    ZHITM_DOUBLE_,
-    ZHITM_BOOL_,
-    ZHITM_TEXT_,
-    ZHITM_BYTES_,
-    ZHITM_STREAM_,
-    ZHITM_HANDLE_
-} zhitm_kind_;
-
-static inline const char *zhitm_kind_name_(zhitm_kind_ kind) {
-    static const char *const names[] = {"int", "int64", "double", "bool", "text", "bytes", "stream", "handle"};
-    return names[kind];
-}
-
-/** Returns ZHITM_HANDLE_ for all names that are not built in. */
-static inline zhitm_kind_ zhitm_kind_of_(const char *name) {
-    int kind = ZHITM_INT_;
-    while (kind < ZHITM_HANDLE_ && strcmp(name, zhitm_kind_name_((zhitm_kind_)kind)) != 0) {
-        kind++;
-    }
-    return (zhitm_kind_)kind;
-}
-
-static inline size_t zhitm_item_size_(zhitm_kind_ kind) {
-    return kind == ZHITM_INT_ ? sizeof(int) : sizeof(int64_t);
-}
-
-typedef struct zhitm_parameter_ {
-    zhitm_name_ name;
-    zhitm_kind_ kind;
-    const zhit_type *type; /* of a handle */
-    int is_array;
-    zhitm_name_ length;   /* the word between its brackets */
-    int64_t fixed_length; /* or -1 */
-    int length_from;      /* the index of the parameter that sets its length, or -1 */
-} zhitm_parameter_;
-
-typedef struct zhitm_signature_ {
-    const zhit_method *method;
-    const zhit_type *owner; /* or NULL */
-    zhitm_name_ name;
-    zhitm_parameter_ *parameters;
-    int count;
-    int has_stream;
-    int has_handles;
-} zhitm_signature_;
-
-static inline const zhit_type *zhitm_find_type_(const zhit_type *types, const char *name) {
-    for (; types && types->name; types++) {
-        if (strcmp(types->name, name) == 0) {
-            return types;
-        }
-    }
-    return NULL;
-}
-
-/** Returns the index of a parameter, or -1. */
-static inline int zhitm_find_parameter_(const zhitm_signature_ *signature, const char *name) {
-    for (int i = 0; i < signature->count; i++) {
-        if (strcmp(signature->parameters[i].name, name) == 0) {
-            return i;
-        }
-    }
-    return -1;
-}
+/* Parses the signature of a method or record. */
 
 typedef struct zhitm_parser_ {
     const char *text;
     const char *at;
     const zhit_type *types;
+    const zhitm_table_ *records;
+    zhitm_arena_ *arena;
 } zhitm_parser_;
 
 /** Prints why a row of a table is invalid, and returns 0. */
@@ -122,11 +55,38 @@ static inline int zhitm_take_name_(zhitm_parser_ *parser, zhitm_name_ name, cons
     return zhitm_take_word_(parser, name);
 }
 
-/** Parses what follows the opening bracket of an array. */
-static inline int zhitm_parse_length_(zhitm_parser_ *parser, zhitm_parameter_ *parameter) {
-    if (parameter->kind > ZHITM_DOUBLE_) {
-        return zhitm_refuse_row_(parser->text, "only int, int64 and double can be arrays; change ", parameter->name);
+static inline void zhitm_reset_type_(zhitm_parameter_ *type, zhitm_kind_ kind) {
+    memset(type, 0, sizeof *type);
+    type->kind = kind;
+    type->fixed_length = -1;
+    type->length_from = -1;
+}
+
+/** Turns a type into a list or map of this type. */
+static inline int zhitm_wrap_type_(zhitm_parser_ *parser, zhitm_parameter_ *type, zhitm_kind_ kind) {
+    if (type->kind == ZHITM_STREAM_) {
+        return zhitm_refuse_row_(parser->text, "a list or map has no streams; write bytes", "");
     }
+    if (type->length[0] && type->fixed_length < 0) {
+        return zhitm_refuse_row_(parser->text, "only the outermost length can have a name; remove ", type->length);
+    }
+    zhitm_parameter_ *item = (zhitm_parameter_ *)zhitm_allocate_(parser->arena, sizeof *item);
+    if (!item) {
+        return zhitm_refuse_row_(parser->text, "out of memory", "");
+    }
+    *item = *type;
+    zhitm_reset_type_(type, kind);
+    type->item = item;
+    return 1;
+}
+
+/** Parses what follows the opening bracket of an array or list. */
+static inline int zhitm_parse_length_(zhitm_parser_ *parser, zhitm_parameter_ *parameter) {
+    int is_number = parameter->kind <= ZHITM_DOUBLE_ && !parameter->is_array && !parameter->is_optional;
+    if (!is_number && !zhitm_wrap_type_(parser, parameter, ZHITM_LIST_)) {
+        return 0;
+    }
+    parameter->is_array = 1;
     if (!zhitm_take_word_(parser, parameter->length)) {
         return 0;
     }
@@ -141,24 +101,64 @@ static inline int zhitm_parse_length_(zhitm_parser_ *parser, zhitm_parameter_ *p
     return zhitm_take_sign_(parser, ']') || zhitm_expected_(parser, "]");
 }
 
+static inline int zhitm_resolve_type_(const zhitm_parser_ *parser, zhitm_parameter_ *type, const char *name) {
+    zhitm_reset_type_(type, zhitm_kind_of_(name));
+    if ((type->type = zhitm_find_type_(parser->types, name))) {
+        type->kind = ZHITM_HANDLE_;
+    } else if ((type->record = zhitm_find_method_(parser->records, NULL, name))) {
+        type->kind = ZHITM_RECORD_;
+    } else if (type->kind == ZHITM_HANDLE_) {
+        return zhitm_refuse_row_(parser->text,
+                                 "write int, int64, int16, uint8, double, float, bool, text, bytes, stream, a record "
+                                 "or a name in `types` instead of ",
+                                 name);
+    }
+    return 1;
+}
+
+static inline int zhitm_parse_type_(zhitm_parser_ *parser, zhitm_parameter_ *type) {
+    zhitm_name_ name;
+    int is_valid = zhitm_take_name_(parser, name, "a type");
+    if (is_valid && strcmp(name, "map") == 0 && zhitm_take_sign_(parser, '<')) {
+        is_valid = zhitm_parse_type_(parser, type) && zhitm_wrap_type_(parser, type, ZHITM_MAP_) &&
+                   (zhitm_take_sign_(parser, '>') || zhitm_expected_(parser, ">"));
+    } else if (is_valid) {
+        is_valid = zhitm_resolve_type_(parser, type, name);
+    }
+    while (is_valid) {
+        if (zhitm_take_sign_(parser, '?')) {
+            type->is_optional = 1;
+        } else if (zhitm_take_sign_(parser, '[')) {
+            is_valid = zhitm_parse_length_(parser, type);
+        } else {
+            return 1;
+        }
+    }
+    return 0;
+}
+
 static inline int zhitm_parse_parameter_(zhitm_parser_ *parser, zhitm_parameter_ *parameter) {
-    zhitm_name_ type;
-    memset(parameter, 0, sizeof *parameter);
-    parameter->fixed_length = -1;
-    parameter->length_from = -1;
-    if (!zhitm_take_name_(parser, type, "a type")) {
+    zhitm_name_ name = "";
+    if (!zhitm_parse_type_(parser, parameter) || !zhitm_take_name_(parser, name, "the name of a parameter") ||
+        (zhitm_take_sign_(parser, '[') && !zhitm_parse_length_(parser, parameter))) {
         return 0;
     }
-    parameter->kind = zhitm_kind_of_(type);
-    if (parameter->kind == ZHITM_HANDLE_ && !(parameter->type = zhitm_find_type_(parser->types, type))) {
-        return zhitm_refuse_row_(
-            parser->text, "write int, int64, double, bool, text, bytes, stream or a name in `types` instead of ", type);
+    for (; parameter; parameter = parameter->item) {
+        memcpy(parameter->name, name, sizeof name);
     }
-    if (!zhitm_take_name_(parser, parameter->name, "the name of a parameter")) {
-        return 0;
+    return 1;
+}
+
+/** Checks the type behind `->`, if there is one. Only pages use it. */
+static inline int zhitm_parse_result_(zhitm_parser_ *parser) {
+    zhitm_parameter_ result;
+    const char *type = zhitm_skip_word_(zhitm_skip_spaces_(parser->at), "->");
+    parser->at = type ? zhitm_skip_spaces_(type) : parser->at;
+    if (type && strcmp(parser->at, "void") == 0) {
+        return 1;
     }
-    parameter->is_array = zhitm_take_sign_(parser, '[');
-    return !parameter->is_array || zhitm_parse_length_(parser, parameter);
+    return (!type || zhitm_parse_type_(parser, &result)) &&
+           (zhitm_take_sign_(parser, 0) || zhitm_expected_(parser, "the end"));
 }
 
 /** Parses what follows the opening parenthesis. */
@@ -189,12 +189,13 @@ static inline int zhitm_parse_parameters_(zhitm_parser_ *parser, zhitm_signature
 }
 
 /** Ties an array with `[n]` to the parameter `n`, or else to the first array with `[n]`. */
-static inline int zhitm_tie_length_(const zhitm_signature_ *signature, zhitm_parameter_ *array) {
+static inline int zhitm_tie_length_(const zhitm_parser_ *parser, const zhitm_signature_ *signature,
+                                    zhitm_parameter_ *array) {
     const zhitm_parameter_ *parameters = signature->parameters;
     int index = zhitm_find_parameter_(signature, array->length);
-    if (index >= 0 && (parameters[index].kind > ZHITM_INT64_ || parameters[index].is_array)) {
-        return zhitm_refuse_row_(signature->method->signature, "a length must be an int or int64; change ",
-                                 array->length);
+    if (index >= 0 &&
+        (parameters[index].kind < ZHITM_INT_ || parameters[index].kind > ZHITM_INT64_ || parameters[index].is_array)) {
+        return zhitm_refuse_row_(parser->text, "a length must be an int or int64; change ", array->length);
     }
     for (int i = 0; index < 0; i++) {
         index = strcmp(parameters[i].length, array->length) == 0 ? i : -1;
@@ -218,23 +219,31 @@ static inline int zhitm_parse_names_(zhitm_parser_ *parser, zhitm_signature_ *si
     return zhitm_take_name_(parser, signature->name, "the name of a method");
 }
 
-/** `signature` has its method, and room for ZHIT_PARAMETERS_MAX. On failure, it prints the reason and returns 0. */
-static inline int zhitm_parse_signature_(zhitm_signature_ *signature, const zhit_type *types) {
-    zhitm_parser_ parser = {signature->method->signature, signature->method->signature, types};
-    if (!zhitm_parse_names_(&parser, signature)) {
+/** On failure, it prints the reason and returns 0. */
+static inline int zhitm_parse_signature_(zhitm_parser_ *parser, zhitm_signature_ *signature, const char *text) {
+    size_t most = 1;
+    for (const char *at = text; *at; at++) {
+        most += *at == ',';
+    }
+    parser->text = parser->at = text;
+    if (!(signature->parameters =
+              (zhitm_parameter_ *)zhitm_allocate_(parser->arena, most * sizeof(zhitm_parameter_)))) {
+        return zhitm_refuse_row_(text, "out of memory", "");
+    }
+    if (!zhitm_parse_names_(parser, signature)) {
         return 0;
     }
-    if (!zhitm_take_sign_(&parser, '(')) {
-        return zhitm_expected_(&parser, "(");
+    if (!zhitm_take_sign_(parser, '(')) {
+        return zhitm_expected_(parser, "(");
     }
-    if (!zhitm_parse_parameters_(&parser, signature)) {
+    if (!zhitm_parse_parameters_(parser, signature)) {
         return 0;
     }
     for (int i = 0; i < signature->count; i++) {
         zhitm_parameter_ *parameter = &signature->parameters[i];
-        if (parameter->length[0] && parameter->fixed_length < 0 && !zhitm_tie_length_(signature, parameter)) {
+        if (parameter->length[0] && parameter->fixed_length < 0 && !zhitm_tie_length_(parser, signature, parameter)) {
             return 0;
         }
     }
-    return zhitm_take_sign_(&parser, 0) || zhitm_expected_(&parser, "the end");
+    return zhitm_parse_result_(parser);
 }

@@ -13,9 +13,19 @@ struct zhitm_service_ {
     zhitm_context_ context;
     zhitm_table_ methods;
     zhitm_table_ broadcasts;
+    zhitm_table_ records;
+    int is_checked;
     zhitm_arena_ arena;
-    uint64_t last_handle __attribute__((aligned(8))); /* of all pages, so that one's numbers are invalid in another */
+    uint64_t last_handle ZHIT_ATTRIBUTE_(aligned(8)); /* of all pages, so that one's numbers are invalid in another */
 };
+
+/** A list or map of the results that has not ended yet. */
+typedef struct zhitm_level_ {
+    size_t start; /* in `results` */
+    size_t count; /* of its items, or of its keys and values */
+    int is_map;
+    int needs_marker;
+} zhitm_level_;
 
 /** A Hit, or a broadcast. */
 typedef struct zhitm_page_ {
@@ -32,6 +42,7 @@ typedef struct zhitm_page_ {
     zhitm_buffer_ results;   /* the line of the reply, from its first result on */
     zhitm_buffer_ collected; /* the pieces, if the page does not take them one by one */
     zhitm_buffer_ reply;     /* only of a broadcast */
+    zhitm_level_ levels[ZHIT_NESTING_MAX];
     zhitm_name_ error_name;
     char error_message[ZHIT_ERROR_MAX + 1];
 } zhitm_page_;
@@ -43,8 +54,14 @@ typedef struct zhitm_span_ {
 } zhitm_span_;
 
 typedef struct zhitm_argument_ {
-    const char *json;
+    const zhitm_parameter_ *parameter;
+    const char *json; /* NULL: it is null or missing */
+    const char *key;  /* in a map */
     union {
+        size_t first; /* the index of its first item or field */
+        int16_t integer16;
+        uint8_t byte;
+        float single;
         int integer; /* also a bool */
         int64_t integer64;
         double real;
@@ -93,17 +110,22 @@ struct zhit_call {
     /* The method. */
     const zhitm_signature_ *signature;
     void *self;
-    zhitm_argument_ *arguments;
+    zhitm_argument_ *arguments; /* those of the parameters, and then their items and fields */
+    size_t argument_count;
+    size_t argument_room;
     int has_stream_marker;
     zhitm_span_ stream_bytes; /* if the page has passed bytes as the stream */
     zhitm_object_ **parents;  /* of new objects */
     size_t parent_count;
+    size_t parent_room;
     int has_returned;
 
     /* The reply. */
     const char *error_module; /* "native:" or "builtins:"; NULL until the call fails */
     size_t result_count;
+    int depth; /* how many `levels` are open */
     int is_list;
+    int lists_records;
     uint64_t first_handle; /* that this call has returned, or 0 */
     zhitm_part_ *parts;
     zhitm_part_ *last_part;

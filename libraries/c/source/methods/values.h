@@ -31,14 +31,16 @@ static inline zhitm_form_ zhitm_form_of_marker_(const char *name, const char *co
     static const struct {
         const char *name;
         zhitm_form_ form;
-    } markers[] = {{"handle", ZHITM_IS_HANDLE_}, {"bytes", ZHITM_IS_BYTES_},     {"ndarray", ZHITM_IS_NDARRAY_},
-                   {"stream", ZHITM_IS_STREAM_}, {"bytearray", ZHITM_IS_BYTES_}, {"str", ZHITM_IS_LONG_TEXT_},
-                   {"int", ZHITM_IS_HEX_},       {"float", ZHITM_IS_NONFINITE_}, {"npscalar", ZHITM_IS_NPSCALAR_},
-                   {"tuple", ZHITM_IS_LIST_},    {"dict", ZHITM_IS_PAIRS_}};
+    } markers[] = {{"handle", ZHITM_IS_HANDLE_},    {"bytes", ZHITM_IS_BYTES_},     {"ndarray", ZHITM_IS_NDARRAY_},
+                   {"stream", ZHITM_IS_STREAM_},    {"bytearray", ZHITM_IS_BYTES_}, {"str", ZHITM_IS_LONG_TEXT_},
+                   {"int", ZHITM_IS_HEX_},          {"float", ZHITM_IS_NONFINITE_}, {"npscalar", ZHITM_IS_NPSCALAR_},
+                   {"tuple", ZHITM_IS_LIST_},       {"dict", ZHITM_IS_PAIRS_},      {"dataclass", ZHITM_IS_OBJECT_},
+                   {"namedtuple", ZHITM_IS_OBJECT_}};
     for (size_t i = 0; content && i < sizeof markers / sizeof *markers; i++) {
         if (strcmp(name, markers[i].name) == 0) {
             int needs_array = markers[i].form == ZHITM_IS_LIST_ || markers[i].form == ZHITM_IS_PAIRS_;
-            return needs_array && *content != '[' ? ZHITM_IS_OTHER_ : markers[i].form;
+            int fits = needs_array ? *content == '[' : markers[i].form != ZHITM_IS_OBJECT_ || *content == '{';
+            return fits ? markers[i].form : ZHITM_IS_OTHER_;
         }
     }
     return ZHITM_IS_OTHER_;
@@ -88,6 +90,37 @@ static inline void zhitm_inspect_(const char *json, zhitm_value_ *value) {
     default:
         zhitm_set_form_(value, ZHITM_IS_NUMBER_, "a number");
     }
+}
+
+/** An empty array counts, because PHP has no other empty dict. */
+static inline int zhitm_is_dict_(const zhitm_value_ *value) {
+    return value->form == ZHITM_IS_OBJECT_ || value->form == ZHITM_IS_PAIRS_ ||
+           (value->form == ZHITM_IS_LIST_ && !zhitm_first_(value->content));
+}
+
+/** A position in a dict. */
+typedef struct zhitm_entry_ {
+    int is_pair;
+    const char *next;
+    const char *key;
+    const char *value;
+} zhitm_entry_;
+
+static inline zhitm_entry_ zhitm_entries_of_(const zhitm_value_ *dict) {
+    zhitm_entry_ entry = {dict->form == ZHITM_IS_PAIRS_, zhitm_first_(dict->content), NULL, NULL};
+    return entry;
+}
+
+/** Returns 0 at the end, or if the dict is invalid. */
+static inline int zhitm_next_entry_(zhit_call *call, zhitm_entry_ *entry) {
+    const char *at = entry->next;
+    if (at && entry->is_pair && (*at != '[' || zhitm_count_items_(at) != 2)) {
+        return zhitm_invalid_request_(call, "a dict must have pairs");
+    }
+    entry->key = entry->is_pair ? zhitm_first_(at) : at;
+    entry->value = zhitm_next_(entry->key);
+    entry->next = zhitm_next_(entry->is_pair ? at : entry->value);
+    return entry->key && entry->value;
 }
 
 /** Takes the buffer of a marker. Returns 0 if there is none, or if another marker has used it. */

@@ -1,0 +1,202 @@
+/* The objects of a page. Each keeps its parents alive, and they form no cycle. Chains are long, so nothing recurses. */
+
+#define ZHITM_FIRST_BUCKET_BITS_ 6
+
+typedef struct zhitm_object_ zhitm_object_;
+
+/** A link is in two lists: the parents of its child, and the children of its parent. */
+typedef struct zhitm_link_ {
+    zhitm_object_ *parent;
+    zhitm_object_ *child;
+    struct zhitm_link_ *next_parent;
+    struct zhitm_link_ *next_child;
+    struct zhitm_link_ **place; /* what points to it among the children */
+} zhitm_link_;
+
+struct zhitm_object_ {
+    zhitm_object_ *next;   /* in its bucket, or among the objects to destroy */
+    const zhit_type *type; /* NULL: it is forgotten, and in no bucket */
+    void *pointer;
+    zhitm_object_ *owner; /* itself; if it is borrowed, the ancestor that owns it, or NULL */
+    void *share;          /* of zhit_return_shared */
+    void (*release)(void *share);
+    size_t handle_count;
+    zhitm_link_ *parents;
+    zhitm_link_ *children;
+    size_t uses;          /* how often the running call has it as zhit_self or as an argument */
+    uint64_t walk;        /* the last walk that has visited it */
+    zhitm_link_ *arrival; /* the link over which that walk came */
+};
+
+typedef struct zhitm_objects_ {
+    zhitm_object_ **buckets; /* by their pointers */
+    int bucket_bits;
+    size_t count;
+    size_t link_count;
+    uint64_t walks;
+} zhitm_objects_;
+
+/** Returns what points to this object, or the end of its bucket. The buckets must exist. */
+static inline zhitm_object_ **zhitm_entry_of_(const zhitm_objects_ *all, const zhit_type *type, const void *pointer) {
+    uint64_t hash = (uint64_t)(uintptr_t)pointer * 0x9e3779b97f4a7c15U; /* Fibonacci hashing */
+    zhitm_object_ **entry = &all->buckets[hash >> (64 - all->bucket_bits)];
+    while (*entry && ((*entry)->pointer != pointer || (*entry)->type != type)) {
+        entry = &(*entry)->next;
+    }
+    return entry;
+}
+
+static inline zhitm_object_ *zhitm_object_at_(const zhitm_objects_ *all, const zhit_type *type, const void *pointer) {
+    return all->buckets ? *zhitm_entry_of_(all, type, pointer) : NULL;
+}
+
+/** Provides a bucket for each object. Returns 0 without memory. */
+static inline int zhitm_reserve_bucket_(zhitm_objects_ *all) {
+    zhitm_object_ **old = all->buckets;
+    size_t old_count = old ? (size_t)1 << all->bucket_bits : 0;
+    if (old && all->count < old_count) {
+        return 1;
+    }
+    int bits = old ? all->bucket_bits + 1 : ZHITM_FIRST_BUCKET_BITS_;
+    zhitm_object_ **buckets = (zhitm_object_ **)calloc((size_t)1 << bits, sizeof(zhitm_object_ *));
+    if (!buckets) {
+        return 0;
+    }
+    all->buckets = buckets;
+    all->bucket_bits = bits;
+    for (size_t i = 0; i < old_count; i++) {
+        for (zhitm_object_ *object = old[i], *next; object; object = next) {
+            next = object->next;
+            object->next = NULL;
+            *zhitm_entry_of_(all, object->type, object->pointer) = object;
+        }
+    }
+    free((void *)old);
+    return 1;
+}
+
+/** Returns NULL without memory. */
+static inline zhitm_object_ *zhitm_add_object_(zhitm_objects_ *all, const zhit_type *type, void *pointer) {
+    zhitm_object_ *object = zhitm_reserve_bucket_(all) ? (zhitm_object_ *)calloc(1, sizeof *object) : NULL;
+    if (object) {
+        object->type = type;
+        object->pointer = pointer;
+        *zhitm_entry_of_(all, type, pointer) = object;
+        all->count++;
+    }
+    return object;
+}
+
+/** Returns 0 without memory. */
+static inline int zhitm_add_link_(zhitm_objects_ *all, zhitm_object_ *child, zhitm_object_ *parent) {
+    zhitm_link_ *link = (zhitm_link_ *)malloc(sizeof *link);
+    if (!link) {
+        return 0;
+    }
+    link->parent = parent;
+    link->child = child;
+    link->next_parent = child->parents;
+    link->next_child = parent->children;
+    link->place = &parent->children;
+    if (link->next_child) {
+        link->next_child->place = &link->next_child;
+    }
+    child->parents = parent->children = link;
+    all->link_count++;
+    return 1;
+}
+
+/** Searches both lists in turns, so the shorter one sets the time. */
+static inline int zhitm_has_link_(const zhitm_object_ *child, const zhitm_object_ *parent) {
+    const zhitm_link_ *down = parent->children;
+    for (const zhitm_link_ *up = child->parents; up && down; up = up->next_parent, down = down->next_child) {
+        if (up->parent == parent || down->child == child) {
+            return 1;
+        }
+    }
+    return 0;
+}
+
+static inline int zhitm_descends_from_(zhitm_objects_ *all, const zhitm_object_ *start, const zhitm_object_ *ancestor) {
+    const zhitm_object_ *at = start;
+    all->walks++;
+    for (zhitm_link_ *link = ancestor->children ? at->parents : NULL; at != ancestor && (link || at != start);) {
+        if (!link) {
+            link = at->arrival->next_parent;
+            at = at->arrival->child;
+        } else if (link->parent->walk == all->walks) {
+            link = link->next_parent;
+        } else {
+            link->parent->walk = all->walks;
+            link->parent->arrival = link;
+            at = link->parent;
+            link = at->parents;
+        }
+    }
+    return at == ancestor;
+}
+
+/** The object stays for its handles and children, but leaves its bucket, because a new object can get its address. */
+static inline void zhitm_forget_object_(zhitm_objects_ *all, zhitm_object_ *object, int destroys) {
+    const zhit_type *type = object->type;
+    if (!type) {
+        return;
+    }
+    *zhitm_entry_of_(all, type, object->pointer) = object->next;
+    object->type = NULL;
+    if (destroys && object->release) {
+        object->release(object->share);
+    } else if (destroys && object->owner == object && type->destroy) {
+        type->destroy(object->pointer);
+    }
+}
+
+/** Destroys all descendants, each before its parents. */
+static inline void zhitm_destroy_children_(zhitm_objects_ *all, zhitm_object_ *start) {
+    zhitm_object_ *at = start;
+    all->walks++;
+    for (zhitm_link_ *link = at->children; link || at != start;) {
+        if (!link) {
+            zhitm_forget_object_(all, at, 1);
+            link = at->arrival->next_child;
+            at = at->arrival->parent;
+        } else if (link->child->walk == all->walks) {
+            link = link->next_child;
+        } else {
+            at = link->child;
+            at->walk = all->walks;
+            at->arrival = link;
+            link = at->children;
+        }
+    }
+}
+
+/** If nothing keeps the object alive, it ends, and moves to the list `unused`. */
+static inline void zhitm_end_if_unused_(zhitm_objects_ *all, zhitm_object_ *object, int destroys,
+                                        zhitm_object_ **unused) {
+    if (object->handle_count == 0 && !object->children) {
+        zhitm_forget_object_(all, object, destroys);
+        object->next = *unused;
+        *unused = object;
+    }
+}
+
+/** Removes an object if it is unused, and then the parents that only it has kept alive. */
+static inline void zhitm_collect_(zhitm_objects_ *all, zhitm_object_ *object, int destroys) {
+    zhitm_object_ *unused = NULL;
+    zhitm_end_if_unused_(all, object, destroys, &unused);
+    while ((object = unused)) {
+        unused = object->next;
+        for (zhitm_link_ *link = object->parents, *next; link; link = next) {
+            next = link->next_parent;
+            if ((*link->place = link->next_child)) {
+                link->next_child->place = link->place;
+            }
+            zhitm_end_if_unused_(all, link->parent, destroys, &unused);
+            all->link_count--;
+            free(link);
+        }
+        all->count--;
+        free(object);
+    }
+}
