@@ -1,0 +1,52 @@
+/* In zhit's repository, edit libraries/c/source/cpp/. libraries/join writes zhit.hpp from it. */
+
+/*
+ * zhit.hpp: serves functions and classes of C++17. Copy this file, zhit_methods.h and zhit.h into your program.
+ * On Linux, compile with -pthread. On Windows, link with -lws2_32.
+ *
+ *     int main() {
+ *         zhit::server server;
+ *         server.function("add(a, b)", [](double a, double b) { return a + b; });
+ *         return server.serve();
+ *     }
+ *
+ * Start it with `zhit serve --listen page.sock -- ./server`. The class `server` is at the end of this file.
+ */
+#ifndef ZHIT_HPP
+#define ZHIT_HPP
+
+#include "zhit_methods.h"
+
+#include <array>
+#include <cstddef>
+#include <functional>
+#include <istream>
+#include <limits>
+#include <map>
+#include <memory>
+#include <optional>
+#include <ostream>
+#include <stdexcept>
+#include <string>
+#include <string_view>
+#include <tuple>
+#include <type_traits>
+#include <unordered_map>
+#include <utility>
+#include <vector>
+
+#include "options.hpp"
+
+#include "types.hpp"
+
+#include "arguments.hpp"
+
+#include "results.hpp"
+
+#include "streams.hpp"
+
+#include "binding.hpp"
+
+#include "server.hpp"
+
+#endif /* ZHIT_HPP */

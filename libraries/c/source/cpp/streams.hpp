@@ -1,0 +1,81 @@
+/* A parameter std::istream & reads the page's stream, and std::ostream & sends pieces. Both throw if they are cut. */
+
+namespace zhit::detail {
+
+inline constexpr size_t piece_bytes = 65536;
+
+template <> struct argument<std::istream &> : std::streambuf {
+    static constexpr int count = 1;
+    zhit_call *call;
+    std::vector<char> piece;
+    std::istream stream;
+
+    argument(zhit_call *running, int) : call(running), piece(piece_bytes), stream(this) {
+        stream.exceptions(std::ios::badbit);
+    }
+    static std::string type() {
+        return "stream";
+    }
+    std::istream &get() {
+        return stream;
+    }
+    int_type underflow() override {
+        ssize_t length = zhit_receive(call, piece.data(), piece.size());
+        throw_if_failed(call);
+        setg(piece.data(), piece.data(), piece.data() + length);
+        return length > 0 ? traits_type::to_int_type(piece[0]) : traits_type::eof();
+    }
+};
+
+template <> struct argument<std::ostream &> : std::streambuf {
+    static constexpr int count = 0;
+    zhit_call *call;
+    std::vector<char> piece;
+    std::ostream stream;
+
+    argument(zhit_call *running, int) : call(running), piece(piece_bytes), stream(this) {
+        stream.exceptions(std::ios::badbit);
+        setp(piece.data(), piece.data() + piece.size());
+    }
+    ~argument() override {
+        argument::sync();
+    }
+    static std::string type() {
+        return "";
+    }
+    std::ostream &get() {
+        return stream;
+    }
+    int sync() override {
+        auto length = static_cast<size_t>(pptr() - pbase());
+        setp(pbase(), epptr());
+        return zhit_send(call, pbase(), length);
+    }
+    int_type overflow(int_type next) override {
+        if (sync() != 0) {
+            return traits_type::eof();
+        }
+        return next == traits_type::eof() ? 0 : sputc(traits_type::to_char_type(next));
+    }
+};
+
+} // namespace zhit::detail
+
+namespace zhit {
+
+/** Reads the rest of a stream. It throws the error TooLarge if that has more than `most` bytes. */
+inline std::vector<char> read_all(std::istream &stream, size_t most = ZHIT_BODY_MAX) {
+    std::vector<char> bytes;
+    while (stream) {
+        size_t length = bytes.size();
+        bytes.resize(length + detail::piece_bytes);
+        stream.read(bytes.data() + length, detail::piece_bytes);
+        bytes.resize(length + static_cast<size_t>(stream.gcount()));
+        if (bytes.size() > most) {
+            throw error("TooLarge", "cannot read the stream: it has more than " + std::to_string(most) + " bytes");
+        }
+    }
+    return bytes;
+}
+
+} // namespace zhit
