@@ -1,0 +1,30 @@
+"""A page on .NET calls a server with zhit.hpp through interfaces, and compares a wrong interface with it."""
+# needs: dotnet c++
+
+from pathlib import Path
+
+from support import LIBRARIES, Site, equal
+
+EXPECTED = """\
+(a, 0.5, 12) (b, 3, )
+1.5 0.1
+0 255
+(2, )
+cannot use IWrong with this server:
+  WrongWord.Text: it is Int32, but the server has text
+  WrongWord.Colour: Word(text text, double[2] box, int? font_size) has no field colour
+  WrongWord: it lacks the field box of Word(text text, double[2] box, int? font_size)
+  IWrongPage.Words, result: it is String[], but the server has Word[]
+  IWrong.Channels, parameter samples: it is Single[], but the server has map<float[]>
+  IWrong.Channels, result: it is Dictionary<String, Int32[]>, but the server has map<float[]>
+  IWrong.FirstOf, result: it is Int32, but the server has int?
+  IWrong.Rest, result: it is Int32, but the server has void
+close has waited
+"""
+
+with Site() as site:
+    here = Path(__file__).resolve().parent
+    site.run("c++", "-std=c++17", f"-I{LIBRARIES / 'c'}", here / "library.cpp", "-pthread", "-o", "library")
+    site.worker("--slots", "1", "--server", "--", "./library")
+    page = site.run(LIBRARIES / "dotnet/compile", "--cached", LIBRARIES / "dotnet/Zhit.cs", here / "Native.cs").strip()
+    equal(site.run("dotnet", page, site.listener("--wait", "30s")), EXPECTED)
