@@ -43,6 +43,7 @@ class Served:
     wants_records: bool = False  # The argument `logging`.
     sender: Sender = field(default_factory=Sender)
     methods: set[tuple[str, str]] = field(default_factory=set)  # Classes and names of which a server has said that they are methods.
+    listed: dict[str, frozenset[str]] = field(default_factory=dict)  # The methods in the first reply to `open`, by the class.
 
     @functools.cached_property
     def load(self) -> Load | None:
@@ -74,6 +75,7 @@ class _Caller:
         self.released: list[int] = []  # Handles that the page has dropped. The next request tells the server.
         self.is_stuck = False  # Whether the last request has no reply. Then the end of the page must not wait for the server.
         self._owner = link.owner if isinstance(link, Hit) else os.getpid()
+        self.hides_method = False  # Whether an attribute of the instance has the name of a method. Then the page asks about each name.
         self._opened: Message = {}  # The reply to `open`.
         self._marks: set[str] | None = None  # The keys of `_MARKS` in the reply to a job.
 
@@ -83,6 +85,8 @@ class _Caller:
         message: Message = {"do": "open", "key": key}
         if self.served.handles:
             message["handles"] = self.served.handles
+        if not (self.served.listed or self.is_async):
+            message["methods"] = True
         return message
 
     def _job(self, key: str, method: str) -> Message:
@@ -92,6 +96,8 @@ class _Caller:
         if self.served.uses_pickle and "pickle" not in reply:
             raise ValueError("cannot use pickle: the server's zhit is too old; upgrade it, and add --pickle to zhit.host")
         self._opened, name = reply, reply.get("class", self.served.name)
+        if "methods" in reply:
+            self.served.listed[name] = frozenset(reply["methods"])
         return proxies.make(self, None, name, reply)
 
     def _request(
@@ -126,6 +132,7 @@ class _Caller:
             reply = unpack(source, functools.partial(self._receive, received), self.served.load, self.served.is_classless)
         except TypeError as error:
             raise TypeError(f"{error}. The method has run") from None
+        self.hides_method = "hides" in reply
         if "last" in request:
             self._marks = reply.keys() & _MARKS
         if files:

@@ -42,6 +42,7 @@ class Session:
         "_cls",
         "_factory",
         "_handles",
+        "_has_proxy",
         "_hooks",
         "_is_closed",
         "_is_server",
@@ -60,6 +61,7 @@ class Session:
         self._cls = target if isinstance(target, type) else object  # The class of a function's result is unknown until it has run.
         self._hooks = classes.hooks_of(target)
         self._is_closed = False
+        self._has_proxy = False  # Whether a page with pickle has a proxy of the instance.
         self._pickles = False  # Whether the page has sent the key.
         self._handles = Handles(self._cls)
         self._watched: list[Watched] | None = None  # A list would slow down the search for cycles at the end of each page.
@@ -82,6 +84,8 @@ class Session:
             request.clear()
             self._drop_instance()
             return chunks.marked(reply, b"more")
+        if self._has_proxy and isinstance(reply, (bytes, list)) and classes.hides_method(self._handles.instance):
+            return chunks.marked(reply, b"hides")
         return reply
 
     def _drop_instance(self) -> None:
@@ -331,8 +335,15 @@ class Session:
         elif classes.is_context_manager(self._cls):
             reply["close"] = reply["exit"] = True
         if self._pickles:
-            reply["pickle"] = True
+            reply["pickle"] = self._has_proxy = True
+            if "methods" in request:
+                reply["methods"] = self._plain_methods(self._handles.instance)
         return pack(reply)
+
+    def _plain_methods(self, instance: object) -> list[str]:
+        """`_get` would call each of these a method, so the page need not ask."""
+        names = classes.plain_methods(instance)
+        return [name for name in names if name not in self._hooks and not self._handles.keeps(getattr(instance, name))]
 
     def _create(self, args: Any = (), kwargs: Any = None) -> None:
         instance = self._factory(*args, **(kwargs or {}))
@@ -404,7 +415,7 @@ class Session:
     def _next(self, generator: object) -> Packed:
         if not isinstance(generator, GeneratorType):
             raise ValueError("cannot get the next item: this object is not a generator")  # noqa: TRY004 - the message is invalid
-        self._namer.begin(generator.__name__)
+        self._namer.begin(f"next({generator.__name__})")
         try:
             item = next(generator)
         except StopIteration as end:

@@ -13,6 +13,7 @@ from typing import Any
 from zhit._wire import factories
 from zhit._wire.factories import Target
 
+CLASSES_KEPT = 256  # The names of the methods are cached for so many classes.
 NATIVE = "native:"  # The names of the handles and errors of a C server begin with this.
 SPECIAL = ("__bool__", "__len__", "__iter__", "__next__", "__getitem__", "__setitem__", "__delitem__", "__contains__", "__eq__", "__call__")
 
@@ -153,6 +154,31 @@ def check_public(cls: type, name: str, hooks: tuple[str, ...] = ()) -> None:
 def is_method(cls: type, name: str) -> bool:
     member = _member(cls, name)
     return isinstance(member, _WRAPPERS) or (callable(member) and not isinstance(member, type))
+
+
+def plain_methods(instance: object) -> list[str]:
+    """Returns the public names under which the instance has a function of its class. To read them runs no code of the class."""
+    cls: type = type(instance)
+    return [] if hides_method(instance) else [name for name in _functions_of(cls) if is_method(cls, name)]
+
+
+def hides_method(instance: object) -> bool:
+    """Returns whether the instance has an attribute with the name of a function of its class."""
+    cls: type = type(instance)
+    try:
+        names = _functions_of(cls)
+        return bool(names and cls.__dictoffset__) and not instance.__dict__.keys().isdisjoint(names)
+    except Exception:  # noqa: BLE001 - the class has replaced `__dict__`, so the page must ask
+        return True
+
+
+@functools.lru_cache(CLASSES_KEPT)
+def _functions_of(cls: type) -> frozenset[str]:
+    if _member(cls, "__getattribute__") is not object.__getattribute__:
+        return frozenset()
+    members = {name: member for base in reversed(cls.__mro__[:-1]) for name, member in vars(base).items()}
+    plain = {name: member.__func__ if type(member) in (classmethod, staticmethod) else member for name, member in members.items()}
+    return frozenset(name for name, member in plain.items() if type(member) is FunctionType and type(name) is str and name[:1] != "_")
 
 
 def check_method(cls: type, name: str, hooks: tuple[str, ...] = ()) -> None:

@@ -42,7 +42,7 @@ with zhit.Pool(Engine, processes=1) as pool:
     assert pool.call("command")[2] == "zhit=engine:Engine"
     check("__init__", lambda: page(id, True))
     check("size", lambda: page(lambda engine: engine.size))
-    check("rows", lambda: page(lambda engine: list(engine.rows())))
+    check("next(rows)", lambda: page(lambda engine: list(engine.rows())))
 with zhit.Executor(1) as executor:
     check("convert", executor.submit(convert, 1).result)
     check("convert", lambda: list(executor.map(convert, range(4), chunksize=4)))

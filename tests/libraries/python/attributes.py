@@ -5,6 +5,7 @@
 import asyncio
 import sys
 import threading
+from unittest import mock
 
 from pools import IN_PROCESS
 from support import ROOT, equal, raises
@@ -191,3 +192,21 @@ for may_pickle in True, False:
     writers.open().__enter__()._caller.link.close()  # The page vanishes.
     vanished = (zhit.Lost, "the page has disconnected before the end of its block")
     equal(Writer.events, ["enter", "write", None, "enter", (LookupError, "mine"), "enter", vanished])
+
+
+class Book:
+    def load(self):
+        self.title = "loaded"
+
+    def title(self):
+        return "method"
+
+
+books = zhit.Pool(Book, in_process=True)
+for _ in range(2):
+    with books.open() as book:
+        link = book._caller.link
+        with mock.patch.object(link, "exchange", wraps=link.exchange) as exchange:
+            equal((book.title(), exchange.call_count), ("method", 1))  # Even the first use is a single request.
+        book.load()
+        equal(book.title, "loaded")

@@ -48,8 +48,6 @@ from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider, export
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 equal(pool.call("parent"), None)
-with pool.open() as lib:
-    lib.parent, lib.rows, lib.fail  # The first use of a name asks the server whether it is a method.
 exporter, provider = InMemorySpanExporter(), TracerProvider()
 provider.add_span_processor(export.SimpleSpanProcessor(exporter))
 trace.set_tracer_provider(provider)
