@@ -1,6 +1,7 @@
 """With Windows' Python and the pure wheel: the README's example, the checks of all pools, examples/pdf, and `address`."""
 
 # needs: wine wineserver ${XDG_CACHE_HOME:-$HOME/.cache}/zhit/python-windows/Lib/site-packages/pypdfium2
+# alone
 
 import re
 import shutil
