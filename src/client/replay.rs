@@ -27,7 +27,8 @@ pub(super) struct Replay {
     is_repaired: bool,
     /// Whether a request has reached its deadline, as in the record.
     still_hangs: bool,
-    /// Number of requests that were sent.
+    /// Number of requests in the file, and of those that were sent.
+    recorded: usize,
     sent: usize,
     /// The current reply so far.
     reply: Body,
@@ -38,11 +39,21 @@ pub(super) struct Replay {
 
 impl Replay {
     /// Expects the replies of this record.
-    pub(super) fn new(record: Record) -> Self {
+    pub(super) fn new(mut record: Record) -> Self {
+        let recorded = record.requests.len();
+        record
+            .requests
+            .extend(calls::missing_close(&record).map(|close| (close, None)));
         Self {
             record,
+            recorded,
             ..Self::default()
         }
+    }
+
+    /// Whether the current request is from the record. Only then is its reply printed.
+    pub(super) const fn is_recorded(&self) -> bool {
+        self.replies < self.recorded
     }
 
     /// The next request, and whether it is the last one. Each waits for the reply before, which may have its handles.

@@ -246,8 +246,11 @@ impl Client {
             let length = piece.bytes.len() as u64;
             session.consumed(length, piece.end.is_some());
             self.sink.bar.received(length);
+            let is_printed = self.replay.as_ref().is_none_or(Replay::is_recorded);
             let difference = self.replay.as_mut().and_then(|replay| replay.on_piece(&piece));
-            self.printer.on_piece(now, piece, session, &mut self.sink);
+            if is_printed {
+                self.printer.on_piece(now, piece, session, &mut self.sink);
+            }
             if let Some(text) = difference {
                 self.sink
                     .write(Output::Stderr, format!("zhit: client: {text}\n").into());

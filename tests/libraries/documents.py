@@ -24,7 +24,8 @@ static void fail(zhit_call *c) { zhit_raise(c, "Broken", "%s", zhit_text(c, 0));
 static void hang(zhit_call *c) { for (;;) pause(); }
 static void merge(zhit_call *c) { if (!getenv("REPAIRED")) abort(); }
 static void die(zhit_call *c) { raise(SIGKILL); }
-static const zhit_type types[] = {{"Doc", free}, {0}};
+static void destroy(void *size) { if (*(int64_t *)size == 13 && !getenv("REPAIRED")) abort(); free(size); }
+static const zhit_type types[] = {{"Doc", destroy}, {0}};
 static const zhit_method methods[] = {{"load(stream file)", load}, {"create()", create}, {"fail(text why)", fail}, {"die()", die},
     {"Doc.size()", size}, {"Doc.hang()", hang}, {"Doc.merge(Doc other)", merge}, {0}};
 

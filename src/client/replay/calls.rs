@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use zhit_core::text::{one_line, shortened};
 
 use super::scalars::{Scalar, replaced, scalars};
-use crate::sockets::record::Body;
+use crate::sockets::record::{Body, Record, Reply};
 
 /// A handle or generator in a reply.
 #[derive(Debug, Default)]
@@ -21,7 +21,7 @@ pub(super) struct Handles(BTreeMap<Vec<u8>, Handle>);
 /// The reply to a call.
 #[derive(Debug, Default)]
 pub(super) struct Answer {
-    /// The reply without the parts that differ in each run: numbers of handles, log records, and the borders of pieces.
+    /// The reply without the parts that differ in each run: numbers of handles, log records, tracebacks, and the borders of pieces.
     pub(super) body: Body,
     pub(super) handles: Vec<Handle>,
     /// The class of its error.
@@ -32,6 +32,27 @@ pub(super) struct Answer {
 pub(super) fn is_call(request: &[u8]) -> bool {
     let line = line_of(request);
     line.starts_with(b"{") && value_of(line, b"method").or_else(|| value_of(line, b"do")).is_some()
+}
+
+/// The request that ends a page, if the server of this record has failed after its last reply and may not have got one. Without it, the
+/// replay would not notice a crash in a destructor.
+pub(super) fn missing_close(record: &Record) -> Option<Body> {
+    let (last, Some(Reply::Answer(reply))) = record.requests.last()? else {
+        return None;
+    };
+    let line = line_of(&last.bytes);
+    let is_closed = value_of(line, b"do") == Some(b"close") || value_of(line, b"last").is_some();
+    let starts = [
+        &b"{\"value\":"[..],
+        b"{\"error\":{\"classes\":",
+        b"{\"piece\":",
+        b"{\"note\":",
+    ];
+    let is_page = is_call(line) && starts.iter().any(|start| reply.bytes.starts_with(start));
+    (record.over.is_some() && is_page && !is_closed).then(|| Body {
+        bytes: b"{\"do\":\"close\"}\n".to_vec(),
+        ..Body::default()
+    })
 }
 
 impl Handles {
@@ -61,9 +82,14 @@ impl Handles {
             .into_iter()
             .find_map(|key| value_of(line, key));
         let name = text(name.unwrap_or_default());
-        match value_of(line, b"object").and_then(|number| self.0.get(number)) {
+        let name = match value_of(line, b"object").and_then(|number| self.0.get(number)) {
             Some(Handle { class, .. }) if !class.is_empty() => format!("{class}.{name}"),
             _ => name,
+        };
+        if value_of(line, b"do") == Some(b"get") {
+            format!("get {name}")
+        } else {
+            name
         }
     }
 }
@@ -113,6 +139,7 @@ impl Answer {
                     handles.entry(object).or_default().number = value.to_vec();
                     places.push(place);
                 }
+                b"traceback" if is_error(&line[..object]) => places.push(place),
                 b"id" if is_marker || object == 0 => places.push(place),
                 b"class" if is_marker => handles.entry(object).or_default().class = class_name(value),
                 b"classes" if self.raised.is_none() && is_error(&line[..object]) => {

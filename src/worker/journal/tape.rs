@@ -118,7 +118,8 @@ impl Tape {
                 };
                 frames.extend(frame::failed(status.code(), &why));
             }
-            (None, Next::Nothing(why)) if !hit.is_over() => {
+            // A Hit that is over has a reason only if its server has crashed or hung at its end.
+            (None, Next::Nothing(why)) if !hit.is_over() || !why.is_empty() => {
                 self.has_failed = true;
                 frames.extend(frame::over(&Over {
                     answered: self.requests - u64::from(hit.is_running()),
@@ -126,8 +127,6 @@ impl Tape {
                     ..Over::new(Exit::Lost, why)
                 }));
             }
-            // The server has not ended the Hit within the grace.
-            (None, Next::Nothing(why)) => self.has_failed |= !why.is_empty(),
             _ => {}
         }
         self.add(frames);

@@ -399,6 +399,8 @@ impl Connection {
         }
         let is_closed = self.line.stream.has_ended() || self.line.stream.is_broken();
         match (is_closed, is_retired) {
+            // The server has crashed while it freed the Hit's state. The record must say so.
+            (true, true) if self.recorded_bytes > 0 && self.line.claim.has_ended() => self.line.describe_loss(now, ""),
             // After the Hit, this is in order, and needs no reason.
             (true, true) => Some(String::new()),
             // Before the first request, the Hit has lost nothing: the request goes to another server.

@@ -66,6 +66,14 @@ with Site() as site:
         equal(replay(pool, report, 6), ["create: ok", "load: no reply"])
         equal(replay(f"repaired-{pool}", report, 0), ["create: ok", "load: ok"])
 
+    with zhit.Hit(address, pool="c", label="destructor") as hit:
+        call(hit, "load", stream=bytes(13))
+    reports = eventually(
+        "a report has the page", lambda: [text for path in site.folder.rglob("*.zhit.txt") if ": destructor" in (text := path.read_text())]
+    )
+    equal(replay("c", reports[0], 6), ["load: ok", "close: no reply"])
+    equal(replay("repaired-c", reports[0], 0), ["load: ok", "close: ok"])
+
     report = report_of_page("small", bytes(3 * MIB))
     assert "raise --record-max" in report and "--replay" not in report, report
 

@@ -83,12 +83,7 @@ pub(super) fn describe(
             text += culprit::SUSPECT;
         }
         // With --record-failed, a Hit that has ended in time has no record.
-        let is_recorded = match hit.stage {
-            HitStage::Runs | HitStage::Waits => true,
-            HitStage::Ends => end.is_none(),
-            HitStage::Ended => false,
-        };
-        if let Some(records) = records.filter(|_| is_recorded) {
+        if let Some(records) = records.filter(|_| hit.stage != HitStage::Ended) {
             let line = replay(
                 records,
                 &records::name_of(*slot, hit.hit),
