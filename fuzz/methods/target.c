@@ -1,7 +1,7 @@
 /* Fuzzes the calls of zhit_methods.h: fuzz/run 60 methods
 
    Each input is one page: a byte with its plan, and then requests with the byte 0x1e between them. They call the methods of the
-   conformance tests, on the fuzzer's own thread. The numbers of handles begin with 1.
+   conformance tests and of shapes.h, on the fuzzer's own thread. The numbers of handles begin with 1.
 
    - Each whole request gets one reply: pieces, a line of JSON in valid UTF-8, and exactly the bytes of its buffers.
    - A cut stream never counts as whole.
@@ -14,8 +14,11 @@
 #include "../../libraries/conformance/drivers/c-methods/sample.h"
 
 #include "../server/frames.h"
+#include "shapes.h"
 
-enum { INPUT_MAX = 4096, SEPARATOR = 0x1e, METHODS_MAX = sizeof sample_methods / sizeof *sample_methods };
+#define COUNT(array) (sizeof(array) / sizeof *(array))
+
+enum { INPUT_MAX = 4096, SEPARATOR = 0x1e, METHODS_MAX = COUNT(sample_methods) + COUNT(shape_methods) };
 
 /* The bits of the plan. A frame size of 0 means one frame for each request. */
 enum { FRAME_SIZE = 0x3f, IS_BROADCAST = 0x40, CUTS_LAST_REQUEST = 0x80 };
@@ -42,11 +45,15 @@ static bool suits_any_call(const zhit_method *method) {
 int LLVMFuzzerInitialize(int *count, char ***words) {
     (void)count, (void)words;
     static zhit_method methods[METHODS_MAX];
-    zhit_method *next = methods;
+    zhit_method *next = mempcpy(methods, shape_methods, sizeof shape_methods);
     for (const zhit_method *method = sample_methods; method->signature; method++) {
         if (suits_any_call(method)) *next++ = *method;
     }
     zhit_methods server = sample_server();
+    static zhit_type types[COUNT(shape_types) + COUNT(sample_types)];
+    memcpy(mempcpy(types, shape_types, sizeof shape_types), sample_types, sizeof sample_types);
+    server.types = types;
+    server.records = shape_records;
     server.methods = methods;
     CHECK(zhitm_init_service_(&service, &server), "the tables are invalid");
     return 0;

@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import array
 import contextlib
-import io
 import json
 import random
 import sys
@@ -45,7 +44,7 @@ def check_values(page: Any) -> None:
     equal(list(page.sizes([2**63 - 1])), [2**63 - 1])
     equal([page.flags(), page.flags(None), page.flags(a=[True, False])], [None, None, [True, False]])
     equal(page.slurp(b"abc"), b"abc")
-    equal(page.pipe(io.BytesIO(b"ab\xff" * 70_000)), b"ab\xff" * 70_000)
+    equal(page.pipe(b"ab\xff" * 70_000), b"ab\xff" * 70_000)
 
 
 def check_wrong_arguments(page: Any) -> None:

@@ -1,22 +1,22 @@
-"""The first server in C of the README, and that of docs/c.md, answers the page in .NET that follows it."""
-# needs: bash cc dotnet
+"""The first server in C of the README, and each of docs/c.md, answers the page in .NET that follows it."""
+# needs: bash cc c++ dotnet
 
 import re
 import shutil
 
 from support import LIBRARIES, ROOT, Site, equal, eventually
 
-for document, name in ("README.md", "dice"), ("docs/c.md", "counter"):
+for document, name, language in ("README.md", "dice", "c"), ("docs/c.md", "counter", "c"), ("docs/c.md", "notes", "cpp"):
     text = (ROOT / document).read_text()
-    server, script, page = re.findall(r"^```\w+\n(.*?)^```", text[text.index("```c\n") :], re.MULTILINE | re.DOTALL)[:3]
+    server, script, page = re.findall(r"^```\w+\n(.*?)^```", text[text.index(f"```{language}\n") :], re.MULTILINE | re.DOTALL)[:3]
     with Site() as site:
         (site.folder / "libraries").symlink_to(LIBRARIES)
         if "-I" not in script:
-            for header in "zhit.h", "zhit_methods.h":
+            for header in "zhit.h", "zhit_methods.h", "zhit.hpp":
                 shutil.copy(LIBRARIES / "c" / header, site.folder)
-        site.write(f"{name}.c", server)
+        site.write(f"{name}.{language}", server)
         site.run("bash", "-euc", script)
-        source = site.write("Page.cs", "using System;\n" + page)
+        source = site.write("Page.cs", "using System;\nusing System.Threading.Tasks;\n" + page)
         program = site.run(LIBRARIES / "dotnet/compile", "--cached", LIBRARIES / "dotnet/Zhit.cs", source).strip()
         eventually("the socket exists", (site.folder / f"{name}.sock").exists)
-        equal(site.run("dotnet", program), page.rpartition("// ")[2])
+        equal(site.run("dotnet", program), page.rpartition("// ")[2].splitlines(keepends=True)[0])

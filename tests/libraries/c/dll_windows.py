@@ -1,0 +1,29 @@
+"""The example for a DLL runs under wine. For other compilers than GCC and Clang, the headers have no extension of GCC."""
+# needs: x86_64-w64-mingw32-g++ clang++ wine wineserver
+
+import contextlib
+import re
+
+from common import Page
+from support import LIBRARIES, ROOT, equal, eventually, free_port
+from wine import listens, wine_site
+
+FLAGS = ["-Wall", "-Wextra", "-pedantic-errors", "-Werror", f"-I{LIBRARIES}/c"]
+
+with wine_site() as site:
+    # mingw's own headers need __GNUC__, so only the copies of zhit's headers lose it.
+    texts = [(LIBRARIES / "c" / name).read_text() for name in ("zhit.h", "zhit_methods.h", "zhit.hpp")]
+    texts = [re.sub(r'#include ".*', "", re.sub("__GNUC__|__BYTE_ORDER__", "UNDEFINED", text)) for text in texts]
+    site.write("strict.h", texts[0] + texts[1])
+    strict = ["--target=x86_64-w64-mingw32", "-fsyntax-only", "-Wgnu", "-Wvla", *FLAGS]
+    site.run("clang++", "-xc", "-std=c99", *strict, site.write("strict.c", '#include "strict.h"\n'))
+    own = site.run("clang++", "-E", "-P", "-undef", "-D_WIN32", site.write("own.cpp", re.sub("#include <.*", "", "".join(texts))))
+    equal(set(re.findall(r"\b__\w+", own)), {"__declspec", "__stdcall"})
+
+    site.run("x86_64-w64-mingw32-g++", "-std=c++17", "-static", *FLAGS, ROOT / "examples/dll/server.cpp", "-lws2_32", "-o", "server.exe")
+    port = free_port()
+    site.start("wine", "server.exe", f"tcp://127.0.0.1:{port}", log="server")
+    eventually("the server listens", lambda: listens(port))
+    site.worker("--connect", f"127.0.0.1:{port}")
+    with contextlib.closing(Page(site.listener("--wait", "30s"))) as page:
+        equal(page.ask(b'{"method":"sort","args":[["page10","page2"]]}\n'), b'{"value":["page2","page10"]}\n')
