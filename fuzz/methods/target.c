@@ -87,6 +87,7 @@ static void check_reply(void) {
     struct frame frame = {0};
     size_t offset = 0;
     while (frame.type != 'E' && next_frame(&output, &offset, &frame)) {
+        if (frame.type == 'M' || frame.type == 'R') continue; /* the names of the method and of its error */
         CHECK(frame.type == 'D' || frame.type == 'E', "a call has failed without an error in its reply");
         append(&message, frame.payload, frame.length);
     }

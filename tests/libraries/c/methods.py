@@ -13,7 +13,7 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-from common import Page
+import common
 from support import LIBRARIES, PATIENCE, Site, equal, eventually
 
 SANITIZERS = ["-fsanitize=address,undefined", "-fno-sanitize-recover=all"]
@@ -42,6 +42,17 @@ INVALID_ROWS = [
     ("TYPE", "text", "this type exists already"),
     ("TYPE", "a b", "must be an identifier"),
 ]
+
+
+class Page(common.Page):
+    def reply(self) -> tuple[bytes, bytes]:
+        """Without a worker, the names of the method and of its error also arrive. This skips them."""
+        kind, reply = b"D", b""
+        while kind in (b"D", b"M", b"R"):
+            kind = self.file.read(1)
+            payload = self.file.read(int.from_bytes(self.file.read(4), "big"))
+            reply += b"" if kind in (b"M", b"R") else payload
+        return kind, reply
 
 
 def call(page: Page, method: str, *args: object, **keys: object) -> Any:
