@@ -38,13 +38,15 @@ with wine_site() as site:
     shutil.unpack_archive(site.run(sys.executable, LIBRARIES / "python/package", "out").strip(), site.folder / "wheel", "zip")
     for name in "tests/libraries/portable.py", "tests/libraries/support.py", "examples/pdf/app.py":
         site.write(name.replace("examples/pdf/", ""), (ROOT / name).read_text().replace("start_wait=20", "start_wait=120"))
-    site.write("shop.py", re.search(r"shop.py <<'PY'\n(.*?)\nPY\n", (ROOT / "README.md").read_text(), re.DOTALL)[1])
+    example = r"shop.py <<'PY'\n(.*?)\nPY\npython3 -c '(.*?)'.*?```text\n(.*?)\n```"
+    shop, pages, printed = re.search(example, (ROOT / "README.md").read_text(), re.DOTALL).groups()
+    site.write("shop.py", shop)
     site.write("wheel/_wmi.py", "raise ImportError")  # With this module, `platform.system()` crashes wine 8.
     site.run("wineserver", "--persistent")
     site.run("wine", "cmd", "/c", "exit")  # Otherwise wine's services would keep the first pipe open.
 
     python("-m", "venv", "--without-pip", "env")
-    equal(python("-c", "import shop; print(shop.page())", program="env/Scripts/python.exe"), "total: 42")
+    equal(python("-c", pages, program="env/Scripts/python.exe").splitlines(), printed.splitlines())
     python("tests/libraries/portable.py")
     equal(python(site.write("pdf.py", PDF).name), "PNG 123 400")
 
