@@ -23,7 +23,7 @@ LEAF = {"text": "ä", "box": [0.3, -0.3], "font_size": None, "parts": []}
 def refused(problem: str, method: Any, *args: object) -> None:
     try:
         message = f"no error: {method(*args)}"
-    except Exception as error:
+    except (TypeError, ValueError, zhit.Failed) as error:
         message = str(error)
     assert problem in message and not message.startswith("no error"), message
 
