@@ -227,6 +227,15 @@ template <class T, class Wide> T narrow(zhit_call *call, int index, Wide value) 
     return static_cast<T>(value);
 }
 
+/** The object of a handle. Unless T is const, the page must be allowed to change it. */
+template <class T> T *object_as(zhit_call *call, void *object) {
+    const std::string &name = registered<plain<T>>().name;
+    if (!std::is_const_v<T> && zhit_is_constant(call, name.c_str(), object)) {
+        throw error("Constant", "cannot change this " + name + ": the server has returned it as const");
+    }
+    return static_cast<T *>(object);
+}
+
 template <class T> T read_list(zhit_call *call, int index) {
     using Item = typename T::value_type;
     T list{};
@@ -315,9 +324,20 @@ template <class T> T read(zhit_call *call, int index) {
     } else if constexpr (is_smart<T>) {
         return read_smart<T>(call, index);
     } else if constexpr (std::is_pointer_v<T>) {
-        return static_cast<T>(zhit_handle(call, index));
+        return object_as<std::remove_pointer_t<T>>(call, zhit_handle(call, index));
     } else {
         return read_own<T>(call, index);
+    }
+}
+
+/** Whether reading this type takes objects away from the page. */
+template <class T> constexpr bool takes_over() {
+    if constexpr (is_list<T> || is_a<std::optional, T>) {
+        return takes_over<typename T::value_type>();
+    } else if constexpr (is_map<T>) {
+        return takes_over<typename T::mapped_type>();
+    } else {
+        return is_a<std::unique_ptr, T>;
     }
 }
 
@@ -338,6 +358,24 @@ template <class P, class = void> struct argument {
     }
 };
 
+/** The page loses its objects only after all other arguments have passed their checks. */
+template <class P> struct argument<P, std::enable_if_t<takes_over<plain<P>>()>> {
+    static_assert(!std::is_lvalue_reference_v<P>,
+                  "zhit: the call would destroy the object of this std::unique_ptr; take a reference to the object");
+    static constexpr int count = 1;
+    zhit_call *call;
+    int index;
+
+    argument(zhit_call *running, int position) : call(running), index(position) {
+    }
+    static std::string type() {
+        return type_name<plain<P>, false>();
+    }
+    plain<P> get() {
+        return detail::read<plain<P>>(call, index);
+    }
+};
+
 /** A reference to the object of a handle, or to a record. */
 template <class T> struct argument<T &, std::enable_if_t<is_own<plain<T>>>> {
     static constexpr int count = 1;
@@ -346,7 +384,7 @@ template <class T> struct argument<T &, std::enable_if_t<is_own<plain<T>>>> {
 
     argument(zhit_call *call, int index) {
         if (!registered<plain<T>>().is_record) {
-            object = static_cast<T *>(zhit_handle(call, index));
+            object = object_as<T>(call, zhit_handle(call, index));
         } else if constexpr (std::is_default_constructible_v<plain<T>>) {
             record = std::make_shared<plain<T>>();
             detail::read_fields(call, index, *record);
@@ -440,15 +478,17 @@ template <class Owner, class V> void write_map(zhit_call *call, V &&map) {
     zhit_end_map(call);
 }
 
-template <class Owner, class T> void write_pointer(zhit_call *call, const T *object) {
+template <class Owner, class T> void write_pointer(zhit_call *call, T *object) {
     static_assert(!std::is_void_v<Owner>, "zhit: the result has no known owner; add zhit::owned if zhit must delete "
                                           "it, or zhit::borrowed if it belongs to another object");
     if constexpr (std::is_same_v<Owner, owned_t>) {
         static_assert(std::is_destructible_v<T>,
                       "zhit: this class has no public destructor; return a std::unique_ptr with its deleter");
-        zhit_return_handle(call, registered<T>().name.c_str(), detail::address_of(object));
+        zhit_return_handle(call, registered<plain<T>>().name.c_str(), detail::address_of(object));
+    } else if constexpr (std::is_const_v<T>) {
+        zhit_return_constant(call, registered<plain<T>>().name.c_str(), detail::address_of(object));
     } else {
-        zhit_return_borrowed(call, registered<T>().name.c_str(), detail::address_of(object));
+        zhit_return_borrowed(call, registered<plain<T>>().name.c_str(), detail::address_of(object));
     }
 }
 
@@ -481,6 +521,8 @@ template <class Owner, class V> void write_own(zhit_call *call, V &&value) {
     } else if constexpr (std::is_reference_v<V> && std::is_same_v<Owner, borrowed_t>) {
         detail::write_pointer<borrowed_t>(call, std::addressof(value));
     } else if constexpr (std::is_constructible_v<T, V> && !std::is_same_v<V, T &>) {
+        static_assert(!std::is_reference_v<V> || !std::is_polymorphic_v<T> || std::is_final_v<T>,
+                      "zhit: a copy would lose the derived class of the result; add zhit::borrowed");
         detail::write_pointer<owned_t>(call, new T(std::forward<V>(value)));
     } else {
         static_assert(
@@ -530,13 +572,28 @@ namespace zhit::detail {
 
 inline constexpr size_t piece_bytes = 65536;
 
-template <> struct argument<std::istream &> : std::streambuf {
-    static constexpr int count = 1;
+/** A seek fails the call, because a library that ignores its result would read or write wrong bytes. */
+struct sequential : std::streambuf {
     zhit_call *call;
+
+    explicit sequential(zhit_call *running) : call(running) {
+    }
+    pos_type seekoff(off_type offset, std::ios::seekdir from, std::ios::openmode mode) override {
+        return offset == 0 && from == std::ios::cur ? pos_type(-1) : seekpos(offset, mode);
+    }
+    pos_type seekpos(pos_type, std::ios::openmode) override {
+        zhit_raise(call, "NotSeekable", "cannot seek in the stream of a page; give the library a std::stringstream");
+        throw_if_failed(call);
+        return -1;
+    }
+};
+
+template <> struct argument<std::istream &> : sequential {
+    static constexpr int count = 1;
     std::vector<char> piece;
     std::istream stream;
 
-    argument(zhit_call *running, int) : call(running), piece(piece_bytes), stream(this) {
+    argument(zhit_call *running, int) : sequential(running), piece(piece_bytes), stream(this) {
         stream.exceptions(std::ios::badbit);
     }
     static std::string type() {
@@ -553,13 +610,12 @@ template <> struct argument<std::istream &> : std::streambuf {
     }
 };
 
-template <> struct argument<std::ostream &> : std::streambuf {
+template <> struct argument<std::ostream &> : sequential {
     static constexpr int count = 0;
-    zhit_call *call;
     std::vector<char> piece;
     std::ostream stream;
 
-    argument(zhit_call *running, int) : call(running), piece(piece_bytes), stream(this) {
+    argument(zhit_call *running, int) : sequential(running), piece(piece_bytes), stream(this) {
         stream.exceptions(std::ios::badbit);
         setp(piece.data(), piece.data() + piece.size());
     }
@@ -679,14 +735,29 @@ template <class T> void keep_handles(zhit_call *call, int index) {
     }
 }
 
+/** The parameters that a page passes. */
+template <class... P>
+using passed = decltype(std::tuple_cat(
+    std::declval<std::conditional_t<argument<P>::count == 1, std::tuple<P>, std::tuple<>>>()...));
+
+template <class... P, class Option> void check_keep(Option) {
+}
+
+/** Only the start shows whether a class is a record. */
+template <class... P, int Index> void check_keep(keep_t<Index>) {
+    if constexpr (size_t{Index} < std::tuple_size_v<passed<P...>>) {
+        require(!registered<plain<std::tuple_element_t<size_t{Index}, passed<P...>>>>().is_record,
+                "zhit::keep needs a handle, and a record lives only during its call; store a copy of it");
+    }
+}
+
 template <class Self, class... P, class Option> void apply_keep(zhit_call *, Option) {
     static_assert(is_any<Option, owned_t, borrowed_t, independent_t, destroys_children_t>,
                   "zhit: unknown option; write zhit::owned, borrowed, independent, destroys_children or keep<INDEX>");
 }
 
 template <class Self, class... P, int Index> void apply_keep(zhit_call *call, keep_t<Index>) {
-    using Passed = decltype(std::tuple_cat(
-        std::declval<std::conditional_t<argument<P>::count == 1, std::tuple<P>, std::tuple<>>>()...));
+    using Passed = passed<P...>;
     static_assert(!std::is_void_v<Self> && size_t{Index} < std::tuple_size_v<Passed>,
                   "zhit: zhit::keep needs a method, and the index of one of its parameters, from 0");
     using Kept = std::tuple_element_t<size_t{Index}, Passed>;
@@ -744,10 +815,19 @@ binding bind_shape(std::string text, shape<R, P...>, F function) {
                                      detail::invoke<Self>(call, function, std::forward<decltype(values)>(values)...));
             }
         };
+        if constexpr (!std::is_void_v<Self>) {
+            constexpr bool only_reads = std::is_invocable_v<const F &, const Self &, P...> ||
+                                        std::is_invocable_v<const F &, const Self *, P...>;
+            object_as<std::conditional_t<only_reads, const Self, Self>>(call, zhit_self(call));
+        }
         (detail::apply_keep<Self, P...>(call, Options()), ...);
         detail::with_arguments(call, 0, shape<void, P...>(), last);
     };
-    return {std::move(text), signature_of<R, P...>, run};
+    auto signature = [](const std::string &written) {
+        (detail::check_keep<P...>(Options()), ...);
+        return signature_of<R, P...>(written);
+    };
+    return {std::move(text), signature, run};
 }
 
 template <class Self, class... Options, class F> binding bind(const std::string &text, F function) {

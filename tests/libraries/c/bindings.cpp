@@ -16,6 +16,7 @@ static thread_local int alive;
 struct Node {
     std::vector<const Node *> needed;
     std::vector<std::unique_ptr<Node>> parts;
+    std::shared_ptr<Node> held;
     int one = 1;
 
     Node() {
@@ -56,6 +57,10 @@ int main(int, char **words) {
     server.type<Node>("Node")
         .method("check()", &Node::check)
         .method("child()", &Node::child, zhit::owned)
+        .method(
+            "constant()", [](Node &node) -> const Node & { return node.part(); }, zhit::borrowed)
+        .method("shared_child()", [](Node &node) { return std::shared_ptr<Node>(node.child()); })
+        .method("hold(other)", [](Node &node, std::shared_ptr<Node> other) { node.held = std::move(other); })
         .method("part()", &Node::part, zhit::borrowed)
         .method(
             "copy()", [](const Node *) { return std::make_unique<Node>(); }, zhit::independent)
@@ -66,6 +71,8 @@ int main(int, char **words) {
     server.function("make()", [] { return std::make_unique<Node>(); });
     server.function("shared()", [] { return std::make_shared<Node>(); });
     server.function("same(node)", echo<std::shared_ptr<Node>>);
+    server.function("drop(node, size)", [](std::unique_ptr<Node> node, size_t) { node.reset(); });
+    server.function("rewind(body)", [](std::istream &body) { body.seekg(0); });
     server.function("alive()", [] { return alive; });
     server.function("word(word)", echo<Word>);
     server.function("table(rows)", echo<std::map<std::string, std::vector<std::string>>>);

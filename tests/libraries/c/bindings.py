@@ -81,6 +81,17 @@ def check_ownership(page: Any) -> None:
     equal(page.alive(), 2)
 
 
+def check_traps(page: Any) -> None:
+    node = page.make()
+    node.hold(page.make().shared_child())
+    equal(page.alive(), 3)
+    refused("returned it as const", node.constant().clear)
+    equal(node.constant().check(), 1)
+    refused("size must be between 0 and", page.drop, node, -1)
+    equal(node.check(), 1)
+    refused("cannot seek", page.rewind, b"abc")
+
+
 def check_random_orders(page: Any) -> None:
     dice = random.Random(1)
     nodes = []
@@ -102,7 +113,7 @@ with Site() as site:
     equal(site.log("invalid"), 'cannot serve "f(word)": the record Word is copied; pass it by value or as const &\n')
     site.worker("--server", "--", "./bindings")
     pool = zhit.Pool(address=site.listener("--wait", "30s"))
-    for check in check_values, check_wrong_arguments, check_ownership, check_random_orders:
+    for check in check_values, check_wrong_arguments, check_ownership, check_traps, check_random_orders:
         with pool.open() as opened:
             check(opened)
     assert "Sanitizer" not in site.log("worker")

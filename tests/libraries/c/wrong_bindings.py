@@ -5,19 +5,22 @@ import re
 
 from support import LIBRARIES, PATIENCE, Site, equal
 
+TYPES = "struct Doc {}; struct Shape { virtual ~Shape(); }; enum Colour {};"
 WRONG = {
     "[] { return new Doc; }": "add zhit::owned",
     "[](double *, int) {}": "uses std::vector for an array",
     "[](int &) {}": "write const &",
     "[](Doc &doc) -> Doc & { return doc; }": "add zhit::borrowed, or return a copy",
     "[](std::map<int, int>) {}": "keys of a map must be std::string",
+    "[](const Shape &shape) -> const Shape & { return shape; }": "would lose the derived class",
+    "[](const std::unique_ptr<Doc> &) {}": "would destroy the object",
     "[](Colour) {}": "takes an int or text",
     "[] { return std::pair(1, 2); }": "converts it to a record",
 }
 
 with Site() as site:
     lines = "".join(f'server.function("f()", {function});\n' for function in WRONG)
-    source = site.write("wrong.cpp", f'#include "zhit.hpp"\nstruct Doc {{}}; enum Colour {{}};\nvoid f(zhit::server &server) {{{lines}}}')
+    source = site.write("wrong.cpp", f'#include "zhit.hpp"\n{TYPES}\nvoid f(zhit::server &server) {{{lines}}}')
     equal(site.start("g++", "-std=c++17", "-fsyntax-only", f"-I{LIBRARIES}/c", source, log="g++", env={"LC_ALL": "C"}).wait(PATIENCE), 1)
     errors = re.findall(r"error: (.*)", site.log("g++"))
     print(*errors, sep="\n")

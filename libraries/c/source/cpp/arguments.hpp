@@ -17,6 +17,15 @@ template <class T, class Wide> T narrow(zhit_call *call, int index, Wide value) 
     return static_cast<T>(value);
 }
 
+/** The object of a handle. Unless T is const, the page must be allowed to change it. */
+template <class T> T *object_as(zhit_call *call, void *object) {
+    const std::string &name = registered<plain<T>>().name;
+    if (!std::is_const_v<T> && zhit_is_constant(call, name.c_str(), object)) {
+        throw error("Constant", "cannot change this " + name + ": the server has returned it as const");
+    }
+    return static_cast<T *>(object);
+}
+
 template <class T> T read_list(zhit_call *call, int index) {
     using Item = typename T::value_type;
     T list{};
@@ -105,9 +114,20 @@ template <class T> T read(zhit_call *call, int index) {
     } else if constexpr (is_smart<T>) {
         return read_smart<T>(call, index);
     } else if constexpr (std::is_pointer_v<T>) {
-        return static_cast<T>(zhit_handle(call, index));
+        return object_as<std::remove_pointer_t<T>>(call, zhit_handle(call, index));
     } else {
         return read_own<T>(call, index);
+    }
+}
+
+/** Whether reading this type takes objects away from the page. */
+template <class T> constexpr bool takes_over() {
+    if constexpr (is_list<T> || is_a<std::optional, T>) {
+        return takes_over<typename T::value_type>();
+    } else if constexpr (is_map<T>) {
+        return takes_over<typename T::mapped_type>();
+    } else {
+        return is_a<std::unique_ptr, T>;
     }
 }
 
@@ -128,6 +148,24 @@ template <class P, class = void> struct argument {
     }
 };
 
+/** The page loses its objects only after all other arguments have passed their checks. */
+template <class P> struct argument<P, std::enable_if_t<takes_over<plain<P>>()>> {
+    static_assert(!std::is_lvalue_reference_v<P>,
+                  "zhit: the call would destroy the object of this std::unique_ptr; take a reference to the object");
+    static constexpr int count = 1;
+    zhit_call *call;
+    int index;
+
+    argument(zhit_call *running, int position) : call(running), index(position) {
+    }
+    static std::string type() {
+        return type_name<plain<P>, false>();
+    }
+    plain<P> get() {
+        return detail::read<plain<P>>(call, index);
+    }
+};
+
 /** A reference to the object of a handle, or to a record. */
 template <class T> struct argument<T &, std::enable_if_t<is_own<plain<T>>>> {
     static constexpr int count = 1;
@@ -136,7 +174,7 @@ template <class T> struct argument<T &, std::enable_if_t<is_own<plain<T>>>> {
 
     argument(zhit_call *call, int index) {
         if (!registered<plain<T>>().is_record) {
-            object = static_cast<T *>(zhit_handle(call, index));
+            object = object_as<T>(call, zhit_handle(call, index));
         } else if constexpr (std::is_default_constructible_v<plain<T>>) {
             record = std::make_shared<plain<T>>();
             detail::read_fields(call, index, *record);

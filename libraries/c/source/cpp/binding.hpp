@@ -69,14 +69,29 @@ template <class T> void keep_handles(zhit_call *call, int index) {
     }
 }
 
+/** The parameters that a page passes. */
+template <class... P>
+using passed = decltype(std::tuple_cat(
+    std::declval<std::conditional_t<argument<P>::count == 1, std::tuple<P>, std::tuple<>>>()...));
+
+template <class... P, class Option> void check_keep(Option) {
+}
+
+/** Only the start shows whether a class is a record. */
+template <class... P, int Index> void check_keep(keep_t<Index>) {
+    if constexpr (size_t{Index} < std::tuple_size_v<passed<P...>>) {
+        require(!registered<plain<std::tuple_element_t<size_t{Index}, passed<P...>>>>().is_record,
+                "zhit::keep needs a handle, and a record lives only during its call; store a copy of it");
+    }
+}
+
 template <class Self, class... P, class Option> void apply_keep(zhit_call *, Option) {
     static_assert(is_any<Option, owned_t, borrowed_t, independent_t, destroys_children_t>,
                   "zhit: unknown option; write zhit::owned, borrowed, independent, destroys_children or keep<INDEX>");
 }
 
 template <class Self, class... P, int Index> void apply_keep(zhit_call *call, keep_t<Index>) {
-    using Passed = decltype(std::tuple_cat(
-        std::declval<std::conditional_t<argument<P>::count == 1, std::tuple<P>, std::tuple<>>>()...));
+    using Passed = passed<P...>;
     static_assert(!std::is_void_v<Self> && size_t{Index} < std::tuple_size_v<Passed>,
                   "zhit: zhit::keep needs a method, and the index of one of its parameters, from 0");
     using Kept = std::tuple_element_t<size_t{Index}, Passed>;
@@ -134,10 +149,19 @@ binding bind_shape(std::string text, shape<R, P...>, F function) {
                                      detail::invoke<Self>(call, function, std::forward<decltype(values)>(values)...));
             }
         };
+        if constexpr (!std::is_void_v<Self>) {
+            constexpr bool only_reads = std::is_invocable_v<const F &, const Self &, P...> ||
+                                        std::is_invocable_v<const F &, const Self *, P...>;
+            object_as<std::conditional_t<only_reads, const Self, Self>>(call, zhit_self(call));
+        }
         (detail::apply_keep<Self, P...>(call, Options()), ...);
         detail::with_arguments(call, 0, shape<void, P...>(), last);
     };
-    return {std::move(text), signature_of<R, P...>, run};
+    auto signature = [](const std::string &written) {
+        (detail::check_keep<P...>(Options()), ...);
+        return signature_of<R, P...>(written);
+    };
+    return {std::move(text), signature, run};
 }
 
 template <class Self, class... Options, class F> binding bind(const std::string &text, F function) {

@@ -59,15 +59,17 @@ template <class Owner, class V> void write_map(zhit_call *call, V &&map) {
     zhit_end_map(call);
 }
 
-template <class Owner, class T> void write_pointer(zhit_call *call, const T *object) {
+template <class Owner, class T> void write_pointer(zhit_call *call, T *object) {
     static_assert(!std::is_void_v<Owner>, "zhit: the result has no known owner; add zhit::owned if zhit must delete "
                                           "it, or zhit::borrowed if it belongs to another object");
     if constexpr (std::is_same_v<Owner, owned_t>) {
         static_assert(std::is_destructible_v<T>,
                       "zhit: this class has no public destructor; return a std::unique_ptr with its deleter");
-        zhit_return_handle(call, registered<T>().name.c_str(), detail::address_of(object));
+        zhit_return_handle(call, registered<plain<T>>().name.c_str(), detail::address_of(object));
+    } else if constexpr (std::is_const_v<T>) {
+        zhit_return_constant(call, registered<plain<T>>().name.c_str(), detail::address_of(object));
     } else {
-        zhit_return_borrowed(call, registered<T>().name.c_str(), detail::address_of(object));
+        zhit_return_borrowed(call, registered<plain<T>>().name.c_str(), detail::address_of(object));
     }
 }
 
@@ -100,6 +102,8 @@ template <class Owner, class V> void write_own(zhit_call *call, V &&value) {
     } else if constexpr (std::is_reference_v<V> && std::is_same_v<Owner, borrowed_t>) {
         detail::write_pointer<borrowed_t>(call, std::addressof(value));
     } else if constexpr (std::is_constructible_v<T, V> && !std::is_same_v<V, T &>) {
+        static_assert(!std::is_reference_v<V> || !std::is_polymorphic_v<T> || std::is_final_v<T>,
+                      "zhit: a copy would lose the derived class of the result; add zhit::borrowed");
         detail::write_pointer<owned_t>(call, new T(std::forward<V>(value)));
     } else {
         static_assert(

@@ -4,13 +4,28 @@ namespace zhit::detail {
 
 inline constexpr size_t piece_bytes = 65536;
 
-template <> struct argument<std::istream &> : std::streambuf {
-    static constexpr int count = 1;
+/** A seek fails the call, because a library that ignores its result would read or write wrong bytes. */
+struct sequential : std::streambuf {
     zhit_call *call;
+
+    explicit sequential(zhit_call *running) : call(running) {
+    }
+    pos_type seekoff(off_type offset, std::ios::seekdir from, std::ios::openmode mode) override {
+        return offset == 0 && from == std::ios::cur ? pos_type(-1) : seekpos(offset, mode);
+    }
+    pos_type seekpos(pos_type, std::ios::openmode) override {
+        zhit_raise(call, "NotSeekable", "cannot seek in the stream of a page; give the library a std::stringstream");
+        throw_if_failed(call);
+        return -1;
+    }
+};
+
+template <> struct argument<std::istream &> : sequential {
+    static constexpr int count = 1;
     std::vector<char> piece;
     std::istream stream;
 
-    argument(zhit_call *running, int) : call(running), piece(piece_bytes), stream(this) {
+    argument(zhit_call *running, int) : sequential(running), piece(piece_bytes), stream(this) {
         stream.exceptions(std::ios::badbit);
     }
     static std::string type() {
@@ -27,13 +42,12 @@ template <> struct argument<std::istream &> : std::streambuf {
     }
 };
 
-template <> struct argument<std::ostream &> : std::streambuf {
+template <> struct argument<std::ostream &> : sequential {
     static constexpr int count = 0;
-    zhit_call *call;
     std::vector<char> piece;
     std::ostream stream;
 
-    argument(zhit_call *running, int) : call(running), piece(piece_bytes), stream(this) {
+    argument(zhit_call *running, int) : sequential(running), piece(piece_bytes), stream(this) {
         stream.exceptions(std::ios::badbit);
         setp(piece.data(), piece.data() + piece.size());
     }

@@ -161,6 +161,12 @@ static inline void zhit_return_independent(zhit_call *call, const char *type, vo
 /** The same for a part of zhit_self, or else of the first handle among the arguments. It is never destroyed. */
 static inline void zhit_return_borrowed(zhit_call *call, const char *type, void *object);
 
+/** The same for an object that no method may change, unless the page has also got it in another way. */
+static inline void zhit_return_constant(zhit_call *call, const char *type, void *object);
+
+/** Whether a method must refuse to change this object. */
+static inline int zhit_is_constant(zhit_call *call, const char *type, const void *object);
+
 /**
  * The same for an object that counts its references. `share` stands for one reference, and `release` gets it instead of
  * `destroy`: at once, if the page has one already.

@@ -20,6 +20,7 @@ struct zhitm_object_ {
     zhitm_object_ *owner; /* itself; if it is borrowed, the ancestor that owns it, or NULL */
     void *share;          /* of zhit_return_shared */
     void (*release)(void *share);
+    int is_constant;
     size_t handle_count;
     zhitm_link_ *parents;
     zhitm_link_ *children;

@@ -56,6 +56,7 @@ static inline zhitm_object_ *zhitm_return_object_(zhit_call *call, const char *t
         zhitm_out_of_memory_(call);
         return NULL;
     }
+    object->is_constant = 0;
     uint64_t number = ZHIT_INCREMENT_(&call->page->service->last_handle);
     zhitm_add_handle_(&call->page->handles, number, object);
     call->first_handle = call->first_handle ? call->first_handle : number;
@@ -72,6 +73,20 @@ static inline zhitm_object_ *zhitm_return_object_(zhit_call *call, const char *t
 
 static inline void zhit_return_borrowed(zhit_call *call, const char *type, void *object) {
     zhitm_return_object_(call, type, object);
+}
+
+static inline int zhit_is_constant(zhit_call *call, const char *type, const void *object) {
+    const zhitm_object_ *known = zhitm_object_at_(&call->page->handles.objects, zhitm_type_named_(call, type), object);
+    return known && known->is_constant;
+}
+
+static inline void zhit_return_constant(zhit_call *call, const char *type, void *object) {
+    const zhitm_object_ *known = zhitm_object_at_(&call->page->handles.objects, zhitm_type_named_(call, type), object);
+    int is_constant = !known || known->is_constant;
+    zhitm_object_ *returned = zhitm_return_object_(call, type, object);
+    if (returned) {
+        returned->is_constant = is_constant;
+    }
 }
 
 static inline void zhit_return_handle(zhit_call *call, const char *type, void *object) {
@@ -114,7 +129,19 @@ static inline zhitm_object_ *zhitm_object_in_(zhit_call *call, int index) {
 
 static inline void *zhit_share(zhit_call *call, int index) {
     const zhitm_object_ *object = zhitm_object_in_(call, index);
-    return object ? object->share : NULL;
+    if (!object || !object->share) {
+        return NULL;
+    }
+    /* zhit_self may store the share, and then needs the object's parents. */
+    zhitm_objects_ *all = &call->page->handles.objects;
+    const zhitm_object_ *self =
+        call->signature->owner ? zhitm_object_at_(all, call->signature->owner, zhit_self(call)) : NULL;
+    for (const zhitm_link_ *link = object->parents; link && self && self->owner; link = link->next_parent) {
+        if (!zhitm_has_link_(self->owner, link->parent) && !zhitm_descends_from_(all, link->parent, self->owner)) {
+            zhitm_add_parent_(call, self->owner, link->parent);
+        }
+    }
+    return object->share;
 }
 
 /** A borrowed zhit_self outlives its handles, so its owner gets the link. */
