@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 R = TypeVar("R")
 
-GRACE_SECONDS = 2  # With `timeout`, a job has this time after its `Timeout`, and a server for its exit. Then zhit kills the server.
+GRACE_SECONDS = 2  # With `timeout`, a server has this time for its exit. Then zhit kills it.
 
 _all_jobs: weakref.WeakSet[jobs.Jobs] = weakref.WeakSet()
 

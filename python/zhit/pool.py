@@ -87,7 +87,7 @@ class Pool(Generic[P, T]):
     - `wait` is how long a page waits for a slot before `Busy` (10 s). `timeout` is the deadline of each call before `Timeout` (30 s).
     - `start_wait` is how long a page waits for the start of the pool before `Busy` (600 s). For all three, `math.inf` means no limit.
     - `idle` ends a page that makes no call for so long.
-    - `grace` is how long `teardown` may take (10 s). A call also has this time after `Timeout`, before zhit replaces its server.
+    - `grace` is how long `teardown` may take (10 s). With more slots than processes, a call also has this time after `Timeout`.
     - `setup_args` are the arguments of the classmethod `setup`.
     - `stop_first=True` ends a server before its successor starts, because they need the same lock, port or licence.
     - `watch` lists files that the servers read. After a change, as after an edit of their modules, new processes get new servers.

@@ -111,7 +111,7 @@ def check_kill():
 
 
 def main():
-    with zhit.Pool(Engine, processes=2, setup_args=["de"], wait=PATIENCE, grace=3) as pool:
+    with zhit.Pool(Engine, processes=2, setup_args=["de"], wait=PATIENCE, grace=2 * PATIENCE) as pool:
         check_values(pool)
         asyncio.run(check_asyncio(pool))
         check_failures(pool)

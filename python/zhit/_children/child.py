@@ -18,6 +18,8 @@ from zhit.client import _NUMBERS, _PART, _TIMED_OUT, LONG_PIECE, Failed, Lost, T
 
 TICK_SECONDS = 0.05  # During a call, the thread looks this often for a deadline, a cancellation and the server's exit.
 EXIT_SECONDS = 5  # A server that has closed its socket gets this time to exit. One without a page also gets it to answer.
+KILL_SECONDS = 0.5  # A call may go on for so long after its deadline, as with `zhit serve`.
+INTERRUPT_SECONDS = 2  # The same after Ctrl-C.
 ASK_SECONDS = 5  # After this time, `ask_all` counts a server as hung.
 
 _BODY = (_PART, b"D", b"E")
@@ -73,7 +75,7 @@ class _Channel:
 
 
 class Child:
-    """Only the thread of this server calls the methods, except for `broadcast`."""
+    """Only the thread of this server calls the methods, except for `broadcast`, `interrupt` and the two questions."""
 
     def __init__(self, process: Process, grace: float) -> None:
         self.process, self.pid, self._grace = process, process.popen.pid, grace
@@ -135,7 +137,7 @@ class Child:
 
     def _run(self, lease: Lease, call: Call) -> None:
         self.requests += 1
-        deadline, kill_at = time.monotonic() + lease.timeout, math.inf
+        deadline, ended_at = time.monotonic() + lease.timeout, math.inf
         has_arrived = has_cancelled = False
         for kind, payload in self._pages.exchange(call.frames):
             has_arrived |= bool(kind)
@@ -155,12 +157,22 @@ class Child:
                 lease.answered = lease.begun
                 call.finish(Timeout(_TIMED_OUT, f"the call has taken longer than {lease.timeout:g} s (timeout){self._during()}"))
             if call.is_done or lease.end_reason:
-                call.is_cancelled, kill_at = True, min(kill_at, now + self._grace)
-            if now > kill_at:
-                raise Gone(f"was killed after {self._grace:g} s (grace), because it hung")
+                call.is_cancelled, ended_at = True, min(ended_at, now)
+            if now > min(ended_at + self._grace, deadline + KILL_SECONDS):
+                raise Gone("was killed, because it hung")
             if call.is_cancelled and has_arrived and not has_cancelled:  # An earlier frame could land inside of the request.
                 has_cancelled = True
                 self._pages.cancel(self.requests)
+
+    def has_open_page(self) -> bool:
+        return bool((lease := self.lease) and not lease.end_reason)
+
+    def is_ending_page(self) -> bool:
+        return bool((lease := self.lease) and lease.end_reason) and self.is_ready and not self.method
+
+    def interrupt(self) -> None:
+        self._grace = min(self._grace, INTERRUPT_SECONDS)
+        self.process.interrupt()
 
     def broadcast(self, request: bytes) -> bytes | None:
         """Returns None if the server still works on an earlier broadcast."""

@@ -19,6 +19,7 @@ from zhit._wire import failures, pickles
 from zhit._wire.messages import unpack
 from zhit.client import Busy
 
+ENDING_SECONDS = 0.25  # A page waits so much longer than `wait` for a server whose last page has ended.
 RETRY_SECONDS = 2  # The pause after a failed start, if the pool has worked before.
 
 Failure = Callable[[], BaseException]  # Each page gets its own exception.
@@ -76,7 +77,7 @@ class Group:
                     raise self.failure()
                 with self._changed:
                     end = since + self._limits.start_wait if self._served_at is None else max(since, self._served_at) + wait
-                    if (left := end - time.monotonic()) <= 0 and lease in itertools.islice(self._waiting, self._idle, None):
+                    if (left := end - time.monotonic()) <= 0 and self._lacks_server(lease, -left):
                         raise self._late_start() if self._served_at is None else self._busy(wait)
                 yield left if left > 0 else TICK_SECONDS
         except BaseException:
@@ -85,6 +86,11 @@ class Group:
                 if lease in self._waiting:
                     self._waiting.remove(lease)
             raise
+
+    def _lacks_server(self, lease: Lease, overdue: float) -> bool:
+        """The first waiting pages get the idle servers, and those that are just ending a page."""
+        ending = sum(child.is_ending_page() for child in self.children()) if overdue < ENDING_SECONDS else 0
+        return lease in itertools.islice(self._waiting, self._idle + ending, None)
 
     def wait_for_all(self, _: Wake) -> Steps[None]:
         end = time.monotonic() + self._limits.start_wait
@@ -124,7 +130,7 @@ class Group:
             self.is_closing = True
             self._changed.notify_all()
         for thread in self.threads.copy():
-            while thread.is_alive() and not ((child := self.threads.get(thread)) and (lease := child.lease) and not lease.end_reason):
+            while thread.is_alive() and not ((child := self.threads.get(thread)) and child.has_open_page()):
                 thread.join(WAKE_SECONDS)
 
     def _is_over(self) -> bool:

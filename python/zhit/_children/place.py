@@ -179,7 +179,7 @@ def _end_pages(group: Group, is_interrupted: bool) -> None:
         if lease := child.lease:
             lease.end("cannot call the server: its pool has ended")
             if is_interrupted and child.method:
-                child.process.interrupt()
+                child.interrupt()
 
 
 def _close_all(is_interrupted: bool) -> None:

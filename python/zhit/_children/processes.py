@@ -9,18 +9,24 @@ import socket
 import struct
 import subprocess
 import sys
+import threading
 from collections.abc import Callable
 
 from zhit._launch.plan import interpreter
 
 _ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-_SERVER = "import sys; sys.path.insert(0, sys.argv[1]); from zhit._children import serving; serving.main()"
+_SERVER = "import sys; sys.path[:] = [sys.argv[1], *filter(None, sys.path)]; from zhit._children import serving; serving.main()"
 
 # A call that holds the GIL would stop a thread in the server, so the guard is a process. The page's exit or exec closes its stdin, unless
 # a fork has a copy.
 _GUARD = """import os, select, sys
 while os.getppid() == int(sys.argv[1]) and not select.select([0], [], [], 0.5)[0]: pass
 os.killpg(int(sys.argv[2]), 9)"""
+
+# A fork during a start would inherit the pipe for whose end `Popen` waits.
+_starting = threading.RLock()
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(before=_starting.acquire, after_in_parent=_starting.release, after_in_child=_starting.release)
 
 
 class Process:
@@ -30,7 +36,7 @@ class Process:
         options: list[str] = getattr(subprocess, "_args_from_interpreter_flags", list)()
         command = [interpreter(), "-X", f"zhit={name}", *options, "-c", _SERVER, _ROOT]
         self.sockets: list[socket.socket] = []
-        with contextlib.ExitStack() as cleanup, contextlib.ExitStack() as passed:
+        with _starting, contextlib.ExitStack() as cleanup, contextlib.ExitStack() as passed:
             theirs = []
             for _ in range(2):
                 one, other = socket.socketpair()

@@ -52,6 +52,8 @@ with Site() as site:
     site.write("macos/sitecustomize.py", MACOS)
     equal(printed(PAGES, env={"PYTHONPATH": f"macos:{ROOT / 'python'}"}), [])
     printed(FORK, env=CHOSEN)
+    site.write("uploads/json.py", "raise SystemExit('a file in the directory has run')")
+    site.run(sys.executable, site.write("moves.py", "import os; os.chdir('uploads'); ARGUMENTS = {}" + PAGES), env=CHOSEN)
 
     # A server that dies between two pages costs none. A fork of a killed page does not keep its servers.
     user = User(site, "'probe:Probe', wait=60", env=CHOSEN)
