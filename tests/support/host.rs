@@ -117,9 +117,14 @@ impl Host {
         self.run_program(&self.program, arguments)
     }
 
-    /// Replaces the `zhit` that later processes run, for example by another release.
-    pub(crate) fn install(&mut self, program: &str) {
+    /// Replaces the `zhit` that later processes run by another build of this release.
+    pub(crate) fn use_build(&mut self, program: &str) {
         program.clone_into(&mut self.program);
+    }
+
+    /// The same for any release.
+    pub(crate) fn install(&mut self, program: &str) {
+        self.use_build(program);
         // Release 0.2.0 does not know `$ZHIT_ETC`, but the user's layout comes before the machine's.
         let config = self.base.path().join("zhit");
         fs::create_dir_all(&config).expect("cannot create a directory");

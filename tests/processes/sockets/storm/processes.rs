@@ -85,7 +85,7 @@ impl Processes {
     pub(super) fn start(servers: &[Server], slots: u32, flags: &[&str], cheat: &str) -> (Self, Addresses) {
         let mut host = Host::new();
         if let Ok(program) = std::env::var("ZHIT_STORM_PROGRAM") {
-            host.install(&program);
+            host.use_build(&program);
         }
         let (room, number) = (host.room(), slots.to_string());
         let worker = |server: &Server| {
