@@ -21,8 +21,8 @@ print(png[1:4].decode(), png[19], client.post("/render/0", data=b"no PDF").statu
 """
 ADDRESS = """
 import asyncio, sys, zhit
-pool = zhit.Pool("shop:Basket", address=sys.argv[1])
-print(pool.call("run", "select 1"), asyncio.run(pool.call_async("run", "select 2")))
+pool = zhit.Pool("sums:Sums", address=sys.argv[1])
+print(pool.call("double", 1), asyncio.run(pool.call_async("double", 2)))
 """
 
 
@@ -50,7 +50,8 @@ with wine_site() as site:
     python("tests/libraries/portable.py")
     equal(python(site.write("pdf.py", PDF).name), "PNG 123 400")
 
-    site.worker("--server", "--", sys.executable, "-m", "zhit.host", "shop:Basket", env={"PYTHONPATH": str(site.folder / "wheel")})
+    site.write("sums.py", "class Sums:\n    def double(self, number): return 2 * number")
+    site.worker("--server", "--", sys.executable, "-m", "zhit.host", "sums:Sums", env={"PYTHONPATH": str(site.folder / "wheel")})
     address = site.listener("--wait", "60s", address=f"127.0.0.1:{free_port()}")
-    equal(python(site.write("address.py", ADDRESS).name, f"tcp://{address}"), "[(1,)] [(2,)]")
+    equal(python(site.write("address.py", ADDRESS).name, f"tcp://{address}"), "2 4")
     assert "zhit: warning" not in site.log("run")
