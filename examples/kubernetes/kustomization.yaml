@@ -12,7 +12,7 @@ resources:
 images:
   - name: zhit          # change this: an image with zhit and your server
     newName: registry.example.com/zhit
-    newTag: 0.4.0
+    newTag: 0.5.0
   - name: web           # change this: your web application
     newName: registry.example.com/web
     newTag: '1'
