@@ -1158,6 +1158,7 @@ static inline int zhit_is_read_(const zhit_hit *hit) {
 typedef struct zhit_system_ {
     SRWLOCK lock;
     CONDITION_VARIABLE changed;
+    HANDLE last_finished; /* the last thread that has finished its task, or NULL; guarded by `lock` */
 } zhit_system_;
 
 static inline void zhit_acquire_(zhit_system_ *system) {
@@ -1275,15 +1276,28 @@ static inline void zhit_retry_later_(const char *what) {
     Sleep(ZHIT_RETRY_AFTER_);
 }
 
+static inline void zhit_join_(HANDLE thread) {
+    if (thread) {
+        WaitForSingleObject(thread, INFINITE);
+        CloseHandle(thread);
+    }
+}
+
+/* Destructors and DllMain run after this function. So each thread joins the one before it, and the exit joins the last.
+ */
 static inline unsigned __stdcall zhit_run_task_(void *argument) {
     zhit_task_ *task = (zhit_task_ *)argument;
     zhit_service_ *service = task->service;
     task->function(task->argument);
     free(task);
+    HANDLE self = OpenThread(SYNCHRONIZE, FALSE, GetCurrentThreadId());
     zhit_acquire_(&service->system);
+    HANDLE before = service->system.last_finished;
+    service->system.last_finished = self;
     service->threads--;
     zhit_announce_change_(&service->system);
     zhit_release_(&service->system);
+    zhit_join_(before);
     return 0;
 }
 
@@ -2893,15 +2907,15 @@ static inline void zhit_start_watchdog_(zhit_service_ *service) {
     }
 }
 
-/** Waits until the other threads have left the user's code. Then runs the exit handlers, and ends the process. */
-ZHIT_NORETURN_ static inline void zhit_exit_in_order_(zhit_service_ *service) {
+/** Waits until the other threads have finished their tasks. Returns the exit code. */
+static inline int zhit_await_threads_(zhit_service_ *service) {
     zhit_acquire_(&service->system);
     while (service->threads > 0) {
         zhit_await_change_(&service->system);
     }
     int code = service->exit_code;
     zhit_release_(&service->system);
-    exit(code);
+    return code;
 }
 
 static inline void *zhit_lasting_thread_(void *service);
@@ -3138,7 +3152,9 @@ static inline int zhit_serve(const zhit_server *server, const char *address) {
             zhit_start_thread_(&service, zhit_thread_, hit);
         }
     }
-    zhit_exit_in_order_(&service);
+    int code = zhit_await_threads_(&service);
+    zhit_join_(service.system.last_finished);
+    exit(code);
 }
 
 static inline char *zhit_broadcast(zhit_hit *hit, const char *request, int *exit_code) {
@@ -3371,7 +3387,7 @@ static inline int zhit_serve(const zhit_server *server, const char *address) {
     } else {
         zhit_serve_fresh_(&service);
     }
-    zhit_exit_in_order_(&service);
+    exit(zhit_await_threads_(&service));
 }
 
 /* ======== broadcast.h ======== */

@@ -145,5 +145,5 @@ static inline int zhit_serve(const zhit_server *server, const char *address) {
     } else {
         zhit_serve_fresh_(&service);
     }
-    zhit_exit_in_order_(&service);
+    exit(zhit_await_threads_(&service));
 }

@@ -44,15 +44,15 @@ static inline void zhit_start_watchdog_(zhit_service_ *service) {
     }
 }
 
-/** Waits until the other threads have left the user's code. Then runs the exit handlers, and ends the process. */
-ZHIT_NORETURN_ static inline void zhit_exit_in_order_(zhit_service_ *service) {
+/** Waits until the other threads have finished their tasks. Returns the exit code. */
+static inline int zhit_await_threads_(zhit_service_ *service) {
     zhit_acquire_(&service->system);
     while (service->threads > 0) {
         zhit_await_change_(&service->system);
     }
     int code = service->exit_code;
     zhit_release_(&service->system);
-    exit(code);
+    return code;
 }
 
 static inline void *zhit_lasting_thread_(void *service);

@@ -67,7 +67,9 @@ static inline int zhit_serve(const zhit_server *server, const char *address) {
             zhit_start_thread_(&service, zhit_thread_, hit);
         }
     }
-    zhit_exit_in_order_(&service);
+    int code = zhit_await_threads_(&service);
+    zhit_join_(service.system.last_finished);
+    exit(code);
 }
 
 static inline char *zhit_broadcast(zhit_hit *hit, const char *request, int *exit_code) {

@@ -3,6 +3,7 @@
 typedef struct zhit_system_ {
     SRWLOCK lock;
     CONDITION_VARIABLE changed;
+    HANDLE last_finished; /* the last thread that has finished its task, or NULL; guarded by `lock` */
 } zhit_system_;
 
 static inline void zhit_acquire_(zhit_system_ *system) {

@@ -7,15 +7,28 @@ static inline void zhit_retry_later_(const char *what) {
     Sleep(ZHIT_RETRY_AFTER_);
 }
 
+static inline void zhit_join_(HANDLE thread) {
+    if (thread) {
+        WaitForSingleObject(thread, INFINITE);
+        CloseHandle(thread);
+    }
+}
+
+/* Destructors and DllMain run after this function. So each thread joins the one before it, and the exit joins the last.
+ */
 static inline unsigned __stdcall zhit_run_task_(void *argument) {
     zhit_task_ *task = (zhit_task_ *)argument;
     zhit_service_ *service = task->service;
     task->function(task->argument);
     free(task);
+    HANDLE self = OpenThread(SYNCHRONIZE, FALSE, GetCurrentThreadId());
     zhit_acquire_(&service->system);
+    HANDLE before = service->system.last_finished;
+    service->system.last_finished = self;
     service->threads--;
     zhit_announce_change_(&service->system);
     zhit_release_(&service->system);
+    zhit_join_(before);
     return 0;
 }
 

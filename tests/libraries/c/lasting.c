@@ -39,10 +39,23 @@ static void wait_at(const char *gate) {
     }
 }
 
+#ifdef _WIN32
+/** A library's slow cleanup at the end of a thread. */
+static void WINAPI at_thread_end(void *value) {
+    (void)value;
+    Sleep(200);
+    fputs("<ended>\n", stderr);
+    fflush(stderr);
+}
+#endif
+
 static int setup(void *context, void **thread_context) {
     (void)context;
     own_number = __atomic_add_fetch(&threads, 1, __ATOMIC_SEQ_CST);
     note("setup");
+#ifdef _WIN32
+    FlsSetValue(FlsAlloc(at_thread_end), &threads);
+#endif
     if (own_number == 2) {
         wait_at("setup-gate");
     }

@@ -81,7 +81,7 @@ def check_client(page: Page, address: str) -> None:
 
 
 def check_lasting_threads(site: Site, first: Page, second: Page) -> None:
-    """Threads live on, another one starts if all are busy, and Ctrl+C runs `teardown` on each."""
+    """Threads live on, another one starts if all are busy, and Ctrl+C runs `teardown` on each. The exit waits until they have ended."""
     source = Path(__file__).resolve().with_name("lasting.c")
     site.run("x86_64-w64-mingw32-gcc", f"-I{LIBRARIES}/c", source, "-lws2_32", "-o", "lasting.exe")
     site.run("wine", "lasting.exe", "setup", "fail", f"tcp://127.0.0.1:{free_port()}", env={"ZHIT_SLOTS": "2"}, code=1)
@@ -102,6 +102,7 @@ def check_lasting_threads(site: Site, first: Page, second: Page) -> None:
     equal(process.wait(PATIENCE), 0)
     events = re.findall(r"<(teardown.*|exit.*)>", site.log("lasting"))
     equal([*sorted(events[:2]), *events[2:]], ["teardown 1", "teardown 2", "exit 0"])
+    equal(re.findall(r"<(ended|exit)", site.log("lasting")), ["ended", "ended", "exit"])
 
 
 with wine_site() as site:
