@@ -157,7 +157,7 @@ def main() -> None:
     parser.add_argument("--list", action="store_true", help="print the cases, and run none")
     arguments = parser.parse_args()
     if not (program := shutil.which(arguments.program)):
-        parser.error(f"cannot run {arguments.program}: it is no program; name one, such as target/release/zhit")
+        parser.error(f"cannot run {arguments.program}: not a program; name one, such as target/release/zhit")
     os.environ["ZHIT"] = os.path.abspath(program)
     os.environ["PATH"] += f":{cache('') / 'dotnet/bin'}:{cache('') / 'dotnet/lib/dotnet'}"
     os.environ["DOTNET_CLI_TELEMETRY_OPTOUT"] = "1"

@@ -6,8 +6,8 @@
  *
  * A Hit is one unit of work, such as a web page. All requests of a Hit run on the same thread (docs/sockets.md).
  *
- * Client: call zhit_open, zhit_ask and zhit_close. `zhit listen page.sock --wait 5s` creates the socket.
- * Server: fill in a zhit_server, and call zhit_serve. Start it with `zhit worker --slots 16 --server -- ./server`.
+ * Server: fill in a zhit_server, and call zhit_serve. Start it with `zhit serve --listen page.sock -- ./server`.
+ * Client: call zhit_open with "page.sock", then zhit_ask and zhit_close.
  */
 #ifndef ZHIT_H
 #define ZHIT_H
@@ -30,7 +30,7 @@
 
 /* ======== compiler.h ======== */
 
-/* What compilers spell differently. On Windows, the headers need no extension of GCC. */
+/* Attributes that compilers spell differently. On Windows, the headers need no extension of GCC. */
 
 #ifdef __GNUC__
 #define ZHIT_ATTRIBUTE_(attribute) __attribute__((attribute))
@@ -107,8 +107,8 @@ typedef struct zhit_server {
  * zhit.h runs `close` for open Hits, `teardown`, and `exit(0)`. A second SIGTERM ends the process at once. On Windows,
  * Ctrl+C does the same for a server with `setup` or `teardown`.
  *
- * If `address` is NULL, it uses the socket that `zhit worker --server` passes to the program. Otherwise it listens at
- * the path of a new socket, or at "tcp://HOST:PORT", for `zhit worker --connect`. Windows has only the last form.
+ * If `address` is NULL, it uses the socket that `zhit serve` passes to the program. Otherwise it listens at
+ * the path of a new socket, or at "tcp://HOST:PORT", for `zhit serve --connect`. Windows has only the last form.
  * TCP has no encryption, and everybody who can reach the port can send requests.
  */
 static inline int zhit_serve(const zhit_server *server, const char *address);
@@ -2177,7 +2177,7 @@ static inline int zhit_retire(zhit_hit *hit) {
  * src/worker/server/calls.rs has the same layout.
  */
 
-#define ZHIT_COUNTED_ 1024  /* so many methods have totals of their own */
+#define ZHIT_COUNTED_ 1024  /* so many methods are counted separately */
 #define ZHIT_CALLS_KEPT_ 64 /* the last calls of each slot */
 
 /** The calls that were answered over lent connections. The worker takes these numbers, and leaves 0. */
@@ -3168,7 +3168,7 @@ static inline char *zhit_broadcast(zhit_hit *hit, const char *request, int *exit
 
 /* ======== inherited.h ======== */
 
-/* What a server inherits from `zhit worker --server`: its socket and its output. */
+/* The socket and the output that a server inherits from its worker. */
 
 /* With -std=c99 or -std=c11, the C library hides this declaration. */
 extern int zhit_unsetenv_(const char *) __asm__("unsetenv");
@@ -3224,7 +3224,8 @@ static inline int zhit_find_socket_(void) {
 static inline int zhit_inherited_socket_(void) {
     int fd = zhit_find_socket_();
     if (fd < 0) {
-        fputs("cannot serve: there is no socket from zhit; start this program with: zhit worker --server -- PROGRAM; "
+        fputs("cannot serve: there is no socket from zhit; "
+              "start this program with: zhit serve --listen app.sock -- PROGRAM, or zhit worker --server -- PROGRAM; "
               "a script must start it with exec, or pass on descriptor 3 or stdin; a server's children cannot serve\n",
               stderr);
         return -1;

@@ -6,9 +6,9 @@
  *     $hit = new Zhit\Hit('tcl.sock', label: $path, wait: 2);
  *     echo $hit->ask('set x 20');
  *
- * To call a Python class, use Zhit\Instance.
+ * To call a Python class or the methods of a C server, use Zhit\Instance.
  *
- * Copy this file into your application, or install the Composer package. It needs PHP 8.
+ * Copy this file into your application, or install the Composer package. It needs PHP 8.1.
  *
  * On the command line: php zhit.php ADDRESSES REQUEST...
  * For tls://, put the paths of both files into $ZHIT_CERTIFICATE and $ZHIT_CA.

@@ -1026,7 +1026,7 @@ def listen(address: str | None) -> socket.socket:
         raise ValueError(f"cannot listen on {address}: write tcp://HOST:PORT")
     listener = socket.create_server((parts[1], int(parts[2])), family=socket.AF_INET6 if ":" in parts[1] else socket.AF_INET)
     place = address or f"{DEFAULT_ADDRESS} for your user and root"
-    print(f"this server listens on {place}, because zhit worker --server has not started it", file=sys.stderr)
+    print(f"this server listens on {place}, because zhit serve has not started it", file=sys.stderr)
     return listener
 
 

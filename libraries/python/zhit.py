@@ -1,6 +1,6 @@
-"""A client of zhit. Copy this file into your application, or install the Python package of zhit, which contains it.
+"""A client of zhit. Install the Python package of zhit, which also has `Pool`, or copy this file. A copy hides the package.
 
-`zhit listen tcl.sock --wait 5s` creates the socket. Then:
+`zhit serve --listen tcl.sock -- ./tcl` runs your server. Then:
 
     with Hit("tcl.sock") as hit:
         hit.ask("set x 20")

@@ -27,7 +27,7 @@ pub(super) struct Replay {
     is_repaired: bool,
     /// Whether a request has reached its deadline, as in the record.
     still_hangs: bool,
-    /// Number of requests in the file, and of those that were sent.
+    /// How many requests the file has, and how many were sent.
     recorded: usize,
     sent: usize,
     /// The current reply so far.

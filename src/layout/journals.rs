@@ -84,7 +84,7 @@ impl Kind for RecordBytes {
     }
 }
 
-/// The keys `access_log` and `crashes` of a pool, and those that begin with `record`.
+/// The keys `access_log` and `crashes` of a pool, and the keys that begin with `record`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Journals {
     /// File for a line about each request, or [`STDOUT`](Self::STDOUT).

@@ -3,7 +3,7 @@
  * src/worker/server/calls.rs has the same layout.
  */
 
-#define ZHIT_COUNTED_ 1024  /* so many methods have totals of their own */
+#define ZHIT_COUNTED_ 1024  /* so many methods are counted separately */
 #define ZHIT_CALLS_KEPT_ 64 /* the last calls of each slot */
 
 /** The calls that were answered over lent connections. The worker takes these numbers, and leaves 0. */

@@ -1,4 +1,4 @@
-/* What compilers spell differently. On Windows, the headers need no extension of GCC. */
+/* Attributes that compilers spell differently. On Windows, the headers need no extension of GCC. */
 
 #ifdef __GNUC__
 #define ZHIT_ATTRIBUTE_(attribute) __attribute__((attribute))

@@ -1,4 +1,4 @@
-/* What a server inherits from `zhit worker --server`: its socket and its output. */
+/* The socket and the output that a server inherits from its worker. */
 
 /* With -std=c99 or -std=c11, the C library hides this declaration. */
 extern int zhit_unsetenv_(const char *) __asm__("unsetenv");
@@ -54,7 +54,8 @@ static inline int zhit_find_socket_(void) {
 static inline int zhit_inherited_socket_(void) {
     int fd = zhit_find_socket_();
     if (fd < 0) {
-        fputs("cannot serve: there is no socket from zhit; start this program with: zhit worker --server -- PROGRAM; "
+        fputs("cannot serve: there is no socket from zhit; "
+              "start this program with: zhit serve --listen app.sock -- PROGRAM, or zhit worker --server -- PROGRAM; "
               "a script must start it with exec, or pass on descriptor 3 or stdin; a server's children cannot serve\n",
               stderr);
         return -1;

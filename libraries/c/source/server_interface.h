@@ -54,8 +54,8 @@ typedef struct zhit_server {
  * zhit.h runs `close` for open Hits, `teardown`, and `exit(0)`. A second SIGTERM ends the process at once. On Windows,
  * Ctrl+C does the same for a server with `setup` or `teardown`.
  *
- * If `address` is NULL, it uses the socket that `zhit worker --server` passes to the program. Otherwise it listens at
- * the path of a new socket, or at "tcp://HOST:PORT", for `zhit worker --connect`. Windows has only the last form.
+ * If `address` is NULL, it uses the socket that `zhit serve` passes to the program. Otherwise it listens at
+ * the path of a new socket, or at "tcp://HOST:PORT", for `zhit serve --connect`. Windows has only the last form.
  * TCP has no encryption, and everybody who can reach the port can send requests.
  */
 static inline int zhit_serve(const zhit_server *server, const char *address);

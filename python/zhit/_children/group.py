@@ -88,7 +88,7 @@ class Group:
             raise
 
     def _lacks_server(self, lease: Lease, overdue: float) -> bool:
-        """The first waiting pages get the idle servers, and those that are just ending a page."""
+        """The first waiting pages get the idle servers, and the servers that are just ending a page."""
         ending = sum(child.is_ending_page() for child in self.children()) if overdue < ENDING_SECONDS else 0
         return lease in itertools.islice(self._waiting, self._idle + ending, None)
 

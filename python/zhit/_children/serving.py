@@ -84,7 +84,7 @@ def _prepare_output(lends_stdout: bool) -> None:
 
 
 def _serve(pages: _Connection, frames: Frames, broadcasts: _Connection, *functions: Any, **named: Any) -> NoReturn:
-    """The last arguments are those of `zhit.serve`."""
+    """The last arguments are the same as in `zhit.serve`."""
     library = server._Library(*functions, **named)
 
     def interrupt_call(*_: object) -> None:

@@ -56,7 +56,7 @@ pub(super) fn missing_close(record: &Record) -> Option<Body> {
 }
 
 impl Handles {
-    /// Pairs the handles of a recorded reply with those of the new one.
+    /// Pairs the handles of a recorded reply with the handles of the new reply.
     pub(super) fn learn(&mut self, recorded: Vec<Handle>, new: Vec<Handle>) {
         self.0.extend(recorded.into_iter().map(|handle| handle.number).zip(new));
     }

@@ -1,4 +1,4 @@
-"""What zhit.hpp cannot bind safely does not compile, and the only errors say what to write."""
+"""Unsafe bindings of zhit.hpp do not compile, and the only errors say what to write."""
 # needs: g++
 
 import re
