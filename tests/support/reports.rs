@@ -8,7 +8,10 @@ use super::site::{Site, server};
 
 /// A site whose servers run in `room`, where the kernel puts their core files. `start` begins the shell command of the server.
 pub(crate) fn site(slots: &str, start: &str) -> Site {
-    let mut host = Host::new();
+    site_on(Host::new(), slots, start)
+}
+
+pub(crate) fn site_on(mut host: Host, slots: &str, start: &str) -> Site {
     let script = r#"cd "$ROOM" && export PWD && exec "$0" worker --grace 1s --slots "$1" --server -- sh -c "$2" "$3""#;
     let start = format!("{start} exec \"$0\"");
     let arguments = ["-c", script, env!("CARGO_BIN_EXE_zhit"), slots, &start, server()];

@@ -4,7 +4,8 @@ use std::fs;
 
 use harness::Test;
 
-use crate::support::reports::{report_in, site, stop, wait_for_text};
+use crate::support::host::Host;
+use crate::support::reports::{report_in, site, site_on, stop, wait_for_text};
 use crate::support::site::text;
 use crate::test;
 
@@ -13,6 +14,10 @@ pub(crate) fn trials() -> Vec<Test> {
         test(
             &["gdb", "core files"],
             a_crashed_server_leaves_a_report_about_its_threads_and_hits,
+        ),
+        test(
+            &["core files"],
+            a_crash_spares_a_file_or_folder_with_the_name_of_core_files,
         ),
         test(&["gdb"], the_stacks_of_a_hung_server_are_read_before_it_ends),
     ]
@@ -55,6 +60,22 @@ fn a_crashed_server_leaves_a_report_about_its_threads_and_hits() {
     let core_file = site.host.room().join("core.w1");
     assert!(core_file.exists(), "the core file is renamed");
     stop(site);
+}
+
+fn a_crash_spares_a_file_or_folder_with_the_name_of_core_files() {
+    let pattern = fs::read_to_string("/proc/sys/kernel/core_pattern").expect("a pattern");
+    let name = pattern.trim_end();
+    for file in [name.to_owned(), format!("{name}/models.py")] {
+        let host = Host::new();
+        let file = host.room().join(file);
+        fs::create_dir_all(file.parent().expect("a folder")).expect("a folder");
+        fs::write(&file, "mine").expect("a file");
+        let site = site_on(host, "1", "");
+        let lost = site.host.client(&["k"]).run().code(6);
+        assert_eq!(fs::read_to_string(file).expect("the user's file"), "mine");
+        wait_for_text(&report_in(&lost.stderr), &format!("/{name} has its name; rename"));
+        stop(site);
+    }
 }
 
 /// The server is hung, and no Hit is left, so it would end at once.

@@ -75,11 +75,11 @@ pub(super) struct Program {
 impl Program {
     /// The program of a command that will start a server. Allows zhit to read the server's stacks.
     pub(super) fn of(command: &mut Command) -> Self {
-        allow_debuggers(command, core_file::limit());
-        let dir = command.get_current_dir().unwrap_or(Path::new("."));
+        let dir = command.get_current_dir().unwrap_or(Path::new(".")).to_owned();
+        allow_debuggers(command, core_file::limit(&dir));
         Self {
             file: dir.join(command.get_program()),
-            dir: dir.to_owned(),
+            dir,
             output: BytesMut::new(),
         }
     }
@@ -441,7 +441,7 @@ mod tests {
         assert_eq!(fs::read_to_string(dir.path().join("core.w1")).unwrap(), "core.w1");
         // Where the kernel leaves core files, the next one has its own name before another server can crash.
         let is_left = fs::read_to_string("/proc/sys/kernel/core_pattern").is_ok_and(|pattern| pattern == "core\n");
-        if is_left && core_file::limit().is_some() {
+        if is_left && core_file::limit(&dir.path().join("unused")).is_some() {
             reports
                 .on_end(&process(4712), exit, &program, Ending::No, None)
                 .unwrap();

@@ -1,7 +1,7 @@
 //! Allows core files for servers, and finds the core file of a crashed one, where the kernel puts it (core(5)).
 
 use std::fs;
-use std::io;
+use std::io::{self, Read as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -16,6 +16,10 @@ const CORE_BYTES_MAX: u64 = 512 * 1024 * 1024;
 
 /// The kernel has written the core file just before the process ended. An older file belongs to another process.
 const AGE_MAX: Duration = Duration::from_secs(5);
+
+/// The type of an ELF file has two bytes, which end at this offset (elf(5)).
+const ELF_TYPE_END: u64 = 18;
+const ELF_TYPE_CORE: u16 = 4;
 
 const PATTERN: &str = "/proc/sys/kernel/core_pattern";
 const USES_PID: &str = "/proc/sys/kernel/core_uses_pid";
@@ -32,11 +36,27 @@ fn is_default(limit: &Rlimit) -> bool {
     limit.current == Some(0)
 }
 
+/// Whether a file or folder of the user has this path. The kernel would delete such a file to write a core file.
+fn is_taken(path: &Path) -> bool {
+    let has_other_content = || -> io::Result<bool> {
+        let mut head = Vec::new();
+        fs::File::open(path)?.take(ELF_TYPE_END).read_to_end(&mut head)?;
+        let is_core_file = head.starts_with(b"\x7fELF") && head.ends_with(&ELF_TYPE_CORE.to_ne_bytes());
+        // A core file is empty at first, and stays so on a full disk.
+        Ok(!is_core_file && !head.is_empty())
+    };
+    path.symlink_metadata()
+        .is_ok_and(|file| !file.is_file() || has_other_content().unwrap_or_else(|_| path.exists()))
+}
+
 /// The limit for the core files of a new server; `None`: it keeps the limit of this process, which the user may have set
 /// (`ulimit -c`, `LimitCORE=`). The server may lower it later, for example to protect keys in its memory.
-pub(super) fn limit() -> Option<Rlimit> {
+/// `dir`: the working directory of the server.
+pub(super) fn limit(dir: &Path) -> Option<Rlimit> {
     let limit = getrlimit(Resource::Core);
-    let may_raise = is_default(&limit) && fs::read_to_string(PATTERN).is_ok_and(|pattern| !has_many_names(&pattern));
+    let pattern = fs::read_to_string(PATTERN).ok()?;
+    let pattern = pattern.trim_end_matches('\n');
+    let may_raise = is_default(&limit) && !has_many_names(pattern) && !is_taken(&dir.join(pattern));
     let current = Some(limit.maximum.unwrap_or(CORE_BYTES_MAX).min(CORE_BYTES_MAX));
     may_raise.then_some(Rlimit { current, ..limit })
 }
@@ -66,6 +86,13 @@ pub(super) fn find(pid: u32, dir: &Path, worker: WorkerId, is_written: bool) -> 
     };
     let found = newest(&dir, name, pid).filter(|_| is_written);
     let found = found.ok_or_else(|| {
+        let path = dir.join(name);
+        if is_taken(&path) {
+            return format!(
+                "cannot write a core file: {} has its name; rename that, or run the server in another directory",
+                path.display()
+            );
+        }
         format!(
             "the server left no core file in {}; it must be able to write there, and must not forbid core files itself",
             dir.display()
@@ -167,6 +194,23 @@ mod tests {
         }
         assert_eq!(newest(dir.path(), "core", 12), Some(dir.path().join("core.12")));
         assert_eq!(newest(dir.path(), "core", 14), None);
+    }
+
+    #[test]
+    fn only_a_core_file_may_be_replaced() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("core");
+        assert!(!is_taken(&path) && is_taken(dir.path()));
+        let elf = |kind: u16| [&b"\x7fELF"[..], &[0; 12], &kind.to_ne_bytes(), b"rest"].concat();
+        for (content, is_users) in [
+            (elf(4), false),
+            (vec![], false),
+            (elf(3), true),
+            (b"mine".to_vec(), true),
+        ] {
+            fs::write(&path, &content).unwrap();
+            assert_eq!(is_taken(&path), is_users, "{content:?}");
+        }
     }
 
     #[test]
