@@ -16,7 +16,13 @@ from rounds import FAULTS, LARGE_BYTES, SMALL_BYTES, TIMEOUT_SECONDS, Figures
 from roundtrip import measure as roundtrip
 
 LARGE = f"{LARGE_BYTES / 1e6:.0f} MB"
-NAMES = {c.THREADS: f"zhit `{c.THREADS}`", c.PROCESSES: f"zhit `{c.PROCESSES}`", "zhit": "`zhit.Pool`", "lock": "a lock"}
+NAMES = {
+    c.THREADS: f"zhit `{c.THREADS}`",
+    c.PROCESSES: f"zhit `{c.PROCESSES}`",
+    "zhit": "`zhit.Pool`",
+    "zhit.Executor": "`zhit.Executor`",
+    "lock": "a lock",
+}
 RESULTS = {"rows": f"{ROWS:,} rows", "frame": f"DataFrame of {FRAME_ROWS:,} rows", "dict": f"{LARGE} in a dict"}
 
 
@@ -138,7 +144,7 @@ def full_section(in_c: full.InC, in_python: full.InPython) -> Iterator[str]:
 def jobs_section(rows: dict[jobs.Batch, Figures]) -> Iterator[str]:
     yield paragraph(
         f"The figures are items a second on {PROCESSES} processes. One thread submits a batch, and reads all results. An item uses the "
-        "stated CPU time. zhit creates an instance for each item, and the others call a function."
+        "stated CPU time. `zhit.Pool` creates an instance for each item, and the others call a function."
     )
     yield table(
         tuple(NAMES.get(peer, peer) for peer in jobs.PEERS),
@@ -181,13 +187,14 @@ class Page:
     def blocks(self) -> Iterator[str]:
         yield "<!-- benches/run.py writes this page. Edit benches/page.py instead. -->\n# Benchmarks"
         yield paragraph(
-            "All figures come from `benches/run.py target/release/zhit`. The programs take turns, and each time is the median of the "
+            "All figures come from `benches/run.py PROGRAM`. The programs take turns, and each time is the median of the "
             "rounds. Memory is measured once."
         )
         yield paragraph(
             f"A *page* is one HTTP request of a web application; only its use of the server is measured. A *call* sends {SMALL_BYTES} "
             f"bytes and gets them back, and a *large body* does this with {LARGE}. *Recovery* is the time from the start of a call that "
-            f"crashes or hangs until a new page has its reply. For a hang, this includes the call's deadline of {TIMEOUT_SECONDS} s."
+            f"crashes or hangs until a new page has its reply. For a hang, this includes the call's deadline of {TIMEOUT_SECONDS} s. "
+            "Core files are off; by default, a crash also waits for the disk."
         )
         yield from (f"## {heading}\n\n{self.bodies[heading]}" for heading in self.headings if heading in self.bodies)
         yield "## Why zhit is slower for short calls"
@@ -195,7 +202,7 @@ class Page:
             "zhit reserves a slot for each page, and each call is a round trip to this slot. A plain socket reserves nothing, and a "
             "process pool gets the whole page in one message. A page also passes two threads of zhit, the listener and the slot, and "
             "opens two connections; HAProxy has one thread, and pebble keeps its pipes. If the servers use all cores, this work takes "
-            "time from them. The less work a call does, the more these differences matter."
+            "time from them."
         )
 
     def text(self) -> str:

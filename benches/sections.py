@@ -108,9 +108,10 @@ def report_jobs(plan: Plan) -> Report:
     python = pool.install()
     rows = jobs.measure(plan, python)
     aims = [
-        aim(f"{batch}, zhit / {peer}", rates["zhit"] / rates[peer], "at least", 0.97)
+        aim(f"{batch}, {ours} / {peer}", rates[ours] / rates[peer], "at least", 0.97)
         for batch, rates in rows.items()
-        for peer in jobs.PEERS[1:]
+        for ours in jobs.OURS
+        for peer in jobs.THEIRS
         if batch.has_aim()
     ]
     return Report(python_peers(python, "Pebble"), page.jobs_section(rows), aims)

@@ -1,1 +1,1 @@
-"""Batches of jobs: `map` and `submit` of `zhit.Pool` beside those of pebble and `ProcessPoolExecutor`."""
+"""Batches of jobs: `map` and `submit` of `zhit.Pool`, `zhit.Executor`, pebble and `ProcessPoolExecutor`."""

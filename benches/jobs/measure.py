@@ -10,7 +10,9 @@ from typing import NamedTuple
 from pool import measure as pool
 from rounds import Figures, Plan
 
-PEERS = ("zhit", "pebble", "ProcessPoolExecutor")
+OURS = ("zhit", "zhit.Executor")
+THEIRS = ("pebble", "ProcessPoolExecutor")
+PEERS = OURS + THEIRS
 CHUNKSIZE = 64
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import functools
 import importlib
 import os
-import signal
 import threading
 import time
 from collections.abc import Sequence
@@ -43,7 +42,7 @@ class Library:
         return pixels
 
     def crash(self, _: None) -> None:
-        os.kill(os.getpid(), signal.SIGKILL)
+        os.abort()
 
     def hang(self, _: None) -> None:
         threading.Event().wait()

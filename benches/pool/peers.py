@@ -7,7 +7,7 @@ import multiprocessing
 import queue
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
-from concurrent.futures import Future, ProcessPoolExecutor
+from concurrent.futures import Executor, Future, ProcessPoolExecutor
 from contextlib import AbstractContextManager
 from functools import cached_property, partial
 from multiprocessing.managers import BaseManager
@@ -155,7 +155,9 @@ class Methods:
         return partial(self.call, method)
 
 
-class Executor(JobPool):
+class StandardExecutor(JobPool):
+    pool: Executor
+
     def start(self) -> None:
         self.pool = ProcessPoolExecutor(PROCESSES)
 
@@ -167,6 +169,11 @@ class Executor(JobPool):
 
     def map(self, items: list[int], chunksize: int) -> Iterator[int]:
         return self.pool.map(work, items, chunksize=chunksize)
+
+
+class ZhitExecutor(StandardExecutor):
+    def start(self) -> None:
+        self.pool = zhit.Executor(PROCESSES)
 
 
 @contextlib.contextmanager
@@ -237,9 +244,10 @@ class Lock(Peer):
 
 PEERS: dict[str, Callable[[float | None], Peer]] = {
     "zhit": Zhit,
+    "zhit.Executor": ZhitExecutor,
     "pinned pebble": PinnedPebble,
     "pebble": Pebble,
-    "ProcessPoolExecutor": Executor,
+    "ProcessPoolExecutor": StandardExecutor,
     "managers": Managers,
     "Pyro5": Pyro,
     "RPyC": Rpyc,
