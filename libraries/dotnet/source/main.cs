@@ -10,6 +10,7 @@
 #endif
 #if NET
 #pragma warning disable SYSLIB0057 // The replacement for loading certificates needs .NET 9.
+#pragma warning disable CS7022 // Top-level statements of your program replace the Main of this file.
 #endif
 
 using System;
