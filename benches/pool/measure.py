@@ -84,7 +84,7 @@ class Pages:
         try:
             outcome: float | str = self.ask("fault", fault, FAULT_SECONDS)
         except Exited:
-            if self.process.wait() != -signal.SIGKILL:
+            if self.process.wait() != -signal.SIGABRT:
                 raise
             return "the web server dies"
         return outcome
