@@ -1,6 +1,6 @@
 /* The server for count.ashx. It counts the words and characters of a text in UTF-8 of any size, in constant memory.
 
-   cc -Ilibraries/c examples/iis/server.c -pthread -o count && zhit serve --listen count.sock --slots 16 -- ./count
+   cc -Ilibraries/c examples/iis/server.c -pthread -o count && zhit serve --listen count.sock --pool pages --slots 16 -- ./count
 
    docs/security.md shows how IIS reaches it over TLS. */
 #include "zhit_methods.h"
