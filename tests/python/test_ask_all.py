@@ -1,32 +1,30 @@
 """One call runs a classmethod in each server process, and names the servers that fail or hang."""
 
-# needs: python3
-
 import sys
 
-from pools import User, prepare
-from support import Site, equal
+import pytest
+from pools import User
+from support import equal
 
 PROCESS = """pool.ask_all('ask', 'int(os.environ["ZHIT_PROCESS"])')"""
 TROUBLE = "[lambda: b'fine', lambda: 1 / 0, lambda: os._exit(9), threading.Event().wait][int(os.environ['ZHIT_PROCESS']) - 1]()"
+SERVER = ("--broadcast-to-server", "--patience", "3s", "--server", "--", sys.executable, "-m", "zhit.host", "probe:Probe")
 
-with Site() as site:
-    prepare(site)
 
-    # A pool that runs by itself answers, also while a page has a slot.
+def test_a_pool_answers_while_a_page_has_a_slot(site):
     user = User(site, "'probe:Probe', processes=2")
     busy = user("(page := pool.open().__enter__()).run('os.getpid()')")
     results = user(f"{PROCESS}.results")
     equal(sorted(results.values()), [1, 2])
     assert any(name.endswith(f"/{busy}") for name in results), results
     assert user("pool.ask_all('ask', 'x' * 2**20)").startswith("ValueError: cannot ask all servers")
-    user.kill()
 
-    # A named pool.
-    server = ("--broadcast-to-server", "--patience", "3s", "--server", "--", sys.executable, "-m", "zhit.host", "probe:Probe")
+
+@pytest.mark.slow
+def test_a_named_pool_names_the_servers_that_fail_or_hang(site):
     user = User(site, f"'probe:Probe', address={site.listener('--pool', 'probes')!r}, pool='probes'")
     assert user(PROCESS).startswith("Busy: cannot ask")
-    site.worker("--pool", "probes", "--processes", "4", *server)
+    site.worker("--pool", "probes", "--processes", "4", *SERVER)
     pids = {number: name for name, number in user(f"{PROCESS}.results").items()}
     equal(sorted(pids), [1, 2, 3, 4])
     user(f"(answers := pool.ask_all('ask', {TROUBLE!r}))")
@@ -34,8 +32,10 @@ with Site() as site:
     equal(user("{name: type(error).__name__ for name, error in answers.failed.items()}"), {pids[2]: "ZeroDivisionError", pids[3]: "Lost"})
     equal(user("answers.hung"), [pids[4]])
 
-    # A worker without --broadcast-to-server has failed, and its statistics are no result.
-    site.worker("--pool", "plain", *server[3:])
+
+def test_a_worker_without_broadcast_to_server_has_failed(site):
+    user = User(site)
+    site.worker("--pool", "plain", *SERVER[3:])
     user("(answers := zhit.Pool('probe:Probe', address='unused.sock', pool='plain').ask_all('ask', '1'))")
     equal(user("answers.results"), {})
     assert "--broadcast-to-server" in user("str(*answers.failed.values())")

@@ -1,7 +1,5 @@
 """A server without a worker serves only its user and root. It gets a network of its own, because its port is fixed."""
 
-# needs: python3 root bridges
-
 import contextlib
 import multiprocessing
 import os
@@ -9,11 +7,12 @@ import socket
 import sys
 import threading
 
-from support import ROOT, Site, equal
-
-sys.path.insert(0, str(ROOT / "python"))
+import pytest
 import zhit
 import zhit.server
+from support import equal
+
+pytestmark = pytest.mark.needs("root", "bridges")
 
 
 def connect(user, host, port):
@@ -51,21 +50,16 @@ def the_kernel_forgets_the_owner_of_a_closed_socket():
             equal(zhit.server.user_of_client(connection), None)
 
 
-if sys.argv[1:] == ["inside"]:
-    several_users_ask()
-    the_kernel_forgets_the_owner_of_a_closed_socket()
-else:
-    with Site() as site:
-        script = 'ip link set lo up && exec "$@" inside'
-        site.run(
-            "unshare",
-            "--net",
-            "sh",
-            "-c",
-            script,
-            "sh",
-            sys.executable,
-            os.path.abspath(__file__),
-            env={"PYTHONPATH": str(ROOT / "tests/libraries")},
-        )
-        assert "cannot serve user 1002" in site.log("run")
+def run_in_own_network(site, function):
+    code = f"import {__name__}; {__name__}.{function.__name__}()"
+    script = 'ip link set lo up && exec "$@"'
+    site.run("unshare", "--net", "sh", "-c", script, "sh", sys.executable, "-c", code, env={"PYTHONPATH": os.pathsep.join(sys.path)})
+
+
+def test_only_the_default_address_refuses_other_users(site):
+    run_in_own_network(site, several_users_ask)
+    assert "cannot serve user 1002" in site.log("run")
+
+
+def test_a_closed_socket_has_no_user(site):
+    run_in_own_network(site, the_kernel_forgets_the_owner_of_a_closed_socket)

@@ -1,14 +1,10 @@
 """With OpenTelemetry, pages and calls are spans, and the spans of the class are children of their call."""
 
-# .ci/run installs tests/libraries/example/requirements.txt there.
-# needs: ${XDG_CACHE_HOME:-$HOME/.cache}/zhit/examples/bin/django-admin
-
 import sys
 
-from pools import prepare
-from support import Site, cache, eventually
+import pytest
+from support import ROOT, eventually
 
-PYTHON = cache("examples") / "bin/python"
 LIB = """
 import contextvars, os, time
 from opentelemetry import context, trace
@@ -34,6 +30,7 @@ class Lib:
         pass
 """
 
+# Each case continues this script, because a process sets its tracer provider only once.
 PAGE = """
 import asyncio, sys, time, zhit
 from support import equal, raises
@@ -63,7 +60,25 @@ def ids(span):
     return [span.context.trace_id, span.context.span_id]
 def page(parent, *calls):
     return {"zhit.page": parent, "zhit.wait": "zhit.page", **{f"zhit.call {name}": "zhit.page" for name in calls}}
+"""
 
+
+@pytest.fixture(scope="module")
+def site(shared_site):
+    shared_site.env["PYTHONPATH"] += f":{ROOT / 'tests/libraries'}"
+    shared_site.write("lib.py", LIB)
+    shared_site.worker("--slots", "1", "--access-log", "access.json", "--server", "--", sys.executable, "-m", "zhit.host", "lib:Lib")
+    shared_site.listener("--wait", "60s")
+    return shared_site
+
+
+def run_page(site, route, code):
+    return site.run(sys.executable, site.write("page.py", PAGE + code + "pool.close()"), route).strip()
+
+
+@pytest.mark.parametrize("route", ["here", "own", "address"])
+def test_pages_calls_and_jobs_are_spans(site, route):
+    code = """
 with tracer.start_as_current_span("request"), pool.options(label="/a").open() as lib:
     with tracer.start_as_current_span("step"):
         parent = lib.parent()
@@ -80,30 +95,27 @@ for job in pool.call, lambda name: pool.submit(name).result(), lambda name: asyn
     with tracer.start_as_current_span("request"):
         parent = job("parent")
     equal(parent, ids(taken({"request": None, **page("request", "parent")})["zhit.call parent"]))
-
-if route != "here":
-    with pool.open():
-        exporter.clear()
-        with raises(zhit.Busy):
-            pool.options(wait=0.1).call("now")
-        equal({span.attributes["error.type"] for span in taken(page(None, "now")).values()}, {"Busy"})
-        waiting = pool.options(wait=60).submit("now")
-        for _ in range(2):
-            still_full_at = time.time_ns()
-            with raises(zhit.Busy):
-                pool.options(wait=0.2).call("now")
-    waiting.result()
-    (wait,) = [span for span in exporter.get_finished_spans() if span.name == "zhit.wait" and span.status.is_ok]
-    assert wait.start_time < still_full_at < wait.end_time
-pool.close()
 """
+    trace = run_page(site, route, code)
+    if route == "address":
+        eventually("the access log has the trace", lambda: trace in (site.folder / "access.json").read_text())
 
-with Site() as site:
-    prepare(site)
-    site.env["PYTHONPATH"] += f":{sys.path[0]}/.."
-    site.write("lib.py", LIB)
-    site.worker("--slots", "1", "--access-log", "access.json", "--server", "--", PYTHON, "-m", "zhit.host", "lib:Lib")
-    site.listener("--wait", "60s")
-    for route in "here", "own", "address":
-        trace = site.run(PYTHON, site.write("page.py", PAGE), route).strip()
-    eventually("the access log has the trace", lambda: trace in (site.folder / "access.json").read_text())
+
+@pytest.mark.parametrize("route", ["own", "address"])
+def test_the_wait_for_a_slot_is_a_span(site, route):
+    code = """
+with pool.open():
+    exporter.clear()
+    with raises(zhit.Busy):
+        pool.options(wait=0.1).call("now")
+    equal({span.attributes["error.type"] for span in taken(page(None, "now")).values()}, {"Busy"})
+    waiting = pool.options(wait=60).submit("now")
+    for _ in range(2):
+        still_full_at = time.time_ns()
+        with raises(zhit.Busy):
+            pool.options(wait=0.2).call("now")
+waiting.result()
+(wait,) = [span for span in exporter.get_finished_spans() if span.name == "zhit.wait" and span.status.is_ok]
+assert wait.start_time < still_full_at < wait.end_time
+"""
+    run_page(site, route, code)

@@ -2,8 +2,6 @@
 
 Each page gets its own result from servers with its own settings, or one of zhit's errors. No call runs twice, and nothing stays."""
 
-# needs: python3
-
 import collections
 import contextlib
 import os
@@ -12,8 +10,8 @@ import signal
 import sys
 from pathlib import Path
 
-from pools import prepare
-from support import Site, equal, eventually
+import pytest
+from support import equal, eventually
 
 SEED = int(os.environ.get("ZHIT_STORM_SEED", "1"))
 FAULTS = 200 if os.environ.get("ZHIT_STORM") == "full" else 30
@@ -70,7 +68,7 @@ thread.join()
 """
 
 
-def processes(word):
+def processes(site, word):
     """Returns the processes of this site whose command line has this word."""
     mark, found = f"ZHIT_RUNTIME_DIR={site.env['ZHIT_RUNTIME_DIR']}".encode(), []
     for path in Path("/proc").glob("[0-9]*"):
@@ -80,39 +78,39 @@ def processes(word):
     return sorted(found)
 
 
-def pages():
+def pages(site):
     return [line.split(" ", 1) for line in (site.folder / "pages").read_text().splitlines()]
 
 
-with Site() as site:
-    prepare(site)
+@pytest.mark.slow
+def test_pages_survive_a_storm_of_kills(site):
     site.write("counter.py", LIBRARY)
     site.write("web.py", WEB)
     site.write("pages", "")
     rng = random.Random(SEED)
     for step in range(FAULTS):
-        while len(processes(b"web.py")) < 3:
+        while len(processes(site, b"web.py")) < 3:
             process = site.start(sys.executable, "web.py", f"{SEED}-{step}-{rng.random()}", log="web", env={"MODEL": rng.choice("ab")})
-            eventually("the process runs", lambda: process.pid in processes(b"web.py"))  # noqa: B023
+            eventually("the process runs", lambda: process.pid in processes(site, b"web.py"))  # noqa: B023
         # Half of the faults hit a start, and the others a pool that serves.
         if rng.random() < 0.5:
-            before = len(pages())
-            eventually("a page is served", lambda: "served" in [text for _, text in pages()[before:]])  # noqa: B023
+            before = len(pages(site))
+            eventually("a page is served", lambda: "served" in [text for _, text in pages(site)[before:]])  # noqa: B023
         else:
-            eventually("a keeper runs", lambda: processes(b"keeper.py"))
-        victims = processes(rng.choice([b"web.py", b"web.py", b"keeper.py", b"\0serve\0", b"boot.py"]))
+            eventually("a keeper runs", lambda: processes(site, b"keeper.py"))
+        victims = processes(site, rng.choice([b"web.py", b"web.py", b"keeper.py", b"\0serve\0", b"boot.py"]))
         for pid in victims if rng.random() < 0.3 else rng.sample(victims, len(victims[:1])):
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
 
-    before = len(pages())
+    before = len(pages(site))
     eventually(
         "each process is served again",
-        lambda: {int(pid) for pid, text in pages()[before:] if text == "served"} >= set(processes(b"web.py")),
+        lambda: {int(pid) for pid, text in pages(site)[before:] if text == "served"} >= set(processes(site, b"web.py")),
     )
     site.write("stop", "")
-    eventually("all processes have ended", lambda: not any(map(processes, (b"web.py", b"keeper.py", b"boot.py"))))
-    equal([text for _, text in pages() if text.startswith("wrong")], [])
+    eventually("all processes have ended", lambda: not any(processes(site, word) for word in (b"web.py", b"keeper.py", b"boot.py")))
+    equal([text for _, text in pages(site) if text.startswith("wrong")], [])
     equal(max(collections.Counter((site.folder / "calls").read_text().split()).values()), 1)
     assert "Traceback" not in site.log("web")
-    print(collections.Counter(text for _, text in pages()))
+    print(collections.Counter(text for _, text in pages(site)))

@@ -1,12 +1,11 @@
 """What users bring from multiprocessing works, or says why not."""
 
-# needs: python3
-
 import subprocess
 import sys
 
-from pools import User, prepare, wait_for_end
-from support import PATIENCE, Site, equal, eventually
+import pytest
+from pools import User, wait_for_end
+from support import PATIENCE, equal, eventually
 
 WORK = """
 import os, subprocess, sys
@@ -44,13 +43,16 @@ while [name for name in os.listdir("/proc") if name.isdecimal()] != ["1"]:
             pass
     time.sleep(0.01)
 """
+BOX = ["unshare", "--user", "--map-current-user", "--pid", "--fork", "--kill-child", "--mount-proc"]
 
-with Site() as site:
-    prepare(site)
+
+@pytest.fixture
+def user(site):
     site.write("work.py", WORK)
-    user = User(site, "'work:Work'")
+    return User(site, "'work:Work'")
 
-    # A block outlives the servers that have used it.
+
+def test_a_block_outlives_the_servers_that_have_used_it(user):
     user("(block := __import__('work').SharedMemory(create=True, size=1)).buf.__setitem__(0, 7)")
     for block in "block", "block.name":
         answer = user(f"pool.call('read', {block})")
@@ -61,11 +63,13 @@ with Site() as site:
         wait_for_end(server)
     equal(user("block.unlink()"), None)
 
-    # A child program can have a pool, but not of the class that runs it.
+
+def test_a_child_program_can_have_a_pool_but_not_of_the_class_that_runs_it(user):
     equal(user("pool.call('run_child', 'probe:Probe')"), "42\n")
     assert "in a child program of its own servers" in user("pool.call('run_child', 'work:Work')")
 
-    # The proxy of a Manager works in calls and in setup_args. Servers behind an address do not get its key.
+
+def test_the_proxy_of_a_manager_works_except_behind_an_address(site, user):
     user("(queue := (manager := __import__('multiprocessing').Manager()).Queue()) and None")
     equal(user("pool.call('put', [queue]) or queue.get()"), "called")
     equal(user("zhit.Pool('work:Work', setup_args=(queue,)).start() or queue.get()"), "set up")
@@ -75,8 +79,8 @@ with Site() as site:
     assert "proxy of a Manager" in refusal and "address=" in refusal, refusal
     user("manager.shutdown()")
 
-    # The first process of a container collects the keepers and the broker.
-    BOX = ["unshare", "--user", "--map-current-user", "--pid", "--fork", "--kill-child", "--mount-proc"]
-    if subprocess.run(["sh", "-c", '"$@" true', "sh", *BOX], capture_output=True, check=False).returncode == 0:
-        site.env["ZHIT_RUNTIME_DIR"] = str(site.folder / "box")
-        equal(site.start(*BOX, sys.executable, "-c", FIRST_PROCESS, log="box").wait(PATIENCE), 0)
+
+def test_the_first_process_of_a_container_collects_the_keepers_and_the_broker(site):
+    if subprocess.run(["sh", "-c", '"$@" true', "sh", *BOX], capture_output=True, check=False).returncode:
+        pytest.skip("needs user namespaces")
+    equal(site.start(*BOX, sys.executable, "-c", FIRST_PROCESS, log="box").wait(PATIENCE), 0)

@@ -1,16 +1,16 @@
 """The output of servers reaches stderr whole: unchanged from a pool and with --plain-output, and else as lines of the log."""
 
-# needs: python3
-
 import json
 import os
 import re
 import signal
 import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
 
-from pools import User, prepare
-from support import PATIENCE, Site, equal, eventually
+import pytest
+from pools import User
+from support import PATIENCE, equal, eventually
 
 BURST = "[print(f'{n:099}') for n in range(50000)] and 0"
 BURST_TEXT = "".join(f"{n:099}\n" for n in range(50000))
@@ -38,7 +38,7 @@ def user_with_pipe(site, is_blocking=True):
     return user, reader
 
 
-def bytes_arrive_unchanged_when_close_returns(site):
+def test_bytes_arrive_unchanged_when_close_returns(site):
     user = User(site, "'probe:Probe', processes=1", log="bytes", env={"ZHIT_LOG": "off"})
     text = b'{"level": "error"}\n\n\x1b[1m\xff\0\ttext\r\n' + b"x" * 700_000 + b"\nno line feed"
     (site.folder / "text").write_bytes(text)
@@ -47,7 +47,7 @@ def bytes_arrive_unchanged_when_close_returns(site):
     assert (site.folder / "bytes.log").read_bytes() == text
 
 
-def a_progress_bar_moves_and_own_lines_are_marked(site):
+def test_a_progress_bar_moves_and_own_lines_are_marked(site):
     user = User(site, "'probe:Probe', processes=1", log="bar")
     log = site.folder / "bar.log"
     for step in "\r1%", "\r2%":
@@ -61,13 +61,13 @@ def a_progress_bar_moves_and_own_lines_are_marked(site):
     assert all(line.startswith(b"zhit: ") for line in own), own
 
 
-def a_burst_waits_for_its_reader(site):
+def test_a_burst_waits_for_its_reader(site):
     user, reader = user_with_pipe(site, is_blocking=False)
     equal(run(user, BURST), 0)
     assert close_and_read(user, reader) == BURST_TEXT
 
 
-def a_flood_blocks_no_server_and_is_counted(site):
+def test_a_flood_blocks_no_server_and_is_counted(site):
     user, reader = user_with_pipe(site)
     equal(run(user, FLOOD), 0)
     text = close_and_read(user, reader).replace("x" * 9999, "x")
@@ -79,7 +79,7 @@ def a_flood_blocks_no_server_and_is_counted(site):
 def output_of_serve(site, code, *flags, layout=None):
     """Nobody reads stderr until the server has printed everything."""
     site.write("printer.py", f"import probe, os\n{code}\nopen('printed', 'w')\nProbe = probe.Probe")
-    server = ["python3", "-m", "zhit.host", "printer:Probe"]
+    server = [sys.executable, "-m", "zhit.host", "printer:Probe"]
     if layout:
         pools = {"pages": {"handler": {"server": server, "processes": 1, **layout}}}
         site.write("layout.yaml", json.dumps({"cluster": "shop", "pools": pools}))
@@ -91,22 +91,13 @@ def output_of_serve(site, code, *flags, layout=None):
     return serve.communicate(timeout=PATIENCE)[1].decode()
 
 
-def the_log_marks_a_cut(site):
+def test_the_log_marks_a_cut(site):
     text = output_of_serve(site, "print('x' * 262144); print('y' * 262150)")
     lines = [line.partition(": ")[2] for line in text.splitlines() if " INFO server " in line]
     assert lines[:2] == ["x" * 262144, "y" * 262144 + " [zhit has cut 6 bytes; --plain-output cuts nothing]"]
 
 
-def the_flag_and_the_key_remove_the_prefix(site):
-    for text in output_of_serve(site, BURST, "--plain-output"), output_of_serve(site, BURST, layout={"plain_output": True}):
-        assert re.sub(r"(?m)^zhit: .*\n", "", text).startswith(BURST_TEXT)
-
-
-with Site() as site:
-    prepare(site)
-    bytes_arrive_unchanged_when_close_returns(site)
-    a_progress_bar_moves_and_own_lines_are_marked(site)
-    a_burst_waits_for_its_reader(site)
-    a_flood_blocks_no_server_and_is_counted(site)
-    the_log_marks_a_cut(site)
-    the_flag_and_the_key_remove_the_prefix(site)
+@pytest.mark.parametrize(("flags", "layout"), [(["--plain-output"], None), ([], {"plain_output": True})], ids=["flag", "key"])
+def test_plain_output_removes_the_prefix(site, flags, layout):
+    text = output_of_serve(site, BURST, *flags, layout=layout)
+    assert re.sub(r"(?m)^zhit: .*\n", "", text).startswith(BURST_TEXT)

@@ -4,8 +4,9 @@ import os
 import signal
 import sys
 
-from pools import User, prepare, wait_for_end
-from support import ROOT, Site, equal
+import pytest
+from pools import User, wait_for_end
+from support import ROOT, equal
 
 HIDDEN = "import shutil; shutil.which = lambda *_, **__: None\n"
 PAGES = """
@@ -34,28 +35,47 @@ with pool.open() as probe:
 CHOSEN = {"ZHIT_CHILD_SERVERS": "1"}
 
 
-def printed(source, arguments="", **more):
+def printed(site, source, arguments="", **more):
     site.write("run.log", "")
     site.run(sys.executable, "-c", source.replace("**ARGUMENTS", arguments), **more)
     return site.log("run").splitlines()
 
 
-with Site() as site:
-    prepare(site)
-    (line,) = printed(HIDDEN + PAGES)
+def test_a_missing_program_gives_one_warning(site):
+    (line,) = printed(site, HIDDEN + PAGES)
     assert line.startswith("zhit: warning: cannot find the program zhit") and "ZHIT_CHILD_SERVERS=1" in line, line
-    equal(printed(PAGES, "slots=1, stop_first=True, isolated=True", env=CHOSEN), [])
-    (line,) = printed(PAGES, "slots=2, max_memory='1GiB', watch=['a'], pool='b'", env=CHOSEN)
+
+
+def test_chosen_child_servers_warn_only_of_ignored_arguments(site):
+    equal(printed(site, PAGES, "slots=1, stop_first=True, isolated=True", env=CHOSEN), [])
+    (line,) = printed(site, PAGES, "slots=2, max_memory='1GiB', watch=['a'], pool='b'", env=CHOSEN)
     assert "ignores slots, max_memory, watch, pool," in line, line
-    for value, error in ("0", "FileNotFoundError: cannot find the program"), ("yes", "ValueError: cannot use ZHIT_CHILD_SERVERS"):
-        assert printed(HIDDEN + PAGES, env={"ZHIT_CHILD_SERVERS": value}, code=1)[-1].startswith(error)
+
+
+@pytest.mark.parametrize(
+    ("value", "error"),
+    [("0", "FileNotFoundError: cannot find the program"), ("yes", "ValueError: cannot use ZHIT_CHILD_SERVERS")],
+    ids=["0", "yes"],
+)
+def test_other_values_of_the_variable_give_no_child_servers(site, value, error):
+    assert printed(site, HIDDEN + PAGES, env={"ZHIT_CHILD_SERVERS": value}, code=1)[-1].startswith(error)
+
+
+def test_macos_gets_child_servers_without_a_warning(site):
     site.write("macos/sitecustomize.py", MACOS)
-    equal(printed(PAGES, env={"PYTHONPATH": f"macos:{ROOT / 'python'}"}), [])
-    printed(FORK, env=CHOSEN)
+    equal(printed(site, PAGES, env={"PYTHONPATH": f"macos:{ROOT / 'python'}"}), [])
+
+
+def test_a_fork_has_its_own_servers(site):
+    printed(site, FORK, env=CHOSEN)
+
+
+def test_servers_import_nothing_from_the_directory(site):
     site.write("uploads/json.py", "raise SystemExit('a file in the directory has run')")
     site.run(sys.executable, site.write("moves.py", "import os; os.chdir('uploads'); ARGUMENTS = {}" + PAGES), env=CHOSEN)
 
-    # A server that dies between two pages costs none. A fork of a killed page does not keep its servers.
+
+def test_a_dead_server_costs_no_page_and_a_fork_of_a_killed_page_keeps_no_server(site):
     user = User(site, "'probe:Probe', wait=60", env=CHOSEN)
     os.kill(first := user("pool.call('run', 'os.getpid()')"), signal.SIGKILL)
     second = user("pool.call('run', 'os.getpid()')")
@@ -64,5 +84,9 @@ with Site() as site:
     user.kill()
     wait_for_end(second)
 
-    for variables in CHOSEN, {}:
-        site.run(sys.executable, ROOT / "tests/libraries/portable.py", env=variables, seconds=120)
+
+@pytest.mark.slow
+@pytest.mark.modes("program", "children")
+def test_the_checks_of_all_pools_pass(site):
+    site.env["PYTHONPATH"] += f":{ROOT / 'tests/libraries'}"
+    site.run(sys.executable, ROOT / "tests/python/portable.py", seconds=120)

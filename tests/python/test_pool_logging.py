@@ -2,8 +2,9 @@
 
 import sys
 
-from pools import prepare
-from support import Site, equal
+import pytest
+import zhit
+from support import ROOT, equal, raises
 
 LIB = """
 import logging, os, threading, time, uuid, warnings, zhit
@@ -31,6 +32,7 @@ class Lib:
             yield row
 """
 
+# Each case continues this script, because `logging` and `warnings` belong to the whole process.
 PAGE = r"""
 import asyncio, contextvars, logging, os, sys, threading, warnings, zhit
 from lib import Lib, Stale
@@ -51,7 +53,29 @@ def taken():
     return records
 def texts():
     return [record.getMessage() for record in taken()]
+"""
+ROUTES = ["here", "own", "address"]
 
+
+@pytest.fixture(scope="module")
+def site(shared_site):
+    shared_site.env["PYTHONPATH"] += f":{ROOT / 'tests/libraries'}"
+    shared_site.write("lib.py", LIB)
+    shared_site.worker("--slots", "2", "--server", "--", sys.executable, "-m", "zhit.host", "lib:Lib")
+    shared_site.listener("--wait", "60s")
+    return shared_site
+
+
+def run_page(site, route, code, stderr=()):
+    site.write("run.log", "")
+    site.run(sys.executable, site.write("page.py", PAGE + code + "pool.close()"), route)
+    printed = [line.partition("stderr has ")[2] for line in site.log("run").splitlines() if "stderr has " in line]
+    equal([text for text in printed if text != "too late"], list(stderr))
+
+
+@pytest.mark.parametrize("route", ROUTES)
+def test_a_page_gets_its_records_and_warnings(site, route):
+    code = r"""
 request.set("r1")
 with pool.options(label="/a").open(True) as lib:
     equal([texts(), lib.value("zhit.label()")], [["opens"], "/a"])
@@ -85,7 +109,13 @@ with pool.options(label="/a").open(True) as lib:
         warnings.simplefilter("error")
         lib.run("warnings.warn('strict')")
 equal([texts(), pool.call("value", "zhit.label()")], [["closes /a"], ""])
+"""
+    run_page(site, route, code)
 
+
+@pytest.mark.parametrize("route", ROUTES)
+def test_the_records_of_jobs_and_tasks_have_their_context(site, route):
+    code = """
 def submitted(name):
     request.set(name)
     return pool.submit("run", f"log.warning({name!r})")
@@ -102,45 +132,55 @@ async def tasks():
     await asyncio.gather(task("a"), task("b"))
 asyncio.run(tasks())
 equal(sorted((record.msg, record.request) for record in taken()), [("a", "a"), ("a", "a"), ("b", "b"), ("b", "b")])
-
-if route != "here":
-    with pool.open() as lib:
-        lib.run("log.warning('%d', 'no number'); log.warning('x' * 100_000, extra={'id': uuid.UUID(int=0), 'n': 10**5000})")
-        (record,) = taken()
-        equal([record.msg[65_000:].lstrip("x"), record.id], [" [cut]", "00000000-0000-0000-0000-000000000000"])
-        lib.run("try: 1 / 0\nexcept Exception: log.error({'event': 'as from structlog', 'exc_info': True}, extra={'_logger': log})")
-        (record,) = taken()
-        equal([type(record.msg["exc_info"]), record._logger], [ZeroDivisionError, logging.getLogger("lib")])
-        with warnings.catch_warnings(record=True) as caught:  # Python shows a DeprecationWarning only for a line of __main__.
-            line = lib.old() or sys._getframe().f_lineno
-        equal([(str(each.message), each.filename, each.lineno) for each in caught], [("use new", __file__, line)])
-        lib.run("for number in range(10_002): log.warning('number %d.', number)\nlog.getChild('part').debug('hidden in the server')")
-        *numbers, last = texts()
-        equal(numbers, [f"number {number}." for number in range(10_000)])
-        assert "(NOTES)" in last, last
-        lib.run("other = threading.Thread(target=log.warning, args=['a thread']); other.start(); other.join()")
-        equal(texts(), [])
-    with raises(zhit.Timeout):
-        pool.options(timeout=1).call("run", "log.warning('hangs')\nwhile not zhit.cancelled(): time.sleep(0.01)\nlog.warning('too late')")
-    equal(texts(), ["hangs"])
-    with raises(zhit.Lost):
-        pool.call("run", "for number in range(500): log.warning('last words')\nos.kill(os.getpid(), 9)")
-    equal(texts(), ["last words"] * 500)
-if route == "address":
-    zhit.Pool(Lib, address="page.sock", wait=60).call("run", "log.warning('not asked for')")
-    equal(texts(), [])
-with raises(TypeError, "write True or False"):
-    zhit.Pool(Lib, logging="DEBUG")
-pool.close()
 """
+    run_page(site, route, code)
 
-with Site() as site:
-    prepare(site)
-    site.env["PYTHONPATH"] += f":{sys.path[0]}/.."
-    site.write("lib.py", LIB)
-    site.worker("--slots", "2", "--server", "--", sys.executable, "-m", "zhit.host", "lib:Lib")
-    site.listener("--wait", "60s")
-    for route in "here", "own", "address":
-        site.run(sys.executable, site.write("page.py", PAGE), route)
-    printed = [line.partition("stderr has ")[2] for line in site.log("run").splitlines() if "stderr has " in line]
-    equal([text for text in printed if text != "too late"], ["number 10000.", "number 10001.", "a thread"])
+
+@pytest.mark.parametrize("route", ["own", "address"])
+def test_odd_records_arrive_and_those_beyond_the_limit_go_to_stderr(site, route):
+    code = r"""
+logging.getLogger("lib.part").setLevel(logging.DEBUG)
+with pool.open() as lib:
+    lib.run("log.warning('%d', 'no number'); log.warning('x' * 100_000, extra={'id': uuid.UUID(int=0), 'n': 10**5000})")
+    (record,) = taken()
+    equal([record.msg[65_000:].lstrip("x"), record.id], [" [cut]", "00000000-0000-0000-0000-000000000000"])
+    lib.run("try: 1 / 0\nexcept Exception: log.error({'event': 'as from structlog', 'exc_info': True}, extra={'_logger': log})")
+    (record,) = taken()
+    equal([type(record.msg["exc_info"]), record._logger], [ZeroDivisionError, logging.getLogger("lib")])
+    with warnings.catch_warnings(record=True) as caught:  # Python shows a DeprecationWarning only for a line of __main__.
+        line = lib.old() or sys._getframe().f_lineno
+    equal([(str(each.message), each.filename, each.lineno) for each in caught], [("use new", __file__, line)])
+    lib.run("for number in range(10_002): log.warning('number %d.', number)\nlog.getChild('part').debug('hidden in the server')")
+    *numbers, last = texts()
+    equal(numbers, [f"number {number}." for number in range(10_000)])
+    assert "(NOTES)" in last, last
+    lib.run("other = threading.Thread(target=log.warning, args=['a thread']); other.start(); other.join()")
+    equal(texts(), [])
+"""
+    run_page(site, route, code, stderr=["number 10000.", "number 10001.", "a thread"] if route == "own" else [])
+
+
+@pytest.mark.parametrize("route", ["own", "address"])
+def test_records_arrive_before_a_timeout_or_a_crash(site, route):
+    code = r"""
+with raises(zhit.Timeout):
+    pool.options(timeout=1).call("run", "log.warning('hangs')\nwhile not zhit.cancelled(): time.sleep(0.01)\nlog.warning('too late')")
+equal(texts(), ["hangs"])
+with raises(zhit.Lost):
+    pool.call("run", "for number in range(500): log.warning('last words')\nos.kill(os.getpid(), 9)")
+equal(texts(), ["last words"] * 500)
+"""
+    run_page(site, route, code)
+
+
+def test_a_pool_without_logging_gets_no_records(site):
+    code = """
+zhit.Pool(Lib, address="page.sock", wait=60).call("run", "log.warning('not asked for')")
+equal(texts(), [])
+"""
+    run_page(site, "address", code)
+
+
+def test_logging_takes_no_level():
+    with raises(TypeError, "write True or False"):
+        zhit.Pool("lib:Lib", logging="DEBUG")

@@ -1,0 +1,115 @@
+"""A process that differs from its servers is warned, or learns why there are two pools. `isolated` and `pool` settle it."""
+
+import json
+import sys
+
+import pytest
+from pools import User
+from support import equal
+
+# As in the README, the Pool stands beside its class.
+BESIDE = """
+import zhit
+from probe import Probe
+
+class Beside(Probe):
+    pass
+
+pool = zhit.Pool(Beside)
+"""
+# Like tqdm, it goes through the whole environment.
+LOCKED = """
+import fcntl, os, sys
+from probe import Probe
+
+SETTINGS = dict(os.environ), sys.argv[1:]
+
+class Locked(Probe):
+    @classmethod
+    def setup(cls):
+        cls.lock = open("lock", "a")
+        if os.environ.get("AT_LOCK") == "exit":
+            os._exit(3)
+        fcntl.flock(cls.lock, fcntl.LOCK_EX | (0 if os.environ.get("AT_LOCK") == "wait" else fcntl.LOCK_NB))
+
+class Free(Probe):
+    pass
+"""
+TRACEBACK = """
+import traceback
+
+def of(pool):
+    try:
+        pool.start()
+    except Exception as error:
+        return type(error).__name__, traceback.format_exc()
+"""
+FAILURE = "__import__('failure').of(pool)"
+IMPORTS = {"KMP_DUPLICATE_LIB_OK": "True", "QT_QPA_FONTDIR": "/env/cv2/qt/fonts"}
+NAMED = "'locked:Free', pool='my-models'"
+
+
+@pytest.fixture(autouse=True)
+def modules(site):
+    for name, text in ("beside.py", BESIDE), ("locked.py", LOCKED), ("failure.py", TRACEBACK):
+        site.write(name, text)
+
+
+def pool_of(site, arguments, log="user", words=(), cwd=None, **env):
+    """The user stays, and so does its pool."""
+    pool = User(site, arguments, log=log, env=env, words=words, cwd=cwd or site.folder)()
+    assert isinstance(pool, int), pool
+    return pool
+
+
+def warnings(site, log):
+    return [line for line in site.log(log).splitlines() if line.startswith("zhit: warning:")]
+
+
+def test_only_the_process_that_differs_is_warned_once_and_without_the_values(site):
+    first = pool_of(site, "'beside:Beside'", log="first")
+    equal(pool_of(site, "'beside:Beside'", log="equal", words=["--port=1"], SSH_TTY="1", RQ_JOB_ID="7", **IMPORTS), first)
+    other = User(site, "'beside:Beside'", log="other", env={"SSH_HOST": "secret", "TERMINAL_ID": "secret"})
+    equal(other(), first)
+    equal(other("call(zhit.Pool('beside:Beside'))"), first)
+    [warning] = warnings(site, "other")
+    assert all(part in warning for part in ("SSH_HOST, TERMINAL_ID;", "isolated=True", "pool=")) and "secret" not in warning, warning
+    equal(warnings(site, "first") + warnings(site, "equal"), [])
+    assert pool_of(site, "'beside:Beside'", PYTHONPATH=site.env["PYTHONPATH"] + ":more") != first
+
+
+def test_however_the_second_pool_fails_the_error_has_the_reason(site):
+    pool_of(site, "'locked:Locked'")
+    for at_lock, more, kind in ("raise", "", "BlockingIOError"), ("exit", "", "RuntimeError"), ("wait", ", start_wait=2", "Busy"):
+        user = User(site, "'locked:Locked'" + more, env={"AT_LOCK": at_lock})
+        got, text = user(FAILURE)
+        equal(got, kind)
+        assert "There are two because the environments differ in AT_LOCK" in text and 'pool="NAME"' in text, text
+        user.kill()
+
+
+def test_with_a_name_variables_arguments_and_the_directory_do_not_count(site):
+    user = User(site, NAMED)
+    first = user()
+    elsewhere = site.write("elsewhere/file", "").parent
+    equal(pool_of(site, NAMED, log="named", words=["worker"], cwd=elsewhere, ANY="1", OMP_NUM_THREADS="1"), first)
+    equal(site.log("named"), "")
+    serves = user("pool._place.running()")
+    workers = json.loads(site.run("zhit", "ping", "--format=json").splitlines()[0])["workers"]
+    equal([worker["pool"] for worker in workers if worker["pid"] == first], [serves["pool"]])
+    assert serves["pool"].startswith("my-models.sock-"), serves["pool"]  # `--pool my-models` does not reach it.
+
+
+def test_with_a_name_settings_tests_and_edits_still_count(site):
+    first = pool_of(site, NAMED)
+    others = ["'locked:Free'", "'locked:Free', pool='more'", NAMED + ", timeout=5", NAMED + ", isolated=True"]
+    assert len({first, *(pool_of(site, other) for other in others)}) == 5
+    source = f"import unittest, zhit\nclass Test(unittest.TestCase):\n  def test(self): print(zhit.Pool({NAMED}).call('pool'))"
+    site.write("test_named.py", source)
+    assert int(site.run(sys.executable, "-m", "unittest", "test_named")) != first
+    site.write("locked.py", LOCKED + "# an edit")
+    assert pool_of(site, NAMED) != first
+
+
+def test_a_name_is_no_path(site):
+    assert User(site)("zhit.Pool('locked:Free', pool='../up')").startswith("ValueError: cannot use pool='../up'")
