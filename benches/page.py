@@ -10,12 +10,11 @@ from c_server import measure as c
 from forwarded import measure as forwarded
 from full import measure as full
 from jobs import measure as jobs
-from pool import CALLS, FRAME_ROWS, PROCESSES, ROWS, THREADS
+from pool import CALLS, PROCESSES, THREADS
 from pool import measure as pool
-from rounds import FAULTS, LARGE_BYTES, SMALL_BYTES, TIMEOUT_SECONDS, Figures
+from rounds import FAULTS, SMALL_BYTES, TIMEOUT_SECONDS, Figures, Sizes
 from roundtrip import measure as roundtrip
 
-LARGE = f"{LARGE_BYTES / 1e6:.0f} MB"
 NAMES = {
     c.THREADS: f"zhit `{c.THREADS}`",
     c.PROCESSES: f"zhit `{c.PROCESSES}`",
@@ -23,7 +22,6 @@ NAMES = {
     "zhit.Executor": "`zhit.Executor`",
     "lock": "a lock",
 }
-RESULTS = {"rows": f"{ROWS:,} rows", "frame": f"DataFrame of {FRAME_ROWS:,} rows", "dict": f"{LARGE} in a dict"}
 
 
 def duration(seconds: float) -> str:
@@ -53,7 +51,7 @@ def rivals(figures: Figures) -> Figures:
     return {peer: value for peer, value in figures.items() if peer not in ("zhit", "lock")}
 
 
-def c_section(results: c.Results) -> Iterator[str]:
+def c_section(results: c.Results, sizes: Sizes) -> Iterator[str]:
     def line(title: str, figures: Figures, show: Callable[[float], str]) -> list[str]:
         return [title, *(show(figures[subject]) if subject in figures else "–" for subject in c.SUBJECTS)]
 
@@ -71,7 +69,7 @@ def c_section(results: c.Results) -> Iterator[str]:
     yield table((NAMES.get(subject, subject) for subject in c.SUBJECTS), lines)
     yield paragraph(
         "Memory is the resident memory of all processes of HAProxy or zhit, without your server. Idle slots need memory, too: "
-        f"with `--slots {c.MANY_SLOTS}`, zhit has {megabytes(results.idle_with_many_slots)}."
+        f"with `--slots {sizes.many_slots}`, zhit has {megabytes(results.idle_with_many_slots)}."
     )
     yield paragraph(
         "During a recovery, open pages hold all other slots, so the next page needs the slot of the faulty call. A plain socket and "
@@ -80,13 +78,13 @@ def c_section(results: c.Results) -> Iterator[str]:
     )
 
 
-def python_section(results: pool.Results) -> Iterator[str]:
+def python_section(results: pool.Results, sizes: Sizes) -> Iterator[str]:
     def speed(peer: str) -> list[str]:
         times = (duration(results.speed[name][peer]) for name in ("call", "page", "large"))
         return [NAMES.get(peer, peer), *times, f"{results.speed['pdfium'][peer]:.0f}"]
 
     def robustness(peer: str) -> list[str]:
-        outcomes = (results.recoveries[fault][peer] for fault in FAULTS)
+        outcomes = (results.recoveries[fault].get(peer, "–") for fault in FAULTS)
         recoveries = (outcome if isinstance(outcome, str) else duration(outcome) for outcome in outcomes)
         return [NAMES.get(peer, peer), megabytes(max(results.memory[peer].values())), *recoveries]
 
@@ -101,9 +99,12 @@ def python_section(results: pool.Results) -> Iterator[str]:
     yield paragraph(
         f"For the last column, {THREADS} threads send requests. Each opens a file with pypdfium2, and renders it {CALLS} times."
     )
-    yield table(
-        RESULTS.values(), ([NAMES.get(peer, peer), *(duration(results.fetches[kind][peer]) for kind in RESULTS)] for peer in pool.PAIR)
-    )
+    kinds = {
+        "rows": f"{sizes.rows:,} rows",
+        "frame": f"DataFrame of {sizes.frame_rows:,} rows",
+        "dict": f"{megabytes(sizes.large_bytes)} in a dict",
+    }
+    yield table(kinds.values(), ([NAMES.get(peer, peer), *(duration(results.fetches[kind][peer]) for kind in kinds)] for peer in pool.PAIR))
     yield paragraph(
         "These pages make one call that returns a large result, which the server has built before. The rows are a list of dicts with four "
         "keys, the DataFrame has four columns of numbers, and the last dict holds bytes."
@@ -112,7 +113,7 @@ def python_section(results: pool.Results) -> Iterator[str]:
     yield paragraph(
         "Memory is the largest growth of any process, including the web server with its argument and result. After a crash, a pool's other "
         f"process may serve the next page. For a hang, {PROCESSES} calls never return; RPyC leaves their processes running. A cell without "
-        f"a time describes the first {pool.FAULT_SECONDS} s."
+        f"a time describes the first {sizes.fault_seconds} s."
     )
 
 
@@ -177,8 +178,8 @@ def forwarded_section(rows: dict[str, Figures]) -> Iterator[str]:
 class Page:
     """The sections of an existing page. A run replaces some of them, and keeps the others."""
 
-    def __init__(self, text: str, headings: list[str]) -> None:
-        self.headings = headings
+    def __init__(self, text: str, headings: list[str], sizes: Sizes) -> None:
+        self.headings, self.large = headings, megabytes(sizes.large_bytes)
         self.bodies = {heading: body.strip() for heading, body in re.findall(r"^## (.*)\n((?:(?!## ).*\n)*)", text, re.MULTILINE)}
 
     def replace(self, heading: str, blocks: Iterable[str]) -> None:
@@ -192,7 +193,7 @@ class Page:
         )
         yield paragraph(
             f"A *page* is one HTTP request of a web application; only its use of the server is measured. A *call* sends {SMALL_BYTES} "
-            f"bytes and gets them back, and a *large body* does this with {LARGE}. *Recovery* is the time from the start of a call that "
+            f"bytes and gets them back, and a *large body* does this with {self.large}. *Recovery* is the time from the start of a call that "
             f"crashes or hangs until a new page has its reply. For a hang, this includes the call's deadline of {TIMEOUT_SECONDS} s. "
             "Core files are off; by default, a crash also waits for the disk."
         )

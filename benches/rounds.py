@@ -9,7 +9,6 @@ from statistics import mean, median
 from typing import TypeVar
 
 SMALL_BYTES = 64
-LARGE_BYTES = 20_000_000
 TIMEOUT_SECONDS = 1  # The deadline of a call that hangs.
 PATIENCE_SECONDS = 60
 FAULTS = ("crash", "hang")
@@ -32,10 +31,45 @@ def rate(ends: Iterable[float]) -> float:
 
 
 @dataclass(frozen=True)
+class Sizes:
+    """Unlike the length of a turn, these change the meaning of the figures."""
+
+    large_bytes: int = 20_000_000
+    rows: int = 10_000  # Of a large list of dicts.
+    frame_rows: int = 500_000  # Of a large DataFrame.
+    many_slots: int = 1024
+    settle_seconds: float = 2  # In this time, all these slots send their first heartbeats.
+    beside_seconds: float = TIMEOUT_SECONDS + 1  # Pages beside a hang go on until its slot serves again.
+    fault_seconds: float = 8  # A peer that does not work again after so long counts as broken.
+    fault_peers: tuple[str, ...] | None = None  # Only these get faults in Python; None: all.
+    fault_flags: str = ""  # Of `zhit serve`, for the faults in C.
+    pdf_lines: int = 60
+    pdf_curves: int = 100
+    most_pages: int = 64  # At a time, in a full pool.
+
+
+TINY = Sizes(
+    large_bytes=1_000_000,
+    rows=10,
+    frame_rows=10,
+    many_slots=8,
+    settle_seconds=0,
+    beside_seconds=0.05,
+    fault_seconds=2,
+    fault_peers=("zhit", "lock"),  # One recovers, and the other does not.
+    fault_flags="--grace 200ms",
+    pdf_lines=1,
+    pdf_curves=1,
+    most_pages=8,
+)
+
+
+@dataclass(frozen=True)
 class Plan:
     program: str
     rounds: int
     scale: float  # The factor for the length of a turn.
+    sizes: Sizes = Sizes()
 
     def in_turns(self, title: str, subjects: Iterable[S], turn: Callable[[S], T]) -> dict[S, list[T]]:
         """Returns the result of each round for each subject. Every second round has the reverse order."""

@@ -4,6 +4,8 @@
 Build PROGRAM from this checkout, because the page names the checkout's commit. All sections take about eight minutes, and need two cores
 without other work. The sections python, full and jobs install pool/requirements.txt into ~/.cache/zhit/benches-python. All but python and
 jobs need some of these packages of Debian: gcc haproxy libssl-dev libzmq3-dev nats-server openssl pkg-config redis-server.
+
+--smoke only tests that the sections work. It also accepts a debug build and a busy machine, and writes the page only if you pass --page.
 """
 
 from __future__ import annotations
@@ -24,11 +26,12 @@ from pathlib import Path
 import page
 from c_server.measure import cores
 from pool.measure import Exited
-from rounds import Plan
+from rounds import TINY, Plan
 from sections import SECTIONS, Section, version
 
 ROOT = Path(__file__).resolve().parent.parent
 ROUNDS = 5
+QUICK_SCALE, SMOKE_SCALE = 0.25, 0.02
 
 
 def git(*words: str) -> str:
@@ -42,7 +45,7 @@ def describe(plan: Plan, peers: list[str]) -> str:
         commit += " with changes"
     model = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
     memory = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 2**30
-    rounds = f"{plan.rounds} rounds" if plan.rounds == ROUNDS else "**a trial with `--quick`, whose figures are not reliable**"
+    rounds = f"{plan.rounds} rounds" if plan.rounds == ROUNDS else "**a single short round, whose figures are not reliable**"
     programs = ", ".join([f"zhit {version(plan.program, '--version')} ({commit})", *peers])
     machine = (
         f"{model[1] if model else platform.machine()}, {len(cores())} cores, {memory:.0f} GiB, Linux {platform.release().split('-')[0]}"
@@ -59,12 +62,33 @@ def missing(zhit: str, sections: list[Section]) -> Iterator[str]:
             yield f"the headers of {library}"
 
 
+def run(plan: Plan, sections: list[Section], file: Path | None) -> None:
+    """Renders the page after each section, so that a failure keeps the earlier figures."""
+    headings = [section.heading for section in SECTIONS.values()]
+    result, start = page.Page(file.read_text() if file and file.is_file() else "", headings, plan.sizes), time.monotonic()
+    for section in sections:
+        section_start = time.monotonic()
+        try:
+            report = section.measure(plan)
+        except (Exited, subprocess.SubprocessError) as error:
+            sys.exit(str(error))
+        result.replace(section.heading, [describe(plan, report.peers), *report.blocks])
+        text = result.text()
+        if file:
+            file.write_text(text)
+        lines = [f"passed in {time.monotonic() - section_start:.1f} s"] if plan.sizes is TINY else report.aims
+        print(*(f"{section.label}: {line}" for line in lines), sep="\n", flush=True)
+    print(f"wrote {file}" if file else "rendered the page", f"after {time.monotonic() - start:.0f} s")
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("program", metavar="PROGRAM", help="a release build of zhit, such as target/release/zhit")
     parser.add_argument("names", nargs="*", metavar="SECTION", help=f"measure and rewrite only these: {', '.join(SECTIONS)} [default: all]")
-    parser.add_argument("--page", type=Path, default=ROOT / "docs/benchmarks.md", metavar="FILE", help="write the page to this file")
-    parser.add_argument("--quick", action="store_true", help=f"one short round instead of {ROUNDS}, to see whether the script works")
+    parser.add_argument("--page", type=Path, metavar="FILE", help="write the page to this file [default: docs/benchmarks.md]")
+    length = parser.add_mutually_exclusive_group()
+    length.add_argument("--quick", action="store_true", help=f"one short round instead of {ROUNDS}, for rough figures")
+    length.add_argument("--smoke", action="store_true", help="run each section once with tiny sizes, and fail if one fails")
     options = parser.parse_intermixed_args()
     if unknown := [name for name in options.names if name not in SECTIONS]:
         parser.error(f"cannot find the section {unknown[0]}; choose from {', '.join(SECTIONS)}")
@@ -72,22 +96,16 @@ def main() -> None:
     os.environ["PATH"] += ":/usr/sbin"
     if what := next(missing(options.program, sections), None):
         parser.error(f"cannot find {what}; see --help")
-    if len(cores()) < 2:
+    if len(cores()) < 2 and not options.smoke:
         parser.error("cannot measure with one core; use a machine with two")
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))  # So the subjects are killed, too.
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))  # Otherwise the time of a recovery would depend on the disk.
-    plan = Plan(os.path.abspath(shutil.which(options.program) or ""), *((1, 0.25) if options.quick else (ROUNDS, 1)))
-    headings = [section.heading for section in SECTIONS.values()]
-    result, start = page.Page(options.page.read_text() if options.page.is_file() else "", headings), time.monotonic()
-    for section in sections:
-        try:
-            report = section.measure(plan)
-        except (Exited, subprocess.SubprocessError) as error:
-            sys.exit(str(error))
-        result.replace(section.heading, [describe(plan, report.peers), *report.blocks])
-        options.page.write_text(result.text())
-        print(*(f"{section.label}: {line}" for line in report.aims), sep="\n")
-    print(f"wrote {options.page} after {time.monotonic() - start:.0f} s")
+    program = os.path.abspath(shutil.which(options.program) or "")
+    if options.smoke:
+        run(Plan(program, 1, SMOKE_SCALE, TINY), sections, options.page)
+    else:
+        plan = Plan(program, 1, QUICK_SCALE) if options.quick else Plan(program, ROUNDS, 1)
+        run(plan, sections, options.page or ROOT / "docs/benchmarks.md")
 
 
 if __name__ == "__main__":

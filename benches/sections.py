@@ -14,7 +14,7 @@ from forwarded import measure as forwarded
 from full import measure as full
 from jobs import measure as jobs
 from pool import measure as pool
-from rounds import LARGE_BYTES, TIMEOUT_SECONDS, Plan
+from rounds import TIMEOUT_SECONDS, Plan
 from roundtrip import measure as roundtrip
 
 
@@ -66,7 +66,7 @@ def report_c(plan: Plan) -> Report:
         aim("page beside a hang / without", results.beside_hang["beside"] / results.beside_hang["without"], "at most", 1.1),
         f"the longest page took {page.duration(longest['beside'])} beside a hang, and {page.duration(longest['without'])} without",
     ]
-    return Report([f"HAProxy {version('haproxy', '-v')}"], page.c_section(results), aims)
+    return Report([f"HAProxy {version('haproxy', '-v')}"], page.c_section(results, plan.sizes), aims)
 
 
 def report_python(plan: Plan) -> Report:
@@ -85,9 +85,10 @@ def report_python(plan: Plan) -> Report:
         ]
     ]
     # In whole MB, because the kernel counts memory only roughly.
-    aims.append(aim("largest peak of a process / body", round(max(results.memory["zhit"].values()), -6) / LARGE_BYTES, "at most", 2))
+    peak = round(max(results.memory["zhit"].values()), -6)
+    aims.append(aim("largest peak of a process / body", peak / plan.sizes.large_bytes, "at most", 2))
     peers = python_peers(python, "pandas", "Pebble", "pypdfium2", "Pyro5", "rpyc")
-    return Report(peers, page.python_section(results), aims)
+    return Report(peers, page.python_section(results, plan.sizes), aims)
 
 
 def report_full(plan: Plan) -> Report:

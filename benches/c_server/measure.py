@@ -16,12 +16,12 @@ from pathlib import Path
 from statistics import median, median_high
 
 import processes
-from rounds import FAULTS, LARGE_BYTES, PATIENCE_SECONDS, SMALL_BYTES, TIMEOUT_SECONDS, Figures, Plan
+from rounds import FAULTS, PATIENCE_SECONDS, SMALL_BYTES, TIMEOUT_SECONDS, Figures, Plan
 
-SLOTS, MANY_SLOTS = 4, 1024
+SLOTS = 4
+HAPROXY_CONNECTIONS = 1024
 CALLS = 5
 TURN_SECONDS = 0.3
-BESIDE_SECONDS = TIMEOUT_SECONDS + 1  # These pages go on until the slot of a hang serves again.
 PLAIN, HAPROXY, THREADS, PROCESSES = "plain socket", "HAProxy", f"--slots {SLOTS}", f"--processes {SLOTS}"
 SUBJECTS = (PLAIN, HAPROXY, THREADS, PROCESSES)
 SOCKET = "page.sock"
@@ -45,12 +45,11 @@ class Load:
     cores: int  # With 1, all processes share a core. With 2, the pages and the server have one each.
 
 
-LOADS = {
+SMALL_LOADS = {
     "call": Load(SMALL_BYTES, 0, 2),
     "call on one core": Load(SMALL_BYTES, 0, 1),
     "page": Load(SMALL_BYTES, CALLS, 2),
     "page on one core": Load(SMALL_BYTES, CALLS, 1),
-    "large body": Load(LARGE_BYTES, 1, 2),
 }
 
 
@@ -62,7 +61,7 @@ class Recovery:
 
 @dataclass(frozen=True)
 class Results:
-    times: dict[str, Figures]  # For each of `LOADS`.
+    times: dict[str, Figures]  # For each load.
     idle: Figures
     peak: Figures
     idle_with_many_slots: float
@@ -140,9 +139,9 @@ class Site:
             seconds = time.monotonic() - start
             return Recovery(seconds, sum(not answers(page) for page in others))
 
-    def play_beside_hang(self, hangs: bool) -> list[float]:
+    def play_beside_hang(self, seconds: float, hangs: bool) -> list[float]:
         with ThreadPoolExecutor() as threads:
-            pages = threads.submit(self.play, LOADS["page"], BESIDE_SECONDS)
+            pages = threads.submit(self.play, SMALL_LOADS["page"], seconds)
             if hangs:
                 self.provoke("hang")
             return pages.result()
@@ -157,7 +156,7 @@ def started(zhit: str, programs: Path, subject: str) -> Iterator[Site]:
     if subject == PLAIN:
         commands = {front: [*server, str(front)]}
     elif subject == HAPROXY:
-        settings.write_text(HAPROXY_SETTINGS.format(connections=MANY_SLOTS, front=f"unix@{front}", back=back))
+        settings.write_text(HAPROXY_SETTINGS.format(connections=HAPROXY_CONNECTIONS, front=f"unix@{front}", back=back))
         commands = {back: [*server, str(back)], front: ["haproxy", "-db", "-f", str(settings)]}
     else:
         commands = {front: [zhit, "serve", "--listen", str(front), "--wait", f"{PATIENCE_SECONDS}s", *subject.split(), "--", *server]}
@@ -165,10 +164,12 @@ def started(zhit: str, programs: Path, subject: str) -> Iterator[Site]:
     with contextlib.ExitStack() as stack:
         log = stack.enter_context((folder / "log").open("w"))
         for address, words in commands.items():
-            stack.enter_context(subprocess.Popen(words, cwd=folder, env=env, stdin=subprocess.DEVNULL, stdout=log, stderr=log))
+            process = stack.enter_context(subprocess.Popen(words, cwd=folder, env=env, stdin=subprocess.DEVNULL, stdout=log, stderr=log))
             stack.callback(processes.kill, str(folder))
             end = time.monotonic() + PATIENCE_SECONDS
             while not address.exists() or (words[0] == zhit and "ready on" not in (folder / "log").read_text()):
+                if process.poll() is not None:
+                    raise SystemExit(f"cannot start {words[0]}: it exited with code {process.returncode}\n{(folder / 'log').read_text()}")
                 if time.monotonic() > end:
                     raise SystemExit(f"cannot start {subject}: it is not ready after {PATIENCE_SECONDS} s\n{(folder / 'log').read_text()}")
                 time.sleep(0.02)
@@ -177,7 +178,8 @@ def started(zhit: str, programs: Path, subject: str) -> Iterator[Site]:
 
 def measure_recovery(plan: Plan, programs: Path, fault: str) -> dict[str, Recovery]:
     def turn(subject: str) -> Recovery:
-        with started(plan.program, programs, subject) as site:  # A new one, because zhit pauses after repeated crashes.
+        # A new site, because zhit pauses after repeated crashes.
+        with started(plan.program, programs, f"{subject} {plan.sizes.fault_flags}") as site:
             return site.recover(fault)
 
     results = plan.in_turns(f"a {fault} in C", (THREADS, PROCESSES), turn)
@@ -198,14 +200,15 @@ def measure(plan: Plan) -> Results:
                 return median(sites[subject].play(load, TURN_SECONDS * plan.scale))
 
             for subject in sites:
-                turn(LOADS["page"], subject)  # Warms up.
-            times = {name: plan.medians(f"a {name} in C", sites, partial(turn, load)) for name, load in LOADS.items()}
+                turn(SMALL_LOADS["page"], subject)  # Warms up.
+            loads = {**SMALL_LOADS, "large body": Load(plan.sizes.large_bytes, 1, 2)}
+            times = {name: plan.medians(f"a {name} in C", sites, partial(turn, load)) for name, load in loads.items()}
             peak = {subject: site.memory("VmHWM") for subject, site in proxies.items()}
-            play = sites[PROCESSES].play_beside_hang
+            play = partial(sites[PROCESSES].play_beside_hang, plan.sizes.beside_seconds)
             beside = plan.in_turns("pages beside a hang", ("without", "beside"), lambda name: play(name == "beside"))
             usual = {name: median(map(median, turns)) for name, turns in beside.items()}
             longest = {name: max(map(max, turns)) for name, turns in beside.items()}
-        with started(plan.program, programs, f"--slots {MANY_SLOTS}") as site:
-            time.sleep(2)  # All slots send their first heartbeats.
+        with started(plan.program, programs, f"--slots {plan.sizes.many_slots}") as site:
+            time.sleep(plan.sizes.settle_seconds)
             many = site.memory("VmRSS")
         return Results(times, idle, peak, many, {fault: measure_recovery(plan, programs, fault) for fault in FAULTS}, usual, longest)

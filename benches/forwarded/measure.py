@@ -6,8 +6,8 @@ from functools import partial
 from pathlib import Path
 
 import servers
-from c_server.measure import HAPROXY, HAPROXY_SETTINGS, MANY_SLOTS
-from rounds import LARGE_BYTES, PATIENCE_SECONDS, SMALL_BYTES, Figures, Plan, Turns
+from c_server.measure import HAPROXY, HAPROXY_CONNECTIONS, HAPROXY_SETTINGS
+from rounds import PATIENCE_SECONDS, SMALL_BYTES, Figures, Plan, Turns
 from servers import LOOPBACK, Servers
 
 HERE = Path(__file__).resolve().parent
@@ -22,7 +22,7 @@ WAIT = ("--wait", f"{PATIENCE_SECONDS}s")
 def start_haproxy(site: Servers, front: Path | int, back: Path, options: str = "") -> None:
     address = f"unix@{front}" if isinstance(front, Path) else f"{LOOPBACK}:{front}"
     settings = site.folder / "haproxy.cfg"
-    settings.write_text(HAPROXY_SETTINGS.format(connections=MANY_SLOTS, front=f"{address} {options}", back=back))
+    settings.write_text(HAPROXY_SETTINGS.format(connections=HAPROXY_CONNECTIONS, front=f"{address} {options}", back=back))
     site.start("haproxy", "-db", "-f", settings, at=front)
 
 
@@ -51,7 +51,7 @@ def redis_turns(plan: Plan, site: Servers) -> Turns:
 
 
 def body_turns(plan: Plan, site: Servers, server: Path) -> Turns:
-    pages, load = site.compile(C_SERVER / "pages.c"), (BODY_MILLISECONDS * plan.scale, LARGE_BYTES, 1)
+    pages, load = site.compile(C_SERVER / "pages.c"), (BODY_MILLISECONDS * plan.scale, plan.sizes.large_bytes, 1)
     fronts = start_proxies(plan, site, server)
     return {("large body", subject): partial(site.median, pages, front, *load) for subject, front in fronts.items()}
 

@@ -52,8 +52,9 @@ def in_turns(
     plan: Plan, title: str, loads: Sequence[Load], subjects: Iterable[str], play: Callable[[str, Load, float], T]
 ) -> dict[Load, dict[str, list[T]]]:
     """`play` gets the subject, the load and the seconds."""
+    loads = [load for load in loads if load.pages <= plan.sizes.most_pages]
     for subject in subjects:
-        play(subject, WARM_UP, TURN_SECONDS)
+        play(subject, WARM_UP, TURN_SECONDS * min(plan.scale, 1))
     cells = [(subject, load) for load in loads for subject in subjects]
     results = plan.in_turns(title, cells, lambda cell: play(*cell, TURN_SECONDS * plan.scale))
     return {load: {subject: results[subject, load] for subject in subjects} for load in loads}
@@ -69,7 +70,7 @@ def start(site: servers.Servers, zhit: str, subject: str) -> None:
     for back in backs:
         site.start("env", "ZHIT_SLOTS=1", server, back, at=back)
     # The settings end with the line of one server.
-    settings = c.HAPROXY_SETTINGS.format(connections=c.MANY_SLOTS, front=f"unix@{front}", back=f"{backs[0]} maxconn 1")
+    settings = c.HAPROXY_SETTINGS.format(connections=c.HAPROXY_CONNECTIONS, front=f"unix@{front}", back=f"{backs[0]} maxconn 1")
     settings = settings.replace("global\n", "global\n  nbthread 1\n")  # With two threads, its queue is half as fast here.
     settings += "".join(f"  server {back.stem} unix@{back} maxconn 1\n" for back in backs[1:]) + f"  timeout queue {PATIENCE_SECONDS}s\n"
     (site.folder / "haproxy.cfg").write_text(settings)

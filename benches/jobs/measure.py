@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import math
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
@@ -40,7 +41,7 @@ def measure(plan: Plan, python: Path) -> dict[Batch, Figures]:
         everyone = {peer: stack.enter_context(pool.started(peer, python, plan.program)) for peer in PEERS}
 
         def turn(batch: Batch, scale: float, peer: str) -> float:
-            return float(everyone[peer].ask("batch", *batch._replace(jobs=round(batch.jobs * scale))))
+            return float(everyone[peer].ask("batch", *batch._replace(jobs=math.ceil(batch.jobs * scale))))
 
         for peer in PEERS:
             turn(BATCHES[0], plan.scale / 4, peer)  # Warms up.

@@ -3,4 +3,3 @@
 PROCESSES = 2  # Of each pool.
 THREADS = 2 * PROCESSES  # They play the pages with pdfium.
 CALLS = 3  # Of each page.
-ROWS, FRAME_ROWS = 10_000, 500_000  # Of large results: a list of dicts, and a DataFrame.

@@ -11,9 +11,6 @@ from collections.abc import Sequence
 from typing import Any
 
 import pypdfium2
-from rounds import LARGE_BYTES
-
-from . import FRAME_ROWS, ROWS
 
 Calls = Sequence[tuple[str, Any]]  # The name of a method, and its argument.
 
@@ -30,8 +27,8 @@ class Library:
     def work(self, milliseconds: int) -> int:
         return work(milliseconds)
 
-    def result(self, kind: str) -> Any:
-        return result(kind)
+    def result(self, kind_and_size: tuple[str, int]) -> Any:
+        return result(*kind_and_size)
 
     def render(self, scale: float) -> bytes:
         page = self.document[0]
@@ -133,21 +130,21 @@ class Pinned:
 
 
 @functools.cache
-def result(kind: str) -> Any:
+def result(kind: str, size: int) -> Any:
     """Each process builds a large result only once, so that only its transfer counts."""
     if kind == "rows":
-        return [{"id": n, "name": f"item {n}", "price": n / 4, "sold": n % 2 == 0} for n in range(ROWS)]
+        return [{"id": n, "name": f"item {n}", "price": n / 4, "sold": n % 2 == 0} for n in range(size)]
     if kind == "frame":
         pandas = importlib.import_module("pandas")  # An import at the top would slow down the start of each server.
-        numbers = pandas.RangeIndex(FRAME_ROWS).to_numpy()
+        numbers = pandas.RangeIndex(size).to_numpy()
         return pandas.DataFrame({"id": numbers, "count": numbers % 7, "price": numbers / 4, "weight": numbers / 8})
-    return {"name": "picture", "data": b"x" * LARGE_BYTES}
+    return {"name": "picture", "data": b"x" * size}
 
 
-def document() -> bytes:
+def document(line_count: int, curve_count: int) -> bytes:
     """Returns a PDF file with one sheet of text and curves."""
-    text = "".join(f"(Line {line}: {'The quick brown fox jumps over the lazy dog. ' * 2}) ' " for line in range(60))
-    curves = "".join(f"50 {50 + 7 * n} m 200 {700 - 5 * n} 400 {3 * n} 560 {740 - 7 * n} c S " for n in range(100))
+    text = "".join(f"(Line {line}: {'The quick brown fox jumps over the lazy dog. ' * 2}) ' " for line in range(line_count))
+    curves = "".join(f"50 {50 + 7 * n} m 200 {700 - 5 * n} 400 {3 * n} 560 {740 - 7 * n} c S " for n in range(curve_count))
     content = f"BT /F 10 Tf 12 TL 50 760 Td {text} ET 0.5 G {curves}"
     objects = [
         "<< /Type /Catalog /Pages 2 0 R >>",

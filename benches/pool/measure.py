@@ -30,16 +30,14 @@ PEERS = ("zhit", PINNED, "pebble", "ProcessPoolExecutor", "managers", "Pyro5", "
 TURN_SECONDS = {"call": 0.15, "page": 0.2, "large": 0.2, "pdfium": 0.8}
 PAIR = ("zhit", "pebble")  # Only these get large results.
 FULL = ("zhit", PINNED, "pebble")  # Only these get full pools.
-RESULTS = ("rows", "frame", "dict")
 RESULT_SECONDS = 0.3
-FAULT_SECONDS = 8  # A peer that does not work again after so long counts as broken.
 POLL_SECONDS = 0.1
 
 
 @dataclass(frozen=True)
 class Results:
     speed: dict[str, Figures]  # For each of `TURN_SECONDS`; "pdfium" has requests a second.
-    fetches: dict[str, Figures]  # For each of `RESULTS`.
+    fetches: dict[str, Figures]  # For each kind of large result.
     memory: dict[str, dict[str, int]]  # For each peer, for each kind of process.
     recoveries: dict[str, dict[str, float | str]]  # For each fault: the time until pages work again, or what happens instead.
 
@@ -80,9 +78,9 @@ class Pages:
             raise Exited(f"cannot measure: the pages of a peer have exited\n{self.log.read_text()}")
         return json.loads(line)
 
-    def recover(self, fault: str) -> float | str:
+    def recover(self, fault: str, seconds: float) -> float | str:
         try:
-            outcome: float | str = self.ask("fault", fault, FAULT_SECONDS)
+            outcome: float | str = self.ask("fault", fault, seconds)
         except Exited:
             if self.process.wait() != -signal.SIGABRT:
                 raise
@@ -96,6 +94,8 @@ def started(peer: str, python: Path, program: str, timeout: float | None = None)
         Path(folder, "zhit").symlink_to(program)
         env = processes.environment(folder)
         env.update(PATH=f"{folder}:{os.environ['PATH']}", PYTHONPATH=f"{HERE.parents[1] / 'python'}:{HERE.parent}")
+        # Like an installed package, zhit starts from bytecode. It is kept beside the peers, outside the checkout.
+        env.update(PYTHONDONTWRITEBYTECODE="", PYTHONPYCACHEPREFIX=str(python.parents[1] / "bytecode"))
         command = [str(python), "-m", "pool.pages", peer, json.dumps(timeout)]
         with subprocess.Popen(
             command, cwd=folder, env=env, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True
@@ -110,13 +110,14 @@ def started(peer: str, python: Path, program: str, timeout: float | None = None)
 
 def measure_recovery(plan: Plan, python: Path, fault: str) -> dict[str, float | str]:
     """First, all peers get the fault at the same time, because the broken ones only wait. Those with a recovery then take turns."""
-    with ThreadPoolExecutor(len(PEERS)) as threads, contextlib.ExitStack() as stack:
-        everyone = [stack.enter_context(started(peer, python, plan.program, TIMEOUT_SECONDS)) for peer in PEERS]
-        outcomes = dict(zip(PEERS, threads.map(lambda pages: pages.recover(fault), everyone)))
+    peers = plan.sizes.fault_peers or PEERS
+    with ThreadPoolExecutor(len(peers)) as threads, contextlib.ExitStack() as stack:
+        everyone = [stack.enter_context(started(peer, python, plan.program, TIMEOUT_SECONDS)) for peer in peers]
+        outcomes = dict(zip(peers, threads.map(lambda pages: pages.recover(fault, plan.sizes.fault_seconds), everyone)))
 
     def turn(peer: str) -> float:
         with started(peer, python, plan.program, TIMEOUT_SECONDS) as pages:
-            outcome = pages.recover(fault)
+            outcome = pages.recover(fault, plan.sizes.fault_seconds)
         return float("inf") if isinstance(outcome, str) else outcome
 
     recovering = [peer for peer, outcome in outcomes.items() if not isinstance(outcome, str)]
@@ -130,20 +131,24 @@ def measure(plan: Plan, python: Path) -> Results:
     with contextlib.ExitStack() as stack:
         everyone = {peer: stack.enter_context(started(peer, python, plan.program)) for peer in PEERS}
         # This comes first, because a process reuses the memory of earlier calls.
-        memory = {peer: pages.ask("memory") for peer, pages in everyone.items()}
+        memory = {peer: pages.ask("memory", plan.sizes.large_bytes) for peer, pages in everyone.items()}
+        arguments = {"large": [plan.sizes.large_bytes], "pdfium": [plan.sizes.pdf_lines, plan.sizes.pdf_curves]}
 
         def turn(row: str, scale: float, peer: str) -> float:
-            return float(everyone[peer].ask(row, TURN_SECONDS[row] * scale))
+            return float(everyone[peer].ask(row, TURN_SECONDS[row] * scale, *arguments.get(row, [])))
 
         speed = {}
         for row in TURN_SECONDS:
             for peer in PEERS:
                 turn(row, plan.scale / 4, peer)  # Warms up.
             speed[row] = plan.medians(f"{row} in Python", PEERS, partial(turn, row, plan.scale))
+        sizes = {"rows": plan.sizes.rows, "frame": plan.sizes.frame_rows, "dict": plan.sizes.large_bytes}
         fetches = {
-            (kind, peer): partial(everyone[peer].ask, "fetch", RESULT_SECONDS * plan.scale, kind) for kind in RESULTS for peer in PAIR
+            (kind, peer): partial(everyone[peer].ask, "fetch", RESULT_SECONDS * plan.scale, kind, size)
+            for kind, size in sizes.items()
+            for peer in PAIR
         }
         for kind, peer in fetches:
-            everyone[peer].ask("fetch", 0, kind)
+            everyone[peer].ask("fetch", 0, kind, sizes[kind])
         times = plan.table("large results in Python", dict(fetches))
     return Results(speed, times, memory, {fault: measure_recovery(plan, python, fault) for fault in FAULTS})

@@ -13,7 +13,7 @@ from statistics import median
 from typing import Any
 
 from processes import Peaks
-from rounds import LARGE_BYTES, LEAST_PAGES, SMALL_BYTES, rate
+from rounds import LEAST_PAGES, SMALL_BYTES, rate
 
 from . import CALLS, PROCESSES, THREADS
 from .library import document, job, result
@@ -53,16 +53,16 @@ def page(peer: Peer, seconds: float) -> float:
     return time_of(lambda: peer.page(b"", SMALL_CALLS), [SMALL] * len(SMALL_CALLS), seconds)
 
 
-def large(peer: Peer, seconds: float) -> float:
-    return call(peer, seconds, os.urandom(LARGE_BYTES))
+def large(peer: Peer, seconds: float, size: int) -> float:
+    return call(peer, seconds, os.urandom(size))
 
 
-def memory(peer: Peer) -> dict[str, int]:
+def memory(peer: Peer, size: int) -> dict[str, int]:
     """Returns by how many bytes one large call raises the peak of each process. The page's peak includes its argument."""
     with peer.open(b"") as library:
         library.echo(SMALL)
         peaks = Peaks()
-        value = os.urandom(LARGE_BYTES)
+        value = os.urandom(size)
         check(library.echo(value), value)
         return peaks.growth()
 
@@ -84,8 +84,8 @@ def rate_of(work: Callable[[], object], expected: object, seconds: float, thread
     return rate(ends)
 
 
-def pdfium(peer: Peer, seconds: float) -> float:
-    data = document()
+def pdfium(peer: Peer, seconds: float, lines: int, curves: int) -> float:
+    data = document(lines, curves)
     return rate_of(lambda: peer.page(data, RENDER_CALLS), job(data, RENDER_CALLS), seconds, THREADS)
 
 
@@ -108,14 +108,14 @@ def batch(peer: Peer, function: str, milliseconds: int, chunksize: int, jobs: in
     return jobs / seconds
 
 
-def fetch(peer: Peer, seconds: float, kind: str) -> float:
+def fetch(peer: Peer, seconds: float, kind: str, size: int) -> float:
     """Returns the time of a page that gets a large result. With 0 `seconds`, it lets all processes build the result."""
-    size = len(result(kind))  # This also imports the package of the result, as zhit requires.
+    length = len(result(kind, size))  # This also imports the package of the result, as zhit requires.
 
     def work() -> int:
-        return len(peer.page(b"", [("result", kind)])[0])
+        return len(peer.page(b"", [("result", (kind, size))])[0])
 
-    return time_of(work, size, seconds) if seconds else 1 / rate_of(work, size, 0, THREADS)
+    return time_of(work, length, seconds) if seconds else 1 / rate_of(work, length, 0, THREADS)
 
 
 class Attempt(threading.Thread):
