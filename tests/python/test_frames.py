@@ -1,7 +1,5 @@
 """The parser of frames, and what Hits and links do with buffers, `cancel` and the errors of signal handlers. The test plays the listener."""
 
-# needs: python3
-
 import asyncio
 import contextlib
 import errno
@@ -10,23 +8,20 @@ import random
 import signal
 import socket
 import struct
-import sys
 import tempfile
 import threading
 import tracemalloc
 from concurrent.futures import ThreadPoolExecutor
 
-from support import PATIENCE, ROOT, equal
-
-sys.path.insert(0, str(ROOT / "python"))
+import pytest
 import zhit
+from support import PATIENCE, equal
 from zhit import client
 from zhit._page import places
 from zhit._page.links import AsyncHitLink, HitLink
 from zhit._wire.messages import unpack
 
 LARGE = 16 << 20  # More than the buffers of a socket hold.
-NAMES = itertools.count()
 
 
 def frame(kind, payload=b""):
@@ -62,12 +57,13 @@ def listener(family, play):
         with connection, connection.makefile("rb") as stream:
             play(stream, connection.sendall)
 
-    place = ("127.0.0.1", 0) if family == socket.AF_INET else f"{folder}/{next(NAMES)}"
-    with socket.create_server(place, family=family) as server, ThreadPoolExecutor() as threads:
-        server.settimeout(PATIENCE)
-        served = threads.submit(serve)
-        yield f"tcp://127.0.0.1:{server.getsockname()[1]}" if family == socket.AF_INET else place
-        served.result()
+    with tempfile.TemporaryDirectory() as folder:
+        place = ("127.0.0.1", 0) if family == socket.AF_INET else f"{folder}/page.sock"
+        with socket.create_server(place, family=family) as server, ThreadPoolExecutor() as threads:
+            server.settimeout(PATIENCE)
+            served = threads.submit(serve)
+            yield f"tcp://127.0.0.1:{server.getsockname()[1]}" if family == socket.AF_INET else place
+            served.result()
 
 
 def ask(address, request):
@@ -96,7 +92,20 @@ def exchange_async(address, request):
     return asyncio.run(page())
 
 
-def any_split_gives_the_same_frames():
+@pytest.fixture(params=[socket.AF_UNIX, socket.AF_INET], ids=["unix", "tcp"])
+def family(request):
+    return request.param
+
+
+@pytest.fixture(autouse=True)
+def restore_handlers():
+    handlers = {number: signal.getsignal(number) for number in (signal.SIGUSR1, signal.SIGUSR2)}
+    yield
+    for number, handler in handlers.items():
+        signal.signal(number, handler)
+
+
+def test_any_split_gives_the_same_frames():
     for seed in range(300):
         rng = random.Random(seed)
         frames = []
@@ -127,7 +136,7 @@ def any_split_gives_the_same_frames():
         assert pieces == [body[at : at + 65536] for body in bodies for at in range(0, len(body), 65536)], seed
 
 
-def any_parts_give_the_same_request():
+def test_any_parts_give_the_same_request():
     for seed in range(100):
         rng = random.Random(seed)
         parts = [rng.randbytes(rng.choice([0, 1, 30_000, 65_531, 65_532, 100_000])) for _ in range(rng.randrange(6))]
@@ -137,7 +146,8 @@ def any_parts_give_the_same_request():
         assert kinds == (b"D",) * (len(kinds) - 1) + (b"E",) and b"".join(payloads) == b"".join(parts), seed
 
 
-def a_buffer_is_free_after_each_end(family):
+@pytest.mark.parametrize("call", [ask, exchange, ask_async, exchange_async])
+def test_a_buffer_is_free_after_each_end(family, call):
     def replies(stream, send):
         read_request(stream)
         send(REPLY)
@@ -149,9 +159,7 @@ def a_buffer_is_free_after_each_end(family):
     def disconnects(stream, _):
         stream.read(1)
 
-    for call, (play, expected) in itertools.product(
-        (ask, exchange, ask_async, exchange_async), ((replies, None), (fails_early, zhit.Failed), (disconnects, zhit.Lost))
-    ):
+    for play, expected in (replies, None), (fails_early, zhit.Failed), (disconnects, zhit.Lost):
         data, kept = bytearray(LARGE // 2), None
         with listener(family, play) as address:
             try:
@@ -162,7 +170,7 @@ def a_buffer_is_free_after_each_end(family):
         data.clear()
 
 
-def the_error_of_a_handler_reaches_the_page(family):
+def test_the_error_of_a_handler_reaches_the_page(family):
     def plain(*_):
         raise error
 
@@ -198,7 +206,7 @@ def the_error_of_a_handler_reaches_the_page(family):
             data.clear()
 
 
-def only_a_handler_interrupts_connecting():
+def test_only_a_handler_interrupts_connecting(monkeypatch):
     def handler(*_):
         raise error
 
@@ -206,7 +214,7 @@ def only_a_handler_interrupts_connecting():
         action()
         raise socket.gaierror(socket.EAI_NONAME, "unknown name")
 
-    original, socket.getaddrinfo = socket.getaddrinfo, wrapper
+    monkeypatch.setattr(socket, "getaddrinfo", wrapper)
     signal.signal(signal.SIGUSR1, handler)
     error, address = ConnectionResetError(errno.ECONNRESET, "my limit"), "tcp://127.0.0.1:1"
     for connect in (lambda: places._connect(address, ""), lambda: asyncio.run(places._connect_async(address, ""))):
@@ -214,10 +222,9 @@ def only_a_handler_interrupts_connecting():
             with contextlib.suppress(expected):
                 connect()
                 raise AssertionError("no error")
-    socket.getaddrinfo = original
 
 
-def cancel_follows_a_long_request(family):
+def test_cancel_follows_a_long_request(family):
     data = random.Random(1).randbytes(LARGE)
 
     def play(stream, send):
@@ -257,50 +264,41 @@ def cancel_follows_a_long_request(family):
         loop.run_until_complete(page())
 
 
-async def a_call_that_waits_copies_only_what_can_change(family):
-    fixed, changed = bytes(LARGE), threading.Event()
+def test_a_call_that_waits_copies_only_what_can_change(family):
+    async def page():
+        fixed, changed = bytes(LARGE), threading.Event()
 
-    def play(stream, send):
-        changed.wait(PATIENCE)
-        for _ in range(2):
-            assert read_request(stream) == b"a" * LARGE + fixed * 2
-            send(REPLY)
+        def play(stream, send):
+            changed.wait(PATIENCE)
+            for _ in range(2):
+                assert read_request(stream) == b"a" * LARGE + fixed * 2
+                send(REPLY)
 
-    with listener(family, play) as address:
-        async with AsyncHitLink(address) as link:
-            data = bytearray(b"a" * LARGE)
-            tracemalloc.start()
-            # The first call waits for the socket, and the second one for its turn.
-            calls = asyncio.gather(*(link.exchange([memoryview(data), fixed, memoryview(fixed)]) for _ in range(2)))
-            await asyncio.sleep(0)
-            peak = tracemalloc.get_traced_memory()[1]
-            tracemalloc.stop()
-            data[-1] = 0
-            data.clear()
-            changed.set()
-            await calls
-    assert peak < 2.1 * LARGE, peak
+        with listener(family, play) as address:
+            async with AsyncHitLink(address) as link:
+                data = bytearray(b"a" * LARGE)
+                tracemalloc.start()
+                # The first call waits for the socket, and the second one for its turn.
+                calls = asyncio.gather(*(link.exchange([memoryview(data), fixed, memoryview(fixed)]) for _ in range(2)))
+                await asyncio.sleep(0)
+                peak = tracemalloc.get_traced_memory()[1]
+                tracemalloc.stop()
+                data[-1] = 0
+                data.clear()
+                changed.set()
+                await calls
+        assert peak < 2.1 * LARGE, peak
+
+    asyncio.run(page())
 
 
-def the_next_listener_gets_the_whole_request(family):
+@pytest.mark.parametrize("call", [exchange, exchange_async])
+def test_the_next_listener_gets_the_whole_request(family, call):
     def play(stream, send):
         assert read_request(stream) == b"start" + data
         send(next(answers))
 
-    for call in (exchange, exchange_async):
-        data, answers = bytearray(b"a" * 1_000_000), iter((BUSY, REPLY))
-        with listener(family, play) as first, listener(family, play) as second:
-            equal(unpack(call(f"{first},{second}", data)), {"value": 1})
-        data.clear()
-
-
-any_split_gives_the_same_frames()
-any_parts_give_the_same_request()
-only_a_handler_interrupts_connecting()
-with tempfile.TemporaryDirectory() as folder:
-    for each in (socket.AF_UNIX, socket.AF_INET):
-        a_buffer_is_free_after_each_end(each)
-        the_error_of_a_handler_reaches_the_page(each)
-        cancel_follows_a_long_request(each)
-        asyncio.run(a_call_that_waits_copies_only_what_can_change(each))
-        the_next_listener_gets_the_whole_request(each)
+    data, answers = bytearray(b"a" * 1_000_000), iter((BUSY, REPLY))
+    with listener(family, play) as first, listener(family, play) as second:
+        equal(unpack(call(f"{first},{second}", data)), {"value": 1})
+    data.clear()

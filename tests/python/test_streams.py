@@ -1,7 +1,5 @@
 """A class takes streams and sends pieces through zhit, in little memory. It never takes a cut stream for a whole one."""
 
-# needs: python3
-
 import itertools
 import json
 import struct
@@ -10,11 +8,9 @@ import threading
 import zlib
 from array import array
 
-from support import PATIENCE, ROOT, Site, equal, eventually, raises
-
-sys.path.insert(0, str(ROOT / "python"))
-
+import pytest
 import zhit
+from support import PATIENCE, equal, eventually, raises
 
 SOURCE = """
 import io, resource, shutil, sys
@@ -85,20 +81,20 @@ def pieces_of(reply, last_line):
                 missing = last_line.pop("piece", 0)
 
 
-def notes():
+def notes(site):
     path = site.folder / "notes"
     return path.read_text().splitlines() if path.exists() else []
 
 
-def expect_cut():
-    eventually("the instance is closed", lambda: any(note.startswith("exit") for note in notes()))
-    equal(notes(), ["begun", "cut", "cut", "exit True"])
+def expect_cut(site):
+    eventually("the instance is closed", lambda: any(note.startswith("exit") for note in notes(site)))
+    equal(notes(site), ["begun", "cut", "cut", "exit True"])
     (site.folder / "notes").unlink()
 
 
-def upload(then):
+def upload(site, then):
     yield line("stubborn", STREAM, last=True) + b"begun"
-    eventually("the method has begun", notes)
+    eventually("the method has begun", lambda: notes(site))
     yield from then
 
 
@@ -107,62 +103,78 @@ def broken_source():
     raise KeyError("broken source")
 
 
-with Site() as site:
-    site.write("files.py", SOURCE)
-    site.worker(
-        "--processes", "1", "--server", "--", sys.executable, "-m", "zhit.host", "files:Files", env={"PYTHONPATH": str(ROOT / "python")}
-    )
-    address = site.listener("--wait", "30s")
+@pytest.fixture(scope="module")
+def address(shared_site):
+    shared_site.write("files.py", SOURCE)
+    shared_site.worker("--processes", "1", "--server", "--", sys.executable, "-m", "zhit.host", "files:Files")
+    return shared_site.listener("--wait", "30s")
 
+
+@pytest.fixture
+def hit(address):
     with zhit.Hit(address) as hit:
-        equal(json.loads(hit.ask([line("lines", STREAM), b"a", b"bc", b"\nd\n", b"e"])), {"value": ["ab", "c\n", "d\ne", ""]})
+        yield hit
 
-        # A stream that outlives its call gets no bytes of later requests.
-        hit.ask([line("keep", STREAM), b"abc"])
-        assert "its call has ended" in json.loads(hit.ask(line("read_kept")))["error"]["message"]
 
-        signatures = json.loads(hit.ask('{"do":"list"}\n'))["value"]
-        equal(signatures[:2], ["echo(value, password=...)", "keep(stream)"])
+def test_a_stream_is_a_file(hit):
+    equal(json.loads(hit.ask([line("lines", STREAM), b"a", b"bc", b"\nd\n", b"e"])), {"value": ["ab", "c\n", "d\ne", ""]})
 
-        # The first piece arrives while the stream is still open.
-        has_arrived = threading.Event()
 
-        def blocks():
-            yield line("mirror", STREAM, accept=["pieces"])
-            yield from itertools.repeat(BLOCK, BLOCKS - 1)
-            assert has_arrived.wait(PATIENCE)
-            yield BLOCK
+def test_a_stream_that_outlives_its_call_gets_no_bytes_of_later_requests(hit):
+    hit.ask([line("keep", STREAM), b"abc"])
+    assert "its call has ended" in json.loads(hit.ask(line("read_kept")))["error"]["message"]
 
-        result, got, expected = {}, 0, 0
-        for piece in pieces_of(hit.stream(blocks()), result):
-            has_arrived.set()
-            got = zlib.crc32(piece, got)
-        for _ in range(BLOCKS):
-            expected = zlib.crc32(BLOCK, expected)
-        equal(got, expected)
-        assert result["value"] < 80_000, f"the server has needed {result['value']} KiB"
 
+def test_the_list_of_methods_hides_default_values(hit):
+    signatures = json.loads(hit.ask('{"do":"list"}\n'))["value"]
+    equal(signatures[:2], ["echo(value, password=...)", "keep(stream)"])
+
+
+@pytest.mark.slow
+def test_pieces_arrive_while_the_stream_is_open_and_need_little_memory(hit):
+    has_arrived = threading.Event()
+
+    def blocks():
+        yield line("mirror", STREAM, accept=["pieces"])
+        yield from itertools.repeat(BLOCK, BLOCKS - 1)
+        assert has_arrived.wait(PATIENCE)
+        yield BLOCK
+
+    result, got, expected = {}, 0, 0
+    for piece in pieces_of(hit.stream(blocks()), result):
+        has_arrived.set()
+        got = zlib.crc32(piece, got)
+    for _ in range(BLOCKS):
+        expected = zlib.crc32(BLOCK, expected)
+    equal(got, expected)
+    assert result["value"] < 80_000, f"the server has needed {result['value']} KiB"
+
+
+def test_a_broken_source_cuts_the_stream(shared_site, address):
     with zhit.Hit(address) as hit, raises(KeyError, "broken source"):
-        hit.ask(upload(broken_source()))
-    expect_cut()
+        hit.ask(upload(shared_site, broken_source()))
+    expect_cut(shared_site)
 
-    # The deadline passes during an endless upload.
+
+def test_the_deadline_cuts_an_endless_upload(shared_site, address):
     with zhit.Hit(address, timeout=1) as hit, raises(zhit.Error):
-        hit.ask(upload(itertools.repeat(b"x")))
-    expect_cut()
+        hit.ask(upload(shared_site, itertools.repeat(b"x")))
+    expect_cut(shared_site)
 
-    # An array.array keeps its type in JSON, without numpy.
+
+def test_an_array_keeps_its_type_in_json_without_numpy(address):
     with zhit.Pool("files:Files", address=address).open() as files:
         arrays = [array("d"), *(array(typecode, [1, 127]) for typecode in "bBhHiIlLqQfd")]
         equal(repr(files.echo(arrays)), repr(arrays))
 
-    # So do the arrays of .NET and Java. But a numpy array of a page in Python must not change its type.
-    with zhit.Hit(address) as hit:
-        doubles = {"$": "ndarray", "v": 0, "dtype": "<f8", "shape": [1]}
 
-        def show(marker, **more):
-            return json.loads(hit.ask(line("show", marker, buffers=[8], **more) + struct.pack("<d", 0.5)))
+def test_only_arrays_of_dotnet_and_java_may_arrive_without_numpy(hit):
+    """A numpy array of a page in Python must not change its type."""
+    doubles = {"$": "ndarray", "v": 0, "dtype": "<f8", "shape": [1]}
 
-        equal(show(doubles, accept=["ndarray"]), {"value": "array('d', [0.5])"})
-        assert "numpy is not installed" in show(doubles)["error"]["message"]
-        assert "numpy is not installed" in show({**doubles, "shape": [1, 1]}, accept=["ndarray"])["error"]["message"]
+    def show(marker, **more):
+        return json.loads(hit.ask(line("show", marker, buffers=[8], **more) + struct.pack("<d", 0.5)))
+
+    equal(show(doubles, accept=["ndarray"]), {"value": "array('d', [0.5])"})
+    assert "numpy is not installed" in show(doubles)["error"]["message"]
+    assert "numpy is not installed" in show({**doubles, "shape": [1, 1]}, accept=["ndarray"])["error"]["message"]

@@ -1,16 +1,13 @@
 """The server's process starts below wrappers, writes its log at once, has large stacks, and ends in order."""
 
-# needs: python3
-
 import resource
 import signal
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
-from support import LIBRARIES, PATIENCE, ROOT, Site, equal, eventually, free_port
-
-sys.path.insert(0, str(ROOT / "python"))
+import pytest
 import zhit
+from support import LIBRARIES, PATIENCE, equal, eventually, free_port
 
 SERVER = """
 import atexit, ctypes, multiprocessing, os, resource, signal, subprocess, sys, tempfile, threading, time
@@ -82,7 +79,7 @@ def wait_for_log(site, text):
     eventually(f"the log has {text}", lambda: text in site.log("worker"))
 
 
-def lines_and_stacks_reach_the_log(site):
+def test_lines_and_stacks_reach_the_log(site):
     site.worker("--processes", "1", "--server", "--", *command(site))
     wait_for_log(site, "python before the import")
     for number in (signal.SIGSEGV, signal.SIGABRT):
@@ -93,7 +90,7 @@ def lines_and_stacks_reach_the_log(site):
         eventually("the log has the stack", lambda text=text: " in crash" in site.log("worker").partition(f"Python error: {text}")[2])
 
 
-def a_replaced_server_cleans_up(site):
+def test_a_replaced_server_cleans_up(site):
     worker = site.worker("--processes", "1", "--max-hits", "1", "--server", "--", *command(site))
     profiles = {site.folder / ask(site, "profile.name") for _ in range(3)}
     equal(len(profiles), 3)
@@ -102,33 +99,32 @@ def a_replaced_server_cleans_up(site):
     worker.wait(PATIENCE)
 
 
-def sigterm_closes_an_idle_hit(site):
-    for arguments, slots in KINDS:
-        process, hit, lines = by_hand(site, arguments, slots)
-        with hit:
+@pytest.mark.parametrize(("arguments", "slots"), KINDS)
+def test_sigterm_closes_an_idle_hit(site, arguments, slots):
+    process, hit, lines = by_hand(site, arguments, slots)
+    with hit:
+        process.terminate()
+        equal(process.wait(PATIENCE), 0)
+    equal("".join(lines()).count("teardown"), int(slots) if arguments else 0)
+    assert "closed" in "".join(lines()[:-1]) and lines()[-1] == "exit handler", lines()
+
+
+@pytest.mark.parametrize(("arguments", "slots"), KINDS)
+def test_sigterm_lets_a_call_finish(site, arguments, slots):
+    process, hit, lines = by_hand(site, arguments, slots)
+    with hit, ThreadPoolExecutor() as pool:
+        reply = pool.submit(hit.ask, "hold()")
+        try:
+            eventually("the call runs", lines)
             process.terminate()
-            equal(process.wait(PATIENCE), 0)
-        equal("".join(lines()).count("teardown"), int(slots) if arguments else 0)
-        assert "closed" in "".join(lines()[:-1]) and lines()[-1] == "exit handler", lines()
+        finally:
+            site.write("release", "")
+        equal(reply.result(), b"False")
+        equal(process.wait(PATIENCE), 0)
+    equal(lines()[-1], "exit handler")
 
 
-def sigterm_lets_a_call_finish(site):
-    for arguments, slots in KINDS:
-        process, hit, lines = by_hand(site, arguments, slots)
-        with hit, ThreadPoolExecutor() as pool:
-            reply = pool.submit(hit.ask, "hold()")
-            try:
-                eventually("the call runs", lines)
-                process.terminate()
-            finally:
-                release = site.write("release", "")
-            equal(reply.result(), b"False")
-            equal(process.wait(PATIENCE), 0)
-        equal(lines()[-1], "exit handler")
-        release.unlink()
-
-
-def a_later_sigterm_ends_a_call_that_hangs(site):
+def test_a_later_sigterm_ends_a_call_that_hangs(site):
     process, hit, lines = by_hand(site)
     with hit, ThreadPoolExecutor() as pool:
         pool.submit(hit.ask, "hold()")
@@ -140,7 +136,7 @@ def a_later_sigterm_ends_a_call_that_hangs(site):
     equal(lines(), ["held"])
 
 
-def sigterm_stops_the_servers_of_other_threads(site):
+def test_sigterm_stops_the_servers_of_other_threads(site):
     other = "lambda: serve(address='127.0.0.1:0', setup=ready.set, teardown=lambda: print('teardown'))"
     process, hit, lines = by_hand(site, before=f"ready = threading.Event(); threading.Thread(target={other}).start()")
     with hit:
@@ -150,22 +146,23 @@ def sigterm_stops_the_servers_of_other_threads(site):
     equal("".join(lines()).count("teardown"), 2)
 
 
-def the_handler_of_the_user_stays(site):
-    for before, code in (("signal.signal(15, lambda *_: sys.exit(9))", 9), ("libc.signal(15, libc._exit)", 15)):
-        process, hit, _ = by_hand(site, before=before)
-        with hit:
-            process.terminate()
-            equal(process.wait(PATIENCE), code)
+@pytest.mark.parametrize(("before", "code"), [("signal.signal(15, lambda *_: sys.exit(9))", 9), ("libc.signal(15, libc._exit)", 15)])
+def test_the_handler_of_the_user_stays(site, before, code):
+    process, hit, _ = by_hand(site, before=before)
+    with hit:
+        process.terminate()
+        equal(process.wait(PATIENCE), code)
 
 
-def children_get_the_default_sigterm(site):
+def test_children_get_the_default_sigterm(site):
     _, hit, _ = by_hand(site, "setup=lambda: None", "1")
     with hit:
         equal(hit.ask("{terminate_child() for _ in range(10)}"), b"{-15}")
         equal(hit.ask("subprocess.call('kill $$; exit 1', shell=True), signal.pthread_sigmask(signal.SIG_BLOCK, [])"), b"(-15, set())")
 
 
-def a_server_works_below_a_wrapper_and_its_children_do_not(site):
+@pytest.mark.slow
+def test_a_server_works_below_a_wrapper_and_its_children_do_not(site):
     for redirection in ("</dev/null", "3>&-", "3>/dev/null"):  # xvfb-run closes descriptor 3.
         worker = site.worker("--server", "--", "sh", "-c", f'"$@" {redirection}; exit', "sh", *command(site))
         child = ask(site, "subprocess.run([sys.executable, *sys.argv], close_fds=False, stderr=subprocess.PIPE).stderr")
@@ -175,24 +172,8 @@ def a_server_works_below_a_wrapper_and_its_children_do_not(site):
         equal(list(site.folder.glob("profile*")), [])
 
 
-def threads_have_the_stack_of_the_main_thread(site):
+def test_threads_have_the_stack_of_the_main_thread(site):
     hard = resource.getrlimit(resource.RLIMIT_STACK)[1]
     _, hit, _ = by_hand(site, before=f"resource.setrlimit(resource.RLIMIT_STACK, ({hard}, {hard}))")
     with hit:
         assert int(hit.ask("stack_bytes()")) >= (64 << 20 if hard == resource.RLIM_INFINITY else hard)
-
-
-for test in (
-    lines_and_stacks_reach_the_log,
-    a_replaced_server_cleans_up,
-    sigterm_closes_an_idle_hit,
-    sigterm_lets_a_call_finish,
-    a_later_sigterm_ends_a_call_that_hangs,
-    sigterm_stops_the_servers_of_other_threads,
-    the_handler_of_the_user_stays,
-    children_get_the_default_sigterm,
-    a_server_works_below_a_wrapper_and_its_children_do_not,
-    threads_have_the_stack_of_the_main_thread,
-):
-    with Site() as new:
-        test(new)

@@ -1,7 +1,5 @@
 """Pages call a class behind `zhit serve`, blocking and with asyncio, and `in_process` behaves in the same way."""
 
-# needs: python3 openssl
-
 import asyncio
 import importlib
 import os
@@ -10,10 +8,9 @@ import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
-from support import PATIENCE, ROOT, Site, equal, eventually, free_port, raises
-
-sys.path.insert(0, str(ROOT / "python"))
+import pytest
 import zhit
+from support import PATIENCE, equal, eventually, free_port, raises
 from zhit._wire.failures import read_failure
 
 LIBRARY = """
@@ -108,19 +105,81 @@ def error_of(book, code):
     return caught[0]
 
 
-def serve(name, *flags):
-    site.start("zhit", "serve", "--listen", name, *flags, "--", sys.executable, "-m", "zhit.host", "library:Book", log="serve")
-    eventually("the socket exists", (site.folder / name).exists)
-    return zhit.Pool(Book, address=site.folder / name, wait=PATIENCE, pool="books" if "--pool" in flags else None)
+def serve(site, library, name, *flags):
+    host = (sys.executable, "-m", "zhit.host", "library:Book")
+    site.start("zhit", "serve", "--listen", f"{name}.sock", *flags, "--", *host, log=name)
+    eventually("the socket exists", (address := site.folder / f"{name}.sock").exists)
+    return zhit.Pool(library.Book, address=address, wait=PATIENCE, pool=name if "--pool" in flags else None)
 
 
-def check_calls(books):
+@pytest.fixture(scope="module")
+def site(shared_here):
+    shared_here.env["ZHIT_LOG"] = "info"
+    return shared_here
+
+
+@pytest.fixture(scope="module")
+def library(site):
+    site.write("library.py", LIBRARY)
+    return importlib.import_module("library")
+
+
+@pytest.fixture(scope="module")
+def served(site, library):
+    return serve(site, library, "books", "--pool", "books", "--processes", "1", "--broadcast-to-server")
+
+
+@pytest.fixture(scope="module")
+def troubled(site, library):
+    """The pool of the cases that may leave warnings in its log."""
+    return serve(site, library, "troubled", "--pool", "troubled", "--processes", "1", "--crashes", "crashes")
+
+
+@pytest.fixture(scope="module")
+def tls(site, served):
+    address = site.tls_listener("--pool", "books", "--wait", "60s")
+    return {"address": address, "certificate": site.folder / "own.pem", "ca": site.folder / "ca.pem"}
+
+
+@pytest.fixture
+def books(request, site, library, served):
+    library.Book.threads.clear()
+    if request.param == "served":
+        yield served
+    elif request.param == "tls":
+        yield zhit.Pool(library.Book, **request.getfixturevalue("tls"))
+    else:
+        yield zhit.Pool("library:Book", in_process=True, pickle=request.param == "local")
+    assert "WARN" not in site.log("books") and "Traceback" not in site.log("books")
+
+
+KINDS = ["served", "local", "local_json"]
+each_pool = pytest.mark.parametrize("books", KINDS, indirect=True)
+with_tls_too = pytest.mark.parametrize("books", [*KINDS, pytest.param("tls", marks=pytest.mark.needs("openssl"))], indirect=True)
+
+
+@with_tls_too
+def test_keywords_and_large_values_arrive(books):
     with books.open() as book:
         equal(book.echo(method=2, remote=3), {"method": 2, "remote": 3})
         large = [os.urandom(3_000_000), b"", *(bytes([number]) * 999 for number in range(200)), "ä" * 70_000]
         assert book.echo(large) == large
+
+
+@with_tls_too
+def test_a_handle_belongs_to_its_page(books):
+    with books.open() as book:
         tab = book.tab("news")["tab"]
         equal((tab.title(), book.title_of(tab), tab.close()), ("news", "news", "closed"))
+    with raises(zhit.Lost, "the page has ended"):
+        tab.title()
+    with books.open() as book, raises(TypeError, "another page"):
+        book.title_of(tab)
+
+
+@with_tls_too
+def test_wrong_calls_get_advice(books):
+    with books.open() as book:
         with raises(TypeError, "_thread.lock"):
             book.lock()
         with raises(TypeError, "instead of async def"):
@@ -130,27 +189,41 @@ def check_calls(books):
         with raises(TypeError, "not iterable"):
             list(book)
 
+
+@with_tls_too
+def test_a_generator_runs_step_by_step(books, library):
+    with books.open() as book:
         numbers = book.count(2)
         equal((next(numbers), book.log(), next(numbers)), (library.Size(0), ["0"], library.Size(1)))
         with raises(KeyError, "2"):
             next(numbers)
         equal(list(book.letters()), ["a", "b"])
-        book.run("import zhit; zhit.progress(1); assert not zhit.cancelled()")
-    with raises(zhit.Lost, "the page has ended"):
-        tab.title()
-    with books.open() as book, raises(TypeError, "another page"):
-        book.title_of(tab)
 
-    with books.open(str(site.folder / "events")) as book:
-        next(numbers := book.count(9))
-    equal((site.folder / "events").read_text(), "0 finally")
+
+@with_tls_too
+def test_a_method_may_report_progress(books):
+    with books.open() as book:
+        book.run("import zhit; zhit.progress(1); assert not zhit.cancelled()")
+
+
+@with_tls_too
+def test_generators_end_before_close(books, tmp_path):
+    with books.open(str(tmp_path / "events")) as book:
+        numbers = book.count(9)
+        next(numbers)
+    equal((tmp_path / "events").read_text(), "0 finally")
+
+
+@with_tls_too
+def test_errors_of_the_constructor_and_of_close_reach_the_page(books, library):
     with raises(OSError, "disk full"), books.open("dirty"):
         pass
     with raises(library.Refused, "status 400"), books.open("invalid"):
         raise AssertionError("the block has run")
 
 
-def check_exceptions(books):
+@each_pool
+def test_exceptions_keep_their_class_and_fields(books, library):
     with books.open() as book:
         error = error_of(book, "raise Refused(status=403, socket=threading.Lock())")
         equal((type(error), str(error), error.status), (library.Refused, "status 403", 403))
@@ -175,9 +248,9 @@ def check_exceptions(books):
         equal(book.echo(1), 1)
 
 
-async def check_asyncio(books):
+async def check_asyncio(books, library):
     async with books.open() as book:
-        equal(await asyncio.gather(book.echo(1), book(Book.echo, value=bytes(999_999))), [1, bytes(999_999)])
+        equal(await asyncio.gather(book.echo(1), book(library.Book.echo, value=bytes(999_999))), [1, bytes(999_999)])
         tab = (await book.tab("news"))["tab"]
         equal((await tab.title(), await book(tab.title), await book.title_of(tab)), ("news",) * 3)
         equal([letter async for letter in await book.letters()], ["a", "b"])
@@ -188,44 +261,94 @@ async def check_asyncio(books):
             pass
 
 
-async def check_cancelled_task(books):
-    release = site.folder / "task"
-    async with books.open() as book:
-        task = asyncio.ensure_future(book.hold(str(release)))
-        await asyncio.to_thread(eventually, "the call runs", release.with_suffix(".held").exists)
-        task.cancel()
-        await asyncio.wait([task])
+@each_pool
+def test_calls_with_asyncio(books, library):
+    asyncio.run(check_asyncio(books, library))
+
+
+@each_pool
+def test_setup_and_calls_run_on_the_main_thread(books):
+    with books.open() as book:
+        is_main, is_same, set_up, thread = book.where()
+        equal((is_main, is_same, set_up), (True, True, [thread]))
+
+
+@each_pool
+def test_ask_all_runs_only_public_classmethods(books, library):
+    equal(list(books.ask_all(library.Book.double, b"\n").results.values()), [b"\n\n"])
+    for name in "echo", "setup", "_private":
+        equal([type(error) for error in books.ask_all(name).failed.values()], [AttributeError])
+
+
+@pytest.mark.needs("openssl")
+def test_a_missing_address_is_skipped(site, library, tls):
+    missing = site.folder / "missing.sock"
+    for _ in range(8):  # The order of the addresses is random.
+        with zhit.Pool(library.Book, **{**tls, "address": f"{missing},{tls['address']}"}).open() as book:
+            equal(book.echo(1), 1)
+
+
+def test_a_pool_without_a_listener_is_busy(site, library):
+    missing = site.folder / "missing.sock"
+    for address in missing, f"tcp://127.0.0.1:{free_port()}":
+        with raises(zhit.Busy, str(address)), zhit.Pool(library.Book, address=address).open():
+            pass
+        with raises(zhit.Busy, str(address)):
+            asyncio.run(check_asyncio(zhit.Pool(library.Book, address=address), library))
+    with raises(FileNotFoundError):
+        zhit.Hit(missing)
+
+
+def test_a_cancelled_task_ends_its_page(site, troubled):
+    async def page():
+        release = site.folder / "task"
+        async with troubled.open() as book:
+            task = asyncio.ensure_future(book.hold(str(release)))
+            await asyncio.to_thread(eventually, "the call runs", release.with_suffix(".held").exists)
+            task.cancel()
+            await asyncio.wait([task])
+            release.touch()
+            with raises(zhit.Lost, "interrupted"):
+                await book.echo(1)
+
+    asyncio.run(page())
+
+
+def test_a_loss_at_the_end_of_a_block_hides_no_exception_or_cancellation(troubled):
+    async def page():
+        with raises(zhit.Lost), troubled.open("fatal"):
+            pass
+        with raises(KeyError), troubled.open("fatal"):
+            raise KeyError
+        with raises(asyncio.CancelledError):
+            async with troubled.open("fatal"):
+                raise asyncio.CancelledError
+
+    asyncio.run(page())
+
+
+def test_a_block_ends_while_its_cancelled_call_runs(site, troubled):
+    async def page():
+        release = site.folder / "abandoned"
+        async with troubled.open() as book:
+            task = asyncio.ensure_future(book.hold(str(release)))
+            await asyncio.to_thread(eventually, "the call runs", release.with_suffix(".held").exists)
+            task.cancel()
         release.touch()
-        with raises(zhit.Lost, "interrupted"):
-            await book.echo(1)
+
+    asyncio.run(page())
 
 
-async def check_lost_close(books):
-    """The loss of the server at the end of a block hides neither an exception nor a cancellation."""
-    with raises(zhit.Lost), books.open("fatal"):
-        pass
-    with raises(KeyError), books.open("fatal"):
-        raise KeyError
-    with raises(asyncio.CancelledError):
-        async with books.open("fatal"):
-            raise asyncio.CancelledError
-    release = site.folder / "abandoned"
-    async with books.open() as book:
-        task = asyncio.ensure_future(book.hold(str(release)))
-        await asyncio.to_thread(eventually, "the call runs", release.with_suffix(".held").exists)
-        task.cancel()
-    release.touch()
-
-
-def check_interruption(books):
+def test_ctrl_c_ends_the_page(site, troubled, request):
     release, main = site.folder / "signal", threading.get_ident()
 
     def interrupt():
         eventually("the call runs", release.with_suffix(".held").exists)
         signal.pthread_kill(main, signal.SIGINT)
 
-    signal.signal(signal.SIGINT, signal.default_int_handler)
-    with books.open() as book, ThreadPoolExecutor() as threads:
+    before = signal.signal(signal.SIGINT, signal.default_int_handler)
+    request.addfinalizer(lambda: signal.signal(signal.SIGINT, before))
+    with troubled.open() as book, ThreadPoolExecutor() as threads:
         threads.submit(interrupt)
         with raises(KeyboardInterrupt):
             book.hold(str(release))
@@ -234,11 +357,10 @@ def check_interruption(books):
             book.echo(1)
 
 
-def check_fork(books):
-    """The child leaves the block, and the parent keeps its instance."""
+def test_a_forked_child_leaves_the_block_and_the_parent_keeps_its_instance(troubled):
     child = None
     try:
-        with books.open() as book:
+        with troubled.open() as book:
             if child := os.fork():
                 os.waitpid(child, 0)
                 equal(book.echo(1), 1)
@@ -247,25 +369,34 @@ def check_fork(books):
             os._exit(0)
 
 
-def check_faults(books):
-    with books.options(label="/orders\n7").open() as book:
+def test_an_open_page_has_a_label_and_keeps_others_out(site, troubled):
+    with troubled.options(label="/orders\n7").open():
         eventually("ping shows the label", lambda: "/orders 7" in site.run("zhit", "ping", "--hits", code=None))
         for argument in "", "x" * 5_000_000:
-            with raises(zhit.Busy), books.options(wait=0.05).open(argument):
+            with raises(zhit.Busy), troubled.options(wait=0.05).open(argument):
                 pass
-    with raises(zhit.Timeout) as caught, books.options(timeout=1).open() as book:
+
+
+def test_a_call_times_out(site, troubled):
+    with raises(zhit.Timeout) as caught, troubled.options(timeout=1).open() as book:
         book.hold(str(site.folder / "never"))
     assert isinstance(caught[0], zhit.Failed) and caught[0].code == 124
-    with raises(zhit.Lost), books.open() as book:
+    with troubled.open() as book:
+        equal(book.echo(1), 1)
+
+
+def test_a_crash_leaves_a_report_and_the_pool_goes_on(site, troubled):
+    with raises(zhit.Lost), troubled.open() as book:
         book.crash()
     eventually(
         "a report has the Python stack", lambda: any(b"in crash" in path.read_bytes() for path in site.folder.glob("crashes/**/*.*"))
     )
-    with books.open() as book:
+    with troubled.open() as book:
         equal(book.echo(1), 1)
 
 
-def check_threads(books):
+def test_each_slot_keeps_its_thread(site, library):
+    books = serve(site, library, "threads", "--slots", "2")
     seen = set()
     for _ in range(3):
         with books.open() as first, books.open() as second:
@@ -275,68 +406,28 @@ def check_threads(books):
     equal(sorted(seen), set_up)
 
 
-def check_failed_start():
+@pytest.mark.parametrize(
+    ("name", "kind", "text"), [("broken", ModuleNotFoundError, "import missing_library"), ("unready", KeyError, "in setup")]
+)
+def test_a_failed_start_leaves_its_exception(site, name, kind, text):
     site.write("broken.py", "import missing_library")
     site.write("unready.py", "class Book:\n    @classmethod\n    def setup(cls):\n        raise KeyError('licence')")
-    for name, kind, text in ("broken", ModuleNotFoundError, "import missing_library"), ("unready", KeyError, "in setup"):
-        host = (sys.executable, "-m", "zhit.host", "--failure", f"{name}.failure", f"{name}.py:Book")
-        site.run("zhit", "serve", "--listen", "broken.sock", "--", *host, code=2)
-        error = read_failure(site.folder / f"{name}.failure")
-        assert type(error) is kind and text in str(error.__cause__), repr(error)
+    host = (sys.executable, "-m", "zhit.host", "--failure", f"{name}.failure", f"{name}.py:Book")
+    site.run("zhit", "serve", "--listen", "broken.sock", "--", *host, code=2)
+    error = read_failure(site.folder / f"{name}.failure")
+    assert type(error) is kind and text in str(error.__cause__), repr(error)
 
 
-with Site() as site:
-    site.env["PYTHONPATH"] = str(ROOT / "python")
-    os.environ.update(site.env)
-    site.write("library.py", LIBRARY)
-    sys.path.insert(0, str(site.folder))
-    library = importlib.import_module("library")
-    Book = library.Book
-
-    books = serve("books.sock", "--pool", "books", "--processes", "1", "--broadcast-to-server", "--crashes", "crashes")
-    local = zhit.Pool("library:Book", in_process=True)
-    for pool in books, local, zhit.Pool("library:Book", in_process=True, pickle=False):
-        check_calls(pool)
-        check_exceptions(pool)
-        asyncio.run(check_asyncio(pool))
-        with pool.open() as book:
-            is_main, is_same, set_up, thread = book.where()
-            equal((is_main, is_same, set_up), (True, True, [thread]))
-        Book.threads.clear()
-        equal(list(pool.ask_all(Book.double, b"\n").results.values()), [b"\n\n"])
-        for name in "echo", "setup", "_private":
-            equal([type(error) for error in pool.ask_all(name).failed.values()], [AttributeError])
-    assert "WARN" not in site.log("serve") and "Traceback" not in site.log("serve")
-
-    tls = site.tls_listener("--pool", "books", "--wait", "60s")
-    files = {"certificate": site.folder / "own.pem", "ca": site.folder / "ca.pem"}
-    check_calls(zhit.Pool(Book, address=tls, **files))
-    missing = site.folder / "missing.sock"
-    for _ in range(8):  # The order of the addresses is random.
-        with zhit.Pool(Book, address=f"{missing},{tls}", **files).open() as book:
-            equal(book.echo(1), 1)
-    for address in missing, f"tcp://127.0.0.1:{free_port()}":
-        with raises(zhit.Busy, str(address)), zhit.Pool(Book, address=address).open():
-            pass
-        with raises(zhit.Busy, str(address)):
-            asyncio.run(check_asyncio(zhit.Pool(Book, address=address)))
-    with raises(FileNotFoundError):
-        zhit.Hit(missing)
-
-    asyncio.run(check_cancelled_task(books))
-    check_interruption(books)
-    check_fork(books)
-    check_faults(books)
-    asyncio.run(check_lost_close(books))
-    check_threads(serve("threads.sock", "--slots", "2"))
-    check_failed_start()
-
+def test_a_class_is_named_by_its_file(site):
     path = site.write("shelf/single.py", "class Single:\n    def one(self): return 1")
     with zhit.Pool(f"{path}:Single", in_process=True).open() as single:
         equal(single.one(), 1)
+
+
+def test_wrong_uses_of_a_pool_get_advice(served):
     with raises(TypeError, "add @classmethod"):
         zhit.Pool(type("Wrong", (), {"setup": lambda cls: None}))
     with raises(ValueError, "MODULE:CLASS"):
         zhit.Pool("library.Book")
     with raises(AttributeError, "with pool.open"):
-        books.open().echo(1)
+        served.open().echo(1)

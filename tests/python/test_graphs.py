@@ -1,21 +1,19 @@
 """Plain pickle judges zhit's pickler: random classes and graphs arrive as pickle copies them, and with no more than a multiple of its work."""
 
-# needs: python3
-
 import collections
 import dataclasses
 import functools
 import itertools
 import pickle
 import random
-import sys
 import threading
 import types
 
-from support import ROOT, equal, raises
-
-sys.path.insert(0, str(ROOT / "python"))
+import pytest
+from support import equal, raises
 from zhit._wire import failures, messages, pickles, values
+
+pytestmark = pytest.mark.modes("in_process", "python39", "python314")
 
 SEEDS = 600
 ATOMS = [None, True, 0, -7, 2**70, 1.5, 2j, "", "ä", b"b", (), range(3)]
@@ -99,27 +97,36 @@ def shape(value, seen):
     return type(value), content, [(name, shape(part, seen)) for name, part in parts.items()]
 
 
-judged = 0
-for seed in range(SEEDS):
-    graph = random_graph(random.Random(seed))
-    expected = shape(graph, {})
-    if shape(pickle.loads(pickle.dumps(graph, pickles.PROTOCOL)), {}) == expected:  # Before Python 3.11, pickle loses some slots.
-        judged += 1
-        assert shape(sent(graph), {}) == expected, f"seed {seed}"
-assert judged > SEEDS / 2, judged
+def test_random_graphs_arrive_as_pickle_copies_them():
+    judged = 0
+    for seed in range(SEEDS):
+        graph = random_graph(random.Random(seed))
+        expected = shape(graph, {})
+        if shape(pickle.loads(pickle.dumps(graph, pickles.PROTOCOL)), {}) == expected:  # Before Python 3.11, pickle loses some slots.
+            judged += 1
+            assert shape(sent(graph), {}) == expected, f"seed {seed}"
+    assert judged > SEEDS / 2, judged
 
-# Iterators go on where they stood.
+
 TABLE = {1: "a", 2: "b", 3: "c"}
 ORDERED = [[1, 2, 3], (1, 2, 3), "abc", "äöü", b"abc", bytearray(b"abc"), range(3), range(2**70, 2**70 + 3)]
 ORDERED += [TABLE, TABLE.values(), TABLE.items(), collections.OrderedDict(TABLE)]
-for walk, container in [*itertools.product((iter, reversed), ORDERED), (iter, {1, 2, 3}), (iter, collections.deque("abc"))]:
+
+
+@pytest.mark.parametrize(
+    ("walk", "container"), [*itertools.product((iter, reversed), ORDERED), (iter, {1, 2, 3}), (iter, collections.deque("abc"))]
+)
+def test_an_iterator_goes_on_where_it_stood(walk, container):
     for steps in 0, 1, 4:
         iterator = walk(container)
         list(itertools.islice(iterator, steps))
         equal(list(sent(iterator)), list(pickle.loads(pickle.dumps(iterator))))
-for lazy in map(abs, [1]), filter(None, [1]), iter(int, 1), itertools.count(), reversed(collections.UserList([1])):
-    with raises(TypeError, "convert it to a list"):
-        sent(lazy)
+
+
+def test_lazy_iterators_are_refused():
+    for lazy in map(abs, [1]), filter(None, [1]), iter(int, 1), itertools.count(), reversed(collections.UserList([1])):
+        with raises(TypeError, "convert it to a list"):
+            sent(lazy)
 
 
 class Counted:
@@ -143,7 +150,8 @@ class Row:
     guard = functools.cached_property(lambda self: [self.rows, threading.Lock()])
 
 
-for count in 5, 500:
+@pytest.mark.parametrize("count", [5, 500])
+def test_cached_properties_cost_linear_work(count):
     rows = []
     rows += [Row(number, rows, Counted()) for number in range(count)]
     assert all(row.summary and row.guard for row in rows)
@@ -161,7 +169,10 @@ class Price:
 
 Price.cents = property(lambda self: self.stored, lambda self, euros: vars(self).update(stored=100 * euros))
 Price.euros = property(lambda self: self.stored / 100)
-equal((sent(Price(3)).cents, sent(Price(3)).euros), (300, 3))
+
+
+def test_a_field_that_is_a_property_is_not_set_again():
+    equal((sent(Price(3)).cents, sent(Price(3)).euros), (300, 3))
 
 
 class Slotted(Exception):
@@ -171,7 +182,8 @@ class Slotted(Exception):
         self.code = None
 
 
-equal((sent(Slotted()).code, sent(BlockingIOError(11, "later", 5)).characters_written), (None, 5))
+def test_an_exception_keeps_its_slots():
+    equal((sent(Slotted()).code, sent(BlockingIOError(11, "later", 5)).characters_written), (None, 5))
 
 
 class Unnamed:
@@ -181,10 +193,13 @@ class Unnamed:
         return str, ("rebuilt",)
 
 
-equal(sent(Unnamed()), "rebuilt")
+def test_a_class_needs_no_module():
+    equal(sent(Unnamed()), "rebuilt")
 
-# The receiver lacks the class of an exception.
-for base, args in itertools.product((LookupError, KeyError, OSError), [(), ("one",), (1062, "duplicate entry")]):
+
+@pytest.mark.parametrize("base", [LookupError, KeyError, OSError])
+@pytest.mark.parametrize("args", [(), ("one",), (1062, "duplicate entry")])
+def test_the_receiver_lacks_the_class_of_an_exception(base, args):
     hidden = type("Hidden", (base,), {"__str__": lambda _: "its own text"})(*args)
     error = failures.rebuild(failures.describe(hidden, values.Encoder(), True))
     equal((isinstance(error, base), error.args, str(error)), (True, args, "its own text"))

@@ -1,7 +1,5 @@
 """The local object judges the proxy: each operation has the same outcome through each kind of proxy, or an error gives advice."""
 
-# needs: python3
-
 import array
 import asyncio
 import collections
@@ -18,12 +16,15 @@ import threading
 from fractions import Fraction
 from types import GeneratorType
 
-from pools import IN_PROCESS
-from support import ROOT, equal, raises
-
-sys.path.insert(0, str(ROOT / "python"))
+import pytest
 import zhit
+from pools import IN_PROCESS
+from support import equal, raises
 from zhit._page.remotes import Remote
+
+# Most cases change the classes, or need calls that never wait.
+pytestmark = pytest.mark.modes("in_process", "python39", "python314")
+both_formats = pytest.mark.parametrize("kind", ["pickle", "JSON"])
 
 ARITHMETIC = ["add", "sub", "mul", "matmul", "truediv", "floordiv", "mod", "pow", "lshift", "rshift", "and", "xor", "or"]
 COMPARISONS = ["eq", "ne", "lt", "le", "gt", "ge"]
@@ -180,7 +181,6 @@ VALUES = [2, Fraction(1, 2), Vector(4), None]
 
 TRIALS = [(code, name, None) for name in SAMPLES for code in WITH_ONE]
 TRIALS += [(code, name, other) for name in SAMPLES for other in [name, "subterm", *VALUES] for code in WITH_TWO]
-printed = io.StringIO()
 ADVICE = ("add a method", "the page has ended", "cannot send")
 
 
@@ -208,7 +208,7 @@ def outcome(shelf, code, a, b):
 
 def judge(kind, shelf, end=None):
     """Only a blocking proxy with pickle must give each result. `end` closes the page first."""
-    prepared = []
+    prepared, printed = [], io.StringIO()
     for code, name, other in TRIALS:
         pair = [finish(shelf.make(sample)) if isinstance(sample, str) else sample for sample in (name, other)]
         prepared.append((code, name, other, *pair))
@@ -220,30 +220,70 @@ def judge(kind, shelf, end=None):
         with contextlib.redirect_stderr(printed):
             got = outcome(shelf, code, proxy, operand)
         where = f"{kind}: {source} with {name} and {other!r}: expected {expected!r}, got {got!r}"
-        if isinstance(got, Exception):
+        if source.endswith(("a == b", "a != b", "b == a", "b != a")) and kind != "pickle":
+            equal(got, state("!=" in source))  # Without the server, proxies compare identities.
+            has_warned = any(f"cannot use __eq__ of {each!r}" in printed.getvalue() for each in (proxy, operand))
+            assert other is None or got == expected or has_warned, where
+            assert end or finish(shelf.state(proxy)) == state(local), f"{where}; the objects differ"
+        elif isinstance(got, Exception):
             is_advised = kind != "pickle" and any(advice in str(got) for advice in ADVICE)
             is_alike = kind != "pickle" or type(got) in (type(expected), TypeError)  # Python refuses what the class does not define.
             assert is_advised or (isinstance(expected, Exception) and is_alike), where
         elif source in ("result = str(a)", "result = format(a)") and got == state(repr(proxy)):
             has_text = type(local).__str__ is not object.__str__ or (kind == "pickle" and type(local).__repr__ is not object.__repr__)
             assert end or "asyncio" in kind or not has_text or f"str gives the placeholder {proxy!r}" in printed.getvalue(), where
-        elif other is None and source.endswith(("a == b", "a != b", "b == a", "b != a")) and kind != "pickle":
-            equal(got, state("!=" in source))  # `proxy == None` needs no server.
         else:
             assert got == expected, where
             assert end or finish(shelf.state(proxy)) == state(local), f"{where}; the objects differ"
 
 
-pools = {"pickle": zhit.Pool(Shelf, in_process=IN_PROCESS), "JSON": zhit.Pool(Shelf, in_process=IN_PROCESS, pickle=False)}
+@pytest.fixture(autouse=True)
+def forget_warnings(monkeypatch):
+    monkeypatch.setattr("zhit._warning._printed", {})
 
-for kind, pool in pools.items():
-    with pool.open() as shelf:
+
+@pytest.fixture(scope="module")
+def pools(shared_here, mode):
+    with zhit.Pool(Shelf, in_process=mode in IN_PROCESS) as default, zhit.Pool(Shelf, in_process=mode in IN_PROCESS, pickle=False) as plain:
+        yield {"pickle": default, "JSON": plain}
+
+
+@pytest.fixture
+def shelf(pools):
+    with pools["pickle"].open() as shelf:
+        yield shelf
+
+
+@pytest.mark.slow
+@pytest.mark.modes("program", "children")
+@both_formats
+def test_operations_through_servers_have_the_local_outcome(pools, kind):
+    with pools[kind].open() as shelf:
         judge(kind, shelf)
-    page = pool.open()
+
+
+@both_formats
+def test_operations_have_the_local_outcome(pools, kind):
+    with pools[kind].open() as shelf:
+        judge(kind, shelf)
+
+
+@pytest.mark.modes("in_process", "python39", "python314", "program", "children")
+@both_formats
+@pytest.mark.slow
+def test_operations_after_the_block(pools, kind):
+    page = pools[kind].open()
     judge(f"{kind} after the block", page.__enter__(), lambda page=page: page.__exit__(None, None, None))
 
-if not IN_PROCESS:  # The other checks change the classes, or need calls that never wait.
-    sys.exit()
+
+@both_formats
+@pytest.mark.slow
+def test_operations_with_asyncio(pools, kind):
+    async def page():
+        async with pools[kind].open() as shelf:
+            judge(f"{kind} with asyncio", shelf)
+
+    asyncio.run(page())
 
 
 def check_unread(shelf):
@@ -261,36 +301,54 @@ def check_method(shelf):
     assert finish(shelf.take()) == finish(shelf.take()) != finish(shelf.make("plain"))
 
 
-async def check_asyncio():
-    for kind, pool in pools.items():
-        async with pool.open() as shelf:
-            judge(f"{kind} with asyncio", shelf)
+@both_formats
+def test_unread_attributes_and_methods_with_asyncio(pools, kind):
+    async def page():
+        async with pools[kind].open() as shelf:
             check_unread(shelf)
             check_method(shelf)
 
+    asyncio.run(page())
 
-asyncio.run(check_asyncio())
 
-with pools["JSON"].open() as shelf:
-    check_unread(shelf)
-    check_method(shelf)
+def test_unread_attributes_and_methods_with_json(pools):
+    with pools["JSON"].open() as shelf:
+        check_unread(shelf)
+        check_method(shelf)
 
-with pools["pickle"].open() as shelf, pools["pickle"].open() as second:
-    check_method(shelf)
-    assert shelf.count == shelf.count != second.count and len({shelf.count, shelf.count}) == 1
+
+def test_a_method_belongs_to_its_page(pools):
+    with pools["pickle"].open() as shelf, pools["pickle"].open() as second:
+        check_method(shelf)
+        assert shelf.count == shelf.count != second.count and len({shelf.count, shelf.count}) == 1
+
+
+def test_a_page_sets_attributes(shelf):
     shelf.title += " 2"
     shelf.kept = shelf.make("vector")
     equal((f"{shelf}", shelf.kept.x, bool(shelf.hook), shelf.hook("abc")), ("shelf 2", 3, True, 3))
     with raises(TypeError, "`handles`"):
         str(shelf.hook)
-    with raises(TypeError, "another page"):
-        operator.eq(shelf.kept, second.make("vector"))
-    for name, reason in ("count", "it is a method"), ("_caller", "private"), ("_id", "private"), ("close", "zhit calls it"):
-        with raises(AttributeError, reason):
-            setattr(shelf, name, 1)
 
-    # A comparison that has run must not turn its error into False.
-    Term.__eq__ = lambda self, other: map(str, [])
+
+def test_handles_of_two_pages_cannot_be_compared(pools):
+    with pools["pickle"].open() as shelf, pools["pickle"].open() as second:
+        shelf.kept = shelf.make("vector")
+        with raises(TypeError, "another page"):
+            operator.eq(shelf.kept, second.make("vector"))
+
+
+@pytest.mark.parametrize(
+    ("name", "reason"), [("count", "it is a method"), ("_caller", "private"), ("_id", "private"), ("close", "zhit calls it")]
+)
+def test_methods_and_private_names_cannot_be_set(shelf, name, reason):
+    with raises(AttributeError, reason):
+        setattr(shelf, name, 1)
+
+
+def test_a_comparison_does_not_turn_its_error_into_false(shelf, monkeypatch):
+    shelf.kept = shelf.make("vector")
+    monkeypatch.setattr(Term, "__eq__", lambda self, other: map(str, []))
     with raises(TypeError, "cannot send"):
         operator.eq(shelf.make("term"), 1)
     locked = Vector(3)
@@ -299,25 +357,31 @@ with pools["pickle"].open() as shelf, pools["pickle"].open() as second:
         operator.eq(shelf.kept, locked)
     assert shelf.kept != locked.lazy
 
-texts = []
-with pools["pickle"].options(progress=lambda *_: texts.append(str(shelf))).open() as shelf:
-    shelf.work()
-    equal(texts, [repr(shelf)])  # The server is busy with the call.
+
+def test_str_in_a_callback_gives_the_placeholder(pools):
+    texts = []
+    with pools["pickle"].options(progress=lambda *_: texts.append(str(shelf))).open() as shelf:
+        shelf.work()
+        equal(texts, [repr(shelf)])  # The server is busy with the call.
 
 
-def log_from_thread(*_):
-    """If this thread waited for the call with the lock of a log handler, a callback that logs would never return."""
-    thread = threading.Thread(target=lambda: texts.append(str(shelf)))
-    thread.start()
-    thread.join()
+def test_str_on_another_thread_does_not_wait_for_the_call(pools):
+    texts = []
+
+    def log_from_thread(*_):
+        """If this thread waited for the call with the lock of a log handler, a callback that logs would never return."""
+        thread = threading.Thread(target=lambda: texts.append(str(shelf)))
+        thread.start()
+        thread.join()
+
+    with pools["pickle"].options(progress=log_from_thread).open() as shelf:
+        shelf.work()
+        equal((texts, str(shelf)), ([repr(shelf)], "shelf"))
 
 
-with pools["pickle"].options(progress=log_from_thread).open() as shelf:
-    shelf.work()
-    equal((texts[1:], str(shelf)), ([repr(shelf)], "shelf"))
-
-with pools["JSON"].open() as shelf, contextlib.redirect_stderr(printed):
-    equal(f"opened {shelf}", f"opened {shelf!r}")  # A line for the log does not fail the page.
+def test_str_with_json_gives_the_placeholder(pools):
+    with pools["JSON"].open() as shelf:
+        equal(f"opened {shelf}", f"opened {shelf!r}")  # A line for the log does not fail the page.
 
 
 def check_list(first, second):
@@ -332,14 +396,16 @@ async def check_list_with_asyncio(pool):
         check_list(first, second)
 
 
-with contextlib.redirect_stderr(printed):
-    for uses_pickle in True, False:
-        versions = zhit.Pool(Version, in_process=True, pickle=uses_pickle)
-        with versions.open(1) as first, versions.open(2) as second:
+def test_an_application_lists_its_open_pages():
+    printed = io.StringIO()
+    with contextlib.redirect_stderr(printed):
+        for uses_pickle in True, False:
+            versions = zhit.Pool(Version, in_process=True, pickle=uses_pickle)
+            with versions.open(1) as first, versions.open(2) as second:
+                check_list(first, second)
             check_list(first, second)
-        check_list(first, second)
-        asyncio.run(check_list_with_asyncio(versions))
-equal(printed.getvalue().count("with another page's instance"), 1)
+            asyncio.run(check_list_with_asyncio(versions))
+    equal(printed.getvalue().count("with another page's instance"), 1)
 
 
 def interrupt_at(step):
@@ -354,19 +420,20 @@ def interrupt_at(step):
     return trace
 
 
-# Wherever Ctrl-C meets the making or the dropping of a proxy, the page gets it, and Python prints nothing.
-unraisable = []
-sys.unraisablehook = unraisable.append
-with pools["pickle"].open() as shelf:
-    for step in range(1000):
-        try:
-            sys.settrace(interrupt_at(step))
-            shelf.take()
-            break
-        except KeyboardInterrupt:
-            pass
-        finally:
-            sys.settrace(None)
-    gc.collect()
-    assert 10 < step < 999, step
-equal([each.exc_value for each in unraisable], [])
+def test_ctrl_c_reaches_the_page_while_a_proxy_is_made_or_dropped(pools, monkeypatch):
+    gc.collect()  # The garbage of other cases must not reach the hook.
+    unraisable = []
+    monkeypatch.setattr(sys, "unraisablehook", unraisable.append)
+    with pools["pickle"].open() as shelf:
+        for step in range(1000):
+            try:
+                sys.settrace(interrupt_at(step))
+                shelf.take()
+                break
+            except KeyboardInterrupt:
+                pass
+            finally:
+                sys.settrace(None)
+        gc.collect()
+        assert 10 < step < 999, step
+    equal([each.exc_value for each in unraisable], [])

@@ -1,16 +1,12 @@
 """Jobs and `ask_all` decide by zhit's fields. They read its sentences only if release 0.4.0 has sent no field."""
 
-# needs: python3
-
 import socket
 import struct
-import sys
 import threading
 
-from support import PATIENCE, ROOT, Site, equal
-
-sys.path.insert(0, str(ROOT / "python"))
+import pytest
 import zhit
+from support import PATIENCE, equal
 from zhit._page import broadcasts
 
 
@@ -44,8 +40,9 @@ def tries_again(address, cause, text):
     return error.reason == "second"
 
 
-with Site() as site:
-    cases = [
+@pytest.mark.parametrize(
+    ("cause", "text", "expected"),
+    [
         (b"full", "any text", True),
         (b"starting", "any text", True),
         (b"other", "the broker's queue is full", False),
@@ -53,9 +50,10 @@ with Site() as site:
         (None, "no slot of pool a became free within --wait: 2 of 2 are leased", True),
         (None, "no slot of pool a could serve within --wait: 0 of 2 are leased, and 2 cannot serve yet", True),
         (None, "no worker serves pool a on this host", False),
-    ]
-    for number, (cause, text, expected) in enumerate(cases):
-        equal((cause, text, tries_again(str(site.folder / f"{number}.sock"), cause, text)), (cause, text, expected))
+    ],
+)
+def test_the_cause_decides_whether_a_job_tries_again(site, cause, text, expected):
+    equal(tries_again(str(site.folder / "page.sock"), cause, text), expected)
 
 
 def problems(**more):
@@ -65,8 +63,12 @@ def problems(**more):
     return {name: str(error) for name, error in answers.failed.items()}, answers.hung
 
 
-servers = [{"pid": 1, "verdict": "failed", "evidence": "any text"}, {"pid": 2, "verdict": "held", "evidence": "any text"}]
-equal(problems(failed_servers=servers), ({"a/w1/1": "any text"}, ["a/w1/2"]))
-equal(problems(failed_servers=[]), ({}, ["a/w1"]))
-for old in {}, {"failed_servers": None}:
+def test_ask_all_reads_the_field_of_failed_servers():
+    servers = [{"pid": 1, "verdict": "failed", "evidence": "any text"}, {"pid": 2, "verdict": "held", "evidence": "any text"}]
+    equal(problems(failed_servers=servers), ({"a/w1/1": "any text"}, ["a/w1/2"]))
+    equal(problems(failed_servers=[]), ({}, ["a/w1"]))
+
+
+@pytest.mark.parametrize("old", [{}, {"failed_servers": None}])
+def test_ask_all_reads_the_sentence_without_the_field(old):
     equal(problems(**old), ({"a/w1/7": "the server (pid 7) has ended (exit 9)"}, ["a/w1/8"]))

@@ -1,7 +1,5 @@
 """Values arrive as they left, in both formats. JSON refuses other values and hostile messages with a clear error, and imports nothing."""
 
-# needs: python3
-
 import collections
 import dataclasses
 import datetime
@@ -9,7 +7,6 @@ import decimal
 import enum
 import fractions
 import functools
-import itertools
 import json
 import math
 import pathlib
@@ -22,15 +19,16 @@ import uuid
 import zoneinfo
 from typing import NamedTuple
 
-from pools import IN_PROCESS
-from support import ROOT, equal
-
-sys.path.insert(0, str(ROOT / "python"))
+import pytest
 import zhit
+from pools import IN_PROCESS
+from support import equal
 from zhit._serve import handles, session
 from zhit._wire import failures, messages, pickles, values
 
 SEEDS = 400
+pytestmark = pytest.mark.modes("in_process", "python39", "python314", "program", "children")
+without_servers = pytest.mark.modes("in_process", "python39", "python314")
 
 
 class Colour(enum.IntEnum):
@@ -248,83 +246,156 @@ def nested(depth, wrap):
     return value
 
 
-for seed, may_pickle in itertools.product(range(SEEDS if IN_PROCESS else 0), (False, True)):
-    rng = random.Random(seed)
-    value = KEYS + FORGED if seed == 0 else random_value(rng, 4)
-    data, made = wire(value, may_pickle), len(Box.made)
-    cuts = sorted([0, len(data), *(rng.randrange(len(data)) for _ in range(rng.randrange(6)))])
-    for source in data, messages.collect(data[start:end] for start, end in zip(cuts, cuts[1:])):
-        assert shape(messages.unpack(source, load=pickles.load if may_pickle else None)["value"]) == shape(value), f"seed {seed}"
-    equal(len(Box.made), made)
-    if len(data) < 5000:  # A damaged message is another message, or an error that says so.
-        damaged = bytearray(data)
-        damaged[rng.randrange(len(data))] = rng.choice(b'"$[]{},:0-9ae\\\n')
-        try:
-            messages.unpack(bytes(damaged))
-        except (ValueError, TypeError) as error:
-            assert str(error).startswith("cannot "), f"seed {seed}: {error!r}"
+@pytest.fixture(scope="module")
+def pools(shared_here, mode):
+    """The key says whether the pool may pickle."""
+    with zhit.Pool(Echo, in_process=mode in IN_PROCESS) as default, zhit.Pool(Echo, in_process=mode in IN_PROCESS, pickle=False) as plain:
+        yield {True: default, False: plain}
 
-for may_pickle in False, True:
-    with zhit.Pool(Echo, in_process=IN_PROCESS, pickle=may_pickle).open() as page:
-        mine = [[1]]
-        assert page.echo(mine) == mine and page.echo(mine)[0] is not mine[0]
-        assert page.echo(10**5000) == 10**5000
-        for wrap in (lambda item: [item]), (lambda item: {1: item}):
-            equal(page.echo(value=nested(values.DEPTH, wrap)), nested(values.DEPTH, wrap))
-        length = page.echo(Length(5))
-        equal((type(length), length.metres, length.unit), (Length, 5000, "km"))
-        order = Order({})
-        number, lock, copy = order.number, order.lock, page.echo(order)
-        assert copy.number == number and copy.lock is not lock
-        equal((page.echo(Settings({"a": 1})).a, page.echo(Slim(3)), page.echo(Planet.EARTH)), (1, Slim(3), Planet.EARTH))
-        equal(page.echo(Stock(5)).count, 5)
-        fails(TypeError, "type generator: convert it to a list", page.echo, (item for item in ()))
-        fails(TypeError, "__del__", page.echo, Temporary())
-        fails(TypeError, "The method has run", page.evaluate, "threading.Lock()")
-        fails(ValueError, "(MESSAGE_BYTES)", page.echo, [bytes((1 << 26) + size) for size in range(33)])
 
-        fails(ValueError, "(HANDLES)", page.queues, handles.HANDLES + 1)
-        for _ in range(2):  # Neither a failed call nor dropped handles keep their places, also if the next request is refused.
-            equal(len(page.queues(handles.HANDLES)), handles.HANDLES)
-            fails(TypeError, "cannot send", page.echo, threading.Lock())
+@pytest.fixture
+def page(pools, may_pickle):
+    with pools[may_pickle].open() as page:
+        yield page
 
+
+@pytest.fixture(autouse=True)
+def stop_tracing():
+    yield
+    tracemalloc.stop()
+
+
+both_formats = pytest.mark.parametrize("may_pickle", [False, True], ids=["json", "pickle"])
+with_pickle = pytest.mark.parametrize("may_pickle", [True], ids=["pickle"])
+with_json = pytest.mark.parametrize("may_pickle", [False], ids=["json"])
+
+
+@without_servers
+@both_formats
+def test_random_values_survive_any_split(may_pickle):
+    for seed in range(SEEDS):
+        rng = random.Random(seed)
+        value = KEYS + FORGED if seed == 0 else random_value(rng, 4)
+        data, made = wire(value, may_pickle), len(Box.made)
+        cuts = sorted([0, len(data), *(rng.randrange(len(data)) for _ in range(rng.randrange(6)))])
+        for source in data, messages.collect(data[start:end] for start, end in zip(cuts, cuts[1:])):
+            assert shape(messages.unpack(source, load=pickles.load if may_pickle else None)["value"]) == shape(value), f"seed {seed}"
+        equal(len(Box.made), made)
+        if len(data) < 5000:  # A damaged message is another message, or an error that says so.
+            damaged = bytearray(data)
+            damaged[rng.randrange(len(data))] = rng.choice(b'"$[]{},:0-9ae\\\n')
+            try:
+                messages.unpack(bytes(damaged))
+            except (ValueError, TypeError) as error:
+                assert str(error).startswith("cannot "), f"seed {seed}: {error!r}"
+
+
+@both_formats
+def test_plain_data_arrives_as_a_copy(page):
+    mine = [[1]]
+    assert page.echo(mine) == mine and page.echo(mine)[0] is not mine[0]
+    assert page.echo(10**5000) == 10**5000
+    for wrap in (lambda item: [item]), (lambda item: {1: item}):
+        equal(page.echo(value=nested(values.DEPTH, wrap)), nested(values.DEPTH, wrap))
+
+
+@both_formats
+def test_objects_keep_their_state(page):
+    length = page.echo(Length(5))
+    equal((type(length), length.metres, length.unit), (Length, 5000, "km"))
+    order = Order({})
+    number, lock, copy = order.number, order.lock, page.echo(order)
+    assert copy.number == number and copy.lock is not lock
+    equal((page.echo(Settings({"a": 1})).a, page.echo(Slim(3)), page.echo(Planet.EARTH)), (1, Slim(3), Planet.EARTH))
+    equal(page.echo(Stock(5)).count, 5)
+
+
+@both_formats
+def test_a_value_that_cannot_travel_is_refused(page):
+    fails(TypeError, "type generator: convert it to a list", page.echo, (item for item in ()))
+    fails(TypeError, "__del__", page.echo, Temporary())
+    fails(TypeError, "The method has run", page.evaluate, "threading.Lock()")
+
+
+@both_formats
+def test_a_message_has_a_largest_size(page):
+    fails(ValueError, "(MESSAGE_BYTES)", page.echo, [bytes((1 << 26) + size) for size in range(33)])
+
+
+@both_formats
+@pytest.mark.slow
+def test_only_living_handles_count_for_the_limit(page):
+    fails(ValueError, "(HANDLES)", page.queues, handles.HANDLES + 1)
+    for _ in range(2):  # Neither a failed call nor dropped handles keep their places, also if the next request is refused.
+        equal(len(page.queues(handles.HANDLES)), handles.HANDLES)
+        fails(TypeError, "cannot send", page.echo, threading.Lock())
+
+
+@without_servers
+@both_formats
+def test_large_bytes_are_copied_once(may_pickle):
     large = {"picture": bytes(20_000_000)}
     tracemalloc.start()
     arrived = messages.unpack(messages.collect(pickles.pack_result({}, large, lambda _: None, may_pickle)), load=pickles.load)
     assert arrived["value"] == large and tracemalloc.get_traced_memory()[1] < 22_000_000
-    tracemalloc.stop()
 
-with zhit.Pool(Echo, in_process=IN_PROCESS).open() as page:
+
+@with_pickle
+def test_pickle_keeps_subclasses_of_builtin_types(page):
     for value in collections.Counter("aab"), collections.OrderedDict(b=1, a=2), range(3), Output(), types.SimpleNamespace(a=1):
         equal(shape(page.echo(value)), shape(value))
     equal((page.echo(Status(7)).value, page.echo(Metres(5))), (7, 5000))
     (votes := Votes("aab")).year = 2026
     equal((page.echo(votes), page.echo(votes).year), (votes, 2026))
     equal([(type(error), str(error), error.reason) for error in page.echo([Refused(404, "gone")])], [(Refused, "status 404", "gone")])
+
+
+@with_pickle
+def test_pickle_refuses_lazy_and_very_deep_values(page):
     fails(TypeError, "type map: convert it to a list", page.evaluate, "map(abs, [1])")
-    mine.append(mine)
-    assert (copy := page.echo(mine))[1] is copy
     fails(TypeError, "cannot send", page.echo, nested(100_000, lambda item: [item]))
 
-with zhit.Pool(Echo, in_process=IN_PROCESS, pickle=False).open() as page:
+
+@with_pickle
+def test_pickle_keeps_a_cycle(page):
+    mine = [[1]]
+    mine.append(mine)
+    assert (copy := page.echo(mine))[1] is copy
+
+
+@with_json
+def test_json_refuses_deep_values(page):
     for wrap in (lambda item: [item]), (lambda item: {1: item}):
         fails(ValueError, "(DEPTH)", page.echo, nested(values.DEPTH + 1, wrap))
     shared = nested(values.DEPTH - 1, lambda item: [item])
     fails(ValueError, "(DEPTH)", page.echo, [shared, [shared]])
+
+
+@with_json
+def test_json_refuses_a_cycle(page):
+    mine = [[1]]
+    mine.append(mine)
     fails(ValueError, "contains itself", page.echo, mine)
+
+
+@with_json
+def test_json_refuses_other_types_with_advice(page):
     fails(TypeError, "type object: convert it to plain data", page.echo, {"a": [object()]})
     fails(TypeError, "collections.OrderedDict: convert it to a plain dict", page.echo, collections.OrderedDict())
     fails(TypeError, "Output: convert it to a plain dict", page.echo, Output())
     fails(TypeError, "top of a module", page.echo, dataclasses.make_dataclass("Local", [])())
     fails(TypeError, "does not list this member", page.echo, Status(7))
     fails(TypeError, "pass pickle=True", page.evaluate, "collections.Counter()")
+
+
+@with_json
+def test_json_refuses_huge_values_in_little_memory(page):
     fails(ValueError, "(FRACTION_BITS)", page.echo, fractions.Fraction(2**140_000, 3**90_000))
     fails(ValueError, "(MESSAGE_BYTES)", page.echo, [bytes(1 << 20)] * 2049)
     tracemalloc.start()
     for huge in ["😀" * 10_000] * 200_000, ["\0" * 10_000] * 2_000, nested(60, lambda item: [item, item]):
         fails(ValueError, "(LINE_BYTES)", page.echo, huge)
     assert tracemalloc.get_traced_memory()[1] < 10_000_000
-    tracemalloc.stop()
 
 
 def call(*arguments, **keys):
@@ -335,10 +406,8 @@ def lazy_attribute(name):
     raise SystemError("a module has been asked to import something")
 
 
-sys.modules["lazy"] = types.ModuleType("lazy")
-sys.modules["lazy"].__getattr__ = lazy_attribute
 PICKLE = b"cthis\ns\n."  # It would import a module.
-SPY = {"$": "dataclass", "class": "__main__:Spy", "v": {}}
+SPY = {"$": "dataclass", "class": f"{__name__}:Spy", "v": {}}
 HOSTILE = [
     (b"", "no line feed"),
     (b"hello\n", "one line of JSON"),
@@ -348,7 +417,6 @@ HOSTILE = [
     (b"{}\n", "needs the key method"),
     (b'{"args":[NaN]}\n', "not JSON"),
     (b'{"args":' + b'["]\\"]",' * 100_000 + b"\n", "(LINE_DEPTH)"),
-    (b" " * (values.LINE_BYTES + 1), "(LINE_BYTES)"),
     (call(buffers=[1 << 40]), "(MESSAGE_BYTES)"),
     (call(buffers=[0] * (values.BUFFERS + 1)), "(BUFFERS)"),
     (call(buffers=[-1]), "array of sizes"),
@@ -374,9 +442,9 @@ HOSTILE = [
     (call({"$": "dataclass", "v": {}, "class": "lazy:Thing"}), "has not imported it"),
     (call({"$": "dataclass", "v": {}, "class": "subprocess:Popen"}), "is not a dataclass"),
     (call({"$": "enum", "v": "true", "class": "os:system"}), "has not imported it"),
-    (call({"$": "dataclass", "v": {"content": 1, "__class__": 1}, "class": "__main__:Box"}), "only one side has the field"),
-    (call({"$": "dataclass", "v": {"content": 1}, "attributes": {"__class__": 1}, "class": "__main__:Box"}), "may not set"),
-    (call({"$": "dataclass", "v": {}, "class": "__main__:Temporary"}), "has __del__"),
+    (call({"$": "dataclass", "v": {"content": 1, "__class__": 1}, "class": f"{__name__}:Box"}), "only one side has the field"),
+    (call({"$": "dataclass", "v": {"content": 1}, "attributes": {"__class__": 1}, "class": f"{__name__}:Box"}), "may not set"),
+    (call({"$": "dataclass", "v": {}, "class": f"{__name__}:Temporary"}), "has __del__"),
     (call(release=[[]]), "array of numbers"),
     (call(kwargs=[]), "kwargs must be dict"),
     (call(do="eval"), "write open, call"),
@@ -387,17 +455,45 @@ HOSTILE = [
     *((call(method=name), "not a method") for name in ("size", "limit", "handles")),
     *((call(method=name), "no such method") for name in ("mro", "echo.__globals__", "")),
 ]
-server, modules = session.Session(Echo), set(sys.modules)
-server.answer(call(method="rows"))
-for request, text in HOSTILE:
-    reply = server.answer(request)
+
+
+@pytest.fixture
+def server(monkeypatch):
+    """A session with one handle. No case may make it import a module."""
+    monkeypatch.setitem(sys.modules, "lazy", types.ModuleType("lazy"))
+    sys.modules["lazy"].__getattr__ = lazy_attribute
+    server, modules = session.Session(Echo), set(sys.modules)
+    server.answer(call(method="rows"))
+    yield server
+    assert "this" not in set(sys.modules) - modules
+
+
+def check_refusal(server, message, text):
+    reply = server.answer(message)
     error = failures.rebuild(messages.unpack(reply if isinstance(reply, bytes) else b"".join(reply))["error"])
-    assert type(error) in (ValueError, TypeError, AttributeError) and text in str(error), f"{request[:80]}: {error!r}"
+    assert type(error) in (ValueError, TypeError, AttributeError) and text in str(error), f"{message[:80]}: {error!r}"
     equal(server.answer(call(1)), b'{"value":1}\n')
 
-server.answer(call({"$": "other", "v": 0}, release=[1]))  # A refused request releases its handles, too.
-assert b"no such handle" in server.answer(call(do="next", object=1))
 
-for names in ["os:system"], ["this:Zen"], ["lazy:Error"], ["builtins:SystemExit"], ["subprocess:Popen"], ["zhit.client:Busy"], []:
-    equal(type(failures.rebuild({"classes": names, "message": "true", "traceback": "", "args": ["true"]})), zhit.Failed)
-assert "this" not in set(sys.modules) - modules
+@without_servers
+@pytest.mark.parametrize(("message", "text"), HOSTILE, ids=[text for _, text in HOSTILE])
+def test_a_hostile_message_is_refused(server, message, text):
+    check_refusal(server, message, text)
+
+
+@without_servers
+def test_an_endless_line_is_refused(server):
+    check_refusal(server, b" " * (values.LINE_BYTES + 1), "(LINE_BYTES)")
+
+
+@without_servers
+def test_a_refused_request_releases_its_handles(server):
+    server.answer(call({"$": "other", "v": 0}, release=[1]))
+    assert b"no such handle" in server.answer(call(do="next", object=1))
+
+
+@without_servers
+@pytest.mark.usefixtures("server")
+def test_a_hostile_failure_becomes_a_plain_one():
+    for names in ["os:system"], ["this:Zen"], ["lazy:Error"], ["builtins:SystemExit"], ["subprocess:Popen"], ["zhit.client:Busy"], []:
+        equal(type(failures.rebuild({"classes": names, "message": "true", "traceback": "", "args": ["true"]})), zhit.Failed)

@@ -1,16 +1,13 @@
 """With `setup`, threads live on: each one keeps its resource, and probes and broadcasts never wait for them."""
 
-# needs: python3
-
 import contextlib
 import socket
 import struct
 import sys
 
-from support import LIBRARIES, PATIENCE, ROOT, Site, equal, eventually, free_port
-
-sys.path.insert(0, str(ROOT / "python"))
+import pytest
 import zhit
+from support import LIBRARIES, PATIENCE, equal, eventually, free_port
 
 SERVER = """
 import os, sys, threading, time
@@ -81,7 +78,7 @@ def hit_of(port):
     return zhit.Hit(f"tcp://127.0.0.1:{port}")
 
 
-def a_process_with_one_slot_serves_on_its_main_thread(site):
+def test_a_process_with_one_slot_serves_on_its_main_thread(site):
     worker = site.worker("--processes", "2", "--broadcast-to-server", "--server", "--", *command(site))
     address = site.listener("--wait", "60s")
     for _ in range(5):
@@ -97,7 +94,7 @@ def a_process_with_one_slot_serves_on_its_main_thread(site):
     equal(notes(site), ["freed True"] * 2 + ["held"] * 2 + ["teardown True"] * 2)
 
 
-def each_slot_has_a_thread_before_the_first_hit(site):
+def test_each_slot_has_a_thread_before_the_first_hit(site):
     site.worker("--slots", "3", "--server", "--", *command(site))
     address = site.listener("--wait", "60s")
     threads = set()
@@ -109,7 +106,7 @@ def each_slot_has_a_thread_before_the_first_hit(site):
     equal(len(threads), 3)
 
 
-def without_slots_threads_are_added_when_all_are_busy(site):
+def test_without_slots_threads_are_added_when_all_are_busy(site):
     process, port = by_hand(site, None)
     with hit_of(port) as first, hit_of(port) as second:
         equal([hit.ask("state[0].thread == me(), len(made)") for hit in (first, second)], [b"(True, 1)", b"(True, 2)"])
@@ -118,7 +115,7 @@ def without_slots_threads_are_added_when_all_are_busy(site):
     equal(notes(site), ["freed True"] * 2 + ["teardown True"] * 2)
 
 
-def other_connections_neither_take_the_thread_nor_wait_for_it(site):
+def test_other_connections_neither_take_the_thread_nor_wait_for_it(site):
     _, port = by_hand(site, "1")
     with connect(port), connect(port) as slow, hit_of(port) as hit:
         options = frame(b"H", b"slot=w1/1\n")
@@ -132,7 +129,7 @@ def other_connections_neither_take_the_thread_nor_wait_for_it(site):
         equal(slow.recv(9, socket.MSG_WAITALL), frame(b"D", b"True"))
 
 
-def a_thread_outlives_each_exception(site):
+def test_a_thread_outlives_each_exception(site):
     _, port = by_hand(site, "1")
     with hit_of(port) as hit, contextlib.suppress(zhit.Lost):
         hit.ask("fail(GeneratorExit())")
@@ -140,23 +137,26 @@ def a_thread_outlives_each_exception(site):
         equal(hit.ask("len(made)"), b"1")
 
 
-def open_gets_an_argument_only_if_there_is_one(site):
-    for arguments, state in (
+@pytest.mark.parametrize(
+    ("arguments", "state"),
+    [
         ("open=dict, setup=lambda: None, teardown=lambda: note('end')", b"{}"),
         ("open=dict, setup=None, teardown=lambda: note('end')", b"{}"),
         ("open=lambda: 1, setup=lambda: 2, teardown=lambda two: note('end')", b"1"),
         ("open=lambda none: none, setup=lambda: None, teardown=lambda none: note('end')", b"None"),
         ("open=str, setup=lambda: 3, teardown=lambda: note('end')", b"3"),
-    ):
-        process, port = by_hand(site, "1", arguments)
-        with hit_of(port) as hit:
-            equal(hit.ask("state"), state)
-        process.terminate()
-        equal(process.wait(PATIENCE), 0)
-    equal(notes(site), ["end"] * 5)
+    ],
+)
+def test_open_gets_an_argument_only_if_there_is_one(site, arguments, state):
+    process, port = by_hand(site, "1", arguments)
+    with hit_of(port) as hit:
+        equal(hit.ask("state"), state)
+    process.terminate()
+    equal(process.wait(PATIENCE), 0)
+    equal(notes(site), ["end"])
 
 
-def a_failed_setup_ends_the_process(site):
+def test_a_failed_setup_ends_the_process(site):
     serve = "serve(address='127.0.0.1:0', setup=lambda: Resource() if next(turns) else fail(OSError('no licence')))"
     for slots, code in (("1", serve), ("3", serve), ("1", f"threading.Thread(target=lambda: {serve}).start(); time.sleep(600)")):
         site.run(*command(site, f"turns = iter(range(3)); {code}"), env={"ZHIT_SLOTS": slots}, code=1)
@@ -164,24 +164,10 @@ def a_failed_setup_ends_the_process(site):
     equal(notes(site), ["freed True"] * 2 + ["teardown True"] * 2)
 
 
-def another_thread_can_call_serve(site):
-    for more in ("", "dict, setup=None, teardown=None"):
-        code = f"other = threading.Thread(target=lambda: serve({more})); other.start(); other.join()"
-        worker = site.worker("--slots", "1", "--server", "--", *command(site, code))
-        equal(site.run("zhit", "client", "me() == other.native_id").strip(), str(not more))
-        worker.terminate()
-        worker.wait(PATIENCE)
-
-
-for test in (
-    a_process_with_one_slot_serves_on_its_main_thread,
-    each_slot_has_a_thread_before_the_first_hit,
-    without_slots_threads_are_added_when_all_are_busy,
-    other_connections_neither_take_the_thread_nor_wait_for_it,
-    a_thread_outlives_each_exception,
-    open_gets_an_argument_only_if_there_is_one,
-    a_failed_setup_ends_the_process,
-    another_thread_can_call_serve,
-):
-    with Site() as new:
-        test(new)
+@pytest.mark.parametrize("more", ["", "dict, setup=None, teardown=None"])
+def test_another_thread_can_call_serve(site, more):
+    code = f"other = threading.Thread(target=lambda: serve({more})); other.start(); other.join()"
+    worker = site.worker("--slots", "1", "--server", "--", *command(site, code))
+    equal(site.run("zhit", "client", "me() == other.native_id").strip(), str(not more))
+    worker.terminate()
+    worker.wait(PATIENCE)

@@ -1,18 +1,16 @@
 """A page gets one warning for each type that arrives as a copy and refers to an object in the server."""
 
-# needs: python3
-
 import collections
 import contextlib
 import dataclasses
 import io
-import sys
 import threading
 
-from support import ROOT, equal, raises
-
-sys.path.insert(0, str(ROOT / "python"))
+import pytest
 import zhit
+from support import equal, raises
+
+pytestmark = pytest.mark.modes("in_process", "python39", "python314")
 
 Pair = collections.namedtuple("Pair", "style number")
 
@@ -81,16 +79,34 @@ def fill(book):
     equal(book.rows(), [1])
 
 
-equal(printed(lambda book: book.harmless()), [])
-with raises(TypeError, "Sheet, which contains it, to `handles`"):
-    printed(lambda book: book.locked())
-equal(printed(fill, handles=["__main__:Sheet"]), [])
-equal(printed(lambda folder: folder.harmless(), Folder), [])
-for name, cls, use in (
-    ("Sheet", Book, lambda book: [book.active, book.active]),
-    ("Cell", Book, lambda book: list(book.cells())),
-    ("Tab", Folder, lambda folder: folder.tab()),
-):
+@pytest.fixture(autouse=True)
+def forget_warnings(monkeypatch):
+    monkeypatch.setattr("zhit._warning._printed", {})
+
+
+def test_harmless_results_cause_no_warning():
+    equal(printed(lambda book: book.harmless()), [])
+    equal(printed(lambda folder: folder.harmless(), Folder), [])
+
+
+def test_an_error_names_the_class_that_contains_the_lock():
+    with raises(TypeError, "Sheet, which contains it, to `handles`"):
+        printed(lambda book: book.locked())
+
+
+def test_a_handle_causes_no_warning():
+    equal(printed(fill, handles=[f"{__name__}:Sheet"]), [])
+
+
+@pytest.mark.parametrize(
+    ("name", "cls", "use"),
+    [
+        ("Sheet", Book, lambda book: [book.active, book.active]),
+        ("Cell", Book, lambda book: list(book.cells())),
+        ("Tab", Folder, lambda folder: folder.tab()),
+    ],
+)
+def test_a_stray_copy_causes_one_warning(name, cls, use):
     (line,) = printed(use, cls)
-    assert line.startswith(f"zhit: warning: a {name} ") and f"add '__main__:{name}' to `handles`" in line, line
+    assert line.startswith(f"zhit: warning: a {name} ") and f"add '{__name__}:{name}' to `handles`" in line, line
     equal(printed(use, cls), [])

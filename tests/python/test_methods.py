@@ -1,24 +1,34 @@
 """A pool without a class calls a real C server: blocking, with asyncio, as jobs, and with ask_all."""
 
-# needs: python3 cc
-
 import asyncio
-import importlib.util
-import os
 import pickle
-import sys
 from array import array
 
-from support import LIBRARIES, ROOT, Site, equal, eventually, raises
-
-sys.path.insert(0, str(ROOT / "python"))
-
+import numpy as np
+import pytest
 import zhit
+from support import LIBRARIES, equal, eventually, raises
+
+pytestmark = [pytest.mark.needs("cc"), pytest.mark.slow]
 
 ARRAYS = {"echo_ints": array("i", [1, -2]), "echo_int64s": array("q", [2**62]), "echo_doubles": array("d", [0.5, -0.0])}
 
 
-def values(server):
+@pytest.fixture(scope="module")
+def pool(shared_here):
+    shared_here.worker(
+        "--pool", "c", "--slots", "2", "--broadcast-to-server", "--server", "--", LIBRARIES / "conformance/drivers/c-methods/start"
+    )
+    return zhit.Pool(address=shared_here.listener("--pool", "c", "--wait", "30s"), pool="c")
+
+
+@pytest.fixture
+def server(pool):
+    with pool.open() as page:
+        yield page
+
+
+def test_values_arrive(server):
     equal(server.nothing(), None)
     equal(server.echo_int64(-(2**63)), -(2**63))
     equal(repr(server.echo_double(2)), "2.0")
@@ -29,19 +39,19 @@ def values(server):
     equal(server.upper(b"abc"), [3, b"ABC"])
 
 
-def arrays(server):
+def test_sequences_become_arrays(server):
     for method, items in ARRAYS.items():
         for sent in (items, list(items), tuple(items)):
             equal(repr(getattr(server, method)(sent)), repr(items))
     equal(server.echo_doubles(array("d")), array("d"))
-    if importlib.util.find_spec("numpy"):
-        import numpy as np
-
-        equal(repr(server.echo_ints(np.arange(6)[::2])), "array('i', [0, 2, 4])")
-        equal(server.subtract(np.int32(3), np.int64(1)), 2)
 
 
-def errors(server):
+def test_values_of_numpy_arrive(server):
+    equal(repr(server.echo_ints(np.arange(6)[::2])), "array('i', [0, 2, 4])")
+    equal(server.subtract(np.int32(3), np.int64(1)), 2)
+
+
+def test_errors_become_exceptions(server):
     with raises(zhit.Raised, "DivisionByZero: cannot divide 7 by 0") as caught:
         server.divide(7, 0)
     for error in (caught[0], pickle.loads(pickle.dumps(caught[0]))):
@@ -54,7 +64,7 @@ def errors(server):
         server.missing()
 
 
-def handles(server):
+def test_a_part_keeps_its_released_owner_alive(server):
     with server.make("a") as thing:
         equal(server.name_of(thing=thing), "a")
         part = thing.part("b")
@@ -67,18 +77,21 @@ def handles(server):
     equal(server.destroyed(), "b a ")
 
 
-async def with_asyncio(pool):
-    async with pool.open() as server:
-        async with await server.make("a") as thing:
-            equal(await thing.name(), "a")
-        equal(await server.destroyed(), "a ")
-        equal(await server.echo_ints(values=[1]), array("i", [1]))
-        with raises(zhit.Raised, "Broken: no"):
-            await server.fail("Broken", "no")
-    equal(await pool.call_async("divide", 7, b=2), [3, 1])
+def test_calls_with_asyncio(pool):
+    async def page():
+        async with pool.open() as server:
+            async with await server.make("a") as thing:
+                equal(await thing.name(), "a")
+            equal(await server.destroyed(), "a ")
+            equal(await server.echo_ints(values=[1]), array("i", [1]))
+            with raises(zhit.Raised, "Broken: no"):
+                await server.fail("Broken", "no")
+        equal(await pool.call_async("divide", 7, b=2), [3, 1])
+
+    asyncio.run(page())
 
 
-def jobs(pool):
+def test_each_job_has_its_own_state(pool):
     equal([pool.call("count"), pool.call("count")], [1, 1])
     equal(pool.call("echo_doubles", values=[0.5]), array("d", [0.5]))
     equal(list(pool.map("subtract", [5, 6], [1, 1])), [4, 5])
@@ -86,7 +99,7 @@ def jobs(pool):
         pool.call("divide", 1, 0)
 
 
-def broadcasts(pool):
+def test_ask_all_reaches_the_server(pool):
     def alive():
         return list(pool.ask_all("alive").results.values())
 
@@ -98,16 +111,7 @@ def broadcasts(pool):
     eventually("the end of the page has destroyed its handles", lambda: alive() == [0])
 
 
-with Site() as site:
-    site.worker("--pool", "c", "--slots", "2", "--broadcast-to-server", "--server", "--", LIBRARIES / "conformance/drivers/c-methods/start")
-    os.environ.update(site.env)  # For ask_all, which runs `zhit broadcast`.
-    methods = zhit.Pool(address=site.listener("--pool", "c", "--wait", "30s"), pool="c")
-    with methods.open() as page:
-        for check in (values, arrays, errors, handles):
-            check(page)
-    asyncio.run(with_asyncio(methods))
-    jobs(methods)
-    broadcasts(methods)
+def test_the_pool_outlives_a_crash(pool):
     with raises(zhit.Lost):
-        methods.call("crash")
-    equal(methods.call("count"), 1)
+        pool.call("crash")
+    equal(pool.call("count"), 1)

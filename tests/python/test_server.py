@@ -1,13 +1,10 @@
 """The server behaves well beside a library that forks, changes signals or default timeouts, and needs its thread."""
 
-# needs: python3
-
 import sys
 
-from support import LIBRARIES, ROOT, Site, equal, eventually
-
-sys.path.insert(0, str(ROOT / "python"))
+import pytest
 import zhit
+from support import LIBRARIES, equal, eventually
 
 SERVER = """
 import gc, logging, os, signal, socket, sys, threading, time
@@ -83,57 +80,76 @@ def error_of(hit, request, **more):
     raise AssertionError(f"{request} has a reply")
 
 
-def ask(request):
+def ask(address, request):
     """The worker has one slot, so the last Hit has ended when this one begins."""
     with zhit.Hit(address) as hit:
         return hit.ask(request).decode()
 
 
-def children_end_without_answering():
+def start(site):
+    site.env["ZHIT_LOG"] = "info"
+    site.worker("--slots", "1", "--server", "--", sys.executable, site.write("library.py", SERVER), LIBRARIES / "python")
+    return site.listener("--wait", "60s")
+
+
+@pytest.fixture(scope="module")
+def shared_address(shared_site):
+    return start(shared_site)
+
+
+@pytest.fixture
+def address(shared_site, shared_address):
+    """The server must outlive each case."""
+    yield shared_address
+    equal(shared_site.log("worker").count(" started (pid"), 1)
+    assert "timed out" not in shared_site.log("worker")
+
+
+def test_children_end_without_answering(address):
     with zhit.Hit(address) as hit:
         for child, code in (("sys.exit()", b"0"), ("sys.exit(3)", b"3"), ("sys.exit('why')", b"1"), ("1 / 0", b"1"), ("'child'", b"0")):
             equal(hit.ask(f"fork(lambda: {child})"), code)
         equal(hit.ask("(fork(lambda: sys.exit(3)).encode() for _ in range(2))"), b"33")
 
 
-def a_cancelled_download_closes_its_generator():
+def test_a_cancelled_download_closes_its_generator(address):
     with zhit.Hit(address) as hit:
         next(hit.stream("download()"))
-    equal(ask("take_events()"), "closed")
+    equal(ask(address, "take_events()"), "closed")
 
 
-def a_call_learns_of_cancels_deadlines_and_pages_that_disconnect():
+def test_a_call_learns_of_cancels_deadlines_and_pages_that_disconnect(address):
     with zhit.Hit(address) as hit:
         equal(error_of(hit, "wait()", progress=lambda *_: hit.cancel()).code, 125)
         equal(hit.ask("take_events() + str(server.cancelled())"), b"stoppedFalse")
         assert isinstance(error_of(hit, "wait()", progress=lambda *_: hit.close()), zhit.Lost)
-    equal(ask("take_events()"), "stopped")
+    equal(ask(address, "take_events()"), "stopped")
     with zhit.Hit(address, timeout=0.3) as hit:
         equal(error_of(hit, "wait()").code, 124)
-    assert ask("take_events()") in ("stopped", "")  # On a slow machine, the deadline passes before the call.
+    assert ask(address, "take_events()") in ("stopped", "")  # On a slow machine, the deadline passes before the call.
 
 
-def a_reply_that_is_cut_short_fails():
+def test_a_reply_that_is_cut_short_fails(address):
     with zhit.Hit(address) as hit:
         for request in ("cut('a part')", "cut(None)", "cut_rows()"):
             equal(error_of(hit, request, progress=lambda *_: hit.cancel()).code, 125)
         equal(hit.ask("'next'"), b"next")
 
 
-def a_state_is_freed_on_its_thread():
+def test_a_state_is_freed_on_its_thread(address):
     for value in ("Bound()", "Cycle()", "[Cycle()]", "(Bound(), state)", "(Bound(), lambda state=state: 0)"):
-        ask(f"state.update(value={value}) or ''")
-        equal(ask("take_events()"), "freed")
+        ask(address, f"state.update(value={value}) or ''")
+        equal(ask(address, "take_events()"), "freed")
 
 
-def a_state_without_a_cycle_needs_no_collection():
+def test_a_state_without_a_cycle_needs_no_collection(address):
     count = "str(gc.get_stats()[2]['collections'])"
-    before = ask(count)
-    ask("state.update(log=logging.getLogger('shared'), rows=[[1]] * 3) or ''")
-    equal(ask(count), before)
+    before = ask(address, count)
+    ask(address, "state.update(log=logging.getLogger('shared'), rows=[[1]] * 3) or ''")
+    equal(ask(address, count), before)
 
 
-def unexpected_exceptions_reach_the_log():
+def test_unexpected_exceptions_reach_the_log(shared_site, address):
     with zhit.Hit(address) as hit:
         equal(error_of(hit, "fail(server.Failed(70, 'expected'))").reason, "expected")
         for request, code, line in (
@@ -144,33 +160,17 @@ def unexpected_exceptions_reach_the_log():
             ("17", 70, "the function returned int"),
         ):
             equal(error_of(hit, request).code, code)
-            eventually(f"the log has {line}", lambda line=line: line in site.log("worker"))
-    assert "Failed: expected" not in site.log("worker")
+            eventually(f"the log has {line}", lambda line=line: line in shared_site.log("worker"))
+    assert "Failed: expected" not in shared_site.log("worker")
 
 
-def long_texts_and_buffers_pass():
+def test_long_texts_and_buffers_pass(address):
     with zhit.Hit(address) as hit:
         equal(error_of(hit, "fail(server.Failed(9, '\U0001f600' * 100_000))").code, 9)
         equal(hit.ask("server.progress(0, 0, '\U0001f600' * 100_000) or memoryview(b'abcd')[::2]"), b"ac")
         equal(len(hit.ask("bytes(20_000_000)")), 20_000_000)
 
 
-def a_child_does_not_hide_a_crash():
-    with zhit.Hit(address) as hit:
+def test_a_child_does_not_hide_a_crash(site):
+    with zhit.Hit(start(site)) as hit:
         assert isinstance(error_of(hit, "crash_beside_a_child()"), zhit.Lost)
-
-
-with Site() as site:
-    site.worker("--slots", "1", "--server", "--", sys.executable, site.write("library.py", SERVER), LIBRARIES / "python")
-    address = site.listener("--wait", "60s")
-    children_end_without_answering()
-    a_cancelled_download_closes_its_generator()
-    a_call_learns_of_cancels_deadlines_and_pages_that_disconnect()
-    a_reply_that_is_cut_short_fails()
-    a_state_is_freed_on_its_thread()
-    a_state_without_a_cycle_needs_no_collection()
-    unexpected_exceptions_reach_the_log()
-    long_texts_and_buffers_pass()
-    equal(site.log("worker").count(" started (pid"), 1)
-    assert "timed out" not in site.log("worker")
-    a_child_does_not_hide_a_crash()
