@@ -1,7 +1,5 @@
 """Waiting jobs share a Hit, `map` takes chunks, and no job gets lost or runs on the wrong object."""
 
-# needs: python3
-
 import asyncio
 import contextlib
 import gc
@@ -9,18 +7,17 @@ import importlib
 import io
 import logging
 import math
-import os
 import sys
 import threading
 import weakref
 from pathlib import Path
 
-from pools import prepare
-from support import PATIENCE, ROOT, Site, equal, eventually, raises
-
-sys.path.insert(0, str(ROOT / "python"))
+import pytest
 import zhit
+from support import PATIENCE, equal, eventually, raises
 from zhit._page import jobs
+
+pytestmark = pytest.mark.modes("program", "children")
 
 ENGINE = """
 import logging, os, threading, time, zhit, zhit.server
@@ -76,6 +73,24 @@ def make():
 UNREAD = "import engine, zhit; zhit.Pool(engine.Engine).map('work', range(50))"
 
 
+@pytest.fixture(scope="module")
+def engine(shared_here):
+    shared_here.write("engine.py", ENGINE)
+    return importlib.import_module("engine")
+
+
+@pytest.fixture(autouse=True)
+def no_events_and_endless_sharing(shared_here, monkeypatch):
+    shared_here.write("events", "")
+    monkeypatch.setattr(jobs, "SHARE_SECONDS", math.inf)
+
+
+@pytest.fixture(scope="module")
+def pool(engine):
+    with zhit.Pool(engine.Engine, wait=PATIENCE, logging=True) as pool:
+        yield pool
+
+
 def events():
     lines = Path("events").read_text().splitlines()
     Path("events").write_text("")
@@ -98,32 +113,6 @@ def hits(pool):
     return len({(pid, hit) for pid, hit, _ in results})
 
 
-def check_sharing(pool):
-    equal(hits(pool), 1)
-    before, _, after = queued(pool, [lambda: pool.submit("hit"), lambda: pool.submit("work", "retire"), lambda: pool.submit("hit")])
-    assert before[0] != after[0]
-
-    def with_callback():
-        future = pool.submit("hit")
-        future.add_done_callback(lambda _: nested.append(pool.call("echo", "nested")))
-        return future
-
-    nested = []
-    queued(pool, [with_callback, lambda: pool.submit("hit")])
-    equal(nested, ["nested"])
-
-    class Collect(logging.Handler):
-        def emit(self, record):
-            records.append(record.getMessage())
-
-    records, labels, files = [], list("aabb"), [io.BytesIO() for _ in range(4)]
-    logging.getLogger("engine").addHandler(Collect())
-    calls = [lambda n=n: pool.options(label=labels[n]).submit("write", files[n], str(n)) for n in range(4)]
-    equal((queued(pool, calls), [file.getvalue() for file in files], records), (labels, [b"0", b"1", b"2", b"3"], list("0123")))
-    list(pool.map("write", files, "wxyz", chunksize=3))
-    equal(([file.getvalue() for file in files], records[4:]), ([b"0w", b"1x", b"2y", b"3z"], list("wxyz")))
-
-
 def check_chunks(pool):
     equal(list(pool.map("echo", range(100), chunksize=7)), list(range(100)))
     equal([calls for _, _, calls in pool.map("hit", range(5), chunksize=5)], [1] * 5)
@@ -139,27 +128,59 @@ def check_chunks(pool):
         pool.map("echo", [1], chunksize=0)
 
 
-def check_unread(pool):
-    pool.map("work", range(100))
-    kept = pool.map("echo", range(100), chunksize=3)
-    pool.map("echo", range(10**12)).close()
-    pool.map("echo", iter(range(100)))
-    with contextlib.redirect_stderr(io.StringIO()) as stderr:
-        pool.close()
-    equal((len(events()), list(kept), stderr.getvalue().count("only its first 8 items")), (100, list(range(100)), 1))
-    site.run(sys.executable, "-c", UNREAD)
-    equal(len(events()), 50)
+def test_waiting_jobs_share_a_hit(pool):
+    equal(hits(pool), 1)
 
 
-def check_errors(pool):
-    used = Engine()
+def test_retire_ends_the_sharing(pool):
+    before, _, after = queued(pool, [lambda: pool.submit("hit"), lambda: pool.submit("work", "retire"), lambda: pool.submit("hit")])
+    assert before[0] != after[0]
+
+
+def test_a_callback_can_use_the_slot(pool):
+    def with_callback():
+        future = pool.submit("hit")
+        future.add_done_callback(lambda _: nested.append(pool.call("echo", "nested")))
+        return future
+
+    nested = []
+    queued(pool, [with_callback, lambda: pool.submit("hit")])
+    equal(nested, ["nested"])
+
+
+def test_each_job_has_its_own_label_files_and_records(pool, monkeypatch):
+    class Collect(logging.Handler):
+        def emit(self, record):
+            records.append(record.getMessage())
+
+    records, labels, files = [], list("aabb"), [io.BytesIO() for _ in range(4)]
+    monkeypatch.setattr(logging.getLogger("engine"), "handlers", [Collect()])
+    calls = [lambda n=n: pool.options(label=labels[n]).submit("write", files[n], str(n)) for n in range(4)]
+    equal((queued(pool, calls), [file.getvalue() for file in files], records), (labels, [b"0", b"1", b"2", b"3"], list("0123")))
+    list(pool.map("write", files, "wxyz", chunksize=3))
+    equal(([file.getvalue() for file in files], records[4:]), ([b"0w", b"1x", b"2y", b"3z"], list("wxyz")))
+
+
+def test_map_takes_chunks(pool):
+    check_chunks(pool)
+
+
+def test_a_crash_fails_only_its_chunk(pool):
+    results = pool.map("work", ["a", "crash", "b", "c"], chunksize=3, return_exceptions=True)
+    equal(([type(result) for result in results], events()), ([zhit.Lost] * 3 + [str], ["a", "crash", "c"]))
+
+
+def test_a_method_of_a_changed_instance_or_of_another_class_is_refused(pool, engine):
+    used = engine.Engine()
     used.rate = 10
     for method, text in (used.echo, "without its attributes"), (engine.Other.echo, "another class"), (engine.Other().hit, "another class"):
         for use in pool.call, pool.submit, pool.map:
             with raises(TypeError, text):
                 use(method, [1])
-    equal([pool.call(method, 1) for method in (Engine().echo, engine.Base.echo)], [1, 1])
+    equal([pool.call(method, 1) for method in (engine.Engine().echo, engine.Base.echo)], [1, 1])
 
+
+def test_errors_do_not_keep_the_arguments_alive(pool, engine):
     for chunksize in 1, 2:
         documents = [engine.Document() for _ in range(4)]
         alive, errors = weakref.WeakSet(documents), list(pool.map("work", documents, chunksize=chunksize, return_exceptions=True))
@@ -168,45 +189,58 @@ def check_errors(pool):
         eventually("the arguments are freed", lambda alive=alive: (gc.collect(), not alive)[1])
         equal({type(error) for error in errors}, {KeyError})
 
+
+def test_busy_recommends_submit(pool):
     with pool.open(), raises(zhit.Busy, "pool.submit") as caught:
         asyncio.run(pool.options(wait=0.1).call_async("echo", 1))
     assert "--" not in str(caught[0]) and "`wait`" in str(caught[0]), caught[0]
-    events()
 
 
-with Site() as site:
-    prepare(site)
-    site.write("engine.py", ENGINE)
-    site.write("events", "")
-    os.environ.update(site.env)
-    os.chdir(site.folder)
-    sys.path.insert(0, str(site.folder))
-    engine = importlib.import_module("engine")
-    Engine, jobs.SHARE_SECONDS = engine.Engine, math.inf
+def test_sharing_ends_after_its_time(pool, monkeypatch):
+    monkeypatch.setattr(jobs, "SHARE_SECONDS", 0)
+    equal(hits(pool), 5)
 
-    with zhit.Pool(Engine, wait=PATIENCE, logging=True) as pool:
-        check_sharing(pool)
-        check_chunks(pool)
-        results = pool.map("work", ["a", "crash", "b", "c"], chunksize=3, return_exceptions=True)
-        equal(([type(result) for result in results], events()), ([zhit.Lost] * 3 + [str], ["a", "crash", "c"]))
-        check_errors(pool)
-        jobs.SHARE_SECONDS = 0
+
+def test_close_finishes_unread_maps(pool):
+    pool.map("work", range(100))
+    kept = pool.map("echo", range(100), chunksize=3)
+    pool.map("echo", range(10**12)).close()
+    pool.map("echo", iter(range(100)))
+    with contextlib.redirect_stderr(io.StringIO()) as stderr:
+        pool.close()
+    equal((len(events()), list(kept), stderr.getvalue().count("only its first 8 items")), (100, list(range(100)), 1))
+
+
+def test_the_exit_finishes_an_unread_map(shared_site, engine):
+    shared_site.run(sys.executable, "-c", UNREAD)
+    equal(len(events()), 50)
+
+
+def test_jobs_share_no_hit_with_max_hits(engine):
+    with zhit.Pool(engine.Engine, wait=PATIENCE, max_hits=100) as pool:
         equal(hits(pool), 5)
-        jobs.SHARE_SECONDS = math.inf
-        check_unread(pool)
-    with zhit.Pool(Engine, wait=PATIENCE, max_hits=100) as pool:
-        equal(hits(pool), 5)
+
+
+def test_a_factory_shares_hits_and_takes_chunks(engine):
     with zhit.Pool(engine.make, wait=PATIENCE) as pool:
         equal(hits(pool), 1)
         check_chunks(pool)
-    check_chunks(zhit.Pool(Engine, in_process=True))
+
+
+def test_chunks_work_without_servers(engine):
+    check_chunks(zhit.Pool(engine.Engine, in_process=True))
+
+
+def test_each_instance_of_a_chunk_is_closed(engine):
     list(zhit.Pool(engine.Closing, in_process=True).map("work", "ab", chunksize=2))
     equal(events(), ["a", "close", "b", "close"])
 
-    for flags, count in ((), 5), (("--share-hits",), 1):
-        address = f"engine{count}.sock"
-        site.start("zhit", "serve", "--listen", address, "--", sys.executable, "-m", "zhit.host", *flags, "engine:Engine", log="serve")
-        eventually("the socket exists", Path(address).exists)
-        with zhit.Pool(Engine, address=address, slots=1, wait=PATIENCE) as pool:
-            equal(hits(pool), count)
-            check_chunks(pool)
+
+@pytest.mark.parametrize(("flags", "count"), [((), 5), (("--share-hits",), 1)], ids=["default", "share_hits"])
+def test_a_host_decides_whether_jobs_share_hits(shared_site, engine, flags, count):
+    address = f"engine{count}.sock"
+    shared_site.start("zhit", "serve", "--listen", address, "--", sys.executable, "-m", "zhit.host", *flags, "engine:Engine", log="serve")
+    eventually("the socket exists", Path(address).exists)
+    with zhit.Pool(engine.Engine, address=address, slots=1, wait=PATIENCE) as pool:
+        equal(hits(pool), count)
+        check_chunks(pool)

@@ -1,12 +1,14 @@
 """The package of the previous release and this one understand each other. Pickles and exceptions contain the names of zhit's modules."""
 
-# needs: python3 git
-
 import shutil
 import sys
 
-from support import ROOT, Site, equal
+import pytest
+from support import ROOT, equal
 
+pytestmark = [pytest.mark.needs("git"), pytest.mark.slow]
+
+CURRENT = ROOT / "python"
 LIB = """
 import collections, dataclasses, enum, pickle
 import zhit
@@ -137,24 +139,36 @@ if __name__ == "__main__":
         pool.close()
 """
 
-with Site() as site:
+
+@pytest.fixture
+def previous(site):
     commit = (ROOT / "tests/previous-release").read_text().split()[-1]
     site.run("git", "-C", ROOT, "archive", "--output", site.folder / "previous.tar", commit, "python", "libraries/python")
     site.run("tar", "-xf", "previous.tar")
-    previous, current = site.folder / "python", ROOT / "python"
     site.write("lib.py", LIB)
+    return site.folder / "python"
 
-    def using(package):
-        return {"PYTHONPATH": f"{package}:{ROOT / 'tests/libraries'}"}
 
-    for name, page, server in ("old_page", previous, current), ("old_server", current, previous):
-        host = (sys.executable, "-m", "zhit.host", "--pickle", "lib:Lib")
-        site.worker("--pool", name, "--server", "--", *host, env=using(server))
-        address = site.listener("--pool", name, "--wait", "60s", address=f"{name}.sock")
-        site.run(sys.executable, site.write("page.py", PAGE), address, page, server, env=using(page))
+def using(package):
+    return {"PYTHONPATH": f"{package}:{ROOT / 'tests/libraries'}"}
+
+
+@pytest.mark.parametrize("name", ["old_page", "old_server"])
+def test_the_releases_understand_each_other(site, previous, name):
+    page, server = (previous, CURRENT) if name == "old_page" else (CURRENT, previous)
+    host = (sys.executable, "-m", "zhit.host", "--pickle", "lib:Lib")
+    site.worker("--pool", name, "--server", "--", *host, env=using(server))
+    address = site.listener("--pool", name, "--wait", "60s", address=f"{name}.sock")
+    site.run(sys.executable, site.write("page.py", PAGE), address, page, server, env=using(page))
+
+
+def test_functions_keep_their_names_in_pickles(site, previous):
+    for page in previous, CURRENT:
         equal(site.run(sys.executable, "-c", NAMES, env=using(page)), "")
 
+
+def test_the_package_is_replaced_under_a_running_process(site, previous):
     shutil.copytree(previous / "zhit", site.folder / "site/zhit")
-    shutil.copytree(current / "zhit", site.folder / "next")
+    shutil.copytree(CURRENT / "zhit", site.folder / "next")
     site.write("next/new", "")
     site.run(sys.executable, site.write("upgrade.py", UPGRADE), env=using(site.folder / "site"))

@@ -1,12 +1,9 @@
 """Processes with other databases of Django do not share a pool, even if it has a name."""
 
-# .ci/run installs tests/libraries/example/requirements.txt there.
-# needs: ${XDG_CACHE_HOME:-$HOME/.cache}/zhit/examples/bin/django-admin
-
 import subprocess
+import sys
 
-from pools import prepare
-from support import Site, cache, equal
+from support import equal
 
 SETTINGS = """
 import os
@@ -20,16 +17,15 @@ input()
 """
 
 
-def pool_of(settings, database):
+def pool_of(site, settings, database):
     variables = {"DJANGO_SETTINGS_MODULE": settings, "DATABASE": database}
-    process = site.start(cache("examples") / "bin/python", "page.py", env=variables, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    process = site.start(sys.executable, "page.py", env=variables, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     return int(process.stdout.readline())
 
 
-with Site() as site:
-    prepare(site)
+def test_the_database_chooses_the_pool(site):
     for name, text in ("web.py", SETTINGS), ("tasks.py", SETTINGS), ("page.py", PAGE):
         site.write(name, text)
-    live = pool_of("web", "live.db")
-    equal(pool_of("tasks", "live.db"), live)
-    assert pool_of("web", "staging.db") != live
+    live = pool_of(site, "web", "live.db")
+    equal(pool_of(site, "tasks", "live.db"), live)
+    assert pool_of(site, "web", "staging.db") != live

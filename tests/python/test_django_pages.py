@@ -1,15 +1,14 @@
 """Each page gets a working connection of Django, and a test never reaches the real database."""
 
-# .ci/run installs tests/libraries/example/requirements.txt there.
-# needs: ${XDG_CACHE_HOME:-$HOME/.cache}/zhit/examples/bin/django-admin
-
 import contextlib
 import sqlite3
+import sys
 
-from pools import prepare
-from support import Site, cache, equal, eventually
+import pytest
+from support import equal, eventually
 
-PYTHON = cache("examples") / "bin/python"
+pytestmark = pytest.mark.slow
+
 SETTINGS = """
 import os
 SECRET_KEY = "x"
@@ -97,30 +96,49 @@ class Test(TransactionTestCase):
             except (RuntimeError, sqlite3.OperationalError) as error:
                 print(way, "fails:", error)
 """
+RUNNER = "import django; django.setup(); from django.test.runner import DiscoverRunner; DiscoverRunner().run_tests(['shop'])"
 
-with Site() as site, contextlib.closing(sqlite3.connect(site.folder / "real.db", isolation_level=None)) as real:
-    prepare(site)
+
+@pytest.fixture(autouse=True)
+def shop_keeps_its_orders(site):
     site.env["DJANGO_SETTINGS_MODULE"] = "settings"
     files = {"settings": SETTINGS, "pages": PAGES, "shop/__init__": "", "shop/models": MODELS, "shop/apps": APPS, "shop/tests": TESTS}
     for name, text in files.items():
         site.write(f"{name}.py", text)
-    real.execute("create table shop_order as select 1 as id union select 2")
-
-    equal(site.run(PYTHON, "pages.py").split(), ["2", "2"])
-    site.start("zhit", "serve", "--listen", site.folder / "shop.sock", "--", PYTHON, "-m", "zhit.host", "shop.models:Orders")
-    eventually("zhit listens", (site.folder / "shop.sock").exists)
-    equal(site.run(PYTHON, "pages.py", site.folder / "shop.sock"), "2\n")
-
-    def test(**variables: str) -> str:
-        output = site.run(PYTHON, "-m", "django", "test", "--noinput", "shop", env=variables)
+    with contextlib.closing(sqlite3.connect(site.folder / "real.db", isolation_level=None)) as real:
+        real.execute("create table shop_order as select 1 as id union select 2")
+        yield
         equal(real.execute("select count(*) from shop_order").fetchone(), (2,))
-        return output
 
-    output = test(TEST_NAME="test.db")
+
+def run_tests(site, **variables):
+    return site.run(sys.executable, "-m", "django", "test", "--noinput", "shop", env=variables)
+
+
+def test_each_page_gets_a_working_connection(site):
+    equal(site.run(sys.executable, "pages.py").split(), ["2", "2"])
+
+
+def test_each_page_of_a_host_gets_a_working_connection(site):
+    site.start("zhit", "serve", "--listen", site.folder / "shop.sock", "--", sys.executable, "-m", "zhit.host", "shop.models:Orders")
+    eventually("zhit listens", (site.folder / "shop.sock").exists)
+    equal(site.run(sys.executable, "pages.py", site.folder / "shop.sock"), "2\n")
+
+
+def test_no_way_leads_a_test_to_the_real_database(site):
+    output = run_tests(site, TEST_NAME="test.db")
     for text in "purged 1 left 0", "settings deletes 1", "parameters deletes 1", "alias fails: cannot use the database 'other'":
         assert text in output, output
-    output = test()
+
+
+def test_a_test_database_in_memory_is_refused(site):
+    output = run_tests(site)
     assert "in_process=True" in output and "deletes" not in output, output
-    assert "purged 1 left 0" in test(TEST_NAME="test.db", STARTS_EARLY="1")
-    RUNNER = "import django; django.setup(); from django.test.runner import DiscoverRunner; DiscoverRunner().run_tests(['shop'])"
-    assert "purged 1 left 0" in site.run(PYTHON, "-c", RUNNER, env={"TEST_NAME": "test.db", "STARTS_EARLY": "1"})
+
+
+def test_a_pool_that_starts_early_gets_the_test_database(site):
+    assert "purged 1 left 0" in run_tests(site, TEST_NAME="test.db", STARTS_EARLY="1")
+
+
+def test_a_runner_without_the_command_gets_the_test_database(site):
+    assert "purged 1 left 0" in site.run(sys.executable, "-c", RUNNER, env={"TEST_NAME": "test.db", "STARTS_EARLY": "1"})

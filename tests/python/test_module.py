@@ -1,7 +1,5 @@
 """Pages and servers of the package, with all their types: mypy checks this file. With a name, it runs only that function."""
 
-# needs: python3 venv
-
 import array
 import hashlib
 import io
@@ -12,14 +10,13 @@ import sys
 from collections.abc import Iterator
 from typing import TypeVar
 
-from support import PATIENCE, ROOT, Site, equal, eventually
-
-sys.path.insert(0, str(ROOT / "python"))
 import zhit
 import zhit.server
+from support import PATIENCE, ROOT, Site, equal, eventually
 
 E = TypeVar("E", bound=zhit.Error)
 THIS = (sys.executable, os.path.abspath(__file__))
+SERVER = ("--server", "--", *THIS)
 runs = 0  # All requests that have run in this server.
 closed = 0  # All Hits that have ended.
 
@@ -175,51 +172,62 @@ def error_of(hit: zhit.Hit, request: zhit.client.Request, kind: type[E]) -> E:
     raise AssertionError(f"{request!r} has the reply {reply!r}")
 
 
-def new_site() -> Site:
-    site = Site()
-    site.env["PYTHONPATH"] = os.pathsep.join([str(ROOT / "python"), str(ROOT / "tests/libraries")])
-    return site
+def add_support(site: Site) -> None:
+    site.env["PYTHONPATH"] += f":{ROOT / 'tests/libraries'}"
 
 
-def pages_pass() -> None:
-    server = ("--server", "--", *THIS)
-    for page, handler in (
-        ("typed_replies", (*server, "numbers")),
-        ("slow_upload", (*server, "counter")),
-        ("outcomes", (*server, "counter")),
-        ("interruptions", (*server, "counter")),
-        ("large_bodies", (*server, "upper")),
-        ("times", ("--builtin", "sleep")),
-    ):
-        with new_site() as site:
-            worker = site.worker("--slots", "1", *handler)
-            equal((site.start(*THIS, page, site.listener(), log=page).wait(PATIENCE), site.log(page)), (0, ""))
-            worker.terminate()
-            equal(worker.wait(PATIENCE), 0)
+def passes_silently(site: Site, page: str, *handler: str) -> None:
+    add_support(site)
+    worker = site.worker("--slots", "1", *handler)
+    equal((site.start(*THIS, page, site.listener(), log=page).wait(PATIENCE), site.log(page)), (0, ""))
+    worker.terminate()
+    equal(worker.wait(PATIENCE), 0)
 
 
-def a_server_below_a_worker_needs_its_socket() -> None:
-    with new_site() as site:
-        site.worker("--slots", "1", "--", *THIS, "counter")
-        site.run("zhit", "client", "x", code=1)
-        assert "add --server to zhit worker" in site.log("run")
-    with new_site() as site:
-        site.start("zhit", "worker", "--server", "--", *THIS, "counter_in_a_child", log="worker")
-        eventually("the log has the fix", lambda: "call serve() in the process that the worker starts" in site.log("worker"))
+def test_replies_may_be_typed_buffers(site: Site) -> None:
+    passes_silently(site, "typed_replies", *SERVER, "numbers")
 
 
-def the_module_finds_its_program_beside_python() -> None:
+def test_a_deadline_ends_a_slow_upload(site: Site) -> None:
+    passes_silently(site, "slow_upload", *SERVER, "counter")
+
+
+def test_each_outcome_has_its_exception(site: Site) -> None:
+    passes_silently(site, "outcomes", *SERVER, "counter")
+
+
+def test_an_interruption_ends_the_hit(site: Site) -> None:
+    passes_silently(site, "interruptions", *SERVER, "counter")
+
+
+def test_large_bodies_flow_in_both_directions(site: Site) -> None:
+    passes_silently(site, "large_bodies", *SERVER, "upper")
+
+
+def test_timeout_and_wait_have_their_errors(site: Site) -> None:
+    passes_silently(site, "times", "--builtin", "sleep")
+
+
+def test_a_server_below_a_worker_needs_its_socket(site: Site) -> None:
+    add_support(site)
+    site.worker("--slots", "1", "--", *THIS, "counter")
+    site.run("zhit", "client", "x", code=1)
+    assert "add --server to zhit worker" in site.log("run")
+
+
+def test_a_server_in_a_child_is_told_the_fix(site: Site) -> None:
+    add_support(site)
+    site.start("zhit", "worker", "--server", "--", *THIS, "counter_in_a_child", log="worker")
+    eventually("the log has the fix", lambda: "call serve() in the process that the worker starts" in site.log("worker"))
+
+
+def test_the_module_finds_its_program_beside_python(site: Site) -> None:
     """As in a virtual environment that is not activated."""
-    with new_site() as site:
-        version = site.run("zhit", "--version")
-        site.run(sys.executable, "-m", "venv", "--without-pip", "env")
-        (site.folder / "env/bin/zhit").symlink_to(site.env.pop("ZHIT"))
-        equal(site.run(site.folder / "env/bin/python", "-m", "zhit", "--version", env={"PATH": "/nowhere"}), version)
+    version = site.run("zhit", "--version")
+    site.run(sys.executable, "-m", "venv", "--without-pip", "env")
+    (site.folder / "env/bin/zhit").symlink_to(site.env.pop("ZHIT"))
+    equal(site.run(site.folder / "env/bin/python", "-m", "zhit", "--version", env={"PATH": "/nowhere"}), version)
 
 
-if len(sys.argv) > 1:
+if __name__ == "__main__":
     globals()[sys.argv[1]](*sys.argv[2:])
-else:
-    pages_pass()
-    a_server_below_a_worker_needs_its_socket()
-    the_module_finds_its_program_beside_python()

@@ -1,6 +1,5 @@
 """20,000 jobs, of which some crash, hang or are cancelled, while servers are killed. No job runs twice, and none gets lost."""
 
-# needs: python3
 # alone
 
 import collections
@@ -10,14 +9,11 @@ import importlib
 import os
 import random
 import signal
-import sys
 from pathlib import Path
 
-from pools import prepare
-from support import PATIENCE, ROOT, Site, equal
-
-sys.path.insert(0, str(ROOT / "python"))
+import pytest
 import zhit
+from support import PATIENCE, equal
 
 SEED, JOBS, CRASHES, HANGS, CANCELS, KILLS, PROCESSES = 73, 20_000, 8, 2, 500, 8, 3
 WORKER = """
@@ -35,12 +31,10 @@ class Worker:
         return number, os.getpid()
 """
 
-with Site() as site:
-    prepare(site)
-    site.write("worker.py", WORKER)
-    os.environ.update(site.env)
-    os.chdir(site.folder)
-    sys.path.insert(0, str(site.folder))
+
+@pytest.mark.slow
+def test_no_job_runs_twice_or_gets_lost(here):
+    here.write("worker.py", WORKER)
     Worker = importlib.import_module("worker").Worker
 
     kinds = ["crash"] * CRASHES + ["hang"] * HANGS + ["cancel"] * CANCELS + ["kill"] * KILLS

@@ -1,13 +1,14 @@
 """The wheel without the program is reproducible, installs into an empty environment, and serves a page, also on a system like Windows."""
 
-# needs: python3 venv
-
 import re
 import sys
 import zipfile
 from pathlib import Path
 
-from support import LIBRARIES, ROOT, Site, equal, free_port
+import pytest
+from support import LIBRARIES, ROOT, equal, free_port
+
+pytestmark = pytest.mark.slow
 
 SERVER = "import zhit; zhit.serve(dict, lambda state, request: request.upper())"
 PAGE = """
@@ -48,23 +49,47 @@ except OSError as error:
     print(error.strerror)
 """
 
-with Site() as site:
-    build = (sys.executable, LIBRARIES / "python/package")
-    wheel, again = (Path(site.run(*build, folder, env={"SOURCE_DATE_EPOCH": "1700000000"}).strip()) for folder in ("out", "again"))
+
+def build(site, folder):
+    return Path(site.run(sys.executable, LIBRARIES / "python/package", folder, env={"SOURCE_DATE_EPOCH": "1700000000"}).strip())
+
+
+@pytest.fixture(scope="module")
+def wheel(shared_site):
+    return build(shared_site, "out")
+
+
+@pytest.fixture(scope="module")
+def run_page(shared_site, wheel):
+    site = shared_site
+    site.env.pop("PYTHONPATH", None)
+    site.run(sys.executable, "-m", "venv", "--without-pip", "env")
+    python = site.folder / "env/bin/python"
+    pip = (sys.executable, "-m", "pip", "--python", python)
+    site.run(*pip, "install", "--no-index", "--no-deps", "--no-cache-dir", "--disable-pip-version-check", wheel)
+
+    site.worker("--server", "--", python, "-c", SERVER)
+    address = "tcp://" + site.listener("--wait", "60s", address=f"127.0.0.1:{free_port()}")
+    page = site.write("page.py", PAGE)
+    return lambda system: site.run(python, page, address, system)
+
+
+def test_the_wheel_is_reproducible(shared_site, wheel):
+    again = build(shared_site, "again")
     assert wheel.name.endswith("-py3-none-any.whl") and wheel.read_bytes() == again.read_bytes()
+
+
+def test_the_wheel_has_all_modules_and_needs_only_cloudpickle(wheel):
     with zipfile.ZipFile(wheel) as archive:
         metadata = archive.read(next(name for name in archive.namelist() if name.endswith("/METADATA"))).decode()
         modules = {name for name in archive.namelist() if name.endswith(".py")}
     equal(modules, {str(path.relative_to(ROOT / "python")) for path in (ROOT / "python").rglob("*.py")})
     equal(re.findall(r"^Requires-Dist: (\w+)", metadata, re.MULTILINE), ["cloudpickle"])
 
-    site.env.pop("PYTHONPATH", None)
-    site.run(sys.executable, "-m", "venv", "env", seconds=300)
-    python = site.folder / "env/bin/python"
-    site.run(python, "-m", "pip", "install", "--no-index", "--no-deps", "--no-cache-dir", "--disable-pip-version-check", wheel)
 
-    site.worker("--server", "--", python, "-c", SERVER)
-    address = "tcp://" + site.listener("--wait", "60s", address=f"127.0.0.1:{free_port()}")
-    page = site.write("page.py", PAGE)
-    equal(site.run(python, page, address, "linux"), "PAGE\nNo such file or directory\n")
-    assert site.run(python, page, address, "windows").startswith("PAGE\nthis system has no Unix sockets")
+def test_the_installed_wheel_serves_a_page(run_page):
+    equal(run_page("linux"), "PAGE\nNo such file or directory\n")
+
+
+def test_the_installed_wheel_serves_a_page_on_a_system_like_windows(run_page):
+    assert run_page("windows").startswith("PAGE\nthis system has no Unix sockets")

@@ -1,11 +1,10 @@
 """mypy checks the arguments of `open` and of each call, and knows the results."""
 
-# needs: python3 venv
-
 import re
 import sys
 
-from support import LIBRARIES, ROOT, Site, cache, equal
+import pytest
+from support import ROOT, cache, equal
 
 # Exactly the lines with a comment must fail.
 PAGE = """
@@ -65,13 +64,12 @@ async def page() -> None:
         await doc(sheet.text, "1")  # error
 """
 
-with Site() as site:
-    tools = cache("python-types")
-    if not (tools / "bin/pip").exists():
-        site.run(sys.executable, "-m", "venv", tools, seconds=300)
-    version = re.search(r"mypy==\S+", (LIBRARIES / "python/check").read_text())[0]
-    site.run(tools / "bin/pip", "install", "--quiet", "--disable-pip-version-check", version, seconds=300)
-    command = (tools / "bin/mypy", "--strict", "--follow-imports=silent", "--cache-dir", tools / "cache", site.write("page.py", PAGE))
+
+@pytest.mark.slow
+def test_mypy_refuses_exactly_the_wrong_lines(site):
+    del site.env["PYTHONPATH"]
+    options = ("--strict", "--follow-imports=silent", "--cache-dir", cache("python-types/cache"))
+    command = (sys.executable, "-m", "mypy", *options, site.write("page.py", PAGE))
     output = site.run(*command, code=1, env={"MYPYPATH": str(ROOT / "python")}, seconds=300)
     print(output)
     expected = {number for number, line in enumerate(PAGE.split("\n"), 1) if "  # " in line}

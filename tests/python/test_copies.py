@@ -1,15 +1,12 @@
 """Servers get a copy of a class that they cannot import. Results have the page's own classes, and the servers end with their Pool."""
 
-# .ci/run installs tests/libraries/example/requirements.txt there.
-# needs: ${XDG_CACHE_HOME:-$HOME/.cache}/zhit/examples/bin/django-admin
-
 import subprocess
+import sys
 import textwrap
 
-from pools import prepare
-from support import ROOT, Site, cache, equal
+import pytest
+from support import ROOT, equal
 
-PYTHON = cache("examples") / "bin/python"
 DEFINITIONS = """
 import dataclasses, enum, functools, os, typing, zhit
 
@@ -115,20 +112,38 @@ for pid in pids[:2]:
 print("ok")
 """
 LOCKED = "import threading, zhit\nLOCK = threading.Lock()\nclass Locked:\n    def run(self): return LOCK\nzhit.Pool(Locked).start()"
+SCRIPTS = {
+    "local": f"def main():\n{BODY}\nmain()",
+    "guarded": f"if __name__ == '__main__':\n{BODY}",
+    "reloaded": "main = __import__('sys').modules.pop('__main__')" + DEFINITIONS + USES,
+    "spawn": SPAWN,
+}
 
-with Site() as site:
-    prepare(site)
-    site.env["PYTHONPATH"] += f":{ROOT / 'tests/libraries'}"
-    site.write("local.py", f"def main():\n{BODY}\nmain()")
-    site.write("guarded.py", f"if __name__ == '__main__':\n{BODY}")
-    site.write("reloaded.py", "main = __import__('sys').modules.pop('__main__')" + DEFINITIONS + USES)
-    site.write("spawn.py", SPAWN)
-    for command in ["-c", DEFINITIONS + USES], ["local.py"], ["guarded.py"], ["reloaded.py"], ["spawn.py"], ["-c", REDEFINES]:
-        equal(site.run(PYTHON, *command), "ok\n")
 
-    # The copy refers to a function of a module that only the caller's former path leads to.
+@pytest.fixture(autouse=True)
+def helpers_in_the_path(site):
+    site.env["PYTHONPATH"] += f":{ROOT / 'tests/libraries'}:{ROOT / 'tests/python'}"
+
+
+def test_a_class_without_a_file_is_copied(site):
+    equal(site.run(sys.executable, "-c", DEFINITIONS + USES), "ok\n")
+
+
+@pytest.mark.parametrize("name", SCRIPTS)
+def test_a_class_of_a_script_is_copied(site, name):
+    site.write(f"{name}.py", SCRIPTS[name])
+    equal(site.run(sys.executable, f"{name}.py"), "ok\n")
+
+
+def test_a_redefined_class_gets_new_servers(site):
+    equal(site.run(sys.executable, "-c", REDEFINES), "ok\n")
+
+
+def test_a_copy_finds_a_module_of_the_callers_former_path(site):
     site.write("lib/factory.py", SPAWN)
-    equal(site.run(PYTHON, "-c", "import sys; sys.path.append('lib'); import factory; sys.path.pop(); factory.main()"), "ok\n")
+    equal(site.run(sys.executable, "-c", "import sys; sys.path.append('lib'); import factory; sys.path.pop(); factory.main()"), "ok\n")
 
-    error = site.run(PYTHON, "-c", LOCKED, code=1, stderr=subprocess.STDOUT).splitlines()[-1]
+
+def test_the_error_names_what_cannot_be_copied(site):
+    error = site.run(sys.executable, "-c", LOCKED, code=1, stderr=subprocess.STDOUT).splitlines()[-1]
     assert "Locked" in error and "_thread.lock" in error and "module" in error, error

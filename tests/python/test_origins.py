@@ -1,13 +1,11 @@
 """Servers find a class in a module that the caller's path does not lead to, and in a script. None of this needs cloudpickle."""
 
-# needs: python3
-
 import subprocess
 import sys
 import zipapp
 
-from pools import prepare
-from support import Site, equal
+import pytest
+from support import equal
 
 APP = """
 import dataclasses, threading, zhit
@@ -118,72 +116,113 @@ packed.close()
 print("head", gzip.open("out/packed", "rt").read().strip())
 print(*[row[0] for row in db.execute("select n from rows")])
 """
+GUARD = "if __name__ == '__main__':\n    show()\n    show()\n"
+REMOVES = "import os, sqlite3\nos.remove('old.db')\nsqlite3.connect('old.db').execute('create table t (n)')\n"
+RESULTS = ["head", "0", "lost", "4"]
 
-with Site() as site:
-    prepare(site)
+
+@pytest.fixture(autouse=True)
+def without_cloudpickle(site):
     site.env["PYTHONPATH"] += f":{site.write('without/cloudpickle.py', 'raise ImportError').parent}"
 
-    def run(name: str, source: str, *arguments: str) -> list[str]:
-        return site.run(sys.executable, site.write(name, source), *arguments).split()
 
+def run(site, name, source, *arguments):
+    return site.run(sys.executable, site.write(name, source), *arguments).split()
+
+
+def warnings(site, source):
+    output = site.run(sys.executable, site.write("warns.py", source), stderr=subprocess.STDOUT)
+    lines = [line for line in output.splitlines() if line.startswith("zhit: warning:")]
+    assert all("warns.py" in line and "__main__" in line and "a module" in line for line in lines), lines
+    return lines
+
+
+def test_a_module_of_the_callers_former_path_is_found(site):
     site.write("project/tasks.py", "import neighbour\n" + APP + "by_name = zhit.Pool('late:Engine')")
     site.write("project/neighbour.py", "")
     site.write("project/late.py", "class Engine:\n    def answer(self): return 42")
-    equal(run("bin/celery.py", CELERY), ["True", "42"])
+    equal(run(site, "bin/celery.py", CELERY), ["True", "42"])
 
+
+@pytest.mark.parametrize(
+    ("name", "path"), [("uwsgi_file_app", "web/app.wsgi"), ("tests.test_a", "v1.0/test_a.py"), ("probe", "web/probe.py")]
+)
+def test_a_module_that_was_loaded_by_its_path_is_found(site, name, path):
     # uWSGI, mod_wsgi and pytest choose the name. It may be that of another module.
-    for name, path in ("uwsgi_file_app", "web/app.wsgi"), ("tests.test_a", "v1.0/test_a.py"), ("probe", "web/probe.py"):
-        site.write(path, APP)
-        equal(run("by_path.py", BY_PATH, name, path), ["True"])
+    site.write(path, APP)
+    equal(run(site, "by_path.py", BY_PATH, name, path), ["True"])
 
+
+def test_a_class_in_a_zipapp_is_found(site):
     site.write("zipped/__main__.py", APP + "page()")
     zipapp.create_archive(site.folder / "zipped", site.folder / "app.pyz")
     equal(site.run(sys.executable, "app.pyz"), "True\n")
 
-    # A reloader removes __main__.
-    equal(run("reloads.py", TAX + "main = __import__('sys').modules.pop('__main__'); show()"), ["19"])
 
-    # Names have the values of the caller's line.
-    for use in "show()\n", "if __name__ == '__main__':\n    show()\n":
-        equal(run("tax.py", TAX + use + LATER), ["19"])
+def test_a_reloader_may_remove_main(site):
+    equal(run(site, "reloads.py", TAX + "main = __import__('sys').modules.pop('__main__'); show()"), ["19"])
+
+
+@pytest.mark.parametrize("use", ["show()\n", "if __name__ == '__main__':\n    show()\n"], ids=["unguarded", "guarded"])
+def test_names_have_the_values_of_the_callers_line(site, use):
+    equal(run(site, "tax.py", TAX + use + LATER), ["19"])
+
+
+def test_names_have_the_values_of_the_callers_line_under_streamlit(site):
     site.write("hosted.py", TAX + "if 'IS_CLICKED' in globals():\n    show()\n" + LATER)
-    equal(run("streamlit.py", STREAMLIT, "hosted.py"), ["19"])
-    equal(run("tax.py", TAX + "show()\nRATE = int('7')\nshow()\nRATE = 0"), ["19", "7"])
-    equal(run("tax.py", TAX + "pool.start()\nRATE = 7\nshow()\nRATE = 0"), ["7"])
-    equal(run("tax.py", TAX + "if __name__.startswith('__main'):\n    RATE = 7\nshow()"), ["7"])
+    equal(run(site, "streamlit.py", STREAMLIT, "hosted.py"), ["19"])
 
-    # The script has its docstring, and a later string does not replace it.
-    for future in "", "from __future__ import annotations\n":
-        equal(run("doc.py", f"'abc'\n{future}{TAX}'later'\nRATE = len(__doc__)\nshow()"), ["3"])
 
-    # The caller gets one warning if its script has no guard, or if the servers skip a statement.
-    def warnings(source: str) -> list[str]:
-        output = site.run(sys.executable, site.write("warns.py", source), stderr=subprocess.STDOUT)
-        lines = [line for line in output.splitlines() if line.startswith("zhit: warning:")]
-        assert all("warns.py" in line and "__main__" in line and "a module" in line for line in lines), lines
-        return lines
+def test_a_second_start_sees_new_values(site):
+    equal(run(site, "tax.py", TAX + "show()\nRATE = int('7')\nshow()\nRATE = 0"), ["19", "7"])
 
-    GUARD = "if __name__ == '__main__':\n    show()\n    show()\n"
-    for end in GUARD, "pool.start()\n" + GUARD:
-        equal(warnings(TAX + end), [])
+
+def test_a_page_sees_a_value_that_follows_start(site):
+    equal(run(site, "tax.py", TAX + "pool.start()\nRATE = 7\nshow()\nRATE = 0"), ["7"])
+
+
+def test_an_unusual_guard_sets_its_values(site):
+    equal(run(site, "tax.py", TAX + "if __name__.startswith('__main'):\n    RATE = 7\nshow()"), ["7"])
+
+
+@pytest.mark.parametrize("future", ["", "from __future__ import annotations\n"], ids=["plain", "future"])
+def test_a_later_string_does_not_replace_the_docstring(site, future):
+    equal(run(site, "doc.py", f"'abc'\n{future}{TAX}'later'\nRATE = len(__doc__)\nshow()"), ["3"])
+
+
+@pytest.mark.parametrize("end", [GUARD, "pool.start()\n" + GUARD], ids=["plain", "started"])
+def test_a_guarded_script_gets_no_warning(site, end):
+    equal(warnings(site, TAX + end), [])
+
+
+def test_a_class_of_a_module_gets_no_warning(site):
     site.write("app.py", APP)
-    equal(warnings("import app\napp.page()"), [])
-    (line,) = warnings(TAX + "show()\nshow()")
-    assert "no main guard" in line, line
-    REMOVES = "import os, sqlite3\nos.remove('old.db')\nsqlite3.connect('old.db').execute('create table t (n)')\n"
-    site.write("old.db", "")
-    for source, number in (TAX + "show()\n" + GUARD, TAX.count("\n") + 1), (REMOVES + TAX + GUARD, 3):
-        (line,) = warnings(source)
-        assert f"line {number}," in line, line
+    equal(warnings(site, "import app\napp.page()"), [])
 
-    # A server that replaces a crashed one leaves the script's output alone. The class can still write to its files.
-    RESULTS = ["head", "0", "lost", "4"]
-    equal(run("batch.py", BATCH), 2 * RESULTS)
+
+def test_a_script_without_a_guard_gets_one_warning(site):
+    (line,) = warnings(site, TAX + "show()\nshow()")
+    assert "no main guard" in line, line
+
+
+@pytest.mark.parametrize(
+    ("source", "number"), [(TAX + "show()\n" + GUARD, TAX.count("\n") + 1), (REMOVES + TAX + GUARD, 3)], ids=["page", "database"]
+)
+def test_a_skipped_statement_gets_one_warning(site, source, number):
+    site.write("old.db", "")
+    (line,) = warnings(site, source)
+    assert f"line {number}," in line, line
+
+
+def test_only_the_class_writes_to_the_scripts_files_after_a_crash(site):
+    equal(run(site, "batch.py", BATCH), 2 * RESULTS)
     for name in "out/table", "out/text", "appended":
         equal((name, (site.folder / name).read_text().split()), (name, RESULTS))
     for name in "out/notes", "out/log":
         equal((name, (site.folder / name).read_text().split()), (name, ["0", "1", "2"]))
     equal(list(site.folder.glob("scratch*")), [])
 
+
+def test_a_class_without_a_file_asks_for_cloudpickle(site):
     error = site.run(sys.executable, "-c", APP + "page()", code=1, stderr=subprocess.STDOUT).splitlines()[-1]
     assert "Engine" in error and "pip install cloudpickle" in error, error

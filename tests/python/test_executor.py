@@ -1,0 +1,316 @@
+"""`zhit.Executor` replaces a `ProcessPoolExecutor`. Functions and classes of the script reach its servers, and those of a `Pool`."""
+
+import concurrent.futures
+import importlib
+import itertools
+import os
+import pathlib
+import signal
+import sys
+from concurrent.futures import BrokenExecutor
+
+import pytest
+import zhit
+from pools import wait_for_end
+from support import PATIENCE, ROOT, equal, eventually, raises
+
+pytestmark = pytest.mark.modes("program", "children")
+also_patched = pytest.mark.modes("program", "children", "gevent", "eventlet")
+
+ENGINE = """
+import pathlib, threading, time
+
+lock, state = threading.Lock(), []
+
+class Solver:
+    def apply(self, function, *arguments):
+        return function(*arguments)
+
+def counter():
+    return lambda: (lock.locked(), state.append(1), len(state))[2]
+
+def hang(name):
+    pathlib.Path(name).touch()
+    time.sleep(1000)
+"""
+
+# It has no main guard.
+FUNCTIONS = """
+import _thread, dataclasses, enum, functools, os, pickle, zhit, engine
+from support import equal, raises
+
+print("begins", flush=True)
+MODEL, SCALE, SEEN, LOCK = None, 2, [], _thread.RLock()  # The locks of eventlet can be copied.
+
+@dataclasses.dataclass
+class Point:
+    x: int
+
+class Color(enum.Enum):
+    RED = 1
+
+class Odd(Exception):
+    pass
+
+def load(name):
+    global MODEL
+    MODEL = name
+
+def scaled(point):
+    return Point(point.x * SCALE) if isinstance(point, Point) else None
+
+@functools.lru_cache
+def fibonacci(n):
+    return n if n < 2 else fibonacci(n - 1) + fibonacci(n - 2)
+
+def see(item):
+    SEEN.append(item)
+    return SEEN
+
+def fail():
+    raise Odd(7)
+
+def locked():
+    return LOCK.acquire()
+
+def late():
+    return LATE
+
+def closures(run):
+    items = []
+    count = lambda: len(items)
+    equal(run(count), 0)
+    items.append(1)
+    equal(run(count), 1)
+
+def check(run):
+    global SCALE, LATE
+    SCALE = 2
+    equal(run(scaled, Point(3)), Point(6))
+    SCALE = 5
+    equal(run(scaled, Point(3)), Point(15))
+    equal(run(lambda color: (color, scaled(Point(1)), scaled), Color.RED), (Color.RED, Point(5), scaled))
+    equal(run(functools.partial(fibonacci, 30)), 832040)
+    equal([run(see, 1), run(see, 2)], [[1], [1, 2]])
+    equal([run(engine.counter()), run(engine.counter())], [1, 2])
+    equal(pickle.loads(run(pickle.dumps, Point(4))), Point(4))
+    equal(run(lambda: pickle.loads(pickle.dumps((scaled, Color.RED)))), (scaled, Color.RED))
+    closures(run)
+    with raises(Odd, "7") as caught:
+        run(fail)
+    assert "raise Odd(7)" in str(caught[0].__cause__)
+    with raises(TypeError, "cannot copy the global LOCK"):
+        run(locked)
+    with raises(NameError):
+        run(late)
+    LATE = 1
+    equal(run(late), 1)
+    del LATE
+"""
+WITH_EXECUTOR = """
+with zhit.Executor(1, initializer=load, initargs=["german"]) as executor:
+    check(lambda *arguments: executor.submit(*arguments).result())
+    equal(executor.submit(lambda: MODEL).result(), "german")
+    executor.submit(print, "from a job").result()
+    equal(list(executor.map(lambda n: -n, range(5), chunksize=2)), [0, -1, -2, -3, -4])
+"""
+WITH_POOL = """
+with zhit.Pool(engine.Solver) as pool:
+    check(functools.partial(pool.call, "apply"))
+"""
+
+# The servers run this script, and must not get a second `Point`.
+SERVED = """
+import dataclasses, threading, zhit
+from support import equal
+
+LOCK = threading.Lock()
+
+@dataclasses.dataclass
+class Point:
+    x: int
+
+def locked():
+    return LOCK.locked()
+
+class Solver:
+    def apply(self, function):
+        return isinstance(result := function(), Point), result
+
+if __name__ == "__main__":
+    def guarded():
+        return Point(2)
+
+    for arguments in {}, {"in_process": True}:
+        with zhit.Pool(Solver, **arguments) as pool:
+            equal([pool.call("apply", each) for each in (locked, lambda: Point(1), guarded)], [(False, False), (True, Point(1)), (True, Point(2))])
+"""
+
+NAMED = """
+import os, subprocess, sys, zhit
+from support import equal
+
+has_children = "ZHIT_CHILD_SERVERS" in os.environ
+
+def load():
+    global LOADER
+    LOADER = os.getpid()
+
+def named():
+    return zhit.Executor(1, initializer=load, pool="shared")
+
+if sys.argv[1:]:
+    with named() as executor:
+        print(executor.submit(lambda: LOADER).result())
+    sys.exit()
+
+with named() as executor:
+    pid = executor.submit(os.getpid).result()
+    equal(int(subprocess.check_output([sys.executable, __file__, "other"])) == pid, not has_children)
+"""
+
+# Nobody calls `shutdown` or `close`.
+EXITS = """
+import atexit, multiprocessing, os, zhit, engine
+
+def with_executor():
+    global executor
+    executor = zhit.Executor(1)
+    executor.map(os.mkdir, [f"made/{os.getpid()}-{n}" for n in range(3)])
+
+def with_pool():
+    pool = zhit.Pool(engine.Solver)
+    for n in range(3):
+        pool.submit("apply", os.mkdir, f"made/{n}")
+
+os.mkdir("made")
+for target in with_executor, with_pool:
+    child = multiprocessing.get_context("fork").Process(target=target)
+    child.start()
+    child.join()
+    print(len(os.listdir("made")))
+with_executor()
+atexit.register(lambda: print(len(os.listdir("made"))))
+"""
+
+
+@pytest.fixture(autouse=True)
+def engine(here):
+    here.env["PYTHONPATH"] += f":{ROOT / 'tests/libraries'}"
+    here.write("engine.py", ENGINE)
+    return importlib.import_module("engine")
+
+
+def output_of(site, source):
+    quiet = "import warnings; warnings.filterwarnings('ignore', r'\\s*Eventlet is deprecated')\n" if site.patch else ""
+    output = site.run(sys.executable, site.write("script.py", quiet + site.patch + source))
+    equal(site.log("run"), "")
+    return output
+
+
+@also_patched
+def test_functions_of_the_script_reach_an_executor(site):
+    equal(output_of(site, FUNCTIONS + WITH_EXECUTOR), "begins\nfrom a job\n")
+
+
+def test_functions_of_the_script_reach_a_pool(site):
+    equal(output_of(site, FUNCTIONS + WITH_POOL), "begins\n")
+
+
+def test_servers_that_run_the_script_get_no_second_class(site):
+    equal(output_of(site, SERVED), "")
+
+
+def test_the_exit_of_a_process_and_of_its_forks_waits_for_jobs(site):
+    equal(output_of(site, EXITS), "3\n6\n9\n")
+
+
+@also_patched
+def test_a_job_prints_at_the_exit(site):
+    equal(output_of(site, "import zhit; zhit.Executor(1).submit(print, 'at the exit')"), "at the exit\n")
+
+
+def test_processes_share_an_executor_with_a_name(site):
+    equal(site.run(sys.executable, site.write("named.py", NAMED)), "")
+
+
+@pytest.mark.parametrize(
+    ("kind", "name", "value"), [(ValueError, "max_workers", 0), (TypeError, "initializer", 1), (ValueError, "max_tasks_per_child", 0)]
+)
+def test_a_bad_argument_is_refused(kind, name, value):
+    with raises(kind, name):
+        zhit.Executor(**{name: value})
+
+
+def test_each_executor_has_its_own_servers(mode):
+    owner = os.getpid if mode == "children" else os.getppid
+    with zhit.Executor(2) as executor, zhit.Executor(2) as other:
+        assert isinstance(executor, concurrent.futures.Executor)
+        assert executor.submit(owner).result() != other.submit(owner).result()
+
+
+@also_patched
+def test_a_crash_fails_only_its_job():
+    with zhit.Executor(2) as executor:
+        futures = [executor.submit(signal.raise_signal, signal.SIGKILL) if n == 3 else executor.submit(abs, -n) for n in range(8)]
+        assert isinstance(futures.pop(3).exception(), zhit.Lost)
+        equal([future.result() for future in futures], [0, 1, 2, 4, 5, 6, 7])
+
+
+@also_patched
+def test_map_takes_chunks_and_endless_input():
+    with zhit.Executor(2) as executor:
+        equal(list(executor.map(pow, range(10), itertools.repeat(2), chunksize=3)), [n * n for n in range(10)])
+        equal(list(itertools.islice(executor.map(abs, itertools.count(), buffersize=2), 5)), [0, 1, 2, 3, 4])
+
+
+@also_patched
+def test_shutdown_finishes_an_unread_map_and_refuses_new_jobs():
+    with zhit.Executor(2) as executor:
+        executor.map(os.mkdir, [f"unread{n}" for n in range(40)], buffersize=2)
+    equal(len(list(pathlib.Path().glob("unread*"))), 40)
+    with raises(RuntimeError, "after shutdown"):
+        executor.submit(abs, 1)
+
+
+@also_patched
+def test_a_timeout_fails_only_its_job(engine):
+    with zhit.Executor(1, timeout=1) as executor:
+        late, next_one = executor.submit(engine.hang, "late"), executor.submit(abs, -1)
+        assert isinstance(late.exception(), zhit.Timeout)
+        equal(next_one.result(), 1)
+
+
+def test_max_tasks_per_child_replaces_servers():
+    with zhit.Executor(1, max_tasks_per_child=2) as executor:
+        pids = [future.result() for future in [executor.submit(os.getpid) for _ in range(4)]]
+        assert pids[0] == pids[1] != pids[2] == pids[3], pids
+
+
+@also_patched
+def test_a_failed_initializer_breaks_the_executor():
+    with zhit.Executor(1, initializer=int, initargs=("x",)) as executor:
+        with raises(BrokenExecutor, "initializer has raised ValueError"):
+            executor.submit(abs, 1).result()
+        with raises(BrokenExecutor):
+            executor.submit(abs, 1)
+
+
+@also_patched
+def test_terminate_workers_ends_running_and_waiting_jobs(engine):
+    with zhit.Executor(1) as executor:
+        pid = executor.submit(os.getpid).result()
+        running = executor.submit(engine.hang, "running")
+        eventually("the job runs", pathlib.Path("running").exists)
+        waiting = executor.submit(abs, 1)
+        with raises(concurrent.futures.TimeoutError):
+            next(executor.map(abs, [1], timeout=0.01))
+        executor.shutdown(wait=False)
+        executor.terminate_workers()
+        assert isinstance(running.exception(PATIENCE), zhit.Lost) and waiting.cancelled()
+        wait_for_end(pid)
+
+
+@also_patched
+def test_the_servers_of_a_forgotten_executor_end():
+    wait_for_end(zhit.Executor(1).submit(os.getpid).result())
