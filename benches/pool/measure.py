@@ -94,8 +94,6 @@ def started(peer: str, python: Path, program: str, timeout: float | None = None)
         Path(folder, "zhit").symlink_to(program)
         env = processes.environment(folder)
         env.update(PATH=f"{folder}:{os.environ['PATH']}", PYTHONPATH=f"{HERE.parents[1] / 'python'}:{HERE.parent}")
-        # Like an installed package, zhit starts from bytecode. It is kept beside the peers, outside the checkout.
-        env.update(PYTHONDONTWRITEBYTECODE="", PYTHONPYCACHEPREFIX=str(python.parents[1] / "bytecode"))
         command = [str(python), "-m", "pool.pages", peer, json.dumps(timeout)]
         with subprocess.Popen(
             command, cwd=folder, env=env, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True
