@@ -1,3 +1,5 @@
+# This file is generated. In zhit's repository, edit src/cli/ or completions/source/, and run:
+# ZHIT_GENERATE=1 cargo test --test repository
 # Completes names of the running cluster, such as pools. If there are none for this word, or zhit needs too long, _zhit completes it.
 _zhit_names() {
     local name

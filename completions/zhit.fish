@@ -1,3 +1,5 @@
+# This file is generated. In zhit's repository, edit src/cli/ or completions/source/, and run:
+# ZHIT_GENERATE=1 cargo test --test repository
 # Print an optspec for argparse to handle cmd's options that are independent of any subcommand.
 function __fish_zhit_global_optspecs
     string join \n cluster= host= key= layout= h/help V/version

@@ -1,14 +1,34 @@
-//! Tests that completions, man pages and docs/troubleshoot.md fit the program. `ZHIT_GENERATE=1 cargo test --test repository`
-//! writes completions and man pages.
+//! Tests that completions, man pages and docs/troubleshoot.md fit the program, and that generated files say so.
+//! `ZHIT_GENERATE=1 cargo test --test repository` writes completions and man pages.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use crate::texts;
+use crate::texts::{self, WRITE};
 
-/// If this variable is set, the test writes the files instead of comparing them.
-const WRITE: &str = "ZHIT_GENERATE";
+/// A generated file names its generator within so many lines.
+const NOTICE_LINES_MAX: usize = 5;
+
+/// The paths of the files that `libraries/join` writes.
+fn joined() -> impl Iterator<Item = &'static str> {
+    let lines = include_str!("../../libraries/join").lines();
+    lines.filter_map(|line| line.strip_prefix("update ")?.split(' ').next())
+}
+
+/// The paths that match a pattern of `.gitattributes`. It begins with `/`, and may have one `*` in the name of the file.
+fn matching(pattern: &str) -> Vec<String> {
+    let pattern = pattern.strip_prefix('/').expect("a pattern that begins with /");
+    let Some((start, end)) = pattern.split_once('*') else {
+        return vec![pattern.to_owned()];
+    };
+    let (folder, _) = start.rsplit_once('/').expect("a folder");
+    fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(folder))
+        .expect(folder)
+        .map(|entry| format!("{folder}/{}", entry.expect(folder).file_name().to_string_lossy()))
+        .filter(|path| path.starts_with(start) && path.ends_with(end))
+        .collect()
+}
 
 #[test]
 fn completions_and_man_pages_are_current() {
@@ -45,6 +65,49 @@ fn every_generated_file_belongs_to_a_command() {
             );
         }
     }
+}
+
+#[test]
+fn generated_files_name_their_generator_in_their_first_lines() {
+    let check = |path: &str, text: &[u8], generator: &str| {
+        let text = String::from_utf8_lossy(text);
+        let is_named = text.lines().take(NOTICE_LINES_MAX).any(|line| line.contains(generator));
+        assert!(is_named, "the first lines of {path} do not name {generator}");
+    };
+    for (path, text) in texts::files() {
+        check(&path, &text, WRITE);
+    }
+    for path in joined() {
+        let text = fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).expect(path);
+        check(path, &text, "libraries/join");
+    }
+}
+
+#[test]
+fn directives_for_zsh_and_man_stand_in_the_first_line() {
+    for (path, text) in texts::files() {
+        let text = String::from_utf8(text).expect("text");
+        for directive in ["#compdef ", r#"'\" "#] {
+            let is_late = text.lines().skip(1).any(|line| line.starts_with(directive));
+            assert!(!is_late, "{path} has {directive}below its first line");
+        }
+        assert_eq!(text.starts_with("#compdef zhit\n"), path.ends_with("/_zhit"), "{path}");
+    }
+}
+
+#[test]
+fn gitattributes_marks_exactly_the_generated_files() {
+    let mut generated: BTreeSet<String> = texts::files().into_iter().map(|(path, _)| path).collect();
+    generated.extend(joined().map(str::to_owned));
+    let attributes = Path::new(env!("CARGO_MANIFEST_DIR")).join(".gitattributes");
+    let marked: BTreeSet<String> = fs::read_to_string(attributes)
+        .expect(".gitattributes")
+        .lines()
+        .filter_map(|line| line.strip_suffix(" linguist-generated"))
+        .flat_map(matching)
+        .collect();
+    let wrong: Vec<_> = marked.symmetric_difference(&generated).collect();
+    assert!(wrong.is_empty(), ".gitattributes is wrong about {wrong:?}");
 }
 
 #[test]

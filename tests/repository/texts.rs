@@ -16,6 +16,9 @@ use crate::manual::{json_objects, parts};
 /// A generated file: its path in the repository, and its content.
 pub(crate) type Generated = (String, Vec<u8>);
 
+/// If this variable is set, the test writes the files instead of comparing them.
+pub(crate) const WRITE: &str = "ZHIT_GENERATE";
+
 /// Longest term of a list, such as the keys of JSON, that stands beside its text and not above it.
 const TERM_WIDTH_MAX: usize = 20;
 
@@ -25,13 +28,22 @@ pub(crate) fn files() -> Vec<Generated> {
     // There is no page for `zhit help`.
     let mut zhit = cli::command().disable_help_subcommand(true);
     zhit.build();
-    files.push(("man/zhit.1".to_owned(), overview(&zhit)));
+    let with_notice = |page| [notice(r#".\""#, "man").into_bytes(), page].concat();
+    files.push(("man/zhit.1".to_owned(), with_notice(overview(&zhit))));
     let pages = zhit.get_subcommands().map(|command| {
         let name = command.get_name();
-        (format!("man/zhit-{name}.1"), page(command, &zhit))
+        (format!("man/zhit-{name}.1"), with_notice(page(command, &zhit)))
     });
     files.extend(pages);
     files
+}
+
+/// The comment that begins each generated file in this folder.
+fn notice(comment: &str, folder: &str) -> String {
+    format!(
+        "{comment} This file is generated. In zhit's repository, edit src/cli/ or {folder}/source/, and run:\n\
+         {comment} {WRITE}=1 cargo test --test repository\n"
+    )
 }
 
 fn completions() -> Vec<Generated> {
@@ -43,8 +55,14 @@ fn completions() -> Vec<Generated> {
     let files = shells.into_iter().map(|(shell, file)| {
         let mut text = Vec::new();
         clap_complete::generate(shell, &mut cli::command(), "zhit", &mut text);
-        let text = String::from_utf8(text).expect("text");
-        (format!("completions/{file}"), with_names(shell, &text).into_bytes())
+        let mut text = with_names(shell, &String::from_utf8(text).expect("text"));
+        let start = match shell {
+            // zsh looks for #compdef only in the first line.
+            Shell::Zsh => text.find('\n').expect("a first line") + 1,
+            _ => 0,
+        };
+        text.insert_str(start, &notice("#", "completions"));
+        (format!("completions/{file}"), text.into_bytes())
     });
     files.collect()
 }
