@@ -175,7 +175,7 @@ class Pool(Generic[P, T]):
                     planner.grace_seconds = serve_flags.seconds("grace", grace)
                 self._place, self._served.sender = Launcher(planner, start_seconds), planner.origin.sender
         self._jobs = jobs.Jobs(at_a_time, start_seconds, may_share=max_hits is None)
-        self._class = target if isinstance(target, type) else None
+        self._target, self._class = target, target if isinstance(target, type) else None
 
     def __repr__(self) -> str:
         return f"<zhit.Pool of {self._served.name}>"
@@ -288,7 +288,9 @@ class Pool(Generic[P, T]):
         return self._jobs.submit(route, contextvars.copy_context() if is_observed else None, work, *arguments)
 
     def _name_of(self, method: object) -> str:
-        return method if isinstance(method, str) else job_method_name(method, self._class or classes.find_class(self._served.name))
+        if isinstance(method, str):
+            return method
+        return job_method_name(method, self._class or classes.find_class(self._served.name), self._target)
 
     def options(
         self, *, label: str | None = None, wait: Duration | None = None, timeout: Duration | None = None, progress: Progress | None = None

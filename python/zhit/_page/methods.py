@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import inspect
-from types import FunctionType, MemberDescriptorType, ModuleType
+from types import FunctionType, ModuleType
 from typing import Any
 
-_CONTAINERS = (dict, list, set, frozenset, tuple, str, bytes, bytearray, int, float)
+from zhit._page import instances
 
 
 def method_name(method: object, cls: type | None = None) -> str:
@@ -23,8 +23,8 @@ def method_name(method: object, cls: type | None = None) -> str:
     return name
 
 
-def job_method_name(method: Any, cls: type | None) -> str:
-    """For a method that runs on a new instance of `cls`. The class is None if only the servers know it."""
+def job_method_name(method: Any, cls: type | None, target: object) -> str:
+    """For a method that runs on a new instance of `cls`. The class is None if only the servers know it. `target` is the argument of `Pool`."""
     if cls and type(method) is FunctionType and getattr(cls, own := method.__name__, None) is method:
         return own
     name = method_name(method, cls)
@@ -32,11 +32,6 @@ def job_method_name(method: Any, cls: type | None) -> str:
         return name
     owner, label = getattr(method, "__self__", None), getattr(method, "__qualname__", name)
     is_bound = owner is not None and not isinstance(owner, (type, ModuleType))
-    if is_bound and _has_state(owner):
-        raise TypeError(
-            f"cannot call {label} of this instance: each job gets a new instance, without its attributes; pass {label} itself, and "
-            "the data as arguments"
-        )
     kind = type(owner) if is_bound else owner if isinstance(owner, type) else None
     if cls and not any(_is_same(base, kind) if kind else _defines(base, name, method) for base in cls.__mro__):
         label = f"{kind.__qualname__}.{name}" if kind else label
@@ -44,13 +39,24 @@ def job_method_name(method: Any, cls: type | None) -> str:
             f"cannot call {label} in the pool of {cls.__qualname__}: it belongs to another class; pass a method of {cls.__qualname__}, "
             "or make a pool of the other class"
         )
+    if is_bound and instances.has_state(owner):
+        _check_instance(owner, label, cls or target)
     return name
 
 
-def _has_state(instance: object) -> bool:
-    slots = (name for base in type(instance).__mro__ for name, member in vars(base).items() if isinstance(member, MemberDescriptorType))
-    has_content = isinstance(instance, _CONTAINERS) and bool(instance)
-    return has_content or bool(getattr(instance, "__dict__", None)) or any(hasattr(instance, name) for name in slots if name != "__dict__")
+def _check_instance(instance: object, label: str, target: object) -> None:
+    if isinstance(target, str) and target.rpartition(":")[2] == type(instance).__qualname__:
+        target = type(instance)
+    refusal = (
+        f"cannot call {label} of this instance: each job gets a new instance, without its attributes; pass {label} itself, and "
+        "the data as arguments"
+    )
+    try:
+        if callable(target) and instances.is_like_new(instance, target):
+            return
+    except Exception as error:
+        raise TypeError(refusal) from error
+    raise TypeError(refusal)
 
 
 def _defines(cls: type, name: str, method: object) -> bool:

@@ -17,6 +17,7 @@ Method = Callable[..., Any]
 WITH_ASYNCIO = "with asyncio: it would block; add a method"
 WITHOUT_PICKLE = "without pickle: a page can only call methods; add a method, or pass pickle=True"
 WITH_OLD_SERVER = "with this server: its zhit is too old; upgrade it, or add a method"
+AFTER_BLOCK = "after its block: the page has ended; compare inside of the block"
 
 
 def for_blocking(defined: Collection[str]) -> Members:
@@ -67,7 +68,7 @@ def _reachable(defined: Collection[str]) -> set[str]:
 def _refusals(defined: Collection[str], reason: str) -> Members:
     """Leaves out `__call__`, because templates call each object that has it."""
     members: Members = {name: _refused(name, reason) for name in _reachable(defined) - {"__call__"}}
-    members.update({name: _identity_or(name, _refused(name, f"{reason}; or compare with `is`")) for name in EQUALITY if name in members})
+    members.update({name: _identity(name, reason) for name in EQUALITY if name in members})
     if "__iter__" in members or "__index__" in members:  # `bytes` would replace their advice by its own error.
         members["__bytes__"] = _refused("__bytes__", reason)
     if "__format__" in defined:
@@ -97,12 +98,15 @@ def _implied(name: str) -> Method:
     return lambda self, other, *modulus: NotImplemented if hasattr(type(other), in_place) else forward(self, other, *modulus)
 
 
-def _identity_or(name: str, otherwise: Method) -> Method:
-    """Without the server, an object is equal to itself, because dicts depend on this, and differs from None."""
+def _identity(name: str, reason: str) -> Method:
+    """Without the server, an object equals only itself. An error would break `in` and `remove` of a list."""
 
     def compare(self: Remote, other: object) -> Any:
-        is_same = Remote.__eq__(self, other) is True
-        return is_same == (name == "__eq__") if is_same or other is None or _are_two_pages(self, other) else otherwise(self, other)
+        if Remote.__eq__(self, other) is True:
+            return name == "__eq__"
+        if other is not None and not _are_two_pages(self, other):
+            warn_once(f"== and != compare identities, because zhit cannot use __eq__ of {self!r} {reason}; or compare with `is`")
+        return NotImplemented
 
     return compare
 
@@ -118,7 +122,7 @@ def _are_two_pages(proxy: Remote, other: object) -> bool:
 
 
 def _equality(name: str) -> Method:
-    without_server = _identity_or(name, _forwarded(name))
+    without_server = _identity(name, AFTER_BLOCK)
 
     def compare(self: Remote, other: object) -> Any:
         if not self._caller.link or _are_two_pages(self, other):

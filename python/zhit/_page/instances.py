@@ -1,0 +1,79 @@
+"""A job runs on a new instance. This finds out whether the caller's own instance has the same attributes."""
+
+from __future__ import annotations
+
+import contextlib
+import copyreg
+import threading
+import weakref
+from collections.abc import Callable
+from types import FunctionType, MemberDescriptorType
+from typing import Any
+
+_ATOMS = (str, bytes, bytearray, int, float)
+_CONTAINERS: tuple[type, ...] = (dict, list, set, frozenset, tuple, *_ATOMS)
+_LOCKS = (type(threading.Lock()), type(threading.RLock()))  # They hold no data, and never equal each other.
+_PICKLE_PROTOCOL = 4  # With a later one, arrays reduce to buffers, which cannot be compared.
+
+Factory = Callable[[], object]
+_Pairs = dict[tuple[int, int], object]  # The pairs whose comparison has begun. The values keep their ids in use.
+
+_new: dict[tuple[int, Factory], object] = {}  # By the id of the caller's instance. Its further jobs run no constructor in the caller.
+
+
+def has_state(instance: object) -> bool:
+    return any(_state(instance))
+
+
+def is_like_new(instance: object, create: Factory) -> bool:
+    """Raises the exceptions of `create`."""
+    key = (id(instance), create)
+    new = _new[key] if key in _new else create()
+    try:
+        return _are_equal(_state(instance), _state(new), {(id(instance), id(new)): None})
+    finally:
+        if new is not instance and key not in _new:
+            _keep_or_close(key, instance, new)
+
+
+def _keep_or_close(key: tuple[int, Factory], instance: object, new: Any) -> None:
+    if hasattr(type(new), "close"):
+        new.close()
+        return
+    with contextlib.suppress(TypeError):  # The class allows no weak references.
+        weakref.finalize(instance, _new.pop, key, None)
+        _new[key] = new
+
+
+def _state(instance: Any) -> tuple[dict[str, object], object]:
+    """Returns the attributes, and the content if the class extends a built-in one."""
+    slots = (name for base in type(instance).__mro__ for name, member in vars(base).items() if isinstance(member, MemberDescriptorType))
+    attributes = {name: getattr(instance, name) for name in slots if name != "__dict__" and hasattr(instance, name)}
+    attributes.update(getattr(instance, "__dict__", {}))
+    return dict(sorted(attributes.items())), next((kind(instance) for kind in _CONTAINERS if isinstance(instance, kind)), None)
+
+
+def _are_equal(one: Any, other: Any, begun: _Pairs) -> bool:
+    """Compares the parts that a copy would have, because `==` may ignore some, return an array, or compare only identities."""
+    if one is other or (id(one), id(other)) in begun:
+        return True
+    if (kind := type(one)) is not type(other):
+        return False
+    if kind in _ATOMS or kind in (set, frozenset):
+        return repr(one) == repr(other) if kind is float else bool(one == other)  # NaN differs from itself.
+    begun[id(one), id(other)] = (one, other)
+    try:
+        ours, theirs = _parts(one), _parts(other)
+    except Exception:  # noqa: BLE001 - it cannot be copied
+        return kind in _LOCKS or (one == other) is True
+    return len(ours) == len(theirs) and all(_are_equal(part, twin, begun) for part, twin in zip(ours, theirs))
+
+
+def _parts(value: Any) -> list[object]:
+    if type(value) in (list, tuple, dict):
+        return list(value.items() if type(value) is dict else value)
+    if type(value) is FunctionType:
+        return [id(value.__code__), value.__defaults__, value.__kwdefaults__, *(cell.cell_contents for cell in value.__closure__ or ())]
+    reduce = copyreg.dispatch_table.get(type(value))
+    parts: Any = reduce(value) if reduce else value.__reduce_ex__(_PICKLE_PROTOCOL)
+    return [id(value)] if isinstance(parts, str) else [*parts[:3], *(list(items or ()) for items in parts[3:5])]

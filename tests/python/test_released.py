@@ -1,0 +1,146 @@
+"""Programs that had right results with release 0.4.0 still have them."""
+
+import asyncio
+import importlib
+from unittest import mock
+
+import pytest
+import zhit
+
+BOOKS = """
+import array, dataclasses, decimal, logging, math, re, threading
+
+@dataclasses.dataclass
+class Sheet:
+    number: int
+    title: str = dataclasses.field(default="", compare=False)
+
+class Style:
+    def __init__(self, book):
+        self.book, self.size = book, 10
+
+class Book:
+    handles = (Sheet,)
+    created = 0
+    def __init__(self, factor=2):
+        Book.created += 1
+        self.factor, self.style, self.cover, self.lock = factor, Style(self), Sheet(0), threading.Lock()
+        self.others = [float("nan"), array.array("i", [1]), decimal.Decimal(1), re.compile("a"), logging.getLogger("a"), math, self.scale]
+        self.rule = lambda value: value * factor
+    def scale(self, value):
+        return value * self.factor
+    def sheet(self, number):
+        return Sheet(number)
+
+def large_book():
+    return Book(3)
+
+class Rows(list):
+    __slots__ = ("width",)
+    closed = []
+    def __init__(self):
+        self.width = 2
+        self.append(1)
+    def area(self):
+        return len(self) * self.width
+    def close(self):
+        self.closed.append(self)
+"""
+CHANGES = [
+    "book.factor = 3",
+    "book.factor = 2.0",
+    "book.extra = None",
+    "del book.lock",
+    "book.style.size = 11",
+    "book.cover.title = 'new'",
+    "book.others.pop()",
+    "book.others[1][0] = 2",
+    "book.rule = lambda value: 0",
+    "book.rule = type(book)(3).rule",
+]
+
+
+@pytest.fixture(scope="module")
+def books(shared_here):
+    shared_here.write("books.py", BOOKS)
+    return importlib.import_module("books")
+
+
+@pytest.fixture
+def warnings(monkeypatch, capsys):
+    monkeypatch.setattr("zhit._warning._printed", {})
+    return lambda: capsys.readouterr().err.count("compare identities")
+
+
+def refused():
+    return pytest.raises(TypeError, match="without its attributes")
+
+
+def test_job_may_be_method_of_new_instance(books):
+    book, before = books.Book(), books.Book.created
+    with zhit.Pool(books.Book) as pool:
+        assert pool.call(book.scale, 21) == pool.submit(book.scale, 21).result() == asyncio.run(pool.call_async(book.scale, 21)) == 42
+        assert list(pool.map(book.scale, [1, 2])) == [2, 4]
+    assert books.Book.created == before + 1
+
+
+@pytest.mark.parametrize("change", CHANGES)
+def test_method_of_changed_instance_is_refused(books, change):
+    pool, book = zhit.Pool("books:Book", in_process=True), books.Book()
+    assert pool.call(book.scale, 1) == 2
+    exec(change, {"book": book})  # noqa: S102
+    with refused():
+        pool.submit(book.scale, 1)
+
+
+def test_instance_is_compared_with_result_of_factory(books):
+    assert zhit.Pool(books.large_book, in_process=True).call(books.Book(3).scale, 1) == 3
+    for target in books.large_book, "books:large_book":
+        with refused():
+            zhit.Pool(target, in_process=True).call(books.Book().scale, 1)
+
+
+def test_method_is_refused_if_constructor_needs_arguments(books):
+    with refused() as caught:
+        zhit.Pool(books.Sheet, in_process=True).call(books.Sheet(1).__eq__, 1)
+    assert "number" in str(caught.value.__cause__)
+
+
+def test_slots_and_items_count_and_new_instance_is_closed(books):
+    pool, wide, long = zhit.Pool(books.Rows, in_process=True), books.Rows(), books.Rows()
+    wide.width = 3
+    long.append(2)
+    for rows in wide, long:
+        with refused():
+            pool.call(rows.area)
+    assert [rows.area() for rows in books.Rows.closed] == [2, 2]
+    assert pool.call(books.Rows().area) == 2
+
+
+def check_identities(first, second, warnings):
+    assert first not in [None] and not warnings()
+    left = [first, second]
+    left.remove(second)
+    assert left[0] is first and second not in left
+    assert first != second and first != 1 and first == mock.ANY
+    assert warnings() == 1
+
+
+def test_handles_compare_identities_with_asyncio(books, warnings):
+    async def page():
+        async with zhit.Pool(books.Book, in_process=True).open() as book:
+            check_identities(await book.sheet(1), await book.sheet(1), warnings)
+
+    asyncio.run(page())
+
+
+def test_handles_compare_identities_without_pickle(books, warnings):
+    with zhit.Pool(books.Book, in_process=True, pickle=False).open() as book:
+        check_identities(book.sheet(1), book.sheet(1), warnings)
+
+
+def test_handles_compare_identities_only_after_block(books, warnings):
+    with zhit.Pool(books.Book, in_process=True).open() as book:
+        first, second = book.sheet(1), book.sheet(1)
+        assert first == second
+    check_identities(first, second, warnings)
