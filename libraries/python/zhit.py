@@ -799,7 +799,11 @@ class Hit(_Connection):
         if not events:
             time.sleep(seconds or 0)
         elif events != _READ or not self.socket.gettimeout():  # If the caller has set a timeout on the socket, `recv` waits.
+            lock = self._lock  # A fork replaces it.
             is_ready = self._poll(events, _WAKE_SECONDS if seconds is None else seconds)
+            if lock is not self._lock and not self._may_block:  # Unlike a thread, a greenlet goes on in the child.
+                self.over = Lost("cannot wait for this reply after a fork: the parent gets it", self.asked - self._is_asking, self.asked)
+                raise self.over
             if self._on_silence and self._is_asking and not is_ready:
                 self._on_silence()
 

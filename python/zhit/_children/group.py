@@ -14,6 +14,7 @@ from typing import NamedTuple
 from zhit._children.child import TICK_SECONDS, Child, Gone
 from zhit._children.leases import WAKE_SECONDS, Lease, Steps, Wake
 from zhit._children.processes import Process
+from zhit._page.forks import daemon
 from zhit._warning import warn_once
 from zhit._wire import failures, pickles
 from zhit._wire.messages import unpack
@@ -53,7 +54,7 @@ class Group:
 
     def start(self) -> None:
         for _ in range(self._limits.processes):
-            thread = threading.Thread(target=self._keep_server, name="zhit server", daemon=True)
+            thread = daemon("zhit server", self._keep_server)
             try:
                 with self._changed:
                     thread.start()
@@ -134,7 +135,7 @@ class Group:
                 thread.join(WAKE_SECONDS)
 
     def _is_over(self) -> bool:
-        return bool(self.failure) or (self.is_closing and not self._waiting)
+        return bool(self.failure) or (self.is_closing and not self._waiting) or self.pid != os.getpid()
 
     def _keep_server(self) -> None:
         while not self._is_over():
@@ -151,7 +152,7 @@ class Group:
                 warn_once(f"cannot start a server of {self._name}: {failures.summary(failure())}")
                 self._pause()
         with self._changed:
-            del self.threads[threading.current_thread()]
+            self.threads.pop(threading.current_thread(), None)
 
     def _pause(self) -> None:
         with self._changed:

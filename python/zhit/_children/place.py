@@ -57,7 +57,6 @@ class Children(PerProcess):
         super().__init__()
 
     def _reset(self) -> None:
-        self._lock = threading.RLock()
         self._group: Group | None = None
 
     def _prepare(self) -> None:

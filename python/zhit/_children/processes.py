@@ -10,9 +10,10 @@ import struct
 import subprocess
 import sys
 import threading
-from collections.abc import Callable
+import weakref
 
 from zhit._launch.plan import interpreter
+from zhit._load import greenlets
 
 _ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 _SERVER = "import sys; sys.path[:] = [sys.argv[1], *filter(None, sys.path)]; from zhit._children import serving; serving.main()"
@@ -23,10 +24,23 @@ _GUARD = """import os, select, sys
 while os.getppid() == int(sys.argv[1]) and not select.select([0], [], [], 0.5)[0]: pass
 os.killpg(int(sys.argv[2]), 9)"""
 
+_processes: weakref.WeakSet[Process] = weakref.WeakSet()
+
+
+def _disconnect_greenlets() -> None:
+    """Unlike threads, they go on in a forked child, and would take the replies of its parent."""
+    if greenlets.replace_threads():
+        for process in list(_processes):
+            for each in process.sockets:
+                with contextlib.suppress(OSError):
+                    each.close()
+
+
 # A fork during a start would inherit the pipe for whose end `Popen` waits.
 _starting = threading.RLock()
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(before=_starting.acquire, after_in_parent=_starting.release, after_in_child=_starting.release)
+    os.register_at_fork(after_in_child=_disconnect_greenlets)
 
 
 class Process:
@@ -44,7 +58,13 @@ class Process:
                 theirs.append(passed.enter_context(other))
                 _prepare(one, other)
             self.popen = _start(command, directory, environment, theirs, cleanup)
-            self.kill: Callable[[], None] = cleanup.pop_all().close  # Also kills the programs that the server has started.
+            self._cleanup, self._parent = cleanup.pop_all(), os.getpid()
+            _processes.add(self)
+
+    def kill(self) -> None:
+        """Also kills the programs that the server has started."""
+        if self._parent == os.getpid():
+            self._cleanup.close()
 
     def interrupt(self) -> None:
         self.popen.send_signal(signal.SIGTERM if sys.platform == "win32" else signal.SIGINT)
@@ -120,11 +140,11 @@ else:
         command: list[str], directory: str, environment: dict[str, str], sockets: list[socket.socket], cleanup: contextlib.ExitStack
     ) -> subprocess.Popen[bytes]:
         files, null = [each.fileno() for each in sockets], subprocess.DEVNULL
-        popen = subprocess.Popen(
+        popen = greenlets.popen(
             [*command, *map(str, files)], stdin=null, cwd=directory, env=environment, pass_fds=files, start_new_session=True
         )
         cleanup.callback(_reap, popen)
         guard = [command[0], "-S" if "PYTHONHOME" in os.environ else "-IS", "-c", _GUARD, str(os.getpid()), str(popen.pid)]
-        cleanup.callback(_reap, subprocess.Popen(guard, stdin=subprocess.PIPE, stdout=null, stderr=null, cwd="/", start_new_session=True))
+        cleanup.callback(_reap, greenlets.popen(guard, stdin=subprocess.PIPE, stdout=null, stderr=null, cwd="/", start_new_session=True))
         cleanup.callback(_kill_group, popen.pid)
         return popen

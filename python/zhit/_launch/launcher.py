@@ -221,7 +221,6 @@ class Launcher(PerProcess):
 
     def _reset(self) -> None:
         """Makes a child forget the seat of its parent. It becomes a user when it needs the pool."""
-        self._lock = threading.RLock()
         self._forget()
 
 

@@ -4,7 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import os
-import threading
+import time
+
+from zhit._load import greenlets
+from zhit._page.forks import daemon
+
+LOOK_SECONDS = 0.25  # A greenlet looks this often for the exit. In `waitpid`, it would stop all others.
 
 _WORDS = (b"from zhit import keeper; keeper.main()\0", b"\0serve\0--kept\0", b"\0broker\0--elected\0")  # In their command lines.
 
@@ -19,7 +24,7 @@ def reap_later() -> None:
         for pid in map(int, filter(str.isdecimal, os.listdir("/proc"))):
             mark = object()
             if _is_orphan_of_pool(pid) and _awaited.setdefault(pid, mark) is mark:
-                threading.Thread(target=_reap, args=(pid,), name="zhit reaper", daemon=True).start()
+                daemon("zhit reaper", _reap, pid).start()
 
 
 def _is_orphan_of_pool(pid: int) -> bool:
@@ -33,6 +38,7 @@ def _is_orphan_of_pool(pid: int) -> bool:
 
 def _reap(pid: int) -> None:
     with contextlib.suppress(ChildProcessError):  # The program reaps all its children, as gunicorn does.
-        os.waitpid(pid, 0)
+        while not os.waitpid(pid, os.WNOHANG if greenlets.replace_threads() else 0)[0]:
+            time.sleep(LOOK_SECONDS)
     del _awaited[pid]
     reap_later()  # The children of this process are orphans now.

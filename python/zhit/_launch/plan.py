@@ -9,14 +9,12 @@ import re
 import subprocess
 import sys
 import sysconfig
-import threading
-from types import FrameType
 from typing import Any
 
 from zhit._keeper.life import GRACE_SECONDS
 from zhit._keeper.protocol import Plan
 from zhit._keeper.sharing import identity_of
-from zhit._load import fingerprints, origins, recording, setup_arguments
+from zhit._load import fingerprints, greenlets, origins, recording, setup_arguments
 from zhit._wire.factories import Target
 from zhit.server import program
 
@@ -115,7 +113,7 @@ def interpreter() -> str:
 
 def _is_test() -> bool:
     """Returns whether the main thread is inside of a test runner. Its `mock` does not count."""
-    frame: FrameType | None = sys._current_frames().get(threading.main_thread().ident or 0)
+    frame = greenlets.main_frame()
     while frame:
         module = str(frame.f_globals.get("__name__"))
         if module.partition(".")[0] in TEST_RUNNERS and module != "unittest.mock":

@@ -24,7 +24,8 @@ from zhit._keeper import folders, life
 from zhit._keeper.peers import DOOR, PIECE_BYTES, Peer
 from zhit._keeper.protocol import FailedStart, FromUser, Mismatch, Plan, Serves, ToUser
 from zhit._launch import orphans, plan
-from zhit._load import script
+from zhit._load import greenlets, script
+from zhit._page.forks import daemon
 from zhit._warning import warn
 from zhit._wire import failures, pickles
 from zhit._wire.messages import unpack
@@ -34,6 +35,7 @@ JOIN_SECONDS = 60  # How long a process tries to reach or start a keeper.
 END_SECONDS = 30  # A pool ends within this time and its `grace`: open pages finish, zhit kills the rest, and the last output arrives.
 INTERRUPT_SECONDS = life.INTERRUPT_SECONDS + life.CUT_SECONDS + 1  # The same after Ctrl-C.
 RETRY_SECONDS = 0.01  # The pause while another process starts a keeper.
+LOOK_SECONDS = 0.01  # A greenlet looks this often whether its pool has ended.
 
 _POLL_MILLISECONDS = 2**31 - 1  # The longest time that `poll` takes.
 
@@ -83,7 +85,7 @@ class Seat:
         self.is_over = self._has_forked = self._has_left = False
         self.has_interrupted_page = False  # Whether Ctrl-C has ended a page, and no other page has begun since.
         self._awaits_end = False  # Whether the connection must stay open after `leave`.
-        self.thread = threading.Thread(target=self.run, name="zhit start", daemon=True)
+        self.thread = daemon("zhit start", self.run)
 
     def run(self) -> None:
         try:
@@ -96,7 +98,7 @@ class Seat:
         base, end = folders.private_base(), time.monotonic() + JOIN_SECONDS
         tried: list[str] = []
         why = None
-        while not self.is_over:
+        while not self.is_over and self.pid == os.getpid():  # A greenlet survives a fork.
             if not (
                 untried := [folder for folder in folders.of_family(base, self._family) if folder not in tried and folders.has_door(folder)]
             ):
@@ -188,7 +190,7 @@ class Seat:
             try:
                 command = plan.keeper_command(base, self._family, tried)
                 # Ctrl-C is for the caller, which may catch it.
-                first = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=writer, stderr=writer, cwd="/", start_new_session=True)
+                first = greenlets.popen(command, stdin=subprocess.DEVNULL, stdout=writer, stderr=writer, cwd="/", start_new_session=True)
             except BaseException:
                 os.close(reader)
                 raise
@@ -225,9 +227,20 @@ class Seat:
 
     def has_ended(self, seconds: float = 0) -> bool:
         """Waits until the pool has ended, or goes on for other users. Call this after `leave`."""
+        if not greenlets.replace_threads():
+            return self._is_disconnected(seconds)
+        end = time.monotonic() + seconds
+        while not self._is_disconnected(0):
+            if time.monotonic() >= end:
+                return False
+            time.sleep(LOOK_SECONDS)
+        return True
+
+    def _is_disconnected(self, seconds: float) -> bool:
+        """The input belongs to the thread, so this needs POLLRDHUP. gevent ignores that event, and eventlet removes `poll`."""
         with contextlib.suppress(OSError, ValueError):  # The thread has closed the socket.
             if peer := self.peer:
-                poll = select.poll()
+                poll = greenlets.original(select, "poll")()
                 poll.register(peer.socket, select.POLLRDHUP)
                 return bool(poll.poll(None if seconds == math.inf else min(seconds * 1000, _POLL_MILLISECONDS)))
         return True

@@ -20,7 +20,7 @@ from types import FrameType, FunctionType, ModuleType
 from typing import Any, NamedTuple
 
 from zhit._keeper.protocol import ScriptLine
-from zhit._load import statements
+from zhit._load import greenlets, statements
 from zhit._load.outputs import Outputs
 from zhit._load.statements import GUARD_NAME
 from zhit._warning import warn
@@ -51,7 +51,7 @@ class Script:
 
     def describe(self) -> ScriptLine:
         """Returns the arguments of `load`."""
-        line = self._line_in(sys._current_frames().get(threading.main_thread().ident or 0))
+        line = self._line_in(greenlets.main_frame())
         is_hosted = not line  # Streamlit runs the script on another thread.
         line = line or self._line_in(sys._getframe())
         text = "".join(_lines_of(self.source)[line - 1 : line]) if line else ""

@@ -17,7 +17,7 @@ from concurrent.futures import CancelledError, Future
 from typing import Any, NamedTuple
 
 from zhit._page.callers import Caller, Served, connect_observed, observe
-from zhit._page.forks import PerProcess
+from zhit._page.forks import PerProcess, daemon
 from zhit._page.links import Link
 from zhit._page.places import Options, Place
 from zhit.client import Busy, Lost
@@ -76,10 +76,14 @@ class Jobs(PerProcess):
         super().__init__()
 
     def _reset(self) -> None:
-        self._changed = threading.Condition()
         self.waiting: deque[_Job] = deque()
         self._threads: dict[threading.Thread, Future[Any] | None] = {}  # With the future of each thread's job.
         self._unread: dict[Callable[[], None], None] = {}  # A function for each map that must still submit its items.
+
+    def _renew_lock(self) -> None:
+        if not self._threads:
+            super()._renew_lock()
+            self._changed = threading.Condition(self._lock)
 
     def _own(self) -> threading.Condition:
         """The jobs of a parent do not run in its forked child."""
@@ -93,7 +97,7 @@ class Jobs(PerProcess):
             if self._refusal:
                 raise self._refusal()
             if len(self._threads) < self.slots:
-                thread = threading.Thread(target=self._work, name="zhit job", daemon=True)
+                thread = daemon("zhit job", self._work)
                 try:
                     thread.start()
                     self._threads[thread] = None
@@ -111,6 +115,8 @@ class Jobs(PerProcess):
         runner, thread = Runner(self), threading.current_thread()
         while True:
             with self._changed:
+                if runner.is_inherited():
+                    return
                 job = self.waiting.popleft() if self.waiting else None
                 self._threads[thread] = job.future if job else None
                 if not job and not runner.has_hit():
@@ -199,11 +205,15 @@ class Runner:
     _job: _Job
 
     def __init__(self, jobs: Jobs) -> None:
-        self._jobs = jobs
+        self._jobs, self._pid = jobs, jobs._pid
         self._link: Link | None = None
         self._options = ""  # Of the Hit. A job with another label, deadline or trace needs another one.
         self._ends_at = 0.0
         self._outage: tuple[BaseException, float] | None = None  # The arguments of `fail_waiting`.
+
+    def is_inherited(self) -> bool:
+        """Unlike a thread, a greenlet goes on in a forked child. Its job still belongs to the parent."""
+        return self._pid != self._jobs._pid
 
     def has_hit(self) -> bool:
         return self._link is not None
@@ -220,6 +230,8 @@ class Runner:
     def run(self, job: _Job) -> None:
         self._job, future = job, job.future
         result, error = self._outcome(job) if job.context is None else job.context.run(self._outcome, job)
+        if self.is_inherited():
+            return
         del self._job
         job.arguments = ()
         if error is not None:
@@ -248,8 +260,8 @@ class Runner:
         """Calls `ask(caller, wants_more, *arguments)`. It repeats that only if zhit proves that the request has not run."""
         hopeful_at, losses = time.monotonic(), 0
         while True:
-            if self._jobs.aborted:
-                raise self._jobs.aborted
+            if self._jobs.aborted or self.is_inherited():
+                raise self._jobs.aborted or CancelledError()
             began_at, caller = time.monotonic(), None
             try:
                 caller = self._caller()
@@ -284,7 +296,7 @@ class Runner:
     def _ask(self, caller: Caller, ask: Callable[..., Any], arguments: tuple[Any, ...]) -> Any:
         jobs = self._jobs
         try:
-            if jobs.aborted or not self._job.claim():
+            if jobs.aborted or self.is_inherited() or not self._job.claim():
                 raise jobs.aborted or CancelledError()
             return ask(caller, jobs.may_share and bool(jobs.waiting), *arguments)
         except BaseException as error:

@@ -1,0 +1,45 @@
+"""Sees through the monkey patches of gevent and eventlet, which a program may apply before or after it imports zhit."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+import threading
+from types import FrameType, ModuleType
+from typing import Any
+
+
+def original(module: ModuleType, name: str) -> Any:
+    """Returns Python's own function. If it waits, all greenlets stand still."""
+    if (gevent := sys.modules.get("gevent.monkey")) and gevent.is_module_patched(module.__name__):
+        return gevent.get_original(module.__name__, name)
+    if (eventlet := sys.modules.get("eventlet.patcher")) and eventlet.already_patched:
+        return getattr(eventlet.original(module.__name__), name)
+    return getattr(module, name)
+
+
+def replace_threads() -> bool:
+    """Returns whether a new `Thread` is a greenlet."""
+    return threading.get_ident.__module__.startswith(("gevent", "eventlet"))
+
+
+def popen(command: list[str], **arguments: Any) -> subprocess.Popen[bytes]:
+    """The `Popen` of gevent works only on the main thread, which the other threads share if they are greenlets."""
+    try:
+        return subprocess.Popen(command, **arguments)
+    except TypeError as error:
+        if replace_threads() or not subprocess.Popen.__module__.startswith("gevent"):
+            raise
+        raise RuntimeError(
+            "cannot start a process: gevent has patched subprocess, but not threading; pass subprocess=False to patch_all, too"
+        ) from error
+
+
+def main_frame() -> FrameType | None:
+    """Returns the innermost frame of the main thread, or of the main greenlet."""
+    if not replace_threads():
+        return sys._current_frames().get(threading.main_thread().ident or 0)
+    main = sys.modules["greenlet"].getcurrent()
+    while main.parent is not None:
+        main = main.parent
+    return main.gr_frame or sys._getframe(1)  # A running greenlet has no `gr_frame`.
