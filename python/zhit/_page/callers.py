@@ -9,7 +9,7 @@ import threading
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, NoReturn
 
-from zhit._page import advice, proxies, spans, strays
+from zhit._page import advice, batches, proxies, spans, strays
 from zhit._page.files import FILES, announce_late, copy_back
 from zhit._page.links import AsyncLink, Link
 from zhit._page.observers import Observed, Observer
@@ -183,6 +183,8 @@ class _Caller:
 
     def _resolve(self, marker: Marker) -> object:
         if marker["$"] == "generator":
+            if marker.get("batch") is True:
+                return (batches.AsyncBatchedGenerator if self.is_async else batches.BatchedGenerator)(self, marker["v"], "generator")
             return (proxies.AsyncRemoteGenerator if self.is_async else proxies.RemoteGenerator)(self, marker["v"], "generator")
         return proxies.make(self, marker["v"], marker.get("class", "object"), marker)
 

@@ -59,6 +59,7 @@ def pack_call(
             "v": dump({"args": list(args), "kwargs": kwargs, "files": files}, encoder, not is_elsewhere, sender),
         }
     else:
+        encoder.is_request = True
         if args:
             message["args"] = list(map(encoder.encode, args))
         if kwargs:

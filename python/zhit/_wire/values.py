@@ -57,11 +57,12 @@ def check_buffers(verb: str, count: int, size: int) -> None:
 class Encoder:
     """Converts the values of one message, and collects their buffers without copying them. It stops as soon as it exceeds a limit."""
 
-    __slots__ = ("_buffer_bytes", "_known", "_line_bytes", "buffers", "refer")
+    __slots__ = ("_buffer_bytes", "_known", "_line_bytes", "buffers", "is_request", "refer")
 
     def __init__(self, refer: Refer | None = None) -> None:
         self.buffers: list[bytes | memoryview] = []
         self.refer = refer
+        self.is_request = False
         self._line_bytes = self._buffer_bytes = 0  # The line has at least so many.
         # By the id of a value: the value, its JSON, the bytes of that, and its `room`. The entry is None while the value is converted.
         self._known: dict[int, tuple[object, Any, int, int] | None] = {}
@@ -154,7 +155,7 @@ class Encoder:
         if marker := self._simple(value, kind):
             return marker
         if isinstance(value, enum.Enum):
-            return {"$": "enum", "v": _member(value), "class": self._text(_findable_name(kind))}
+            return self._enum(value)
         if is_dataclass(kind):
             names = [field.name for field in dataclasses.fields(kind) if hasattr(value, field.name)]
             return self._instance("dataclass", value, {name: getattr(value, name) for name in names}, room)
@@ -188,6 +189,13 @@ class Encoder:
                 raise LimitError(f"cannot send a fraction whose parts have more than {FRACTION_BITS} bits (FRACTION_BITS): send its parts")
             return {"$": "fraction", "v": self._items((value.numerator, value.denominator), 0)}
         return None
+
+    def _enum(self, member: enum.Enum) -> Marker:
+        """Only C servers need the number. Replies do without it, because a replay compares them with those of older releases."""
+        marker: Marker = {"$": "enum", "v": _member(member), "class": self._text(_findable_name(type(member)))}
+        if self.is_request and isinstance(member, int):
+            marker["number"] = self.encode(int(member))
+        return marker
 
     def _instance(self, name: str, value: object, fields: dict[str, object], room: int) -> Marker:
         kind = type(value)

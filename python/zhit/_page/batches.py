@@ -1,0 +1,81 @@
+"""The generators of a C server, which a page reads in batches."""
+
+from __future__ import annotations
+
+import collections
+import time
+from typing import Any
+
+from zhit._page.proxies import AsyncRemoteGenerator, RemoteGenerator
+from zhit._wire.messages import Message
+
+FIRST_BATCH_ITEMS = 16  # A loop that ends early wastes little.
+MAX_BATCH_ITEMS = 512
+QUICK_BATCH_SECONDS = 0.05  # A quicker batch doubles the next one, and a slower one halves it.
+
+
+class _Ahead:
+    """The items that have arrived, and that the page has not got yet. Dropping an item releases its handles."""
+
+    def __init__(self) -> None:
+        self.items: collections.deque[Any] = collections.deque()
+        self.is_done = False
+        self._size = FIRST_BATCH_ITEMS
+        self._asked_at = 0.0
+
+    def request(self) -> Message:
+        self._asked_at = time.monotonic()
+        return {"do": "next", "batch": self._size}
+
+    def add(self, reply: Message) -> None:
+        if type(reply["value"]) is not list:
+            raise ValueError("cannot read the reply: its batch is not an array")
+        is_quick = time.monotonic() - self._asked_at < QUICK_BATCH_SECONDS
+        self._size = min(2 * self._size, MAX_BATCH_ITEMS) if is_quick else max(self._size // 2, 1)
+        self.items.extend(reply["value"])
+        if reply.get("done"):
+            self.is_done = True
+
+    def drop(self) -> None:
+        self.items.clear()
+        self.is_done = True
+
+
+class BatchedGenerator(RemoteGenerator):
+    __slots__ = ("_ahead",)
+
+    def __init__(self, caller: Any, number: int, name: str) -> None:
+        super().__init__(caller, number, name)
+        self._ahead = _Ahead()
+
+    def __next__(self) -> Any:
+        ahead = self._ahead
+        while not ahead.items:
+            if ahead.is_done:
+                raise StopIteration
+            ahead.add(self._caller.ask(self._message(ahead.request())))
+        return ahead.items.popleft()
+
+    def close(self) -> None:
+        self._ahead.drop()
+        super().close()
+
+
+class AsyncBatchedGenerator(AsyncRemoteGenerator):
+    __slots__ = ("_ahead",)
+
+    def __init__(self, caller: Any, number: int, name: str) -> None:
+        super().__init__(caller, number, name)
+        self._ahead = _Ahead()
+
+    async def __anext__(self) -> Any:
+        ahead = self._ahead
+        while not ahead.items:
+            if ahead.is_done:
+                raise StopAsyncIteration
+            ahead.add(await self._caller.ask(self._message(ahead.request())))
+        return ahead.items.popleft()
+
+    async def aclose(self) -> None:
+        self._ahead.drop()
+        await super().aclose()
