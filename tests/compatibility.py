@@ -150,6 +150,17 @@ def judge(case: Case, only_lists: bool) -> tuple[str, str]:
     return "passed", "; ".join([f"{time.monotonic() - began:.0f} s", *changes])
 
 
+def use_packages_of_tests() -> None:
+    """Starts this program again in the environment of the tests. Earlier releases look for it under the name `examples`."""
+    made = subprocess.check_output([sys.executable, ROOT / "tests/environment"], text=True).strip()
+    if not (examples := cache("") / "examples").exists():
+        examples.unlink(missing_ok=True)
+        examples.symlink_to(made)
+    if sys.prefix != made:
+        os.execv(f"{made}/bin/python", [f"{made}/bin/python", *sys.argv])
+    os.environ["PATH"] = f"{made}/bin:{os.environ['PATH']}"
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", help="the path of this checkout's zhit")
@@ -160,6 +171,7 @@ def main() -> None:
         parser.error(f"cannot run {arguments.program}: not a program; name one, such as target/release/zhit")
     os.environ["ZHIT"] = os.path.abspath(program)
     os.environ["PATH"] += f":{cache('') / 'dotnet/bin'}:{cache('') / 'dotnet/lib/dotnet'}"
+    use_packages_of_tests()
     os.environ["DOTNET_CLI_TELEMETRY_OPTOUT"] = "1"
     os.environ.pop("PYTHONOPTIMIZE", None)
     signal.signal(signal.SIGINT, signal.default_int_handler)  # After `&` in a script, the tests would inherit that it is ignored.

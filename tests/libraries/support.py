@@ -22,7 +22,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar, Union
 
@@ -42,7 +42,7 @@ def zhit() -> str:
     """Returns the path of the program that is tested."""
     path = shutil.which(os.environ.get("ZHIT", "zhit"))
     if not path:
-        sys.exit("cannot find the program zhit: set $ZHIT to its path")
+        sys.exit("cannot find the program zhit: run `cargo build`, or set $ZHIT to its path")
     return os.path.abspath(path)
 
 
@@ -51,6 +51,15 @@ def cache(name: str) -> Path:
     folder = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "zhit", name)
     folder.mkdir(parents=True, exist_ok=True)
     return folder
+
+
+def has(need: Word) -> bool:
+    """Tells whether this is available: "root", "bridges", a program, or a file by its whole path."""
+    if need == "root":
+        return os.geteuid() == 0
+    if need == "bridges":
+        return subprocess.getstatusoutput("unshare --net ip link add br0 type bridge")[0] == 0
+    return os.path.exists(need) if os.path.isabs(need) else bool(shutil.which(need))
 
 
 def eventually(what: str, condition: Callable[[], T | None], seconds: float = PATIENCE) -> T:
@@ -113,8 +122,7 @@ class Site:
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         if kind:
-            for path in sorted(self.folder.glob("*.log")):
-                print(f"--- {path.name}", *self.log(path.stem).splitlines()[-LOG_LINES:], sep="\n", file=sys.stderr)
+            print(self.logs(), file=sys.stderr)
         for process in self.processes:
             process.kill()
             process.wait()
@@ -131,6 +139,11 @@ class Site:
     def log(self, name: str) -> str:
         """Returns the log of `start`. Workers log to "worker", and listeners to "listener"."""
         return (self.folder / f"{name}.log").read_text(encoding="utf-8", errors="replace")
+
+    def logs(self) -> str:
+        """Returns the last lines of all logs."""
+        paths = sorted(self.folder.glob("*.log"))
+        return "\n".join(line for path in paths for line in (f"--- {path.name}", *self.log(path.stem).splitlines()[-LOG_LINES:]))
 
     def start(self, *command: Word, log: str = "other", env: Mapping[str, str] | None = None, **more: Any) -> subprocess.Popen[Any]:
         """Starts a program in the background. Its output goes to the log, unless `more` has other arguments for `Popen`."""
@@ -164,7 +177,7 @@ class Site:
         address = address if ":" in address else str(self.folder / address)
         (self.folder / "listener.log").touch()
         before = self.log("listener").count("is a Hit")
-        self.start("zhit", "client", *arguments, "--listen", address, log="listener")
+        self.start("zhit", "client", *arguments, "--listen", address, log="listener", env={"ZHIT_LOG": "info"})
         eventually("the listener accepts clients", lambda: self.log("listener").count("is a Hit") > before)
         return address
 
@@ -191,11 +204,3 @@ class Site:
                     os.kill(int(path.name), signal.SIGKILL)
                     has_found = True
         return has_found
-
-
-def conformance(role: str, driver: str, *abilities: str, arguments: Sequence[str] = ()) -> None:
-    """Runs the conformance tests with a driver of libraries/conformance/drivers, and exits with their result."""
-    folder = LIBRARIES / "conformance"
-    required = [f"--require={ability}" for ability in abilities]
-    start = [str(folder / "drivers" / driver / "start"), *arguments]
-    os.execv(sys.executable, [sys.executable, str(folder / "run"), role, *required, "--", *start])

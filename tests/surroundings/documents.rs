@@ -68,7 +68,7 @@ fn scripts(document: &str, text: &'static str) -> Vec<Test> {
         }
         number = if script.heading == heading { number + 1 } else { 1 };
         heading = script.heading;
-        let mut name = format!("{document}::{}", name_of(heading));
+        let mut name = format!("manual::{document}::{}", name_of(heading));
         if number > 1 {
             name = format!("{name}_{number}");
         }

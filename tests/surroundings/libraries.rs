@@ -5,7 +5,6 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use harness::Test;
 
@@ -24,7 +23,7 @@ pub(crate) fn trials() -> Vec<Test> {
 }
 
 /// The paths in a directory, sorted.
-fn entries(directory: &Path) -> Vec<PathBuf> {
+pub(crate) fn entries(directory: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(directory).expect("cannot list the tests of the libraries");
     let mut paths: Vec<PathBuf> = entries.map(|entry| entry.expect("an entry").path()).collect();
     paths.sort();
@@ -47,14 +46,6 @@ fn check_needs(text: &str) -> Result<(), String> {
 }
 
 fn run(script: &Path) {
-    let status = Command::new("python3")
-        .arg(script)
-        .env("ZHIT", env!("CARGO_BIN_EXE_zhit"))
-        .env("PYTHONPATH", SCRIPTS)
-        .env("PYTHONDONTWRITEBYTECODE", "1")
-        .env("PYTHONUNBUFFERED", "1")
-        .env_remove("PYTHONOPTIMIZE")
-        .status()
-        .expect("python3 starts");
+    let status = crate::python::command().arg(script).status().expect("python3 starts");
     assert!(status.success(), "{} has failed: {status}", script.display());
 }

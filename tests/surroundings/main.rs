@@ -11,6 +11,7 @@ mod support {
 }
 
 mod completions;
+mod conformance;
 mod containers;
 mod debuggers;
 mod directory;
@@ -24,6 +25,7 @@ mod needs;
 mod packaging;
 mod postgres;
 mod prometheus;
+mod python;
 mod remote;
 mod stacks;
 mod tls;
@@ -36,11 +38,13 @@ use std::process::ExitCode;
 use harness::Test;
 
 fn main() -> ExitCode {
+    python::enter_environment();
     let mut upgrades = upgrade::trials();
     let trials = [
         // The first one compiles the previous release, which takes the longest.
         vec![upgrades.remove(0)],
         completions::trials(),
+        conformance::trials(),
         containers::trials(),
         debuggers::trials(),
         directory::trials(),
@@ -53,6 +57,7 @@ fn main() -> ExitCode {
         packaging::trials(),
         postgres::trials(),
         prometheus::trials(),
+        python::trials(),
         remote::trials(),
         stacks::trials(),
         tls::trials(),

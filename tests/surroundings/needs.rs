@@ -7,7 +7,7 @@ use std::process::Command;
 pub(crate) const TCL: &str = "/usr/include/tcl/tcl.h";
 
 /// A need, what the tests use of it, and a script that fails without that. The script runs in an empty directory.
-const PROBES: [(&str, &str, &str); 17] = [
+const PROBES: [(&str, &str, &str); 15] = [
     ("parallel", "GNU parallel", "HOME=$PWD parallel --version | grep GNU"),
     (
         "java",
@@ -51,19 +51,9 @@ const PROBES: [(&str, &str, &str); 17] = [
     ),
     ("python3", "Python with the module ssl", "python3 -c 'import ssl'"),
     (
-        "venv",
-        "Python with the module venv",
-        "python3 -m venv --without-pip env",
-    ),
-    (
-        "gevent",
-        "the Python module gevent",
-        "python3 -c 'import gevent' || /usr/bin/python3 -c 'import gevent'",
-    ),
-    (
-        "eventlet",
-        "the Python module eventlet",
-        "python3 -c 'import eventlet' || /usr/bin/python3 -c 'import eventlet'",
+        "german",
+        "the sources of a German locale",
+        "command -v locale && command -v localedef && ls /usr/share/i18n/locales/de_DE",
     ),
     (
         "curl",

@@ -1,8 +1,5 @@
 """examples/charts: pages that draw at the same time get the same charts as alone, and a crash costs one page."""
 
-# .ci/run installs requirements.txt there.
-# needs: ${XDG_CACHE_HOME:-$HOME/.cache}/zhit/examples/bin/uvicorn
-
 import contextlib
 import http.client
 import json
@@ -36,8 +33,8 @@ with Site() as site, socket.create_server(("127.0.0.1", 0)) as listener, ThreadP
         "app.py",
         (ROOT / "examples/charts/app.py").read_text().replace("timeout=10, start_wait=20", f"timeout={PATIENCE}, wait={PATIENCE}") + FAULTS,
     )
-    env = {"PYTHONPATH": str(ROOT / "python"), "MPLCONFIGDIR": str(cache("examples") / "matplotlib")}
-    site.start(cache("examples") / "bin/uvicorn", "--fd", str(listener.fileno()), "app:app", env=env, pass_fds=[listener.fileno()])
+    env = {"PYTHONPATH": str(ROOT / "python"), "MPLCONFIGDIR": str(cache("matplotlib"))}
+    site.start("uvicorn", "--fd", str(listener.fileno()), "app:app", env=env, pass_fds=[listener.fileno()])
     alone = list(map(post, CHARTS))
     equal([(status, png[1:4]) for status, png in alone], [(200, b"PNG")] * len(CHARTS))
     equal(len(set(alone)), len(CHARTS))

@@ -1,15 +1,12 @@
 """examples/pdf: the processes of gunicorn share two servers, each page gets its own picture, and a crash costs one page."""
 
-# .ci/run installs requirements.txt there.
-# needs: ${XDG_CACHE_HOME:-$HOME/.cache}/zhit/examples/bin/gunicorn
-
 import contextlib
 import http.client
 import socket
 import struct
 from concurrent.futures import ThreadPoolExecutor
 
-from support import PATIENCE, ROOT, Site, cache, equal
+from support import PATIENCE, ROOT, Site, equal
 
 FAULTS = """
 import os
@@ -52,7 +49,7 @@ for flags in ([], ["--preload"]):
             (ROOT / "examples/pdf/app.py").read_text().replace("timeout=10, start_wait=20", f"timeout={PATIENCE}, wait={PATIENCE}")
             + FAULTS,
         )
-        command = [cache("examples") / "bin/gunicorn", "-w", "4", *flags, "--bind", f"fd://{listener.fileno()}", "app:app"]
+        command = ["gunicorn", "-w", "4", *flags, "--bind", f"fd://{listener.fileno()}", "app:app"]
         site.start(*command, env={"PYTHONPATH": str(ROOT / "python"), "HOME": str(site.folder)}, pass_fds=[listener.fileno()])
         equal(list(threads.map(width_of_picture, WIDTHS)), list(WIDTHS))
         assert len(set((site.folder / "servers").read_text().split())) <= 2

@@ -1,23 +1,15 @@
 """Values and exceptions of numpy, Pillow, pydantic and lxml arrive exactly, or are refused."""
 
-# .ci/run installs requirements.txt there.
-# needs: ${XDG_CACHE_HOME:-$HOME/.cache}/zhit/examples/bin/gunicorn
-
-import os
 import sys
 import traceback
 import tracemalloc
-
-from support import ROOT, cache, equal, raises
-
-if sys.prefix != str(cache("examples")):
-    os.execv(python := cache("examples") / "bin/python", [python, *sys.argv])
 
 import numpy as np
 import pydantic
 from lxml import etree
 from numpy._core._rational_tests import rational
 from PIL import Image
+from support import ROOT, equal, raises
 
 sys.path.insert(0, str(ROOT / "python"))
 import zhit

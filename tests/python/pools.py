@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+from elsewhere import PATCHES, VERSIONS
 from support import ROOT, Site, eventually
 
 PROBE = """
@@ -41,25 +42,17 @@ for line in iter(sys.stdin.readline, ""):
     print(repr(result if isinstance(result, (int, str, list, dict, tuple)) else None), flush=True)
 """
 
-
-# Some tests take the kind of their pools as an argument: "program" or "children".
-WITH_CHILDREN, IN_PROCESS = sys.argv[1:] == ["children"], not sys.argv[1:]
+IN_PROCESS = ("in_process", *VERSIONS)
 
 
-def run_tests(kind: str, *names: str) -> None:
-    with Site() as site:
-        variables = {"ZHIT_CHILD_SERVERS": str(int(kind == "children")), "PYTHONPATH": str(ROOT / "tests/libraries")}
-        for name in names:
-            site.run(sys.executable, ROOT / f"tests/libraries/python/{name}.py", kind, env=variables, seconds=170)
-
-
-def prepare(site: Site) -> None:
-    if WITH_CHILDREN:
+def prepare(site: Site, mode: str = "program") -> None:
+    if mode == "children":
         site.env["ZHIT_CHILD_SERVERS"] = "1"
+    site.patch = PATCHES.get(mode, "")
     site.env["PYTHONPATH"] = str(ROOT / "python")
     del site.env["ZHIT_LOG"]
     site.write("probe.py", PROBE)
-    site.write("console.py", CONSOLE)
+    site.write("console.py", site.patch + CONSOLE)
 
 
 class User:

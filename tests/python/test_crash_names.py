@@ -2,9 +2,6 @@
 
 import sys
 
-from pools import prepare
-from support import Site
-
 ENGINE = """
 import os
 
@@ -48,7 +45,7 @@ with zhit.Executor(1) as executor:
     check("convert", lambda: list(executor.map(convert, range(4), chunksize=4)))
 """
 
-with Site() as site:
-    prepare(site)
+
+def test_a_crash_names_what_has_run(site):
     site.write("engine.py", ENGINE)
     site.run(sys.executable, site.write("page.py", PAGE), seconds=150)

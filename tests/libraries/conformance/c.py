@@ -1,7 +1,0 @@
-"""The client of zhit.h passes the conformance tests."""
-
-# needs: cc
-
-from support import conformance
-
-conformance("client", "c")

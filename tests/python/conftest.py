@@ -1,0 +1,93 @@
+"""The fixtures and marks of these tests. README.md describes them."""
+
+import os
+import sys
+
+import pytest
+from support import ROOT, Site, has
+
+pytest.register_assert_rewrite("pools")
+import elsewhere
+from pools import prepare
+
+MODES = ("program", "children", "in_process", *elsewhere.MODES)
+
+
+def pytest_configure(config):
+    os.environ["ZHIT"] = os.environ.get("ZHIT") or str(ROOT / "target/debug/zhit")
+    if os.sep in os.environ["ZHIT"]:
+        os.environ["ZHIT"] = os.path.abspath(os.environ["ZHIT"])
+    for mark in "modes(*names): run once in each mode", "needs(*programs): skip without them", "slow: not part of .ci/quick", *MODES:
+        config.addinivalue_line("markers", mark)
+    config.pluginmanager.register(elsewhere.Reporter() if elsewhere.IS_CHILD else elsewhere.Runner())
+
+
+def pytest_generate_tests(metafunc):
+    if modes := metafunc.definition.get_closest_marker("modes"):
+        assert set(modes.args) <= set(MODES), f"the modes are {MODES}"
+        cases = [pytest.param(name, marks=getattr(pytest.mark, name)) for name in modes.args]
+        metafunc.parametrize("mode", cases, indirect=True, scope="module")
+
+
+def pytest_runtest_setup(item):
+    for need in (need for mark in item.iter_markers("needs") for need in mark.args):
+        if not has(need):
+            pytest.skip(f"needs {need}")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item):
+    report = yield
+    if report.failed and sites_of(item):
+        report.sections.append(("logs of the site", "\n".join(site.logs() for site in sites_of(item))))
+    return report
+
+
+def sites_of(item):
+    return {value for value in (item.funcargs or {}).values() if isinstance(value, Site)}
+
+
+@pytest.fixture(scope="module", autouse=True)
+def mode(request):
+    return getattr(request, "param", "program")
+
+
+def new_site(mode):
+    with Site() as site:
+        prepare(site, mode)
+        yield site
+
+
+def enter(site):
+    with pytest.MonkeyPatch.context() as patch:
+        for name in [name for name in os.environ if name.startswith("ZHIT_")]:
+            patch.delenv(name)
+        for name, value in site.env.items():
+            patch.setenv(name, value)
+        patch.chdir(site.folder)
+        patch.syspath_prepend(site.folder)
+        patch.setattr(sys, "dont_write_bytecode", True)
+        yield site
+    for name, module in list(sys.modules.items()):
+        if str(getattr(module, "__dict__", {}).get("__file__")).startswith(str(site.folder)):
+            del sys.modules[name]
+
+
+@pytest.fixture
+def site(mode):
+    yield from new_site(mode)
+
+
+@pytest.fixture
+def here(site):
+    yield from enter(site)
+
+
+@pytest.fixture(scope="module")
+def shared_site(mode):
+    yield from new_site(mode)
+
+
+@pytest.fixture(scope="module")
+def shared_here(shared_site):
+    yield from enter(shared_site)

@@ -1,0 +1,82 @@
+//! Runs the conformance suite (libraries/conformance) with each driver. Each row of the table is a test.
+
+use std::path::Path;
+use std::process::Command;
+
+use harness::Test;
+
+use crate::named;
+
+const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/libraries/conformance");
+
+/// The name of the test, the role, the driver with its arguments, what the driver must be able to do, and what it needs.
+///
+/// With the need `german`, the driver runs in a locale that writes 1.5 as 1,5.
+const TABLE: &str = "
+    c::client           | client         | c                  |                            | cc
+    c::server           | server         | c-server           |                            | cc
+    c::methods          | methods-server | c-methods          |                            | cc german
+    dotnet::client      | client         | dotnet             | tls progress cancel        | dotnet openssl
+    dotnet::async       | client         | dotnet async       | tls progress cancel        | dotnet openssl
+    dotnet::calls       | calls-client   | dotnet-calls       | ndarray stream pieces      | dotnet
+    dotnet::async_calls | calls-client   | dotnet-calls async | ndarray stream pieces      | dotnet
+    java::client        | client         | java               | tls progress cancel        | javac openssl
+    java::calls         | calls-client   | java-calls         | ndarray stream pieces      | javac german
+    node::client        | client         | node               | tls progress cancel        | node openssl
+    node::calls         | calls-client   | node-calls         | ndarray list stream pieces | node german
+    php::client         | client         | php                | tls                        | php php-openssl openssl
+    php::calls          | calls-client   | php-calls          | list                       | php german
+    python::client      | client         | python             | tls progress cancel        | openssl
+    python::asyncio     | client         | python-asyncio     | tls progress cancel        | openssl
+    python::server      | server         | python-server      |                            |
+    python::calls       | calls-client   | python-calls       | ndarray                    | german
+    python::class       | calls-server   | python-class       |                            | german
+";
+
+pub(crate) fn trials() -> Vec<Test> {
+    TABLE.trim().lines().map(trial).collect()
+}
+
+fn trial(row: &'static str) -> Test {
+    let cells: Vec<&str> = row.split('|').map(str::trim).collect();
+    let [name, role, driver, abilities, needs] = cells[..] else {
+        panic!("this row must have five cells: {row}");
+    };
+    let (driver, arguments) = driver.split_once(' ').unwrap_or((driver, ""));
+    let needs: Vec<&str> = needs.split_whitespace().chain(["python3"]).collect();
+    let is_german = needs.contains(&"german");
+    named(format!("conformance::{name}"), &needs, move || {
+        let locales = tempfile::tempdir().expect("a directory");
+        let mut suite = crate::python::command();
+        suite
+            .args([&format!("{FOLDER}/run"), role])
+            .args(
+                abilities
+                    .split_whitespace()
+                    .map(|ability| format!("--require={ability}")),
+            )
+            .args(["--", &format!("{FOLDER}/drivers/{driver}/start")])
+            .args(arguments.split_whitespace());
+        if is_german {
+            suite.envs(german(locales.path()));
+        }
+        assert!(suite.status().expect("python3 starts").success());
+    })
+}
+
+/// Compiles a German locale into this directory, and returns the variables that select it.
+fn german(locales: &Path) -> [(&str, &str); 4] {
+    let variables = [
+        ("LOCPATH", locales.to_str().expect("the path is not UTF-8")),
+        ("LC_ALL", "de_DE"),
+        ("PYTHONUTF8", "1"),
+        (
+            "JAVA_TOOL_OPTIONS",
+            "-Duser.language=de -Duser.country=DE -Dfile.encoding=UTF-8",
+        ),
+    ];
+    let script = "localedef --inputfile=de_DE --charmap=ISO-8859-1 $LOCPATH/de_DE && locale decimal_point";
+    let printed = Command::new("sh").args(["-c", script]).envs(variables).output();
+    assert_eq!(printed.expect("sh starts").stdout, b",\n");
+    variables
+}
