@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 use std::fs::{self, File};
-use std::io::Read as _;
+use std::io::{Read as _, Write as _};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
@@ -21,6 +21,9 @@ const SECONDS_ALONE_MAX: u32 = 900;
 
 /// The same, including the time of builds.
 const SECONDS_WITH_BUILDS_MAX: u32 = 1800;
+
+/// If this variable names a file, each test appends its time and its name.
+const TIMES: &str = "ZHIT_TEST_TIMES";
 
 /// How often to kill the processes of a test, which may start others meanwhile.
 const KILLS_MAX: usize = 100;
@@ -65,7 +68,12 @@ pub(crate) fn run(name: &str, is_alone: bool, captures: bool) -> Result<Completi
     let limit = chosen.unwrap_or(if is_alone { SECONDS_ALONE_MAX } else { SECONDS_MAX });
     let (mut child, (sender, end)) = (command.spawn()?, channel());
     thread::spawn(move || sender.send(child.wait()));
-    let failure = match wait(&end, &room, limit).transpose()? {
+    let (status, seconds) = wait(&end, &room, limit);
+    if let Some(path) = env::var_os(TIMES) {
+        let mut times = File::options().append(true).create(true).open(path)?;
+        times.write_all(format!("{seconds} s {name}\n").as_bytes())?;
+    }
+    let failure = match status.transpose()? {
         Some(status) if status.success() => None,
         Some(status) => Some(format!("the process of the test has ended with {status}")),
         None => Some(format!(
@@ -104,17 +112,17 @@ fn command(name: &str, room: &Room) -> io::Result<Command> {
     Ok(command)
 }
 
-/// Waits for the end of a test; `None`: its time is over.
-fn wait<T>(end: &Receiver<T>, room: &Room, limit: u32) -> Option<T> {
+/// Waits for the end of a test; `None`: its time is over. Also returns its whole seconds, without builds.
+fn wait<T>(end: &Receiver<T>, room: &Room, limit: u32) -> (Option<T>, u32) {
     let mut seconds = 0;
     for _ in 0..SECONDS_WITH_BUILDS_MAX.max(limit) {
         let ended = end.recv_timeout(Duration::from_secs(1)).ok();
         seconds += u32::from(room.is_timed());
         if ended.is_some() || seconds >= limit {
-            return ended;
+            return (ended, seconds);
         }
     }
-    None
+    (None, seconds)
 }
 
 /// The processes of a test, and what they have logged.
