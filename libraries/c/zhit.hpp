@@ -41,28 +41,56 @@
 
 namespace zhit {
 
+namespace detail {
+struct option {};
+} // namespace detail
+
 /** The result is a raw pointer, which zhit must delete. */
-inline constexpr struct owned_t {
+inline constexpr struct owned_t : detail::option {
 } owned;
 
 /** The result points into the method's object, or else into the first handle among the arguments. */
-inline constexpr struct borrowed_t {
+inline constexpr struct borrowed_t : detail::option {
 } borrowed;
 
 /** The result needs neither the method's object nor the arguments, so it does not keep them alive. */
-inline constexpr struct independent_t {
+inline constexpr struct independent_t : detail::option {
 } independent;
 
 /** The method makes the children of its object invalid, as `clear` does. They are destroyed before it runs. */
-inline constexpr struct destroys_children_t {
+inline constexpr struct destroys_children_t : detail::option {
 } destroys_children;
 
-template <int Index> struct keep_t {};
+/** The result needs the parents of the method's object, but not this object, as the next node of a tree does. */
+inline constexpr struct sibling_t : detail::option {
+} sibling;
+
+/** The page gets each std::string of the result as bytes. */
+inline constexpr struct as_bytes_t : detail::option {
+} as_bytes;
+
+/** A byte of the result that is not UTF-8 becomes U+FFFD, without a warning. */
+inline constexpr struct lossy_t : detail::option {
+} lossy;
+
+/** tellp() and tellg() count the bytes of the streams. Otherwise they return -1, with a warning. */
+inline constexpr struct counts_position_t : detail::option {
+} counts_position;
+
+/** The field has no method that sets it. */
+inline constexpr struct read_only_t : detail::option {
+} read_only;
+
+/** The items of the generator are copies of its iterator, for libraries whose iterators have methods. */
+inline constexpr struct iterators_t : detail::option {
+} iterators;
+
+template <int Index> struct keep_t : detail::option {};
 
 /** The method's object stores the handle with this index, from 0, or all handles of this list. */
 template <int Index> inline constexpr keep_t<Index> keep{};
 
-/** Throw it to fail a call with a name of your own. Other exceptions have the name CppException. */
+/** Throw it to fail a call with a name of your own. server.exception names the exceptions of a library. */
 struct error : std::runtime_error {
     error(std::string error_name, const std::string &message)
         : std::runtime_error(message), name(std::move(error_name)) {
@@ -74,7 +102,7 @@ struct error : std::runtime_error {
 
 /* ======== types.hpp ======== */
 
-/* Sorts the types of C++, and names them for signatures. */
+/* What the server knows about the user's types. The compiler cannot know which ones are registered. */
 
 namespace zhit::detail {
 
@@ -82,27 +110,545 @@ template <class T> using plain = std::remove_cv_t<std::remove_reference_t<T>>;
 template <class T, class... Others> constexpr bool is_any = (std::is_same_v<T, Others> || ...);
 template <class T> constexpr bool never = false;
 
-template <template <class...> class Template, class T> constexpr bool is_a = false;
-template <template <class...> class Template, class... Parts>
-inline constexpr bool is_a<Template, Template<Parts...>> = true;
-template <class T> constexpr bool is_array = false;
-template <class T, size_t Length> inline constexpr bool is_array<std::array<T, Length>> = true;
+/** Where a type stands, when its converter names it. */
+struct usage {
+    enum {
+        parameter,
+        result,
+        field
+    } role;
+    bool as_bytes;
+};
 
-template <class T> constexpr bool is_text = is_any<T, std::string, std::string_view, const char *>;
-template <class T> constexpr bool is_bytes = is_any<T, std::vector<char>, std::vector<std::byte>>;
-template <class T> constexpr bool is_list = is_a<std::vector, T> || is_array<T>;
-template <class T> constexpr bool is_map = is_a<std::map, T> || is_a<std::unordered_map, T>;
-template <class T> constexpr bool is_smart = is_a<std::unique_ptr, T> || is_a<std::shared_ptr, T>;
+template <class T> void destroy(void *object) {
+    delete static_cast<T *>(object);
+}
+
+/** A value of any type. It compiles much faster than a std::function for each type. */
+using erased = std::shared_ptr<void>;
+
+template <class T> erased erase(T value) {
+    return erased(static_cast<void *>(new T(std::move(value))), &detail::destroy<T>);
+}
+
+struct field {
+    std::string name;
+    std::string (*type)(usage);
+    bool as_bytes;
+    erased member;
+    void (*read)(zhit_call *call, int index, void *record, const void *member);
+    void (*write)(zhit_call *call, const void *record, const void *member);
+};
+
+struct base {
+    const struct registration *entry;
+    void *(*up)(void *);
+    void *(*down)(void *);
+};
+
+struct enum_member {
+    std::string name;
+    int64_t value;
+};
+
+struct registration {
+    enum kind_t {
+        none,
+        handle,
+        record,
+        enumeration,
+        flags
+    } kind = none;
+    const char *spelling;
+    std::string name;
+    void (*destroy)(void *object) = nullptr;
+    std::vector<base> bases;
+    std::vector<field> fields;
+    std::vector<enum_member> members;
+    bool is_passable = false; /* its fields have been checked as parameters */
+
+    explicit registration(const char *spelled) : spelling(spelled) {
+    }
+};
+
+/** Returns a text that contains the name of T. It needs no RTTI with GCC and Clang. */
+template <class T> const char *spelling() {
+#ifdef __GNUC__
+    return __PRETTY_FUNCTION__;
+#else
+    return typeid(T).name();
+#endif
+}
+
+inline std::string cpp_name(const char *spelled) {
+    const char *start = strstr(spelled, "T = ");
+    return start ? std::string(start + 4, strlen(start) - 5) : spelled;
+}
+
+template <class T> registration &registered() {
+    static registration entry(spelling<T>());
+    return entry;
+}
+
+/** Stops the start. Each @ in the problem stands for the name. */
+[[noreturn]] inline void refuse(const char *problem, const std::string &name = "") {
+    std::string text;
+    for (; *problem; problem++) {
+        *problem == '@' ? text += name : text += *problem;
+    }
+    throw std::invalid_argument(text);
+}
+
+/** Names a type. A refusal begins with its place, such as "parameter " and "index". */
+inline std::string name_at(const char *place, const std::string &name, std::string (*type)(usage), usage use) {
+    try {
+        return type(use);
+    } catch (const std::invalid_argument &problem) {
+        throw std::invalid_argument(place + name + ": " + problem.what());
+    }
+}
+
+inline std::string class_name(registration &entry, usage use) {
+    if (entry.kind == registration::none) {
+        refuse("@ is an unknown class; register it with server.type or server.record, or write a zhit::convert for it",
+               cpp_name(entry.spelling));
+    }
+    if (use.role == usage::parameter && !std::exchange(entry.is_passable, true)) {
+        for (const field &each : entry.fields) {
+            name_at("field ", each.name, each.type, use);
+        }
+    }
+    return entry.name;
+}
+
+inline std::string handle_name(const registration &entry) {
+    if (entry.kind == registration::record) {
+        refuse("the record @ is copied; pass it by value or as const &", entry.name);
+    }
+    if (entry.kind != registration::handle) {
+        refuse("@ is an unknown class; register it with server.type, or pass a value as a copy or as const &",
+               cpp_name(entry.spelling));
+    }
+    return entry.name;
+}
+
+inline void throw_if_failed(zhit_call *call) {
+    if (zhit_has_failed(call)) {
+        throw std::runtime_error("the call has failed"); /* the page gets the first error */
+    }
+}
+
+[[noreturn]] inline void refuse_argument(zhit_call *call, int index, const std::string &wanted) {
+    zhit_refuse(call, index, wanted.c_str());
+    throw std::runtime_error("the call has failed");
+}
+
+} // namespace zhit::detail
+
+/* ======== functions.hpp ======== */
+
+/* Finds the parameters of a function, and adapts functions without a lambda. */
+
+namespace zhit::detail {
+
+template <class Result, class... P> struct shape {};
+
+template <class R, class... P> shape<R, P...> shape_of(R (*)(P...));
+template <class R, class C, class... P> shape<R, C &, P...> shape_of(R (C::*)(P...));
+template <class R, class C, class... P> shape<R, const C &, P...> shape_of(R (C::*)(P...) const);
+template <class R, class C, class... P> shape<R, C &, P...> shape_of(R (C::*)(P...) &);
+template <class R, class C, class... P> shape<R, const C &, P...> shape_of(R (C::*)(P...) const &);
+template <class R, class First, class... P> shape<R, P...> without_first(shape<R, First, P...>);
+template <class R> shape<R> without_first(shape<R>);
+template <class F> auto shape_of(const F &) -> decltype(detail::without_first(detail::shape_of(&F::operator())));
+
+template <class F, class = void> constexpr bool has_shape = false;
+template <class F>
+inline constexpr bool has_shape<F, std::void_t<decltype(detail::shape_of(std::declval<F>()))>> = true;
+
+/** The shape without the object. `Self` is the class of a method, or void. */
+template <class Self, class F> auto passed_shape() {
+    static_assert(has_shape<F>, "zhit: the parameters are unknown; write a function, or a lambda without auto");
+    using Shape = decltype(detail::shape_of(std::declval<F>()));
+    return std::conditional_t<std::is_void_v<Self>, Shape, decltype(detail::without_first(Shape()))>();
+}
+
+template <class... P> struct const_chooser {
+    template <class R, class C> constexpr auto operator()(R (C::*method)(P...) const) const {
+        return method;
+    }
+};
+
+template <class... P> struct chooser {
+    template <class R> constexpr auto operator()(R (*function)(P...)) const {
+        return function;
+    }
+    template <class R, class C> constexpr auto operator()(R (C::*method)(P...)) const {
+        return method;
+    }
+    /* `volatile` makes this the second choice. */
+    template <class R, class C> constexpr auto operator()(R (C::*method)(P...) const) const volatile {
+        return method;
+    }
+};
+
+template <class R, class Parameters, size_t... I, class F, class... V>
+auto with_first(std::index_sequence<I...>, F function, V... values) {
+    return [=](std::tuple_element_t<I, Parameters>... first) -> R {
+        return std::invoke(function, std::forward<decltype(first)>(first)..., values...);
+    };
+}
+
+template <class R, class... P, class F, class... V> auto with_last(shape<R, P...>, F function, V... values) {
+    constexpr bool fits = sizeof...(V) <= sizeof...(P);
+    static_assert(fits, "zhit: zhit::bind_back has more values than the function has parameters; remove some");
+    return detail::with_first<R, std::tuple<P...>>(std::make_index_sequence<fits ? sizeof...(P) - sizeof...(V) : 0>(),
+                                                   function, values...);
+}
+
+} // namespace zhit::detail
+
+namespace zhit {
+
+/** Chooses the overload with exactly these parameters: zhit::overload<int>(&Doc::page). */
+template <class... P> inline constexpr detail::chooser<P...> overload{};
+
+/** If a method exists with and without const, zhit::overload chooses the one without. This chooses the other. */
+template <class... P> inline constexpr detail::const_chooser<P...> const_overload{};
+
+/** Fixes the last parameters, which pages then do not see: zhit::bind_back(&Doc::save, nullptr, Format()). */
+template <class F, class... V> auto bind_back(F function, V... values) {
+    return detail::with_last(detail::passed_shape<void, F>(), function, values...);
+}
+
+} // namespace zhit
+
+/* ======== convert/converter.hpp ======== */
+
+/*
+ * Each type has one converter, with these functions:
+ *
+ *     std::string name(usage)              its type in a signature; it may stop the start
+ *     T read(call, index)                  makes a value from a checked argument
+ *     void write<How>(call, value)         returns a value
+ *
+ * Sets, paths and times are recognised by their members. Their headers would slow each build down, and their names
+ * could clash with those of a server that has `using namespace std`.
+ */
+
+namespace zhit {
+
+/**
+ * Lets a type of yours travel as another type, also within lists and records. Write it before the bindings. If the type
+ * travels in only one direction, omit the other function.
+ *
+ *     template <> struct zhit::convert<QString> {
+ *         static std::string to_page(const QString &text) { return text.toStdString(); }
+ *         static QString from_page(const std::string &text) { return QString::fromStdString(text); }
+ *     };
+ */
+template <class T, class = void> struct convert {
+    using is_missing = void;
+};
+
+} // namespace zhit
+
+namespace zhit::detail {
+
+/** How to write a result. `Owner` is owned_t, borrowed_t or void. */
+template <class Owner, bool AsBytes> struct how {
+    using owner = Owner;
+    static constexpr bool as_bytes = AsBytes;
+};
+
+template <class... Options>
+using how_with = how<std::conditional_t<is_any<borrowed_t, Options...>, borrowed_t,
+                                        std::conditional_t<is_any<owned_t, Options...>, owned_t, void>>,
+                     is_any<as_bytes_t, Options...>>;
+
+/** The base of all converters. */
+struct traits {
+    static constexpr bool is_own = false;      /* the user may register it. It also has `read_copy` */
+    static constexpr bool is_value = true;     /* it travels in both directions without an option */
+    static constexpr bool is_view = false;     /* an argument points to something that may end with the call */
+    static constexpr bool is_nullable = false; /* it can have the default null */
+    static constexpr bool is_keepable = false; /* it points to objects of handles. It also has `keep` */
+    static constexpr bool takes_over = false;  /* reading it takes objects away from the page */
+};
+
+template <class T, class = void> struct shipped;
+template <class T> struct custom;
+
+template <class T, class = void> constexpr bool is_custom = true;
+template <class T> inline constexpr bool is_custom<T, typename convert<T>::is_missing> = false;
+
+template <class T> using converter = std::conditional_t<is_custom<plain<T>>, custom<plain<T>>, shipped<plain<T>>>;
+
+/** The traits of a type that contains these. */
+template <class... Items> struct traits_of : traits {
+    static constexpr bool is_value = (converter<Items>::is_value && ...);
+    static constexpr bool is_view = (converter<Items>::is_view || ...);
+    static constexpr bool takes_over = (converter<Items>::takes_over || ...);
+};
+
+/** An item moves only if its container does. */
+template <class How, class Container, class Item> void write_item(zhit_call *call, Item &item) {
+    converter<Item>::template write<How>(
+        call, static_cast<std::conditional_t<std::is_reference_v<Container>, Item &, Item &&>>(item));
+}
+
+/** Reads into a field, which may be an array of C. */
+template <class How, class T> void assign(zhit_call *call, int index, T &target) {
+    if constexpr (std::is_array_v<T>) {
+        converter<T>::template fill<How>(call, index, target);
+    } else {
+        target = converter<T>::read(call, index);
+    }
+}
+
+template <> struct shipped<void> : traits {
+    static std::string name(usage) {
+        return "void";
+    }
+};
+
+} // namespace zhit::detail
+
+/* ======== convert/classes.hpp ======== */
+
+/* Records, objects, and pointers to objects. */
+
+namespace zhit::detail {
+
+template <class T> constexpr bool is_function = false;
+template <class F> inline constexpr bool is_function<std::function<F>> = true;
+
+template <class T> void *address_of(const T *object) {
+    return const_cast<T *>(object);
+}
+
+/** The object of a handle. Unless T is const, the page must be allowed to change it. */
+template <class T> T *object_at(zhit_call *call, int index) {
+    if (!std::is_const_v<T> && zhit_will_change(call, index) != 0) {
+        throw_if_failed(call);
+    }
+    return static_cast<T *>(zhit_handle(call, index));
+}
+
+inline void keep_handle(zhit_call *call, int index) {
+    zhit_keep(call, index);
+    throw_if_failed(call);
+}
+
+template <class Owner, class T> void write_pointer(zhit_call *call, T *object) {
+    static_assert(!std::is_void_v<Owner>, "zhit: the result has no known owner; add zhit::owned if zhit must delete "
+                                          "it, or zhit::borrowed if it belongs to another object");
+    constexpr bool is_owned = std::is_same_v<Owner, owned_t>;
+    static_assert(!is_owned || std::is_destructible_v<T>,
+                  "zhit: this class has no public destructor; return a std::unique_ptr with its deleter");
+    auto *give = is_owned ? zhit_return_handle : std::is_const_v<T> ? zhit_return_constant : zhit_return_borrowed;
+    give(call, registered<plain<T>>().name.c_str(), detail::address_of(object));
+}
+
+inline void read_record(zhit_call *call, int index, const registration &entry, void *record) {
+    for (const field &each : entry.fields) {
+        each.read(call, zhit_field(call, index, each.name.c_str()), record, each.member.get());
+    }
+}
+
+inline void write_record(zhit_call *call, const registration &entry, const void *record) {
+    zhit_begin_map(call);
+    throw_if_failed(call);
+    for (const field &each : entry.fields) {
+        zhit_return_key(call, each.name.c_str());
+        each.write(call, record, each.member.get());
+    }
+    zhit_end_map(call);
+}
+
+/** Holds the copy behind a const &. A class may be too large for the stack, or forbid `new`. */
+template <class T> struct copy_of {
+    struct box {
+        T value;
+    } *held = nullptr;
+
+    ~copy_of() {
+        delete held;
+    }
+};
+
+/** A class of server.type or server.record. */
+template <class T> struct own_class : traits {
+    static constexpr bool is_own = std::is_class_v<T> && !is_function<T>;
+    static constexpr bool is_value = is_own && std::is_copy_constructible_v<T> && !std::is_polymorphic_v<T>;
+
+    static std::string name(usage use) {
+        static_assert(is_own, "zhit: this type cannot travel; write a zhit::convert that converts it to a record, a "
+                              "std::vector, text or a number, or fix its parameter with zhit::bind_back");
+        return class_name(registered<T>(), use);
+    }
+    static constexpr bool may_be_copy = std::is_default_constructible_v<T>;
+    template <class Copy> static T *read_copy(zhit_call *call, int index, Copy &copy) {
+        copy.held = new typename Copy::box{T()};
+        read_record(call, index, registered<T>(), std::addressof(copy.held->value));
+        return std::addressof(copy.held->value);
+    }
+    static void keep(zhit_call *call, int index) {
+        keep_handle(call, index);
+    }
+    static T read(zhit_call *call, int index) {
+        static_assert(std::is_copy_constructible_v<T>,
+                      "zhit: this class cannot be copied; take a reference or a std::unique_ptr");
+        if constexpr (std::is_default_constructible_v<T>) {
+            if (registered<T>().kind == registration::record) {
+                T record = T();
+                read_record(call, index, registered<T>(), std::addressof(record));
+                return record;
+            }
+        }
+        return *static_cast<T *>(zhit_handle(call, index));
+    }
+    template <class How, class V> static void write(zhit_call *call, V &&value) {
+        if (registered<T>().kind == registration::record) {
+            write_record(call, registered<T>(), std::addressof(value));
+        } else if constexpr (std::is_reference_v<V> && std::is_same_v<typename How::owner, borrowed_t>) {
+            detail::write_pointer<borrowed_t>(call, std::addressof(value));
+        } else if constexpr (std::is_constructible_v<T, V> && !std::is_same_v<V, T &>) {
+            static_assert(!std::is_reference_v<V> || !std::is_polymorphic_v<T> || std::is_final_v<T>,
+                          "zhit: a copy would lose the derived class of the result; add zhit::borrowed");
+            detail::write_pointer<owned_t>(call, new T(std::forward<V>(value)));
+        } else {
+            static_assert(
+                never<V>,
+                "zhit: the result refers to an object; add zhit::borrowed, or return a copy or a std::unique_ptr");
+        }
+    }
+};
+
+/** Marks a class that has no converter of its own. */
+struct only_registered {};
+
+template <class T, class> struct shipped : own_class<T>, only_registered {};
+
+/** `Value` converts T, unless the user has registered T. */
+template <class T, class Value> struct unless_registered : own_class<T> {
+    static constexpr bool is_view = Value::is_view;
+    static constexpr bool may_be_copy = true;
+
+    static T *read_copy(zhit_call *call, int index, copy_of<T> &copy) {
+        copy.held = new typename copy_of<T>::box{read(call, index)};
+        return std::addressof(copy.held->value);
+    }
+    static bool is_registered() {
+        return registered<T>().kind != registration::none;
+    }
+    static std::string name(usage use) {
+        return is_registered() ? own_class<T>::name(use) : Value::name(use);
+    }
+    static T read(zhit_call *call, int index) {
+        return is_registered() ? own_class<T>::read(call, index) : Value::read(call, index);
+    }
+    template <class How, class V> static void write(zhit_call *call, V &&value) {
+        constexpr bool copies = std::is_reference_v<V> && !std::is_same_v<typename How::owner, borrowed_t>;
+        using Passed = std::conditional_t<copies, const T &, V &&>;
+        is_registered() ? own_class<T>::template write<How>(call, static_cast<Passed>(value))
+                        : Value::template write<How>(call, static_cast<Passed>(value));
+    }
+};
+
+template <class Object> struct any_pointer : traits {
+    static constexpr bool is_nullable = true;
+
+    static std::string name(usage use) {
+        static_assert(converter<Object>::is_own,
+                      "zhit: a pointer must point to a registered class; write a lambda that uses std::vector "
+                      "for an array, and returns an out-parameter");
+        return handle_name(registered<plain<Object>>()) + (use.role == usage::result ? "?" : "");
+    }
+    static void keep(zhit_call *call, int index) {
+        keep_handle(call, index);
+    }
+};
+
+template <class T> struct shipped<T *> : any_pointer<T> {
+    static constexpr bool is_value = false;
+    static constexpr bool is_view = true;
+    static constexpr bool is_keepable = true;
+
+    static T *read(zhit_call *call, int index) {
+        return object_at<T>(call, index);
+    }
+    template <class How> static void write(zhit_call *call, T *object) {
+        detail::write_pointer<typename How::owner>(call, object);
+    }
+};
+
+using share = std::shared_ptr<const void>;
+
+template <class Object, class V> void write_share(zhit_call *call, V &&pointer) {
+    void *object = detail::address_of(pointer.get());
+    zhit_return_shared(call, registered<plain<Object>>().name.c_str(), object, new share(std::forward<V>(pointer)),
+                       [](void *held) { delete static_cast<share *>(held); });
+}
+
+template <class T> struct shipped<std::shared_ptr<T>> : any_pointer<T> {
+    static constexpr bool is_value = converter<T>::is_own;
+    static constexpr bool is_keepable = true;
+
+    static std::shared_ptr<T> read(zhit_call *call, int index) {
+        const auto *held = static_cast<share *>(zhit_share(call, index));
+        if (!held && zhit_has(call, index)) {
+            zhit_refuse(call, index, "an object that the server has returned as std::shared_ptr");
+        }
+        throw_if_failed(call);
+        return held ? std::shared_ptr<T>(*held, static_cast<T *>(zhit_handle(call, index))) : nullptr;
+    }
+    template <class How, class V> static void write(zhit_call *call, V &&pointer) {
+        detail::write_share<T>(call, std::forward<V>(pointer));
+    }
+};
+
+template <class T, class Deleter> struct shipped<std::unique_ptr<T, Deleter>> : any_pointer<T> {
+    static constexpr bool is_value = false;
+    static constexpr bool takes_over = true;
+
+    static std::unique_ptr<T, Deleter> read(zhit_call *call, int index) {
+        static_assert(std::is_same_v<Deleter, std::default_delete<T>>,
+                      "zhit: a std::unique_ptr with its own deleter cannot be a parameter; take a reference");
+        const std::string &wanted = registered<plain<T>>().name;
+        const char *type = zhit_type_of(call, index);
+        if (!std::has_virtual_destructor_v<T> && type && type != wanted) {
+            refuse_argument(call, index, "exactly " + wanted + ", because that has no virtual destructor");
+        }
+        zhit_take(call, index);
+        throw_if_failed(call);
+        return std::unique_ptr<T, Deleter>(static_cast<T *>(zhit_handle(call, index)));
+    }
+    template <class How, class V> static void write(zhit_call *call, V &&pointer) {
+        if constexpr (std::is_reference_v<V>) {
+            static_assert(std::is_same_v<typename How::owner, borrowed_t>,
+                          "zhit: this std::unique_ptr keeps its object; add zhit::borrowed");
+            detail::write_pointer<borrowed_t>(call, pointer.get());
+        } else if constexpr (std::is_same_v<V, std::unique_ptr<T>>) {
+            detail::write_pointer<owned_t>(call, pointer.release());
+        } else {
+            detail::write_share<T>(call, std::forward<V>(pointer));
+        }
+    }
+};
+
+} // namespace zhit::detail
+
+/* ======== convert/numbers.hpp ======== */
+
+/* Bools, numbers and enums. */
+
+namespace zhit::detail {
+
 template <class T>
 constexpr bool is_number = (std::is_integral_v<T> && !std::is_same_v<T, bool> &&
                             std::numeric_limits<std::conditional_t<std::is_integral_v<T>, T, int>>::digits <= 64) ||
                            is_any<T, float, double>;
-
-/** Whether the user may register it as a type or record. */
-template <class T>
-constexpr bool is_own =
-    std::is_class_v<T> && !is_text<T> && !is_list<T> && !is_map<T> && !is_smart<T> && !is_a<std::optional, T> &&
-    !is_a<std::pair, T> && !is_a<std::tuple, T> && !is_a<std::function, T>;
 
 /** The functions of zhit_methods.h for one kind of number. */
 template <class T> struct numeric {
@@ -129,302 +675,15 @@ template <class T> constexpr auto numeric_of() {
     }
 }
 
-struct field {
-    std::string name;
-    std::string (*type)();
-    std::function<void(zhit_call *, int, void *)> read;
-    std::function<void(zhit_call *, const void *)> write;
-};
-
-struct registration {
-    std::string name; /* empty: the class is not registered */
-    bool is_record = false;
-    std::vector<field> fields;
-};
-
-template <class T> registration &registered() {
-    static registration entry;
-    return entry;
-}
-
-/** Stops the start. The compiler cannot know which classes are registered. */
-inline void require(bool condition, const std::string &problem) {
-    if (!condition) {
-        throw std::invalid_argument(problem);
-    }
-}
-
-template <class T> std::string class_name() {
-    require(!registered<T>().name.empty(),
-            "it has an unknown class; register each with server.type<T>(name) or server.record<T>(name)");
-    return registered<T>().name;
-}
-
-template <class T> std::string handle_name() {
-    static_assert(is_own<T>, "zhit: a pointer must point to a registered class; write a lambda that uses std::vector "
-                             "for an array, and returns an out-parameter");
-    require(!registered<T>().is_record, "the record " + class_name<T>() + " is copied; pass it by value or as const &");
-    return class_name<T>();
-}
-
-template <class T, bool IsResult> std::string type_name() {
-    if constexpr (is_any<T, void, bool>) {
-        return std::is_void_v<T> ? "void" : "bool";
-    } else if constexpr (is_number<T>) {
-        return numeric_of<T>().name;
-    } else if constexpr (std::is_enum_v<T>) {
-        static_assert(
-            IsResult,
-            "zhit: a page could pass any number as an enum; write a lambda that takes an int or text, and checks it");
-        return numeric_of<std::underlying_type_t<T>>().name;
-    } else if constexpr (is_text<T>) {
-        return IsResult && std::is_pointer_v<T> ? "text?" : "text";
-    } else if constexpr (is_bytes<T>) {
-        return "bytes";
-    } else if constexpr (is_array<T>) {
-        return type_name<typename T::value_type, IsResult>() + "[" + std::to_string(std::tuple_size_v<T>) + "]";
-    } else if constexpr (is_list<T> || is_a<std::optional, T>) {
-        return type_name<typename T::value_type, IsResult>() + (is_list<T> ? "[]" : "?");
-    } else if constexpr (is_map<T>) {
-        static_assert(std::is_same_v<typename T::key_type, std::string>,
-                      "zhit: the keys of a map must be std::string; otherwise write a std::vector of records");
-        return "map<" + type_name<typename T::mapped_type, IsResult>() + ">";
-    } else if constexpr (is_smart<T> || std::is_pointer_v<T>) {
-        return handle_name<plain<typename std::pointer_traits<T>::element_type>>() + (IsResult ? "?" : "");
-    } else {
-        static_assert(is_own<T>, "zhit: this type cannot travel; write a lambda that converts it to a record, a "
-                                 "std::vector, text or a number");
-        return class_name<T>();
-    }
-}
-
-inline void throw_if_failed(zhit_call *call) {
-    if (zhit_has_failed(call)) {
-        throw std::runtime_error("the call has failed"); /* the page gets the first error */
-    }
-}
-
-} // namespace zhit::detail
-
-/* ======== arguments.hpp ======== */
-
-/* Makes values of C++ from the checked arguments of a call. */
-
-namespace zhit::detail {
-
-template <class T> T read(zhit_call *call, int index);
-
 template <class T, class Wide> T narrow(zhit_call *call, int index, Wide value) {
     if constexpr (!std::is_same_v<T, Wide>) {
         using limits = std::numeric_limits<T>;
         if (value < static_cast<Wide>((limits::min)()) || static_cast<Wide>(static_cast<T>(value)) != value) {
-            zhit_refuse(
-                call, index,
-                ("between " + std::to_string((limits::min)()) + " and " + std::to_string((limits::max)())).c_str());
-            throw_if_failed(call);
+            refuse_argument(call, index,
+                            "between " + std::to_string((limits::min)()) + " and " + std::to_string((limits::max)()));
         }
     }
     return static_cast<T>(value);
-}
-
-/** The object of a handle. Unless T is const, the page must be allowed to change it. */
-template <class T> T *object_as(zhit_call *call, void *object) {
-    const std::string &name = registered<plain<T>>().name;
-    if (!std::is_const_v<T> && zhit_is_constant(call, name.c_str(), object)) {
-        throw error("Constant", "cannot change this " + name + ": the server has returned it as const");
-    }
-    return static_cast<T *>(object);
-}
-
-template <class T> T read_list(zhit_call *call, int index) {
-    using Item = typename T::value_type;
-    T list{};
-    size_t length = zhit_length(call, index);
-    if constexpr (is_number<Item>) {
-        const auto *numbers = numeric_of<Item>().read_array(call, index);
-        if constexpr (!is_array<T>) {
-            list.resize(length);
-        }
-        for (Item &item : list) {
-            item = narrow<Item>(call, index, *numbers++);
-        }
-    } else {
-        for (size_t i = 0; i < length; i++) {
-            if constexpr (is_array<T>) {
-                list[i] = detail::read<Item>(call, zhit_item(call, index, i));
-            } else {
-                list.push_back(detail::read<Item>(call, zhit_item(call, index, i)));
-            }
-        }
-    }
-    return list;
-}
-
-template <class T> T read_smart(zhit_call *call, int index) {
-    using Object = typename T::element_type;
-    auto *object = static_cast<Object *>(zhit_handle(call, index));
-    if constexpr (is_a<std::shared_ptr, T>) {
-        const auto *share = static_cast<std::shared_ptr<const void> *>(zhit_share(call, index));
-        if (!share) {
-            zhit_refuse(call, index, "an object that the server has returned as std::shared_ptr");
-        }
-        throw_if_failed(call);
-        return T(*share, object);
-    } else {
-        static_assert(std::is_same_v<T, std::unique_ptr<Object>>,
-                      "zhit: a std::unique_ptr with its own deleter cannot be a parameter; take a reference");
-        zhit_take(call, index);
-        throw_if_failed(call);
-        return T(object);
-    }
-}
-
-template <class T> void read_fields(zhit_call *call, int index, T &record) {
-    for (const field &each : registered<T>().fields) {
-        each.read(call, zhit_field(call, index, each.name.c_str()), std::addressof(record));
-    }
-}
-
-template <class T> T read_own(zhit_call *call, int index) {
-    static_assert(std::is_copy_constructible_v<T>,
-                  "zhit: this class cannot be copied; take a reference or a std::unique_ptr");
-    if constexpr (std::is_default_constructible_v<T>) {
-        if (registered<T>().is_record) {
-            T record = T();
-            detail::read_fields(call, index, record);
-            return record;
-        }
-    }
-    return *static_cast<T *>(zhit_handle(call, index));
-}
-
-template <class T> T read(zhit_call *call, int index) {
-    if constexpr (std::is_same_v<T, bool>) {
-        return zhit_bool(call, index) != 0;
-    } else if constexpr (is_number<T>) {
-        return narrow<T>(call, index, numeric_of<T>().read(call, index));
-    } else if constexpr (is_text<T>) {
-        return zhit_text(call, index);
-    } else if constexpr (is_bytes<T>) {
-        const auto *bytes = static_cast<typename T::value_type *>(zhit_bytes(call, index));
-        return T(bytes, bytes + zhit_length(call, index));
-    } else if constexpr (is_list<T>) {
-        return read_list<T>(call, index);
-    } else if constexpr (is_a<std::optional, T>) {
-        return zhit_has(call, index) ? T(detail::read<typename T::value_type>(call, index)) : T();
-    } else if constexpr (is_map<T>) {
-        T map;
-        for (size_t i = 0; i < zhit_length(call, index); i++) {
-            int item = zhit_item(call, index, i);
-            if constexpr (std::is_same_v<typename T::key_type, std::string>) { /* type_name refuses others */
-                map.emplace(zhit_name(call, item), detail::read<typename T::mapped_type>(call, item));
-            }
-        }
-        return map;
-    } else if constexpr (is_smart<T>) {
-        return read_smart<T>(call, index);
-    } else if constexpr (std::is_pointer_v<T>) {
-        return object_as<std::remove_pointer_t<T>>(call, zhit_handle(call, index));
-    } else {
-        return read_own<T>(call, index);
-    }
-}
-
-/** Whether reading this type takes objects away from the page. */
-template <class T> constexpr bool takes_over() {
-    if constexpr (is_list<T> || is_a<std::optional, T>) {
-        return takes_over<typename T::value_type>();
-    } else if constexpr (is_map<T>) {
-        return takes_over<typename T::mapped_type>();
-    } else {
-        return is_a<std::unique_ptr, T>;
-    }
-}
-
-/** Holds the argument of the parameter type P during a call. `count` is 0 if the page does not pass it. */
-template <class P, class = void> struct argument {
-    static_assert(!std::is_same_v<P, plain<P> &>, "zhit: the page would not see a change of this reference; write "
-                                                  "const &, or a lambda that returns the out-parameter");
-    static constexpr int count = 1;
-    plain<P> value;
-
-    argument(zhit_call *call, int index) : value(detail::read<plain<P>>(call, index)) {
-    }
-    static std::string type() {
-        return type_name<plain<P>, false>();
-    }
-    P &&get() {
-        return static_cast<P &&>(value);
-    }
-};
-
-/** The page loses its objects only after all other arguments have passed their checks. */
-template <class P> struct argument<P, std::enable_if_t<takes_over<plain<P>>()>> {
-    static_assert(!std::is_lvalue_reference_v<P>,
-                  "zhit: the call would destroy the object of this std::unique_ptr; take a reference to the object");
-    static constexpr int count = 1;
-    zhit_call *call;
-    int index;
-
-    argument(zhit_call *running, int position) : call(running), index(position) {
-    }
-    static std::string type() {
-        return type_name<plain<P>, false>();
-    }
-    plain<P> get() {
-        return detail::read<plain<P>>(call, index);
-    }
-};
-
-/** A reference to the object of a handle, or to a record. */
-template <class T> struct argument<T &, std::enable_if_t<is_own<plain<T>>>> {
-    static constexpr int count = 1;
-    std::shared_ptr<plain<T>> record;
-    T *object = nullptr;
-
-    argument(zhit_call *call, int index) {
-        if (!registered<plain<T>>().is_record) {
-            object = object_as<T>(call, zhit_handle(call, index));
-        } else if constexpr (std::is_default_constructible_v<plain<T>>) {
-            record = std::make_shared<plain<T>>();
-            detail::read_fields(call, index, *record);
-            object = record.get();
-        }
-    }
-    static std::string type() {
-        return std::is_const_v<T> ? class_name<plain<T>>() : handle_name<plain<T>>();
-    }
-    T &get() {
-        return *object;
-    }
-};
-
-template <> struct argument<zhit_call *> {
-    static constexpr int count = 0;
-    zhit_call *value;
-
-    argument(zhit_call *call, int) : value(call) {
-    }
-    static std::string type() {
-        return "";
-    }
-    zhit_call *get() {
-        return value;
-    }
-};
-
-} // namespace zhit::detail
-
-/* ======== results.hpp ======== */
-
-/* Returns values of C++. `Owner` is owned_t, borrowed_t or void. */
-
-namespace zhit::detail {
-
-template <class Owner, class V> void write(zhit_call *call, V &&value);
-
-template <class T> void *address_of(const T *object) {
-    return const_cast<T *>(object);
 }
 
 template <class T> auto widen(T value) {
@@ -436,130 +695,824 @@ template <class T> auto widen(T value) {
     return static_cast<typename decltype(numeric_of<T>())::type>(value);
 }
 
-/** An item moves only if its container does. */
-template <class Owner, class Container, class Item> void write_item(zhit_call *call, Item &item) {
-    detail::write<Owner>(call, static_cast<std::conditional_t<std::is_reference_v<Container>, Item &, Item &&>>(item));
+template <> struct shipped<bool> : traits {
+    static std::string name(usage) {
+        return "bool";
+    }
+    static bool read(zhit_call *call, int index) {
+        return zhit_bool(call, index) != 0;
+    }
+    template <class How> static void write(zhit_call *call, bool value) {
+        zhit_return_bool(call, value);
+    }
+};
+
+template <class T> struct shipped<T, std::enable_if_t<is_number<T>>> : traits {
+    static std::string name(usage) {
+        return numeric_of<T>().name;
+    }
+    static T read(zhit_call *call, int index) {
+        return narrow<T>(call, index, numeric_of<T>().read(call, index));
+    }
+    template <class How> static void write(zhit_call *call, T value) {
+        if constexpr (std::is_floating_point_v<T>) {
+            zhit_return_double(call, static_cast<double>(value));
+        } else {
+            zhit_return_int64(call, widen(value));
+        }
+    }
+};
+
+/** Without server.enumeration, an enum is a number, and only a result. */
+template <class T> struct shipped<T, std::enable_if_t<std::is_enum_v<T>>> : traits {
+    using Number = std::underlying_type_t<T>;
+
+    static std::string name(usage use) {
+        if (registered<T>().kind != registration::none) {
+            return registered<T>().name;
+        }
+        if (use.role == usage::parameter) {
+            refuse("a page could pass any number as the enum @; list its values with server.enumeration",
+                   cpp_name(spelling<T>()));
+        }
+        return numeric_of<Number>().name;
+    }
+    static T read(zhit_call *call, int index) {
+        return static_cast<T>(zhit_enum(call, index));
+    }
+    template <class How> static void write(zhit_call *call, T value) {
+        if (registered<T>().kind == registration::none) {
+            zhit_return_int64(call, widen(static_cast<Number>(value)));
+        } else {
+            zhit_return_enum(call, registered<T>().name.c_str(), static_cast<int64_t>(value));
+        }
+    }
+};
+
+} // namespace zhit::detail
+
+/* ======== convert/texts.hpp ======== */
+
+/* Text and paths. */
+
+namespace zhit::detail {
+
+/** Text of single bytes, which need not be UTF-8. */
+struct narrow_text : traits {
+    static std::string name(usage use) {
+        return use.as_bytes ? "bytes" : use.role == usage::result ? "text" : "text|bytes";
+    }
+    static std::string_view view(zhit_call *call, int index) {
+        return {static_cast<const char *>(zhit_bytes(call, index)), zhit_length(call, index)};
+    }
+    template <class How> static void write(zhit_call *call, std::string_view text) {
+        How::as_bytes ? zhit_return_bytes(call, text.data(), text.size())
+                      : zhit_return_chars(call, text.data(), text.size());
+    }
+};
+
+template <class T> struct shipped<T, std::enable_if_t<is_any<T, std::string, std::string_view>>> : narrow_text {
+    static constexpr bool is_view = std::is_same_v<T, std::string_view>;
+
+    static T read(zhit_call *call, int index) {
+        return T(view(call, index));
+    }
+};
+
+template <> struct shipped<const char *> : traits {
+    static constexpr bool is_view = true;
+    static constexpr bool is_nullable = true;
+
+    static std::string name(usage use) {
+        if (use.role == usage::result) {
+            return use.as_bytes ? "bytes?" : "text?";
+        }
+        return use.as_bytes ? "text|bytes" : "text";
+    }
+    static const char *read(zhit_call *call, int index) {
+        return zhit_text(call, index);
+    }
+    template <class How> static void write(zhit_call *call, const char *text) {
+        How::as_bytes &&text ? zhit_return_bytes(call, text, strlen(text)) : zhit_return_text(call, text);
+    }
+};
+
+/** As text, it ends at its first 0 byte, and an argument must leave room for one. As bytes, all of it counts. */
+template <size_t Size> struct shipped<char[Size]> : narrow_text {
+    static constexpr bool is_value = false;
+
+    template <class How> static void fill(zhit_call *call, int index, char (&target)[Size]) {
+        std::string_view text = view(call, index);
+        if (size_t most = Size - (How::as_bytes ? 0 : 1); text.size() > most) {
+            refuse_argument(call, index, "at most " + std::to_string(most) + " bytes long");
+        }
+        memset(target, 0, Size);
+        text.copy(target, Size);
+    }
+    template <class How> static void write(zhit_call *call, const char *start) {
+        std::string_view text(start, Size);
+        narrow_text::write<How>(call, How::as_bytes ? text : text.substr(0, text.find('\0')));
+    }
+};
+
+/** UTF-16 or UTF-32, by the size of its characters. */
+template <class T> struct wide_text : traits {
+    using Unit = typename T::value_type;
+
+    static std::string name(usage) {
+        return "text";
+    }
+    static T read(zhit_call *call, int index) {
+        T text;
+        for (const char *at = zhit_text(call, index); *at;) {
+            uint32_t code = 0;
+            at += zhitm_read_character_(at, &code);
+            if (sizeof(Unit) == 2 && code > 0xffff) {
+                text += static_cast<Unit>(0xd7c0 + (code >> 10));
+                code = 0xdc00 + (code & 0x3ff);
+            }
+            text += static_cast<Unit>(code);
+        }
+        return text;
+    }
+    template <class How> static void write(zhit_call *call, const T &text) {
+        std::string bytes;
+        for (size_t i = 0; i < text.size(); i++) {
+            auto code = static_cast<uint32_t>(text[i]);
+            if (code >> 10 == 0x36 && text[i + 1] >> 10 == 0x37) { /* a pair of surrogates */
+                code = ((code - 0xd7c0) << 10) + (static_cast<uint32_t>(text[++i]) & 0x3ff);
+            }
+            char character[4] = {'\xff'}; /* this becomes U+FFFD, with the warning */
+            bytes.append(character, code > 0x10ffff || code >> 11 == 0x1b ? 1 : zhitm_put_character_(character, code));
+        }
+        zhit_return_chars(call, bytes.data(), bytes.size());
+    }
+};
+
+template <class T>
+struct shipped<T, std::enable_if_t<is_any<T, std::wstring, std::u16string, std::u32string>>>
+    : unless_registered<T, wide_text<T>> {};
+
+template <class T> struct path_text : traits {
+    using Text = typename T::string_type;
+    using Native = std::conditional_t<std::is_same_v<Text, std::string>, shipped<Text>, wide_text<Text>>;
+
+    static std::string name(usage use) {
+        return Native::name(use);
+    }
+    static T read(zhit_call *call, int index) {
+        Text text = Native::read(call, index);
+        if (text.find(typename Text::value_type()) != Text::npos) {
+            refuse_argument(call, index, "a path without 0 bytes");
+        }
+        return T(std::move(text));
+    }
+    template <class How> static void write(zhit_call *call, const T &path) {
+        Native::template write<How>(call, path.native());
+    }
+};
+
+template <class T>
+struct shipped<T, std::enable_if_t<std::is_same_v<decltype(std::declval<T &>().make_preferred()), T &>,
+                                   std::void_t<typename T::string_type>>> : unless_registered<T, path_text<T>> {};
+
+} // namespace zhit::detail
+
+/* ======== convert/times.hpp ======== */
+
+/* The durations and time points of <chrono>. Pages have microseconds, so a result loses finer digits. */
+
+namespace zhit::detail {
+
+constexpr int64_t common_divisor(int64_t a, int64_t b) {
+    return b == 0 ? a : common_divisor(b, a % b);
 }
 
-template <class Owner, class V> void write_list(zhit_call *call, V &&list) {
-    using Item = typename plain<V>::value_type;
-    if constexpr (is_any<Item, double, float, int16_t, uint8_t, int, int64_t>) {
-        numeric_of<Item>().write_array(call, list.data(), list.size());
-    } else if constexpr (is_number<Item>) {
-        std::vector<decltype(widen(Item()))> numbers;
-        for (Item item : list) {
-            numbers.push_back(widen(item));
+template <class T> struct duration_value : traits {
+    using Count = typename T::rep;
+
+    /* So many ticks last so many microseconds. */
+    static constexpr int64_t divisor = common_divisor(1000000, T::period::den);
+    static constexpr int64_t ticks = T::period::den / divisor;
+    static constexpr int64_t micros = T::period::num * (1000000 / divisor);
+
+    static T from_microseconds(zhit_call *call, int index, int64_t value) {
+        if constexpr (std::is_floating_point_v<Count>) {
+            return T(static_cast<Count>(static_cast<long double>(value) * ticks / micros));
+        } else {
+            if (ticks == 1 && value % micros != 0) {
+                refuse_argument(call, index, "a multiple of " + std::to_string(micros) + " microseconds; round it");
+            }
+            bool fits = value > INT64_MIN / ticks + micros && value < INT64_MAX / ticks - micros;
+            int64_t count = fits ? (value * ticks + (value < 0 ? -micros : micros) / 2) / micros : 0;
+            if (!fits || static_cast<int64_t>(static_cast<Count>(count)) != count ||
+                (std::is_unsigned_v<Count> && count < 0)) {
+                refuse_argument(call, index, "within the range of " + cpp_name(spelling<T>()));
+            }
+            return T(static_cast<Count>(count));
         }
-        write_list<Owner>(call, numbers);
-    } else {
+    }
+    static int64_t to_microseconds(T value) {
+        long double near_value = static_cast<long double>(value.count()) * micros / ticks;
+        if (!(near_value > -9.2e18L && near_value < 9.2e18L)) {
+            throw error("Overflow", "cannot return a time: it exceeds 290,000 years; return a number");
+        }
+        if constexpr (std::is_floating_point_v<Count>) {
+            return static_cast<int64_t>(near_value + (near_value < 0 ? -0.5L : 0.5L));
+        } else {
+            int64_t count = widen(value.count());
+            return count / ticks * micros + count % ticks * micros / ticks;
+        }
+    }
+    static std::string name(usage) {
+        return "timedelta";
+    }
+    static T read(zhit_call *call, int index) {
+        return from_microseconds(call, index, zhit_timedelta(call, index));
+    }
+    template <class How> static void write(zhit_call *call, T value) {
+        zhit_return_timedelta(call, to_microseconds(value));
+    }
+};
+
+template <template <class, class> class Duration, class Count, class Period>
+struct shipped<Duration<Count, Period>, std::enable_if_t<std::is_arithmetic_v<Count> &&
+                                                         std::is_same_v<typename Duration<Count, Period>::rep, Count> &&
+                                                         (Duration<Count, Period>::period::den > 0)>>
+    : unless_registered<Duration<Count, Period>, duration_value<Duration<Count, Period>>> {};
+
+template <class Clock, class = void> constexpr bool has_dates = false;
+template <class Clock> inline constexpr bool has_dates<Clock, std::void_t<decltype(Clock::from_time_t(0))>> = true;
+
+/** Only system_clock has dates. A point of steady_clock is the time since its start. */
+template <class T> struct time_point_value : traits {
+    using Since = duration_value<typename T::duration>;
+    static constexpr bool is_date = has_dates<typename T::clock>;
+
+    static std::string name(usage) {
+        if (!is_date && !T::clock::is_steady) {
+            refuse("the start of @ is unknown; convert the time to system_clock",
+                   cpp_name(spelling<typename T::clock>()));
+        }
+        return is_date ? "datetime" : "timedelta";
+    }
+    static T read(zhit_call *call, int index) {
+        return T(Since::from_microseconds(call, index, (is_date ? zhit_datetime : zhit_timedelta)(call, index)));
+    }
+    template <class How> static void write(zhit_call *call, T value) {
+        (is_date ? zhit_return_datetime : zhit_return_timedelta)(call,
+                                                                 Since::to_microseconds(value.time_since_epoch()));
+    }
+};
+
+template <template <class, class> class Point, class Clock, class Duration>
+struct shipped<Point<Clock, Duration>, std::void_t<decltype(Point<Clock, Duration>::clock::is_steady),
+                                                   decltype(&Point<Clock, Duration>::time_since_epoch)>>
+    : unless_registered<Point<Clock, Duration>, time_point_value<Point<Clock, Duration>>> {};
+
+} // namespace zhit::detail
+
+/* ======== convert/containers.hpp ======== */
+
+/* Bytes, lists, sets, maps, tuples and optional values. */
+
+namespace zhit::detail {
+
+/** What all lists and arrays share. */
+template <class Item> struct items : traits_of<Item> {
+    static constexpr bool is_keepable = converter<Item>::is_keepable;
+
+    /** Passes each item to `add`. */
+    template <class Add> static void read_each(zhit_call *call, int index, Add add) {
+        size_t length = zhit_length(call, index);
+        if constexpr (is_number<Item> && !is_custom<Item>) {
+            const auto *numbers = numeric_of<Item>().read_array(call, index);
+            for (size_t i = 0; i < length; i++) {
+                add(narrow<Item>(call, index, numbers[i]));
+            }
+        } else {
+            for (size_t i = 0; i < length; i++) {
+                add(converter<Item>::read(call, zhitm_any_item_(call, index, i)));
+            }
+        }
+    }
+    template <class How, class V> static void write_each(zhit_call *call, V &&list) {
         zhit_begin_list(call);
         for (auto &&item : list) {
             if constexpr (std::is_same_v<Item, bool>) {
                 zhit_return_bool(call, item);
             } else {
-                detail::write_item<Owner, V>(call, item);
+                detail::write_item<How, V>(call, item);
             }
         }
         zhit_end_list(call);
     }
-}
-
-template <class Owner, class V> void write_map(zhit_call *call, V &&map) {
-    zhit_begin_map(call);
-    for (auto &[key, item] : map) {
-        if constexpr (std::is_same_v<plain<decltype(key)>, std::string>) { /* type_name refuses others */
-            if (key.find('\0') != std::string::npos) {
-                zhit_raise(call, "InvalidKey", "cannot return a map: a key has a 0 byte; return a list of records");
+    template <class How, class V> static void write(zhit_call *call, V &&list) {
+        if constexpr (!is_number<Item> || is_custom<Item>) {
+            write_each<How>(call, std::forward<V>(list));
+        } else if constexpr (std::is_same_v<Item, decltype(widen(Item()))>) {
+            numeric_of<Item>().write_array(call, std::data(list), std::size(list));
+        } else {
+            std::vector<decltype(widen(Item()))> numbers;
+            for (Item item : list) {
+                numbers.push_back(widen(item));
             }
-            zhit_return_key(call, key.c_str());
+            detail::write_item<How, void>(call, numbers);
         }
-        detail::write_item<Owner, V>(call, item);
     }
-    zhit_end_map(call);
-}
-
-template <class Owner, class T> void write_pointer(zhit_call *call, T *object) {
-    static_assert(!std::is_void_v<Owner>, "zhit: the result has no known owner; add zhit::owned if zhit must delete "
-                                          "it, or zhit::borrowed if it belongs to another object");
-    if constexpr (std::is_same_v<Owner, owned_t>) {
-        static_assert(std::is_destructible_v<T>,
-                      "zhit: this class has no public destructor; return a std::unique_ptr with its deleter");
-        zhit_return_handle(call, registered<plain<T>>().name.c_str(), detail::address_of(object));
-    } else if constexpr (std::is_const_v<T>) {
-        zhit_return_constant(call, registered<plain<T>>().name.c_str(), detail::address_of(object));
-    } else {
-        zhit_return_borrowed(call, registered<plain<T>>().name.c_str(), detail::address_of(object));
+    static void keep(zhit_call *call, int index) {
+        for (size_t i = 0; i < zhit_length(call, index); i++) {
+            converter<Item>::keep(call, zhit_item(call, index, i));
+        }
     }
-}
+};
 
-template <class Owner, class V> void write_smart(zhit_call *call, V &&pointer) {
-    using Object = typename plain<V>::element_type;
-    if constexpr (is_a<std::unique_ptr, plain<V>> && std::is_reference_v<V>) {
-        static_assert(std::is_same_v<Owner, borrowed_t>,
-                      "zhit: this std::unique_ptr keeps its object; add zhit::borrowed");
-        detail::write_pointer<borrowed_t>(call, pointer.get());
-    } else if constexpr (std::is_same_v<V, std::unique_ptr<Object>>) {
-        detail::write_pointer<owned_t>(call, pointer.release());
-    } else {
-        using Share = std::shared_ptr<const void>;
-        void *object = detail::address_of(pointer.get());
-        zhit_return_shared(call, registered<plain<Object>>().name.c_str(), object, new Share(std::forward<V>(pointer)),
-                           [](void *share) { delete static_cast<Share *>(share); });
+template <class T> constexpr bool is_bytes = is_any<T, std::vector<char>, std::vector<std::byte>>;
+
+template <class T> struct shipped<T, std::enable_if_t<is_bytes<T>>> : traits {
+    static std::string name(usage) {
+        return "bytes";
     }
-}
+    static T read(zhit_call *call, int index) {
+        const auto *bytes = static_cast<typename T::value_type *>(zhit_bytes(call, index));
+        return T(bytes, bytes + zhit_length(call, index));
+    }
+    template <class How> static void write(zhit_call *call, const T &bytes) {
+        zhit_return_bytes(call, bytes.data(), bytes.size());
+    }
+};
 
-template <class Owner, class V> void write_own(zhit_call *call, V &&value) {
-    using T = plain<V>;
-    if (registered<T>().is_record) {
+template <class Item, class Allocator>
+struct shipped<std::vector<Item, Allocator>, std::enable_if_t<!is_bytes<std::vector<Item, Allocator>>>> : items<Item> {
+    static std::string name(usage use) {
+        return converter<Item>::name(use) + "[]";
+    }
+    static std::vector<Item, Allocator> read(zhit_call *call, int index) {
+        if constexpr (is_any<Item, double, float, int16_t, uint8_t, int, int64_t> && !is_custom<Item>) {
+            const Item *numbers = numeric_of<Item>().read_array(call, index);
+            return std::vector<Item, Allocator>(numbers, numbers + zhit_length(call, index));
+        } else {
+            std::vector<Item, Allocator> list;
+            items<Item>::read_each(call, index, [&](Item &&item) { list.push_back(std::move(item)); });
+            return list;
+        }
+    }
+};
+
+template <class Item, size_t Length> struct shipped<std::array<Item, Length>> : items<Item> {
+    static std::string name(usage use) {
+        return converter<Item>::name(use) + "[" + std::to_string(Length) + "]";
+    }
+    template <class How> static void fill(zhit_call *call, int index, Item *target) {
+        if constexpr (std::is_array_v<Item>) {
+            for (size_t i = 0; i < Length; i++) {
+                detail::assign<How>(call, zhit_item(call, index, i), target[i]);
+            }
+        } else {
+            items<Item>::read_each(call, index, [&](Item &&item) { *target++ = std::move(item); });
+        }
+    }
+    static std::array<Item, Length> read(zhit_call *call, int index) {
+        std::array<Item, Length> list{};
+        fill<how_with<>>(call, index, list.data());
+        return list;
+    }
+};
+
+template <class Item, size_t Length> struct shipped<Item[Length]> : shipped<std::array<Item, Length>> {
+    static constexpr bool is_value = false;
+};
+
+/** A page gets a list, because that keeps the order, and may have items that Python cannot hash. */
+template <class T, class Item> struct set_value : traits_of<Item> {
+    static std::string name(usage use) {
+        return "set<" + converter<Item>::name(use) + ">";
+    }
+    static T read(zhit_call *call, int index) {
+        T all;
+        items<Item>::read_each(call, index, [&](Item &&item) { all.insert(std::move(item)); });
+        return all;
+    }
+    template <class How, class V> static void write(zhit_call *call, V &&all) {
+        items<Item>::template write_each<How>(call, std::forward<V>(all));
+    }
+};
+
+template <class T, class Item, class = void> constexpr bool is_set = false;
+template <class T, class Item>
+inline constexpr bool is_set<T, Item,
+                             std::enable_if_t<std::is_same_v<typename T::node_type::value_type, Item> &&
+                                                  std::is_same_v<typename T::key_type, Item>,
+                                              std::void_t<typename T::allocator_type>>> =
+    converter<Item>::is_value && std::is_default_constructible_v<T>;
+
+/* A pointer to a function would be null in a new set. */
+template <template <class...> class Set, class Item, class... Rest>
+struct shipped<Set<Item, Rest...>, std::enable_if_t<is_set<Set<Item, Rest...>, Item> && (std::is_empty_v<Rest> && ...)>>
+    : unless_registered<Set<Item, Rest...>, set_value<Set<Item, Rest...>, Item>> {};
+
+template <class T> struct map_value : traits_of<typename T::mapped_type> {
+    using Item = converter<typename T::mapped_type>;
+    static constexpr bool has_text_keys = std::is_same_v<typename T::key_type, std::string>;
+    static constexpr bool is_value = has_text_keys && Item::is_value;
+
+    static std::string name(usage use) {
+        static_assert(
+            has_text_keys,
+            "zhit: the keys of a map must be std::string; otherwise write a std::vector of pairs, or a generator");
+        return "map<" + Item::name(use) + ">";
+    }
+    static T read([[maybe_unused]] zhit_call *call, [[maybe_unused]] int index) {
+        T map;
+        if constexpr (has_text_keys) {
+            for (size_t i = 0; i < zhit_length(call, index); i++) {
+                int item = zhit_item(call, index, i);
+                map.emplace(zhit_name(call, item), Item::read(call, item));
+            }
+        }
+        return map;
+    }
+    template <class How, class V> static void write(zhit_call *call, V &&map) {
         zhit_begin_map(call);
-        throw_if_failed(call);
-        for (const field &each : registered<T>().fields) {
-            zhit_return_key(call, each.name.c_str());
-            each.write(call, std::addressof(value));
+        if constexpr (has_text_keys) {
+            for (auto &[key, item] : map) {
+                if (key.find('\0') != std::string::npos) {
+                    zhit_raise(call, "InvalidKey", "cannot return a map: a key has a 0 byte; return a list of records");
+                }
+                zhit_return_key(call, key.c_str());
+                detail::write_item<How, V>(call, item);
+            }
         }
         zhit_end_map(call);
-    } else if constexpr (std::is_reference_v<V> && std::is_same_v<Owner, borrowed_t>) {
-        detail::write_pointer<borrowed_t>(call, std::addressof(value));
-    } else if constexpr (std::is_constructible_v<T, V> && !std::is_same_v<V, T &>) {
-        static_assert(!std::is_reference_v<V> || !std::is_polymorphic_v<T> || std::is_final_v<T>,
-                      "zhit: a copy would lose the derived class of the result; add zhit::borrowed");
-        detail::write_pointer<owned_t>(call, new T(std::forward<V>(value)));
-    } else {
-        static_assert(
-            never<T>,
-            "zhit: the result refers to an object; add zhit::borrowed, or return a copy or a std::unique_ptr");
     }
+};
+
+template <class... Parts> struct shipped<std::map<Parts...>> : map_value<std::map<Parts...>> {};
+template <class... Parts> struct shipped<std::unordered_map<Parts...>> : map_value<std::unordered_map<Parts...>> {};
+
+template <class T, class Indexes, class... Items> struct tuple_value;
+template <class T, size_t... I, class... Items>
+struct tuple_value<T, std::index_sequence<I...>, Items...> : traits_of<Items...> {
+    static constexpr bool has_references = (std::is_reference_v<Items> || ...);
+    static constexpr bool is_value = traits_of<Items...>::is_value && !has_references;
+    static constexpr bool is_keepable = (converter<Items>::is_keepable || ...);
+
+    static std::string name(usage use) {
+        std::string text;
+        ((text += (I == 0 ? "tuple<" : ", ") + converter<Items>::name(use)), ...);
+        return text + ">";
+    }
+    static T read(zhit_call *call, int index) {
+        static_assert(!has_references, "zhit: a tuple of references cannot be a parameter; write values or pointers");
+        return T{converter<Items>::read(call, zhit_item(call, index, I))...};
+    }
+    template <class How, class V> static void write(zhit_call *call, V &&tuple) {
+        zhit_begin_tuple(call);
+        (converter<Items>::template write<How>(call, std::get<I>(std::forward<V>(tuple))), ...);
+        zhit_end_tuple(call);
+    }
+    template <class Item> static void keep_item([[maybe_unused]] zhit_call *call, [[maybe_unused]] int index) {
+        if constexpr (converter<Item>::is_keepable) {
+            converter<Item>::keep(call, index);
+        }
+    }
+    static void keep(zhit_call *call, int index) {
+        (keep_item<Items>(call, zhit_item(call, index, I)), ...);
+    }
+};
+
+template <class T, class... Items> struct any_tuple {
+    using Value = tuple_value<T, std::index_sequence_for<Items...>, Items...>;
+    using type = std::conditional_t<Value::is_value && !Value::is_keepable, unless_registered<T, Value>, Value>;
+};
+
+template <class A, class B> struct shipped<std::pair<A, B>> : any_tuple<std::pair<A, B>, A, B>::type {};
+template <class A, class... Rest>
+struct shipped<std::tuple<A, Rest...>> : any_tuple<std::tuple<A, Rest...>, A, Rest...>::type {};
+
+template <class T> struct shipped<std::optional<T>> : traits_of<T> {
+    static constexpr bool is_keepable = converter<T>::is_keepable;
+
+    static std::string name(usage use) {
+        return converter<T>::name(use) + "?";
+    }
+    static std::optional<T> read(zhit_call *call, int index) {
+        return zhit_has(call, index) ? std::optional<T>(converter<T>::read(call, index)) : std::optional<T>();
+    }
+    template <class How, class V> static void write(zhit_call *call, V &&value) {
+        value ? detail::write_item<How, V>(call, *value) : zhit_return_null(call);
+    }
+    static void keep(zhit_call *call, int index) {
+        if (zhit_has(call, index)) {
+            converter<T>::keep(call, index);
+        }
+    }
+};
+
+} // namespace zhit::detail
+
+/* ======== arguments.hpp ======== */
+
+/* Holds the arguments during a call. */
+
+namespace zhit::detail {
+
+/** What the start must know about a parameter. */
+struct parameter_facts {
+    std::string (*type)(usage); /* null: the page does not pass it */
+    bool is_nullable;
+    bool (*refers)(); /* whether it refers to the object of a handle */
+};
+
+template <bool Answer> bool always() {
+    return Answer;
 }
 
-template <class Owner, class V> void write(zhit_call *call, V &&value) {
-    using T = plain<V>;
-    if constexpr (std::is_same_v<T, bool>) {
-        zhit_return_bool(call, value);
-    } else if constexpr (is_any<T, float, double>) {
-        zhit_return_double(call, static_cast<double>(value));
-    } else if constexpr (is_number<T>) {
-        zhit_return_int64(call, widen(value));
-    } else if constexpr (std::is_enum_v<T>) {
-        zhit_return_int64(call, widen(static_cast<std::underlying_type_t<T>>(value)));
-    } else if constexpr (std::is_same_v<T, const char *>) {
-        zhit_return_text(call, value);
-    } else if constexpr (is_text<T>) {
-        zhit_return_chars(call, value.data(), value.size());
-    } else if constexpr (is_bytes<T>) {
-        zhit_return_bytes(call, value.data(), value.size());
-    } else if constexpr (is_list<T>) {
-        detail::write_list<Owner>(call, std::forward<V>(value));
-    } else if constexpr (is_a<std::optional, T>) {
-        value ? detail::write_item<Owner, V>(call, *value) : zhit_return_null(call);
-    } else if constexpr (is_map<T>) {
-        detail::write_map<Owner>(call, std::forward<V>(value));
-    } else if constexpr (is_smart<T>) {
-        detail::write_smart<Owner>(call, std::forward<V>(value));
-    } else if constexpr (std::is_pointer_v<T>) {
-        detail::write_pointer<Owner>(call, value);
-    } else {
-        detail::write_own<Owner>(call, std::forward<V>(value));
+template <class P> struct passed_value {
+    static constexpr int count = 1; /* of the page's arguments */
+    static constexpr bool is_keepable = converter<P>::is_keepable;
+    static constexpr parameter_facts facts = {converter<P>::name, converter<P>::is_nullable, always<is_keepable>};
+};
+
+/** Holds the argument of the parameter type P. */
+template <class P, class = void> struct argument : passed_value<P> {
+    static_assert(!std::is_same_v<P, plain<P> &>, "zhit: the page would not see a change of this reference; write "
+                                                  "const &, or a lambda that returns the out-parameter");
+    plain<P> value;
+
+    argument(zhit_call *call, int index) : value(converter<P>::read(call, index)) {
     }
+    P &&get() {
+        return static_cast<P &&>(value);
+    }
+};
+
+template <class Item, size_t Length> struct argument<const Item (&)[Length]> : passed_value<Item[Length]> {
+    Item value[Length]{};
+
+    argument(zhit_call *call, int index) {
+        detail::assign<how_with<>>(call, index, value);
+    }
+    const auto &get() {
+        return value;
+    }
+};
+
+/** The page loses its objects only after all other arguments have passed their checks. */
+template <class P> struct argument<P, std::enable_if_t<converter<P>::takes_over>> : passed_value<P> {
+    static_assert(!std::is_lvalue_reference_v<P>,
+                  "zhit: the call would destroy the object of this std::unique_ptr; take a reference to the object");
+    zhit_call *call;
+    int index;
+
+    argument(zhit_call *running, int position) : call(running), index(position) {
+    }
+    plain<P> get() {
+        return converter<P>::read(call, index);
+    }
+};
+
+/** A reference to the object of a handle, or to a copy. */
+template <class T> struct argument<T &, std::enable_if_t<converter<T>::is_own>> {
+    static bool refers() {
+        return registered<plain<T>>().kind == registration::handle;
+    }
+    static std::string type(usage use) {
+        return std::is_const_v<T> ? converter<T>::name(use) : handle_name(registered<plain<T>>());
+    }
+    static constexpr int count = 1;
+    static constexpr bool is_keepable = true;
+    static constexpr parameter_facts facts = {type, false, refers};
+    static constexpr bool may_be_copy = std::is_const_v<T> && converter<T>::may_be_copy;
+    std::conditional_t<may_be_copy, copy_of<plain<T>>, bool> copy{};
+    T *object = nullptr;
+
+    argument(zhit_call *call, int index) {
+        if (refers()) {
+            object = object_at<T>(call, index);
+        } else if constexpr (may_be_copy) {
+            object = converter<T>::read_copy(call, index, copy);
+        }
+    }
+    T &get() {
+        return *object;
+    }
+};
+
+/** A parameter that has no name in the binding. */
+struct not_passed {
+    static constexpr int count = 0;
+    static constexpr parameter_facts facts = {nullptr, false, always<false>};
+};
+
+template <> struct argument<zhit_call *> : not_passed {
+    zhit_call *value;
+
+    argument(zhit_call *call, int) : value(call) {
+    }
+    zhit_call *get() {
+        return value;
+    }
+};
+
+/** The compiler's messages show this, so they name the position of a parameter, from 0. */
+template <size_t Position, class Type> struct parameter {
+    argument<Type> held;
+};
+
+template <class... P> constexpr int index_at(size_t position) {
+    constexpr int counts[] = {argument<P>::count..., 0};
+    int index = 0;
+    while (position > 0) {
+        index += counts[--position];
+    }
+    return index;
+}
+
+template <class Positions, class... P> struct argument_list;
+
+/** Reads the arguments from left to right. */
+template <size_t... I, class... P> struct argument_list<std::index_sequence<I...>, P...> : parameter<I, P>... {
+    explicit argument_list([[maybe_unused]] zhit_call *call)
+        : parameter<I, P>{{call, std::integral_constant<int, index_at<P...>(I)>::value}}... {
+    }
+    template <class F> decltype(auto) pass_to(F &&function) {
+        return function(this->parameter<I, P>::held.get()...);
+    }
+};
+
+template <class... P> using arguments = argument_list<std::index_sequence_for<P...>, P...>;
+
+} // namespace zhit::detail
+
+/* ======== convert/custom.hpp ======== */
+
+/* The converter of a type that has a zhit::convert. A missing direction stops the start, because records have both. */
+
+namespace zhit::detail {
+
+template <class R, class P> P only_parameter(R (*)(P));
+
+template <class T, class = void> struct passed_as {
+    using type = void;
+};
+template <class T> struct passed_as<T, std::void_t<decltype(detail::only_parameter(&convert<T>::from_page))>> {
+    using type = decltype(detail::only_parameter(&convert<T>::from_page));
+};
+
+template <class T, class = void> struct returned_as {
+    using type = void;
+};
+template <class T> struct returned_as<T, std::void_t<decltype(convert<T>::to_page(std::declval<const T &>()))>> {
+    using type = decltype(convert<T>::to_page(std::declval<const T &>()));
+};
+
+template <class T> struct custom : traits_of<typename passed_as<T>::type, typename returned_as<T>::type> {
+    using Passed = typename passed_as<T>::type;
+    using Returned = typename returned_as<T>::type;
+    static constexpr bool is_view = std::is_pointer_v<T> || converter<Passed>::is_keepable;
+    static constexpr bool is_keepable = converter<Passed>::is_keepable;
+    static constexpr bool takes_over = converter<Passed>::takes_over;
+
+    [[noreturn]] static void lacks(bool is_passed) {
+        refuse(is_passed ? "zhit::convert<@> lacks from_page; add one static function with one parameter"
+                         : "zhit::convert<@> lacks to_page; add a static function that takes a const &",
+               cpp_name(spelling<T>()));
+    }
+    static std::string name(usage use) {
+        bool is_passed = use.role == usage::parameter || (use.role == usage::field && !std::is_void_v<Passed>);
+        if (is_passed ? std::is_void_v<Passed> : std::is_void_v<Returned>) {
+            lacks(is_passed);
+        }
+        return is_passed ? converter<Passed>::name(use) : converter<Returned>::name(use);
+    }
+    static T read([[maybe_unused]] zhit_call *call, [[maybe_unused]] int index) {
+        if constexpr (std::is_void_v<Passed>) {
+            lacks(true);
+        } else {
+            return convert<T>::from_page(argument<Passed>(call, index).get());
+        }
+    }
+    template <class How, class V> static void write([[maybe_unused]] zhit_call *call, [[maybe_unused]] V &&value) {
+        if constexpr (std::is_void_v<Returned>) {
+            lacks(false);
+        } else {
+            converter<Returned>::template write<How>(call, convert<T>::to_page(value));
+        }
+    }
+    static void keep(zhit_call *call, int index) {
+        converter<Passed>::keep(call, index);
+    }
+};
+
+} // namespace zhit::detail
+
+/* ======== signatures.hpp ======== */
+
+/* Makes the signature of zhit_methods.h from a binding, and checks what only the start can know. */
+
+namespace zhit::detail {
+
+/** What the compiler knows about a binding. */
+struct binding_facts {
+    const parameter_facts *parameters;
+    size_t count;
+    std::string (*result)(usage);
+    bool as_bytes;
+    bool is_generator;
+    bool has_call; /* so it may return more than its result */
+    bool sends_pieces;
+    bool counts_position;
+    bool destroys_children;
+    uint64_t kept; /* a bit for each argument of zhit::keep */
+};
+
+struct binding {
+    std::string text; /* such as "Doc.page(index)" */
+    const binding_facts *facts;
+    void (*run)(zhit_call *call, const void *function);
+    erased function;
+};
+
+/** The bindings that this process serves, and their rows. */
+inline const binding *served_bindings = nullptr;
+inline const zhit_method *served_methods = nullptr;
+
+inline const binding &binding_of(zhit_call *call) {
+    return served_bindings[zhit_method_of(call) - served_methods];
+}
+
+[[noreturn]] inline void refuse_names(const binding_facts &facts) {
+    size_t count = 0;
+    for (size_t i = 0; i < facts.count; i++) {
+        count += facts.parameters[i].type ? 1 : 0;
+    }
+    refuse("write one name for each parameter that the page passes, as in \"add(a, b = 1)\"; the function has @, "
+           "including those with a default in C++, and zhit::bind_back fixes the last ones",
+           std::to_string(count));
+}
+
+/** Reads the default behind a name, if there is one. */
+inline std::string take_default(const char *&at) {
+    if (*at != '=') {
+        return "";
+    }
+    const char *start = zhitm_skip_spaces_(at + 1);
+    const char *json_end = zhitm_skip_value_(start, ZHIT_NESTING_MAX);
+    at = json_end ? json_end : start;
+    at += strcspn(at, ",)");
+    std::string text(start, static_cast<size_t>(at - start));
+    text.resize(text.find_last_not_of(' ') + 1);
+    return text == "nullptr" || text == "NULL" ? " = null" : " = " + text;
+}
+
+inline std::string typed_parameter(const binding_facts &facts, const parameter_facts &each, bool is_kept,
+                                   const char *&at) {
+    at = zhitm_skip_spaces_(at + 1);
+    std::string name(at, zhitm_word_length_(at));
+    at = zhitm_skip_spaces_(at + name.size());
+    std::string fallback = take_default(at);
+    if (name.empty()) {
+        refuse_names(facts);
+    }
+    std::string type = name_at("parameter ", name, each.type, {usage::parameter, false});
+    if (is_kept && !each.refers()) {
+        refuse("parameter @: zhit::keep needs a handle, and a record lives only during its call; store a copy of it",
+               name);
+    }
+    if (facts.destroys_children && each.refers()) {
+        refuse("parameter @: zhit::destroys_children could destroy this argument; take it by value, or take a "
+               "zhit_call * and call zhit_destroy_children",
+               name + " (" + type + ")");
+    }
+    return type + (each.is_nullable && fallback == " = null" ? "? " : " ") + name + fallback;
+}
+
+inline std::string signature_of(const binding &bound) {
+    const binding_facts &facts = *bound.facts;
+    const char *at = bound.text.c_str() + strcspn(bound.text.c_str(), "(");
+    std::string signature = bound.text.substr(0, bound.text.find('(')) + "(";
+    int index = 0;
+    for (const parameter_facts *each = facts.parameters; each < facts.parameters + facts.count; each++) {
+        if (each->type) {
+            if (*at != (index == 0 ? '(' : ',')) {
+                refuse_names(facts);
+            }
+            signature += index == 0 ? "" : ", ";
+            signature += typed_parameter(facts, *each, (facts.kept >> index % 64 & 1) != 0, at);
+            index++;
+        }
+    }
+    if (strcmp(index == 0 && *at ? zhitm_skip_spaces_(at + 1) : at, ")") != 0) {
+        refuse_names(facts);
+    }
+    std::string result = name_at("its result", "", facts.result, {usage::result, facts.as_bytes});
+    if (facts.as_bytes && result.find("bytes") == std::string::npos) {
+        refuse("zhit::as_bytes finds no std::string in the result @; for a record, add the option to its field",
+               result);
+    }
+    signature += facts.has_call ? ")" : facts.is_generator ? ") -> generator<" + result + ">" : ") -> " + result;
+    return signature + (facts.sends_pieces ? " + pieces" : "");
 }
 
 } // namespace zhit::detail
@@ -575,11 +1528,21 @@ inline constexpr size_t piece_bytes = 65536;
 /** A seek fails the call, because a library that ignores its result would read or write wrong bytes. */
 struct sequential : std::streambuf {
     zhit_call *call;
+    off_type before = 0; /* the bytes of earlier pieces */
 
     explicit sequential(zhit_call *running) : call(running) {
     }
     pos_type seekoff(off_type offset, std::ios::seekdir from, std::ios::openmode mode) override {
-        return offset == 0 && from == std::ios::cur ? pos_type(-1) : seekpos(offset, mode);
+        if (offset != 0 || from != std::ios::cur) {
+            return seekpos(offset, mode);
+        }
+        if (binding_of(call).facts->counts_position) {
+            return before + (gptr() - eback()) + (pptr() - pbase());
+        }
+        zhitm_warn_once_(call, ZHITM_NO_POSITION_,
+                         "asks a stream for its position with tellp or tellg, and gets -1; to count the position, add "
+                         "zhit::counts_position");
+        return -1;
     }
     pos_type seekpos(pos_type, std::ios::openmode) override {
         zhit_raise(call, "NotSeekable", "cannot seek in the stream of a page; give the library a std::stringstream");
@@ -596,22 +1559,24 @@ template <> struct argument<std::istream &> : sequential {
     argument(zhit_call *running, int) : sequential(running), piece(piece_bytes), stream(this) {
         stream.exceptions(std::ios::badbit);
     }
-    static std::string type() {
+    static std::string type(usage) {
         return "stream";
     }
+    static constexpr bool is_keepable = false;
+    static constexpr parameter_facts facts = {type, false, always<false>};
     std::istream &get() {
         return stream;
     }
     int_type underflow() override {
         ssize_t length = zhit_receive(call, piece.data(), piece.size());
         throw_if_failed(call);
+        before += egptr() - eback();
         setg(piece.data(), piece.data(), piece.data() + length);
         return length > 0 ? traits_type::to_int_type(piece[0]) : traits_type::eof();
     }
 };
 
-template <> struct argument<std::ostream &> : sequential {
-    static constexpr int count = 0;
+template <> struct argument<std::ostream &> : sequential, not_passed {
     std::vector<char> piece;
     std::ostream stream;
 
@@ -622,14 +1587,12 @@ template <> struct argument<std::ostream &> : sequential {
     ~argument() override {
         argument::sync();
     }
-    static std::string type() {
-        return "";
-    }
     std::ostream &get() {
         return stream;
     }
     int sync() override {
         auto length = static_cast<size_t>(pptr() - pbase());
+        before += pptr() - pbase();
         setp(pbase(), epptr());
         return zhit_send(call, pbase(), length);
     }
@@ -664,96 +1627,22 @@ inline std::vector<char> read_all(std::istream &stream, size_t most = ZHIT_BODY_
 
 /* ======== binding.hpp ======== */
 
-/* Makes a signature and a method from a function. `Self` is the class of a method, or void. */
+/* Makes a method from a function. `Self` is the class of a method, or void. */
 
 namespace zhit::detail {
 
-struct binding {
-    std::string text; /* such as "Doc.page(index)" */
-    std::string (*signature)(const std::string &text);
-    std::function<void(zhit_call *)> run;
-};
+template <class Option> constexpr uint64_t kept_bit = 0;
+template <int Index> inline constexpr uint64_t kept_bit<keep_t<Index>> = uint64_t{1} << (Index & 63);
 
-template <class Result, class... P> struct shape {};
-
-template <class R, class... P> shape<R, P...> shape_of(R (*)(P...));
-template <class R, class C, class... P> shape<R, C &, P...> shape_of(R (C::*)(P...));
-template <class R, class C, class... P> shape<R, C &, P...> shape_of(R (C::*)(P...) const);
-template <class R, class C, class... P> shape<R, C &, P...> shape_of(R (C::*)(P...) &);
-template <class R, class C, class... P> shape<R, C &, P...> shape_of(R (C::*)(P...) const &);
-template <class R, class First, class... P> shape<R, P...> without_first(shape<R, First, P...>);
-template <class R> shape<R> without_first(shape<R>);
-template <class F> auto shape_of(const F &) -> decltype(detail::without_first(detail::shape_of(&F::operator())));
-
-template <class F, class = void> constexpr bool has_shape = false;
-template <class F>
-inline constexpr bool has_shape<F, std::void_t<decltype(detail::shape_of(std::declval<F>()))>> = true;
-
-/** Writes each type before the name of its parameter. It skips empty types. */
-inline std::string with_types(const std::string &text, const std::vector<std::string> &types) {
-    const char *problem = "write one name for each parameter that the page passes, as in \"add(a, b)\"";
-    size_t at = text.find('(');
-    require(at != std::string::npos && text.back() == ')', problem);
-    std::string signature = text.substr(0, at + 1);
-    for (const std::string &type : types) {
-        if (!type.empty()) {
-            size_t start = text.find_first_not_of(' ', at + 1);
-            at = text.find_first_of(",)[", start);
-            require(at != std::string::npos && at > start && text[at] != '[', problem);
-            signature += (signature.back() == '(' ? "" : ", ") + type + " " + text.substr(start, at - start);
-        }
-    }
-    require(text.find_first_not_of("( ", at) == text.size() - 1, problem);
-    return signature + ")";
-}
-
-template <class R, class... P> std::string signature_of(const std::string &text) {
-    std::string result = " -> " + type_name<plain<R>, true>();
-    bool may_return_more = (is_any<P, std::ostream &, zhit_call *> || ...);
-    return with_types(text, {argument<P>::type()...}) + (may_return_more ? "" : result);
-}
-
-template <class P> constexpr bool is_keepable() {
-    if constexpr (is_list<plain<P>> || is_a<std::optional, plain<P>>) {
-        return is_keepable<typename plain<P>::value_type>();
-    } else {
-        return is_a<std::shared_ptr, plain<P>> || (std::is_reference_v<P> && is_own<plain<P>>) ||
-               (std::is_pointer_v<P> && !is_text<P>);
-    }
-}
-
-template <class T> void keep_handles(zhit_call *call, int index) {
-    if constexpr (is_list<T>) {
-        for (size_t i = 0; i < zhit_length(call, index); i++) {
-            keep_handles<typename T::value_type>(call, zhit_item(call, index, i));
-        }
-    } else if constexpr (is_a<std::optional, T>) {
-        keep_handles<typename T::value_type>(call, index);
-    } else {
-        zhit_keep(call, index);
-        throw_if_failed(call);
-    }
-}
+template <class... P>
+inline constexpr parameter_facts facts_of_parameters[] = {argument<P>::facts..., not_passed::facts};
 
 /** The parameters that a page passes. */
 template <class... P>
 using passed = decltype(std::tuple_cat(
     std::declval<std::conditional_t<argument<P>::count == 1, std::tuple<P>, std::tuple<>>>()...));
 
-template <class... P, class Option> void check_keep(Option) {
-}
-
-/** Only the start shows whether a class is a record. */
-template <class... P, int Index> void check_keep(keep_t<Index>) {
-    if constexpr (size_t{Index} < std::tuple_size_v<passed<P...>>) {
-        require(!registered<plain<std::tuple_element_t<size_t{Index}, passed<P...>>>>().is_record,
-                "zhit::keep needs a handle, and a record lives only during its call; store a copy of it");
-    }
-}
-
 template <class Self, class... P, class Option> void apply_keep(zhit_call *, Option) {
-    static_assert(is_any<Option, owned_t, borrowed_t, independent_t, destroys_children_t>,
-                  "zhit: unknown option; write zhit::owned, borrowed, independent, destroys_children or keep<INDEX>");
 }
 
 template <class Self, class... P, int Index> void apply_keep(zhit_call *call, keep_t<Index>) {
@@ -761,20 +1650,63 @@ template <class Self, class... P, int Index> void apply_keep(zhit_call *call, ke
     static_assert(!std::is_void_v<Self> && size_t{Index} < std::tuple_size_v<Passed>,
                   "zhit: zhit::keep needs a method, and the index of one of its parameters, from 0");
     using Kept = std::tuple_element_t<size_t{Index}, Passed>;
-    static_assert(is_keepable<Kept>(), "zhit: zhit::keep needs a pointer or reference to a handle; copy other values");
-    keep_handles<plain<Kept>>(call, Index);
+    static_assert(argument<Kept>::is_keepable,
+                  "zhit: zhit::keep needs a pointer or reference to a handle; copy other values");
+    converter<Kept>::keep(call, Index);
 }
 
-/** Reads the arguments from left to right, and passes them to `last`. */
-template <class Last, class... Done> void with_arguments(zhit_call *, int, shape<void>, Last &last, Done &...done) {
-    last(done.get()...);
-}
+template <class Self, class... Options> struct option_set {
+    template <class Option> static constexpr bool has = is_any<Option, Options...>;
+    static_assert((std::is_base_of_v<option, Options> && ...),
+                  "zhit: unknown option; write zhit::owned, borrowed, independent, sibling, destroys_children, "
+                  "keep<INDEX>, as_bytes, lossy or counts_position");
+    static_assert(!has<borrowed_t> || !(has<owned_t> || has<independent_t>),
+                  "zhit: a borrowed result needs its owner; remove zhit::owned and zhit::independent");
+    static_assert(!has<sibling_t> || !has<independent_t>, "zhit: a sibling has parents; remove zhit::independent");
+    static_assert(!has<destroys_children_t> || !std::is_void_v<Self>,
+                  "zhit: zhit::destroys_children needs a method; take a zhit_call *, and call zhit_destroy_children");
 
-template <class Next, class... P, class Last, class... Done>
-void with_arguments(zhit_call *call, int index, shape<void, Next, P...>, Last &last, Done &...done) {
-    argument<Next> next(call, index);
-    detail::with_arguments(call, index + argument<Next>::count, shape<void, P...>(), last, done..., next);
-}
+    template <bool IsGenerator, class R, class... P>
+    static constexpr binding_facts facts = {facts_of_parameters<P...>,
+                                            sizeof...(P),
+                                            converter<R>::name,
+                                            has<as_bytes_t>,
+                                            IsGenerator,
+                                            is_any<zhit_call *, P...>,
+                                            is_any<std::ostream &, P...>,
+                                            has<counts_position_t>,
+                                            has<destroys_children_t>,
+                                            (kept_bit<Options> | ... | 0)};
+
+    template <bool Changes, class... P> static void before_arguments(zhit_call *call) {
+        if (Changes && zhit_will_change(call, ZHIT_SELF) != 0) {
+            throw_if_failed(call);
+        }
+        (detail::apply_keep<Self, P...>(call, Options()), ...);
+    }
+    static void before_function([[maybe_unused]] zhit_call *call) {
+        if constexpr (has<destroys_children_t>) {
+            zhit_destroy_children(call, registered<Self>().name.c_str(), zhit_self(call));
+        }
+        if constexpr (has<sibling_t>) {
+            zhit_as_sibling(call);
+        }
+    }
+    static void before_result([[maybe_unused]] zhit_call *call) {
+        if constexpr (has<independent_t>) {
+            zhit_no_parents(call);
+        }
+        if constexpr (has<lossy_t>) {
+            zhit_allow_lossy_text(call);
+        }
+    }
+};
+
+/** Whether a method may change its object. */
+template <class Self, class F, class... P>
+constexpr bool changes = !std::disjunction_v<std::is_invocable<const F &, const Self &, P...>,
+                                             std::is_invocable<const F &, const Self *, P...>>;
+template <class F, class... P> inline constexpr bool changes<void, F, P...> = false;
 
 template <class Self, class F, class... A>
 decltype(auto) invoke([[maybe_unused]] zhit_call *call, const F &function, A &&...values) {
@@ -785,89 +1717,509 @@ decltype(auto) invoke([[maybe_unused]] zhit_call *call, const F &function, A &&.
     } else {
         static_assert(std::is_invocable_v<const F &, Self *, A...>,
                       "zhit: a method needs its object; write a member function, or a reference to the class as the "
-                      "first parameter");
+                      "first parameter. Bind a static one with static_method");
         return function(static_cast<Self *>(zhit_self(call)), std::forward<A>(values)...);
     }
 }
 
 template <class Self, class... Options, class R, class... P, class F>
-binding bind_shape(std::string text, shape<R, P...>, F function) {
-    constexpr bool borrows = is_any<borrowed_t, Options...>;
-    static_assert(!borrows || !(is_any<Options, owned_t, independent_t> || ...),
-                  "zhit: a borrowed result needs its owner; remove zhit::owned and zhit::independent");
-    static_assert(!is_any<destroys_children_t, Options...> || (!std::is_void_v<Self> && !(is_keepable<P>() || ...)),
-                  "zhit: zhit::destroys_children needs a method without handles as parameters; take a zhit_call *, and "
-                  "call zhit_destroy_children");
-    using Owner =
-        std::conditional_t<borrows, borrowed_t, std::conditional_t<is_any<owned_t, Options...>, owned_t, void>>;
-    auto run = [function](zhit_call *call) {
-        auto last = [&](auto &&...values) {
-            if constexpr (is_any<destroys_children_t, Options...>) {
-                zhit_destroy_children(call, registered<Self>().name.c_str(), zhit_self(call));
-            }
-            if constexpr (is_any<independent_t, Options...>) {
-                zhit_no_parents(call);
-            }
+binding bind(const std::string &text, shape<R, P...>, F function) {
+    using Set = option_set<Self, Options...>;
+    static_assert(!(is_any<Options, read_only_t, iterators_t> || ...),
+                  "zhit: zhit::read_only is for a field, and zhit::iterators for a generator; remove it");
+    auto run = [](zhit_call *call, const void *stored) {
+        Set::template before_arguments<changes<Self, F, P...>, P...>(call);
+        arguments<P...>(call).pass_to([&](auto &&...values) {
+            Set::before_function(call);
+            Set::before_result(call);
             if constexpr (std::is_void_v<R>) {
-                detail::invoke<Self>(call, function, std::forward<decltype(values)>(values)...);
+                detail::invoke<Self>(call, *static_cast<const F *>(stored), std::forward<decltype(values)>(values)...);
             } else {
-                detail::write<Owner>(call,
-                                     detail::invoke<Self>(call, function, std::forward<decltype(values)>(values)...));
+                converter<R>::template write<how_with<Options...>>(
+                    call, detail::invoke<Self>(call, *static_cast<const F *>(stored),
+                                               std::forward<decltype(values)>(values)...));
             }
-        };
-        if constexpr (!std::is_void_v<Self>) {
-            constexpr bool only_reads = std::is_invocable_v<const F &, const Self &, P...> ||
-                                        std::is_invocable_v<const F &, const Self *, P...>;
-            object_as<std::conditional_t<only_reads, const Self, Self>>(call, zhit_self(call));
-        }
-        (detail::apply_keep<Self, P...>(call, Options()), ...);
-        detail::with_arguments(call, 0, shape<void, P...>(), last);
+        });
     };
-    auto signature = [](const std::string &written) {
-        (detail::check_keep<P...>(Options()), ...);
-        return signature_of<R, P...>(written);
-    };
-    return {std::move(text), signature, run};
-}
-
-template <class Self, class... Options, class F> binding bind(const std::string &text, F function) {
-    static_assert(has_shape<F>, "zhit: the parameters are unknown; write a function, or a lambda without auto");
-    using Shape = decltype(detail::shape_of(function));
-    using Passed = std::conditional_t<std::is_void_v<Self>, Shape, decltype(detail::without_first(Shape()))>;
-    return detail::bind_shape<Self, Options...>(text, Passed(), std::move(function));
+    return {text, &Set::template facts<false, R, P...>, run, detail::erase(std::move(function))};
 }
 
 } // namespace zhit::detail
 
-/* ======== server.hpp ======== */
+/* ======== generators.hpp ======== */
+
+/* Makes a generator from a function that returns a range, or from two that return its ends. */
+
+namespace zhit::detail {
+
+template <class Range> auto begin_of(Range &range) {
+    using std::begin;
+    return begin(range);
+}
+
+template <class Range> auto end_of(Range &range) {
+    using std::end;
+    return end(range);
+}
+
+template <class T, class = void> constexpr bool has_const_begin = false;
+template <class T>
+inline constexpr bool has_const_begin<T, std::void_t<decltype(std::declval<const T &>().begin())>> = true;
+
+template <class First, class Last> struct ends {
+    First first;
+    Last last;
+
+    First begin() {
+        return std::move(first);
+    }
+    Last end() {
+        return std::move(last);
+    }
+};
+
+/** The state of a generator. It keeps the arguments, because the range may point to them. */
+template <class Set, class How, class Range, class... P> struct walk {
+    arguments<P...> values;
+    Range range;
+    decltype(detail::begin_of(range)) at;
+    decltype(detail::end_of(range)) last;
+    bool has_begun = false;
+
+    template <class Start>
+    walk(zhit_call *call, Start start)
+        : values(call), range(values.pass_to(start)), at(detail::begin_of(range)), last(detail::end_of(range)) {
+    }
+
+    /** Without zhit::borrowed, the page gets a copy of the item. */
+    decltype(auto) item() {
+        if constexpr (Set::template has<iterators_t>) {
+            return decltype(at)(at);
+        } else if constexpr (std::is_same_v<decltype(*at), std::vector<bool>::reference>) {
+            return static_cast<bool>(*at);
+        } else if constexpr (std::is_lvalue_reference_v<decltype(*at)> && !Set::template has<borrowed_t>) {
+            return std::as_const(*at);
+        } else {
+            return *at;
+        }
+    }
+
+    static int step(zhit_call *call, void *state) {
+        walk &self = *static_cast<walk *>(state);
+        if (std::exchange(self.has_begun, true)) {
+            ++self.at;
+        }
+        if (!(self.at != self.last)) {
+            return 0;
+        }
+        Set::before_result(call);
+        converter<decltype(self.item())>::template write<How>(call, self.item());
+        return 1;
+    }
+};
+
+/** `start` gets the call and the arguments, and returns the range. */
+template <class Self, bool Changes, class... Options, class... P, class Start>
+binding bind_walk(const std::string &text, shape<void, P...>, Start start) {
+    static_assert(!(is_any<P, std::istream &, std::ostream &, zhit_call *> || ...),
+                  "zhit: a generator outlives its call, so it has no stream and no zhit_call *; take bytes");
+    using Set = option_set<Self, Options...>;
+    using Walk = walk<Set, how_with<Options...>, std::invoke_result_t<const Start &, zhit_call *, P...>, P...>;
+    auto run = [](zhit_call *call, const void *stored) {
+        Set::template before_arguments<Changes, P...>(call);
+        auto *state = new Walk(call, [&](auto &&...values) -> decltype(auto) {
+            Set::before_function(call);
+            return (*static_cast<const Start *>(stored))(call, std::forward<decltype(values)>(values)...);
+        });
+        zhit_return_generator(call, state, Walk::step, detail::destroy<Walk>);
+    };
+    return {text, &Set::template facts<true, decltype(std::declval<Walk &>().item()), P...>, run,
+            detail::erase(std::move(start))};
+}
+
+template <class Self, class R, class... P, class F, class... Options,
+          std::enable_if_t<(std::is_base_of_v<option, Options> && ...), int> = 0>
+binding bind_generator(const std::string &text, shape<R, P...>, F range, Options...) {
+    auto start = [range](zhit_call *call, auto &&...values) -> R {
+        return detail::invoke<Self>(call, range, std::forward<decltype(values)>(values)...);
+    };
+    return detail::bind_walk<Self, changes<Self, F, P...>, Options...>(text, shape<void, P...>(), start);
+}
+
+template <class R, class... P> constexpr bool has_parameters(shape<R, P...>) {
+    return sizeof...(P) > 0;
+}
+
+/** `end` takes the same arguments as `begin`, or none. */
+template <class Self, class R, class... P, class F, class End, class... Options,
+          std::enable_if_t<!std::is_base_of_v<option, End>, int> = 0>
+binding bind_generator(const std::string &text, shape<R, P...>, F begin, End end, Options...) {
+    auto start = [begin, end](zhit_call *call, auto &&...values) {
+        auto first = detail::invoke<Self>(call, begin, values...);
+        if constexpr (detail::has_parameters(decltype(passed_shape<Self, End>())())) {
+            auto last = detail::invoke<Self>(call, end, values...);
+            return ends<decltype(first), decltype(last)>{std::move(first), std::move(last)};
+        } else {
+            auto last = detail::invoke<Self>(call, end);
+            return ends<decltype(first), decltype(last)>{std::move(first), std::move(last)};
+        }
+    };
+    return detail::bind_walk<Self, changes<Self, F, P...>, Options...>(text, shape<void, P...>(), start);
+}
+
+} // namespace zhit::detail
+
+/* ======== fields.hpp ======== */
+
+/* The fields of records and of objects. */
+
+namespace zhit::detail {
+
+template <class T, class Member> auto &member_of(T *object, const void *member) {
+    return object->**static_cast<const Member *>(member);
+}
+
+template <class T, class How, class M, class Base> field record_field(const std::string &name, M Base::*member) {
+    auto read = [](zhit_call *call, int index, void *record, const void *stored) {
+        detail::assign<How>(call, index, member_of<T, M Base::*>(static_cast<T *>(record), stored));
+    };
+    auto write = [](zhit_call *call, const void *record, const void *stored) {
+        converter<M>::template write<How>(call, member_of<const T, M Base::*>(static_cast<const T *>(record), stored));
+    };
+    return {name, converter<M>::name, How::as_bytes, detail::erase(member), read, write};
+}
+
+template <class T, class... Options, class M, class Base>
+binding bind_getter(const std::string &text, M Base::*member) {
+    using Set = option_set<T, Options...>;
+    auto run = [](zhit_call *call, const void *stored) {
+        M &value = member_of<T, M Base::*>(static_cast<T *>(zhit_self(call)), stored);
+        Set::before_result(call);
+        if constexpr (converter<M>::is_value && !std::is_base_of_v<only_registered, converter<M>>) {
+            if (!converter<M>::is_own || registered<plain<M>>().kind != registration::handle) {
+                /* Borrowed items would dangle after set_NAME. */
+                return converter<M>::template write<how_with<Options...>>(call, std::as_const(value));
+            }
+        }
+        using How = how_with<borrowed_t, Options...>;
+        zhit_is_constant(call, registered<T>().name.c_str(), zhit_self(call))
+            ? converter<M>::template write<How>(call, std::as_const(value))
+            : converter<M>::template write<How>(call, value);
+    };
+    return {text, &Set::template facts<false, M>, run, detail::erase(member)};
+}
+
+template <class T, class... Options, class M, class Base>
+binding bind_setter(const std::string &text, M Base::*member) {
+    constexpr bool is_settable = !converter<M>::is_view &&
+                                 (converter<M>::is_own || converter<std::remove_all_extents_t<M>>::is_value) &&
+                                 std::is_copy_assignable_v<std::remove_all_extents_t<M>>;
+    static_assert(is_settable,
+                  "zhit: a page cannot set this field safely; add zhit::read_only, and write a method that sets it");
+    auto run = []([[maybe_unused]] zhit_call *call, [[maybe_unused]] const void *stored) {
+        if constexpr (is_settable) {
+            option_set<T>::template before_arguments<true>(call);
+            detail::assign<how_with<Options...>>(call, 0,
+                                                 member_of<T, M Base::*>(static_cast<T *>(zhit_self(call)), stored));
+        }
+    };
+    using Passed = std::conditional_t<is_settable, const M &, int>;
+    return {text, &option_set<T>::template facts<false, void, Passed>, run, detail::erase(member)};
+}
+
+} // namespace zhit::detail
+
+/* ======== exceptions.hpp ======== */
+
+/* Names the exceptions of a library. */
+
+namespace zhit::detail {
+
+struct named_exception {
+    std::string name;
+    erased message;
+    bool (*raise)(zhit_call *call, const named_exception &self); /* false: the current exception has another class */
+    void (*throw_pointer)();
+    bool (*is_base_of)(const named_exception &other);
+};
+
+template <class T> auto usual_message(T &thrown, int) -> decltype(thrown.what()) {
+    return thrown.what();
+}
+
+template <class T> std::string usual_message(T &, long) {
+    return cpp_name(spelling<T>());
+}
+
+template <class T> std::string message_from(const T &text) {
+    if constexpr (is_custom<T>) {
+        return detail::message_from(convert<T>::to_page(text));
+    } else if constexpr (std::is_pointer_v<T>) {
+        return text ? text : "";
+    } else {
+        static_assert(std::is_constructible_v<std::string, const T &>,
+                      "zhit: the message of an exception must be text; write a lambda that returns a std::string");
+        return std::string(text);
+    }
+}
+
+template <class T, class F> named_exception name_exception(const std::string &name, F message) {
+    static_assert(std::is_invocable_v<const F &, T &>,
+                  "zhit: the message of an exception must be a member of its class, or a function that takes it");
+    auto raise = [](zhit_call *call, const named_exception &self) {
+        try {
+            throw;
+        } catch (T &thrown) {
+            decltype(auto) text = std::invoke(*static_cast<const F *>(self.message.get()), thrown);
+            zhit_raise(call, self.name.c_str(), "%s", detail::message_from(text).c_str());
+            return true;
+        } catch (...) {
+            return false;
+        }
+    };
+    auto is_base_of = [](const named_exception &other) {
+        try {
+            other.throw_pointer();
+        } catch (T *) {
+            return true;
+        } catch (...) {
+        }
+        return false;
+    };
+    return {name, detail::erase(std::move(message)), raise, [] { throw static_cast<T *>(nullptr); }, is_base_of};
+}
+
+} // namespace zhit::detail
+
+/* ======== tables.hpp ======== */
+
+/* Turns the registrations into the tables of zhit_methods.h. */
+
+namespace zhit::detail {
+
+template <class T, class Base> base base_of() {
+    static_assert(std::is_convertible_v<T *, Base *> && !std::is_same_v<T, Base>,
+                  "zhit: this is no public base of the class, or the class has it twice; write type<Class, Base>");
+    base row = {&registered<Base>(),
+                [](void *object) -> void * { return static_cast<Base *>(static_cast<T *>(object)); }, nullptr};
+#if defined(__cpp_rtti) || defined(_CPPRTTI)
+    if constexpr (std::is_polymorphic_v<Base>) {
+        row.down = [](void *object) -> void * { return dynamic_cast<T *>(static_cast<Base *>(object)); };
+    }
+#endif
+    return row;
+}
+
+inline void run_binding(zhit_call *call) {
+    try {
+        const binding &bound = binding_of(call);
+        bound.run(call, bound.function.get());
+    } catch (const error &raised) {
+        zhit_raise(call, raised.name.c_str(), "%s", raised.what());
+    }
+}
+
+/** Owns the memory of the tables. Each further std::vector would slow the compiler down. */
+class tables {
+  public:
+    tables() = default;
+    tables(const tables &) = delete;
+    tables &operator=(const tables &) = delete;
+    ~tables() {
+        zhitm_free_arena_(&arena);
+    }
+
+    /** On failure, it prints the reasons and returns false. */
+    bool fill(zhit_methods &options, const std::vector<const registration *> &classes,
+              const std::vector<binding> &bindings, const std::vector<named_exception> &exceptions) {
+        size_t base_count = 0;
+        for (const registration *entry : classes) {
+            base_count += entry->bases.size();
+        }
+        auto *methods = rows<zhit_method>(bindings.size());
+        auto *errors = rows<const char *>(exceptions.size());
+        options.size = sizeof options;
+        options.types = next_type = rows<zhit_type>(classes.size());
+        options.records = next_record = rows<const char *>(classes.size());
+        options.enums = next_enum = rows<zhit_enumeration>(classes.size());
+        options.bases = next_base = rows<zhit_base>(base_count);
+        options.methods = served_methods = methods;
+        options.errors = errors;
+        served_bindings = bindings.data();
+        for (const registration *entry : classes) {
+            attempt(entry->name, [&] { add(*entry); });
+        }
+        for (const binding &bound : bindings) {
+            attempt(bound.text, [&] { *methods++ = {keep(signature_of(bound)), run_binding}; });
+        }
+        for (const named_exception &each : exceptions) {
+            *errors++ = each.name.c_str();
+        }
+        return is_valid;
+    }
+
+  private:
+    zhitm_arena_ arena{};
+    zhit_type *next_type = nullptr;
+    const char **next_record = nullptr;
+    zhit_enumeration *next_enum = nullptr;
+    zhit_base *next_base = nullptr;
+    bool is_valid = true;
+
+    /** Returns so many zeroed rows, and the last one. */
+    template <class Row> Row *rows(size_t count) {
+        void *memory = zhitm_allocate_(&arena, (count + 1) * sizeof(Row));
+        return memory ? static_cast<Row *>(memset(memory, 0, (count + 1) * sizeof(Row))) : throw std::bad_alloc();
+    }
+
+    const char *keep(const std::string &text) {
+        return static_cast<const char *>(memcpy(rows<char>(text.size()), text.data(), text.size()));
+    }
+
+    template <class F> void attempt(const std::string &row, F step) {
+        try {
+            step();
+        } catch (const std::invalid_argument &problem) {
+            is_valid = zhitm_refuse_row_(row.c_str(), problem.what(), "") != 0;
+        }
+    }
+
+    void add(const registration &entry) {
+        if (entry.kind == registration::handle) {
+            *next_type++ = {entry.name.c_str(), entry.destroy};
+            for (const base &each : entry.bases) {
+                if (each.entry->kind != registration::handle) {
+                    refuse("its base @ is an unknown class; register it with server.type",
+                           cpp_name(each.entry->spelling));
+                }
+                *next_base++ = {entry.name.c_str(), each.entry->name.c_str(), each.up, each.down};
+            }
+        } else if (entry.kind == registration::record) {
+            std::string text;
+            for (const field &each : entry.fields) {
+                text += text.empty() ? "" : ", ";
+                text += name_at("field ", each.name, each.type, {usage::field, each.as_bytes}) + " " + each.name;
+            }
+            *next_record++ = keep(entry.name + "(" + text + ")");
+        } else {
+            auto *members = rows<zhit_member>(entry.members.size());
+            *next_enum++ = {entry.name.c_str(), members, entry.kind == registration::flags};
+            for (const enum_member &each : entry.members) {
+                *members++ = {each.name.c_str(), each.value};
+            }
+        }
+    }
+};
+
+} // namespace zhit::detail
+
+/* ======== builders.hpp ======== */
+
+/* What follows server.type, server.record and server.enumeration. */
 
 namespace zhit {
 
-/** The result of server::type. */
 template <class T> struct type_builder {
     std::vector<detail::binding> &bindings;
 
     /** Like server::function, for a member function, or a function whose first parameter is the object. */
     template <class F, class... Options> type_builder method(const std::string &text, F function, Options...) {
-        bindings.push_back(detail::bind<T, Options...>(detail::registered<T>().name + "." + text, std::move(function)));
+        return add(detail::bind<T, Options...>(own(text), detail::passed_shape<T, F>(), std::move(function)));
+    }
+
+    /** Pages have no objects for classes, so this is a function of the server. */
+    template <class F, class... Options> type_builder static_method(const std::string &text, F function, Options...) {
+        return add(detail::bind<void, Options...>(text, detail::passed_shape<void, F>(), std::move(function)));
+    }
+
+    /** A function of the server that calls the constructor with these parameters. */
+    template <class... P, class... Options> type_builder constructor(const std::string &text, Options... options) {
+        static_assert(std::is_constructible_v<T, P...> || std::is_aggregate_v<T>,
+                      "zhit: this class has no such public constructor; list its parameters, as in constructor<int>");
+        auto create = [](P... values) {
+            if constexpr (std::is_constructible_v<T, P...>) {
+                return new T(std::forward<P>(values)...);
+            } else {
+                return new T{std::forward<P>(values)...};
+            }
+        };
+        return static_method(text, create, owned, options...);
+    }
+
+    /**
+     * Adds the method NAME(), and set_NAME(value) unless the field is const or zhit::read_only. If the field is an
+     * object or points to one, the page borrows that. It gets a copy of other fields.
+     */
+    template <class M, class Base, class... Options>
+    type_builder field(const std::string &name, M Base::*member, Options...) {
+        static_assert(!std::is_function_v<M>, "zhit: this member is a function; bind it with method");
+        static_assert((detail::is_any<Options, read_only_t, as_bytes_t, lossy_t> && ...),
+                      "zhit: the options of a field are zhit::read_only, as_bytes and lossy");
+        add(detail::bind_getter<T, Options...>(own(name + "()"), member));
+        if constexpr (!std::is_const_v<M> && !detail::is_any<read_only_t, Options...>) {
+            add(detail::bind_setter<T, Options...>(own("set_" + name + "(value)"), member));
+        }
+        return *this;
+    }
+
+    /**
+     * A method whose items the page reads in a loop. Name a method that returns a range, or two that return its ends,
+     * and then the options for the items.
+     */
+    template <class F, class... Rest, std::enable_if_t<!std::is_base_of_v<detail::option, F>, int> = 0>
+    type_builder generator(const std::string &text, F function, Rest... rest) {
+        return add(detail::bind_generator<T>(own(text), detail::passed_shape<T, F>(), function, rest...));
+    }
+
+    /** The same, if the object itself is the range. */
+    template <class... Options, std::enable_if_t<(std::is_base_of_v<detail::option, Options> && ...), int> = 0>
+    type_builder generator(const std::string &text, Options... options) {
+        using Range =
+            std::conditional_t<detail::has_const_begin<T> && !detail::is_any<borrowed_t, Options...>, const T, T>;
+        return generator(text, [](Range &range) -> Range & { return range; }, options...);
+    }
+
+  private:
+    static std::string own(const std::string &text) {
+        return detail::registered<T>().name + "." + text;
+    }
+    type_builder add(detail::binding &&bound) {
+        bindings.push_back(std::move(bound));
         return *this;
     }
 };
 
-/** The result of server::record. */
 template <class T> struct record_builder {
-    template <class M, class Base> record_builder field(const std::string &name, M Base::*member) {
-        detail::registered<T>().fields.push_back({name, detail::type_name<M, false>,
-                                                  [member](zhit_call *call, int index, void *record) {
-                                                      static_cast<T *>(record)->*member = detail::read<M>(call, index);
-                                                  },
-                                                  [member](zhit_call *call, const void *record) {
-                                                      detail::write<void>(call,
-                                                                          static_cast<const T *>(record)->*member);
-                                                  }});
+    template <class M, class Base, class... Options>
+    record_builder field(const std::string &name, M Base::*member, Options...) {
+        static_assert(
+            !std::is_function_v<M> && !std::is_const_v<M>,
+            "zhit: a field of a record must be a variable; write a zhit::convert to a struct, or use server.type");
+        static_assert((std::is_same_v<Options, as_bytes_t> && ...),
+                      "zhit: the only option of a record's field is zhit::as_bytes");
+        detail::registered<T>().fields.push_back(detail::record_field<T, detail::how_with<Options...>>(name, member));
         return *this;
     }
 };
+
+template <class T> struct enum_builder {
+    enum_builder value(const std::string &name, T member) {
+        detail::registered<T>().members.push_back({name, static_cast<int64_t>(member)});
+        return *this;
+    }
+
+    /** Pages may combine the values, and results are numbers. */
+    enum_builder flags() {
+        detail::registered<T>().kind = detail::registration::flags;
+        return *this;
+    }
+};
+
+} // namespace zhit
+
+/* ======== server.hpp ======== */
+
+namespace zhit {
 
 /** A process has one server. Register its classes and functions in any order, and then call `serve`. */
 class server {
@@ -875,18 +2227,25 @@ class server {
     /** For `around`, `setup`, `broadcasts`, `exit_after_lost_ms` and so on. `serve` sets the other tables. */
     zhit_methods options{};
 
-    /** `text` names the function and its parameters, such as "add(a, b)". */
+    /** `text` names the function and its parameters, such as "add(a, b = 1)". */
     template <class F, class... Options> server &function(const std::string &text, F callable, Options...) {
-        bindings.push_back(detail::bind<void, Options...>(text, std::move(callable)));
+        bindings.push_back(detail::bind<void, Options...>(text, detail::passed_shape<void, F>(), std::move(callable)));
         return *this;
     }
 
-    /** Objects of this class stay in the server, and pages get handles. */
-    template <class T> type_builder<T> type(const std::string &name) {
-        classes.push_back({&enter<T>(name, false), nullptr});
+    /** A function whose items the page reads in a loop. It returns a range, or two functions return its ends. */
+    template <class F, class... Rest> server &generator(const std::string &text, F callable, Rest... rest) {
+        bindings.push_back(detail::bind_generator<void>(text, detail::passed_shape<void, F>(), callable, rest...));
+        return *this;
+    }
+
+    /** Objects of this class stay in the server, and pages get handles. Register each of its `Bases`, too. */
+    template <class T, class... Bases> type_builder<T> type(const std::string &name) {
+        enter_class<T>(name, detail::registration::handle);
         if constexpr (std::is_destructible_v<T>) {
-            classes.back().destroy = [](void *object) { std::default_delete<T>()(static_cast<T *>(object)); };
+            detail::registered<T>().destroy = [](void *object) { std::default_delete<T>()(static_cast<T *>(object)); };
         }
+        (detail::registered<T>().bases.push_back(detail::base_of<T, Bases>()), ...);
         return {bindings};
     }
 
@@ -894,71 +2253,80 @@ class server {
     template <class T> record_builder<T> record(const std::string &name) {
         static_assert(std::is_default_constructible_v<T>,
                       "zhit: a record needs a default constructor; write a struct for its fields, or use server.type");
-        classes.push_back({&enter<T>(name, true), nullptr});
+        enter_class<T>(name, detail::registration::record);
         return {};
+    }
+
+    /** Pages pass the names or numbers of the values that you list, and get their names. */
+    template <class T> enum_builder<T> enumeration(const std::string &name) {
+        static_assert(std::is_enum_v<T>,
+                      "zhit: server.enumeration needs an enum; pages pass other constants as numbers");
+        enter(detail::registered<T>(), name, detail::registration::enumeration);
+        return {};
+    }
+
+    /** Names the errors for this class and those derived from it. `message` is a member or a function that gives text.
+     */
+    template <class T, class F> server &exception(const std::string &name, F message) {
+        detail::named_exception added = detail::name_exception<T>(name, std::move(message));
+        auto place = exceptions.begin();
+        while (place != exceptions.end() && !place->is_base_of(added)) {
+            ++place;
+        }
+        exceptions.insert(place, std::move(added));
+        return *this;
+    }
+
+    /** The same with the message of what(), or else the name of the class. */
+    template <class T> server &exception(const std::string &name) {
+        return exception<T>(name, [](T &thrown) { return detail::usual_message(thrown, 0); });
     }
 
     /** Like zhit_serve_methods. If a binding is invalid, it prints the reason and returns 1. */
     int serve(const char *address = nullptr) {
-        std::vector<std::string> texts;
-        std::vector<zhit_type> types;
-        std::vector<const char *> records;
-        std::vector<zhit_method> methods;
-        texts.reserve(classes.size() + bindings.size()); /* the tables point into it */
-        try {
-            for (const auto &[entry, destroy] : classes) {
-                std::string &text = texts.emplace_back(entry->name);
-                entry->is_record ? records.push_back((text += fields_of(*entry)).c_str())
-                                 : types.push_back({text.c_str(), destroy});
-            }
-            for (const detail::binding &binding : bindings) {
-                std::string &text = texts.emplace_back(binding.text);
-                methods.push_back({(text = binding.signature(text)).c_str(), run});
-            }
-        } catch (const std::invalid_argument &problem) {
-            fprintf(stderr, "cannot serve \"%s\": %s\n", texts.back().c_str(), problem.what());
+        detail::tables tables;
+        if (!tables.fill(options, classes, bindings, exceptions)) {
             return 1;
         }
-        types.emplace_back();
-        records.emplace_back();
-        methods.emplace_back();
-        options.size = sizeof options;
-        options.types = types.data();
-        options.records = records.data();
-        options.methods = methods.data();
         serving = this;
-        return zhit_serve_methods(&options, address);
+        zhit_methods served = options;
+        served.around = around;
+        return zhit_serve_methods(&served, address);
     }
 
   private:
-    struct known_class {
-        const detail::registration *entry;
-        void (*destroy)(void *object);
-    };
-
     static inline const server *serving = nullptr;
-    std::vector<known_class> classes;
+    std::vector<const detail::registration *> classes;
     std::vector<detail::binding> bindings;
+    std::vector<detail::named_exception> exceptions; /* each before its bases */
 
-    template <class T> static detail::registration &enter(const std::string &name, bool is_record) {
-        static_assert(detail::is_own<T> && !std::is_const_v<T>,
+    void enter(detail::registration &entry, const std::string &name, detail::registration::kind_t kind) {
+        entry = detail::registration(entry.spelling);
+        entry.name = name;
+        entry.kind = kind;
+        classes.push_back(&entry);
+    }
+
+    template <class T> void enter_class(const std::string &name, detail::registration::kind_t kind) {
+        static_assert(!detail::is_custom<T>, "zhit: this type has a zhit::convert; remove that, or this registration");
+        static_assert(detail::shipped<T>::is_own && !std::is_const_v<T>,
                       "zhit: this type cannot be registered; wrap it in a struct");
-        return detail::registered<T>() = {name, is_record, {}};
+        enter(detail::registered<T>(), name, kind);
     }
 
-    static std::string fields_of(const detail::registration &entry) {
-        std::string text;
-        for (const detail::field &field : entry.fields) {
-            text += (text.empty() ? "" : ", ") + field.type() + " " + field.name;
-        }
-        return "(" + text + ")";
-    }
-
-    static void run(zhit_call *call) {
+    /** The user's `around` sees the library's exceptions first. */
+    static void around(zhit_call *call) {
         try {
-            serving->bindings[static_cast<size_t>(zhit_method_of(call) - serving->options.methods)].run(call);
+            serving->options.around ? serving->options.around(call) : zhit_run(call);
         } catch (const error &raised) {
             zhit_raise(call, raised.name.c_str(), "%s", raised.what());
+        } catch (...) {
+            for (const detail::named_exception &each : serving->exceptions) {
+                if (std::current_exception() && each.raise(call, each)) { /* pthread_exit has no current exception */
+                    return;
+                }
+            }
+            throw;
         }
     }
 };

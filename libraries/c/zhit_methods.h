@@ -25,7 +25,17 @@
 
 #if defined(__cplusplus) && defined(__cpp_exceptions)
 #define ZHITM_CATCHES_
+extern "C++" {
 #include <exception>
+#include <string>
+#if defined(__GNUC__) && defined(__has_include)
+#if __has_include(<cxxabi.h>)
+#define ZHITM_DEMANGLES_
+#include <cxxabi.h>
+#include <typeinfo>
+#endif
+#endif
+}
 #endif
 
 /* ======== limits.h ======== */
@@ -51,6 +61,8 @@
 #define ZHIT_LINKS_MAX 4000000   /* between the objects of a page and their parents */
 #define ZHIT_VALUES_MAX 2000000  /* items and fields of all arguments. An array of numbers counts as one */
 #define ZHIT_NESTING_MAX 90      /* levels of lists, maps and records in a result. Pages read 100 */
+#define ZHIT_BATCH_MAX 1000      /* items of a generator in one reply */
+#define ZHIT_BATCH_BYTES 1048576 /* a batch of this size gets no further item */
 
 /* ======== interface.h ======== */
 
@@ -68,12 +80,17 @@ typedef struct zhit_method {
     /**
      * Such as "create(text name)", or "Problem.load(int rows[n], double values[n])" for a method of a handle.
      *
-     * The types are int, int64, int16, uint8, double, float, bool, text, bytes, stream, and the names of your types and
-     * records. `T[]` is an array of numbers or a list of other things, `map<T>` has text as keys, and `T?` may be null
-     * or missing. They combine, as in `text[][]?`. The last brackets may also follow the parameter's name.
+     * The types are int, int64, int16, uint8, double, float, bool, text, bytes, text|bytes, stream, timedelta,
+     * datetime, and the names of your types, records and enums. `T[]` is an array of numbers or a list of other things,
+     * and `set<T>` also takes a set. `map<T>` has text as keys, `tuple<T, U>` has one item of each type, and `T?` may
+     * be null or missing. They combine, as in `text[][]?`. The last brackets may also follow the parameter's name.
      *
      * `[3]` means three items. All parameters with `[n]` are equally long; if `n` is also a parameter, that is their
-     * length. A method has at most one stream. The signature may end with `-> T` or `-> void`, for pages that check it.
+     * length. A method has at most one stream. A default is JSON or names members of an enum: `int n = 10`, `Mode m =
+     * read | write`.
+     *
+     * For pages that check it, the signature may end with `-> T`, `-> void` or `-> generator<T>`, and then with `+
+     * pieces` if the method calls zhit_send.
      *
      * The method runs only if all arguments fit. Pages may pass them by their names.
      */
@@ -87,6 +104,31 @@ typedef struct zhit_type {
     /** Frees an object, on the thread of its page. It must not throw. NULL if the page does not own such objects. */
     void (*destroy)(void *object);
 } zhit_type;
+
+/** A row of the table of bases. A type has the methods of its bases, and passes as each of them. The last row is {0}.
+ */
+typedef struct zhit_base {
+    const char *type;
+    const char *base;
+    /** Casts an object to its base. NULL if both have the same address. */
+    void *(*up)(void *object);
+    /** Optional: casts back, or returns NULL for another type. Results then get their most derived type. */
+    void *(*down)(void *base);
+} zhit_base;
+
+/** A row of the members of an enum. The last row is {0}. */
+typedef struct zhit_member {
+    const char *name;
+    int64_t value;
+} zhit_member;
+
+/** A row of the table of enums. A page passes a member by its name or its number. The last row is {0}. */
+typedef struct zhit_enumeration {
+    const char *name;
+    const zhit_member *members;
+    /** Whether a page may combine the members, as a list or as the sum of their bits. */
+    int is_flags;
+} zhit_enumeration;
 
 /**
  * Your server. Only `methods` is required. zhit_server in zhit.h describes the fields that have no comment here.
@@ -117,6 +159,10 @@ typedef struct zhit_methods {
     int exit_after_lost_ms;
     /** Rows such as "Word(text text, double box[4])". The last row is NULL. */
     const char *const *records;
+    const zhit_base *bases;
+    const zhit_enumeration *enums;
+    /** The names of your errors, for pages that generate their interfaces. The last row is NULL. */
+    const char *const *errors;
 } zhit_methods;
 
 /** Like zhit_serve. If a table is invalid, it prints the reason and returns 1. */
@@ -135,8 +181,14 @@ static inline float zhit_float(zhit_call *call, int index);
 static inline int16_t zhit_int16(zhit_call *call, int index);
 static inline uint8_t zhit_uint8(zhit_call *call, int index);
 static inline int zhit_bool(zhit_call *call, int index);
+static inline int64_t zhit_enum(zhit_call *call, int index);
 
-/** Valid UTF-8. Its only 0 byte is at its end. */
+/** Both are microseconds. A datetime counts from 1970 in UTC. */
+static inline int64_t zhit_timedelta(zhit_call *call, int index);
+static inline int64_t zhit_datetime(zhit_call *call, int index);
+
+/** Valid UTF-8. Its only 0 byte is at its end. For text|bytes, use zhit_bytes, unless any bytes and a final 0 will do.
+ */
 static inline const char *zhit_text(zhit_call *call, int index);
 
 static inline void *zhit_bytes(zhit_call *call, int index);
@@ -150,7 +202,7 @@ static inline uint8_t *zhit_uint8s(zhit_call *call, int index);
 /** Whether an optional argument has a value. Otherwise it reads as 0 or NULL, and its length is 0. */
 static inline int zhit_has(zhit_call *call, int index);
 
-/** The index of an item of a list or map, for all these functions: zhit_text(call, zhit_item(call, 0, i)). */
+/** The index of an item of a list, tuple or map, for all these functions: zhit_text(call, zhit_item(call, 0, i)). */
 static inline int zhit_item(zhit_call *call, int index, size_t position);
 
 /** The same for a field of a record. */
@@ -165,6 +217,15 @@ static inline size_t zhit_length(zhit_call *call, int index);
 /** The object of an argument that is a handle. */
 static inline void *zhit_handle(zhit_call *call, int index);
 
+/** The index of zhit_self for the next two functions. */
+#define ZHIT_SELF (-1)
+
+/** The type of a handle, which may derive from the type in the signature. NULL if it is null or forgotten. */
+static inline const char *zhit_type_of(zhit_call *call, int index);
+
+/** If the handle is from zhit_return_constant, this fails the call and returns -1, otherwise 0. */
+static inline int zhit_will_change(zhit_call *call, int index);
+
 /** The object of a method such as "Problem.solve()". */
 static inline void *zhit_self(zhit_call *call);
 
@@ -178,8 +239,16 @@ static inline void zhit_return_int(zhit_call *call, int value);
 static inline void zhit_return_int64(zhit_call *call, int64_t value);
 static inline void zhit_return_double(zhit_call *call, double value);
 static inline void zhit_return_bool(zhit_call *call, int value);
+static inline void zhit_return_timedelta(zhit_call *call, int64_t microseconds);
+static inline void zhit_return_datetime(zhit_call *call, int64_t microseconds);
 
-/** NULL becomes null, and each byte that is invalid in UTF-8 becomes U+FFFD. */
+/** The page gets the name of the member. For flags, and if no member has this value, it gets the number. */
+static inline void zhit_return_enum(zhit_call *call, const char *type, int64_t value);
+
+/** Each byte of a text that is invalid in UTF-8 becomes U+FFFD. The server warns once, unless the method calls this. */
+static inline void zhit_allow_lossy_text(zhit_call *call);
+
+/** NULL becomes null. */
 static inline void zhit_return_text(zhit_call *call, const char *text);
 
 /** The same for text with a length. It may have 0 bytes. */
@@ -196,6 +265,9 @@ static inline void zhit_return_uint8s(zhit_call *call, const uint8_t *items, siz
 /** The results between these two calls make one list. Lists and maps may be nested. */
 static inline void zhit_begin_list(zhit_call *call);
 static inline void zhit_end_list(zhit_call *call);
+
+static inline void zhit_begin_tuple(zhit_call *call);
+static inline void zhit_end_tuple(zhit_call *call);
 
 /** The same for a map or a record. Call zhit_return_key before each value. */
 static inline void zhit_begin_map(zhit_call *call);
@@ -237,6 +309,23 @@ static inline void *zhit_share(zhit_call *call, int index);
 static inline void zhit_no_parents(zhit_call *call);
 
 /**
+ * All objects that this call returns from now on get the parents of zhit_self in its place, if it has any. So a walk
+ * from node to node keeps no earlier node alive. Without zhit_self, this applies to the first handle among the
+ * arguments.
+ */
+static inline void zhit_as_sibling(zhit_call *call);
+
+/**
+ * Returns a generator, which the page reads in batches. It has parents like a new object, and is the parent of its
+ * items.
+ *
+ * `step` returns one result and 1, or 0 at the end. It runs within `around`, and has zhit_self but no arguments. The
+ * text, bytes, arrays and zhit_alloc of this call stay valid until after `destroy`, which may be NULL.
+ */
+static inline void zhit_return_generator(zhit_call *call, void *state, int (*step)(zhit_call *call, void *state),
+                                         void (*destroy)(void *state));
+
+/**
  * Lets an argument live as long as zhit_self, which becomes its child. Call it before you store the pointer.
  * If the argument already keeps zhit_self alive, it fails the call and returns -1, otherwise 0.
  */
@@ -266,7 +355,7 @@ static inline void zhit_return_list(zhit_call *call);
  * first error counts. The page gets no result, and the new objects of zhit_return_handle are destroyed after the
  * method.
  *
- * An exception of C++ that leaves the method becomes the error CppException, with the text of what().
+ * An exception of C++ that leaves the method becomes the error CppException, with its text or else its type.
  */
 ZHITM_PRINTF_(3, 4) static inline void zhit_raise(zhit_call *call, const char *name, const char *format, ...);
 
@@ -412,6 +501,23 @@ static inline void zhitm_free_arena_(zhitm_arena_ *arena) {
     zhitm_clear_arena_(arena);
 }
 
+/** Returns the allocations of an arena, and leaves it empty. */
+static inline zhitm_arena_ zhitm_take_arena_(zhitm_arena_ *arena) {
+    zhitm_arena_ taken = *arena;
+    arena->blocks = arena->kept = NULL;
+    arena->unused = NULL;
+    return taken;
+}
+
+/** Returns a copy that ends with a 0 byte, or NULL. */
+static inline char *zhitm_keep_text_(zhitm_arena_ *arena, const char *text, size_t length) {
+    char *copy = (char *)zhitm_allocate_(arena, length + 1);
+    if (copy) {
+        copy[length] = 0;
+    }
+    return copy && length > 0 ? (char *)memcpy(copy, text, length) : copy;
+}
+
 typedef enum zhitm_room_ {
     ZHITM_HAS_ROOM_,
     ZHITM_TOO_LONG_,
@@ -425,6 +531,7 @@ typedef struct zhitm_buffer_ {
     size_t size;
     size_t most;
     zhitm_room_ room;
+    int is_lossy; /* U+FFFD has replaced a byte of some text */
 } zhitm_buffer_;
 
 /** Makes room for `count` further bytes, or returns 0. */
@@ -456,6 +563,7 @@ static inline void zhitm_clear_buffer_(zhitm_buffer_ *buffer) {
         buffer->size = 0;
     }
     buffer->length = 0;
+    buffer->is_lossy = 0;
     buffer->room = ZHITM_HAS_ROOM_;
 }
 
@@ -464,9 +572,9 @@ static inline void zhitm_clear_buffer_(zhitm_buffer_ *buffer) {
 /* Checks and writes UTF-8. */
 
 /** Returns the length of the character at `text`, or 0 if it is invalid or a 0 byte. It never reads beyond a 0 byte. */
-static inline size_t zhitm_character_length_(const char *text) {
+static inline size_t zhitm_read_character_(const char *text, uint32_t *character) {
     static const uint32_t smallest[] = {0, 0, 0x80, 0x800, 0x10000};
-    uint32_t code = (unsigned char)text[0];
+    uint32_t code = *character = (unsigned char)text[0];
     if (code < 0xc0 || code > 0xf4) {
         return code > 0 && code < 0x80;
     }
@@ -478,8 +586,14 @@ static inline size_t zhitm_character_length_(const char *text) {
         }
         code = code << 6 | ((unsigned char)text[i] & 0x3fU);
     }
+    *character = code;
     int is_surrogate = code >= 0xd800 && code <= 0xdfff;
     return code < smallest[length] || code > 0x10ffff || is_surrogate ? 0 : length;
+}
+
+static inline size_t zhitm_character_length_(const char *text) {
+    uint32_t character;
+    return zhitm_read_character_(text, &character);
 }
 
 /** Returns the number of bytes before the first invalid character or 0 byte. */
@@ -851,6 +965,7 @@ static inline size_t zhitm_plain_length_(const char *text) {
 
 static inline void zhitm_add_escape_(zhitm_buffer_ *buffer, unsigned char byte) {
     if (byte >= 0x80) {
+        buffer->is_lossy = 1;
         zhitm_add_plain_(buffer, "\\ufffd");
     } else if (byte >= ' ' || byte == '\n') {
         zhitm_add_plain_(buffer, "\\");
@@ -1093,15 +1208,22 @@ typedef enum zhitm_kind_ {
     ZHITM_TEXT_,
     ZHITM_BYTES_,
     ZHITM_STREAM_,
+    ZHITM_TIMEDELTA_,
+    ZHITM_DATETIME_,
     ZHITM_HANDLE_,
     ZHITM_RECORD_,
     ZHITM_LIST_,
-    ZHITM_MAP_
+    ZHITM_MAP_,
+    ZHITM_TUPLE_,
+    ZHITM_ENUM_,
+    ZHITM_GENERATOR_, /* the last two are only results */
+    ZHITM_VOID_
 } zhitm_kind_;
 
 static inline const char *zhitm_kind_name_(zhitm_kind_ kind) {
-    static const char *const names[] = {"int16", "uint8", "float",  "int",    "int64",  "double", "bool",
-                                        "text",  "bytes", "stream", "handle", "record", "list",   "map"};
+    static const char *const names[] = {"int16", "uint8", "float",  "int",       "int64",     "double", "bool",
+                                        "text",  "bytes", "stream", "timedelta", "datetime",  "handle", "record",
+                                        "list",  "map",   "tuple",  "enum",      "generator", "void"};
     return names[kind];
 }
 
@@ -1135,15 +1257,26 @@ static inline const zhitm_numeric_ *zhitm_numeric_of_(zhitm_kind_ kind) {
 typedef struct zhitm_parameter_ {
     zhitm_name_ name; /* items have that of their parameter */
     zhitm_kind_ kind;
-    const zhit_type *type; /* of a handle */
-    const struct zhitm_signature_ *record;
-    struct zhitm_parameter_ *item; /* of a list or map */
+    const zhit_type *type;                 /* of a handle */
+    const struct zhitm_signature_ *record; /* or the items of a tuple */
+    const zhit_enumeration *enumeration;
+    struct zhitm_parameter_ *item; /* of a list, map or generator */
     int is_array;                  /* a list, or an array of the numbers that `kind` names */
     int is_optional;
-    zhitm_name_ length;   /* the word between its brackets */
-    int64_t fixed_length; /* or -1 */
-    int length_from;      /* the index of the parameter that sets its length, or -1 */
+    int is_set;
+    int takes_bytes;          /* text|bytes */
+    const char *default_json; /* or NULL */
+    zhitm_name_ length;       /* the word between its brackets */
+    int64_t fixed_length;     /* or -1 */
+    int length_from;          /* the index of the parameter that sets its length, or -1 */
 } zhitm_parameter_;
+
+/** The server prints each of these warnings once for each method. */
+typedef enum zhitm_warning_ {
+    ZHITM_LOSSY_TEXT_,
+    ZHITM_NO_POSITION_,
+    ZHITM_WARNINGS_
+} zhitm_warning_;
 
 /** A method, or a record. */
 typedef struct zhitm_signature_ {
@@ -1152,6 +1285,10 @@ typedef struct zhitm_signature_ {
     zhitm_name_ name;
     zhitm_parameter_ *parameters;
     int count;
+    const zhitm_parameter_ *result; /* NULL: unknown */
+    const char *plain;              /* its text for `list` and for errors */
+    uint64_t *warnings;             /* how often each has been due */
+    int sends_pieces;
     int has_stream;
     int has_handles;
 } zhitm_signature_;
@@ -1181,6 +1318,25 @@ static inline const zhit_type *zhitm_find_type_(const zhit_type *types, const ch
     return NULL;
 }
 
+static inline const zhit_enumeration *zhitm_find_enum_(const zhit_enumeration *enums, const char *name) {
+    while (enums && enums->name && strcmp(enums->name, name) != 0) {
+        enums++;
+    }
+    return enums && enums->name ? enums : NULL;
+}
+
+/** Whether two names differ only in case and underscores, as PageCount and page_count do. */
+static inline int zhitm_is_alike_(const char *a, const char *b) {
+    for (;; a++, b++) {
+        a += strspn(a, "_");
+        b += strspn(b, "_");
+        int is_letter = (*a | 0x20) >= 'a' && (*a | 0x20) <= 'z';
+        if (!*a || (*a != *b && (!is_letter || (*a ^ 0x20) != *b))) {
+            return *a == *b;
+        }
+    }
+}
+
 /** Returns the index of a parameter, or -1. */
 static inline int zhitm_find_parameter_(const zhitm_signature_ *signature, const char *name) {
     for (int i = 0; i < signature->count; i++) {
@@ -1191,16 +1347,176 @@ static inline int zhitm_find_parameter_(const zhitm_signature_ *signature, const
     return -1;
 }
 
-/* ======== signatures.h ======== */
+/* ======== hierarchy.h ======== */
 
-/* Parses the signature of a method or record. */
+/* Casts between a type and its bases. The start has refused cycles, so the recursions end. */
+
+/** A row of the table `bases`. The last one has no type. */
+typedef struct zhitm_base_ {
+    const zhit_type *type;
+    const zhit_type *base;
+    const zhit_base *casts;
+} zhitm_base_;
+
+/** An object, seen as one type. */
+typedef struct zhitm_typed_ {
+    const zhit_type *type;
+    void *pointer;
+} zhitm_typed_;
+
+static inline int zhitm_is_a_(const zhitm_base_ *bases, const zhit_type *type, const zhit_type *wanted) {
+    for (const zhitm_base_ *row = bases; type != wanted && row->type; row++) {
+        if (row->type == type && zhitm_is_a_(bases, row->base, wanted)) {
+            return 1;
+        }
+    }
+    return type == wanted;
+}
+
+/** Returns the part of an object that has the type `wanted`. NULL if the object has no such part, or several. */
+static inline void *zhitm_cast_(const zhitm_base_ *bases, const zhit_type *type, void *pointer,
+                                const zhit_type *wanted) {
+    void *found = type == wanted ? pointer : NULL;
+    for (const zhitm_base_ *row = bases; type != wanted && row->type; row++) {
+        if (row->type == type && zhitm_is_a_(bases, row->base, wanted)) {
+            void *part = zhitm_cast_(bases, row->base, row->casts->up ? row->casts->up(pointer) : pointer, wanted);
+            if (!part || (found && found != part)) {
+                return NULL;
+            }
+            found = part;
+        }
+    }
+    return found;
+}
+
+/** Finds the most derived type of `at` from which a cast leads back to `start`. Returns how many levels it has gone. */
+static inline int zhitm_descend_(const zhitm_base_ *bases, zhitm_typed_ start, zhitm_typed_ *at) {
+    const zhitm_typed_ from = *at;
+    int most = 0;
+    for (const zhitm_base_ *row = bases; row->type; row++) {
+        zhitm_typed_ next = {row->type,
+                             row->base == from.type && row->casts->down ? row->casts->down(from.pointer) : NULL};
+        if (next.pointer && zhitm_cast_(bases, next.type, next.pointer, start.type) == start.pointer) {
+            int levels = 1 + zhitm_descend_(bases, start, &next);
+            if (levels > most) {
+                most = levels;
+                *at = next;
+            }
+        }
+    }
+    return most;
+}
+
+static inline zhitm_typed_ zhitm_most_derived_(const zhitm_base_ *bases, const zhit_type *type, void *pointer) {
+    zhitm_typed_ found = {type, pointer};
+    if (pointer) {
+        zhitm_descend_(bases, found, &found);
+    }
+    return found;
+}
+
+/** A type's method hides those of its bases. Of two unrelated bases, the first one counts. */
+static inline const zhitm_signature_ *zhitm_resolve_method_(const zhitm_base_ *bases, const zhitm_table_ *table,
+                                                            const zhit_type *type, const char *name) {
+    const zhitm_signature_ *own = zhitm_find_method_(table, type, name);
+    const zhitm_signature_ *best = own;
+    for (const zhitm_base_ *row = bases; !own && row->type; row++) {
+        const zhitm_signature_ *other = row->type == type ? zhitm_resolve_method_(bases, table, row->base, name) : NULL;
+        if (other && (!best || zhitm_is_a_(bases, other->owner, best->owner))) {
+            best = other;
+        }
+    }
+    return best;
+}
+
+/* ======== spelling.h ======== */
+
+/*
+ * Writes parsed types and signatures as text. Clients of 0.5.0 parse signatures, so the plain spelling omits each type
+ * that they do not know.
+ */
+
+static inline int zhitm_has_plain_name_(const zhitm_parameter_ *type) {
+    while (type->item && type->kind != ZHITM_GENERATOR_) {
+        type = type->item;
+    }
+    return type->kind <= ZHITM_STREAM_ || type->kind == ZHITM_HANDLE_ || type->kind == ZHITM_RECORD_ ||
+           type->kind == ZHITM_VOID_;
+}
+
+static inline const char *zhitm_type_name_(const zhitm_parameter_ *type) {
+    if (type->type || type->enumeration) {
+        return type->type ? type->type->name : type->enumeration->name;
+    }
+    return type->kind == ZHITM_RECORD_ ? type->record->name : zhitm_kind_name_(type->kind);
+}
+
+static inline void zhitm_add_between_(zhitm_buffer_ *to, const char *before, const char *text, const char *after) {
+    zhitm_add_plain_(to, before);
+    zhitm_add_plain_(to, text);
+    zhitm_add_plain_(to, after);
+}
+
+static inline void zhitm_spell_type_(zhitm_buffer_ *to, const zhitm_parameter_ *type, int is_exact) {
+    int is_set = is_exact && type->is_set;
+    zhitm_add_plain_(to, is_set ? "set<" : "");
+    if (type->kind == ZHITM_LIST_) {
+        zhitm_spell_type_(to, type->item, is_exact);
+    } else if (type->item) {
+        zhitm_add_between_(to, "", zhitm_type_name_(type), "<");
+        zhitm_spell_type_(to, type->item, is_exact);
+        zhitm_add_plain_(to, ">");
+    } else if (type->kind == ZHITM_TUPLE_) {
+        for (int i = 0; i < type->record->count; i++) {
+            zhitm_add_plain_(to, i == 0 ? "tuple<" : ", ");
+            zhitm_spell_type_(to, &type->record->parameters[i], is_exact);
+        }
+        zhitm_add_plain_(to, ">");
+    } else {
+        zhitm_add_between_(to, "", zhitm_type_name_(type), is_exact && type->takes_bytes ? "|bytes" : "");
+    }
+    if (is_set) {
+        zhitm_add_plain_(to, ">");
+    } else if (type->is_array) {
+        zhitm_add_between_(to, "[", type->length, "]");
+    }
+    zhitm_add_plain_(to, type->is_optional ? "?" : "");
+}
+
+static inline void zhitm_spell_plainly_(zhitm_buffer_ *to, const zhitm_signature_ *signature) {
+    if (signature->owner) {
+        zhitm_add_between_(to, "", signature->owner->name, ".");
+    }
+    zhitm_add_between_(to, "", signature->name, "(");
+    for (int i = 0; i < signature->count; i++) {
+        const zhitm_parameter_ *parameter = &signature->parameters[i];
+        int has_type = zhitm_has_plain_name_(parameter);
+        int has_default = parameter->default_json || (parameter->is_optional && !has_type);
+        zhitm_add_plain_(to, i > 0 ? ", " : "");
+        if (has_type) {
+            zhitm_spell_type_(to, parameter, 0);
+        }
+        zhitm_add_between_(to, has_type ? " " : "", parameter->name, has_default ? "=..." : "");
+    }
+    zhitm_add_plain_(to, ")");
+    if (signature->result && !signature->sends_pieces && zhitm_has_plain_name_(signature->result)) {
+        zhitm_add_plain_(to, " -> ");
+        zhitm_spell_type_(to, signature->result, 0);
+    }
+}
+
+/* ======== type_parser.h ======== */
+
+/* Parses the words and types of a signature. */
 
 typedef struct zhitm_parser_ {
     const char *text;
     const char *at;
     const zhit_type *types;
     const zhitm_table_ *records;
+    const zhit_enumeration *enums;
     zhitm_arena_ *arena;
+    int is_plain; /* whether the text has only the syntax of 0.5.0 (spelling.h) */
 } zhitm_parser_;
 
 /** Prints why a row of a table is invalid, and returns 0. */
@@ -1214,6 +1530,25 @@ static inline int zhitm_expected_(const zhitm_parser_ *parser, const char *what)
             "cannot serve \"%s\": expected %s at column %d; write a signature like \"Type.name(int a, double b[n])\"\n",
             parser->text, what, (int)(parser->at - parser->text) + 1);
     return 0;
+}
+
+/** Returns zeroed memory for as long as the server runs, or NULL. */
+static inline void *zhitm_new_lasting_(const zhitm_parser_ *parser, size_t size) {
+    void *memory = zhitm_allocate_(parser->arena, size);
+    if (!memory) {
+        fputs("cannot serve: out of memory\n", stderr);
+    }
+    return memory ? memset(memory, 0, size) : NULL;
+}
+
+/** Reserves as many parameters as the rest of the text can have. */
+static inline int zhitm_reserve_parameters_(const zhitm_parser_ *parser, zhitm_signature_ *signature) {
+    size_t most = 1;
+    for (const char *at = parser->at; *at; at++) {
+        most += *at == ',';
+    }
+    signature->parameters = (zhitm_parameter_ *)zhitm_new_lasting_(parser, most * sizeof(zhitm_parameter_));
+    return signature->parameters != NULL;
 }
 
 /** Skips this sign if it comes next, and returns whether it has. */
@@ -1250,6 +1585,12 @@ static inline int zhitm_take_name_(zhitm_parser_ *parser, zhitm_name_ name, cons
     return zhitm_take_word_(parser, name);
 }
 
+static inline int zhitm_take_keyword_(zhitm_parser_ *parser, const char *keyword) {
+    zhitm_name_ word;
+    parser->is_plain = 0;
+    return zhitm_take_word_(parser, word) && (strcmp(word, keyword) == 0 || zhitm_expected_(parser, keyword));
+}
+
 static inline void zhitm_reset_type_(zhitm_parameter_ *type, zhitm_kind_ kind) {
     memset(type, 0, sizeof *type);
     type->kind = kind;
@@ -1257,17 +1598,21 @@ static inline void zhitm_reset_type_(zhitm_parameter_ *type, zhitm_kind_ kind) {
     type->length_from = -1;
 }
 
-/** Turns a type into a list or map of this type. */
-static inline int zhitm_wrap_type_(zhitm_parser_ *parser, zhitm_parameter_ *type, zhitm_kind_ kind) {
+static inline int zhitm_may_be_item_(const zhitm_parser_ *parser, const zhitm_parameter_ *type) {
     if (type->kind == ZHITM_STREAM_) {
         return zhitm_refuse_row_(parser->text, "a list or map has no streams; write bytes", "");
     }
     if (type->length[0] && type->fixed_length < 0) {
         return zhitm_refuse_row_(parser->text, "only the outermost length can have a name; remove ", type->length);
     }
-    zhitm_parameter_ *item = (zhitm_parameter_ *)zhitm_allocate_(parser->arena, sizeof *item);
-    if (!item) {
-        return zhitm_refuse_row_(parser->text, "out of memory", "");
+    return 1;
+}
+
+/** Turns a type into a list, map or generator of this type. */
+static inline int zhitm_wrap_type_(zhitm_parser_ *parser, zhitm_parameter_ *type, zhitm_kind_ kind) {
+    zhitm_parameter_ *item = (zhitm_parameter_ *)zhitm_new_lasting_(parser, sizeof *item);
+    if (!item || !zhitm_may_be_item_(parser, type)) {
+        return 0;
     }
     *item = *type;
     zhitm_reset_type_(type, kind);
@@ -1275,14 +1620,18 @@ static inline int zhitm_wrap_type_(zhitm_parser_ *parser, zhitm_parameter_ *type
     return 1;
 }
 
-/** Parses what follows the opening bracket of an array or list. */
-static inline int zhitm_parse_length_(zhitm_parser_ *parser, zhitm_parameter_ *parameter) {
+static inline int zhitm_make_array_(zhitm_parser_ *parser, zhitm_parameter_ *parameter) {
     int is_number = parameter->kind <= ZHITM_DOUBLE_ && !parameter->is_array && !parameter->is_optional;
     if (!is_number && !zhitm_wrap_type_(parser, parameter, ZHITM_LIST_)) {
         return 0;
     }
     parameter->is_array = 1;
-    if (!zhitm_take_word_(parser, parameter->length)) {
+    return 1;
+}
+
+/** Parses what follows the opening bracket of an array or list. */
+static inline int zhitm_parse_length_(zhitm_parser_ *parser, zhitm_parameter_ *parameter) {
+    if (!zhitm_make_array_(parser, parameter) || !zhitm_take_word_(parser, parameter->length)) {
         return 0;
     }
     if (zhitm_is_digit_(parameter->length[0])) {
@@ -1296,29 +1645,63 @@ static inline int zhitm_parse_length_(zhitm_parser_ *parser, zhitm_parameter_ *p
     return zhitm_take_sign_(parser, ']') || zhitm_expected_(parser, "]");
 }
 
-static inline int zhitm_resolve_type_(const zhitm_parser_ *parser, zhitm_parameter_ *type, const char *name) {
+static inline int zhitm_resolve_type_(zhitm_parser_ *parser, zhitm_parameter_ *type, const char *name) {
     zhitm_reset_type_(type, zhitm_kind_of_(name));
     if ((type->type = zhitm_find_type_(parser->types, name))) {
         type->kind = ZHITM_HANDLE_;
     } else if ((type->record = zhitm_find_method_(parser->records, NULL, name))) {
         type->kind = ZHITM_RECORD_;
+    } else if ((type->enumeration = zhitm_find_enum_(parser->enums, name))) {
+        type->kind = ZHITM_ENUM_;
+    } else if (type->kind == ZHITM_TEXT_ && zhitm_take_sign_(parser, '|')) {
+        type->takes_bytes = 1;
+        return zhitm_take_keyword_(parser, "bytes");
     } else if (type->kind == ZHITM_HANDLE_) {
         return zhitm_refuse_row_(parser->text,
-                                 "write int, int64, int16, uint8, double, float, bool, text, bytes, stream, a record "
+                                 "write int, int64, int16, uint8, double, float, bool, text, bytes, stream, timedelta, "
+                                 "datetime, an enum, a record "
                                  "or a name in `types` instead of ",
                                  name);
     }
     return 1;
 }
 
+static inline int zhitm_parse_type_(zhitm_parser_ *parser, zhitm_parameter_ *type);
+
+static inline int zhitm_parse_tuple_(zhitm_parser_ *parser, zhitm_parameter_ *type) {
+    zhitm_signature_ *items = (zhitm_signature_ *)zhitm_new_lasting_(parser, sizeof *items);
+    int is_valid = items && zhitm_reserve_parameters_(parser, items);
+    while (is_valid && (items->count == 0 || zhitm_take_sign_(parser, ','))) {
+        zhitm_parameter_ *item = &items->parameters[items->count++];
+        is_valid = zhitm_parse_type_(parser, item) && zhitm_may_be_item_(parser, item);
+    }
+    zhitm_reset_type_(type, ZHITM_TUPLE_);
+    type->record = items;
+    return is_valid;
+}
+
+/** Parses what stands between < and >. */
+static inline int zhitm_parse_items_(zhitm_parser_ *parser, zhitm_parameter_ *type, const char *name) {
+    if (strcmp(name, "map") == 0) {
+        return zhitm_parse_type_(parser, type) && zhitm_wrap_type_(parser, type, ZHITM_MAP_);
+    }
+    parser->is_plain = 0;
+    if (strcmp(name, "set") == 0) {
+        return type->is_set = zhitm_parse_type_(parser, type) && zhitm_make_array_(parser, type);
+    }
+    return strcmp(name, "tuple") == 0 ? zhitm_parse_tuple_(parser, type)
+                                      : zhitm_refuse_row_(parser->text, "write map, set or tuple instead of ", name);
+}
+
 static inline int zhitm_parse_type_(zhitm_parser_ *parser, zhitm_parameter_ *type) {
     zhitm_name_ name;
     int is_valid = zhitm_take_name_(parser, name, "a type");
-    if (is_valid && strcmp(name, "map") == 0 && zhitm_take_sign_(parser, '<')) {
-        is_valid = zhitm_parse_type_(parser, type) && zhitm_wrap_type_(parser, type, ZHITM_MAP_) &&
-                   (zhitm_take_sign_(parser, '>') || zhitm_expected_(parser, ">"));
+    if (is_valid && zhitm_take_sign_(parser, '<')) {
+        is_valid =
+            zhitm_parse_items_(parser, type, name) && (zhitm_take_sign_(parser, '>') || zhitm_expected_(parser, ">"));
     } else if (is_valid) {
         is_valid = zhitm_resolve_type_(parser, type, name);
+        parser->is_plain &= zhitm_has_plain_name_(type);
     }
     while (is_valid) {
         if (zhitm_take_sign_(parser, '?')) {
@@ -1332,27 +1715,102 @@ static inline int zhitm_parse_type_(zhitm_parser_ *parser, zhitm_parameter_ *typ
     return 0;
 }
 
+/* ======== signatures.h ======== */
+
+/* Parses the signature of a method or record. */
+
+/** Frees a buffer, and returns a lasting copy of its text, or NULL. */
+static inline const char *zhitm_finish_text_(const zhitm_parser_ *parser, zhitm_buffer_ *text) {
+    const char *copy =
+        text->room == ZHITM_HAS_ROOM_ ? zhitm_keep_text_(parser->arena, text->bytes, text->length) : NULL;
+    free(text->bytes);
+    if (!copy) {
+        zhitm_refuse_row_(parser->text, "out of memory", "");
+    }
+    return copy;
+}
+
+/** Turns names such as `read | write` into JSON. */
+static inline int zhitm_parse_members_(zhitm_parser_ *parser, int is_flags, zhitm_buffer_ *json) {
+    zhitm_add_plain_(json, is_flags ? "[" : "");
+    do {
+        zhitm_name_ name;
+        if (!zhitm_take_name_(parser, name, "a member of the enum")) {
+            return 0;
+        }
+        zhitm_add_between_(json, json->length > 1 ? ",\"" : "\"", name, "\"");
+    } while (is_flags && zhitm_take_sign_(parser, '|'));
+    zhitm_add_plain_(json, is_flags ? "]" : "");
+    return 1;
+}
+
+static inline int zhitm_parse_default_(zhitm_parser_ *parser, zhitm_parameter_ *parameter) {
+    zhitm_buffer_ json = {NULL, 0, 0, ZHIT_LINE_MAX, ZHITM_HAS_ROOM_, 0};
+    const char *start = zhitm_skip_spaces_(parser->at);
+    const char *end = zhitm_skip_value_(start, ZHIT_NESTING_MAX);
+    int is_valid = 1;
+    if (end && zhitm_word_length_(end) == 0) {
+        zhitm_add_(&json, start, (size_t)(end - start));
+        parser->at = end;
+    } else if (parameter->enumeration) {
+        is_valid = zhitm_parse_members_(parser, parameter->enumeration->is_flags, &json);
+    } else {
+        return zhitm_refuse_row_(parser->text,
+                                 "write JSON, such as 10, 0.5, true, \"text\", [] or null, as the default of ",
+                                 parameter->name);
+    }
+    parser->is_plain = 0;
+    return (parameter->default_json = zhitm_finish_text_(parser, &json)) && is_valid;
+}
+
+static inline void zhitm_name_type_(zhitm_parameter_ *type, const zhitm_name_ name) {
+    for (; type; type = type->item) {
+        memcpy(type->name, name, sizeof type->name);
+        for (int i = 0; type->kind == ZHITM_TUPLE_ && i < type->record->count; i++) {
+            zhitm_name_type_(&type->record->parameters[i], name);
+        }
+    }
+}
+
 static inline int zhitm_parse_parameter_(zhitm_parser_ *parser, zhitm_parameter_ *parameter) {
     zhitm_name_ name = "";
     if (!zhitm_parse_type_(parser, parameter) || !zhitm_take_name_(parser, name, "the name of a parameter") ||
         (zhitm_take_sign_(parser, '[') && !zhitm_parse_length_(parser, parameter))) {
         return 0;
     }
-    for (; parameter; parameter = parameter->item) {
-        memcpy(parameter->name, name, sizeof name);
-    }
-    return 1;
+    zhitm_name_type_(parameter, name);
+    return !zhitm_take_sign_(parser, '=') || zhitm_parse_default_(parser, parameter);
 }
 
-/** Checks the type behind `->`, if there is one. Only pages use it. */
-static inline int zhitm_parse_result_(zhitm_parser_ *parser) {
-    zhitm_parameter_ result;
-    const char *type = zhitm_skip_word_(zhitm_skip_spaces_(parser->at), "->");
-    parser->at = type ? zhitm_skip_spaces_(type) : parser->at;
-    if (type && strcmp(parser->at, "void") == 0) {
+static inline int zhitm_parse_result_type_(zhitm_parser_ *parser, zhitm_parameter_ *result) {
+    const char *rest = zhitm_skip_word_(parser->at, "void");
+    if (rest && strchr("+", *zhitm_skip_spaces_(rest))) { /* or the end */
+        parser->at = rest;
+        zhitm_reset_type_(result, ZHITM_VOID_);
         return 1;
     }
-    return (!type || zhitm_parse_type_(parser, &result)) &&
+    if (!(rest = zhitm_skip_word_(parser->at, "generator<"))) {
+        return zhitm_parse_type_(parser, result);
+    }
+    parser->at = rest;
+    parser->is_plain = 0;
+    return zhitm_parse_type_(parser, result) && zhitm_wrap_type_(parser, result, ZHITM_GENERATOR_) &&
+           (zhitm_take_sign_(parser, '>') || zhitm_expected_(parser, ">"));
+}
+
+/** Parses what follows the parameters. Only pages use it. */
+static inline int zhitm_parse_result_(zhitm_parser_ *parser, zhitm_signature_ *signature) {
+    const char *type = zhitm_skip_word_(zhitm_skip_spaces_(parser->at), "->");
+    if (type) {
+        zhitm_parameter_ *result = (zhitm_parameter_ *)zhitm_new_lasting_(parser, sizeof *result);
+        parser->at = zhitm_skip_spaces_(type);
+        if (!result || !zhitm_parse_result_type_(parser, result)) {
+            return 0;
+        }
+        signature->result = result;
+    }
+    signature->sends_pieces = zhitm_take_sign_(parser, '+');
+    return (!signature->sends_pieces || zhitm_take_keyword_(parser, "pieces")) &&
            (zhitm_take_sign_(parser, 0) || zhitm_expected_(parser, "the end"));
 }
 
@@ -1374,6 +1832,10 @@ static inline int zhitm_parse_parameters_(zhitm_parser_ *parser, zhitm_signature
         }
         if (parameter->kind == ZHITM_STREAM_ && signature->has_stream) {
             return zhitm_refuse_row_(parser->text, "a method has at most one stream; write bytes for ",
+                                     parameter->name);
+        }
+        if (parameter->default_json && !signature->method) {
+            return zhitm_refuse_row_(parser->text, "a field has no default; write ? behind the type of ",
                                      parameter->name);
         }
         signature->has_stream |= parameter->kind == ZHITM_STREAM_;
@@ -1416,16 +1878,11 @@ static inline int zhitm_parse_names_(zhitm_parser_ *parser, zhitm_signature_ *si
 
 /** On failure, it prints the reason and returns 0. */
 static inline int zhitm_parse_signature_(zhitm_parser_ *parser, zhitm_signature_ *signature, const char *text) {
-    size_t most = 1;
-    for (const char *at = text; *at; at++) {
-        most += *at == ',';
-    }
-    parser->text = parser->at = text;
-    if (!(signature->parameters =
-              (zhitm_parameter_ *)zhitm_allocate_(parser->arena, most * sizeof(zhitm_parameter_)))) {
-        return zhitm_refuse_row_(text, "out of memory", "");
-    }
-    if (!zhitm_parse_names_(parser, signature)) {
+    signature->plain = parser->text = parser->at = text;
+    parser->is_plain = 1;
+    signature->warnings = (uint64_t *)zhitm_new_lasting_(parser, ZHITM_WARNINGS_ * sizeof *signature->warnings);
+    if (!signature->warnings || !zhitm_reserve_parameters_(parser, signature) ||
+        !zhitm_parse_names_(parser, signature)) {
         return 0;
     }
     if (!zhitm_take_sign_(parser, '(')) {
@@ -1440,35 +1897,105 @@ static inline int zhitm_parse_signature_(zhitm_parser_ *parser, zhitm_signature_
             return 0;
         }
     }
-    return zhitm_parse_result_(parser);
+    if (!zhitm_parse_result_(parser, signature)) {
+        return 0;
+    }
+    if (!parser->is_plain) {
+        zhitm_buffer_ plain = {NULL, 0, 0, ZHIT_LINE_MAX, ZHITM_HAS_ROOM_, 0};
+        zhitm_spell_plainly_(&plain, signature);
+        signature->plain = zhitm_finish_text_(parser, &plain);
+    }
+    return signature->plain != NULL;
 }
 
 /* ======== tables.h ======== */
 
 /* Checks the user's tables at the start. On failure, a check prints why and returns 0. */
 
+static inline int zhitm_check_name_(const char *name, const char *what) {
+    size_t length = zhitm_word_length_(name);
+    return (length > 0 && length <= ZHIT_NAME_MAX && !name[length] && !zhitm_is_digit_(name[0])) ||
+           zhitm_refuse_row_(name, what, " must be an identifier within ZHIT_NAME_MAX");
+}
+
 static inline int zhitm_check_types_(const zhit_type *types) {
     for (const zhit_type *type = types; type && type->name; type++) {
-        size_t length = zhitm_word_length_(type->name);
-        if (length == 0 || length > ZHIT_NAME_MAX || type->name[length] || zhitm_is_digit_(type->name[0])) {
-            return zhitm_refuse_row_(type->name, "the name of a type must be an identifier within ZHIT_NAME_MAX", "");
+        if (!zhitm_check_name_(type->name, "the name of a type")) {
+            return 0;
         }
         zhitm_kind_ kind = zhitm_kind_of_(type->name);
-        if ((kind >= ZHITM_INT_ && kind != ZHITM_HANDLE_) || zhitm_find_type_(types, type->name) != type) {
+        if ((kind >= ZHITM_INT_ && kind <= ZHITM_STREAM_) || zhitm_find_type_(types, type->name) != type) {
             return zhitm_refuse_row_(type->name, "this type exists already; choose another name", "");
         }
     }
     return 1;
 }
 
-static inline int zhitm_reserve_table_(zhitm_parser_ *parser, zhitm_table_ *table, size_t count) {
-    if (!(table->signatures = (zhitm_signature_ *)zhitm_allocate_(parser->arena, count * sizeof *table->signatures))) {
-        fputs("cannot serve: out of memory\n", stderr);
-        return 0;
+static inline int zhitm_check_members_(const zhit_enumeration *row) {
+    if (!row->members || !row->members->name) {
+        return zhitm_refuse_row_(row->name, "this enum has no members; add one", "");
     }
-    memset(table->signatures, 0, count * sizeof *table->signatures);
-    table->count = 0;
+    for (const zhit_member *member = row->members; member->name; member++) {
+        if (!zhitm_check_name_(member->name, "the name of a member")) {
+            return 0;
+        }
+        for (const zhit_member *earlier = row->members; earlier < member; earlier++) {
+            if (strcmp(earlier->name, member->name) == 0) {
+                return zhitm_refuse_row_(row->name, "two members have the name ", member->name);
+            }
+        }
+    }
     return 1;
+}
+
+static inline int zhitm_check_enums_(const zhit_methods *user) {
+    for (const zhit_enumeration *row = user->enums; row && row->name; row++) {
+        if (!zhitm_check_name_(row->name, "the name of an enum") || !zhitm_check_members_(row)) {
+            return 0;
+        }
+        if (zhitm_kind_of_(row->name) != ZHITM_HANDLE_ || zhitm_find_type_(user->types, row->name) ||
+            zhitm_find_enum_(user->enums, row->name) != row) {
+            return zhitm_refuse_row_(row->name, "this type exists already; choose another name", "");
+        }
+    }
+    return 1;
+}
+
+static inline int zhitm_check_errors_(const char *const *names) {
+    while (names && *names && zhitm_check_name_(*names, "the name of an error")) {
+        names++;
+    }
+    return !names || !*names;
+}
+
+/** `rows` may be NULL. */
+static inline const zhitm_base_ *zhitm_parse_bases_(const zhitm_parser_ *parser, const zhit_base *rows) {
+    size_t count = 0;
+    while (rows && rows[count].type) {
+        count++;
+    }
+    zhitm_base_ *bases = (zhitm_base_ *)zhitm_new_lasting_(parser, (count + 1) * sizeof *bases);
+    for (size_t i = 0; bases && i < count; i++) {
+        const char *name = rows[i].base ? rows[i].base : "NULL";
+        zhitm_base_ row = {zhitm_find_type_(parser->types, rows[i].type), zhitm_find_type_(parser->types, name),
+                           &rows[i]};
+        if (!row.type || !row.base) {
+            zhitm_refuse_row_(rows[i].type, "the table `types` lacks ", row.type ? name : rows[i].type);
+            return NULL;
+        }
+        if (zhitm_is_a_(bases, row.base, row.type)) {
+            zhitm_refuse_row_(rows[i].type, "it would derive from itself; remove its base ", name);
+            return NULL;
+        }
+        bases[i] = row;
+    }
+    return bases;
+}
+
+static inline int zhitm_reserve_table_(zhitm_parser_ *parser, zhitm_table_ *table, size_t count) {
+    table->signatures = (zhitm_signature_ *)zhitm_new_lasting_(parser, count * sizeof *table->signatures);
+    table->count = 0;
+    return table->signatures != NULL;
 }
 
 static inline int zhitm_add_method_(zhitm_parser_ *parser, zhitm_table_ *table, const zhit_method *method) {
@@ -1506,8 +2033,8 @@ static inline int zhitm_declare_record_(zhitm_parser_ *parser, zhitm_table_ *tab
     if (!zhitm_take_name_(parser, name, "the name of a record")) {
         return 0;
     }
-    if (zhitm_kind_of_(name) != ZHITM_HANDLE_ || zhitm_find_type_(parser->types, name) ||
-        zhitm_find_method_(table, NULL, name)) {
+    if (zhitm_kind_of_(name) <= ZHITM_STREAM_ || zhitm_find_enum_(parser->enums, name) ||
+        zhitm_find_type_(parser->types, name) || zhitm_find_method_(table, NULL, name)) {
         return zhitm_refuse_row_(row, "this type exists already; choose another name", "");
     }
     table->count++;
@@ -1563,9 +2090,10 @@ struct zhitm_object_ {
     zhitm_object_ *next;   /* in its bucket, or among the objects to destroy */
     const zhit_type *type; /* NULL: it is forgotten, and in no bucket */
     void *pointer;
-    zhitm_object_ *owner; /* itself; if it is borrowed, the ancestor that owns it, or NULL */
-    void *share;          /* of zhit_return_shared */
-    void (*release)(void *share);
+    zhitm_object_ *owner;             /* itself; if it is borrowed, the ancestor that owns it, or NULL */
+    void (*destroy)(void *destroyed); /* or NULL */
+    void *destroyed;                  /* the object, or its share */
+    int is_shared;
     int is_constant;
     size_t handle_count;
     zhitm_link_ *parents;
@@ -1691,10 +2219,8 @@ static inline void zhitm_forget_object_(zhitm_objects_ *all, zhitm_object_ *obje
     }
     *zhitm_entry_of_(all, type, object->pointer) = object->next;
     object->type = NULL;
-    if (destroys && object->release) {
-        object->release(object->share);
-    } else if (destroys && object->owner == object && type->destroy) {
-        type->destroy(object->pointer);
+    if (destroys && object->destroy) {
+        object->destroy(object->destroyed);
     }
 }
 
@@ -1837,6 +2363,7 @@ static inline void zhitm_drop_handles_(zhitm_handles_ *all, uint64_t first, int 
 /* The state of the server, of a thread, of a page and of a call. */
 
 typedef struct zhitm_service_ zhitm_service_;
+typedef struct zhitm_generator_ zhitm_generator_;
 
 /** What zhit.h passes on as its context, and as the context of a thread. */
 typedef struct zhitm_context_ {
@@ -1850,6 +2377,8 @@ struct zhitm_service_ {
     zhitm_table_ methods;
     zhitm_table_ broadcasts;
     zhitm_table_ records;
+    const zhitm_base_ *bases;
+    zhit_type generator_type;
     int is_checked;
     zhitm_arena_ arena;
     uint64_t last_handle ZHIT_ATTRIBUTE_(aligned(8)); /* of all pages, so that one's numbers are invalid in another */
@@ -1879,9 +2408,14 @@ typedef struct zhitm_page_ {
     zhitm_buffer_ collected; /* the pieces, if the page does not take them one by one */
     zhitm_buffer_ reply;     /* only of a broadcast */
     zhitm_level_ levels[ZHIT_NESTING_MAX];
+    zhitm_parameter_ number; /* of zhitm_number_item_ */
     zhitm_name_ error_name;
     char error_message[ZHIT_ERROR_MAX + 1];
 } zhitm_page_;
+
+static inline const zhitm_table_ *zhitm_table_of_(const zhitm_page_ *page) {
+    return page->is_broadcast ? &page->service->broadcasts : &page->service->methods;
+}
 
 /** Bytes of the request that are in memory. */
 typedef struct zhitm_span_ {
@@ -1891,8 +2425,9 @@ typedef struct zhitm_span_ {
 
 typedef struct zhitm_argument_ {
     const zhitm_parameter_ *parameter;
-    const char *json; /* NULL: it is null or missing */
-    const char *key;  /* in a map */
+    const char *json;   /* NULL: it is null or missing */
+    const char *key;    /* in a map */
+    const char *handle; /* the number of a handle, in the JSON */
     union {
         size_t first; /* the index of its first item or field */
         int16_t integer16;
@@ -1913,6 +2448,14 @@ typedef struct zhitm_part_ {
     size_t length;
 } zhitm_part_;
 
+/** How far a reply had come. */
+typedef struct zhitm_mark_ {
+    size_t result_count;
+    size_t length;
+    zhitm_part_ *last_part;
+    uint64_t last_handle;
+} zhitm_mark_;
+
 /** The keys of a request. */
 enum {
     ZHITM_KEY_DO_,
@@ -1925,6 +2468,7 @@ enum {
     ZHITM_KEY_ACCEPT_,
     ZHITM_KEY_LAST_,
     ZHITM_KEY_PICKLE_,
+    ZHITM_KEY_BATCH_,
     ZHITM_KEYS_
 };
 
@@ -1941,6 +2485,7 @@ struct zhit_call {
     size_t buffer_count;
     int accepts_ndarray;
     int accepts_pieces;
+    int accepts_types;
     int is_last;
 
     /* The method. */
@@ -1949,20 +2494,31 @@ struct zhit_call {
     zhitm_argument_ *arguments; /* those of the parameters, and then their items and fields */
     size_t argument_count;
     size_t argument_room;
+    size_t has_number_item; /* behind the last argument */
     int has_stream_marker;
     zhitm_span_ stream_bytes; /* if the page has passed bytes as the stream */
     zhitm_object_ **parents;  /* of new objects */
     size_t parent_count;
     size_t parent_room;
+    int is_sibling;
     int has_returned;
+
+    /* The request `next`. */
+    zhitm_generator_ *generator;
+    size_t batch;
+    zhitm_mark_ before_item;
+    int is_done;
 
     /* The reply. */
     const char *error_module; /* "native:" or "builtins:"; NULL until the call fails */
     size_t result_count;
     int depth; /* how many `levels` are open */
     int is_list;
-    int lists_records;
+    int is_listing;
+    int allows_lossy_text;
     uint64_t first_handle; /* that this call has returned, or 0 */
+    uint64_t last_handle;
+    uint64_t new_generator;
     zhitm_part_ *parts;
     zhitm_part_ *last_part;
     size_t part_count;
@@ -2014,7 +2570,7 @@ ZHITM_PRINTF_(3, 4) static inline void zhitm_fail_(zhit_call *call, const char *
     }
     if (call->signature) {
         snprintf(call->page->error_message, sizeof call->page->error_message,
-                 "cannot call %s: ", call->signature->method->signature);
+                 "cannot call %s: ", call->signature->plain);
     }
     va_list values;
     va_start(values, format);
@@ -2046,9 +2602,9 @@ static inline void *zhitm_enlarge_(zhit_call *call, const void *items, size_t co
 
 /** Returns a copy that ends with a 0 byte. */
 static inline char *zhitm_copy_text_(zhit_call *call, const char *text, size_t length) {
-    char *copy = (char *)zhitm_enlarge_(call, text, length, length + 1, 1);
-    if (copy) {
-        copy[length] = 0;
+    char *copy = zhitm_keep_text_(&call->page->arena, text, length);
+    if (!copy) {
+        zhitm_out_of_memory_(call);
     }
     return copy;
 }
@@ -2057,12 +2613,19 @@ static inline int zhit_has_failed(zhit_call *call) {
     return call->error_module != NULL;
 }
 
+static inline void zhitm_warn_once_(const zhit_call *call, zhitm_warning_ warning, const char *text) {
+    if (ZHIT_INCREMENT_(&call->signature->warnings[warning]) == 1) {
+        fprintf(stderr, "zhit: warning: %s %s\n", call->signature->plain, text);
+        fflush(stderr);
+    }
+}
+
 /** Ends the process, because a method contradicts its own tables. No page can cause this. */
 ZHITM_PRINTF_(2, 3)
 ZHIT_NORETURN_ static inline void zhitm_abort_(const zhit_call *call, const char *format, ...) {
     va_list values;
     va_start(values, format);
-    fprintf(stderr, "cannot run %s: ", call->signature->method->signature);
+    fprintf(stderr, "cannot run %s: ", call->signature->plain);
     vfprintf(stderr, format, values);
     fputs("\n", stderr);
     fflush(stderr);
@@ -2134,8 +2697,8 @@ static inline const char *zhitm_read_line_(zhit_call *call) {
 
 /** Reads and checks the line, and finds its keys. */
 static inline int zhitm_read_keys_(zhit_call *call) {
-    static const char *const keys[ZHITM_KEYS_] = {"do",      "method",  "object", "args", "kwargs",
-                                                  "buffers", "release", "accept", "last", "key"};
+    static const char *const keys[ZHITM_KEYS_] = {"do",      "method", "object", "args", "kwargs", "buffers",
+                                                  "release", "accept", "last",   "key",  "batch"};
     static const int arrays[] = {ZHITM_KEY_ARGS_, ZHITM_KEY_BUFFERS_, ZHITM_KEY_RELEASE_, ZHITM_KEY_ACCEPT_};
     const char *line_end = zhitm_read_line_(call);
     if (!line_end) {
@@ -2161,6 +2724,7 @@ static inline void zhitm_read_accept_(zhit_call *call) {
         zhitm_name_ name;
         zhitm_read_name_(item, name);
         call->accepts_ndarray |= strcmp(name, "ndarray") == 0;
+        call->accepts_types |= strcmp(name, "types") == 0;
         call->accepts_pieces |= strcmp(name, "pieces") == 0 && !call->page->is_broadcast;
     }
 }
@@ -2241,7 +2805,11 @@ typedef enum zhitm_form_ {
     ZHITM_IS_NDARRAY_,
     ZHITM_IS_NPSCALAR_,
     ZHITM_IS_HANDLE_,
-    ZHITM_IS_STREAM_
+    ZHITM_IS_STREAM_,
+    ZHITM_IS_SET_,
+    ZHITM_IS_ENUM_,
+    ZHITM_IS_TIMEDELTA_,
+    ZHITM_IS_DATETIME_
 } zhitm_form_;
 
 typedef struct zhitm_value_ {
@@ -2251,22 +2819,36 @@ typedef struct zhitm_value_ {
     const char *content; /* the value itself, or `v` of a marker */
     const char *dtype;
     const char *shape;
+    const char *number; /* of an IntEnum */
 } zhitm_value_;
 
 static inline zhitm_form_ zhitm_form_of_marker_(const char *name, const char *content) {
     static const struct {
         const char *name;
         zhitm_form_ form;
-    } markers[] = {{"handle", ZHITM_IS_HANDLE_},    {"bytes", ZHITM_IS_BYTES_},     {"ndarray", ZHITM_IS_NDARRAY_},
-                   {"stream", ZHITM_IS_STREAM_},    {"bytearray", ZHITM_IS_BYTES_}, {"str", ZHITM_IS_LONG_TEXT_},
-                   {"int", ZHITM_IS_HEX_},          {"float", ZHITM_IS_NONFINITE_}, {"npscalar", ZHITM_IS_NPSCALAR_},
-                   {"tuple", ZHITM_IS_LIST_},       {"dict", ZHITM_IS_PAIRS_},      {"dataclass", ZHITM_IS_OBJECT_},
-                   {"namedtuple", ZHITM_IS_OBJECT_}};
+        char start; /* of its content, if that is fixed */
+    } markers[] = {{"handle", ZHITM_IS_HANDLE_, 0},
+                   {"bytes", ZHITM_IS_BYTES_, 0},
+                   {"ndarray", ZHITM_IS_NDARRAY_, 0},
+                   {"stream", ZHITM_IS_STREAM_, 0},
+                   {"bytearray", ZHITM_IS_BYTES_, 0},
+                   {"str", ZHITM_IS_LONG_TEXT_, 0},
+                   {"int", ZHITM_IS_HEX_, 0},
+                   {"float", ZHITM_IS_NONFINITE_, 0},
+                   {"npscalar", ZHITM_IS_NPSCALAR_, 0},
+                   {"tuple", ZHITM_IS_LIST_, '['},
+                   {"dict", ZHITM_IS_PAIRS_, '['},
+                   {"dataclass", ZHITM_IS_OBJECT_, '{'},
+                   {"namedtuple", ZHITM_IS_OBJECT_, '{'},
+                   {"set", ZHITM_IS_SET_, '['},
+                   {"frozenset", ZHITM_IS_SET_, '['},
+                   {"enum", ZHITM_IS_ENUM_, 0},
+                   {"path", ZHITM_IS_STRING_, '"'},
+                   {"timedelta", ZHITM_IS_TIMEDELTA_, '['},
+                   {"datetime", ZHITM_IS_DATETIME_, '"'}};
     for (size_t i = 0; content && i < sizeof markers / sizeof *markers; i++) {
         if (strcmp(name, markers[i].name) == 0) {
-            int needs_array = markers[i].form == ZHITM_IS_LIST_ || markers[i].form == ZHITM_IS_PAIRS_;
-            int fits = needs_array ? *content == '[' : markers[i].form != ZHITM_IS_OBJECT_ || *content == '{';
-            return fits ? markers[i].form : ZHITM_IS_OTHER_;
+            return !markers[i].start || *content == markers[i].start ? markers[i].form : ZHITM_IS_OTHER_;
         }
     }
     return ZHITM_IS_OTHER_;
@@ -2278,9 +2860,9 @@ static inline void zhitm_set_form_(zhitm_value_ *value, zhitm_form_ form, const 
 }
 
 static inline void zhitm_inspect_object_(const char *json, zhitm_value_ *value) {
-    static const char *const keys[] = {"$", "v", "dtype", "shape"};
-    const char *members[4];
-    zhitm_find_members_(json, keys, members, 4);
+    static const char *const keys[] = {"$", "v", "dtype", "shape", "number"};
+    const char *members[5];
+    zhitm_find_members_(json, keys, members, 5);
     if (!members[0]) {
         zhitm_set_form_(value, ZHITM_IS_OBJECT_, "a dict");
         return;
@@ -2290,12 +2872,14 @@ static inline void zhitm_inspect_object_(const char *json, zhitm_value_ *value) 
     value->content = members[1];
     value->dtype = members[2];
     value->shape = members[3];
+    value->number = members[4];
 }
 
 static inline void zhitm_inspect_(const char *json, zhitm_value_ *value) {
     value->content = json;
     value->dtype = NULL;
     value->shape = NULL;
+    value->number = NULL;
     switch (*json) {
     case '{':
         zhitm_inspect_object_(json, value);
@@ -2387,6 +2971,11 @@ static inline zhitm_number_ zhitm_number_of_(zhit_call *call, const zhitm_value_
     if (value->form == ZHITM_IS_BOOL_) {
         return zhitm_new_number_(ZHITM_TRUTH_, *value->content == 't', 0);
     }
+    if (value->form == ZHITM_IS_ENUM_ && value->number) {
+        zhitm_value_ number;
+        zhitm_inspect_(value->number, &number);
+        return zhitm_number_of_(call, &number);
+    }
     if (value->form == ZHITM_IS_HEX_) {
         return zhitm_read_hex_(value->content);
     }
@@ -2449,6 +3038,396 @@ static inline int zhitm_must_be_(const zhitm_place_ *place, const char *error, c
 
 static inline int zhitm_wrong_type_(const zhitm_place_ *place, const char *wanted, const zhitm_value_ *value) {
     return zhitm_must_be_(place, ZHITM_TYPE_ERROR_, wanted, value->description ? value->description : value->marker);
+}
+
+/* ======== results.h ======== */
+
+/* Collects the results of a method. */
+
+/** Returns the line, to which the caller must add one value. */
+static inline zhitm_buffer_ *zhitm_begin_result_(zhit_call *call) {
+    zhitm_level_ *level = call->depth > 0 && !call->error_module ? &call->page->levels[call->depth - 1] : NULL;
+    size_t earlier = level ? level->count++ : call->result_count++;
+    int is_in_map = level && level->is_map;
+    if (is_in_map && earlier % 2 == 0) {
+        zhitm_abort_(call, "it returns a value of a map without a key; call zhit_return_key first");
+    }
+    if (earlier > 0) {
+        zhitm_add_plain_(&call->page->results, is_in_map ? ":" : ",");
+    }
+    return &call->page->results;
+}
+
+static inline void zhit_return_null(zhit_call *call) {
+    zhitm_add_plain_(zhitm_begin_result_(call), "null");
+}
+
+static inline void zhit_return_int(zhit_call *call, int value) {
+    zhitm_add_integer_(zhitm_begin_result_(call), value);
+}
+
+static inline void zhit_return_int64(zhit_call *call, int64_t value) {
+    zhitm_add_integer_(zhitm_begin_result_(call), value);
+}
+
+static inline void zhit_return_double(zhit_call *call, double value) {
+    zhitm_add_double_(zhitm_begin_result_(call), value);
+}
+
+static inline void zhit_return_bool(zhit_call *call, int value) {
+    zhitm_add_plain_(zhitm_begin_result_(call), value ? "true" : "false");
+}
+
+static inline void zhit_return_text(zhit_call *call, const char *text) {
+    if (text) {
+        zhitm_add_string_(zhitm_begin_result_(call), "", text);
+    } else {
+        zhit_return_null(call);
+    }
+}
+
+static inline void zhit_return_chars(zhit_call *call, const char *text, size_t length) {
+    const char *copy = zhitm_copy_text_(call, text, length);
+    if (copy) {
+        zhitm_buffer_ *line = zhitm_begin_result_(call);
+        zhitm_add_plain_(line, "\"");
+        zhitm_add_escaped_(line, copy, copy + length);
+        zhitm_add_plain_(line, "\"");
+    }
+}
+
+static inline void zhit_allow_lossy_text(zhit_call *call) {
+    call->allows_lossy_text = 1;
+}
+
+static inline void zhit_return_list(zhit_call *call) {
+    call->is_list = 1;
+}
+
+/** Whether the reply can take one more buffer with these items. */
+static inline int zhitm_has_room_for_(zhit_call *call, size_t count, size_t size) {
+    if (call->part_count == ZHIT_BUFFERS_MAX || count > (ZHIT_MESSAGE_MAX - call->part_bytes) / size) {
+        zhitm_fail_(call, ZHITM_VALUE_ERROR_,
+                    "its results exceed ZHIT_MESSAGE_MAX or ZHIT_BUFFERS_MAX; use zhit_send. The method has run");
+    }
+    return !call->error_module;
+}
+
+/** Adds a buffer without copying it, and begins its marker. The caller must close the marker. */
+static inline void zhitm_add_part_(zhit_call *call, const char *marker, const void *bytes, size_t length) {
+    zhitm_part_ *part = (zhitm_part_ *)zhitm_new_(call, 1, sizeof *part);
+    if (!part) {
+        return;
+    }
+    part->next = NULL;
+    part->bytes = bytes;
+    part->length = length;
+    *(call->last_part ? &call->last_part->next : &call->parts) = part;
+    call->last_part = part;
+    call->part_bytes += length;
+
+    zhitm_buffer_ *line = zhitm_begin_result_(call);
+    zhitm_add_plain_(line, "{\"$\":");
+    zhitm_add_string_(line, marker, "");
+    zhitm_add_plain_(line, ",\"v\":");
+    zhitm_add_digits_(line, call->part_count++, 10);
+}
+
+/** Like zhitm_add_part_, for a copy of some items. */
+static inline void zhitm_add_copy_(zhit_call *call, const char *marker, const void *items, size_t count, size_t size) {
+    void *copy = zhitm_has_room_for_(call, count, size) ? zhitm_new_(call, count, size) : NULL;
+    if (copy) {
+        zhitm_add_part_(call, marker, count > 0 ? memcpy(copy, items, count * size) : copy, count * size);
+    }
+}
+
+static inline void zhit_return_bytes(zhit_call *call, const void *bytes, size_t length) {
+    zhitm_add_copy_(call, "bytes", bytes, length, 1);
+    zhitm_add_plain_(&call->page->results, "}");
+}
+
+static inline void zhitm_return_ndarray_(zhit_call *call, zhitm_kind_ kind, const void *items, size_t count) {
+    zhitm_buffer_ *line = &call->page->results;
+    size_t size = zhitm_numeric_of_(kind)->size;
+    const char dtype[] = {(char)(size == 1 ? '|' : ZHITM_OWN_ORDER_), zhitm_numeric_of_(kind)->letter,
+                          (char)('0' + size), 0};
+    zhitm_add_copy_(call, "ndarray", items, count, size);
+    zhitm_add_plain_(line, ",\"dtype\":");
+    zhitm_add_string_(line, dtype, "");
+    zhitm_add_plain_(line, ",\"shape\":[");
+    zhitm_add_digits_(line, count, 10);
+    zhitm_add_plain_(line, "]}");
+}
+
+static inline void zhitm_return_array_(zhit_call *call, zhitm_kind_ kind, const void *items, size_t count) {
+    if (call->accepts_ndarray) {
+        zhitm_return_ndarray_(call, kind, items, count);
+        return;
+    }
+    zhitm_buffer_ *line = zhitm_begin_result_(call);
+    zhitm_add_plain_(line, "[");
+    for (size_t i = 0; i < count && line->room == ZHITM_HAS_ROOM_; i++) {
+        zhitm_add_plain_(line, i > 0 ? "," : "");
+        if (kind == ZHITM_DOUBLE_) {
+            zhitm_add_double_(line, ((const double *)items)[i]);
+        } else if (kind == ZHITM_FLOAT_) {
+            zhitm_add_double_(line, (double)((const float *)items)[i]);
+        } else if (kind == ZHITM_INT16_) {
+            zhitm_add_integer_(line, ((const int16_t *)items)[i]);
+        } else if (kind == ZHITM_UINT8_) {
+            zhitm_add_integer_(line, ((const uint8_t *)items)[i]);
+        } else {
+            zhitm_add_integer_(line, kind == ZHITM_INT_ ? ((const int *)items)[i] : ((const int64_t *)items)[i]);
+        }
+    }
+    zhitm_add_plain_(line, "]");
+}
+
+static inline void zhit_return_ints(zhit_call *call, const int *items, size_t count) {
+    zhitm_return_array_(call, ZHITM_INT_, items, count);
+}
+
+static inline void zhit_return_int64s(zhit_call *call, const int64_t *items, size_t count) {
+    zhitm_return_array_(call, ZHITM_INT64_, items, count);
+}
+
+static inline void zhit_return_doubles(zhit_call *call, const double *items, size_t count) {
+    zhitm_return_array_(call, ZHITM_DOUBLE_, items, count);
+}
+
+static inline void zhit_return_floats(zhit_call *call, const float *items, size_t count) {
+    zhitm_return_array_(call, ZHITM_FLOAT_, items, count);
+}
+
+static inline void zhit_return_int16s(zhit_call *call, const int16_t *items, size_t count) {
+    zhitm_return_array_(call, ZHITM_INT16_, items, count);
+}
+
+static inline void zhit_return_uint8s(zhit_call *call, const uint8_t *items, size_t count) {
+    zhitm_return_array_(call, ZHITM_UINT8_, items, count);
+}
+
+/* ======== enums.h ======== */
+
+/* Reads and returns the members of enums. */
+
+static inline const zhit_member *zhitm_member_with_(const zhit_enumeration *enumeration, int64_t value) {
+    const zhit_member *member = enumeration->members;
+    while (member->name && member->value != value) {
+        member++;
+    }
+    return member->name ? member : NULL;
+}
+
+/** The name may differ in case and underscores, if only one value has such a name. */
+static inline const zhit_member *zhitm_member_named_(const zhit_enumeration *enumeration, const char *name) {
+    const zhit_member *alike = NULL;
+    int is_ambiguous = 0;
+    for (const zhit_member *member = enumeration->members; member->name; member++) {
+        if (strcmp(member->name, name) == 0) {
+            return member;
+        }
+        if (zhitm_is_alike_(member->name, name)) {
+            is_ambiguous |= alike && alike->value != member->value;
+            alike = member;
+        }
+    }
+    return is_ambiguous ? NULL : alike;
+}
+
+static inline int zhitm_is_value_of_(const zhit_enumeration *enumeration, int64_t value) {
+    int64_t covered = 0;
+    for (const zhit_member *member = enumeration->members; member->name; member++) {
+        covered |= member->value & ~value ? 0 : member->value;
+    }
+    return enumeration->is_flags ? covered == value : zhitm_member_with_(enumeration, value) != NULL;
+}
+
+static inline int zhitm_refuse_member_(const zhitm_place_ *place) {
+    const zhit_enumeration *enumeration = place->parameter->enumeration;
+    char names[ZHIT_ERROR_MAX] = "";
+    for (const zhit_member *member = enumeration->members; member->name; member++) {
+        size_t length = strlen(names);
+        snprintf(names + length, sizeof names - length, "%s%s", length > 0 ? ", " : "", member->name);
+    }
+    return ZHITM_REFUSE_AT_(place, ZHITM_VALUE_ERROR_, " must be %s of %s: %s",
+                            enumeration->is_flags ? "a list of members" : "a member", enumeration->name, names);
+}
+
+/** Adds the bits of one name or number to `to`. A member of Python's enums counts by its name, if that is known. */
+static inline int zhitm_convert_member_(const zhitm_place_ *place, const zhitm_value_ *value, int64_t *to) {
+    const zhit_enumeration *enumeration = place->parameter->enumeration;
+    int has_name = value->form == ZHITM_IS_STRING_ || value->form == ZHITM_IS_ENUM_;
+    zhitm_name_ name;
+    zhitm_read_name_(has_name ? value->content : NULL, name);
+    const zhit_member *member = zhitm_member_named_(enumeration, name);
+    zhitm_number_ number =
+        member ? zhitm_new_number_(ZHITM_INTEGER_, member->value, 0) : zhitm_number_of_(place->call, value);
+    if (number.kind != ZHITM_INTEGER_ || !zhitm_is_value_of_(enumeration, number.integer)) {
+        return zhitm_refuse_member_(place);
+    }
+    *to |= number.integer;
+    return 1;
+}
+
+static inline int zhitm_convert_enum_(const zhitm_place_ *place, const zhitm_value_ *value, int64_t *to) {
+    *to = 0;
+    if (!place->parameter->enumeration->is_flags || (value->form != ZHITM_IS_LIST_ && value->form != ZHITM_IS_SET_)) {
+        return zhitm_convert_member_(place, value, to);
+    }
+    for (const char *item = zhitm_first_(value->content); item; item = zhitm_next_(item)) {
+        zhitm_value_ member;
+        zhitm_inspect_(item, &member);
+        if (!zhitm_convert_member_(place, &member, to)) {
+            return 0;
+        }
+    }
+    return 1;
+}
+
+static inline void zhit_return_enum(zhit_call *call, const char *type, int64_t value) {
+    const zhit_enumeration *enumeration = zhitm_find_enum_(call->page->service->user.enums, type);
+    if (!enumeration) {
+        zhitm_abort_(call, "it returns a member of %s, which the table `enums` lacks", type);
+    }
+    const zhit_member *member = enumeration->is_flags ? NULL : zhitm_member_with_(enumeration, value);
+    if (member) {
+        zhit_return_text(call, member->name);
+    } else {
+        zhit_return_int64(call, value);
+    }
+}
+
+/* ======== times.h ======== */
+
+/* Reads and returns the markers `timedelta` and `datetime`, as microseconds. */
+
+#define ZHITM_SECOND_ ((int64_t)1000000)
+#define ZHITM_DAY_ (86400 * ZHITM_SECOND_)
+#define ZHITM_DAYS_MAX_ (INT64_MAX / ZHITM_DAY_ - 1)
+
+/** The days from 1970 to the first day of a month. The year is at least 1, and the month 13 is the next January. */
+static inline int64_t zhitm_days_before_(int64_t year, int64_t month) {
+    static const int days[] = {0, 31, 59, 90, 120, 151, 181, 212, 243, 273, 304, 334, 365};
+    int64_t februaries = year - (month <= 2);
+    return (year - 1) * 365 + februaries / 4 - februaries / 100 + februaries / 400 + days[month - 1] - 719162;
+}
+
+/** Reads one of `signs`, unless that is empty, and then a number. After a failure, `at` is NULL. */
+static inline int64_t zhitm_take_digits_(const char **at, const char *signs, int count, int least, int most) {
+    int number = 0;
+    if (*at && *signs) {
+        *at = **at && strchr(signs, **at) ? *at + 1 : NULL;
+    }
+    for (; *at && count > 0; count--) {
+        number = number * 10 + **at - '0';
+        *at = zhitm_is_digit_(**at) ? *at + 1 : NULL;
+    }
+    *at = number >= least && number <= most ? *at : NULL;
+    return *at ? number : least;
+}
+
+/** Reads a time of day or an offset: HH:MM, and perhaps seconds with a fraction. */
+static inline int64_t zhitm_take_clock_(const char **at, const char *signs) {
+    int64_t total = zhitm_take_digits_(at, signs, 2, 0, 23) * 3600 * ZHITM_SECOND_;
+    total += zhitm_take_digits_(at, ":", 2, 0, 59) * 60 * ZHITM_SECOND_;
+    if (!zhitm_begins_(*at, ':')) {
+        return total;
+    }
+    total += zhitm_take_digits_(at, ":", 2, 0, 59) * ZHITM_SECOND_;
+    if (zhitm_begins_(*at, '.')) {
+        for (int64_t unit = ZHITM_SECOND_ / 10; zhitm_is_digit_(*++*at); unit /= 10) {
+            total += (**at - '0') * unit;
+        }
+    }
+    return total;
+}
+
+static inline int zhitm_convert_datetime_(const zhitm_place_ *place, const zhitm_value_ *value, int64_t *to) {
+    if (value->form != ZHITM_IS_DATETIME_ && value->form != ZHITM_IS_STRING_) {
+        return zhitm_wrong_type_(place, "a datetime", value);
+    }
+    zhitm_name_ text;
+    zhitm_read_name_(value->content, text);
+    const char *at = text;
+    int64_t year = zhitm_take_digits_(&at, "", 4, 1, 9999);
+    int64_t month = zhitm_take_digits_(&at, "-", 2, 1, 12);
+    int64_t days = zhitm_days_before_(year, month);
+    days += zhitm_take_digits_(&at, "-", 2, 1, (int)(zhitm_days_before_(year, month + 1) - days)) - 1;
+    *to = days * ZHITM_DAY_ + zhitm_take_clock_(&at, "T ");
+    if (zhitm_begins_(at, 'Z')) {
+        at++;
+    } else {
+        *to += zhitm_begins_(at, '-') ? zhitm_take_clock_(&at, "-") : -zhitm_take_clock_(&at, "+");
+    }
+    return (at && !*at) || zhitm_must_be_(place, ZHITM_VALUE_ERROR_,
+                                          "a datetime with its zone, such as 2026-12-24T18:00:00+01:00", text);
+}
+
+static inline int zhitm_convert_timedelta_(const zhitm_place_ *place, const zhitm_value_ *value, int64_t *to) {
+    static const int64_t units[] = {ZHITM_DAY_, ZHITM_SECOND_, 1};
+    static const int64_t limits[] = {ZHITM_DAYS_MAX_, 86399, 999999};
+    const char *range = "a timedelta within 292,000 years";
+    if (value->form == ZHITM_IS_NUMBER_) {
+        zhitm_number_ seconds = zhitm_read_json_number_(value->content);
+        double most = (double)(ZHITM_DAYS_MAX_ * 86400);
+        if (seconds.kind == ZHITM_OVERFLOW_ || seconds.real < -most || seconds.real > most) {
+            return zhitm_must_be_(place, ZHITM_VALUE_ERROR_, range, NULL);
+        }
+        int64_t whole = (int64_t)seconds.real;
+        *to = whole * ZHITM_SECOND_ + (int64_t)((seconds.real - (double)whole) * 1e6 + (seconds.real < 0 ? -0.5 : 0.5));
+        return 1;
+    }
+    if (value->form != ZHITM_IS_TIMEDELTA_ || zhitm_count_items_(value->content) != 3) {
+        return zhitm_wrong_type_(place, "a timedelta, or a number of seconds", value);
+    }
+    const char *item = zhitm_first_(value->content);
+    *to = 0;
+    for (int i = 0; item && i < 3; i++, item = zhitm_next_(item)) {
+        uint64_t count;
+        if (!zhitm_read_natural_(item + (*item == '-'), &count) || count > (uint64_t)limits[i]) {
+            return zhitm_must_be_(place, ZHITM_VALUE_ERROR_, range, NULL);
+        }
+        *to += (int64_t)count * (*item == '-' ? -units[i] : units[i]);
+    }
+    return 1;
+}
+
+/** Returns the whole days, and leaves a rest that is not negative. */
+static inline int64_t zhitm_take_days_(int64_t *microseconds) {
+    int64_t days = *microseconds / ZHITM_DAY_ - (*microseconds % ZHITM_DAY_ < 0);
+    *microseconds = (*microseconds % ZHITM_DAY_ + ZHITM_DAY_) % ZHITM_DAY_;
+    return days;
+}
+
+static inline void zhit_return_timedelta(zhit_call *call, int64_t microseconds) {
+    char text[48];
+    int days = (int)zhitm_take_days_(&microseconds);
+    snprintf(text, sizeof text, "%d,%d,%d", days, (int)(microseconds / ZHITM_SECOND_),
+             (int)(microseconds % ZHITM_SECOND_));
+    zhitm_add_between_(zhitm_begin_result_(call), "{\"$\":\"timedelta\",\"v\":[", text, "]}");
+}
+
+static inline void zhit_return_datetime(zhit_call *call, int64_t microseconds) {
+    int64_t days = zhitm_take_days_(&microseconds);
+    if (days < zhitm_days_before_(1, 1) || days >= zhitm_days_before_(10000, 1)) {
+        zhit_raise(call, "Overflow", "cannot return a datetime: its year is not between 1 and 9999; return a number");
+        return;
+    }
+    int year = (int)((days - zhitm_days_before_(1, 1)) / 366) + 1;
+    int month = 1;
+    while (zhitm_days_before_(year + 1, 1) <= days) {
+        year++;
+    }
+    while (month < 12 && zhitm_days_before_(year, month + 1) <= days) {
+        month++;
+    }
+    char text[96];
+    int seconds = (int)(microseconds / ZHITM_SECOND_);
+    snprintf(text, sizeof text, "%04d-%02d-%02dT%02d:%02d:%02d.%06d", year, month,
+             (int)(days - zhitm_days_before_(year, month)) + 1, seconds / 3600, seconds / 60 % 60, seconds % 60,
+             (int)(microseconds % ZHITM_SECOND_));
+    zhitm_add_between_(zhitm_begin_result_(call), "{\"$\":\"datetime\",\"v\":\"", text, "+00:00\"}");
 }
 
 /* ======== conversions.h ======== */
@@ -2621,7 +3600,8 @@ static inline int zhitm_convert_bytes_(const zhitm_place_ *place, const zhitm_va
         return 0;
     }
     argument->length = buffer.length;
-    return zhitm_point_to_(place->call, argument, buffer.bytes, buffer.length);
+    return zhitm_point_to_(place->call, argument, buffer.bytes,
+                           buffer.length + (place->parameter->takes_bytes ? 1 : 0));
 }
 
 static inline int zhitm_convert_stream_(const zhitm_place_ *place, const zhitm_value_ *value) {
@@ -2643,6 +3623,21 @@ static inline zhitm_object_ *zhitm_find_object_(const zhit_call *call, const cha
     const zhitm_handle_ *handle =
         zhitm_read_natural_(json, &number) ? zhitm_find_handle_(&call->page->handles, number) : NULL;
     return handle && handle->object->type ? handle->object : NULL;
+}
+
+/** Returns the object of zhit_self or of a generator. NULL if there is none, or if it is forgotten. */
+static inline zhitm_object_ *zhitm_self_object_(const zhit_call *call) {
+    return zhitm_find_object_(call, call->request[ZHITM_KEY_OBJECT_]);
+}
+
+/** Returns the part of an object that has this type or base, or NULL. */
+static inline void *zhitm_part_of_(zhit_call *call, const zhitm_object_ *object, const zhit_type *type) {
+    void *part = zhitm_cast_(call->page->service->bases, object->type, object->pointer, type);
+    if (!part) {
+        zhitm_fail_(call, ZHITM_TYPE_ERROR_, "%s has the base %s twice; declare only one way to it", object->type->name,
+                    type->name);
+    }
+    return part;
 }
 
 /** Makes an object a parent of the call's new objects. */
@@ -2673,14 +3668,15 @@ static inline int zhitm_convert_handle_(const zhitm_place_ *place, const zhitm_v
         return zhitm_must_be_(place, ZHITM_VALUE_ERROR_, "a handle of this page",
                               "one that is released or belongs to another page");
     }
-    if (object->type != type) {
+    if (!zhitm_is_a_(place->call->page->service->bases, object->type, type)) {
         return zhitm_must_be_(place, ZHITM_TYPE_ERROR_, type->name, object->type->name);
     }
-    argument->as.pointer = object->pointer;
-    return zhitm_use_object_(place->call, object);
+    argument->handle = value->content;
+    argument->as.pointer = zhitm_part_of_(place->call, object, type);
+    return argument->as.pointer && zhitm_use_object_(place->call, object);
 }
 
-/** Converts all but lists, maps and records. */
+/** Converts all but lists, tuples, maps and records. */
 static inline int zhitm_convert_plain_(const zhitm_place_ *place, const zhitm_value_ *value,
                                        zhitm_argument_ *argument) {
     const zhitm_parameter_ *parameter = place->parameter;
@@ -2688,11 +3684,20 @@ static inline int zhitm_convert_plain_(const zhitm_place_ *place, const zhitm_va
         int is_bytes = parameter->kind == ZHITM_UINT8_ && value->form == ZHITM_IS_BYTES_;
         return is_bytes ? zhitm_convert_bytes_(place, value, argument) : zhitm_convert_array_(place, value, argument);
     }
+    if (parameter->kind == ZHITM_BYTES_ || (parameter->takes_bytes && value->form == ZHITM_IS_BYTES_)) {
+        return zhitm_convert_bytes_(place, value, argument);
+    }
     if (parameter->kind == ZHITM_TEXT_) {
         return zhitm_convert_text_(place, value, argument);
     }
-    if (parameter->kind == ZHITM_BYTES_) {
-        return zhitm_convert_bytes_(place, value, argument);
+    if (parameter->kind == ZHITM_ENUM_) {
+        return zhitm_convert_enum_(place, value, &argument->as.integer64);
+    }
+    if (parameter->kind == ZHITM_TIMEDELTA_) {
+        return zhitm_convert_timedelta_(place, value, &argument->as.integer64);
+    }
+    if (parameter->kind == ZHITM_DATETIME_) {
+        return zhitm_convert_datetime_(place, value, &argument->as.integer64);
     }
     if (parameter->kind == ZHITM_STREAM_) {
         return zhitm_convert_stream_(place, value);
@@ -2720,7 +3725,8 @@ static inline int zhitm_add_arguments_(zhit_call *call, size_t count, size_t *fi
     }
     if (!call->arguments || *first + count > call->argument_room) {
         size_t room = zhit_min_(2 * *first + count, ZHIT_VALUES_MAX);
-        void *larger = zhitm_enlarge_(call, call->arguments, *first, room, sizeof *call->arguments);
+        void *larger =
+            zhitm_enlarge_(call, call->arguments, *first, room + 1, sizeof *call->arguments); /* one is spare */
         if (!larger) {
             return 0;
         }
@@ -2747,18 +3753,6 @@ static inline zhitm_argument_ *zhitm_field_at_(const zhitm_fields_ *fields, int 
 static inline zhitm_place_ zhitm_place_of_(const zhitm_fields_ *fields, int index) {
     zhitm_place_ place = {fields->call, &fields->signature->parameters[index], fields->record, ZHITM_NO_ITEM_, NULL};
     return place;
-}
-
-/** Whether two names differ only in case and underscores, as PageCount and page_count do. */
-static inline int zhitm_is_alike_(const char *a, const char *b) {
-    for (;; a++, b++) {
-        a += strspn(a, "_");
-        b += strspn(b, "_");
-        int is_letter = (*a | 0x20) >= 'a' && (*a | 0x20) <= 'z';
-        if (!*a || (*a != *b && (!is_letter || (*a ^ 0x20) != *b))) {
-            return *a == *b;
-        }
-    }
 }
 
 static inline int zhitm_assign_name_(const zhitm_fields_ *fields, const zhitm_entry_ *entry) {
@@ -2835,7 +3829,7 @@ static inline int zhitm_convert_record_(const zhitm_place_ *place, const zhitm_v
 /** Clients send an array of bools as an `ndarray`, too. Returns its items, or NULL. */
 static inline const char *zhitm_take_bools_(const zhitm_place_ *place, const zhitm_value_ *value, size_t *count) {
     zhitm_dtype_ dtype;
-    if (value->form != ZHITM_IS_NDARRAY_ || place->parameter->item->kind != ZHITM_BOOL_ ||
+    if (value->form != ZHITM_IS_NDARRAY_ || !place->parameter->item || place->parameter->item->kind != ZHITM_BOOL_ ||
         !zhitm_read_dtype_(value->dtype, &dtype) || dtype.kind != 'b') {
         zhitm_wrong_type_(place, "a list", value);
         return NULL;
@@ -2843,18 +3837,28 @@ static inline const char *zhitm_take_bools_(const zhitm_place_ *place, const zhi
     return zhitm_take_row_(place, value, &dtype, count);
 }
 
+static inline int zhitm_check_length_(const zhitm_place_ *place, long long wanted, size_t length) {
+    return wanted < 0 || (long long)length == wanted ||
+           ZHITM_REFUSE_AT_(place, ZHITM_VALUE_ERROR_, " must have the length %lld, not %lld", wanted,
+                            (long long)length);
+}
+
 static inline int zhitm_convert_list_(const zhitm_place_ *place, const zhitm_value_ *value, zhitm_argument_ *argument) {
     const char *bools = NULL;
     const char *json = NULL;
+    const zhitm_signature_ *tuple = place->parameter->record;
     if (value->form == ZHITM_IS_LIST_) {
         argument->length = zhitm_count_items_(value->content);
         json = zhitm_first_(value->content);
     } else if (!(bools = zhitm_take_bools_(place, value, &argument->length))) {
         return 0;
     }
+    if (tuple && !zhitm_check_length_(place, tuple->count, argument->length)) {
+        return 0;
+    }
     int is_valid = zhitm_add_arguments_(place->call, argument->length, &argument->as.first);
     for (size_t i = 0; is_valid && i < argument->length; i++, json = zhitm_next_(json)) {
-        zhitm_place_ item = {place->call, place->parameter->item, place, i, NULL};
+        zhitm_place_ item = {place->call, tuple ? &tuple->parameters[i] : place->parameter->item, place, i, NULL};
         place->call->arguments[argument->as.first + i].json = !bools ? json : bools[i] ? "true" : "false";
         is_valid = zhitm_convert_(&item, argument->as.first + i);
     }
@@ -2894,10 +3898,13 @@ static inline int zhitm_convert_map_(const zhitm_place_ *place, const zhitm_valu
 static inline int zhitm_convert_value_(const zhitm_place_ *place, zhitm_argument_ *argument) {
     zhitm_value_ value;
     zhitm_inspect_(argument->json, &value);
+    if (value.form == ZHITM_IS_SET_ && place->parameter->is_set) {
+        value.form = ZHITM_IS_LIST_;
+    }
     if (place->parameter->kind == ZHITM_RECORD_) {
         return zhitm_convert_record_(place, &value, argument);
     }
-    if (place->parameter->kind == ZHITM_LIST_) {
+    if (place->parameter->kind == ZHITM_LIST_ || place->parameter->kind == ZHITM_TUPLE_) {
         return zhitm_convert_list_(place, &value, argument);
     }
     return place->parameter->kind == ZHITM_MAP_ ? zhitm_convert_map_(place, &value, argument)
@@ -2907,17 +3914,15 @@ static inline int zhitm_convert_value_(const zhitm_place_ *place, zhitm_argument
 /** Converts the argument with this index, which has only its `json` and `key` so far. */
 static inline int zhitm_convert_(const zhitm_place_ *place, size_t index) {
     zhitm_argument_ argument = place->call->arguments[index];
-    long long wanted = place->parameter->fixed_length;
+    argument.json = argument.json ? argument.json : place->parameter->default_json;
     argument.parameter = place->parameter;
     if (place->parameter->is_optional && (!argument.json || *argument.json == 'n')) {
         argument.json = NULL;
     } else if (!argument.json) {
         return ZHITM_REFUSE_AT_(place, ZHITM_TYPE_ERROR_, " is missing");
-    } else if (!zhitm_convert_value_(place, &argument)) {
+    } else if (!zhitm_convert_value_(place, &argument) ||
+               !zhitm_check_length_(place, place->parameter->fixed_length, argument.length)) {
         return 0;
-    } else if (wanted >= 0 && (long long)argument.length != wanted) {
-        return ZHITM_REFUSE_AT_(place, ZHITM_VALUE_ERROR_, " must have the length %lld, not %lld", wanted,
-                                (long long)argument.length);
     }
     place->call->arguments[index] = argument;
     return 1;
@@ -2951,9 +3956,9 @@ static inline int zhitm_assign_kwargs_(const zhitm_fields_ *fields) {
 /** `self` may be NULL. */
 static inline int zhitm_take_arguments_(zhit_call *call, zhitm_object_ *self) {
     zhitm_fields_ fields = {call, call->signature, NULL, 0};
-    call->self = self ? self->pointer : NULL;
+    call->self = self ? zhitm_part_of_(call, self, call->signature->owner) : NULL;
     unsigned rounding = zhitm_swap_rounding_(0);
-    int is_valid = (!self || zhitm_use_object_(call, self)) &&
+    int is_valid = (!self || (call->self && zhitm_use_object_(call, self))) &&
                    zhitm_add_arguments_(call, (size_t)call->signature->count, &fields.first) &&
                    zhitm_assign_args_(call) && zhitm_assign_kwargs_(&fields) && zhitm_convert_fields_(&fields);
     zhitm_swap_rounding_(rounding);
@@ -2965,7 +3970,7 @@ static inline int zhitm_take_arguments_(zhit_call *call, zhitm_object_ *self) {
 /* What a method can ask about its call. */
 
 static inline const zhitm_parameter_ *zhitm_parameter_at_(const zhit_call *call, int index) {
-    if (index < 0 || (size_t)index >= call->argument_count) {
+    if (index < 0 || (size_t)index >= call->argument_count + call->has_number_item) {
         zhitm_abort_(call, "it reads the argument %d, which the signature lacks; the first one has the index 0", index);
     }
     return call->arguments[index].parameter;
@@ -2974,7 +3979,8 @@ static inline const zhitm_parameter_ *zhitm_parameter_at_(const zhit_call *call,
 static inline const zhitm_argument_ *zhitm_argument_at_(const zhit_call *call, int index, zhitm_kind_ kind,
                                                         int is_array) {
     const zhitm_parameter_ *parameter = zhitm_parameter_at_(call, index);
-    if (parameter->kind != kind || parameter->is_array != is_array) {
+    int has_kind = parameter->kind == kind || (parameter->takes_bytes && kind == ZHITM_BYTES_);
+    if (!has_kind || parameter->is_array != is_array) {
         zhitm_abort_(call, "it reads %s with zhit_%s%s, which contradicts the signature", parameter->name,
                      zhitm_kind_name_(kind), is_array ? "s" : "");
     }
@@ -2995,6 +4001,18 @@ static inline double zhit_double(zhit_call *call, int index) {
 
 static inline int zhit_bool(zhit_call *call, int index) {
     return zhitm_argument_at_(call, index, ZHITM_BOOL_, 0)->as.integer;
+}
+
+static inline int64_t zhit_enum(zhit_call *call, int index) {
+    return zhitm_argument_at_(call, index, ZHITM_ENUM_, 0)->as.integer64;
+}
+
+static inline int64_t zhit_timedelta(zhit_call *call, int index) {
+    return zhitm_argument_at_(call, index, ZHITM_TIMEDELTA_, 0)->as.integer64;
+}
+
+static inline int64_t zhit_datetime(zhit_call *call, int index) {
+    return zhitm_argument_at_(call, index, ZHITM_DATETIME_, 0)->as.integer64;
 }
 
 static inline const char *zhit_text(zhit_call *call, int index) {
@@ -3059,18 +4077,40 @@ static inline int zhit_has(zhit_call *call, int index) {
     return call->arguments[index].json != NULL;
 }
 
+/** Lets a spare argument hold one number of an array, until the next one is read. */
+static inline int zhitm_number_item_(zhit_call *call, const zhitm_argument_ *array, size_t position) {
+    size_t size = zhitm_numeric_of_(array->parameter->kind)->size;
+    zhitm_argument_ *item = &call->arguments[call->argument_count];
+    memset(item, 0, sizeof *item);
+    call->page->number = *array->parameter;
+    call->page->number.is_array = 0;
+    item->parameter = &call->page->number;
+    item->json = array->json;
+    memcpy(&item->as, (const char *)array->as.pointer + position * size, size);
+    call->has_number_item = 1;
+    return (int)call->argument_count;
+}
+
+/** Like zhit_item, but also for an array of numbers. A converter of C++ may read its items in this way. */
+static inline int zhitm_any_item_(zhit_call *call, int index, size_t position) {
+    return zhitm_parameter_at_(call, index)->item ? zhit_item(call, index, position)
+                                                  : zhitm_number_item_(call, &call->arguments[index], position);
+}
+
 static inline int zhit_item(zhit_call *call, int index, size_t position) {
     const zhitm_parameter_ *parameter = zhitm_parameter_at_(call, index);
-    if (!parameter->item || position >= call->arguments[index].length) {
+    int has_items = parameter->item || parameter->kind == ZHITM_TUPLE_;
+    if (!has_items || position >= call->arguments[index].length) {
         zhitm_abort_(call, "it calls zhit_item for %s, which is %s", parameter->name,
-                     parameter->item ? "too short" : "neither a list nor a map");
+                     has_items ? "too short" : "neither a list nor a map");
     }
     return (int)(call->arguments[index].as.first + position);
 }
 
 static inline int zhit_field(zhit_call *call, int index, const char *name) {
     const zhitm_parameter_ *parameter = zhitm_parameter_at_(call, index);
-    int position = parameter->record && zhit_has(call, index) ? zhitm_find_parameter_(parameter->record, name) : -1;
+    int position =
+        parameter->kind == ZHITM_RECORD_ && zhit_has(call, index) ? zhitm_find_parameter_(parameter->record, name) : -1;
     if (position < 0) {
         zhitm_abort_(call, "it calls zhit_field for %s, which is null or lacks the field %s", parameter->name, name);
     }
@@ -3110,191 +4150,32 @@ static inline void *zhit_alloc(zhit_call *call, size_t size) {
     return memory ? memset(memory, 0, size) : NULL;
 }
 
-/* ======== results.h ======== */
-
-/* Collects the results of a method. */
-
-/** Returns the line, to which the caller must add one value. */
-static inline zhitm_buffer_ *zhitm_begin_result_(zhit_call *call) {
-    zhitm_level_ *level = call->depth > 0 && !call->error_module ? &call->page->levels[call->depth - 1] : NULL;
-    size_t earlier = level ? level->count++ : call->result_count++;
-    int is_in_map = level && level->is_map;
-    if (is_in_map && earlier % 2 == 0) {
-        zhitm_abort_(call, "it returns a value of a map without a key; call zhit_return_key first");
-    }
-    if (earlier > 0) {
-        zhitm_add_plain_(&call->page->results, is_in_map ? ":" : ",");
-    }
-    return &call->page->results;
-}
-
-static inline void zhit_return_null(zhit_call *call) {
-    zhitm_add_plain_(zhitm_begin_result_(call), "null");
-}
-
-static inline void zhit_return_int(zhit_call *call, int value) {
-    zhitm_add_integer_(zhitm_begin_result_(call), value);
-}
-
-static inline void zhit_return_int64(zhit_call *call, int64_t value) {
-    zhitm_add_integer_(zhitm_begin_result_(call), value);
-}
-
-static inline void zhit_return_double(zhit_call *call, double value) {
-    zhitm_add_double_(zhitm_begin_result_(call), value);
-}
-
-static inline void zhit_return_bool(zhit_call *call, int value) {
-    zhitm_add_plain_(zhitm_begin_result_(call), value ? "true" : "false");
-}
-
-static inline void zhit_return_text(zhit_call *call, const char *text) {
-    if (text) {
-        zhitm_add_string_(zhitm_begin_result_(call), "", text);
-    } else {
-        zhit_return_null(call);
-    }
-}
-
-static inline void zhit_return_chars(zhit_call *call, const char *text, size_t length) {
-    const char *copy = zhitm_copy_text_(call, text, length);
-    if (copy) {
-        zhitm_buffer_ *line = zhitm_begin_result_(call);
-        zhitm_add_plain_(line, "\"");
-        zhitm_add_escaped_(line, copy, copy + length);
-        zhitm_add_plain_(line, "\"");
-    }
-}
-
-static inline void zhit_return_list(zhit_call *call) {
-    call->is_list = 1;
-}
-
-/** Whether the reply can take one more buffer with these items. */
-static inline int zhitm_has_room_for_(zhit_call *call, size_t count, size_t size) {
-    if (call->part_count == ZHIT_BUFFERS_MAX || count > (ZHIT_MESSAGE_MAX - call->part_bytes) / size) {
-        zhitm_fail_(call, ZHITM_VALUE_ERROR_,
-                    "its results exceed ZHIT_MESSAGE_MAX or ZHIT_BUFFERS_MAX; use zhit_send. The method has run");
-    }
-    return !call->error_module;
-}
-
-/** Adds a buffer without copying it, and begins its marker. The caller must close the marker. */
-static inline void zhitm_add_part_(zhit_call *call, const char *marker, const void *bytes, size_t length) {
-    zhitm_part_ *part = (zhitm_part_ *)zhitm_new_(call, 1, sizeof *part);
-    if (!part) {
-        return;
-    }
-    part->next = NULL;
-    part->bytes = bytes;
-    part->length = length;
-    *(call->last_part ? &call->last_part->next : &call->parts) = part;
-    call->last_part = part;
-    call->part_bytes += length;
-
-    zhitm_buffer_ *line = zhitm_begin_result_(call);
-    zhitm_add_plain_(line, "{\"$\":");
-    zhitm_add_string_(line, marker, "");
-    zhitm_add_plain_(line, ",\"v\":");
-    zhitm_add_digits_(line, call->part_count++, 10);
-}
-
-/** Like zhitm_add_part_, for a copy of some items. */
-static inline void zhitm_add_copy_(zhit_call *call, const char *marker, const void *items, size_t count, size_t size) {
-    void *copy = zhitm_has_room_for_(call, count, size) ? zhitm_new_(call, count, size) : NULL;
-    if (copy) {
-        zhitm_add_part_(call, marker, count > 0 ? memcpy(copy, items, count * size) : copy, count * size);
-    }
-}
-
-static inline void zhit_return_bytes(zhit_call *call, const void *bytes, size_t length) {
-    zhitm_add_copy_(call, "bytes", bytes, length, 1);
-    zhitm_add_plain_(&call->page->results, "}");
-}
-
-static inline void zhitm_return_ndarray_(zhit_call *call, zhitm_kind_ kind, const void *items, size_t count) {
-    zhitm_buffer_ *line = &call->page->results;
-    size_t size = zhitm_numeric_of_(kind)->size;
-    const char dtype[] = {(char)(size == 1 ? '|' : ZHITM_OWN_ORDER_), zhitm_numeric_of_(kind)->letter,
-                          (char)('0' + size), 0};
-    zhitm_add_copy_(call, "ndarray", items, count, size);
-    zhitm_add_plain_(line, ",\"dtype\":");
-    zhitm_add_string_(line, dtype, "");
-    zhitm_add_plain_(line, ",\"shape\":[");
-    zhitm_add_digits_(line, count, 10);
-    zhitm_add_plain_(line, "]}");
-}
-
-static inline void zhitm_return_array_(zhit_call *call, zhitm_kind_ kind, const void *items, size_t count) {
-    if (call->accepts_ndarray) {
-        zhitm_return_ndarray_(call, kind, items, count);
-        return;
-    }
-    zhitm_buffer_ *line = zhitm_begin_result_(call);
-    zhitm_add_plain_(line, "[");
-    for (size_t i = 0; i < count && line->room == ZHITM_HAS_ROOM_; i++) {
-        zhitm_add_plain_(line, i > 0 ? "," : "");
-        if (kind == ZHITM_DOUBLE_) {
-            zhitm_add_double_(line, ((const double *)items)[i]);
-        } else if (kind == ZHITM_FLOAT_) {
-            zhitm_add_double_(line, (double)((const float *)items)[i]);
-        } else if (kind == ZHITM_INT16_) {
-            zhitm_add_integer_(line, ((const int16_t *)items)[i]);
-        } else if (kind == ZHITM_UINT8_) {
-            zhitm_add_integer_(line, ((const uint8_t *)items)[i]);
-        } else {
-            zhitm_add_integer_(line, kind == ZHITM_INT_ ? ((const int *)items)[i] : ((const int64_t *)items)[i]);
-        }
-    }
-    zhitm_add_plain_(line, "]");
-}
-
-static inline void zhit_return_ints(zhit_call *call, const int *items, size_t count) {
-    zhitm_return_array_(call, ZHITM_INT_, items, count);
-}
-
-static inline void zhit_return_int64s(zhit_call *call, const int64_t *items, size_t count) {
-    zhitm_return_array_(call, ZHITM_INT64_, items, count);
-}
-
-static inline void zhit_return_doubles(zhit_call *call, const double *items, size_t count) {
-    zhitm_return_array_(call, ZHITM_DOUBLE_, items, count);
-}
-
-static inline void zhit_return_floats(zhit_call *call, const float *items, size_t count) {
-    zhitm_return_array_(call, ZHITM_FLOAT_, items, count);
-}
-
-static inline void zhit_return_int16s(zhit_call *call, const int16_t *items, size_t count) {
-    zhitm_return_array_(call, ZHITM_INT16_, items, count);
-}
-
-static inline void zhit_return_uint8s(zhit_call *call, const uint8_t *items, size_t count) {
-    zhitm_return_array_(call, ZHITM_UINT8_, items, count);
-}
-
 /* ======== nesting.h ======== */
 
 /* Lists, maps and records among the results. After an error, their text no longer matters. */
 
-static inline void zhitm_begin_level_(zhit_call *call, int is_map) {
+static inline void zhitm_begin_level_(zhit_call *call, int is_map, const char *start) {
     if (call->depth == ZHIT_NESTING_MAX) {
         zhitm_fail_(call, ZHITM_VALUE_ERROR_, "its result is nested deeper than ZHIT_NESTING_MAX. The method has run");
     }
     if (!call->error_module) {
         zhitm_buffer_ *line = zhitm_begin_result_(call);
-        zhitm_level_ level = {line->length, 0, is_map, 0};
+        zhitm_level_ level = {line->length, 0, is_map, !is_map && *start == '{'};
         call->page->levels[call->depth++] = level;
-        zhitm_add_plain_(line, is_map ? "{" : "[");
+        zhitm_add_plain_(line, start);
     }
 }
 
 static inline void zhit_begin_list(zhit_call *call) {
-    zhitm_begin_level_(call, 0);
+    zhitm_begin_level_(call, 0, "[");
+}
+
+static inline void zhit_begin_tuple(zhit_call *call) {
+    zhitm_begin_level_(call, 0, "{\"$\":\"tuple\",\"v\":[");
 }
 
 static inline void zhit_begin_map(zhit_call *call) {
-    zhitm_begin_level_(call, 1);
+    zhitm_begin_level_(call, 1, "{");
 }
 
 /** Returns the open list, or the open map whose last key has its value. */
@@ -3317,10 +4198,14 @@ static inline void zhit_return_key(zhit_call *call, const char *key) {
 
 static inline void zhit_end_list(zhit_call *call) {
     if (!call->error_module) {
-        zhitm_open_level_(call, 0, "zhit_end_list");
+        const zhitm_level_ *level = zhitm_open_level_(call, 0, "zhit_end_list");
         call->depth--;
-        zhitm_add_plain_(&call->page->results, "]");
+        zhitm_add_plain_(&call->page->results, level->needs_marker ? "]}" : "]");
     }
+}
+
+static inline void zhit_end_tuple(zhit_call *call) {
+    zhit_end_list(call);
 }
 
 /** Replaces the object at the end of the results with the marker `dict`, so that its key `$` forges no marker. */
@@ -3370,13 +4255,66 @@ static inline int zhitm_add_parent_(zhit_call *call, zhitm_object_ *child, zhitm
     return zhitm_add_link_(all, child, parent) || zhitm_out_of_memory_(call);
 }
 
+/** Gives a new object the parents of its sibling, in the same order: the first one is at the end of the list. */
+static inline void zhitm_share_parents_(zhit_call *call, zhitm_object_ *object, const zhitm_object_ *sibling) {
+    zhitm_link_ *reversed = NULL;
+    for (const zhitm_link_ *link = sibling->parents; link && zhitm_add_parent_(call, object, link->parent);
+         link = link->next_parent) {
+        object->owner = link->parent->owner;
+    }
+    for (zhitm_link_ *link = object->parents, *next; link; link = next) {
+        next = link->next_parent;
+        link->next_parent = reversed;
+        reversed = link;
+    }
+    object->parents = reversed;
+}
+
 /** Returns the object of a pointer, or NULL without memory. A new one is borrowed, and gets the call's parents. */
 static inline zhitm_object_ *zhitm_object_of_(zhit_call *call, const zhit_type *type, void *pointer) {
     zhitm_objects_ *all = &call->page->handles.objects;
     zhitm_object_ *object = zhitm_object_at_(all, type, pointer);
-    if (!object && (object = zhitm_add_object_(all, type, pointer))) {
-        for (size_t i = 0; i < call->parent_count && zhitm_add_parent_(call, object, call->parents[i]); i++) {
-            object->owner = call->parents[0]->owner;
+    if (object || !(object = zhitm_add_object_(all, type, pointer)) || call->parent_count == 0) {
+        return object;
+    }
+    int is_sibling = call->is_sibling && call->parents[0]->parents;
+    object->owner = call->parents[0]->owner;
+    if (is_sibling) {
+        zhitm_share_parents_(call, object, call->parents[0]);
+    }
+    for (size_t i = is_sibling ? 1 : 0; i < call->parent_count; i++) {
+        if (!is_sibling || !zhitm_has_link_(object, call->parents[i])) {
+            zhitm_add_parent_(call, object, call->parents[i]);
+        }
+    }
+    return object;
+}
+
+/** Returns the object of an argument, or of ZHIT_SELF. NULL if that is null, or forgotten. */
+static inline zhitm_object_ *zhitm_object_in_(zhit_call *call, int index) {
+    if (index == ZHIT_SELF) {
+        return zhit_self(call) ? zhitm_self_object_(call) : NULL;
+    }
+    const zhitm_argument_ *argument = zhitm_argument_at_(call, index, ZHITM_HANDLE_, 0);
+    return zhitm_find_object_(call, argument->handle);
+}
+
+/** Returns the object that a method names, also by one of its bases, or NULL. It reads no object that may be freed. */
+static inline zhitm_object_ *zhitm_known_object_(zhit_call *call, const char *name, const void *pointer) {
+    const zhit_type *type = zhitm_type_named_(call, name);
+    if (!call->generator && type == call->signature->owner && pointer == call->self && zhitm_self_object_(call)) {
+        return zhitm_self_object_(call);
+    }
+    zhitm_object_ *object = zhitm_object_at_(&call->page->handles.objects, type, pointer);
+    const zhitm_base_ *bases = call->page->service->bases;
+    for (size_t i = 0; !object && bases->type && i < call->argument_count; i++) {
+        if (call->arguments[i].parameter->type == type && call->arguments[i].as.pointer == pointer) {
+            object = zhitm_object_in_(call, (int)i);
+        }
+    }
+    for (const zhitm_base_ *row = bases; !object && row->type; row++) {
+        if (zhitm_is_a_(bases, row->type, type)) {
+            object = zhitm_object_at_(&call->page->handles.objects, row->type, pointer);
         }
     }
     return object;
@@ -3398,67 +4336,86 @@ static inline void zhitm_check_new_handle_(zhit_call *call) {
 }
 
 /** Returns the object, or NULL. A failed call also gets a handle, so that its object is destroyed. */
-static inline zhitm_object_ *zhitm_return_object_(zhit_call *call, const char *type, void *pointer) {
-    const zhit_type *row = zhitm_type_named_(call, type);
-    if (!pointer) {
-        zhit_return_null(call);
-        return NULL;
-    }
-    zhitm_object_ *object = zhitm_reserve_handle_(&call->page->handles) ? zhitm_object_of_(call, row, pointer) : NULL;
+static inline zhitm_object_ *zhitm_new_handle_(zhit_call *call, zhitm_typed_ typed) {
+    zhitm_object_ *object =
+        zhitm_reserve_handle_(&call->page->handles) ? zhitm_object_of_(call, typed.type, typed.pointer) : NULL;
     if (!object) {
         zhitm_out_of_memory_(call);
         return NULL;
     }
-    object->is_constant = 0;
-    uint64_t number = ZHIT_INCREMENT_(&call->page->service->last_handle);
-    zhitm_add_handle_(&call->page->handles, number, object);
-    call->first_handle = call->first_handle ? call->first_handle : number;
-
-    zhitm_buffer_ *line = zhitm_begin_result_(call);
-    zhitm_add_plain_(line, "{\"$\":\"handle\",\"v\":");
-    zhitm_add_digits_(line, number, 10);
-    zhitm_add_plain_(line, ",\"class\":");
-    zhitm_add_string_(line, "native:", row->name);
-    zhitm_add_plain_(line, "}");
+    call->last_handle = ZHIT_INCREMENT_(&call->page->service->last_handle);
+    call->first_handle = call->first_handle ? call->first_handle : call->last_handle;
+    zhitm_add_handle_(&call->page->handles, call->last_handle, object);
     zhitm_check_new_handle_(call);
     return object;
 }
 
-static inline void zhit_return_borrowed(zhit_call *call, const char *type, void *object) {
-    zhitm_return_object_(call, type, object);
+/** Returns the object, or NULL. */
+static inline zhitm_object_ *zhitm_return_object_(zhit_call *call, const char *type, void *pointer, int is_constant) {
+    zhitm_typed_ typed = zhitm_most_derived_(call->page->service->bases, zhitm_type_named_(call, type), pointer);
+    size_t count = call->page->handles.objects.count;
+    zhitm_object_ *object = pointer ? zhitm_new_handle_(call, typed) : NULL;
+    if (!object) {
+        zhit_return_null(call);
+        return NULL;
+    }
+    int is_new = call->page->handles.objects.count > count;
+    object->is_constant = is_constant && (is_new || object->is_constant);
+    zhitm_buffer_ *line = zhitm_begin_result_(call);
+    zhitm_add_plain_(line, "{\"$\":\"handle\",\"v\":");
+    zhitm_add_digits_(line, call->last_handle, 10);
+    zhitm_add_between_(line, ",\"class\":\"native:", typed.type->name, "\"}");
+    return object;
 }
 
-static inline int zhit_is_constant(zhit_call *call, const char *type, const void *object) {
-    const zhitm_object_ *known = zhitm_object_at_(&call->page->handles.objects, zhitm_type_named_(call, type), object);
-    return known && known->is_constant;
+static inline void zhit_return_borrowed(zhit_call *call, const char *type, void *object) {
+    zhitm_return_object_(call, type, object, 0);
 }
 
 static inline void zhit_return_constant(zhit_call *call, const char *type, void *object) {
-    const zhitm_object_ *known = zhitm_object_at_(&call->page->handles.objects, zhitm_type_named_(call, type), object);
-    int is_constant = !known || known->is_constant;
-    zhitm_object_ *returned = zhitm_return_object_(call, type, object);
-    if (returned) {
-        returned->is_constant = is_constant;
-    }
+    zhitm_return_object_(call, type, object, 1);
 }
 
+static inline int zhit_is_constant(zhit_call *call, const char *type, const void *object) {
+    const zhitm_object_ *known = zhitm_known_object_(call, type, object);
+    return known && known->is_constant;
+}
+
+static inline int zhit_will_change(zhit_call *call, int index) {
+    const zhitm_object_ *object = zhitm_object_in_(call, index);
+    if (object && object->is_constant) {
+        zhit_raise(call, "Constant", "cannot change this %s: the server has returned it as const", object->type->name);
+        return -1;
+    }
+    return 0;
+}
+
+static inline const char *zhit_type_of(zhit_call *call, int index) {
+    const zhitm_object_ *object = zhitm_object_in_(call, index);
+    return object ? object->type->name : NULL;
+}
+
+/** If the derived type has no `destroy`, the type that the method names destroys the object. */
 static inline void zhit_return_handle(zhit_call *call, const char *type, void *object) {
-    zhitm_object_ *returned = zhitm_return_object_(call, type, object);
-    if (returned) {
+    zhitm_object_ *returned = zhitm_return_object_(call, type, object, 0);
+    if (returned && returned->owner != returned) {
         returned->owner = returned;
+        returned->destroy = (returned->type->destroy ? returned->type : zhitm_type_named_(call, type))->destroy;
+        returned->destroyed = returned->type->destroy ? returned->pointer : object;
     }
 }
 
 static inline void zhit_return_shared(zhit_call *call, const char *type, void *object, void *share,
                                       void (*release)(void *share)) {
-    zhitm_object_ *returned = zhitm_return_object_(call, type, object);
+    zhitm_object_ *returned = zhitm_return_object_(call, type, object, 0);
     if (!returned || returned->owner == returned) {
         release(share);
         return;
     }
     returned->owner = returned;
-    returned->share = share;
-    returned->release = release;
+    returned->destroy = release;
+    returned->destroyed = share;
+    returned->is_shared = 1;
 }
 
 static inline void zhit_return_independent(zhit_call *call, const char *type, void *object) {
@@ -3474,33 +4431,30 @@ static inline void zhit_no_parents(zhit_call *call) {
     }
 }
 
-/** Returns the object of an argument. NULL if that is null, or forgotten. */
-static inline zhitm_object_ *zhitm_object_in_(zhit_call *call, int index) {
-    const zhitm_argument_ *argument = zhitm_argument_at_(call, index, ZHITM_HANDLE_, 0);
-    return zhitm_object_at_(&call->page->handles.objects, argument->parameter->type, argument->as.pointer);
+static inline void zhit_as_sibling(zhit_call *call) {
+    call->is_sibling = 1;
 }
 
 static inline void *zhit_share(zhit_call *call, int index) {
     const zhitm_object_ *object = zhitm_object_in_(call, index);
-    if (!object || !object->share) {
+    if (!object || !object->is_shared) {
         return NULL;
     }
     /* zhit_self may store the share, and then needs the object's parents. */
     zhitm_objects_ *all = &call->page->handles.objects;
-    const zhitm_object_ *self =
-        call->signature->owner ? zhitm_object_at_(all, call->signature->owner, zhit_self(call)) : NULL;
+    const zhitm_object_ *self = zhitm_self_object_(call);
     for (const zhitm_link_ *link = object->parents; link && self && self->owner; link = link->next_parent) {
         if (!zhitm_has_link_(self->owner, link->parent) && !zhitm_descends_from_(all, link->parent, self->owner)) {
             zhitm_add_parent_(call, self->owner, link->parent);
         }
     }
-    return object->share;
+    return object->destroyed;
 }
 
 /** A borrowed zhit_self outlives its handles, so its owner gets the link. */
 static inline int zhitm_keep_(zhit_call *call, zhitm_object_ *kept, const char *name) {
     zhitm_objects_ *all = &call->page->handles.objects;
-    const zhitm_object_ *self = zhitm_object_at_(all, call->signature->owner, zhit_self(call));
+    const zhitm_object_ *self = zhitm_object_in_(call, ZHIT_SELF);
     zhitm_object_ *keeper = self ? self->owner : NULL;
     if (!keeper) {
         return ZHITM_REFUSE_(call, ZHITM_VALUE_ERROR_, "the page does not own the object that would keep %s", name);
@@ -3525,7 +4479,7 @@ static inline int zhit_take(zhit_call *call, int index) {
     if (!object) {
         return 0;
     }
-    if (object->owner != object || object->release || object->children || object->uses > 1) {
+    if (object->owner != object || object->is_shared || object->children || object->uses > 1) {
         zhitm_fail_(call, ZHITM_VALUE_ERROR_, "it takes over %s, but that is %s", zhit_name(call, index),
                     object->uses > 1   ? "passed twice"
                     : object->children ? "needed by other objects; release them first"
@@ -3542,14 +4496,14 @@ static inline int zhit_take(zhit_call *call, int index) {
 }
 
 static inline void zhit_forget(zhit_call *call, const char *type, void *object) {
-    zhitm_object_ *known = zhitm_object_at_(&call->page->handles.objects, zhitm_type_named_(call, type), object);
+    zhitm_object_ *known = zhitm_known_object_(call, type, object);
     if (known) {
         zhitm_forget_object_(&call->page->handles.objects, known, 0);
     }
 }
 
 static inline void zhit_destroy_children(zhit_call *call, const char *type, void *object) {
-    zhitm_object_ *known = zhitm_object_at_(&call->page->handles.objects, zhitm_type_named_(call, type), object);
+    zhitm_object_ *known = zhitm_known_object_(call, type, object);
     if (known) {
         zhitm_destroy_children_(&call->page->handles.objects, known);
     }
@@ -3563,6 +4517,155 @@ static inline void zhit_forget_with_children(zhit_call *call, const char *type, 
 static inline void zhit_forget_handles(zhit_call *call) {
     zhit_no_parents(call);
     zhitm_drop_handles_(&call->page->handles, 0, 0);
+}
+
+/* ======== generators.h ======== */
+
+/* A generator is an object of its page. Each request `next` reads one item, or a batch. */
+
+struct zhitm_generator_ {
+    void *state;
+    int (*step)(zhit_call *call, void *state);
+    void (*destroy)(void *state);
+    const zhitm_signature_ *signature;
+    void *self;
+    zhitm_arena_ arena; /* of the call that has returned it */
+    int is_done;
+
+    /* An error that waits, because the page first gets the items before it. */
+    const char *error_module;
+    const char *error_name;
+    const char *error_message;
+};
+
+static inline void zhitm_free_generator_(void *pointer) {
+    zhitm_generator_ *generator = (zhitm_generator_ *)pointer;
+    if (generator->destroy) {
+        generator->destroy(generator->state);
+    }
+    zhitm_free_arena_(&generator->arena);
+    free(generator);
+}
+
+static inline void zhit_return_generator(zhit_call *call, void *state, int (*step)(zhit_call *call, void *state),
+                                         void (*destroy)(void *state)) {
+    if (call->generator || call->new_generator) {
+        zhitm_abort_(call, "it returns two generators, or one as an item; return a handle whose method returns it");
+    }
+    zhitm_generator_ *generator = (zhitm_generator_ *)calloc(1, sizeof *generator);
+    zhitm_typed_ typed = {&call->page->service->generator_type, generator};
+    zhitm_object_ *object = generator ? zhitm_new_handle_(call, typed) : NULL;
+    if (!object) {
+        zhitm_out_of_memory_(call);
+        free(generator);
+        if (destroy) {
+            destroy(state);
+        }
+        return;
+    }
+    generator->state = state;
+    generator->step = step;
+    generator->destroy = destroy;
+    generator->signature = call->signature;
+    generator->self = call->self;
+    /* It keeps the owner of its first parent, because borrowed items belong to that one. */
+    object->destroy = zhitm_free_generator_;
+    object->destroyed = generator;
+    call->new_generator = call->last_handle;
+    zhitm_buffer_ *line = zhitm_begin_result_(call);
+    zhitm_add_plain_(line, "{\"$\":\"generator\",\"v\":");
+    zhitm_add_digits_(line, call->last_handle, 10);
+    zhitm_add_plain_(line, ",\"batch\":true}");
+}
+
+/** After the call, its generator takes over its memory, because an iterator may point to an argument. */
+static inline void zhitm_pass_on_memory_(zhit_call *call) {
+    const zhitm_handle_ *handle = zhitm_find_handle_(&call->page->handles, call->new_generator);
+    if (handle && handle->object->type) {
+        ((zhitm_generator_ *)handle->object->pointer)->arena = zhitm_take_arena_(&call->page->arena);
+    }
+}
+
+/** Its state stays, because items may point into it. */
+static inline void zhitm_close_generator_(zhitm_generator_ *generator) {
+    generator->is_done = 1;
+    generator->error_module = NULL;
+}
+
+/** No clock ends a batch, because a replay must get the same ones. Half of the handles stay for the page's loop. */
+static inline int zhitm_is_batch_full_(const zhit_call *call) {
+    return call->result_count >= call->batch || call->page->results.length + call->part_bytes >= ZHIT_BATCH_BYTES ||
+           (call->first_handle && call->page->handles.held >= ZHIT_HANDLES_MAX / 2);
+}
+
+/** This runs in place of a method, so it may be left by longjmp. */
+static inline void zhitm_run_steps_(zhit_call *call) {
+    do {
+        zhitm_mark_ mark = {call->result_count, call->page->results.length, call->last_part, call->last_handle};
+        call->before_item = mark;
+        call->is_done = !call->generator->step(call, call->generator->state);
+        if (!call->error_module && call->result_count != mark.result_count + !call->is_done) {
+            zhitm_abort_(call, "each step of its generator must return one item and 1, or no item and 0");
+        }
+    } while (!call->error_module && !call->is_done && !zhitm_is_batch_full_(call) && zhitm_self_object_(call));
+}
+
+/** Removes the item that has failed, and keeps its error for the next request. */
+static inline void zhitm_postpone_error_(zhit_call *call) {
+    zhitm_generator_ *generator = call->generator;
+    zhitm_page_ *page = call->page;
+    generator->error_name = zhitm_keep_text_(&generator->arena, page->error_name, strlen(page->error_name));
+    generator->error_message = zhitm_keep_text_(&generator->arena, page->error_message, strlen(page->error_message));
+    if (generator->error_name && generator->error_message) {
+        generator->error_module = call->error_module;
+        call->error_module = NULL;
+        call->depth = 0;
+        call->is_done = 0;
+        call->result_count = call->before_item.result_count;
+        page->results.length = call->before_item.length;
+        *(call->before_item.last_part ? &call->before_item.last_part->next : &call->parts) = NULL;
+        if (call->first_handle) {
+            uint64_t last = call->before_item.last_handle;
+            zhitm_drop_handles_(&page->handles, last ? last + 1 : call->first_handle, 1);
+        }
+    }
+}
+
+/** Returns whether steps must run. */
+static inline int zhitm_begin_next_(zhit_call *call) {
+    zhitm_object_ *object = zhitm_self_object_(call);
+    if (!object || object->type != &call->page->service->generator_type) {
+        return ZHITM_REFUSE_(call, ZHITM_VALUE_ERROR_,
+                             "cannot read the generator: it is released, a method has destroyed it, or it belongs to "
+                             "another page");
+    }
+    uint64_t batch = 1;
+    call->is_list = call->request[ZHITM_KEY_BATCH_] != NULL;
+    if (call->is_list && (!zhitm_read_natural_(call->request[ZHITM_KEY_BATCH_], &batch) || batch == 0)) {
+        return zhitm_invalid_request_(call, "`batch` must be a number from 1");
+    }
+    zhitm_generator_ *generator = (zhitm_generator_ *)object->pointer;
+    call->batch = batch < ZHIT_BATCH_MAX ? (size_t)batch : ZHIT_BATCH_MAX;
+    call->generator = generator;
+    call->signature = generator->signature;
+    call->self = generator->self;
+    call->is_done = generator->is_done;
+    if (generator->error_module && zhitm_begin_error_(call, generator->error_module, generator->error_name)) {
+        snprintf(call->page->error_message, sizeof call->page->error_message, "%s", generator->error_message);
+        generator->error_module = NULL;
+    }
+    zhitm_read_accept_(call);
+    return !generator->is_done && zhitm_use_object_(call, object);
+}
+
+/** An error ends a generator. `around` may have forgotten all handles, including this one. */
+static inline void zhitm_end_next_(zhit_call *call) {
+    if (zhitm_self_object_(call)) {
+        call->generator->is_done = call->is_done || call->error_module;
+        if (call->error_module && call->before_item.result_count > 0) {
+            zhitm_postpone_error_(call);
+        }
+    }
 }
 
 /* ======== streams.h ======== */
@@ -3623,6 +4726,9 @@ static inline void zhitm_collect_piece_(zhit_call *call, const void *bytes, size
 }
 
 static inline int zhit_send(zhit_call *call, const void *bytes, size_t length) {
+    if (call->generator) {
+        zhitm_abort_(call, "its generator calls zhit_send; return the bytes as an item");
+    }
     if (call->error_module) {
         return -1;
     }
@@ -3633,6 +4739,122 @@ static inline int zhit_send(zhit_call *call, const void *bytes, size_t length) {
         zhitm_flush_(call); /* nothing waits, but this notices a page that has cancelled or disconnected */
     }
     return !call->error_module && zhit_may_write_(call->hit) ? 0 : -1;
+}
+
+/* ======== listing.h ======== */
+
+/* The reply to `list`. Each name of the tables is an identifier, so it needs no escapes. */
+
+static inline void zhitm_list_inherited_(zhit_call *call, const zhitm_table_ *table, const zhit_type *type) {
+    const zhitm_base_ *bases = call->page->service->bases;
+    for (size_t i = 0; i < table->count; i++) {
+        const zhitm_signature_ *method = &table->signatures[i];
+        if (method->owner != type && zhitm_is_a_(bases, type, method->owner) &&
+            zhitm_resolve_method_(bases, table, type, method->name) == method) {
+            zhitm_add_string_(zhitm_begin_result_(call), type->name, strchr(method->plain, '.'));
+        }
+    }
+}
+
+static inline void zhitm_do_list_(zhit_call *call) {
+    const zhitm_table_ *table = zhitm_table_of_(call->page);
+    zhitm_read_accept_(call);
+    zhit_return_list(call);
+    call->is_listing = 1;
+    for (size_t i = 0; i < table->count; i++) {
+        zhit_return_text(call, table->signatures[i].plain);
+    }
+    for (const zhit_type *type = call->page->service->user.types; type && type->name; type++) {
+        zhitm_list_inherited_(call, table, type);
+    }
+}
+
+/** Begins an object of an array with its name. */
+static inline void zhitm_begin_named_(zhitm_buffer_ *line, int is_first, const char *name, const char *after) {
+    zhitm_add_between_(line, is_first ? "{\"name\":\"" : ",{\"name\":\"", name, "\"");
+    zhitm_add_plain_(line, after);
+}
+
+static inline void zhitm_describe_type_(zhitm_buffer_ *line, const char *key, const zhitm_parameter_ *type) {
+    zhitm_add_between_(line, ",\"", key, "\":\"");
+    zhitm_spell_type_(line, type, 1);
+    zhitm_add_plain_(line, "\"");
+}
+
+static inline void zhitm_describe_signatures_(zhitm_buffer_ *line, const zhitm_table_ *table) {
+    for (size_t row = 0; row < table->count; row++) {
+        const zhitm_signature_ *signature = &table->signatures[row];
+        zhitm_begin_named_(line, row == 0, signature->name, signature->method ? ",\"parameters\":[" : ",\"fields\":[");
+        for (int i = 0; i < signature->count; i++) {
+            const zhitm_parameter_ *parameter = &signature->parameters[i];
+            zhitm_begin_named_(line, i == 0, parameter->name, "");
+            zhitm_describe_type_(line, "type", parameter);
+            if (parameter->default_json) {
+                zhitm_add_between_(line, ",\"default\":", parameter->default_json, "");
+            }
+            zhitm_add_plain_(line, "}");
+        }
+        zhitm_add_plain_(line, "]");
+        if (signature->owner) {
+            zhitm_add_between_(line, ",\"class\":\"", signature->owner->name, "\"");
+        }
+        if (signature->result) {
+            zhitm_describe_type_(line, "result", signature->result);
+        }
+        zhitm_add_plain_(line, signature->sends_pieces ? ",\"pieces\":true}" : "}");
+    }
+}
+
+static inline void zhitm_describe_classes_(zhitm_buffer_ *line, const zhitm_service_ *service) {
+    for (const zhit_type *type = service->user.types; type && type->name; type++) {
+        const char *before = "\"";
+        zhitm_begin_named_(line, type == service->user.types, type->name, ",\"bases\":[");
+        for (const zhitm_base_ *row = service->bases; row->type; row++) {
+            if (row->type == type) {
+                zhitm_add_between_(line, before, row->base->name, "\"");
+                before = ",\"";
+            }
+        }
+        zhitm_add_plain_(line, "]}");
+    }
+}
+
+static inline void zhitm_describe_enums_(zhitm_buffer_ *line, const zhit_enumeration *enums) {
+    for (const zhit_enumeration *row = enums; row && row->name; row++) {
+        zhitm_begin_named_(line, row == enums, row->name, ",\"members\":[");
+        for (const zhit_member *member = row->members; member->name; member++) {
+            zhitm_begin_named_(line, member == row->members, member->name, ",\"value\":");
+            zhitm_add_integer_(line, member->value);
+            zhitm_add_plain_(line, "}");
+        }
+        zhitm_add_plain_(line, row->is_flags ? "],\"flags\":true}" : "]}");
+    }
+}
+
+/** Adds the keys behind `value`. */
+static inline void zhitm_end_listing_(zhit_call *call, zhitm_buffer_ *line) {
+    const zhitm_service_ *service = call->page->service;
+    for (size_t i = 0; i < service->records.count; i++) {
+        zhitm_add_plain_(line, i == 0 ? ",\"records\":[" : ",");
+        zhitm_add_string_(line, "", service->records.signatures[i].plain);
+    }
+    zhitm_add_plain_(line, service->records.count > 0 ? "]" : "");
+    if (!call->accepts_types) {
+        return;
+    }
+    zhitm_add_plain_(line, ",\"types\":{\"language\":\"c\",\"methods\":[");
+    zhitm_describe_signatures_(line, zhitm_table_of_(call->page));
+    zhitm_add_plain_(line, "],\"records\":[");
+    zhitm_describe_signatures_(line, &service->records);
+    zhitm_add_plain_(line, "],\"classes\":[");
+    zhitm_describe_classes_(line, service);
+    zhitm_add_plain_(line, "],\"enums\":[");
+    zhitm_describe_enums_(line, service->user.enums);
+    zhitm_add_plain_(line, "],\"errors\":[");
+    for (size_t i = 0; service->user.errors && service->user.errors[i]; i++) {
+        zhitm_begin_named_(line, i == 0, service->user.errors[i], "}");
+    }
+    zhitm_add_plain_(line, "]}");
 }
 
 /* ======== reply.h ======== */
@@ -3657,14 +4879,6 @@ static inline void zhitm_return_collected_(zhit_call *call) {
     }
 }
 
-static inline void zhitm_add_records_(zhitm_buffer_ *line, const zhitm_service_ *service) {
-    for (size_t i = 0; i < service->records.count; i++) {
-        zhitm_add_plain_(line, i == 0 ? ",\"records\":[" : ",");
-        zhitm_add_string_(line, "", service->user.records[i]);
-    }
-    zhitm_add_plain_(line, "]");
-}
-
 /** Completes the line behind the results. */
 static inline void zhitm_end_results_(zhit_call *call) {
     zhitm_buffer_ *line = &call->page->results;
@@ -3678,8 +4892,16 @@ static inline void zhitm_end_results_(zhit_call *call) {
     } else if (call->result_count == 0) {
         zhitm_add_plain_(line, "null");
     }
-    if (call->lists_records) {
-        zhitm_add_records_(line, call->page->service);
+    if (call->is_listing) {
+        zhitm_end_listing_(call, line);
+    } else if (call->is_done) {
+        zhitm_add_plain_(line, ",\"done\":true");
+    }
+    if (line->is_lossy && !call->allows_lossy_text && call->signature) {
+        zhitm_warn_once_(call, ZHITM_LOSSY_TEXT_,
+                         "returns text that is not UTF-8, so the page gets U+FFFD for each invalid byte; to send the "
+                         "bytes, add zhit::as_bytes (in C: zhit_return_bytes); to accept U+FFFD, add zhit::lossy (in "
+                         "C: zhit_allow_lossy_text)");
     }
     for (const zhitm_part_ *part = call->parts; part; part = part->next) {
         zhitm_add_plain_(line, part == call->parts ? ",\"buffers\":[" : ",");
@@ -3729,6 +4951,62 @@ static inline void zhitm_reply_(zhit_call *call) {
     }
 }
 
+/* ======== running.h ======== */
+
+/* Runs a method within `around`, and turns the exceptions of C++ into errors. */
+
+/* It holds nothing that a longjmp could leak. */
+static inline void zhit_run(zhit_call *call) {
+    call->has_returned = 0;
+    (call->generator ? zhitm_run_steps_ : call->signature->method->run)(call);
+    call->has_returned = 1;
+}
+
+static inline void zhitm_run_around_(zhit_call *call) {
+    if (call->page->service->user.around && !call->page->is_broadcast) {
+        call->page->service->user.around(call);
+    } else {
+        zhit_run(call);
+    }
+    if (!call->has_returned) {
+        zhit_raise(call, "Aborted", "%s has not returned", call->signature->plain);
+    }
+}
+
+#ifdef ZHITM_CATCHES_
+static inline void zhitm_raise_unknown_(zhit_call *call) {
+#ifdef ZHITM_DEMANGLES_
+    if (const std::type_info *type = abi::__cxa_current_exception_type()) {
+        char *name = abi::__cxa_demangle(type->name(), NULL, NULL, NULL);
+        zhit_raise(call, "CppException", "an exception that is no std::exception: %s", name ? name : type->name());
+        free(name);
+    }
+#endif
+    zhit_raise(call, "CppException", "an exception that is no std::exception");
+}
+#endif
+
+static inline void zhitm_run_guarded_(zhit_call *call) {
+#ifdef ZHITM_CATCHES_
+    try {
+        zhitm_run_around_(call);
+    } catch (const std::exception &exception) {
+        zhit_raise(call, "CppException", "%s", exception.what());
+    } catch (const std::string &text) {
+        zhit_raise(call, "CppException", "%s", text.c_str());
+    } catch (const char *text) {
+        zhit_raise(call, "CppException", "%s", text ? text : "a null pointer");
+    } catch (...) {
+        if (!std::current_exception()) { /* pthread_exit unwinds the stack, and must go on */
+            throw;
+        }
+        zhitm_raise_unknown_(call);
+    }
+#else
+    zhitm_run_around_(call);
+#endif
+}
+
 /* ======== page.h ======== */
 
 /* The life of a page, and of each of its requests. */
@@ -3776,46 +5054,16 @@ static inline void zhitm_free_page_(zhitm_page_ *page) {
     free(page);
 }
 
-/* It holds nothing that a longjmp could leak. */
-static inline void zhit_run(zhit_call *call) {
-    call->has_returned = 0;
-    call->signature->method->run(call);
-    call->has_returned = 1;
+/** Tells the worker which method runs. */
+static inline void zhitm_announce_(zhit_call *call) {
+    const zhitm_table_ *methods = zhitm_table_of_(call->page);
+    const zhitm_signature_ *method = call->signature;
+    zhit_name_method_(call->hit, method->owner ? method->owner->name : NULL, method->name,
+                      (size_t)(method - methods->signatures), methods->count);
 }
 
-static inline void zhitm_run_around_(zhit_call *call) {
-    if (call->page->service->user.around && !call->page->is_broadcast) {
-        call->page->service->user.around(call);
-    } else {
-        zhit_run(call);
-    }
-    if (!call->has_returned) {
-        zhit_raise(call, "Aborted", "%s has not returned", call->signature->method->signature);
-    }
-}
-
-static inline void zhitm_run_guarded_(zhit_call *call) {
-#ifdef ZHITM_CATCHES_
-    try {
-        zhitm_run_around_(call);
-    } catch (const std::exception &exception) {
-        zhit_raise(call, "CppException", "%s", exception.what());
-    } catch (...) {
-        if (!std::current_exception()) { /* pthread_exit unwinds the stack, and must go on */
-            throw;
-        }
-        zhit_raise(call, "CppException", "an exception that is no std::exception");
-    }
-#else
-    zhitm_run_around_(call);
-#endif
-}
-
-static inline const zhitm_table_ *zhitm_table_of_(const zhitm_page_ *page) {
-    return page->is_broadcast ? &page->service->broadcasts : &page->service->methods;
-}
-
-/** Sets the signature of the call, and the object that has the method, if there is one. */
+/** Sets the signature of the call, and the object that has the method, if there is one. Returns whether one must run.
+ */
 static inline int zhitm_choose_method_(zhit_call *call, zhitm_object_ **self) {
     zhitm_name_ name;
     if (!zhitm_begins_(call->request[ZHITM_KEY_METHOD_], '"')) {
@@ -3828,15 +5076,17 @@ static inline int zhitm_choose_method_(zhit_call *call, zhitm_object_ **self) {
                              "cannot call %s: its handle is released or belongs to another page", name);
     }
     const zhit_type *owner = *self ? (*self)->type : NULL;
-    call->signature = zhitm_find_method_(zhitm_table_of_(call->page), owner, name);
+    if (*self && owner == &call->page->service->generator_type && strcmp(name, "close") == 0) {
+        zhitm_close_generator_((zhitm_generator_ *)(*self)->pointer);
+        return 0;
+    }
+    call->signature = zhitm_resolve_method_(call->page->service->bases, zhitm_table_of_(call->page), owner, name);
     if (!call->signature) {
         const char *table = call->page->is_broadcast ? "the table `broadcasts`" : "the server";
         return ZHITM_REFUSE_(call, "AttributeError", "cannot call %s: %s has no such method", name,
                              owner ? owner->name : table);
     }
-    const zhitm_table_ *methods = zhitm_table_of_(call->page);
-    zhit_name_method_(call->hit, owner ? owner->name : NULL, name, (size_t)(call->signature - methods->signatures),
-                      methods->count);
+    zhitm_announce_(call);
     return 1;
 }
 
@@ -3870,12 +5120,11 @@ static inline void zhitm_do_open_(zhit_call *call) {
     }
 }
 
-static inline void zhitm_do_list_(zhit_call *call) {
-    const zhitm_table_ *table = zhitm_table_of_(call->page);
-    zhit_return_list(call);
-    call->lists_records = call->page->service->records.count > 0;
-    for (size_t i = 0; i < table->count; i++) {
-        zhit_return_text(call, table->signatures[i].method->signature);
+static inline void zhitm_do_next_(zhit_call *call) {
+    if (zhitm_begin_next_(call)) {
+        zhitm_announce_(call);
+        zhitm_run_guarded_(call);
+        zhitm_end_next_(call);
     }
 }
 
@@ -3887,10 +5136,12 @@ static inline void zhitm_do_other_(zhit_call *call, const char *action) {
         zhitm_fail_(call, ZHITM_VALUE_ERROR_, "cannot do %s in a broadcast: write call or list", action);
     } else if (strcmp(action, "open") == 0) {
         zhitm_do_open_(call);
+    } else if (strcmp(action, "next") == 0) {
+        zhitm_do_next_(call);
     } else if (strcmp(action, "close") == 0) {
         zhitm_close_page_(call->page);
     } else {
-        zhitm_fail_(call, ZHITM_VALUE_ERROR_, "cannot do %s: write open, call, list or close", action);
+        zhitm_fail_(call, ZHITM_VALUE_ERROR_, "cannot do %s: write open, call, next, list or close", action);
     }
 }
 
@@ -3946,6 +5197,9 @@ static inline void zhitm_answer_(zhitm_page_ *page, zhit_hit *hit) {
     }
     if (call.is_last) {
         zhitm_close_page_(page);
+    }
+    if (call.new_generator) {
+        zhitm_pass_on_memory_(&call);
     }
     zhitm_clear_arena_(&page->arena);
     zhitm_clear_buffer_(&page->line);
@@ -4088,6 +5342,34 @@ static inline void zhitm_on_teardown_(void *thread_context) {
     free(thread);
 }
 
+/** Reads a default like an argument. */
+static inline int zhitm_check_default_(zhitm_service_ *service, const char *row, const zhitm_parameter_ *parameter) {
+    zhit_call call;
+    memset(&call, 0, sizeof call);
+    if (!(call.page = zhitm_new_page_(&service->context))) {
+        return zhitm_refuse_row_(row, "out of memory", "");
+    }
+    zhitm_place_ place = {&call, parameter, NULL, ZHITM_NO_ITEM_, NULL};
+    size_t index;
+    int is_valid = (zhitm_add_arguments_(&call, 1, &index) && zhitm_convert_(&place, index)) ||
+                   zhitm_refuse_row_(row, "the default of ", call.page->error_message);
+    zhitm_free_page_(call.page);
+    return is_valid;
+}
+
+static inline int zhitm_check_defaults_(zhitm_service_ *service, const zhitm_table_ *table) {
+    for (size_t row = 0; row < table->count; row++) {
+        const zhitm_signature_ *signature = &table->signatures[row];
+        for (int i = 0; i < signature->count; i++) {
+            if (signature->parameters[i].default_json &&
+                !zhitm_check_default_(service, signature->plain, &signature->parameters[i])) {
+                return 0;
+            }
+        }
+    }
+    return 1;
+}
+
 /** On failure, it prints the reason and returns 0. Free the arena in either case. */
 static inline int zhitm_init_service_(zhitm_service_ *service, const zhit_methods *server) {
     const zhit_methods *user = &service->user;
@@ -4103,11 +5385,15 @@ static inline int zhitm_init_service_(zhitm_service_ *service, const zhit_method
         return 0;
     }
     service->is_checked = zhitm_is_checked_();
-    zhitm_parser_ parser = {NULL, NULL, user->types, &service->records, &service->arena};
-    return zhitm_check_types_(user->types) && zhitm_parse_records_(&parser, &service->records, user->records) &&
+    service->generator_type.name = "a generator";
+    zhitm_parser_ parser = {NULL, NULL, user->types, &service->records, user->enums, &service->arena, 1};
+    return zhitm_check_types_(user->types) && zhitm_check_enums_(user) && zhitm_check_errors_(user->errors) &&
+           (service->bases = zhitm_parse_bases_(&parser, user->bases)) &&
+           zhitm_parse_records_(&parser, &service->records, user->records) &&
            zhitm_parse_table_(&parser, &service->methods, user->methods) &&
            zhitm_parse_table_(&parser, &service->broadcasts, user->broadcasts) &&
-           zhitm_check_broadcasts_(&service->broadcasts);
+           zhitm_check_broadcasts_(&service->broadcasts) && zhitm_check_defaults_(service, &service->methods) &&
+           zhitm_check_defaults_(service, &service->broadcasts);
 }
 
 static inline int zhitm_serve_(zhitm_service_ *service, const char *address) {

@@ -110,7 +110,7 @@ def check_random_orders(page: Any) -> None:
 with Site() as site:
     site.run("c++", *FLAGS, f"-I{LIBRARIES}/c", Path(__file__).resolve().with_suffix(".cpp"), "-o", "bindings", seconds=3 * PATIENCE)
     equal(site.start("./bindings", log="invalid", env={"BINDING": "f(word)"}).wait(PATIENCE), 1)
-    equal(site.log("invalid"), 'cannot serve "f(word)": the record Word is copied; pass it by value or as const &\n')
+    equal(site.log("invalid"), 'cannot serve "f(word)": parameter word: the record Word is copied; pass it by value or as const &\n')
     site.worker("--server", "--", "./bindings")
     pool = zhit.Pool(address=site.listener("--wait", "30s"))
     for check in check_values, check_wrong_arguments, check_ownership, check_traps, check_random_orders:

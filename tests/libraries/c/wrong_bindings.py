@@ -5,7 +5,7 @@ import re
 
 from support import LIBRARIES, PATIENCE, Site, equal
 
-TYPES = "struct Doc {}; struct Shape { virtual ~Shape(); }; enum Colour {};"
+TYPES = "struct Doc {}; struct Shape { virtual ~Shape(); };"
 WRONG = {
     "[] { return new Doc; }": "add zhit::owned",
     "[](double *, int) {}": "uses std::vector for an array",
@@ -14,8 +14,8 @@ WRONG = {
     "[](std::map<int, int>) {}": "keys of a map must be std::string",
     "[](const Shape &shape) -> const Shape & { return shape; }": "would lose the derived class",
     "[](const std::unique_ptr<Doc> &) {}": "would destroy the object",
-    "[](Colour) {}": "takes an int or text",
-    "[] { return std::pair(1, 2); }": "converts it to a record",
+    "[](std::function<void()>) {}": "write a zhit::convert",
+    "[](std::tuple<const int &>) {}": "a tuple of references",
 }
 
 with Site() as site:

@@ -39,13 +39,39 @@
 
 #include "types.hpp"
 
+#include "functions.hpp"
+
+#include "convert/converter.hpp"
+
+#include "convert/classes.hpp"
+
+#include "convert/numbers.hpp"
+
+#include "convert/texts.hpp"
+
+#include "convert/times.hpp"
+
+#include "convert/containers.hpp"
+
 #include "arguments.hpp"
 
-#include "results.hpp"
+#include "convert/custom.hpp"
+
+#include "signatures.hpp"
 
 #include "streams.hpp"
 
 #include "binding.hpp"
+
+#include "generators.hpp"
+
+#include "fields.hpp"
+
+#include "exceptions.hpp"
+
+#include "tables.hpp"
+
+#include "builders.hpp"
 
 #include "server.hpp"
 

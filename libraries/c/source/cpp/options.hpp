@@ -2,28 +2,56 @@
 
 namespace zhit {
 
+namespace detail {
+struct option {};
+} // namespace detail
+
 /** The result is a raw pointer, which zhit must delete. */
-inline constexpr struct owned_t {
+inline constexpr struct owned_t : detail::option {
 } owned;
 
 /** The result points into the method's object, or else into the first handle among the arguments. */
-inline constexpr struct borrowed_t {
+inline constexpr struct borrowed_t : detail::option {
 } borrowed;
 
 /** The result needs neither the method's object nor the arguments, so it does not keep them alive. */
-inline constexpr struct independent_t {
+inline constexpr struct independent_t : detail::option {
 } independent;
 
 /** The method makes the children of its object invalid, as `clear` does. They are destroyed before it runs. */
-inline constexpr struct destroys_children_t {
+inline constexpr struct destroys_children_t : detail::option {
 } destroys_children;
 
-template <int Index> struct keep_t {};
+/** The result needs the parents of the method's object, but not this object, as the next node of a tree does. */
+inline constexpr struct sibling_t : detail::option {
+} sibling;
+
+/** The page gets each std::string of the result as bytes. */
+inline constexpr struct as_bytes_t : detail::option {
+} as_bytes;
+
+/** A byte of the result that is not UTF-8 becomes U+FFFD, without a warning. */
+inline constexpr struct lossy_t : detail::option {
+} lossy;
+
+/** tellp() and tellg() count the bytes of the streams. Otherwise they return -1, with a warning. */
+inline constexpr struct counts_position_t : detail::option {
+} counts_position;
+
+/** The field has no method that sets it. */
+inline constexpr struct read_only_t : detail::option {
+} read_only;
+
+/** The items of the generator are copies of its iterator, for libraries whose iterators have methods. */
+inline constexpr struct iterators_t : detail::option {
+} iterators;
+
+template <int Index> struct keep_t : detail::option {};
 
 /** The method's object stores the handle with this index, from 0, or all handles of this list. */
 template <int Index> inline constexpr keep_t<Index> keep{};
 
-/** Throw it to fail a call with a name of your own. Other exceptions have the name CppException. */
+/** Throw it to fail a call with a name of your own. server.exception names the exceptions of a library. */
 struct error : std::runtime_error {
     error(std::string error_name, const std::string &message)
         : std::runtime_error(message), name(std::move(error_name)) {

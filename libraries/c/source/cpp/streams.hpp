@@ -7,11 +7,21 @@ inline constexpr size_t piece_bytes = 65536;
 /** A seek fails the call, because a library that ignores its result would read or write wrong bytes. */
 struct sequential : std::streambuf {
     zhit_call *call;
+    off_type before = 0; /* the bytes of earlier pieces */
 
     explicit sequential(zhit_call *running) : call(running) {
     }
     pos_type seekoff(off_type offset, std::ios::seekdir from, std::ios::openmode mode) override {
-        return offset == 0 && from == std::ios::cur ? pos_type(-1) : seekpos(offset, mode);
+        if (offset != 0 || from != std::ios::cur) {
+            return seekpos(offset, mode);
+        }
+        if (binding_of(call).facts->counts_position) {
+            return before + (gptr() - eback()) + (pptr() - pbase());
+        }
+        zhitm_warn_once_(call, ZHITM_NO_POSITION_,
+                         "asks a stream for its position with tellp or tellg, and gets -1; to count the position, add "
+                         "zhit::counts_position");
+        return -1;
     }
     pos_type seekpos(pos_type, std::ios::openmode) override {
         zhit_raise(call, "NotSeekable", "cannot seek in the stream of a page; give the library a std::stringstream");
@@ -28,22 +38,24 @@ template <> struct argument<std::istream &> : sequential {
     argument(zhit_call *running, int) : sequential(running), piece(piece_bytes), stream(this) {
         stream.exceptions(std::ios::badbit);
     }
-    static std::string type() {
+    static std::string type(usage) {
         return "stream";
     }
+    static constexpr bool is_keepable = false;
+    static constexpr parameter_facts facts = {type, false, always<false>};
     std::istream &get() {
         return stream;
     }
     int_type underflow() override {
         ssize_t length = zhit_receive(call, piece.data(), piece.size());
         throw_if_failed(call);
+        before += egptr() - eback();
         setg(piece.data(), piece.data(), piece.data() + length);
         return length > 0 ? traits_type::to_int_type(piece[0]) : traits_type::eof();
     }
 };
 
-template <> struct argument<std::ostream &> : sequential {
-    static constexpr int count = 0;
+template <> struct argument<std::ostream &> : sequential, not_passed {
     std::vector<char> piece;
     std::ostream stream;
 
@@ -54,14 +66,12 @@ template <> struct argument<std::ostream &> : sequential {
     ~argument() override {
         argument::sync();
     }
-    static std::string type() {
-        return "";
-    }
     std::ostream &get() {
         return stream;
     }
     int sync() override {
         auto length = static_cast<size_t>(pptr() - pbase());
+        before += pptr() - pbase();
         setp(pbase(), epptr());
         return zhit_send(call, pbase(), length);
     }

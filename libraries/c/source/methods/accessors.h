@@ -1,7 +1,7 @@
 /* What a method can ask about its call. */
 
 static inline const zhitm_parameter_ *zhitm_parameter_at_(const zhit_call *call, int index) {
-    if (index < 0 || (size_t)index >= call->argument_count) {
+    if (index < 0 || (size_t)index >= call->argument_count + call->has_number_item) {
         zhitm_abort_(call, "it reads the argument %d, which the signature lacks; the first one has the index 0", index);
     }
     return call->arguments[index].parameter;
@@ -10,7 +10,8 @@ static inline const zhitm_parameter_ *zhitm_parameter_at_(const zhit_call *call,
 static inline const zhitm_argument_ *zhitm_argument_at_(const zhit_call *call, int index, zhitm_kind_ kind,
                                                         int is_array) {
     const zhitm_parameter_ *parameter = zhitm_parameter_at_(call, index);
-    if (parameter->kind != kind || parameter->is_array != is_array) {
+    int has_kind = parameter->kind == kind || (parameter->takes_bytes && kind == ZHITM_BYTES_);
+    if (!has_kind || parameter->is_array != is_array) {
         zhitm_abort_(call, "it reads %s with zhit_%s%s, which contradicts the signature", parameter->name,
                      zhitm_kind_name_(kind), is_array ? "s" : "");
     }
@@ -31,6 +32,18 @@ static inline double zhit_double(zhit_call *call, int index) {
 
 static inline int zhit_bool(zhit_call *call, int index) {
     return zhitm_argument_at_(call, index, ZHITM_BOOL_, 0)->as.integer;
+}
+
+static inline int64_t zhit_enum(zhit_call *call, int index) {
+    return zhitm_argument_at_(call, index, ZHITM_ENUM_, 0)->as.integer64;
+}
+
+static inline int64_t zhit_timedelta(zhit_call *call, int index) {
+    return zhitm_argument_at_(call, index, ZHITM_TIMEDELTA_, 0)->as.integer64;
+}
+
+static inline int64_t zhit_datetime(zhit_call *call, int index) {
+    return zhitm_argument_at_(call, index, ZHITM_DATETIME_, 0)->as.integer64;
 }
 
 static inline const char *zhit_text(zhit_call *call, int index) {
@@ -95,18 +108,40 @@ static inline int zhit_has(zhit_call *call, int index) {
     return call->arguments[index].json != NULL;
 }
 
+/** Lets a spare argument hold one number of an array, until the next one is read. */
+static inline int zhitm_number_item_(zhit_call *call, const zhitm_argument_ *array, size_t position) {
+    size_t size = zhitm_numeric_of_(array->parameter->kind)->size;
+    zhitm_argument_ *item = &call->arguments[call->argument_count];
+    memset(item, 0, sizeof *item);
+    call->page->number = *array->parameter;
+    call->page->number.is_array = 0;
+    item->parameter = &call->page->number;
+    item->json = array->json;
+    memcpy(&item->as, (const char *)array->as.pointer + position * size, size);
+    call->has_number_item = 1;
+    return (int)call->argument_count;
+}
+
+/** Like zhit_item, but also for an array of numbers. A converter of C++ may read its items in this way. */
+static inline int zhitm_any_item_(zhit_call *call, int index, size_t position) {
+    return zhitm_parameter_at_(call, index)->item ? zhit_item(call, index, position)
+                                                  : zhitm_number_item_(call, &call->arguments[index], position);
+}
+
 static inline int zhit_item(zhit_call *call, int index, size_t position) {
     const zhitm_parameter_ *parameter = zhitm_parameter_at_(call, index);
-    if (!parameter->item || position >= call->arguments[index].length) {
+    int has_items = parameter->item || parameter->kind == ZHITM_TUPLE_;
+    if (!has_items || position >= call->arguments[index].length) {
         zhitm_abort_(call, "it calls zhit_item for %s, which is %s", parameter->name,
-                     parameter->item ? "too short" : "neither a list nor a map");
+                     has_items ? "too short" : "neither a list nor a map");
     }
     return (int)(call->arguments[index].as.first + position);
 }
 
 static inline int zhit_field(zhit_call *call, int index, const char *name) {
     const zhitm_parameter_ *parameter = zhitm_parameter_at_(call, index);
-    int position = parameter->record && zhit_has(call, index) ? zhitm_find_parameter_(parameter->record, name) : -1;
+    int position =
+        parameter->kind == ZHITM_RECORD_ && zhit_has(call, index) ? zhitm_find_parameter_(parameter->record, name) : -1;
     if (position < 0) {
         zhitm_abort_(call, "it calls zhit_field for %s, which is null or lacks the field %s", parameter->name, name);
     }

@@ -13,7 +13,8 @@ static inline int zhitm_add_arguments_(zhit_call *call, size_t count, size_t *fi
     }
     if (!call->arguments || *first + count > call->argument_room) {
         size_t room = zhit_min_(2 * *first + count, ZHIT_VALUES_MAX);
-        void *larger = zhitm_enlarge_(call, call->arguments, *first, room, sizeof *call->arguments);
+        void *larger =
+            zhitm_enlarge_(call, call->arguments, *first, room + 1, sizeof *call->arguments); /* one is spare */
         if (!larger) {
             return 0;
         }
@@ -40,18 +41,6 @@ static inline zhitm_argument_ *zhitm_field_at_(const zhitm_fields_ *fields, int 
 static inline zhitm_place_ zhitm_place_of_(const zhitm_fields_ *fields, int index) {
     zhitm_place_ place = {fields->call, &fields->signature->parameters[index], fields->record, ZHITM_NO_ITEM_, NULL};
     return place;
-}
-
-/** Whether two names differ only in case and underscores, as PageCount and page_count do. */
-static inline int zhitm_is_alike_(const char *a, const char *b) {
-    for (;; a++, b++) {
-        a += strspn(a, "_");
-        b += strspn(b, "_");
-        int is_letter = (*a | 0x20) >= 'a' && (*a | 0x20) <= 'z';
-        if (!*a || (*a != *b && (!is_letter || (*a ^ 0x20) != *b))) {
-            return *a == *b;
-        }
-    }
 }
 
 static inline int zhitm_assign_name_(const zhitm_fields_ *fields, const zhitm_entry_ *entry) {
@@ -128,7 +117,7 @@ static inline int zhitm_convert_record_(const zhitm_place_ *place, const zhitm_v
 /** Clients send an array of bools as an `ndarray`, too. Returns its items, or NULL. */
 static inline const char *zhitm_take_bools_(const zhitm_place_ *place, const zhitm_value_ *value, size_t *count) {
     zhitm_dtype_ dtype;
-    if (value->form != ZHITM_IS_NDARRAY_ || place->parameter->item->kind != ZHITM_BOOL_ ||
+    if (value->form != ZHITM_IS_NDARRAY_ || !place->parameter->item || place->parameter->item->kind != ZHITM_BOOL_ ||
         !zhitm_read_dtype_(value->dtype, &dtype) || dtype.kind != 'b') {
         zhitm_wrong_type_(place, "a list", value);
         return NULL;
@@ -136,18 +125,28 @@ static inline const char *zhitm_take_bools_(const zhitm_place_ *place, const zhi
     return zhitm_take_row_(place, value, &dtype, count);
 }
 
+static inline int zhitm_check_length_(const zhitm_place_ *place, long long wanted, size_t length) {
+    return wanted < 0 || (long long)length == wanted ||
+           ZHITM_REFUSE_AT_(place, ZHITM_VALUE_ERROR_, " must have the length %lld, not %lld", wanted,
+                            (long long)length);
+}
+
 static inline int zhitm_convert_list_(const zhitm_place_ *place, const zhitm_value_ *value, zhitm_argument_ *argument) {
     const char *bools = NULL;
     const char *json = NULL;
+    const zhitm_signature_ *tuple = place->parameter->record;
     if (value->form == ZHITM_IS_LIST_) {
         argument->length = zhitm_count_items_(value->content);
         json = zhitm_first_(value->content);
     } else if (!(bools = zhitm_take_bools_(place, value, &argument->length))) {
         return 0;
     }
+    if (tuple && !zhitm_check_length_(place, tuple->count, argument->length)) {
+        return 0;
+    }
     int is_valid = zhitm_add_arguments_(place->call, argument->length, &argument->as.first);
     for (size_t i = 0; is_valid && i < argument->length; i++, json = zhitm_next_(json)) {
-        zhitm_place_ item = {place->call, place->parameter->item, place, i, NULL};
+        zhitm_place_ item = {place->call, tuple ? &tuple->parameters[i] : place->parameter->item, place, i, NULL};
         place->call->arguments[argument->as.first + i].json = !bools ? json : bools[i] ? "true" : "false";
         is_valid = zhitm_convert_(&item, argument->as.first + i);
     }
@@ -187,10 +186,13 @@ static inline int zhitm_convert_map_(const zhitm_place_ *place, const zhitm_valu
 static inline int zhitm_convert_value_(const zhitm_place_ *place, zhitm_argument_ *argument) {
     zhitm_value_ value;
     zhitm_inspect_(argument->json, &value);
+    if (value.form == ZHITM_IS_SET_ && place->parameter->is_set) {
+        value.form = ZHITM_IS_LIST_;
+    }
     if (place->parameter->kind == ZHITM_RECORD_) {
         return zhitm_convert_record_(place, &value, argument);
     }
-    if (place->parameter->kind == ZHITM_LIST_) {
+    if (place->parameter->kind == ZHITM_LIST_ || place->parameter->kind == ZHITM_TUPLE_) {
         return zhitm_convert_list_(place, &value, argument);
     }
     return place->parameter->kind == ZHITM_MAP_ ? zhitm_convert_map_(place, &value, argument)
@@ -200,17 +202,15 @@ static inline int zhitm_convert_value_(const zhitm_place_ *place, zhitm_argument
 /** Converts the argument with this index, which has only its `json` and `key` so far. */
 static inline int zhitm_convert_(const zhitm_place_ *place, size_t index) {
     zhitm_argument_ argument = place->call->arguments[index];
-    long long wanted = place->parameter->fixed_length;
+    argument.json = argument.json ? argument.json : place->parameter->default_json;
     argument.parameter = place->parameter;
     if (place->parameter->is_optional && (!argument.json || *argument.json == 'n')) {
         argument.json = NULL;
     } else if (!argument.json) {
         return ZHITM_REFUSE_AT_(place, ZHITM_TYPE_ERROR_, " is missing");
-    } else if (!zhitm_convert_value_(place, &argument)) {
+    } else if (!zhitm_convert_value_(place, &argument) ||
+               !zhitm_check_length_(place, place->parameter->fixed_length, argument.length)) {
         return 0;
-    } else if (wanted >= 0 && (long long)argument.length != wanted) {
-        return ZHITM_REFUSE_AT_(place, ZHITM_VALUE_ERROR_, " must have the length %lld, not %lld", wanted,
-                                (long long)argument.length);
     }
     place->call->arguments[index] = argument;
     return 1;
@@ -244,9 +244,9 @@ static inline int zhitm_assign_kwargs_(const zhitm_fields_ *fields) {
 /** `self` may be NULL. */
 static inline int zhitm_take_arguments_(zhit_call *call, zhitm_object_ *self) {
     zhitm_fields_ fields = {call, call->signature, NULL, 0};
-    call->self = self ? self->pointer : NULL;
+    call->self = self ? zhitm_part_of_(call, self, call->signature->owner) : NULL;
     unsigned rounding = zhitm_swap_rounding_(0);
-    int is_valid = (!self || zhitm_use_object_(call, self)) &&
+    int is_valid = (!self || (call->self && zhitm_use_object_(call, self))) &&
                    zhitm_add_arguments_(call, (size_t)call->signature->count, &fields.first) &&
                    zhitm_assign_args_(call) && zhitm_assign_kwargs_(&fields) && zhitm_convert_fields_(&fields);
     zhitm_swap_rounding_(rounding);

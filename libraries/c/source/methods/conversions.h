@@ -166,7 +166,8 @@ static inline int zhitm_convert_bytes_(const zhitm_place_ *place, const zhitm_va
         return 0;
     }
     argument->length = buffer.length;
-    return zhitm_point_to_(place->call, argument, buffer.bytes, buffer.length);
+    return zhitm_point_to_(place->call, argument, buffer.bytes,
+                           buffer.length + (place->parameter->takes_bytes ? 1 : 0));
 }
 
 static inline int zhitm_convert_stream_(const zhitm_place_ *place, const zhitm_value_ *value) {
@@ -188,6 +189,21 @@ static inline zhitm_object_ *zhitm_find_object_(const zhit_call *call, const cha
     const zhitm_handle_ *handle =
         zhitm_read_natural_(json, &number) ? zhitm_find_handle_(&call->page->handles, number) : NULL;
     return handle && handle->object->type ? handle->object : NULL;
+}
+
+/** Returns the object of zhit_self or of a generator. NULL if there is none, or if it is forgotten. */
+static inline zhitm_object_ *zhitm_self_object_(const zhit_call *call) {
+    return zhitm_find_object_(call, call->request[ZHITM_KEY_OBJECT_]);
+}
+
+/** Returns the part of an object that has this type or base, or NULL. */
+static inline void *zhitm_part_of_(zhit_call *call, const zhitm_object_ *object, const zhit_type *type) {
+    void *part = zhitm_cast_(call->page->service->bases, object->type, object->pointer, type);
+    if (!part) {
+        zhitm_fail_(call, ZHITM_TYPE_ERROR_, "%s has the base %s twice; declare only one way to it", object->type->name,
+                    type->name);
+    }
+    return part;
 }
 
 /** Makes an object a parent of the call's new objects. */
@@ -218,14 +234,15 @@ static inline int zhitm_convert_handle_(const zhitm_place_ *place, const zhitm_v
         return zhitm_must_be_(place, ZHITM_VALUE_ERROR_, "a handle of this page",
                               "one that is released or belongs to another page");
     }
-    if (object->type != type) {
+    if (!zhitm_is_a_(place->call->page->service->bases, object->type, type)) {
         return zhitm_must_be_(place, ZHITM_TYPE_ERROR_, type->name, object->type->name);
     }
-    argument->as.pointer = object->pointer;
-    return zhitm_use_object_(place->call, object);
+    argument->handle = value->content;
+    argument->as.pointer = zhitm_part_of_(place->call, object, type);
+    return argument->as.pointer && zhitm_use_object_(place->call, object);
 }
 
-/** Converts all but lists, maps and records. */
+/** Converts all but lists, tuples, maps and records. */
 static inline int zhitm_convert_plain_(const zhitm_place_ *place, const zhitm_value_ *value,
                                        zhitm_argument_ *argument) {
     const zhitm_parameter_ *parameter = place->parameter;
@@ -233,11 +250,20 @@ static inline int zhitm_convert_plain_(const zhitm_place_ *place, const zhitm_va
         int is_bytes = parameter->kind == ZHITM_UINT8_ && value->form == ZHITM_IS_BYTES_;
         return is_bytes ? zhitm_convert_bytes_(place, value, argument) : zhitm_convert_array_(place, value, argument);
     }
+    if (parameter->kind == ZHITM_BYTES_ || (parameter->takes_bytes && value->form == ZHITM_IS_BYTES_)) {
+        return zhitm_convert_bytes_(place, value, argument);
+    }
     if (parameter->kind == ZHITM_TEXT_) {
         return zhitm_convert_text_(place, value, argument);
     }
-    if (parameter->kind == ZHITM_BYTES_) {
-        return zhitm_convert_bytes_(place, value, argument);
+    if (parameter->kind == ZHITM_ENUM_) {
+        return zhitm_convert_enum_(place, value, &argument->as.integer64);
+    }
+    if (parameter->kind == ZHITM_TIMEDELTA_) {
+        return zhitm_convert_timedelta_(place, value, &argument->as.integer64);
+    }
+    if (parameter->kind == ZHITM_DATETIME_) {
+        return zhitm_convert_datetime_(place, value, &argument->as.integer64);
     }
     if (parameter->kind == ZHITM_STREAM_) {
         return zhitm_convert_stream_(place, value);

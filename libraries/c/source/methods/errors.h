@@ -38,7 +38,7 @@ ZHITM_PRINTF_(3, 4) static inline void zhitm_fail_(zhit_call *call, const char *
     }
     if (call->signature) {
         snprintf(call->page->error_message, sizeof call->page->error_message,
-                 "cannot call %s: ", call->signature->method->signature);
+                 "cannot call %s: ", call->signature->plain);
     }
     va_list values;
     va_start(values, format);
@@ -70,9 +70,9 @@ static inline void *zhitm_enlarge_(zhit_call *call, const void *items, size_t co
 
 /** Returns a copy that ends with a 0 byte. */
 static inline char *zhitm_copy_text_(zhit_call *call, const char *text, size_t length) {
-    char *copy = (char *)zhitm_enlarge_(call, text, length, length + 1, 1);
-    if (copy) {
-        copy[length] = 0;
+    char *copy = zhitm_keep_text_(&call->page->arena, text, length);
+    if (!copy) {
+        zhitm_out_of_memory_(call);
     }
     return copy;
 }
@@ -81,12 +81,19 @@ static inline int zhit_has_failed(zhit_call *call) {
     return call->error_module != NULL;
 }
 
+static inline void zhitm_warn_once_(const zhit_call *call, zhitm_warning_ warning, const char *text) {
+    if (ZHIT_INCREMENT_(&call->signature->warnings[warning]) == 1) {
+        fprintf(stderr, "zhit: warning: %s %s\n", call->signature->plain, text);
+        fflush(stderr);
+    }
+}
+
 /** Ends the process, because a method contradicts its own tables. No page can cause this. */
 ZHITM_PRINTF_(2, 3)
 ZHIT_NORETURN_ static inline void zhitm_abort_(const zhit_call *call, const char *format, ...) {
     va_list values;
     va_start(values, format);
-    fprintf(stderr, "cannot run %s: ", call->signature->method->signature);
+    fprintf(stderr, "cannot run %s: ", call->signature->plain);
     vfprintf(stderr, format, values);
     fputs("\n", stderr);
     fflush(stderr);

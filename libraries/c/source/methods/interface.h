@@ -12,12 +12,17 @@ typedef struct zhit_method {
     /**
      * Such as "create(text name)", or "Problem.load(int rows[n], double values[n])" for a method of a handle.
      *
-     * The types are int, int64, int16, uint8, double, float, bool, text, bytes, stream, and the names of your types and
-     * records. `T[]` is an array of numbers or a list of other things, `map<T>` has text as keys, and `T?` may be null
-     * or missing. They combine, as in `text[][]?`. The last brackets may also follow the parameter's name.
+     * The types are int, int64, int16, uint8, double, float, bool, text, bytes, text|bytes, stream, timedelta,
+     * datetime, and the names of your types, records and enums. `T[]` is an array of numbers or a list of other things,
+     * and `set<T>` also takes a set. `map<T>` has text as keys, `tuple<T, U>` has one item of each type, and `T?` may
+     * be null or missing. They combine, as in `text[][]?`. The last brackets may also follow the parameter's name.
      *
      * `[3]` means three items. All parameters with `[n]` are equally long; if `n` is also a parameter, that is their
-     * length. A method has at most one stream. The signature may end with `-> T` or `-> void`, for pages that check it.
+     * length. A method has at most one stream. A default is JSON or names members of an enum: `int n = 10`, `Mode m =
+     * read | write`.
+     *
+     * For pages that check it, the signature may end with `-> T`, `-> void` or `-> generator<T>`, and then with `+
+     * pieces` if the method calls zhit_send.
      *
      * The method runs only if all arguments fit. Pages may pass them by their names.
      */
@@ -31,6 +36,31 @@ typedef struct zhit_type {
     /** Frees an object, on the thread of its page. It must not throw. NULL if the page does not own such objects. */
     void (*destroy)(void *object);
 } zhit_type;
+
+/** A row of the table of bases. A type has the methods of its bases, and passes as each of them. The last row is {0}.
+ */
+typedef struct zhit_base {
+    const char *type;
+    const char *base;
+    /** Casts an object to its base. NULL if both have the same address. */
+    void *(*up)(void *object);
+    /** Optional: casts back, or returns NULL for another type. Results then get their most derived type. */
+    void *(*down)(void *base);
+} zhit_base;
+
+/** A row of the members of an enum. The last row is {0}. */
+typedef struct zhit_member {
+    const char *name;
+    int64_t value;
+} zhit_member;
+
+/** A row of the table of enums. A page passes a member by its name or its number. The last row is {0}. */
+typedef struct zhit_enumeration {
+    const char *name;
+    const zhit_member *members;
+    /** Whether a page may combine the members, as a list or as the sum of their bits. */
+    int is_flags;
+} zhit_enumeration;
 
 /**
  * Your server. Only `methods` is required. zhit_server in zhit.h describes the fields that have no comment here.
@@ -61,6 +91,10 @@ typedef struct zhit_methods {
     int exit_after_lost_ms;
     /** Rows such as "Word(text text, double box[4])". The last row is NULL. */
     const char *const *records;
+    const zhit_base *bases;
+    const zhit_enumeration *enums;
+    /** The names of your errors, for pages that generate their interfaces. The last row is NULL. */
+    const char *const *errors;
 } zhit_methods;
 
 /** Like zhit_serve. If a table is invalid, it prints the reason and returns 1. */
@@ -79,8 +113,14 @@ static inline float zhit_float(zhit_call *call, int index);
 static inline int16_t zhit_int16(zhit_call *call, int index);
 static inline uint8_t zhit_uint8(zhit_call *call, int index);
 static inline int zhit_bool(zhit_call *call, int index);
+static inline int64_t zhit_enum(zhit_call *call, int index);
 
-/** Valid UTF-8. Its only 0 byte is at its end. */
+/** Both are microseconds. A datetime counts from 1970 in UTC. */
+static inline int64_t zhit_timedelta(zhit_call *call, int index);
+static inline int64_t zhit_datetime(zhit_call *call, int index);
+
+/** Valid UTF-8. Its only 0 byte is at its end. For text|bytes, use zhit_bytes, unless any bytes and a final 0 will do.
+ */
 static inline const char *zhit_text(zhit_call *call, int index);
 
 static inline void *zhit_bytes(zhit_call *call, int index);
@@ -94,7 +134,7 @@ static inline uint8_t *zhit_uint8s(zhit_call *call, int index);
 /** Whether an optional argument has a value. Otherwise it reads as 0 or NULL, and its length is 0. */
 static inline int zhit_has(zhit_call *call, int index);
 
-/** The index of an item of a list or map, for all these functions: zhit_text(call, zhit_item(call, 0, i)). */
+/** The index of an item of a list, tuple or map, for all these functions: zhit_text(call, zhit_item(call, 0, i)). */
 static inline int zhit_item(zhit_call *call, int index, size_t position);
 
 /** The same for a field of a record. */
@@ -109,6 +149,15 @@ static inline size_t zhit_length(zhit_call *call, int index);
 /** The object of an argument that is a handle. */
 static inline void *zhit_handle(zhit_call *call, int index);
 
+/** The index of zhit_self for the next two functions. */
+#define ZHIT_SELF (-1)
+
+/** The type of a handle, which may derive from the type in the signature. NULL if it is null or forgotten. */
+static inline const char *zhit_type_of(zhit_call *call, int index);
+
+/** If the handle is from zhit_return_constant, this fails the call and returns -1, otherwise 0. */
+static inline int zhit_will_change(zhit_call *call, int index);
+
 /** The object of a method such as "Problem.solve()". */
 static inline void *zhit_self(zhit_call *call);
 
@@ -122,8 +171,16 @@ static inline void zhit_return_int(zhit_call *call, int value);
 static inline void zhit_return_int64(zhit_call *call, int64_t value);
 static inline void zhit_return_double(zhit_call *call, double value);
 static inline void zhit_return_bool(zhit_call *call, int value);
+static inline void zhit_return_timedelta(zhit_call *call, int64_t microseconds);
+static inline void zhit_return_datetime(zhit_call *call, int64_t microseconds);
 
-/** NULL becomes null, and each byte that is invalid in UTF-8 becomes U+FFFD. */
+/** The page gets the name of the member. For flags, and if no member has this value, it gets the number. */
+static inline void zhit_return_enum(zhit_call *call, const char *type, int64_t value);
+
+/** Each byte of a text that is invalid in UTF-8 becomes U+FFFD. The server warns once, unless the method calls this. */
+static inline void zhit_allow_lossy_text(zhit_call *call);
+
+/** NULL becomes null. */
 static inline void zhit_return_text(zhit_call *call, const char *text);
 
 /** The same for text with a length. It may have 0 bytes. */
@@ -140,6 +197,9 @@ static inline void zhit_return_uint8s(zhit_call *call, const uint8_t *items, siz
 /** The results between these two calls make one list. Lists and maps may be nested. */
 static inline void zhit_begin_list(zhit_call *call);
 static inline void zhit_end_list(zhit_call *call);
+
+static inline void zhit_begin_tuple(zhit_call *call);
+static inline void zhit_end_tuple(zhit_call *call);
 
 /** The same for a map or a record. Call zhit_return_key before each value. */
 static inline void zhit_begin_map(zhit_call *call);
@@ -181,6 +241,23 @@ static inline void *zhit_share(zhit_call *call, int index);
 static inline void zhit_no_parents(zhit_call *call);
 
 /**
+ * All objects that this call returns from now on get the parents of zhit_self in its place, if it has any. So a walk
+ * from node to node keeps no earlier node alive. Without zhit_self, this applies to the first handle among the
+ * arguments.
+ */
+static inline void zhit_as_sibling(zhit_call *call);
+
+/**
+ * Returns a generator, which the page reads in batches. It has parents like a new object, and is the parent of its
+ * items.
+ *
+ * `step` returns one result and 1, or 0 at the end. It runs within `around`, and has zhit_self but no arguments. The
+ * text, bytes, arrays and zhit_alloc of this call stay valid until after `destroy`, which may be NULL.
+ */
+static inline void zhit_return_generator(zhit_call *call, void *state, int (*step)(zhit_call *call, void *state),
+                                         void (*destroy)(void *state));
+
+/**
  * Lets an argument live as long as zhit_self, which becomes its child. Call it before you store the pointer.
  * If the argument already keeps zhit_self alive, it fails the call and returns -1, otherwise 0.
  */
@@ -210,7 +287,7 @@ static inline void zhit_return_list(zhit_call *call);
  * first error counts. The page gets no result, and the new objects of zhit_return_handle are destroyed after the
  * method.
  *
- * An exception of C++ that leaves the method becomes the error CppException, with the text of what().
+ * An exception of C++ that leaves the method becomes the error CppException, with its text or else its type.
  */
 ZHITM_PRINTF_(3, 4) static inline void zhit_raise(zhit_call *call, const char *name, const char *format, ...);
 

@@ -69,6 +69,7 @@ static inline size_t zhitm_plain_length_(const char *text) {
 
 static inline void zhitm_add_escape_(zhitm_buffer_ *buffer, unsigned char byte) {
     if (byte >= 0x80) {
+        buffer->is_lossy = 1;
         zhitm_add_plain_(buffer, "\\ufffd");
     } else if (byte >= ' ' || byte == '\n') {
         zhitm_add_plain_(buffer, "\\");

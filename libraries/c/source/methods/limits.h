@@ -19,3 +19,5 @@
 #define ZHIT_LINKS_MAX 4000000   /* between the objects of a page and their parents */
 #define ZHIT_VALUES_MAX 2000000  /* items and fields of all arguments. An array of numbers counts as one */
 #define ZHIT_NESTING_MAX 90      /* levels of lists, maps and records in a result. Pages read 100 */
+#define ZHIT_BATCH_MAX 1000      /* items of a generator in one reply */
+#define ZHIT_BATCH_BYTES 1048576 /* a batch of this size gets no further item */

@@ -25,7 +25,17 @@
 
 #if defined(__cplusplus) && defined(__cpp_exceptions)
 #define ZHITM_CATCHES_
+extern "C++" {
 #include <exception>
+#include <string>
+#if defined(__GNUC__) && defined(__has_include)
+#if __has_include(<cxxabi.h>)
+#define ZHITM_DEMANGLES_
+#include <cxxabi.h>
+#include <typeinfo>
+#endif
+#endif
+}
 #endif
 
 #include "limits.h"
@@ -48,6 +58,12 @@
 
 #include "types.h"
 
+#include "hierarchy.h"
+
+#include "spelling.h"
+
+#include "type_parser.h"
+
 #include "signatures.h"
 
 #include "tables.h"
@@ -66,21 +82,31 @@
 
 #include "places.h"
 
+#include "results.h"
+
+#include "enums.h"
+
+#include "times.h"
+
 #include "conversions.h"
 
 #include "arguments.h"
 
 #include "accessors.h"
 
-#include "results.h"
-
 #include "nesting.h"
 
 #include "ownership.h"
 
+#include "generators.h"
+
 #include "streams.h"
 
+#include "listing.h"
+
 #include "reply.h"
+
+#include "running.h"
 
 #include "page.h"
 

@@ -89,6 +89,23 @@ static inline void zhitm_free_arena_(zhitm_arena_ *arena) {
     zhitm_clear_arena_(arena);
 }
 
+/** Returns the allocations of an arena, and leaves it empty. */
+static inline zhitm_arena_ zhitm_take_arena_(zhitm_arena_ *arena) {
+    zhitm_arena_ taken = *arena;
+    arena->blocks = arena->kept = NULL;
+    arena->unused = NULL;
+    return taken;
+}
+
+/** Returns a copy that ends with a 0 byte, or NULL. */
+static inline char *zhitm_keep_text_(zhitm_arena_ *arena, const char *text, size_t length) {
+    char *copy = (char *)zhitm_allocate_(arena, length + 1);
+    if (copy) {
+        copy[length] = 0;
+    }
+    return copy && length > 0 ? (char *)memcpy(copy, text, length) : copy;
+}
+
 typedef enum zhitm_room_ {
     ZHITM_HAS_ROOM_,
     ZHITM_TOO_LONG_,
@@ -102,6 +119,7 @@ typedef struct zhitm_buffer_ {
     size_t size;
     size_t most;
     zhitm_room_ room;
+    int is_lossy; /* U+FFFD has replaced a byte of some text */
 } zhitm_buffer_;
 
 /** Makes room for `count` further bytes, or returns 0. */
@@ -133,5 +151,6 @@ static inline void zhitm_clear_buffer_(zhitm_buffer_ *buffer) {
         buffer->size = 0;
     }
     buffer->length = 0;
+    buffer->is_lossy = 0;
     buffer->room = ZHITM_HAS_ROOM_;
 }

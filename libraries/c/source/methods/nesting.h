@@ -1,23 +1,27 @@
 /* Lists, maps and records among the results. After an error, their text no longer matters. */
 
-static inline void zhitm_begin_level_(zhit_call *call, int is_map) {
+static inline void zhitm_begin_level_(zhit_call *call, int is_map, const char *start) {
     if (call->depth == ZHIT_NESTING_MAX) {
         zhitm_fail_(call, ZHITM_VALUE_ERROR_, "its result is nested deeper than ZHIT_NESTING_MAX. The method has run");
     }
     if (!call->error_module) {
         zhitm_buffer_ *line = zhitm_begin_result_(call);
-        zhitm_level_ level = {line->length, 0, is_map, 0};
+        zhitm_level_ level = {line->length, 0, is_map, !is_map && *start == '{'};
         call->page->levels[call->depth++] = level;
-        zhitm_add_plain_(line, is_map ? "{" : "[");
+        zhitm_add_plain_(line, start);
     }
 }
 
 static inline void zhit_begin_list(zhit_call *call) {
-    zhitm_begin_level_(call, 0);
+    zhitm_begin_level_(call, 0, "[");
+}
+
+static inline void zhit_begin_tuple(zhit_call *call) {
+    zhitm_begin_level_(call, 0, "{\"$\":\"tuple\",\"v\":[");
 }
 
 static inline void zhit_begin_map(zhit_call *call) {
-    zhitm_begin_level_(call, 1);
+    zhitm_begin_level_(call, 1, "{");
 }
 
 /** Returns the open list, or the open map whose last key has its value. */
@@ -40,10 +44,14 @@ static inline void zhit_return_key(zhit_call *call, const char *key) {
 
 static inline void zhit_end_list(zhit_call *call) {
     if (!call->error_module) {
-        zhitm_open_level_(call, 0, "zhit_end_list");
+        const zhitm_level_ *level = zhitm_open_level_(call, 0, "zhit_end_list");
         call->depth--;
-        zhitm_add_plain_(&call->page->results, "]");
+        zhitm_add_plain_(&call->page->results, level->needs_marker ? "]}" : "]");
     }
+}
+
+static inline void zhit_end_tuple(zhit_call *call) {
+    zhit_end_list(call);
 }
 
 /** Replaces the object at the end of the results with the marker `dict`, so that its key `$` forges no marker. */

@@ -17,9 +17,10 @@ struct zhitm_object_ {
     zhitm_object_ *next;   /* in its bucket, or among the objects to destroy */
     const zhit_type *type; /* NULL: it is forgotten, and in no bucket */
     void *pointer;
-    zhitm_object_ *owner; /* itself; if it is borrowed, the ancestor that owns it, or NULL */
-    void *share;          /* of zhit_return_shared */
-    void (*release)(void *share);
+    zhitm_object_ *owner;             /* itself; if it is borrowed, the ancestor that owns it, or NULL */
+    void (*destroy)(void *destroyed); /* or NULL */
+    void *destroyed;                  /* the object, or its share */
+    int is_shared;
     int is_constant;
     size_t handle_count;
     zhitm_link_ *parents;
@@ -145,10 +146,8 @@ static inline void zhitm_forget_object_(zhitm_objects_ *all, zhitm_object_ *obje
     }
     *zhitm_entry_of_(all, type, object->pointer) = object->next;
     object->type = NULL;
-    if (destroys && object->release) {
-        object->release(object->share);
-    } else if (destroys && object->owner == object && type->destroy) {
-        type->destroy(object->pointer);
+    if (destroys && object->destroy) {
+        object->destroy(object->destroyed);
     }
 }
 

@@ -17,13 +17,66 @@ static inline int zhitm_add_parent_(zhit_call *call, zhitm_object_ *child, zhitm
     return zhitm_add_link_(all, child, parent) || zhitm_out_of_memory_(call);
 }
 
+/** Gives a new object the parents of its sibling, in the same order: the first one is at the end of the list. */
+static inline void zhitm_share_parents_(zhit_call *call, zhitm_object_ *object, const zhitm_object_ *sibling) {
+    zhitm_link_ *reversed = NULL;
+    for (const zhitm_link_ *link = sibling->parents; link && zhitm_add_parent_(call, object, link->parent);
+         link = link->next_parent) {
+        object->owner = link->parent->owner;
+    }
+    for (zhitm_link_ *link = object->parents, *next; link; link = next) {
+        next = link->next_parent;
+        link->next_parent = reversed;
+        reversed = link;
+    }
+    object->parents = reversed;
+}
+
 /** Returns the object of a pointer, or NULL without memory. A new one is borrowed, and gets the call's parents. */
 static inline zhitm_object_ *zhitm_object_of_(zhit_call *call, const zhit_type *type, void *pointer) {
     zhitm_objects_ *all = &call->page->handles.objects;
     zhitm_object_ *object = zhitm_object_at_(all, type, pointer);
-    if (!object && (object = zhitm_add_object_(all, type, pointer))) {
-        for (size_t i = 0; i < call->parent_count && zhitm_add_parent_(call, object, call->parents[i]); i++) {
-            object->owner = call->parents[0]->owner;
+    if (object || !(object = zhitm_add_object_(all, type, pointer)) || call->parent_count == 0) {
+        return object;
+    }
+    int is_sibling = call->is_sibling && call->parents[0]->parents;
+    object->owner = call->parents[0]->owner;
+    if (is_sibling) {
+        zhitm_share_parents_(call, object, call->parents[0]);
+    }
+    for (size_t i = is_sibling ? 1 : 0; i < call->parent_count; i++) {
+        if (!is_sibling || !zhitm_has_link_(object, call->parents[i])) {
+            zhitm_add_parent_(call, object, call->parents[i]);
+        }
+    }
+    return object;
+}
+
+/** Returns the object of an argument, or of ZHIT_SELF. NULL if that is null, or forgotten. */
+static inline zhitm_object_ *zhitm_object_in_(zhit_call *call, int index) {
+    if (index == ZHIT_SELF) {
+        return zhit_self(call) ? zhitm_self_object_(call) : NULL;
+    }
+    const zhitm_argument_ *argument = zhitm_argument_at_(call, index, ZHITM_HANDLE_, 0);
+    return zhitm_find_object_(call, argument->handle);
+}
+
+/** Returns the object that a method names, also by one of its bases, or NULL. It reads no object that may be freed. */
+static inline zhitm_object_ *zhitm_known_object_(zhit_call *call, const char *name, const void *pointer) {
+    const zhit_type *type = zhitm_type_named_(call, name);
+    if (!call->generator && type == call->signature->owner && pointer == call->self && zhitm_self_object_(call)) {
+        return zhitm_self_object_(call);
+    }
+    zhitm_object_ *object = zhitm_object_at_(&call->page->handles.objects, type, pointer);
+    const zhitm_base_ *bases = call->page->service->bases;
+    for (size_t i = 0; !object && bases->type && i < call->argument_count; i++) {
+        if (call->arguments[i].parameter->type == type && call->arguments[i].as.pointer == pointer) {
+            object = zhitm_object_in_(call, (int)i);
+        }
+    }
+    for (const zhitm_base_ *row = bases; !object && row->type; row++) {
+        if (zhitm_is_a_(bases, row->type, type)) {
+            object = zhitm_object_at_(&call->page->handles.objects, row->type, pointer);
         }
     }
     return object;
@@ -45,67 +98,86 @@ static inline void zhitm_check_new_handle_(zhit_call *call) {
 }
 
 /** Returns the object, or NULL. A failed call also gets a handle, so that its object is destroyed. */
-static inline zhitm_object_ *zhitm_return_object_(zhit_call *call, const char *type, void *pointer) {
-    const zhit_type *row = zhitm_type_named_(call, type);
-    if (!pointer) {
-        zhit_return_null(call);
-        return NULL;
-    }
-    zhitm_object_ *object = zhitm_reserve_handle_(&call->page->handles) ? zhitm_object_of_(call, row, pointer) : NULL;
+static inline zhitm_object_ *zhitm_new_handle_(zhit_call *call, zhitm_typed_ typed) {
+    zhitm_object_ *object =
+        zhitm_reserve_handle_(&call->page->handles) ? zhitm_object_of_(call, typed.type, typed.pointer) : NULL;
     if (!object) {
         zhitm_out_of_memory_(call);
         return NULL;
     }
-    object->is_constant = 0;
-    uint64_t number = ZHIT_INCREMENT_(&call->page->service->last_handle);
-    zhitm_add_handle_(&call->page->handles, number, object);
-    call->first_handle = call->first_handle ? call->first_handle : number;
-
-    zhitm_buffer_ *line = zhitm_begin_result_(call);
-    zhitm_add_plain_(line, "{\"$\":\"handle\",\"v\":");
-    zhitm_add_digits_(line, number, 10);
-    zhitm_add_plain_(line, ",\"class\":");
-    zhitm_add_string_(line, "native:", row->name);
-    zhitm_add_plain_(line, "}");
+    call->last_handle = ZHIT_INCREMENT_(&call->page->service->last_handle);
+    call->first_handle = call->first_handle ? call->first_handle : call->last_handle;
+    zhitm_add_handle_(&call->page->handles, call->last_handle, object);
     zhitm_check_new_handle_(call);
     return object;
 }
 
-static inline void zhit_return_borrowed(zhit_call *call, const char *type, void *object) {
-    zhitm_return_object_(call, type, object);
+/** Returns the object, or NULL. */
+static inline zhitm_object_ *zhitm_return_object_(zhit_call *call, const char *type, void *pointer, int is_constant) {
+    zhitm_typed_ typed = zhitm_most_derived_(call->page->service->bases, zhitm_type_named_(call, type), pointer);
+    size_t count = call->page->handles.objects.count;
+    zhitm_object_ *object = pointer ? zhitm_new_handle_(call, typed) : NULL;
+    if (!object) {
+        zhit_return_null(call);
+        return NULL;
+    }
+    int is_new = call->page->handles.objects.count > count;
+    object->is_constant = is_constant && (is_new || object->is_constant);
+    zhitm_buffer_ *line = zhitm_begin_result_(call);
+    zhitm_add_plain_(line, "{\"$\":\"handle\",\"v\":");
+    zhitm_add_digits_(line, call->last_handle, 10);
+    zhitm_add_between_(line, ",\"class\":\"native:", typed.type->name, "\"}");
+    return object;
 }
 
-static inline int zhit_is_constant(zhit_call *call, const char *type, const void *object) {
-    const zhitm_object_ *known = zhitm_object_at_(&call->page->handles.objects, zhitm_type_named_(call, type), object);
-    return known && known->is_constant;
+static inline void zhit_return_borrowed(zhit_call *call, const char *type, void *object) {
+    zhitm_return_object_(call, type, object, 0);
 }
 
 static inline void zhit_return_constant(zhit_call *call, const char *type, void *object) {
-    const zhitm_object_ *known = zhitm_object_at_(&call->page->handles.objects, zhitm_type_named_(call, type), object);
-    int is_constant = !known || known->is_constant;
-    zhitm_object_ *returned = zhitm_return_object_(call, type, object);
-    if (returned) {
-        returned->is_constant = is_constant;
-    }
+    zhitm_return_object_(call, type, object, 1);
 }
 
+static inline int zhit_is_constant(zhit_call *call, const char *type, const void *object) {
+    const zhitm_object_ *known = zhitm_known_object_(call, type, object);
+    return known && known->is_constant;
+}
+
+static inline int zhit_will_change(zhit_call *call, int index) {
+    const zhitm_object_ *object = zhitm_object_in_(call, index);
+    if (object && object->is_constant) {
+        zhit_raise(call, "Constant", "cannot change this %s: the server has returned it as const", object->type->name);
+        return -1;
+    }
+    return 0;
+}
+
+static inline const char *zhit_type_of(zhit_call *call, int index) {
+    const zhitm_object_ *object = zhitm_object_in_(call, index);
+    return object ? object->type->name : NULL;
+}
+
+/** If the derived type has no `destroy`, the type that the method names destroys the object. */
 static inline void zhit_return_handle(zhit_call *call, const char *type, void *object) {
-    zhitm_object_ *returned = zhitm_return_object_(call, type, object);
-    if (returned) {
+    zhitm_object_ *returned = zhitm_return_object_(call, type, object, 0);
+    if (returned && returned->owner != returned) {
         returned->owner = returned;
+        returned->destroy = (returned->type->destroy ? returned->type : zhitm_type_named_(call, type))->destroy;
+        returned->destroyed = returned->type->destroy ? returned->pointer : object;
     }
 }
 
 static inline void zhit_return_shared(zhit_call *call, const char *type, void *object, void *share,
                                       void (*release)(void *share)) {
-    zhitm_object_ *returned = zhitm_return_object_(call, type, object);
+    zhitm_object_ *returned = zhitm_return_object_(call, type, object, 0);
     if (!returned || returned->owner == returned) {
         release(share);
         return;
     }
     returned->owner = returned;
-    returned->share = share;
-    returned->release = release;
+    returned->destroy = release;
+    returned->destroyed = share;
+    returned->is_shared = 1;
 }
 
 static inline void zhit_return_independent(zhit_call *call, const char *type, void *object) {
@@ -121,33 +193,30 @@ static inline void zhit_no_parents(zhit_call *call) {
     }
 }
 
-/** Returns the object of an argument. NULL if that is null, or forgotten. */
-static inline zhitm_object_ *zhitm_object_in_(zhit_call *call, int index) {
-    const zhitm_argument_ *argument = zhitm_argument_at_(call, index, ZHITM_HANDLE_, 0);
-    return zhitm_object_at_(&call->page->handles.objects, argument->parameter->type, argument->as.pointer);
+static inline void zhit_as_sibling(zhit_call *call) {
+    call->is_sibling = 1;
 }
 
 static inline void *zhit_share(zhit_call *call, int index) {
     const zhitm_object_ *object = zhitm_object_in_(call, index);
-    if (!object || !object->share) {
+    if (!object || !object->is_shared) {
         return NULL;
     }
     /* zhit_self may store the share, and then needs the object's parents. */
     zhitm_objects_ *all = &call->page->handles.objects;
-    const zhitm_object_ *self =
-        call->signature->owner ? zhitm_object_at_(all, call->signature->owner, zhit_self(call)) : NULL;
+    const zhitm_object_ *self = zhitm_self_object_(call);
     for (const zhitm_link_ *link = object->parents; link && self && self->owner; link = link->next_parent) {
         if (!zhitm_has_link_(self->owner, link->parent) && !zhitm_descends_from_(all, link->parent, self->owner)) {
             zhitm_add_parent_(call, self->owner, link->parent);
         }
     }
-    return object->share;
+    return object->destroyed;
 }
 
 /** A borrowed zhit_self outlives its handles, so its owner gets the link. */
 static inline int zhitm_keep_(zhit_call *call, zhitm_object_ *kept, const char *name) {
     zhitm_objects_ *all = &call->page->handles.objects;
-    const zhitm_object_ *self = zhitm_object_at_(all, call->signature->owner, zhit_self(call));
+    const zhitm_object_ *self = zhitm_object_in_(call, ZHIT_SELF);
     zhitm_object_ *keeper = self ? self->owner : NULL;
     if (!keeper) {
         return ZHITM_REFUSE_(call, ZHITM_VALUE_ERROR_, "the page does not own the object that would keep %s", name);
@@ -172,7 +241,7 @@ static inline int zhit_take(zhit_call *call, int index) {
     if (!object) {
         return 0;
     }
-    if (object->owner != object || object->release || object->children || object->uses > 1) {
+    if (object->owner != object || object->is_shared || object->children || object->uses > 1) {
         zhitm_fail_(call, ZHITM_VALUE_ERROR_, "it takes over %s, but that is %s", zhit_name(call, index),
                     object->uses > 1   ? "passed twice"
                     : object->children ? "needed by other objects; release them first"
@@ -189,14 +258,14 @@ static inline int zhit_take(zhit_call *call, int index) {
 }
 
 static inline void zhit_forget(zhit_call *call, const char *type, void *object) {
-    zhitm_object_ *known = zhitm_object_at_(&call->page->handles.objects, zhitm_type_named_(call, type), object);
+    zhitm_object_ *known = zhitm_known_object_(call, type, object);
     if (known) {
         zhitm_forget_object_(&call->page->handles.objects, known, 0);
     }
 }
 
 static inline void zhit_destroy_children(zhit_call *call, const char *type, void *object) {
-    zhitm_object_ *known = zhitm_object_at_(&call->page->handles.objects, zhitm_type_named_(call, type), object);
+    zhitm_object_ *known = zhitm_known_object_(call, type, object);
     if (known) {
         zhitm_destroy_children_(&call->page->handles.objects, known);
     }

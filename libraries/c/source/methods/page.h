@@ -43,46 +43,16 @@ static inline void zhitm_free_page_(zhitm_page_ *page) {
     free(page);
 }
 
-/* It holds nothing that a longjmp could leak. */
-static inline void zhit_run(zhit_call *call) {
-    call->has_returned = 0;
-    call->signature->method->run(call);
-    call->has_returned = 1;
+/** Tells the worker which method runs. */
+static inline void zhitm_announce_(zhit_call *call) {
+    const zhitm_table_ *methods = zhitm_table_of_(call->page);
+    const zhitm_signature_ *method = call->signature;
+    zhit_name_method_(call->hit, method->owner ? method->owner->name : NULL, method->name,
+                      (size_t)(method - methods->signatures), methods->count);
 }
 
-static inline void zhitm_run_around_(zhit_call *call) {
-    if (call->page->service->user.around && !call->page->is_broadcast) {
-        call->page->service->user.around(call);
-    } else {
-        zhit_run(call);
-    }
-    if (!call->has_returned) {
-        zhit_raise(call, "Aborted", "%s has not returned", call->signature->method->signature);
-    }
-}
-
-static inline void zhitm_run_guarded_(zhit_call *call) {
-#ifdef ZHITM_CATCHES_
-    try {
-        zhitm_run_around_(call);
-    } catch (const std::exception &exception) {
-        zhit_raise(call, "CppException", "%s", exception.what());
-    } catch (...) {
-        if (!std::current_exception()) { /* pthread_exit unwinds the stack, and must go on */
-            throw;
-        }
-        zhit_raise(call, "CppException", "an exception that is no std::exception");
-    }
-#else
-    zhitm_run_around_(call);
-#endif
-}
-
-static inline const zhitm_table_ *zhitm_table_of_(const zhitm_page_ *page) {
-    return page->is_broadcast ? &page->service->broadcasts : &page->service->methods;
-}
-
-/** Sets the signature of the call, and the object that has the method, if there is one. */
+/** Sets the signature of the call, and the object that has the method, if there is one. Returns whether one must run.
+ */
 static inline int zhitm_choose_method_(zhit_call *call, zhitm_object_ **self) {
     zhitm_name_ name;
     if (!zhitm_begins_(call->request[ZHITM_KEY_METHOD_], '"')) {
@@ -95,15 +65,17 @@ static inline int zhitm_choose_method_(zhit_call *call, zhitm_object_ **self) {
                              "cannot call %s: its handle is released or belongs to another page", name);
     }
     const zhit_type *owner = *self ? (*self)->type : NULL;
-    call->signature = zhitm_find_method_(zhitm_table_of_(call->page), owner, name);
+    if (*self && owner == &call->page->service->generator_type && strcmp(name, "close") == 0) {
+        zhitm_close_generator_((zhitm_generator_ *)(*self)->pointer);
+        return 0;
+    }
+    call->signature = zhitm_resolve_method_(call->page->service->bases, zhitm_table_of_(call->page), owner, name);
     if (!call->signature) {
         const char *table = call->page->is_broadcast ? "the table `broadcasts`" : "the server";
         return ZHITM_REFUSE_(call, "AttributeError", "cannot call %s: %s has no such method", name,
                              owner ? owner->name : table);
     }
-    const zhitm_table_ *methods = zhitm_table_of_(call->page);
-    zhit_name_method_(call->hit, owner ? owner->name : NULL, name, (size_t)(call->signature - methods->signatures),
-                      methods->count);
+    zhitm_announce_(call);
     return 1;
 }
 
@@ -137,12 +109,11 @@ static inline void zhitm_do_open_(zhit_call *call) {
     }
 }
 
-static inline void zhitm_do_list_(zhit_call *call) {
-    const zhitm_table_ *table = zhitm_table_of_(call->page);
-    zhit_return_list(call);
-    call->lists_records = call->page->service->records.count > 0;
-    for (size_t i = 0; i < table->count; i++) {
-        zhit_return_text(call, table->signatures[i].method->signature);
+static inline void zhitm_do_next_(zhit_call *call) {
+    if (zhitm_begin_next_(call)) {
+        zhitm_announce_(call);
+        zhitm_run_guarded_(call);
+        zhitm_end_next_(call);
     }
 }
 
@@ -154,10 +125,12 @@ static inline void zhitm_do_other_(zhit_call *call, const char *action) {
         zhitm_fail_(call, ZHITM_VALUE_ERROR_, "cannot do %s in a broadcast: write call or list", action);
     } else if (strcmp(action, "open") == 0) {
         zhitm_do_open_(call);
+    } else if (strcmp(action, "next") == 0) {
+        zhitm_do_next_(call);
     } else if (strcmp(action, "close") == 0) {
         zhitm_close_page_(call->page);
     } else {
-        zhitm_fail_(call, ZHITM_VALUE_ERROR_, "cannot do %s: write open, call, list or close", action);
+        zhitm_fail_(call, ZHITM_VALUE_ERROR_, "cannot do %s: write open, call, next, list or close", action);
     }
 }
 
@@ -213,6 +186,9 @@ static inline void zhitm_answer_(zhitm_page_ *page, zhit_hit *hit) {
     }
     if (call.is_last) {
         zhitm_close_page_(page);
+    }
+    if (call.new_generator) {
+        zhitm_pass_on_memory_(&call);
     }
     zhitm_clear_arena_(&page->arena);
     zhitm_clear_buffer_(&page->line);

@@ -18,14 +18,6 @@ static inline void zhitm_return_collected_(zhit_call *call) {
     }
 }
 
-static inline void zhitm_add_records_(zhitm_buffer_ *line, const zhitm_service_ *service) {
-    for (size_t i = 0; i < service->records.count; i++) {
-        zhitm_add_plain_(line, i == 0 ? ",\"records\":[" : ",");
-        zhitm_add_string_(line, "", service->user.records[i]);
-    }
-    zhitm_add_plain_(line, "]");
-}
-
 /** Completes the line behind the results. */
 static inline void zhitm_end_results_(zhit_call *call) {
     zhitm_buffer_ *line = &call->page->results;
@@ -39,8 +31,16 @@ static inline void zhitm_end_results_(zhit_call *call) {
     } else if (call->result_count == 0) {
         zhitm_add_plain_(line, "null");
     }
-    if (call->lists_records) {
-        zhitm_add_records_(line, call->page->service);
+    if (call->is_listing) {
+        zhitm_end_listing_(call, line);
+    } else if (call->is_done) {
+        zhitm_add_plain_(line, ",\"done\":true");
+    }
+    if (line->is_lossy && !call->allows_lossy_text && call->signature) {
+        zhitm_warn_once_(call, ZHITM_LOSSY_TEXT_,
+                         "returns text that is not UTF-8, so the page gets U+FFFD for each invalid byte; to send the "
+                         "bytes, add zhit::as_bytes (in C: zhit_return_bytes); to accept U+FFFD, add zhit::lossy (in "
+                         "C: zhit_allow_lossy_text)");
     }
     for (const zhitm_part_ *part = call->parts; part; part = part->next) {
         zhitm_add_plain_(line, part == call->parts ? ",\"buffers\":[" : ",");

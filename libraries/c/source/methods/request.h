@@ -60,8 +60,8 @@ static inline const char *zhitm_read_line_(zhit_call *call) {
 
 /** Reads and checks the line, and finds its keys. */
 static inline int zhitm_read_keys_(zhit_call *call) {
-    static const char *const keys[ZHITM_KEYS_] = {"do",      "method",  "object", "args", "kwargs",
-                                                  "buffers", "release", "accept", "last", "key"};
+    static const char *const keys[ZHITM_KEYS_] = {"do",      "method", "object", "args", "kwargs", "buffers",
+                                                  "release", "accept", "last",   "key",  "batch"};
     static const int arrays[] = {ZHITM_KEY_ARGS_, ZHITM_KEY_BUFFERS_, ZHITM_KEY_RELEASE_, ZHITM_KEY_ACCEPT_};
     const char *line_end = zhitm_read_line_(call);
     if (!line_end) {
@@ -87,6 +87,7 @@ static inline void zhitm_read_accept_(zhit_call *call) {
         zhitm_name_ name;
         zhitm_read_name_(item, name);
         call->accepts_ndarray |= strcmp(name, "ndarray") == 0;
+        call->accepts_types |= strcmp(name, "types") == 0;
         call->accepts_pieces |= strcmp(name, "pieces") == 0 && !call->page->is_broadcast;
     }
 }

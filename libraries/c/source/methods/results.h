@@ -52,6 +52,10 @@ static inline void zhit_return_chars(zhit_call *call, const char *text, size_t l
     }
 }
 
+static inline void zhit_allow_lossy_text(zhit_call *call) {
+    call->allows_lossy_text = 1;
+}
+
 static inline void zhit_return_list(zhit_call *call) {
     call->is_list = 1;
 }

@@ -61,6 +61,34 @@ static inline void zhitm_on_teardown_(void *thread_context) {
     free(thread);
 }
 
+/** Reads a default like an argument. */
+static inline int zhitm_check_default_(zhitm_service_ *service, const char *row, const zhitm_parameter_ *parameter) {
+    zhit_call call;
+    memset(&call, 0, sizeof call);
+    if (!(call.page = zhitm_new_page_(&service->context))) {
+        return zhitm_refuse_row_(row, "out of memory", "");
+    }
+    zhitm_place_ place = {&call, parameter, NULL, ZHITM_NO_ITEM_, NULL};
+    size_t index;
+    int is_valid = (zhitm_add_arguments_(&call, 1, &index) && zhitm_convert_(&place, index)) ||
+                   zhitm_refuse_row_(row, "the default of ", call.page->error_message);
+    zhitm_free_page_(call.page);
+    return is_valid;
+}
+
+static inline int zhitm_check_defaults_(zhitm_service_ *service, const zhitm_table_ *table) {
+    for (size_t row = 0; row < table->count; row++) {
+        const zhitm_signature_ *signature = &table->signatures[row];
+        for (int i = 0; i < signature->count; i++) {
+            if (signature->parameters[i].default_json &&
+                !zhitm_check_default_(service, signature->plain, &signature->parameters[i])) {
+                return 0;
+            }
+        }
+    }
+    return 1;
+}
+
 /** On failure, it prints the reason and returns 0. Free the arena in either case. */
 static inline int zhitm_init_service_(zhitm_service_ *service, const zhit_methods *server) {
     const zhit_methods *user = &service->user;
@@ -76,11 +104,15 @@ static inline int zhitm_init_service_(zhitm_service_ *service, const zhit_method
         return 0;
     }
     service->is_checked = zhitm_is_checked_();
-    zhitm_parser_ parser = {NULL, NULL, user->types, &service->records, &service->arena};
-    return zhitm_check_types_(user->types) && zhitm_parse_records_(&parser, &service->records, user->records) &&
+    service->generator_type.name = "a generator";
+    zhitm_parser_ parser = {NULL, NULL, user->types, &service->records, user->enums, &service->arena, 1};
+    return zhitm_check_types_(user->types) && zhitm_check_enums_(user) && zhitm_check_errors_(user->errors) &&
+           (service->bases = zhitm_parse_bases_(&parser, user->bases)) &&
+           zhitm_parse_records_(&parser, &service->records, user->records) &&
            zhitm_parse_table_(&parser, &service->methods, user->methods) &&
            zhitm_parse_table_(&parser, &service->broadcasts, user->broadcasts) &&
-           zhitm_check_broadcasts_(&service->broadcasts);
+           zhitm_check_broadcasts_(&service->broadcasts) && zhitm_check_defaults_(service, &service->methods) &&
+           zhitm_check_defaults_(service, &service->broadcasts);
 }
 
 static inline int zhitm_serve_(zhitm_service_ *service, const char *address) {

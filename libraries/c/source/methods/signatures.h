@@ -1,140 +1,56 @@
 /* Parses the signature of a method or record. */
 
-typedef struct zhitm_parser_ {
-    const char *text;
-    const char *at;
-    const zhit_type *types;
-    const zhitm_table_ *records;
-    zhitm_arena_ *arena;
-} zhitm_parser_;
-
-/** Prints why a row of a table is invalid, and returns 0. */
-static inline int zhitm_refuse_row_(const char *row, const char *problem, const char *word) {
-    fprintf(stderr, "cannot serve \"%s\": %s%s\n", row, problem, word);
-    return 0;
+/** Frees a buffer, and returns a lasting copy of its text, or NULL. */
+static inline const char *zhitm_finish_text_(const zhitm_parser_ *parser, zhitm_buffer_ *text) {
+    const char *copy =
+        text->room == ZHITM_HAS_ROOM_ ? zhitm_keep_text_(parser->arena, text->bytes, text->length) : NULL;
+    free(text->bytes);
+    if (!copy) {
+        zhitm_refuse_row_(parser->text, "out of memory", "");
+    }
+    return copy;
 }
 
-static inline int zhitm_expected_(const zhitm_parser_ *parser, const char *what) {
-    fprintf(stderr,
-            "cannot serve \"%s\": expected %s at column %d; write a signature like \"Type.name(int a, double b[n])\"\n",
-            parser->text, what, (int)(parser->at - parser->text) + 1);
-    return 0;
-}
-
-/** Skips this sign if it comes next, and returns whether it has. */
-static inline int zhitm_take_sign_(zhitm_parser_ *parser, char sign) {
-    parser->at = zhitm_skip_spaces_(parser->at);
-    if (*parser->at != sign) {
-        return 0;
-    }
-    parser->at++;
-    return 1;
-}
-
-static inline size_t zhitm_word_length_(const char *text) {
-    return strspn(text, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_");
-}
-
-static inline int zhitm_take_word_(zhitm_parser_ *parser, zhitm_name_ word) {
-    parser->at = zhitm_skip_spaces_(parser->at);
-    size_t length = zhitm_word_length_(parser->at);
-    if (length > ZHIT_NAME_MAX) {
-        return zhitm_expected_(parser, "a name within ZHIT_NAME_MAX");
-    }
-    memcpy(word, parser->at, length);
-    word[length] = 0;
-    parser->at += length;
-    return 1;
-}
-
-static inline int zhitm_take_name_(zhitm_parser_ *parser, zhitm_name_ name, const char *what) {
-    parser->at = zhitm_skip_spaces_(parser->at);
-    if (zhitm_word_length_(parser->at) == 0 || zhitm_is_digit_(*parser->at)) {
-        return zhitm_expected_(parser, what);
-    }
-    return zhitm_take_word_(parser, name);
-}
-
-static inline void zhitm_reset_type_(zhitm_parameter_ *type, zhitm_kind_ kind) {
-    memset(type, 0, sizeof *type);
-    type->kind = kind;
-    type->fixed_length = -1;
-    type->length_from = -1;
-}
-
-/** Turns a type into a list or map of this type. */
-static inline int zhitm_wrap_type_(zhitm_parser_ *parser, zhitm_parameter_ *type, zhitm_kind_ kind) {
-    if (type->kind == ZHITM_STREAM_) {
-        return zhitm_refuse_row_(parser->text, "a list or map has no streams; write bytes", "");
-    }
-    if (type->length[0] && type->fixed_length < 0) {
-        return zhitm_refuse_row_(parser->text, "only the outermost length can have a name; remove ", type->length);
-    }
-    zhitm_parameter_ *item = (zhitm_parameter_ *)zhitm_allocate_(parser->arena, sizeof *item);
-    if (!item) {
-        return zhitm_refuse_row_(parser->text, "out of memory", "");
-    }
-    *item = *type;
-    zhitm_reset_type_(type, kind);
-    type->item = item;
-    return 1;
-}
-
-/** Parses what follows the opening bracket of an array or list. */
-static inline int zhitm_parse_length_(zhitm_parser_ *parser, zhitm_parameter_ *parameter) {
-    int is_number = parameter->kind <= ZHITM_DOUBLE_ && !parameter->is_array && !parameter->is_optional;
-    if (!is_number && !zhitm_wrap_type_(parser, parameter, ZHITM_LIST_)) {
-        return 0;
-    }
-    parameter->is_array = 1;
-    if (!zhitm_take_word_(parser, parameter->length)) {
-        return 0;
-    }
-    if (zhitm_is_digit_(parameter->length[0])) {
-        uint64_t length;
-        const char *end = zhitm_read_digits_(parameter->length, 10, &length);
-        if (!end || *end || length > INT_MAX) {
-            return zhitm_refuse_row_(parser->text, "invalid length ", parameter->length);
+/** Turns names such as `read | write` into JSON. */
+static inline int zhitm_parse_members_(zhitm_parser_ *parser, int is_flags, zhitm_buffer_ *json) {
+    zhitm_add_plain_(json, is_flags ? "[" : "");
+    do {
+        zhitm_name_ name;
+        if (!zhitm_take_name_(parser, name, "a member of the enum")) {
+            return 0;
         }
-        parameter->fixed_length = (int64_t)length;
-    }
-    return zhitm_take_sign_(parser, ']') || zhitm_expected_(parser, "]");
+        zhitm_add_between_(json, json->length > 1 ? ",\"" : "\"", name, "\"");
+    } while (is_flags && zhitm_take_sign_(parser, '|'));
+    zhitm_add_plain_(json, is_flags ? "]" : "");
+    return 1;
 }
 
-static inline int zhitm_resolve_type_(const zhitm_parser_ *parser, zhitm_parameter_ *type, const char *name) {
-    zhitm_reset_type_(type, zhitm_kind_of_(name));
-    if ((type->type = zhitm_find_type_(parser->types, name))) {
-        type->kind = ZHITM_HANDLE_;
-    } else if ((type->record = zhitm_find_method_(parser->records, NULL, name))) {
-        type->kind = ZHITM_RECORD_;
-    } else if (type->kind == ZHITM_HANDLE_) {
+static inline int zhitm_parse_default_(zhitm_parser_ *parser, zhitm_parameter_ *parameter) {
+    zhitm_buffer_ json = {NULL, 0, 0, ZHIT_LINE_MAX, ZHITM_HAS_ROOM_, 0};
+    const char *start = zhitm_skip_spaces_(parser->at);
+    const char *end = zhitm_skip_value_(start, ZHIT_NESTING_MAX);
+    int is_valid = 1;
+    if (end && zhitm_word_length_(end) == 0) {
+        zhitm_add_(&json, start, (size_t)(end - start));
+        parser->at = end;
+    } else if (parameter->enumeration) {
+        is_valid = zhitm_parse_members_(parser, parameter->enumeration->is_flags, &json);
+    } else {
         return zhitm_refuse_row_(parser->text,
-                                 "write int, int64, int16, uint8, double, float, bool, text, bytes, stream, a record "
-                                 "or a name in `types` instead of ",
-                                 name);
+                                 "write JSON, such as 10, 0.5, true, \"text\", [] or null, as the default of ",
+                                 parameter->name);
     }
-    return 1;
+    parser->is_plain = 0;
+    return (parameter->default_json = zhitm_finish_text_(parser, &json)) && is_valid;
 }
 
-static inline int zhitm_parse_type_(zhitm_parser_ *parser, zhitm_parameter_ *type) {
-    zhitm_name_ name;
-    int is_valid = zhitm_take_name_(parser, name, "a type");
-    if (is_valid && strcmp(name, "map") == 0 && zhitm_take_sign_(parser, '<')) {
-        is_valid = zhitm_parse_type_(parser, type) && zhitm_wrap_type_(parser, type, ZHITM_MAP_) &&
-                   (zhitm_take_sign_(parser, '>') || zhitm_expected_(parser, ">"));
-    } else if (is_valid) {
-        is_valid = zhitm_resolve_type_(parser, type, name);
-    }
-    while (is_valid) {
-        if (zhitm_take_sign_(parser, '?')) {
-            type->is_optional = 1;
-        } else if (zhitm_take_sign_(parser, '[')) {
-            is_valid = zhitm_parse_length_(parser, type);
-        } else {
-            return 1;
+static inline void zhitm_name_type_(zhitm_parameter_ *type, const zhitm_name_ name) {
+    for (; type; type = type->item) {
+        memcpy(type->name, name, sizeof type->name);
+        for (int i = 0; type->kind == ZHITM_TUPLE_ && i < type->record->count; i++) {
+            zhitm_name_type_(&type->record->parameters[i], name);
         }
     }
-    return 0;
 }
 
 static inline int zhitm_parse_parameter_(zhitm_parser_ *parser, zhitm_parameter_ *parameter) {
@@ -143,21 +59,39 @@ static inline int zhitm_parse_parameter_(zhitm_parser_ *parser, zhitm_parameter_
         (zhitm_take_sign_(parser, '[') && !zhitm_parse_length_(parser, parameter))) {
         return 0;
     }
-    for (; parameter; parameter = parameter->item) {
-        memcpy(parameter->name, name, sizeof name);
-    }
-    return 1;
+    zhitm_name_type_(parameter, name);
+    return !zhitm_take_sign_(parser, '=') || zhitm_parse_default_(parser, parameter);
 }
 
-/** Checks the type behind `->`, if there is one. Only pages use it. */
-static inline int zhitm_parse_result_(zhitm_parser_ *parser) {
-    zhitm_parameter_ result;
-    const char *type = zhitm_skip_word_(zhitm_skip_spaces_(parser->at), "->");
-    parser->at = type ? zhitm_skip_spaces_(type) : parser->at;
-    if (type && strcmp(parser->at, "void") == 0) {
+static inline int zhitm_parse_result_type_(zhitm_parser_ *parser, zhitm_parameter_ *result) {
+    const char *rest = zhitm_skip_word_(parser->at, "void");
+    if (rest && strchr("+", *zhitm_skip_spaces_(rest))) { /* or the end */
+        parser->at = rest;
+        zhitm_reset_type_(result, ZHITM_VOID_);
         return 1;
     }
-    return (!type || zhitm_parse_type_(parser, &result)) &&
+    if (!(rest = zhitm_skip_word_(parser->at, "generator<"))) {
+        return zhitm_parse_type_(parser, result);
+    }
+    parser->at = rest;
+    parser->is_plain = 0;
+    return zhitm_parse_type_(parser, result) && zhitm_wrap_type_(parser, result, ZHITM_GENERATOR_) &&
+           (zhitm_take_sign_(parser, '>') || zhitm_expected_(parser, ">"));
+}
+
+/** Parses what follows the parameters. Only pages use it. */
+static inline int zhitm_parse_result_(zhitm_parser_ *parser, zhitm_signature_ *signature) {
+    const char *type = zhitm_skip_word_(zhitm_skip_spaces_(parser->at), "->");
+    if (type) {
+        zhitm_parameter_ *result = (zhitm_parameter_ *)zhitm_new_lasting_(parser, sizeof *result);
+        parser->at = zhitm_skip_spaces_(type);
+        if (!result || !zhitm_parse_result_type_(parser, result)) {
+            return 0;
+        }
+        signature->result = result;
+    }
+    signature->sends_pieces = zhitm_take_sign_(parser, '+');
+    return (!signature->sends_pieces || zhitm_take_keyword_(parser, "pieces")) &&
            (zhitm_take_sign_(parser, 0) || zhitm_expected_(parser, "the end"));
 }
 
@@ -179,6 +113,10 @@ static inline int zhitm_parse_parameters_(zhitm_parser_ *parser, zhitm_signature
         }
         if (parameter->kind == ZHITM_STREAM_ && signature->has_stream) {
             return zhitm_refuse_row_(parser->text, "a method has at most one stream; write bytes for ",
+                                     parameter->name);
+        }
+        if (parameter->default_json && !signature->method) {
+            return zhitm_refuse_row_(parser->text, "a field has no default; write ? behind the type of ",
                                      parameter->name);
         }
         signature->has_stream |= parameter->kind == ZHITM_STREAM_;
@@ -221,16 +159,11 @@ static inline int zhitm_parse_names_(zhitm_parser_ *parser, zhitm_signature_ *si
 
 /** On failure, it prints the reason and returns 0. */
 static inline int zhitm_parse_signature_(zhitm_parser_ *parser, zhitm_signature_ *signature, const char *text) {
-    size_t most = 1;
-    for (const char *at = text; *at; at++) {
-        most += *at == ',';
-    }
-    parser->text = parser->at = text;
-    if (!(signature->parameters =
-              (zhitm_parameter_ *)zhitm_allocate_(parser->arena, most * sizeof(zhitm_parameter_)))) {
-        return zhitm_refuse_row_(text, "out of memory", "");
-    }
-    if (!zhitm_parse_names_(parser, signature)) {
+    signature->plain = parser->text = parser->at = text;
+    parser->is_plain = 1;
+    signature->warnings = (uint64_t *)zhitm_new_lasting_(parser, ZHITM_WARNINGS_ * sizeof *signature->warnings);
+    if (!signature->warnings || !zhitm_reserve_parameters_(parser, signature) ||
+        !zhitm_parse_names_(parser, signature)) {
         return 0;
     }
     if (!zhitm_take_sign_(parser, '(')) {
@@ -245,5 +178,13 @@ static inline int zhitm_parse_signature_(zhitm_parser_ *parser, zhitm_signature_
             return 0;
         }
     }
-    return zhitm_parse_result_(parser);
+    if (!zhitm_parse_result_(parser, signature)) {
+        return 0;
+    }
+    if (!parser->is_plain) {
+        zhitm_buffer_ plain = {NULL, 0, 0, ZHIT_LINE_MAX, ZHITM_HAS_ROOM_, 0};
+        zhitm_spell_plainly_(&plain, signature);
+        signature->plain = zhitm_finish_text_(parser, &plain);
+    }
+    return signature->plain != NULL;
 }

@@ -1,6 +1,7 @@
 /* The state of the server, of a thread, of a page and of a call. */
 
 typedef struct zhitm_service_ zhitm_service_;
+typedef struct zhitm_generator_ zhitm_generator_;
 
 /** What zhit.h passes on as its context, and as the context of a thread. */
 typedef struct zhitm_context_ {
@@ -14,6 +15,8 @@ struct zhitm_service_ {
     zhitm_table_ methods;
     zhitm_table_ broadcasts;
     zhitm_table_ records;
+    const zhitm_base_ *bases;
+    zhit_type generator_type;
     int is_checked;
     zhitm_arena_ arena;
     uint64_t last_handle ZHIT_ATTRIBUTE_(aligned(8)); /* of all pages, so that one's numbers are invalid in another */
@@ -43,9 +46,14 @@ typedef struct zhitm_page_ {
     zhitm_buffer_ collected; /* the pieces, if the page does not take them one by one */
     zhitm_buffer_ reply;     /* only of a broadcast */
     zhitm_level_ levels[ZHIT_NESTING_MAX];
+    zhitm_parameter_ number; /* of zhitm_number_item_ */
     zhitm_name_ error_name;
     char error_message[ZHIT_ERROR_MAX + 1];
 } zhitm_page_;
+
+static inline const zhitm_table_ *zhitm_table_of_(const zhitm_page_ *page) {
+    return page->is_broadcast ? &page->service->broadcasts : &page->service->methods;
+}
 
 /** Bytes of the request that are in memory. */
 typedef struct zhitm_span_ {
@@ -55,8 +63,9 @@ typedef struct zhitm_span_ {
 
 typedef struct zhitm_argument_ {
     const zhitm_parameter_ *parameter;
-    const char *json; /* NULL: it is null or missing */
-    const char *key;  /* in a map */
+    const char *json;   /* NULL: it is null or missing */
+    const char *key;    /* in a map */
+    const char *handle; /* the number of a handle, in the JSON */
     union {
         size_t first; /* the index of its first item or field */
         int16_t integer16;
@@ -77,6 +86,14 @@ typedef struct zhitm_part_ {
     size_t length;
 } zhitm_part_;
 
+/** How far a reply had come. */
+typedef struct zhitm_mark_ {
+    size_t result_count;
+    size_t length;
+    zhitm_part_ *last_part;
+    uint64_t last_handle;
+} zhitm_mark_;
+
 /** The keys of a request. */
 enum {
     ZHITM_KEY_DO_,
@@ -89,6 +106,7 @@ enum {
     ZHITM_KEY_ACCEPT_,
     ZHITM_KEY_LAST_,
     ZHITM_KEY_PICKLE_,
+    ZHITM_KEY_BATCH_,
     ZHITM_KEYS_
 };
 
@@ -105,6 +123,7 @@ struct zhit_call {
     size_t buffer_count;
     int accepts_ndarray;
     int accepts_pieces;
+    int accepts_types;
     int is_last;
 
     /* The method. */
@@ -113,20 +132,31 @@ struct zhit_call {
     zhitm_argument_ *arguments; /* those of the parameters, and then their items and fields */
     size_t argument_count;
     size_t argument_room;
+    size_t has_number_item; /* behind the last argument */
     int has_stream_marker;
     zhitm_span_ stream_bytes; /* if the page has passed bytes as the stream */
     zhitm_object_ **parents;  /* of new objects */
     size_t parent_count;
     size_t parent_room;
+    int is_sibling;
     int has_returned;
+
+    /* The request `next`. */
+    zhitm_generator_ *generator;
+    size_t batch;
+    zhitm_mark_ before_item;
+    int is_done;
 
     /* The reply. */
     const char *error_module; /* "native:" or "builtins:"; NULL until the call fails */
     size_t result_count;
     int depth; /* how many `levels` are open */
     int is_list;
-    int lists_records;
+    int is_listing;
+    int allows_lossy_text;
     uint64_t first_handle; /* that this call has returned, or 0 */
+    uint64_t last_handle;
+    uint64_t new_generator;
     zhitm_part_ *parts;
     zhitm_part_ *last_part;
     size_t part_count;

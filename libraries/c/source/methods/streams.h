@@ -54,6 +54,9 @@ static inline void zhitm_collect_piece_(zhit_call *call, const void *bytes, size
 }
 
 static inline int zhit_send(zhit_call *call, const void *bytes, size_t length) {
+    if (call->generator) {
+        zhitm_abort_(call, "its generator calls zhit_send; return the bytes as an item");
+    }
     if (call->error_module) {
         return -1;
     }

@@ -1,27 +1,89 @@
 /* Checks the user's tables at the start. On failure, a check prints why and returns 0. */
 
+static inline int zhitm_check_name_(const char *name, const char *what) {
+    size_t length = zhitm_word_length_(name);
+    return (length > 0 && length <= ZHIT_NAME_MAX && !name[length] && !zhitm_is_digit_(name[0])) ||
+           zhitm_refuse_row_(name, what, " must be an identifier within ZHIT_NAME_MAX");
+}
+
 static inline int zhitm_check_types_(const zhit_type *types) {
     for (const zhit_type *type = types; type && type->name; type++) {
-        size_t length = zhitm_word_length_(type->name);
-        if (length == 0 || length > ZHIT_NAME_MAX || type->name[length] || zhitm_is_digit_(type->name[0])) {
-            return zhitm_refuse_row_(type->name, "the name of a type must be an identifier within ZHIT_NAME_MAX", "");
+        if (!zhitm_check_name_(type->name, "the name of a type")) {
+            return 0;
         }
         zhitm_kind_ kind = zhitm_kind_of_(type->name);
-        if ((kind >= ZHITM_INT_ && kind != ZHITM_HANDLE_) || zhitm_find_type_(types, type->name) != type) {
+        if ((kind >= ZHITM_INT_ && kind <= ZHITM_STREAM_) || zhitm_find_type_(types, type->name) != type) {
             return zhitm_refuse_row_(type->name, "this type exists already; choose another name", "");
         }
     }
     return 1;
 }
 
-static inline int zhitm_reserve_table_(zhitm_parser_ *parser, zhitm_table_ *table, size_t count) {
-    if (!(table->signatures = (zhitm_signature_ *)zhitm_allocate_(parser->arena, count * sizeof *table->signatures))) {
-        fputs("cannot serve: out of memory\n", stderr);
-        return 0;
+static inline int zhitm_check_members_(const zhit_enumeration *row) {
+    if (!row->members || !row->members->name) {
+        return zhitm_refuse_row_(row->name, "this enum has no members; add one", "");
     }
-    memset(table->signatures, 0, count * sizeof *table->signatures);
-    table->count = 0;
+    for (const zhit_member *member = row->members; member->name; member++) {
+        if (!zhitm_check_name_(member->name, "the name of a member")) {
+            return 0;
+        }
+        for (const zhit_member *earlier = row->members; earlier < member; earlier++) {
+            if (strcmp(earlier->name, member->name) == 0) {
+                return zhitm_refuse_row_(row->name, "two members have the name ", member->name);
+            }
+        }
+    }
     return 1;
+}
+
+static inline int zhitm_check_enums_(const zhit_methods *user) {
+    for (const zhit_enumeration *row = user->enums; row && row->name; row++) {
+        if (!zhitm_check_name_(row->name, "the name of an enum") || !zhitm_check_members_(row)) {
+            return 0;
+        }
+        if (zhitm_kind_of_(row->name) != ZHITM_HANDLE_ || zhitm_find_type_(user->types, row->name) ||
+            zhitm_find_enum_(user->enums, row->name) != row) {
+            return zhitm_refuse_row_(row->name, "this type exists already; choose another name", "");
+        }
+    }
+    return 1;
+}
+
+static inline int zhitm_check_errors_(const char *const *names) {
+    while (names && *names && zhitm_check_name_(*names, "the name of an error")) {
+        names++;
+    }
+    return !names || !*names;
+}
+
+/** `rows` may be NULL. */
+static inline const zhitm_base_ *zhitm_parse_bases_(const zhitm_parser_ *parser, const zhit_base *rows) {
+    size_t count = 0;
+    while (rows && rows[count].type) {
+        count++;
+    }
+    zhitm_base_ *bases = (zhitm_base_ *)zhitm_new_lasting_(parser, (count + 1) * sizeof *bases);
+    for (size_t i = 0; bases && i < count; i++) {
+        const char *name = rows[i].base ? rows[i].base : "NULL";
+        zhitm_base_ row = {zhitm_find_type_(parser->types, rows[i].type), zhitm_find_type_(parser->types, name),
+                           &rows[i]};
+        if (!row.type || !row.base) {
+            zhitm_refuse_row_(rows[i].type, "the table `types` lacks ", row.type ? name : rows[i].type);
+            return NULL;
+        }
+        if (zhitm_is_a_(bases, row.base, row.type)) {
+            zhitm_refuse_row_(rows[i].type, "it would derive from itself; remove its base ", name);
+            return NULL;
+        }
+        bases[i] = row;
+    }
+    return bases;
+}
+
+static inline int zhitm_reserve_table_(zhitm_parser_ *parser, zhitm_table_ *table, size_t count) {
+    table->signatures = (zhitm_signature_ *)zhitm_new_lasting_(parser, count * sizeof *table->signatures);
+    table->count = 0;
+    return table->signatures != NULL;
 }
 
 static inline int zhitm_add_method_(zhitm_parser_ *parser, zhitm_table_ *table, const zhit_method *method) {
@@ -59,8 +121,8 @@ static inline int zhitm_declare_record_(zhitm_parser_ *parser, zhitm_table_ *tab
     if (!zhitm_take_name_(parser, name, "the name of a record")) {
         return 0;
     }
-    if (zhitm_kind_of_(name) != ZHITM_HANDLE_ || zhitm_find_type_(parser->types, name) ||
-        zhitm_find_method_(table, NULL, name)) {
+    if (zhitm_kind_of_(name) <= ZHITM_STREAM_ || zhitm_find_enum_(parser->enums, name) ||
+        zhitm_find_type_(parser->types, name) || zhitm_find_method_(table, NULL, name)) {
         return zhitm_refuse_row_(row, "this type exists already; choose another name", "");
     }
     table->count++;

@@ -11,15 +11,22 @@ typedef enum zhitm_kind_ {
     ZHITM_TEXT_,
     ZHITM_BYTES_,
     ZHITM_STREAM_,
+    ZHITM_TIMEDELTA_,
+    ZHITM_DATETIME_,
     ZHITM_HANDLE_,
     ZHITM_RECORD_,
     ZHITM_LIST_,
-    ZHITM_MAP_
+    ZHITM_MAP_,
+    ZHITM_TUPLE_,
+    ZHITM_ENUM_,
+    ZHITM_GENERATOR_, /* the last two are only results */
+    ZHITM_VOID_
 } zhitm_kind_;
 
 static inline const char *zhitm_kind_name_(zhitm_kind_ kind) {
-    static const char *const names[] = {"int16", "uint8", "float",  "int",    "int64",  "double", "bool",
-                                        "text",  "bytes", "stream", "handle", "record", "list",   "map"};
+    static const char *const names[] = {"int16", "uint8", "float",  "int",       "int64",     "double", "bool",
+                                        "text",  "bytes", "stream", "timedelta", "datetime",  "handle", "record",
+                                        "list",  "map",   "tuple",  "enum",      "generator", "void"};
     return names[kind];
 }
 
@@ -53,15 +60,26 @@ static inline const zhitm_numeric_ *zhitm_numeric_of_(zhitm_kind_ kind) {
 typedef struct zhitm_parameter_ {
     zhitm_name_ name; /* items have that of their parameter */
     zhitm_kind_ kind;
-    const zhit_type *type; /* of a handle */
-    const struct zhitm_signature_ *record;
-    struct zhitm_parameter_ *item; /* of a list or map */
+    const zhit_type *type;                 /* of a handle */
+    const struct zhitm_signature_ *record; /* or the items of a tuple */
+    const zhit_enumeration *enumeration;
+    struct zhitm_parameter_ *item; /* of a list, map or generator */
     int is_array;                  /* a list, or an array of the numbers that `kind` names */
     int is_optional;
-    zhitm_name_ length;   /* the word between its brackets */
-    int64_t fixed_length; /* or -1 */
-    int length_from;      /* the index of the parameter that sets its length, or -1 */
+    int is_set;
+    int takes_bytes;          /* text|bytes */
+    const char *default_json; /* or NULL */
+    zhitm_name_ length;       /* the word between its brackets */
+    int64_t fixed_length;     /* or -1 */
+    int length_from;          /* the index of the parameter that sets its length, or -1 */
 } zhitm_parameter_;
+
+/** The server prints each of these warnings once for each method. */
+typedef enum zhitm_warning_ {
+    ZHITM_LOSSY_TEXT_,
+    ZHITM_NO_POSITION_,
+    ZHITM_WARNINGS_
+} zhitm_warning_;
 
 /** A method, or a record. */
 typedef struct zhitm_signature_ {
@@ -70,6 +88,10 @@ typedef struct zhitm_signature_ {
     zhitm_name_ name;
     zhitm_parameter_ *parameters;
     int count;
+    const zhitm_parameter_ *result; /* NULL: unknown */
+    const char *plain;              /* its text for `list` and for errors */
+    uint64_t *warnings;             /* how often each has been due */
+    int sends_pieces;
     int has_stream;
     int has_handles;
 } zhitm_signature_;
@@ -97,6 +119,25 @@ static inline const zhit_type *zhitm_find_type_(const zhit_type *types, const ch
         }
     }
     return NULL;
+}
+
+static inline const zhit_enumeration *zhitm_find_enum_(const zhit_enumeration *enums, const char *name) {
+    while (enums && enums->name && strcmp(enums->name, name) != 0) {
+        enums++;
+    }
+    return enums && enums->name ? enums : NULL;
+}
+
+/** Whether two names differ only in case and underscores, as PageCount and page_count do. */
+static inline int zhitm_is_alike_(const char *a, const char *b) {
+    for (;; a++, b++) {
+        a += strspn(a, "_");
+        b += strspn(b, "_");
+        int is_letter = (*a | 0x20) >= 'a' && (*a | 0x20) <= 'z';
+        if (!*a || (*a != *b && (!is_letter || (*a ^ 0x20) != *b))) {
+            return *a == *b;
+        }
+    }
 }
 
 /** Returns the index of a parameter, or -1. */

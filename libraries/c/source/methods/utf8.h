@@ -1,9 +1,9 @@
 /* Checks and writes UTF-8. */
 
 /** Returns the length of the character at `text`, or 0 if it is invalid or a 0 byte. It never reads beyond a 0 byte. */
-static inline size_t zhitm_character_length_(const char *text) {
+static inline size_t zhitm_read_character_(const char *text, uint32_t *character) {
     static const uint32_t smallest[] = {0, 0, 0x80, 0x800, 0x10000};
-    uint32_t code = (unsigned char)text[0];
+    uint32_t code = *character = (unsigned char)text[0];
     if (code < 0xc0 || code > 0xf4) {
         return code > 0 && code < 0x80;
     }
@@ -15,8 +15,14 @@ static inline size_t zhitm_character_length_(const char *text) {
         }
         code = code << 6 | ((unsigned char)text[i] & 0x3fU);
     }
+    *character = code;
     int is_surrogate = code >= 0xd800 && code <= 0xdfff;
     return code < smallest[length] || code > 0x10ffff || is_surrogate ? 0 : length;
+}
+
+static inline size_t zhitm_character_length_(const char *text) {
+    uint32_t character;
+    return zhitm_read_character_(text, &character);
 }
 
 /** Returns the number of bytes before the first invalid character or 0 byte. */

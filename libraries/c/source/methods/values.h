@@ -15,7 +15,11 @@ typedef enum zhitm_form_ {
     ZHITM_IS_NDARRAY_,
     ZHITM_IS_NPSCALAR_,
     ZHITM_IS_HANDLE_,
-    ZHITM_IS_STREAM_
+    ZHITM_IS_STREAM_,
+    ZHITM_IS_SET_,
+    ZHITM_IS_ENUM_,
+    ZHITM_IS_TIMEDELTA_,
+    ZHITM_IS_DATETIME_
 } zhitm_form_;
 
 typedef struct zhitm_value_ {
@@ -25,22 +29,36 @@ typedef struct zhitm_value_ {
     const char *content; /* the value itself, or `v` of a marker */
     const char *dtype;
     const char *shape;
+    const char *number; /* of an IntEnum */
 } zhitm_value_;
 
 static inline zhitm_form_ zhitm_form_of_marker_(const char *name, const char *content) {
     static const struct {
         const char *name;
         zhitm_form_ form;
-    } markers[] = {{"handle", ZHITM_IS_HANDLE_},    {"bytes", ZHITM_IS_BYTES_},     {"ndarray", ZHITM_IS_NDARRAY_},
-                   {"stream", ZHITM_IS_STREAM_},    {"bytearray", ZHITM_IS_BYTES_}, {"str", ZHITM_IS_LONG_TEXT_},
-                   {"int", ZHITM_IS_HEX_},          {"float", ZHITM_IS_NONFINITE_}, {"npscalar", ZHITM_IS_NPSCALAR_},
-                   {"tuple", ZHITM_IS_LIST_},       {"dict", ZHITM_IS_PAIRS_},      {"dataclass", ZHITM_IS_OBJECT_},
-                   {"namedtuple", ZHITM_IS_OBJECT_}};
+        char start; /* of its content, if that is fixed */
+    } markers[] = {{"handle", ZHITM_IS_HANDLE_, 0},
+                   {"bytes", ZHITM_IS_BYTES_, 0},
+                   {"ndarray", ZHITM_IS_NDARRAY_, 0},
+                   {"stream", ZHITM_IS_STREAM_, 0},
+                   {"bytearray", ZHITM_IS_BYTES_, 0},
+                   {"str", ZHITM_IS_LONG_TEXT_, 0},
+                   {"int", ZHITM_IS_HEX_, 0},
+                   {"float", ZHITM_IS_NONFINITE_, 0},
+                   {"npscalar", ZHITM_IS_NPSCALAR_, 0},
+                   {"tuple", ZHITM_IS_LIST_, '['},
+                   {"dict", ZHITM_IS_PAIRS_, '['},
+                   {"dataclass", ZHITM_IS_OBJECT_, '{'},
+                   {"namedtuple", ZHITM_IS_OBJECT_, '{'},
+                   {"set", ZHITM_IS_SET_, '['},
+                   {"frozenset", ZHITM_IS_SET_, '['},
+                   {"enum", ZHITM_IS_ENUM_, 0},
+                   {"path", ZHITM_IS_STRING_, '"'},
+                   {"timedelta", ZHITM_IS_TIMEDELTA_, '['},
+                   {"datetime", ZHITM_IS_DATETIME_, '"'}};
     for (size_t i = 0; content && i < sizeof markers / sizeof *markers; i++) {
         if (strcmp(name, markers[i].name) == 0) {
-            int needs_array = markers[i].form == ZHITM_IS_LIST_ || markers[i].form == ZHITM_IS_PAIRS_;
-            int fits = needs_array ? *content == '[' : markers[i].form != ZHITM_IS_OBJECT_ || *content == '{';
-            return fits ? markers[i].form : ZHITM_IS_OTHER_;
+            return !markers[i].start || *content == markers[i].start ? markers[i].form : ZHITM_IS_OTHER_;
         }
     }
     return ZHITM_IS_OTHER_;
@@ -52,9 +70,9 @@ static inline void zhitm_set_form_(zhitm_value_ *value, zhitm_form_ form, const 
 }
 
 static inline void zhitm_inspect_object_(const char *json, zhitm_value_ *value) {
-    static const char *const keys[] = {"$", "v", "dtype", "shape"};
-    const char *members[4];
-    zhitm_find_members_(json, keys, members, 4);
+    static const char *const keys[] = {"$", "v", "dtype", "shape", "number"};
+    const char *members[5];
+    zhitm_find_members_(json, keys, members, 5);
     if (!members[0]) {
         zhitm_set_form_(value, ZHITM_IS_OBJECT_, "a dict");
         return;
@@ -64,12 +82,14 @@ static inline void zhitm_inspect_object_(const char *json, zhitm_value_ *value) 
     value->content = members[1];
     value->dtype = members[2];
     value->shape = members[3];
+    value->number = members[4];
 }
 
 static inline void zhitm_inspect_(const char *json, zhitm_value_ *value) {
     value->content = json;
     value->dtype = NULL;
     value->shape = NULL;
+    value->number = NULL;
     switch (*json) {
     case '{':
         zhitm_inspect_object_(json, value);
@@ -160,6 +180,11 @@ static inline zhitm_number_ zhitm_number_of_(zhit_call *call, const zhitm_value_
     }
     if (value->form == ZHITM_IS_BOOL_) {
         return zhitm_new_number_(ZHITM_TRUTH_, *value->content == 't', 0);
+    }
+    if (value->form == ZHITM_IS_ENUM_ && value->number) {
+        zhitm_value_ number;
+        zhitm_inspect_(value->number, &number);
+        return zhitm_number_of_(call, &number);
     }
     if (value->form == ZHITM_IS_HEX_) {
         return zhitm_read_hex_(value->content);

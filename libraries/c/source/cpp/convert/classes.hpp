@@ -1,0 +1,222 @@
+/* Records, objects, and pointers to objects. */
+
+namespace zhit::detail {
+
+template <class T> constexpr bool is_function = false;
+template <class F> inline constexpr bool is_function<std::function<F>> = true;
+
+template <class T> void *address_of(const T *object) {
+    return const_cast<T *>(object);
+}
+
+/** The object of a handle. Unless T is const, the page must be allowed to change it. */
+template <class T> T *object_at(zhit_call *call, int index) {
+    if (!std::is_const_v<T> && zhit_will_change(call, index) != 0) {
+        throw_if_failed(call);
+    }
+    return static_cast<T *>(zhit_handle(call, index));
+}
+
+inline void keep_handle(zhit_call *call, int index) {
+    zhit_keep(call, index);
+    throw_if_failed(call);
+}
+
+template <class Owner, class T> void write_pointer(zhit_call *call, T *object) {
+    static_assert(!std::is_void_v<Owner>, "zhit: the result has no known owner; add zhit::owned if zhit must delete "
+                                          "it, or zhit::borrowed if it belongs to another object");
+    constexpr bool is_owned = std::is_same_v<Owner, owned_t>;
+    static_assert(!is_owned || std::is_destructible_v<T>,
+                  "zhit: this class has no public destructor; return a std::unique_ptr with its deleter");
+    auto *give = is_owned ? zhit_return_handle : std::is_const_v<T> ? zhit_return_constant : zhit_return_borrowed;
+    give(call, registered<plain<T>>().name.c_str(), detail::address_of(object));
+}
+
+inline void read_record(zhit_call *call, int index, const registration &entry, void *record) {
+    for (const field &each : entry.fields) {
+        each.read(call, zhit_field(call, index, each.name.c_str()), record, each.member.get());
+    }
+}
+
+inline void write_record(zhit_call *call, const registration &entry, const void *record) {
+    zhit_begin_map(call);
+    throw_if_failed(call);
+    for (const field &each : entry.fields) {
+        zhit_return_key(call, each.name.c_str());
+        each.write(call, record, each.member.get());
+    }
+    zhit_end_map(call);
+}
+
+/** Holds the copy behind a const &. A class may be too large for the stack, or forbid `new`. */
+template <class T> struct copy_of {
+    struct box {
+        T value;
+    } *held = nullptr;
+
+    ~copy_of() {
+        delete held;
+    }
+};
+
+/** A class of server.type or server.record. */
+template <class T> struct own_class : traits {
+    static constexpr bool is_own = std::is_class_v<T> && !is_function<T>;
+    static constexpr bool is_value = is_own && std::is_copy_constructible_v<T> && !std::is_polymorphic_v<T>;
+
+    static std::string name(usage use) {
+        static_assert(is_own, "zhit: this type cannot travel; write a zhit::convert that converts it to a record, a "
+                              "std::vector, text or a number, or fix its parameter with zhit::bind_back");
+        return class_name(registered<T>(), use);
+    }
+    static constexpr bool may_be_copy = std::is_default_constructible_v<T>;
+    template <class Copy> static T *read_copy(zhit_call *call, int index, Copy &copy) {
+        copy.held = new typename Copy::box{T()};
+        read_record(call, index, registered<T>(), std::addressof(copy.held->value));
+        return std::addressof(copy.held->value);
+    }
+    static void keep(zhit_call *call, int index) {
+        keep_handle(call, index);
+    }
+    static T read(zhit_call *call, int index) {
+        static_assert(std::is_copy_constructible_v<T>,
+                      "zhit: this class cannot be copied; take a reference or a std::unique_ptr");
+        if constexpr (std::is_default_constructible_v<T>) {
+            if (registered<T>().kind == registration::record) {
+                T record = T();
+                read_record(call, index, registered<T>(), std::addressof(record));
+                return record;
+            }
+        }
+        return *static_cast<T *>(zhit_handle(call, index));
+    }
+    template <class How, class V> static void write(zhit_call *call, V &&value) {
+        if (registered<T>().kind == registration::record) {
+            write_record(call, registered<T>(), std::addressof(value));
+        } else if constexpr (std::is_reference_v<V> && std::is_same_v<typename How::owner, borrowed_t>) {
+            detail::write_pointer<borrowed_t>(call, std::addressof(value));
+        } else if constexpr (std::is_constructible_v<T, V> && !std::is_same_v<V, T &>) {
+            static_assert(!std::is_reference_v<V> || !std::is_polymorphic_v<T> || std::is_final_v<T>,
+                          "zhit: a copy would lose the derived class of the result; add zhit::borrowed");
+            detail::write_pointer<owned_t>(call, new T(std::forward<V>(value)));
+        } else {
+            static_assert(
+                never<V>,
+                "zhit: the result refers to an object; add zhit::borrowed, or return a copy or a std::unique_ptr");
+        }
+    }
+};
+
+/** Marks a class that has no converter of its own. */
+struct only_registered {};
+
+template <class T, class> struct shipped : own_class<T>, only_registered {};
+
+/** `Value` converts T, unless the user has registered T. */
+template <class T, class Value> struct unless_registered : own_class<T> {
+    static constexpr bool is_view = Value::is_view;
+    static constexpr bool may_be_copy = true;
+
+    static T *read_copy(zhit_call *call, int index, copy_of<T> &copy) {
+        copy.held = new typename copy_of<T>::box{read(call, index)};
+        return std::addressof(copy.held->value);
+    }
+    static bool is_registered() {
+        return registered<T>().kind != registration::none;
+    }
+    static std::string name(usage use) {
+        return is_registered() ? own_class<T>::name(use) : Value::name(use);
+    }
+    static T read(zhit_call *call, int index) {
+        return is_registered() ? own_class<T>::read(call, index) : Value::read(call, index);
+    }
+    template <class How, class V> static void write(zhit_call *call, V &&value) {
+        constexpr bool copies = std::is_reference_v<V> && !std::is_same_v<typename How::owner, borrowed_t>;
+        using Passed = std::conditional_t<copies, const T &, V &&>;
+        is_registered() ? own_class<T>::template write<How>(call, static_cast<Passed>(value))
+                        : Value::template write<How>(call, static_cast<Passed>(value));
+    }
+};
+
+template <class Object> struct any_pointer : traits {
+    static constexpr bool is_nullable = true;
+
+    static std::string name(usage use) {
+        static_assert(converter<Object>::is_own,
+                      "zhit: a pointer must point to a registered class; write a lambda that uses std::vector "
+                      "for an array, and returns an out-parameter");
+        return handle_name(registered<plain<Object>>()) + (use.role == usage::result ? "?" : "");
+    }
+    static void keep(zhit_call *call, int index) {
+        keep_handle(call, index);
+    }
+};
+
+template <class T> struct shipped<T *> : any_pointer<T> {
+    static constexpr bool is_value = false;
+    static constexpr bool is_view = true;
+    static constexpr bool is_keepable = true;
+
+    static T *read(zhit_call *call, int index) {
+        return object_at<T>(call, index);
+    }
+    template <class How> static void write(zhit_call *call, T *object) {
+        detail::write_pointer<typename How::owner>(call, object);
+    }
+};
+
+using share = std::shared_ptr<const void>;
+
+template <class Object, class V> void write_share(zhit_call *call, V &&pointer) {
+    void *object = detail::address_of(pointer.get());
+    zhit_return_shared(call, registered<plain<Object>>().name.c_str(), object, new share(std::forward<V>(pointer)),
+                       [](void *held) { delete static_cast<share *>(held); });
+}
+
+template <class T> struct shipped<std::shared_ptr<T>> : any_pointer<T> {
+    static constexpr bool is_value = converter<T>::is_own;
+    static constexpr bool is_keepable = true;
+
+    static std::shared_ptr<T> read(zhit_call *call, int index) {
+        const auto *held = static_cast<share *>(zhit_share(call, index));
+        if (!held && zhit_has(call, index)) {
+            zhit_refuse(call, index, "an object that the server has returned as std::shared_ptr");
+        }
+        throw_if_failed(call);
+        return held ? std::shared_ptr<T>(*held, static_cast<T *>(zhit_handle(call, index))) : nullptr;
+    }
+    template <class How, class V> static void write(zhit_call *call, V &&pointer) {
+        detail::write_share<T>(call, std::forward<V>(pointer));
+    }
+};
+
+template <class T, class Deleter> struct shipped<std::unique_ptr<T, Deleter>> : any_pointer<T> {
+    static constexpr bool is_value = false;
+    static constexpr bool takes_over = true;
+
+    static std::unique_ptr<T, Deleter> read(zhit_call *call, int index) {
+        static_assert(std::is_same_v<Deleter, std::default_delete<T>>,
+                      "zhit: a std::unique_ptr with its own deleter cannot be a parameter; take a reference");
+        const std::string &wanted = registered<plain<T>>().name;
+        const char *type = zhit_type_of(call, index);
+        if (!std::has_virtual_destructor_v<T> && type && type != wanted) {
+            refuse_argument(call, index, "exactly " + wanted + ", because that has no virtual destructor");
+        }
+        zhit_take(call, index);
+        throw_if_failed(call);
+        return std::unique_ptr<T, Deleter>(static_cast<T *>(zhit_handle(call, index)));
+    }
+    template <class How, class V> static void write(zhit_call *call, V &&pointer) {
+        if constexpr (std::is_reference_v<V>) {
+            static_assert(std::is_same_v<typename How::owner, borrowed_t>,
+                          "zhit: this std::unique_ptr keeps its object; add zhit::borrowed");
+            detail::write_pointer<borrowed_t>(call, pointer.get());
+        } else if constexpr (std::is_same_v<V, std::unique_ptr<T>>) {
+            detail::write_pointer<owned_t>(call, pointer.release());
+        } else {
+            detail::write_share<T>(call, std::forward<V>(pointer));
+        }
+    }
+};
+
+} // namespace zhit::detail

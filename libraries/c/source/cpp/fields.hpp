@@ -1,0 +1,57 @@
+/* The fields of records and of objects. */
+
+namespace zhit::detail {
+
+template <class T, class Member> auto &member_of(T *object, const void *member) {
+    return object->**static_cast<const Member *>(member);
+}
+
+template <class T, class How, class M, class Base> field record_field(const std::string &name, M Base::*member) {
+    auto read = [](zhit_call *call, int index, void *record, const void *stored) {
+        detail::assign<How>(call, index, member_of<T, M Base::*>(static_cast<T *>(record), stored));
+    };
+    auto write = [](zhit_call *call, const void *record, const void *stored) {
+        converter<M>::template write<How>(call, member_of<const T, M Base::*>(static_cast<const T *>(record), stored));
+    };
+    return {name, converter<M>::name, How::as_bytes, detail::erase(member), read, write};
+}
+
+template <class T, class... Options, class M, class Base>
+binding bind_getter(const std::string &text, M Base::*member) {
+    using Set = option_set<T, Options...>;
+    auto run = [](zhit_call *call, const void *stored) {
+        M &value = member_of<T, M Base::*>(static_cast<T *>(zhit_self(call)), stored);
+        Set::before_result(call);
+        if constexpr (converter<M>::is_value && !std::is_base_of_v<only_registered, converter<M>>) {
+            if (!converter<M>::is_own || registered<plain<M>>().kind != registration::handle) {
+                /* Borrowed items would dangle after set_NAME. */
+                return converter<M>::template write<how_with<Options...>>(call, std::as_const(value));
+            }
+        }
+        using How = how_with<borrowed_t, Options...>;
+        zhit_is_constant(call, registered<T>().name.c_str(), zhit_self(call))
+            ? converter<M>::template write<How>(call, std::as_const(value))
+            : converter<M>::template write<How>(call, value);
+    };
+    return {text, &Set::template facts<false, M>, run, detail::erase(member)};
+}
+
+template <class T, class... Options, class M, class Base>
+binding bind_setter(const std::string &text, M Base::*member) {
+    constexpr bool is_settable = !converter<M>::is_view &&
+                                 (converter<M>::is_own || converter<std::remove_all_extents_t<M>>::is_value) &&
+                                 std::is_copy_assignable_v<std::remove_all_extents_t<M>>;
+    static_assert(is_settable,
+                  "zhit: a page cannot set this field safely; add zhit::read_only, and write a method that sets it");
+    auto run = []([[maybe_unused]] zhit_call *call, [[maybe_unused]] const void *stored) {
+        if constexpr (is_settable) {
+            option_set<T>::template before_arguments<true>(call);
+            detail::assign<how_with<Options...>>(call, 0,
+                                                 member_of<T, M Base::*>(static_cast<T *>(zhit_self(call)), stored));
+        }
+    };
+    using Passed = std::conditional_t<is_settable, const M &, int>;
+    return {text, &option_set<T>::template facts<false, void, Passed>, run, detail::erase(member)};
+}
+
+} // namespace zhit::detail

@@ -1,0 +1,75 @@
+/* Finds the parameters of a function, and adapts functions without a lambda. */
+
+namespace zhit::detail {
+
+template <class Result, class... P> struct shape {};
+
+template <class R, class... P> shape<R, P...> shape_of(R (*)(P...));
+template <class R, class C, class... P> shape<R, C &, P...> shape_of(R (C::*)(P...));
+template <class R, class C, class... P> shape<R, const C &, P...> shape_of(R (C::*)(P...) const);
+template <class R, class C, class... P> shape<R, C &, P...> shape_of(R (C::*)(P...) &);
+template <class R, class C, class... P> shape<R, const C &, P...> shape_of(R (C::*)(P...) const &);
+template <class R, class First, class... P> shape<R, P...> without_first(shape<R, First, P...>);
+template <class R> shape<R> without_first(shape<R>);
+template <class F> auto shape_of(const F &) -> decltype(detail::without_first(detail::shape_of(&F::operator())));
+
+template <class F, class = void> constexpr bool has_shape = false;
+template <class F>
+inline constexpr bool has_shape<F, std::void_t<decltype(detail::shape_of(std::declval<F>()))>> = true;
+
+/** The shape without the object. `Self` is the class of a method, or void. */
+template <class Self, class F> auto passed_shape() {
+    static_assert(has_shape<F>, "zhit: the parameters are unknown; write a function, or a lambda without auto");
+    using Shape = decltype(detail::shape_of(std::declval<F>()));
+    return std::conditional_t<std::is_void_v<Self>, Shape, decltype(detail::without_first(Shape()))>();
+}
+
+template <class... P> struct const_chooser {
+    template <class R, class C> constexpr auto operator()(R (C::*method)(P...) const) const {
+        return method;
+    }
+};
+
+template <class... P> struct chooser {
+    template <class R> constexpr auto operator()(R (*function)(P...)) const {
+        return function;
+    }
+    template <class R, class C> constexpr auto operator()(R (C::*method)(P...)) const {
+        return method;
+    }
+    /* `volatile` makes this the second choice. */
+    template <class R, class C> constexpr auto operator()(R (C::*method)(P...) const) const volatile {
+        return method;
+    }
+};
+
+template <class R, class Parameters, size_t... I, class F, class... V>
+auto with_first(std::index_sequence<I...>, F function, V... values) {
+    return [=](std::tuple_element_t<I, Parameters>... first) -> R {
+        return std::invoke(function, std::forward<decltype(first)>(first)..., values...);
+    };
+}
+
+template <class R, class... P, class F, class... V> auto with_last(shape<R, P...>, F function, V... values) {
+    constexpr bool fits = sizeof...(V) <= sizeof...(P);
+    static_assert(fits, "zhit: zhit::bind_back has more values than the function has parameters; remove some");
+    return detail::with_first<R, std::tuple<P...>>(std::make_index_sequence<fits ? sizeof...(P) - sizeof...(V) : 0>(),
+                                                   function, values...);
+}
+
+} // namespace zhit::detail
+
+namespace zhit {
+
+/** Chooses the overload with exactly these parameters: zhit::overload<int>(&Doc::page). */
+template <class... P> inline constexpr detail::chooser<P...> overload{};
+
+/** If a method exists with and without const, zhit::overload chooses the one without. This chooses the other. */
+template <class... P> inline constexpr detail::const_chooser<P...> const_overload{};
+
+/** Fixes the last parameters, which pages then do not see: zhit::bind_back(&Doc::save, nullptr, Format()). */
+template <class F, class... V> auto bind_back(F function, V... values) {
+    return detail::with_last(detail::passed_shape<void, F>(), function, values...);
+}
+
+} // namespace zhit

@@ -1,0 +1,119 @@
+/* Turns the registrations into the tables of zhit_methods.h. */
+
+namespace zhit::detail {
+
+template <class T, class Base> base base_of() {
+    static_assert(std::is_convertible_v<T *, Base *> && !std::is_same_v<T, Base>,
+                  "zhit: this is no public base of the class, or the class has it twice; write type<Class, Base>");
+    base row = {&registered<Base>(),
+                [](void *object) -> void * { return static_cast<Base *>(static_cast<T *>(object)); }, nullptr};
+#if defined(__cpp_rtti) || defined(_CPPRTTI)
+    if constexpr (std::is_polymorphic_v<Base>) {
+        row.down = [](void *object) -> void * { return dynamic_cast<T *>(static_cast<Base *>(object)); };
+    }
+#endif
+    return row;
+}
+
+inline void run_binding(zhit_call *call) {
+    try {
+        const binding &bound = binding_of(call);
+        bound.run(call, bound.function.get());
+    } catch (const error &raised) {
+        zhit_raise(call, raised.name.c_str(), "%s", raised.what());
+    }
+}
+
+/** Owns the memory of the tables. Each further std::vector would slow the compiler down. */
+class tables {
+  public:
+    tables() = default;
+    tables(const tables &) = delete;
+    tables &operator=(const tables &) = delete;
+    ~tables() {
+        zhitm_free_arena_(&arena);
+    }
+
+    /** On failure, it prints the reasons and returns false. */
+    bool fill(zhit_methods &options, const std::vector<const registration *> &classes,
+              const std::vector<binding> &bindings, const std::vector<named_exception> &exceptions) {
+        size_t base_count = 0;
+        for (const registration *entry : classes) {
+            base_count += entry->bases.size();
+        }
+        auto *methods = rows<zhit_method>(bindings.size());
+        auto *errors = rows<const char *>(exceptions.size());
+        options.size = sizeof options;
+        options.types = next_type = rows<zhit_type>(classes.size());
+        options.records = next_record = rows<const char *>(classes.size());
+        options.enums = next_enum = rows<zhit_enumeration>(classes.size());
+        options.bases = next_base = rows<zhit_base>(base_count);
+        options.methods = served_methods = methods;
+        options.errors = errors;
+        served_bindings = bindings.data();
+        for (const registration *entry : classes) {
+            attempt(entry->name, [&] { add(*entry); });
+        }
+        for (const binding &bound : bindings) {
+            attempt(bound.text, [&] { *methods++ = {keep(signature_of(bound)), run_binding}; });
+        }
+        for (const named_exception &each : exceptions) {
+            *errors++ = each.name.c_str();
+        }
+        return is_valid;
+    }
+
+  private:
+    zhitm_arena_ arena{};
+    zhit_type *next_type = nullptr;
+    const char **next_record = nullptr;
+    zhit_enumeration *next_enum = nullptr;
+    zhit_base *next_base = nullptr;
+    bool is_valid = true;
+
+    /** Returns so many zeroed rows, and the last one. */
+    template <class Row> Row *rows(size_t count) {
+        void *memory = zhitm_allocate_(&arena, (count + 1) * sizeof(Row));
+        return memory ? static_cast<Row *>(memset(memory, 0, (count + 1) * sizeof(Row))) : throw std::bad_alloc();
+    }
+
+    const char *keep(const std::string &text) {
+        return static_cast<const char *>(memcpy(rows<char>(text.size()), text.data(), text.size()));
+    }
+
+    template <class F> void attempt(const std::string &row, F step) {
+        try {
+            step();
+        } catch (const std::invalid_argument &problem) {
+            is_valid = zhitm_refuse_row_(row.c_str(), problem.what(), "") != 0;
+        }
+    }
+
+    void add(const registration &entry) {
+        if (entry.kind == registration::handle) {
+            *next_type++ = {entry.name.c_str(), entry.destroy};
+            for (const base &each : entry.bases) {
+                if (each.entry->kind != registration::handle) {
+                    refuse("its base @ is an unknown class; register it with server.type",
+                           cpp_name(each.entry->spelling));
+                }
+                *next_base++ = {entry.name.c_str(), each.entry->name.c_str(), each.up, each.down};
+            }
+        } else if (entry.kind == registration::record) {
+            std::string text;
+            for (const field &each : entry.fields) {
+                text += text.empty() ? "" : ", ";
+                text += name_at("field ", each.name, each.type, {usage::field, each.as_bytes}) + " " + each.name;
+            }
+            *next_record++ = keep(entry.name + "(" + text + ")");
+        } else {
+            auto *members = rows<zhit_member>(entry.members.size());
+            *next_enum++ = {entry.name.c_str(), members, entry.kind == registration::flags};
+            for (const enum_member &each : entry.members) {
+                *members++ = {each.name.c_str(), each.value};
+            }
+        }
+    }
+};
+
+} // namespace zhit::detail

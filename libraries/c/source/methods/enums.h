@@ -1,0 +1,88 @@
+/* Reads and returns the members of enums. */
+
+static inline const zhit_member *zhitm_member_with_(const zhit_enumeration *enumeration, int64_t value) {
+    const zhit_member *member = enumeration->members;
+    while (member->name && member->value != value) {
+        member++;
+    }
+    return member->name ? member : NULL;
+}
+
+/** The name may differ in case and underscores, if only one value has such a name. */
+static inline const zhit_member *zhitm_member_named_(const zhit_enumeration *enumeration, const char *name) {
+    const zhit_member *alike = NULL;
+    int is_ambiguous = 0;
+    for (const zhit_member *member = enumeration->members; member->name; member++) {
+        if (strcmp(member->name, name) == 0) {
+            return member;
+        }
+        if (zhitm_is_alike_(member->name, name)) {
+            is_ambiguous |= alike && alike->value != member->value;
+            alike = member;
+        }
+    }
+    return is_ambiguous ? NULL : alike;
+}
+
+static inline int zhitm_is_value_of_(const zhit_enumeration *enumeration, int64_t value) {
+    int64_t covered = 0;
+    for (const zhit_member *member = enumeration->members; member->name; member++) {
+        covered |= member->value & ~value ? 0 : member->value;
+    }
+    return enumeration->is_flags ? covered == value : zhitm_member_with_(enumeration, value) != NULL;
+}
+
+static inline int zhitm_refuse_member_(const zhitm_place_ *place) {
+    const zhit_enumeration *enumeration = place->parameter->enumeration;
+    char names[ZHIT_ERROR_MAX] = "";
+    for (const zhit_member *member = enumeration->members; member->name; member++) {
+        size_t length = strlen(names);
+        snprintf(names + length, sizeof names - length, "%s%s", length > 0 ? ", " : "", member->name);
+    }
+    return ZHITM_REFUSE_AT_(place, ZHITM_VALUE_ERROR_, " must be %s of %s: %s",
+                            enumeration->is_flags ? "a list of members" : "a member", enumeration->name, names);
+}
+
+/** Adds the bits of one name or number to `to`. A member of Python's enums counts by its name, if that is known. */
+static inline int zhitm_convert_member_(const zhitm_place_ *place, const zhitm_value_ *value, int64_t *to) {
+    const zhit_enumeration *enumeration = place->parameter->enumeration;
+    int has_name = value->form == ZHITM_IS_STRING_ || value->form == ZHITM_IS_ENUM_;
+    zhitm_name_ name;
+    zhitm_read_name_(has_name ? value->content : NULL, name);
+    const zhit_member *member = zhitm_member_named_(enumeration, name);
+    zhitm_number_ number =
+        member ? zhitm_new_number_(ZHITM_INTEGER_, member->value, 0) : zhitm_number_of_(place->call, value);
+    if (number.kind != ZHITM_INTEGER_ || !zhitm_is_value_of_(enumeration, number.integer)) {
+        return zhitm_refuse_member_(place);
+    }
+    *to |= number.integer;
+    return 1;
+}
+
+static inline int zhitm_convert_enum_(const zhitm_place_ *place, const zhitm_value_ *value, int64_t *to) {
+    *to = 0;
+    if (!place->parameter->enumeration->is_flags || (value->form != ZHITM_IS_LIST_ && value->form != ZHITM_IS_SET_)) {
+        return zhitm_convert_member_(place, value, to);
+    }
+    for (const char *item = zhitm_first_(value->content); item; item = zhitm_next_(item)) {
+        zhitm_value_ member;
+        zhitm_inspect_(item, &member);
+        if (!zhitm_convert_member_(place, &member, to)) {
+            return 0;
+        }
+    }
+    return 1;
+}
+
+static inline void zhit_return_enum(zhit_call *call, const char *type, int64_t value) {
+    const zhit_enumeration *enumeration = zhitm_find_enum_(call->page->service->user.enums, type);
+    if (!enumeration) {
+        zhitm_abort_(call, "it returns a member of %s, which the table `enums` lacks", type);
+    }
+    const zhit_member *member = enumeration->is_flags ? NULL : zhitm_member_with_(enumeration, value);
+    if (member) {
+        zhit_return_text(call, member->name);
+    } else {
+        zhit_return_int64(call, value);
+    }
+}

@@ -1,0 +1,53 @@
+/* Runs a method within `around`, and turns the exceptions of C++ into errors. */
+
+/* It holds nothing that a longjmp could leak. */
+static inline void zhit_run(zhit_call *call) {
+    call->has_returned = 0;
+    (call->generator ? zhitm_run_steps_ : call->signature->method->run)(call);
+    call->has_returned = 1;
+}
+
+static inline void zhitm_run_around_(zhit_call *call) {
+    if (call->page->service->user.around && !call->page->is_broadcast) {
+        call->page->service->user.around(call);
+    } else {
+        zhit_run(call);
+    }
+    if (!call->has_returned) {
+        zhit_raise(call, "Aborted", "%s has not returned", call->signature->plain);
+    }
+}
+
+#ifdef ZHITM_CATCHES_
+static inline void zhitm_raise_unknown_(zhit_call *call) {
+#ifdef ZHITM_DEMANGLES_
+    if (const std::type_info *type = abi::__cxa_current_exception_type()) {
+        char *name = abi::__cxa_demangle(type->name(), NULL, NULL, NULL);
+        zhit_raise(call, "CppException", "an exception that is no std::exception: %s", name ? name : type->name());
+        free(name);
+    }
+#endif
+    zhit_raise(call, "CppException", "an exception that is no std::exception");
+}
+#endif
+
+static inline void zhitm_run_guarded_(zhit_call *call) {
+#ifdef ZHITM_CATCHES_
+    try {
+        zhitm_run_around_(call);
+    } catch (const std::exception &exception) {
+        zhit_raise(call, "CppException", "%s", exception.what());
+    } catch (const std::string &text) {
+        zhit_raise(call, "CppException", "%s", text.c_str());
+    } catch (const char *text) {
+        zhit_raise(call, "CppException", "%s", text ? text : "a null pointer");
+    } catch (...) {
+        if (!std::current_exception()) { /* pthread_exit unwinds the stack, and must go on */
+            throw;
+        }
+        zhitm_raise_unknown_(call);
+    }
+#else
+    zhitm_run_around_(call);
+#endif
+}
