@@ -124,6 +124,7 @@ def test_teardown_keeps_its_grace_if_the_program_catches_ctrl_c_and_exits(site, 
     assert "warning" not in site.log(log), site.log(log)
 
 
+@pytest.mark.slow
 def test_ctrl_c_ends_the_wait_for_teardown(site):
     process = start(site, "hurry", "with zhit.Pool('work:Work', grace=1000, setup_args=('never',)): pass")
     wait_for(site, "teardown begins", "hurry")

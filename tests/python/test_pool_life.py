@@ -9,8 +9,6 @@ import pytest
 from pools import User, status, wait_for_end
 from support import equal, eventually
 
-pytestmark = pytest.mark.modes("program", "gevent", "eventlet")
-
 FORKS = """
 import ctypes, os, signal
 
@@ -60,6 +58,7 @@ def test_the_pool_outlives_its_starter_and_prints_to_another_user(site):
     equal(last(), pool)
 
 
+@pytest.mark.modes("program", "gevent", "eventlet")
 def test_a_pool_for_each_page_shares_the_servers_and_leaks_no_descriptors(site):
     user = User(site)
     pool = user()
@@ -68,6 +67,7 @@ def test_a_pool_for_each_page_shares_the_servers_and_leaks_no_descriptors(site):
     equal((first[0], user(files)), ([pool] * 5, first))
 
 
+@pytest.mark.modes("program", "gevent", "eventlet")
 def test_the_next_page_starts_a_new_pool_after_the_death_of_serve_or_its_keeper(site):
     user = User(site)
     folder = folder_of(pool := user())
@@ -80,6 +80,7 @@ def test_the_next_page_starts_a_new_pool_after_the_death_of_serve_or_its_keeper(
     wait_for_removal(folder)
 
 
+@pytest.mark.modes("program", "gevent", "eventlet")
 def test_only_a_forked_child_that_uses_the_pool_keeps_it(site):
     """Children that only have the descriptors do not, even without Python's fork handlers."""
     site.write("forks.py", FORKS)
@@ -97,6 +98,7 @@ def test_only_a_forked_child_that_uses_the_pool_keeps_it(site):
     wait_for_removal(folder)
 
 
+@pytest.mark.slow
 def test_a_user_that_arrives_while_the_last_one_closes_gets_a_pool(site):
     racers = [User(site), User(site)]
     folder = folder_of(racers[0]())
@@ -106,6 +108,7 @@ def test_a_user_that_arrives_while_the_last_one_closes_gets_a_pool(site):
     wait_for_removal(folder)
 
 
+@pytest.mark.modes("program", "gevent", "eventlet")
 def test_the_pool_of_a_user_that_survives_ctrl_c_survives(site):
     user = User(site, start_new_session=True)
     user("__import__('signal').signal(2, lambda *_: None) and None")

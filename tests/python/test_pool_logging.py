@@ -137,6 +137,7 @@ equal(sorted((record.msg, record.request) for record in taken()), [("a", "a"), (
 
 
 @pytest.mark.parametrize("route", ["own", "address"])
+@pytest.mark.slow
 def test_odd_records_arrive_and_those_beyond_the_limit_go_to_stderr(site, route):
     code = r"""
 logging.getLogger("lib.part").setLevel(logging.DEBUG)

@@ -80,6 +80,7 @@ def test_the_proxy_of_a_manager_works_except_behind_an_address(site, user):
     user("manager.shutdown()")
 
 
+@pytest.mark.slow
 def test_the_first_process_of_a_container_collects_the_keepers_and_the_broker(site):
     if subprocess.run(["sh", "-c", '"$@" true', "sh", *BOX], capture_output=True, check=False).returncode:
         pytest.skip("needs user namespaces")

@@ -67,6 +67,7 @@ def test_a_burst_waits_for_its_reader(site):
     assert close_and_read(user, reader) == BURST_TEXT
 
 
+@pytest.mark.slow
 def test_a_flood_blocks_no_server_and_is_counted(site):
     user, reader = user_with_pipe(site)
     equal(run(user, FLOOD), 0)

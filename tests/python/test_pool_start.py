@@ -43,7 +43,9 @@ REFUSED = "call(zhit.Pool('probe:Probe', wait=7))"
 
 
 def write_script(site, name, end):
-    return site.write(name, "from __future__ import annotations\n" + site.patch + SCRIPT + end)
+    """Only the page is patched: servers import this script, too, and refuse a patch."""
+    patch = site.patch and f"import os\nif 'ZHIT_PROCESS' not in os.environ: {site.patch}"
+    return site.write(name, "from __future__ import annotations\n" + patch + SCRIPT + end)
 
 
 @pytest.fixture(scope="module")
@@ -100,6 +102,7 @@ def test_the_work_of_a_script_with_the_class_runs_once(site, command):
 
 
 @pytest.mark.parametrize("early", ["", "pool.start()"], ids=["late", "early"])
+@pytest.mark.slow
 def test_a_spawned_child_uses_a_class_of_the_script(site, early):
     equal(site.run(sys.executable, write_script(site, "spawns.py", early + SPAWN), "100"), "True\n")
 

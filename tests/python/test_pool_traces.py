@@ -102,6 +102,7 @@ for job in pool.call, lambda name: pool.submit(name).result(), lambda name: asyn
 
 
 @pytest.mark.parametrize("route", ["own", "address"])
+@pytest.mark.slow
 def test_the_wait_for_a_slot_is_a_span(site, route):
     code = """
 with pool.open():

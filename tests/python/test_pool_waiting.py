@@ -125,6 +125,7 @@ def test_all_waiting_pages_get_the_exception_of_one_attempt(site):
     end(site, user)
 
 
+@pytest.mark.slow
 def test_pages_wait_for_the_lock_of_an_outdated_pool_but_a_mistake_fails_at_once(site):
     old = begin(site, "cls.lock = open('lock', 'w'); fcntl.flock(cls.lock, fcntl.LOCK_EX | fcntl.LOCK_NB)")
     pool = old()
@@ -193,6 +194,7 @@ def test_an_open_page_goes_on_after_sigterm_to_all_and_close_inside_does_not_wai
     end(site, user)
 
 
+@pytest.mark.slow
 def test_on_a_host_of_a_cluster_a_pool_is_silent_and_needs_neither_key_nor_port(site):
     site.run("zhit", "keygen", "--out", "key")
     key = site.run("zhit", "keygen", "-y", "--key", "key").strip()

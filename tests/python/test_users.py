@@ -1,6 +1,7 @@
 """A server without a worker serves only its user and root. It gets a network of its own, because its port is fixed."""
 
 import contextlib
+import encodings.idna  # noqa: F401  The other users may be unable to read the modules of Python.
 import multiprocessing
 import os
 import socket
@@ -32,7 +33,6 @@ def serve():
 
 
 def several_users_ask():
-    "host".encode("idna")  # The other users may be unable to read the modules of Python.
     multiprocessing.get_context("fork").Process(target=serve, daemon=True).start()
     for host in ("127.0.0.1", "::ffff:127.0.0.1") if socket.has_dualstack_ipv6() else ("127.0.0.1",):
         for user, port, kind in ((0, 7000, b"D"), (1001, 7000, b"D"), (1002, 7000, b"X"), (1002, 7001, b"D")):
