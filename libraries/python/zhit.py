@@ -1098,8 +1098,8 @@ def _before_fork() -> None:
     for hit in _hits():
         if hit._user == os.getpid() and not hit._token:
             reader, writer = os.pipe()
-            os.write(writer, b".")
-            os.close(writer)
+            with io.FileIO(writer, "w") as pipe:  # gevent would delay `os.close` until after the fork.
+                pipe.write(b".")
             token = io.FileIO(reader)
             hit._token = hit._token or token  # Another thread may have forked meanwhile.
 

@@ -137,11 +137,11 @@ def test_late_teardown_is_killed_quietly(site, patch):
 
 @with_both_kinds_of_servers
 def test_gevent_without_its_threads(site):
-    source = "import gevent.monkey; gevent.monkey.patch_all(thread=False, subprocess={})" + POOL + "pool.submit('same', 1).result()"
+    source = "import gevent.monkey; gevent.monkey.patch_all(thread=False, subprocess={0}, os={0})" + POOL + "pool.call('pid')"
     run(site, source.format(False))
     assert (site.folder / "ended").exists()
     site.run(sys.executable, "-c", source.format(True), code=1)
-    assert "pass subprocess=False to patch_all" in site.log("run")
+    assert "pass subprocess=False and os=False to patch_all" in site.log("run")
 
 
 @with_both_kinds_of_servers

@@ -31,7 +31,7 @@ def popen(command: list[str], **arguments: Any) -> subprocess.Popen[bytes]:
         if replace_threads() or not subprocess.Popen.__module__.startswith("gevent"):
             raise
         raise RuntimeError(
-            "cannot start a process: gevent has patched subprocess, but not threading; pass subprocess=False to patch_all, too"
+            "cannot start a process: gevent has patched subprocess, but not threading; pass subprocess=False and os=False to patch_all"
         ) from error
 
 
