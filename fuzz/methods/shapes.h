@@ -60,8 +60,8 @@ static void end_cell(zhit_call *c) {
     free_cell(zhit_self(c));
 }
 
-static const char *const shape_records[] = {"Tree(float[]? numbers, map<Tree>? branches)", NULL};
-static const zhit_type shape_types[] = {{"Cell", free_cell}, {"Inner", free_cell}};
+static const char *const shape_records[] = {"Tree(float[]? numbers, map<Tree>? branches)", "Pair(text? a, text? b)", SAMPLE_RECORD, NULL};
+static const zhit_type shape_types[] = {{"Cell", free_cell}, {"Inner", free_cell}, {"Leaf", free_cell}};
 static const zhit_method shape_methods[] = {
     {"tree(Tree tree)", copy_tree},
     {"rows(int16[2] pairs[n], text? names[n], uint8[]? pixels, bool[]? flags)", copy_rows},

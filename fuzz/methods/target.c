@@ -1,7 +1,7 @@
 /* Fuzzes the calls of zhit_methods.h: fuzz/run 60 methods
 
    Each input is one page: a byte with its plan, and then requests with the byte 0x1e between them. They call the methods of the
-   conformance tests and of shapes.h, on the fuzzer's own thread. The numbers of handles begin with 1.
+   conformance tests and of the headers here, on the fuzzer's own thread. The numbers of handles begin with 1.
 
    - Each whole request gets one reply: pieces, a line of JSON in valid UTF-8, and exactly the bytes of its buffers.
    - A cut stream never counts as whole.
@@ -9,16 +9,18 @@
 
    Link with --wrap=send, so that no reply waits for a reader. */
 #define _GNU_SOURCE
-#define ZHIT_MESSAGE_MAX ((size_t)20000)
+#define ZHIT_MESSAGE_MAX ((size_t)270000)
 #define ZHIT_LINE_MAX ((size_t)65536)
 #include "../../libraries/conformance/drivers/c-methods/sample.h"
 
 #include "../server/frames.h"
 #include "shapes.h"
 
+#include "kinds.h"
+
 #define COUNT(array) (sizeof(array) / sizeof *(array))
 
-enum { INPUT_MAX = 4096, SEPARATOR = 0x1e, METHODS_MAX = COUNT(sample_methods) + COUNT(shape_methods) };
+enum { INPUT_MAX = 4096, SEPARATOR = 0x1e, METHODS_MAX = COUNT(sample_methods) + COUNT(shape_methods) + COUNT(kind_methods) };
 
 /* The bits of the plan. A frame size of 0 means one frame for each request. */
 enum { FRAME_SIZE = 0x3f, IS_BROADCAST = 0x40, CUTS_LAST_REQUEST = 0x80 };
@@ -46,6 +48,7 @@ int LLVMFuzzerInitialize(int *count, char ***words) {
     (void)count, (void)words;
     static zhit_method methods[METHODS_MAX];
     zhit_method *next = mempcpy(methods, shape_methods, sizeof shape_methods);
+    next = mempcpy(next, kind_methods, sizeof kind_methods);
     for (const zhit_method *method = sample_methods; method->signature; method++) {
         if (suits_any_call(method)) *next++ = *method;
     }
@@ -54,9 +57,26 @@ int LLVMFuzzerInitialize(int *count, char ***words) {
     memcpy(mempcpy(types, shape_types, sizeof shape_types), sample_types, sizeof sample_types);
     server.types = types;
     server.records = shape_records;
+    server.enums = kind_enums;
+    server.bases = kind_bases;
     server.methods = methods;
     CHECK(zhitm_init_service_(&service, &server), "the tables are invalid");
     return 0;
+}
+
+/* The first column of the reply must have one cell for each row. */
+static void check_columns(const char *value, const char *sizes, const char *bytes) {
+    static const char *const keys[] = {"rows", "v", "type", "cells", "values"};
+    const char *marker[5], *column[5];
+    uint64_t rows, index, size = 0, count = 0;
+    zhitm_find_members_(value, keys, marker, 5);
+    zhitm_find_members_(zhitm_first_(marker[1]), keys, column, 5);
+    CHECK(zhitm_read_natural_(marker[0], &rows), "columns have no number of rows");
+    if (zhitm_read_natural_(column[3], &index)) {
+        for (const char *item = zhitm_first_(sizes); zhitm_read_natural_(item, &size) && index-- > 0; item = zhitm_next_(item)) bytes += size;
+        for (size_t i = 0; i < size; i++) count += column[2][1] == 't' ? !bytes[i] : column[2][1] == 'b' || i % 8 == 7;
+    }
+    CHECK(rows == count + zhitm_count_items_(column[4]), "a column has another length");
 }
 
 /* `at` ends with a further 0 byte. */
@@ -68,7 +88,7 @@ static void check_message(char *at, const char *end) {
         char *line = at;
         CHECK((at = memchr(line, '\n', (size_t)(end - line))), "a reply has no line");
         *at++ = 0;
-        CHECK(line + zhitm_valid_length_(line) + 1 == at, "a line is not UTF-8");
+        CHECK(line + zhitm_valid_length_(line, strlen(line)) + 1 == at, "a line is not UTF-8");
         CHECK(*line == '{' && zhitm_skip_value_(line, ZHIT_DEPTH_MAX) == at - 1, "a line is not JSON");
         zhitm_find_members_(line, keys, values, 4);
         if (!values[0]) break;
@@ -80,6 +100,7 @@ static void check_message(char *at, const char *end) {
         CHECK(zhitm_read_natural_(item, &size), "a buffer has no size");
     }
     CHECK(sum == (uint64_t)(end - at), "the buffers have other sizes");
+    if (values[1] && zhitm_skip_word_(values[1], "{\"$\":\"columns\"")) check_columns(values[1], values[3], at);
 }
 
 static void check_reply(void) {

@@ -323,6 +323,8 @@ struct zhit_closer {
 
 #define ZHIT_HEAD_ 5            /* a frame begins with one byte for its type, and four for its length */
 #define ZHIT_PIECE_ 65536       /* small writes are collected up to this size */
+#define ZHIT_DIRECT_ 16384      /* from this size on, the kernel reads into the memory of the user */
+#define ZHIT_LONG_FRAME_ 262144 /* a large write checks after so many bytes whether it is cancelled */
 #define ZHIT_CONTROL_MAX_ 65536 /* the longest frame other than D and E, in bytes */
 #define ZHIT_OPTION_MAX_ 256    /* the longest value of an option, in bytes */
 #define ZHIT_FAILURE_MAX_ 4000  /* the longest text of zhit_fail, in bytes. The worker passes on no more */
@@ -1132,13 +1134,13 @@ struct zhit_hit {
 
     /* Input. */
     size_t options_left; /* bytes of the first frame that must be read alone */
+    int is_long_frame;   /* the last frame has had ZHIT_DIRECT_ bytes or more */
+    int reads_much;      /* zhit_read has room for so many */
     size_t in_start;
     size_t in_end;
     char in[ZHIT_PIECE_ - 16];
 
     /* Output. */
-    const char *unsent; /* the frame that is being sent */
-    size_t unsent_length;
     size_t out_length;                  /* the collected bytes */
     size_t out_size;                    /* the most bytes of a frame */
     char out[ZHIT_HEAD_ + ZHIT_PIECE_]; /* begins with room for the head of a frame */
@@ -1361,10 +1363,10 @@ static inline int zhit_begin_(zhit_hit *hit) {
 #define zhit_return_loan_(hit) (void)0
 #define zhit_find_options_(hit) (void)0
 #define zhit_take_slot_(hit, name) (void)0
-#define zhit_count_input_(hit) (void)0
+#define zhit_count_input_(hit, count) (void)0
 #define zhit_refuses_frame_(hit, head) 0
 #define zhit_complete_(hit) (void)0
-#define zhit_send_lent_(hit, is_last) (void)0
+#define zhit_send_lent_(hit, more, length) 0
 #define zhit_share_progress_(hit, done, total, text) (void)0
 #define zhit_share_failure_(hit, text) (void)0
 #define zhit_watch_loan_(hit) 0
@@ -1794,30 +1796,37 @@ static inline void zhit_give_back_(zhit_hit *hit, const char *head) {
     zhit_leave_(hit, 0);
 }
 
-/** Sends the unsent frame to the client itself. The bytes stay unsent if they must take the line. */
-static inline void zhit_send_lent_(zhit_hit *hit, int is_last) {
+/** Sends the frame in `out` and `more` to the client itself. Returns 0 if it must take the line. */
+static inline int zhit_send_lent_(zhit_hit *hit, const char *more, size_t length) {
+    struct iovec parts[2] = {{hit->out, ZHIT_HEAD_ + hit->out_length}, {NULL, length}};
+    struct msghdr message;
+    memcpy((void *)&parts[1].iov_base, (const void *)&more, sizeof more); /* sendmsg only reads it */
+    memset(&message, 0, sizeof message);
+    message.msg_iov = parts;
+    message.msg_iovlen = 2;
+    int is_last = hit->out[0] == 'E' || hit->out[0] == 'F';
     uint64_t before = hit->word & 7;
     uint64_t after = is_last ? (uint64_t)ZHIT_IDLE_ : before;
     for (struct pollfd room = {hit->fd, POLLOUT, 0}; hit->slot && zhit_step_(hit, 0, ZHIT_WRITE_);) {
-        ssize_t count = send(hit->fd, hit->unsent, hit->unsent_length, MSG_DONTWAIT | MSG_NOSIGNAL);
+        ssize_t count = sendmsg(hit->fd, &message, MSG_DONTWAIT | MSG_NOSIGNAL);
         int error = count < 0 ? errno : 0;
         int is_full = error && error != EPIPE && error != ECONNRESET;
-        int is_reply = hit->unsent[0] == 'D' || hit->unsent[0] == 'E'; /* only the bytes of the reply count */
+        int is_reply = hit->out[0] == 'D' || hit->out[0] == 'E'; /* only the bytes of the reply count */
         if (!is_full && is_reply) {
-            ZHIT_ADD_(&hit->slot->out, hit->unsent_length - 5);
+            ZHIT_ADD_(&hit->slot->out, hit->out_length + length);
         }
         if (!is_full) {
-            hit->unsent_length = 0;
             hit->is_output_closed |= count < 0;
         }
         if (!zhit_step_(hit, 0, is_full ? before : after) || !is_full) {
-            return;
+            return !is_full;
         }
         int is_short = error != EAGAIN && error != EINTR; /* of memory: poll would not wait */
         if (is_short || poll(&room, 1, ZHIT_ROOM_WITHIN_) == 0) {
             zhit_give_back_(hit, NULL);
         }
     }
+    return 0;
 }
 
 /**
@@ -1934,10 +1943,10 @@ static inline void zhit_take_slot_(zhit_hit *hit, const char *name) {
     }
 }
 
-/** Counts the bytes that have just arrived in `in`. */
-static inline void zhit_count_input_(zhit_hit *hit) {
+/** Counts the bytes that have just arrived. */
+static inline void zhit_count_input_(zhit_hit *hit, size_t count) {
     if (hit->slot) {
-        ZHIT_ADD_(&hit->slot->in, hit->in_end);
+        ZHIT_ADD_(&hit->slot->in, count);
     }
 }
 
@@ -2372,18 +2381,18 @@ ZHIT_NORETURN_ static inline void *zhit_watchdog_thread_(void *argument) {
 
 /* The server: one thread reads the requests of its Hit, calls the user's functions, and writes the replies. */
 
-/** Sends a frame with the collected bytes. */
-static inline void zhit_send_frame_(zhit_hit *hit, char type) {
-    zhit_put_head_(hit->out, type, hit->out_length);
-    hit->unsent = hit->out;
-    hit->unsent_length = ZHIT_HEAD_ + hit->out_length;
-    if (hit->slot) {
-        zhit_send_lent_(hit, type == 'E' || type == 'F');
-    }
-    if (!hit->is_output_closed && !zhit_send_all_(hit->fd, hit->unsent, hit->unsent_length)) {
-        hit->is_output_closed = 1;
+/** Sends a frame with the collected bytes, and with `length` further ones. */
+static inline void zhit_send_with_(zhit_hit *hit, char type, const char *more, size_t length) {
+    zhit_put_head_(hit->out, type, hit->out_length + length);
+    if (!zhit_send_lent_(hit, more, length) && !hit->is_output_closed) {
+        hit->is_output_closed =
+            !zhit_send_all_(hit->fd, hit->out, ZHIT_HEAD_ + hit->out_length) || !zhit_send_all_(hit->fd, more, length);
     }
     hit->out_length = 0;
+}
+
+static inline void zhit_send_frame_(zhit_hit *hit, char type) {
+    zhit_send_with_(hit, type, NULL, 0);
 }
 
 /** Returns how many bytes of a text fit into `most` bytes. Never cuts a character of UTF-8. */
@@ -2420,12 +2429,19 @@ static inline void zhit_fill_input_(zhit_hit *hit, int may_wait) {
     if (hit->options_left) {
         hit->options_left -= hit->in_end;
     }
-    zhit_count_input_(hit);
+    zhit_count_input_(hit, hit->in_end);
 }
 
 /** Receives up to `size` bytes. Returns 0 at the end of the input; unless `may_wait`, also if no byte has arrived. */
 static inline size_t zhit_receive_(zhit_hit *hit, char *to, size_t size, int may_wait) {
     if (hit->in_start == hit->in_end && !hit->is_input_closed) {
+        if (hit->reads_much && hit->is_long_frame && !hit->ahead) {
+            ssize_t received = zhit_receive_some_(hit->fd, to, size, 1);
+            hit->is_input_closed = received <= 0;
+            size = received > 0 ? (size_t)received : 0;
+            zhit_count_input_(hit, size);
+            return size;
+        }
         zhit_lock_input_(hit);
         if (!zhit_take_read_ahead_(hit)) {
             zhit_fill_input_(hit, may_wait);
@@ -2516,6 +2532,7 @@ static inline void zhit_next_frame_(zhit_hit *hit, int is_first) {
         hit->in_start = hit->in_end;
     } else if (zhit_is_body_(type)) {
         hit->frame_left = length;
+        hit->is_long_frame = length >= ZHIT_DIRECT_;
         hit->last_type = type == 'E' ? 'E' : 0;
     } else if (type == 'H' && is_first) {
         zhit_take_options_(hit);
@@ -2540,10 +2557,12 @@ static inline int zhit_is_cut_(const zhit_hit *hit) {
 }
 
 static inline ssize_t zhit_read(zhit_hit *hit, void *bytes, size_t size) {
+    hit->reads_much = size >= ZHIT_DIRECT_;
     size_t count = zhit_min_(zhit_frame_left_(hit), size);
     if (count > 0) {
         count = zhit_receive_(hit, (char *)bytes, count, 1);
     }
+    hit->reads_much = 0;
     hit->frame_left -= count;
     zhit_complete_(hit);
     return zhit_is_cut_(hit) ? -1 : (ssize_t)count;
@@ -2590,14 +2609,30 @@ static inline int zhit_may_write_(const zhit_hit *hit) {
     return !hit->is_output_closed && !hit->has_failed && !hit->is_cancelled;
 }
 
+/** Sends whole frames from the user's memory, and returns their bytes. The rest waits for the next frame. */
+static inline size_t zhit_write_directly_(zhit_hit *hit, const char *from, size_t length) {
+    size_t done = 0;
+    for (size_t checked = 0; length - done >= hit->out_size && zhit_may_write_(hit);) {
+        if (done >= checked) {
+            checked = done + ZHIT_LONG_FRAME_;
+            if (zhit_cancelled(hit)) {
+                break;
+            }
+        }
+        size_t count = hit->slot ? hit->out_size - hit->out_length : zhit_min_(length - done, ZHIT_LONG_FRAME_);
+        zhit_send_with_(hit, 'D', from + done, count);
+        done += count;
+    }
+    return done;
+}
+
 static inline int zhit_write(zhit_hit *hit, const void *bytes, size_t length) {
     const char *from = (const char *)bytes;
-    while (length > 0 && zhit_may_write_(hit)) {
-        size_t count = zhit_min_(length, hit->out_size - hit->out_length);
-        memcpy(hit->out + ZHIT_HEAD_ + hit->out_length, from, count);
+    for (size_t done = zhit_write_directly_(hit, from, length); done < length && zhit_may_write_(hit);) {
+        size_t count = zhit_min_(length - done, hit->out_size - hit->out_length);
+        memcpy(hit->out + ZHIT_HEAD_ + hit->out_length, from + done, count);
         hit->out_length += count;
-        from += count;
-        length -= count;
+        done += count;
         if (hit->out_length == hit->out_size && !zhit_cancelled(hit)) {
             zhit_send_frame_(hit, 'D');
         }
@@ -2884,11 +2919,11 @@ static inline zhit_hit *zhit_await_work_(zhit_service_ *service);
 /** Returns a new connection for the deputy. Returns NULL if it must check for a stop. */
 static inline zhit_hit *zhit_await_deputy_work_(zhit_service_ *service);
 
-/** Runs a function on a new thread. Waits until the system allows one. */
-static inline void zhit_start_thread_(zhit_service_ *service, void *(*function)(void *), void *argument) {
-    zhit_task_ *task;
-    while (!(task = (zhit_task_ *)calloc(1, sizeof *task))) {
-        zhit_retry_later_("cannot start a thread");
+/** Runs a function on a new thread. Returns 0 if the system allows none. */
+static inline int zhit_try_thread_(zhit_service_ *service, void *(*function)(void *), void *argument) {
+    zhit_task_ *task = (zhit_task_ *)calloc(1, sizeof *task);
+    if (!task) {
+        return 0;
     }
     task->service = service;
     task->function = function;
@@ -2896,7 +2931,19 @@ static inline void zhit_start_thread_(zhit_service_ *service, void *(*function)(
     zhit_acquire_(&service->system);
     service->threads++;
     zhit_release_(&service->system);
-    while (!zhit_start_task_(task)) {
+    if (zhit_start_task_(task)) {
+        return 1;
+    }
+    free(task);
+    zhit_acquire_(&service->system);
+    service->threads--;
+    zhit_release_(&service->system);
+    return 0;
+}
+
+/** The same, but it waits until the system allows one. */
+static inline void zhit_start_thread_(zhit_service_ *service, void *(*function)(void *), void *argument) {
+    while (!zhit_try_thread_(service, function, argument)) {
         zhit_retry_later_("cannot start a thread");
     }
 }

@@ -137,7 +137,8 @@ struct field {
     bool as_bytes;
     erased member;
     void (*read)(zhit_call *call, int index, void *record, const void *member);
-    void (*write)(zhit_call *call, const void *record, const void *member);
+    void (*write)(zhit_call *call, const void *record, const void *member, bool moves);
+    bool is_repeated; /* a later field has the same member, so this one must not move it */
 };
 
 struct base {
@@ -373,6 +374,7 @@ struct traits {
     static constexpr bool is_view = false;     /* an argument points to something that may end with the call */
     static constexpr bool is_nullable = false; /* it can have the default null */
     static constexpr bool is_keepable = false; /* it points to objects of handles. It also has `keep` */
+    static constexpr bool is_bulk = false;     /* a temporary one is sent from its own memory */
     static constexpr bool takes_over = false;  /* reading it takes objects away from the page */
 };
 
@@ -388,6 +390,7 @@ template <class T> using converter = std::conditional_t<is_custom<plain<T>>, cus
 template <class... Items> struct traits_of : traits {
     static constexpr bool is_value = (converter<Items>::is_value && ...);
     static constexpr bool is_view = (converter<Items>::is_view || ...);
+    static constexpr bool is_bulk = (converter<Items>::is_bulk && ...);
     static constexpr bool takes_over = (converter<Items>::takes_over || ...);
 };
 
@@ -456,12 +459,18 @@ inline void read_record(zhit_call *call, int index, const registration &entry, v
     }
 }
 
-inline void write_record(zhit_call *call, const registration &entry, const void *record) {
+template <class T, bool Moves> void give_field(zhit_call *call, const void *record, int index) {
+    const field &chosen = registered<T>().fields[static_cast<size_t>(index)];
+    chosen.write(call, record, chosen.member.get(), Moves && !chosen.is_repeated);
+}
+
+/** If the record is temporary, its large fields move. */
+inline void write_record(zhit_call *call, const registration &entry, const void *record, bool moves) {
     zhit_begin_map(call);
     throw_if_failed(call);
     for (const field &each : entry.fields) {
         zhit_return_key(call, each.name.c_str());
-        each.write(call, record, each.member.get());
+        each.write(call, record, each.member.get(), moves && !each.is_repeated);
     }
     zhit_end_map(call);
 }
@@ -510,7 +519,7 @@ template <class T> struct own_class : traits {
     }
     template <class How, class V> static void write(zhit_call *call, V &&value) {
         if (registered<T>().kind == registration::record) {
-            write_record(call, registered<T>(), std::addressof(value));
+            write_record(call, registered<T>(), std::addressof(value), std::is_same_v<V, T>);
         } else if constexpr (std::is_reference_v<V> && std::is_same_v<typename How::owner, borrowed_t>) {
             detail::write_pointer<borrowed_t>(call, std::addressof(value));
         } else if constexpr (std::is_constructible_v<T, V> && !std::is_same_v<V, T &>) {
@@ -751,6 +760,113 @@ template <class T> struct shipped<T, std::enable_if_t<std::is_enum_v<T>>> : trai
 
 } // namespace zhit::detail
 
+/* ======== convert/views.hpp ======== */
+
+/* Bytes and arrays that are not copied. */
+
+namespace zhit {
+
+/**
+ * Bytes (char, std::byte) or numbers (double, float, int, int64_t, int16_t, uint8_t) in other memory, like std::span.
+ * An argument ends with its call. Unless T is const, the method may change it.
+ */
+template <class T> class view {
+  public:
+    view() = default;
+    view(T *start, size_t count) : first(start), length(count) {
+    }
+    T *data() const {
+        return first;
+    }
+    size_t size() const {
+        return length;
+    }
+    bool empty() const {
+        return length == 0;
+    }
+    T *begin() const {
+        return first;
+    }
+    T *end() const {
+        return first + length;
+    }
+    T &operator[](size_t index) const {
+        return first[index];
+    }
+
+  private:
+    T *first = nullptr;
+    size_t length = 0;
+};
+
+} // namespace zhit
+
+namespace zhit::detail {
+
+/** It is quicker to copy fewer bytes than to keep their memory. */
+inline constexpr size_t bulk_bytes = 16384;
+
+/** Items that travel as they stand in memory. */
+template <class Item>
+constexpr bool is_raw = is_any<Item, char, std::byte, double, float, int16_t, uint8_t, int, int64_t>;
+
+template <class Item, bool = is_any<Item, char, std::byte>> struct raw {
+    static constexpr const char *name = "bytes";
+    static constexpr const char *brackets = "";
+    static constexpr auto read = zhit_bytes;
+    static constexpr auto copy = zhit_return_bytes;
+};
+
+template <class Item> struct raw<Item, false> {
+    static constexpr const char *name = numeric_of<Item>().name;
+    static constexpr const char *brackets = "[]";
+    static constexpr auto read = numeric_of<Item>().read_array;
+    static constexpr auto copy = numeric_of<Item>().write_array;
+};
+
+/** Sends a temporary vector or string from its own memory. Another allocator may need the lock of `around`. */
+template <class V> void write_bulk(zhit_call *call, V &&items) {
+    using Item = plain<decltype(*std::data(items))>;
+    if constexpr (is_any<V, std::vector<Item>, std::string>) {
+        if (items.size() * sizeof(Item) >= bulk_bytes) {
+            auto *kept = new V(std::forward<V>(items));
+            zhit_return_view(call, raw<Item>::name, kept->data(), kept->size());
+            return zhit_defer(call, detail::destroy<V>, kept);
+        }
+    }
+    raw<Item>::copy(call, std::data(items), std::size(items));
+}
+
+template <class T, class Item> struct view_value : traits {
+    static constexpr bool is_view = true;
+
+    static std::string name(usage) {
+        return std::string(raw<Item>::name) + raw<Item>::brackets;
+    }
+    static T read(zhit_call *call, int index) {
+        return T(static_cast<Item *>(raw<Item>::read(call, index)), zhit_length(call, index));
+    }
+    template <class How> static void write(zhit_call *call, T items) {
+        bool lasts =
+            items.size() * sizeof(Item) >= bulk_bytes && !call->generator &&
+            (std::is_same_v<typename How::owner, borrowed_t> || zhitm_is_in_arena_(&call->page->arena, items.data()));
+        lasts ? zhit_return_view(call, raw<Item>::name, items.data(), items.size())
+              : raw<Item>::copy(call, items.data(), items.size());
+    }
+};
+
+template <class Item> struct shipped<view<Item>> : view_value<view<Item>, plain<Item>> {
+    static_assert(
+        is_raw<plain<Item>>,
+        "zhit: a view has char, std::byte, double, float, int, int64_t, int16_t or uint8_t; write a std::vector");
+};
+
+template <template <class, size_t> class Span, class Item>
+struct shipped<Span<Item, SIZE_MAX>, std::enable_if_t<Span<Item, SIZE_MAX>::extent == SIZE_MAX && is_raw<plain<Item>>>>
+    : unless_registered<Span<Item, SIZE_MAX>, view_value<Span<Item, SIZE_MAX>, plain<Item>>> {};
+
+} // namespace zhit::detail
+
 /* ======== convert/texts.hpp ======== */
 
 /* Text and paths. */
@@ -762,7 +878,7 @@ struct narrow_text : traits {
     static std::string name(usage use) {
         return use.as_bytes ? "bytes" : use.role == usage::result ? "text" : "text|bytes";
     }
-    static std::string_view view(zhit_call *call, int index) {
+    static std::string_view chars(zhit_call *call, int index) {
         return {static_cast<const char *>(zhit_bytes(call, index)), zhit_length(call, index)};
     }
     template <class How> static void write(zhit_call *call, std::string_view text) {
@@ -773,9 +889,17 @@ struct narrow_text : traits {
 
 template <class T> struct shipped<T, std::enable_if_t<is_any<T, std::string, std::string_view>>> : narrow_text {
     static constexpr bool is_view = std::is_same_v<T, std::string_view>;
+    static constexpr bool is_bulk = true;
 
     static T read(zhit_call *call, int index) {
-        return T(view(call, index));
+        return T(chars(call, index));
+    }
+    template <class How, class V> static void write(zhit_call *call, V &&text) {
+        if constexpr (How::as_bytes) {
+            detail::write_bulk(call, std::forward<V>(text));
+        } else {
+            zhit_return_chars(call, text.data(), text.size());
+        }
     }
 };
 
@@ -802,7 +926,7 @@ template <size_t Size> struct shipped<char[Size]> : narrow_text {
     static constexpr bool is_value = false;
 
     template <class How> static void fill(zhit_call *call, int index, char (&target)[Size]) {
-        std::string_view text = view(call, index);
+        std::string_view text = chars(call, index);
         if (size_t most = Size - (How::as_bytes ? 0 : 1); text.size() > most) {
             refuse_argument(call, index, "at most " + std::to_string(most) + " bytes long");
         }
@@ -981,6 +1105,7 @@ namespace zhit::detail {
 /** What all lists and arrays share. */
 template <class Item> struct items : traits_of<Item> {
     static constexpr bool is_keepable = converter<Item>::is_keepable;
+    static constexpr bool is_bulk = is_number<Item> || converter<Item>::is_bulk;
 
     /** Passes each item to `add`. */
     template <class Add> static void read_each(zhit_call *call, int index, Add add) {
@@ -1009,15 +1134,22 @@ template <class Item> struct items : traits_of<Item> {
     }
     template <class How, class V> static void write(zhit_call *call, V &&list) {
         if constexpr (!is_number<Item> || is_custom<Item>) {
+            if constexpr (converter<Item>::is_own) {
+                if (registered<plain<Item>>().kind == registration::record) {
+                    constexpr bool moves = std::is_same_v<V, plain<V>> && !std::is_const_v<Item>;
+                    return zhit_return_records(call, registered<plain<Item>>().name.c_str(), std::data(list),
+                                               std::size(list), sizeof(Item), give_field<plain<Item>, moves>);
+                }
+            }
             write_each<How>(call, std::forward<V>(list));
         } else if constexpr (std::is_same_v<Item, decltype(widen(Item()))>) {
-            numeric_of<Item>().write_array(call, std::data(list), std::size(list));
+            detail::write_bulk(call, std::forward<V>(list));
         } else {
             std::vector<decltype(widen(Item()))> numbers;
             for (Item item : list) {
                 numbers.push_back(widen(item));
             }
-            detail::write_item<How, void>(call, numbers);
+            detail::write_bulk(call, std::move(numbers));
         }
     }
     static void keep(zhit_call *call, int index) {
@@ -1030,6 +1162,8 @@ template <class Item> struct items : traits_of<Item> {
 template <class T> constexpr bool is_bytes = is_any<T, std::vector<char>, std::vector<std::byte>>;
 
 template <class T> struct shipped<T, std::enable_if_t<is_bytes<T>>> : traits {
+    static constexpr bool is_bulk = true;
+
     static std::string name(usage) {
         return "bytes";
     }
@@ -1037,8 +1171,8 @@ template <class T> struct shipped<T, std::enable_if_t<is_bytes<T>>> : traits {
         const auto *bytes = static_cast<typename T::value_type *>(zhit_bytes(call, index));
         return T(bytes, bytes + zhit_length(call, index));
     }
-    template <class How> static void write(zhit_call *call, const T &bytes) {
-        zhit_return_bytes(call, bytes.data(), bytes.size());
+    template <class How, class V> static void write(zhit_call *call, V &&bytes) {
+        detail::write_bulk(call, std::forward<V>(bytes));
     }
 };
 
@@ -1524,6 +1658,7 @@ inline std::string signature_of(const binding &bound) {
 namespace zhit::detail {
 
 inline constexpr size_t piece_bytes = 65536;
+inline constexpr std::streamsize putback_bytes = 1024;
 
 /** A seek fails the call, because a library that ignores its result would read or write wrong bytes. */
 struct sequential : std::streambuf {
@@ -1567,6 +1702,24 @@ template <> struct argument<std::istream &> : sequential {
     std::istream &get() {
         return stream;
     }
+    /** A large read bypasses the buffer. */
+    std::streamsize xsgetn(char *to, std::streamsize size) override {
+        std::streamsize done = std::streambuf::xsgetn(to, size < egptr() - gptr() ? size : egptr() - gptr());
+        if (size - done < std::streamsize{piece_bytes}) {
+            return done + std::streambuf::xsgetn(to + done, size - done);
+        }
+        for (ssize_t length = 1; length > 0 && done < size; done += length) {
+            length = zhit_receive(call, to + done, static_cast<size_t>(size - done));
+            throw_if_failed(call);
+            before += length;
+        }
+        /* The last bytes stay for unget. */
+        std::streamsize kept = done < putback_bytes ? done : putback_bytes;
+        before += egptr() - eback() - kept;
+        memcpy(piece.data(), to + done - kept, static_cast<size_t>(kept));
+        setg(piece.data(), piece.data() + kept, piece.data() + kept);
+        return done;
+    }
     int_type underflow() override {
         ssize_t length = zhit_receive(call, piece.data(), piece.size());
         throw_if_failed(call);
@@ -1595,6 +1748,23 @@ template <> struct argument<std::ostream &> : sequential, not_passed {
         before += pptr() - pbase();
         setp(pbase(), epptr());
         return zhit_send(call, pbase(), length);
+    }
+    /** Whole pieces bypass the buffer. They keep their size, because a replay compares them. */
+    std::streamsize xsputn(const char *from, std::streamsize size) override {
+        constexpr std::streamsize whole = piece_bytes;
+        std::streamsize done = (epptr() - pptr()) % whole;
+        if (size - done < whole) {
+            return std::streambuf::xsputn(from, size);
+        }
+        if (std::streambuf::xsputn(from, done) < done || sync() != 0) {
+            return 0;
+        }
+        for (; size - done >= whole; done += whole, before += whole) {
+            if (zhit_send(call, from + done, piece_bytes) != 0) {
+                return done;
+            }
+        }
+        return done + std::streambuf::xsputn(from + done, size - done);
     }
     int_type overflow(int_type next) override {
         if (sync() != 0) {
@@ -1879,14 +2049,28 @@ template <class T, class Member> auto &member_of(T *object, const void *member) 
     return object->**static_cast<const Member *>(member);
 }
 
-template <class T, class How, class M, class Base> field record_field(const std::string &name, M Base::*member) {
+template <class T, class How, class M, class Base> void add_field(const std::string &name, M Base::*member) {
     auto read = [](zhit_call *call, int index, void *record, const void *stored) {
         detail::assign<How>(call, index, member_of<T, M Base::*>(static_cast<T *>(record), stored));
     };
-    auto write = [](zhit_call *call, const void *record, const void *stored) {
-        converter<M>::template write<How>(call, member_of<const T, M Base::*>(static_cast<const T *>(record), stored));
+    auto write = [](zhit_call *call, const void *record, const void *stored, [[maybe_unused]] bool moves) {
+        const M &value = member_of<const T, M Base::*>(static_cast<const T *>(record), stored);
+        if constexpr (converter<M>::is_bulk) {
+            if (moves) {
+                return converter<M>::template write<How>(call, std::move(const_cast<M &>(value)));
+            }
+        } else if constexpr (converter<M>::is_own) {
+            if (registered<M>().kind == registration::record) {
+                return write_record(call, registered<M>(), std::addressof(value), moves);
+            }
+        }
+        converter<M>::template write<How>(call, value);
     };
-    return {name, converter<M>::name, How::as_bytes, detail::erase(member), read, write};
+    field added = {name, converter<M>::name, How::as_bytes, detail::erase(member), read, write, false};
+    for (field &earlier : registered<T>().fields) {
+        earlier.is_repeated |= earlier.type == added.type && memcmp(earlier.member.get(), &member, sizeof member) == 0;
+    }
+    registered<T>().fields.push_back(std::move(added));
 }
 
 template <class T, class... Options, class M, class Base>
@@ -2197,7 +2381,7 @@ template <class T> struct record_builder {
             "zhit: a field of a record must be a variable; write a zhit::convert to a struct, or use server.type");
         static_assert((std::is_same_v<Options, as_bytes_t> && ...),
                       "zhit: the only option of a record's field is zhit::as_bytes");
-        detail::registered<T>().fields.push_back(detail::record_field<T, detail::how_with<Options...>>(name, member));
+        detail::add_field<T, detail::how_with<Options...>>(name, member);
         return *this;
     }
 };

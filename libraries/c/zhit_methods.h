@@ -34,6 +34,10 @@ extern "C++" {
 #include <cxxabi.h>
 #include <typeinfo>
 #endif
+#if __cplusplus >= 201703L && __has_include(<charconv>)
+#define ZHITM_HAS_CHARCONV_
+#include <charconv>
+#endif
 #endif
 }
 #endif
@@ -50,6 +54,13 @@ extern "C++" {
 #define ZHIT_LINE_MAX ((size_t)64 << 20)
 #endif
 
+/** The most bytes of large blocks that the process keeps for later calls. You may define another size. */
+#ifndef ZHIT_SPARE_MAX
+#define ZHIT_SPARE_MAX ((size_t)64 << 20)
+#endif
+
+#define ZHIT_SPARE_MS 1000       /* a block that stays unused for so long is freed */
+#define ZHIT_COLUMNS_FROM 32     /* a shorter list of records is quicker as JSON */
 #define ZHIT_BUFFERS_MAX 1000000 /* of a request or reply */
 #define ZHIT_DEPTH_MAX 310       /* levels of brackets in a request */
 #define ZHIT_NUMBER_MAX 1100     /* characters of a number. That is enough for the exact value of each double */
@@ -262,6 +273,23 @@ static inline void zhit_return_floats(zhit_call *call, const float *items, size_
 static inline void zhit_return_int16s(zhit_call *call, const int16_t *items, size_t count);
 static inline void zhit_return_uint8s(zhit_call *call, const uint8_t *items, size_t count);
 
+/**
+ * Returns bytes or an array without a copy. `type` is "bytes", or a number such as "double". The memory must stay
+ * unchanged until the reply is sent, which is after the method and `around`: pass an argument, zhit_alloc, or memory
+ * that zhit_defer frees.
+ */
+static inline void zhit_return_view(zhit_call *call, const char *type, const void *items, size_t count);
+
+/** Calls `release` after the reply, also if the call fails. Without memory, it fails the call and releases at once. */
+static inline void zhit_defer(zhit_call *call, void (*release)(void *pointer), void *pointer);
+
+/**
+ * Returns a list of `count` rows of `size` bytes each, as the `record` of the table `records`. A long list travels as
+ * columns, which is much quicker than maps. `give` returns one field of one row, with the index from 0, in any order.
+ */
+static inline void zhit_return_records(zhit_call *call, const char *record, const void *first, size_t count,
+                                       size_t size, void (*give)(zhit_call *call, const void *row, int field));
+
 /** The results between these two calls make one list. Lists and maps may be nested. */
 static inline void zhit_begin_list(zhit_call *call);
 static inline void zhit_end_list(zhit_call *call);
@@ -408,6 +436,120 @@ static inline void zhit_forget_handles(zhit_call *call);
 
 /* The implementation follows. Do not use names that end in an underscore, or the fields of a zhit_call. */
 
+/* ======== spares.h ======== */
+
+/*
+ * Large blocks that calls have freed, and that later calls of any page reuse. New memory costs a page fault for each 4
+ * KiB. A thread frees the blocks that stay unused, and runs only while there are any.
+ */
+
+#define ZHITM_LARGE_ ((size_t)128 << 10) /* malloc reuses smaller blocks by itself */
+#define ZHITM_SPARES_ 32
+#define ZHITM_SWEEP_MS_ 100
+
+typedef struct zhitm_large_ {
+    void *memory;
+    size_t size;
+    int unused_ms;
+} zhitm_large_;
+
+typedef struct zhitm_spares_ {
+    long lock;                          /* a call never waits for it, so a forked child cannot hang */
+    zhitm_large_ blocks[ZHITM_SPARES_]; /* the oldest first */
+    size_t count;
+    size_t bytes;
+    zhit_service_ *sweeper; /* the service of the thread, while that runs */
+} zhitm_spares_;
+
+/* glibc's free would keep up to 64 MiB for each thread. */
+static inline void *zhitm_map_(size_t size) {
+#ifdef MAP_ANONYMOUS
+    void *memory = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    return memory == MAP_FAILED ? NULL : memory;
+#else
+    return malloc(size);
+#endif
+}
+
+static inline void zhitm_unmap_(zhitm_large_ block) {
+#ifdef MAP_ANONYMOUS
+    munmap(block.memory, block.size);
+#else
+    free(block.memory);
+#endif
+}
+
+/** The caller has the lock. */
+static inline zhitm_large_ zhitm_remove_spare_(zhitm_spares_ *spares, size_t index) {
+    zhitm_large_ block = spares->blocks[index];
+    spares->bytes -= block.size;
+    memmove(spares->blocks + index, spares->blocks + index + 1, (--spares->count - index) * sizeof block);
+    return block;
+}
+
+/** If no spare block fits, the oldest one is freed, so that growing values do not pile blocks up. */
+static inline zhitm_large_ zhitm_take_large_(zhitm_spares_ *spares, size_t size) {
+    zhitm_large_ block = {NULL, 0, 0};
+    if (zhit_try_lock_(&spares->lock)) {
+        size_t index = spares->count;
+        while (index > 0 && (spares->blocks[--index].size < size || spares->blocks[index].size / 4 > size)) {
+        }
+        if (spares->count > 0 && spares->blocks[index].size / 4 <= size) {
+            block = zhitm_remove_spare_(spares, index);
+        }
+        zhit_unlock_(&spares->lock);
+    }
+    if (block.size < size) {
+        if (block.memory) {
+            zhitm_unmap_(block);
+        }
+        block.size = size + (size < ZHIT_SPARE_MAX / 2 ? size / 8 : 0); /* the next value may be a little longer */
+        block.memory = zhitm_map_(block.size);
+    }
+    return block;
+}
+
+static inline void *zhitm_sweep_spares_(void *argument) {
+    zhitm_spares_ *spares = (zhitm_spares_ *)argument;
+#ifndef _WIN32
+    prctl(PR_SET_NAME, "zhit spares", 0, 0, 0); /* it has inherited the name of a slot */
+#endif
+    for (const zhit_service_ *service = spares->sweeper; service && !zhit_is_stopping_(service);) {
+        zhit_pause_(ZHITM_SWEEP_MS_);
+        if (zhit_try_lock_(&spares->lock)) {
+            for (size_t i = spares->count; i-- > 0;) {
+                if ((spares->blocks[i].unused_ms += ZHITM_SWEEP_MS_) > ZHIT_SPARE_MS) {
+                    zhitm_unmap_(zhitm_remove_spare_(spares, i));
+                }
+            }
+            service = spares->sweeper = spares->count > 0 ? spares->sweeper : NULL;
+            zhit_unlock_(&spares->lock);
+        }
+    }
+    return NULL;
+}
+
+static inline void zhitm_put_large_(zhitm_spares_ *spares, zhit_service_ *service, zhitm_large_ block) {
+    int is_kept = 0;
+    if (service && block.size <= ZHIT_SPARE_MAX && zhit_try_lock_(&spares->lock)) {
+        if (!spares->sweeper) {
+            spares->sweeper = service;
+            if (!zhit_try_thread_(service, zhitm_sweep_spares_, spares)) {
+                spares->sweeper = NULL;
+            }
+        }
+        is_kept = spares->sweeper && spares->count < ZHITM_SPARES_ && spares->bytes + block.size <= ZHIT_SPARE_MAX;
+        if (is_kept) {
+            spares->blocks[spares->count++] = block;
+            spares->bytes += block.size;
+        }
+        zhit_unlock_(&spares->lock);
+    }
+    if (!is_kept) {
+        zhitm_unmap_(block);
+    }
+}
+
 /* ======== memory.h ======== */
 
 /* Memory for one call. After the first calls of a page, a small call needs no malloc. */
@@ -439,6 +581,7 @@ static inline int zhitm_is_checked_(void) {
 typedef struct zhitm_block_ {
     struct zhitm_block_ *next;
     void *memory; /* apart from this struct, so that a sanitizer guards both ends */
+    size_t size;
 } zhitm_block_;
 
 /** Allocations that are freed together. */
@@ -447,12 +590,22 @@ typedef struct zhitm_arena_ {
     zhitm_block_ *kept; /* the first shared block, which zhitm_clear_arena_ keeps */
     char *unused;       /* the rest of the newest shared block */
     size_t left;
-    int is_checked; /* then no allocations share a block */
+    int is_checked;        /* then no allocations share a block */
+    zhitm_spares_ *spares; /* NULL: large blocks are not reused */
+    zhit_service_ *service;
 } zhitm_arena_;
 
 static inline void *zhitm_add_block_(zhitm_arena_ *arena, size_t size) {
     zhitm_block_ *block = size < PTRDIFF_MAX ? (zhitm_block_ *)malloc(sizeof *block) : NULL;
-    if (!block || !(block->memory = malloc(size > 0 ? size : 1))) {
+    if (block && arena->spares && size >= ZHITM_LARGE_) {
+        zhitm_large_ large = zhitm_take_large_(arena->spares, size);
+        block->memory = large.memory;
+        block->size = large.size;
+    } else if (block) {
+        block->memory = malloc(size > 0 ? size : 1);
+        block->size = size;
+    }
+    if (!block || !block->memory) {
         free(block);
         return NULL;
     }
@@ -479,12 +632,29 @@ static inline void *zhitm_allocate_(zhitm_arena_ *arena, size_t size) {
     return arena->unused - size;
 }
 
+static inline int zhitm_is_in_arena_(const zhitm_arena_ *arena, const void *pointer) {
+    const zhitm_block_ *block = arena->blocks;
+    while (block && (uintptr_t)pointer - (uintptr_t)block->memory >= block->size) {
+        block = block->next;
+    }
+    return block != NULL;
+}
+
+static inline void zhitm_free_block_(const zhitm_arena_ *arena, zhitm_block_ *block) {
+    if (arena->spares && block->size >= ZHITM_LARGE_) {
+        zhitm_large_ large = {block->memory, block->size, 0};
+        zhitm_put_large_(arena->spares, arena->service, large);
+    } else {
+        free(block->memory);
+    }
+    free(block);
+}
+
 static inline void zhitm_clear_arena_(zhitm_arena_ *arena) {
     for (zhitm_block_ *block = arena->blocks, *next; block; block = next) {
         next = block->next;
         if (block != arena->kept) {
-            free(block->memory);
-            free(block);
+            zhitm_free_block_(arena, block);
         }
     }
     arena->blocks = arena->kept;
@@ -591,18 +761,46 @@ static inline size_t zhitm_read_character_(const char *text, uint32_t *character
     return code < smallest[length] || code > 0x10ffff || is_surrogate ? 0 : length;
 }
 
-static inline size_t zhitm_character_length_(const char *text) {
+/** The same for a text that has `left` bytes, and perhaps no 0 byte. */
+static inline size_t zhitm_character_length_(const char *text, size_t left) {
     uint32_t character;
-    return zhitm_read_character_(text, &character);
+    char last[4] = {0};
+    return zhitm_read_character_(left < sizeof last ? (const char *)memcpy(last, text, left) : text, &character);
+}
+
+#define ZHITM_EACH_BYTE_(byte) (UINT64_MAX / 255 * (byte))
+
+/** Whether these eight bytes are ASCII, and neither control characters, quotes nor backslashes. */
+static inline int zhitm_are_plain_(const char *text) {
+    uint64_t word;
+    memcpy(&word, text, sizeof word);
+    uint64_t quotes = (word ^ ZHITM_EACH_BYTE_('"')) - ZHITM_EACH_BYTE_(1);
+    uint64_t backslashes = (word ^ ZHITM_EACH_BYTE_('\\')) - ZHITM_EACH_BYTE_(1);
+    return !((word | (word - ZHITM_EACH_BYTE_(' ')) | quotes | backslashes) & ZHITM_EACH_BYTE_(0x80));
+}
+
+/** Returns the number of bytes at the start of a text that need no escape in JSON. */
+static inline size_t zhitm_plain_length_(const char *text, size_t length) {
+    size_t at = 0;
+    for (size_t step = 1; step > 0 && at < length; at += step) {
+        if ((unsigned char)text[at] >= 0x80) {
+            step = zhitm_character_length_(text + at, length - at);
+        } else if (length - at >= 8 && zhitm_are_plain_(text + at)) {
+            step = 8;
+        } else {
+            step = text[at] >= ' ' && text[at] != '"' && text[at] != '\\';
+        }
+    }
+    return at;
 }
 
 /** Returns the number of bytes before the first invalid character or 0 byte. */
-static inline size_t zhitm_valid_length_(const char *text) {
-    size_t length = 0;
-    for (size_t step; (step = zhitm_character_length_(text + length)) > 0;) {
-        length += step;
+static inline size_t zhitm_valid_length_(const char *text, size_t length) {
+    size_t at = zhitm_plain_length_(text, length);
+    while (at < length && text[at] && (unsigned char)text[at] < 0x80) {
+        at += 1 + zhitm_plain_length_(text + at + 1, length - at - 1);
     }
-    return length;
+    return at;
 }
 
 /** Writes one to four bytes, and returns their number. */
@@ -892,6 +1090,77 @@ static inline void zhitm_find_members_(const char *object, const char *const *ke
     }
 }
 
+/* ======== doubles.h ======== */
+
+/* Prints a finite double with the digits of %.17g, because a replay compares bytes. printf takes ten times as long. */
+
+#define ZHITM_DOUBLE_SIZE_ 48
+#define ZHITM_E16_ ((uint64_t)100000000 * 100000000)
+
+#if defined(__GNUC__) && defined(__SIZEOF_INT128__)
+__extension__ typedef unsigned __int128 zhitm_wide_;
+
+/** Rounds mantissa * 2^exponent * 10^scale to the nearest integer, and ties to the even one. 5^20 has 47 bits. */
+static inline uint64_t zhitm_scale_(uint64_t mantissa, int exponent, int scale) {
+    uint64_t fives = 1;
+    for (int i = 0; i < scale; i++) {
+        fives *= 5;
+    }
+    zhitm_wide_ exact = (zhitm_wide_)mantissa * fives;
+    int shift = -exponent - scale;
+    if (shift <= 0) {
+        return (uint64_t)(exact << -shift);
+    }
+    return (uint64_t)((exact + ((zhitm_wide_)1 << (shift - 1)) - 1 + (exact >> shift & 1)) >> shift);
+}
+
+/** Prints zero, and magnitudes from 2^-13 to 2^53, which need no exponent. Returns the length, or 0 for others. */
+static inline size_t zhitm_print_usual_(char *text, uint64_t bits) {
+    int power = (int)(bits >> 52 & 0x7ff) - 1023;
+    uint64_t digits = 0;
+    int decimals = 1;
+    if (bits << 1) {
+        if (power < -13 || power > 52) {
+            return 0;
+        }
+        uint64_t mantissa = bits << 12 >> 12 | (uint64_t)1 << 52;
+        decimals = 20 - (power * 1233 + 4 * 4096) / 4096; /* 1233 / 4096 is log10(2); this may be one too many */
+        if ((digits = zhitm_scale_(mantissa, power - 52, decimals)) >= 10 * ZHITM_E16_) {
+            digits = zhitm_scale_(mantissa, power - 52, --decimals);
+        }
+    }
+    for (; decimals > 1 && digits % 10 == 0; decimals--) {
+        digits /= 10;
+    }
+    char *at = text + ZHITM_DOUBLE_SIZE_;
+    for (; digits > 0 || decimals >= 0; digits /= 10) {
+        *--at = (char)('0' + digits % 10);
+        if (--decimals == 0) {
+            *--at = '.';
+        }
+    }
+    if (bits >> 63) {
+        *--at = '-';
+    }
+    size_t length = (size_t)(text + ZHITM_DOUBLE_SIZE_ - at);
+    memmove(text, at, length);
+    return length;
+}
+#else
+#define zhitm_print_usual_(text, bits) 0
+#endif
+
+/** The text may have the separator of the locale. */
+static inline void zhitm_print_any_(char *text, double value) {
+#if defined(ZHITM_HAS_CHARCONV_) && defined(__cpp_lib_to_chars)
+    *std::to_chars(text, text + ZHITM_DOUBLE_SIZE_ - 1, value, std::chars_format::general, 17).ptr = 0;
+#else
+    unsigned rounding = zhitm_swap_rounding_(0);
+    snprintf(text, ZHITM_DOUBLE_SIZE_, "%.17g", value);
+    zhitm_swap_rounding_(rounding);
+#endif
+}
+
 /* ======== json_writer.h ======== */
 
 /* Writes JSON, whatever the locale is. */
@@ -911,8 +1180,8 @@ static inline void zhitm_add_digits_(zhitm_buffer_ *buffer, uint64_t number, uns
     char digits[20];
     size_t start = sizeof digits;
     do {
-        digits[--start] = "0123456789abcdef"[number % base];
-        number /= base;
+        digits[--start] = "0123456789abcdef"[base == 10 ? number % 10 : number % 16]; /* constants need no division */
+        number = base == 10 ? number / 10 : number / 16;
     } while (number > 0);
     zhitm_add_(buffer, digits + start, sizeof digits - start);
 }
@@ -927,10 +1196,13 @@ static inline void zhitm_add_integer_(zhitm_buffer_ *buffer, int64_t value) {
 }
 
 static inline void zhitm_add_finite_(zhitm_buffer_ *buffer, double value) {
-    char text[48];
-    unsigned rounding = zhitm_swap_rounding_(0);
-    snprintf(text, sizeof text, "%.17g", value);
-    zhitm_swap_rounding_(rounding);
+    char text[ZHITM_DOUBLE_SIZE_];
+    size_t length = zhitm_print_usual_(text, zhitm_bits_of_(value));
+    if (length > 0) {
+        zhitm_add_(buffer, text, length);
+        return;
+    }
+    zhitm_print_any_(text, value);
     size_t whole = strspn(text, "-0123456789");
     const char *rest = text + whole;
     zhitm_add_(buffer, text, whole);
@@ -954,15 +1226,6 @@ static inline void zhitm_add_double_(zhitm_buffer_ *buffer, double value) {
     zhitm_add_plain_(buffer, "\"}");
 }
 
-/** Returns the number of bytes at the start of a text that need no escape. */
-static inline size_t zhitm_plain_length_(const char *text) {
-    const char *at = text;
-    for (size_t step = 1; step > 0 && (unsigned char)*at >= ' ' && *at != '"' && *at != '\\'; at += step) {
-        step = zhitm_character_length_(at);
-    }
-    return (size_t)(at - text);
-}
-
 static inline void zhitm_add_escape_(zhitm_buffer_ *buffer, unsigned char byte) {
     if (byte >= 0x80) {
         buffer->is_lossy = 1;
@@ -976,14 +1239,14 @@ static inline void zhitm_add_escape_(zhitm_buffer_ *buffer, unsigned char byte) 
     }
 }
 
-/** Adds the content of a string. `end` must point to a 0 byte. */
-static inline void zhitm_add_escaped_(zhitm_buffer_ *buffer, const char *text, const char *end) {
-    while (text < end && buffer->room == ZHITM_HAS_ROOM_) {
-        size_t length = zhitm_plain_length_(text);
-        zhitm_add_(buffer, text, length);
-        text += length;
-        if (text < end) {
-            zhitm_add_escape_(buffer, (unsigned char)*text++);
+/** Adds the content of a string. */
+static inline void zhitm_add_escaped_(zhitm_buffer_ *buffer, const char *text, size_t length) {
+    for (size_t at = 0; at < length && buffer->room == ZHITM_HAS_ROOM_;) {
+        size_t count = zhitm_plain_length_(text + at, length - at);
+        zhitm_add_(buffer, text + at, count);
+        at += count;
+        if (at < length) {
+            zhitm_add_escape_(buffer, (unsigned char)text[at++]);
         }
     }
 }
@@ -992,7 +1255,7 @@ static inline void zhitm_add_escaped_(zhitm_buffer_ *buffer, const char *text, c
 static inline void zhitm_add_string_(zhitm_buffer_ *buffer, const char *prefix, const char *text) {
     zhitm_add_plain_(buffer, "\"");
     zhitm_add_plain_(buffer, prefix);
-    zhitm_add_escaped_(buffer, text, text + strlen(text));
+    zhitm_add_escaped_(buffer, text, strlen(text));
     zhitm_add_plain_(buffer, "\"");
 }
 
@@ -1095,7 +1358,11 @@ static inline zhitm_number_ zhitm_read_decimal_(const char *at) {
         }
     }
     int has_exponent = *at == 'e' || *at == 'E';
-    snprintf(text + length, sizeof text - length, "e%ld", exponent + (has_exponent ? zhitm_read_exponent_(at + 1) : 0));
+    exponent += has_exponent ? zhitm_read_exponent_(at + 1) : 0;
+    memcpy(text + length, exponent < 0 ? "e-000000" : "e+000000", sizeof "e+000000");
+    for (char *digit = text + length + 7; exponent != 0; exponent /= 10) {
+        *digit-- = (char)('0' + labs(exponent % 10));
+    }
     return zhitm_round_(has_point || has_exponent ? ZHITM_REAL_ : ZHITM_BIG_INTEGER_, text);
 }
 
@@ -2379,6 +2646,7 @@ struct zhitm_service_ {
     zhitm_table_ records;
     const zhitm_base_ *bases;
     zhit_type generator_type;
+    zhitm_spares_ spares;
     int is_checked;
     zhitm_arena_ arena;
     uint64_t last_handle ZHIT_ATTRIBUTE_(aligned(8)); /* of all pages, so that one's numbers are invalid in another */
@@ -2448,6 +2716,24 @@ typedef struct zhitm_part_ {
     size_t length;
 } zhitm_part_;
 
+typedef struct zhitm_deferred_ {
+    struct zhitm_deferred_ *next;
+    void (*release)(void *pointer);
+    void *pointer;
+} zhitm_deferred_;
+
+/** The raw cells of one field of a list of records. */
+typedef struct zhitm_column_ {
+    int is_open; /* results go here */
+    zhitm_kind_ kind;
+    size_t rows;
+    size_t count; /* of the cells so far */
+    char *cells;  /* NULL until a value is not null */
+    size_t length;
+    size_t room;
+    char *nulls; /* a byte for each row, or NULL */
+} zhitm_column_;
+
 /** How far a reply had come. */
 typedef struct zhitm_mark_ {
     size_t result_count;
@@ -2485,6 +2771,7 @@ struct zhit_call {
     size_t buffer_count;
     int accepts_ndarray;
     int accepts_pieces;
+    int accepts_columns;
     int accepts_types;
     int is_last;
 
@@ -2523,6 +2810,8 @@ struct zhit_call {
     zhitm_part_ *last_part;
     size_t part_count;
     size_t part_bytes;
+    zhitm_column_ column;
+    zhitm_deferred_ *deferred;
     int has_collected;
     int64_t period_start; /* for the limit of pieces that leave at once */
     int period_pieces;
@@ -2724,6 +3013,7 @@ static inline void zhitm_read_accept_(zhit_call *call) {
         zhitm_name_ name;
         zhitm_read_name_(item, name);
         call->accepts_ndarray |= strcmp(name, "ndarray") == 0;
+        call->accepts_columns |= strcmp(name, "columns") == 0 && ZHITM_OWN_ORDER_ == '<';
         call->accepts_types |= strcmp(name, "types") == 0;
         call->accepts_pieces |= strcmp(name, "pieces") == 0 && !call->page->is_broadcast;
     }
@@ -3040,12 +3330,117 @@ static inline int zhitm_wrong_type_(const zhitm_place_ *place, const char *wante
     return zhitm_must_be_(place, ZHITM_TYPE_ERROR_, wanted, value->description ? value->description : value->marker);
 }
 
+/* ======== cells.h ======== */
+
+/*
+ * Collects the results for one column of records.h. The first value sets the kind of the column. If a later one does
+ * not fit, the column becomes JSON, so the page always gets the values that the method has returned.
+ */
+
+static inline void zhitm_add_cell_as_json_(zhitm_buffer_ *line, const zhitm_column_ *column, const char *cell) {
+    if (column->kind == ZHITM_TEXT_) {
+        zhitm_add_string_(line, "", cell);
+    } else if (column->kind == ZHITM_BOOL_) {
+        zhitm_add_plain_(line, *cell ? "true" : "false");
+    } else if (column->kind == ZHITM_DOUBLE_) {
+        zhitm_add_double_(line, *(const double *)(const void *)cell);
+    } else {
+        zhitm_add_integer_(line, *(const int64_t *)(const void *)cell);
+    }
+}
+
+/** The bytes of a cell. A text has its characters in addition. */
+static inline size_t zhitm_cell_size_(zhitm_kind_ kind) {
+    return kind == ZHITM_TEXT_ || kind == ZHITM_BOOL_ ? 1 : 8;
+}
+
+/** Writes the cells so far as JSON. The open list then takes the following ones. */
+static inline void zhitm_give_up_column_(zhit_call *call) {
+    zhitm_column_ *column = &call->column;
+    zhitm_buffer_ *line = &call->page->results;
+    const char *cell = column->cells;
+    column->is_open = 0;
+    for (size_t row = 0; row < column->count && !call->error_module; row++) {
+        zhitm_add_plain_(line, row > 0 ? "," : "");
+        if (!cell || (column->nulls && column->nulls[row])) {
+            zhitm_add_plain_(line, "null");
+        } else {
+            zhitm_add_cell_as_json_(line, column, cell);
+        }
+        if (cell) {
+            cell += zhitm_cell_size_(column->kind) + (column->kind == ZHITM_TEXT_ ? strlen(cell) : 0);
+        }
+    }
+    call->page->levels[call->depth - 1].count = column->count;
+}
+
+static inline int zhitm_enlarge_column_(zhit_call *call, zhitm_kind_ kind, size_t size) {
+    zhitm_column_ *column = &call->column;
+    size_t room = column->cells ? 2 * column->room + size : column->rows * (kind == ZHITM_TEXT_ ? 16 : size) + size;
+    char *cells = (char *)zhitm_enlarge_(call, column->cells, column->length, room, 1);
+    if (!cells) {
+        return 0;
+    }
+    if (!column->cells) { /* all earlier cells are null */
+        column->kind = kind;
+        column->length = column->count * zhitm_cell_size_(kind);
+        memset(cells, 0, column->length);
+    }
+    column->cells = cells;
+    column->room = room;
+    return 1;
+}
+
+/** Returns the place of the next cell, or NULL if the value must be JSON. */
+static inline char *zhitm_next_cell_(zhit_call *call, zhitm_kind_ kind, size_t size) {
+    zhitm_column_ *column = &call->column;
+    if (!column->is_open || (column->cells && column->kind != kind) || column->count == column->rows) {
+        return NULL;
+    }
+    if ((!column->cells || size > column->room - column->length) && !zhitm_enlarge_column_(call, kind, size)) {
+        return NULL;
+    }
+    column->count++;
+    column->length += size;
+    return column->cells + column->length - size;
+}
+
+/** This and the next two functions return 0 if the value must be JSON. */
+static inline int zhitm_put_cell_(zhit_call *call, zhitm_kind_ kind, const void *value) {
+    char *cell = zhitm_next_cell_(call, kind, zhitm_cell_size_(kind));
+    return cell && memcpy(cell, value, zhitm_cell_size_(kind));
+}
+
+static inline int zhitm_put_text_(zhit_call *call, const char *text, size_t length) {
+    int fits = call->column.is_open && zhitm_valid_length_(text, length) == length;
+    char *cell = fits ? zhitm_next_cell_(call, ZHITM_TEXT_, length + 1) : NULL;
+    if (cell) {
+        cell[length] = 0;
+    }
+    return cell && (length == 0 || memcpy(cell, text, length));
+}
+
+static inline int zhitm_put_null_(zhit_call *call) {
+    const int64_t zero = 0;
+    zhitm_column_ *column = &call->column;
+    if (!column->is_open || column->count == column->rows ||
+        (!column->nulls && !(column->nulls = (char *)zhit_alloc(call, column->rows)))) {
+        return 0;
+    }
+    column->nulls[column->count] = 1;
+    column->count += !column->cells;
+    return !column->cells || zhitm_put_cell_(call, column->kind, &zero);
+}
+
 /* ======== results.h ======== */
 
 /* Collects the results of a method. */
 
 /** Returns the line, to which the caller must add one value. */
 static inline zhitm_buffer_ *zhitm_begin_result_(zhit_call *call) {
+    if (call->column.is_open) {
+        zhitm_give_up_column_(call);
+    }
     zhitm_level_ *level = call->depth > 0 && !call->error_module ? &call->page->levels[call->depth - 1] : NULL;
     size_t earlier = level ? level->count++ : call->result_count++;
     int is_in_map = level && level->is_map;
@@ -3059,39 +3454,47 @@ static inline zhitm_buffer_ *zhitm_begin_result_(zhit_call *call) {
 }
 
 static inline void zhit_return_null(zhit_call *call) {
-    zhitm_add_plain_(zhitm_begin_result_(call), "null");
+    if (!zhitm_put_null_(call)) {
+        zhitm_add_plain_(zhitm_begin_result_(call), "null");
+    }
 }
 
 static inline void zhit_return_int(zhit_call *call, int value) {
-    zhitm_add_integer_(zhitm_begin_result_(call), value);
+    zhit_return_int64(call, value);
 }
 
 static inline void zhit_return_int64(zhit_call *call, int64_t value) {
-    zhitm_add_integer_(zhitm_begin_result_(call), value);
+    if (!zhitm_put_cell_(call, ZHITM_INT64_, &value)) {
+        zhitm_add_integer_(zhitm_begin_result_(call), value);
+    }
 }
 
 static inline void zhit_return_double(zhit_call *call, double value) {
-    zhitm_add_double_(zhitm_begin_result_(call), value);
+    if (!zhitm_put_cell_(call, ZHITM_DOUBLE_, &value)) {
+        zhitm_add_double_(zhitm_begin_result_(call), value);
+    }
 }
 
 static inline void zhit_return_bool(zhit_call *call, int value) {
-    zhitm_add_plain_(zhitm_begin_result_(call), value ? "true" : "false");
+    const unsigned char cell[8] = {value != 0};
+    if (!zhitm_put_cell_(call, ZHITM_BOOL_, cell)) {
+        zhitm_add_plain_(zhitm_begin_result_(call), value ? "true" : "false");
+    }
 }
 
 static inline void zhit_return_text(zhit_call *call, const char *text) {
     if (text) {
-        zhitm_add_string_(zhitm_begin_result_(call), "", text);
+        zhit_return_chars(call, text, strlen(text));
     } else {
         zhit_return_null(call);
     }
 }
 
 static inline void zhit_return_chars(zhit_call *call, const char *text, size_t length) {
-    const char *copy = zhitm_copy_text_(call, text, length);
-    if (copy) {
+    if (!zhitm_put_text_(call, text, length)) {
         zhitm_buffer_ *line = zhitm_begin_result_(call);
         zhitm_add_plain_(line, "\"");
-        zhitm_add_escaped_(line, copy, copy + length);
+        zhitm_add_escaped_(line, text, length);
         zhitm_add_plain_(line, "\"");
     }
 }
@@ -3113,8 +3516,8 @@ static inline int zhitm_has_room_for_(zhit_call *call, size_t count, size_t size
     return !call->error_module;
 }
 
-/** Adds a buffer without copying it, and begins its marker. The caller must close the marker. */
-static inline void zhitm_add_part_(zhit_call *call, const char *marker, const void *bytes, size_t length) {
+/** Adds a buffer without copying it, and writes its index. */
+static inline void zhitm_add_buffer_(zhit_call *call, const void *bytes, size_t length) {
     zhitm_part_ *part = (zhitm_part_ *)zhitm_new_(call, 1, sizeof *part);
     if (!part) {
         return;
@@ -3125,33 +3528,34 @@ static inline void zhitm_add_part_(zhit_call *call, const char *marker, const vo
     *(call->last_part ? &call->last_part->next : &call->parts) = part;
     call->last_part = part;
     call->part_bytes += length;
-
-    zhitm_buffer_ *line = zhitm_begin_result_(call);
-    zhitm_add_plain_(line, "{\"$\":");
-    zhitm_add_string_(line, marker, "");
-    zhitm_add_plain_(line, ",\"v\":");
-    zhitm_add_digits_(line, call->part_count++, 10);
+    zhitm_add_digits_(&call->page->results, call->part_count++, 10);
 }
 
-/** Like zhitm_add_part_, for a copy of some items. */
-static inline void zhitm_add_copy_(zhit_call *call, const char *marker, const void *items, size_t count, size_t size) {
-    void *copy = zhitm_has_room_for_(call, count, size) ? zhitm_new_(call, count, size) : NULL;
-    if (copy) {
-        zhitm_add_part_(call, marker, count > 0 ? memcpy(copy, items, count * size) : copy, count * size);
+/** Begins the marker for some items. The caller must close it. */
+static inline void zhitm_add_part_(zhit_call *call, const char *marker, const void *items, size_t count, size_t size,
+                                   int copies) {
+    if (zhitm_has_room_for_(call, count, size)) {
+        zhitm_add_between_(zhitm_begin_result_(call), "{\"$\":\"", marker, "\",\"v\":");
+        zhitm_add_buffer_(call, copies ? zhitm_enlarge_(call, items, count, count, size) : items, count * size);
     }
 }
 
-static inline void zhit_return_bytes(zhit_call *call, const void *bytes, size_t length) {
-    zhitm_add_copy_(call, "bytes", bytes, length, 1);
+static inline void zhitm_return_bytes_(zhit_call *call, const void *bytes, size_t length, int copies) {
+    zhitm_add_part_(call, "bytes", bytes, length, 1, copies);
     zhitm_add_plain_(&call->page->results, "}");
 }
 
-static inline void zhitm_return_ndarray_(zhit_call *call, zhitm_kind_ kind, const void *items, size_t count) {
+static inline void zhit_return_bytes(zhit_call *call, const void *bytes, size_t length) {
+    zhitm_return_bytes_(call, bytes, length, 1);
+}
+
+static inline void zhitm_return_ndarray_(zhit_call *call, zhitm_kind_ kind, const void *items, size_t count,
+                                         int copies) {
     zhitm_buffer_ *line = &call->page->results;
     size_t size = zhitm_numeric_of_(kind)->size;
     const char dtype[] = {(char)(size == 1 ? '|' : ZHITM_OWN_ORDER_), zhitm_numeric_of_(kind)->letter,
                           (char)('0' + size), 0};
-    zhitm_add_copy_(call, "ndarray", items, count, size);
+    zhitm_add_part_(call, "ndarray", items, count, size, copies);
     zhitm_add_plain_(line, ",\"dtype\":");
     zhitm_add_string_(line, dtype, "");
     zhitm_add_plain_(line, ",\"shape\":[");
@@ -3161,7 +3565,7 @@ static inline void zhitm_return_ndarray_(zhit_call *call, zhitm_kind_ kind, cons
 
 static inline void zhitm_return_array_(zhit_call *call, zhitm_kind_ kind, const void *items, size_t count) {
     if (call->accepts_ndarray) {
-        zhitm_return_ndarray_(call, kind, items, count);
+        zhitm_return_ndarray_(call, kind, items, count, 1);
         return;
     }
     zhitm_buffer_ *line = zhitm_begin_result_(call);
@@ -3205,6 +3609,30 @@ static inline void zhit_return_int16s(zhit_call *call, const int16_t *items, siz
 
 static inline void zhit_return_uint8s(zhit_call *call, const uint8_t *items, size_t count) {
     zhitm_return_array_(call, ZHITM_UINT8_, items, count);
+}
+
+static inline void zhit_return_view(zhit_call *call, const char *type, const void *items, size_t count) {
+    zhitm_kind_ kind = zhitm_kind_of_(type);
+    if (kind == ZHITM_BYTES_) {
+        zhitm_return_bytes_(call, items, count, 0);
+    } else if (kind > ZHITM_DOUBLE_) {
+        zhitm_abort_(call, "it calls zhit_return_view for %s; write bytes, int, int64, int16, uint8, double or float",
+                     type);
+    } else if (call->accepts_ndarray) {
+        zhitm_return_ndarray_(call, kind, items, count, 0);
+    } else {
+        zhitm_return_array_(call, kind, items, count);
+    }
+}
+
+static inline void zhit_defer(zhit_call *call, void (*release)(void *pointer), void *pointer) {
+    zhitm_deferred_ added = {call->deferred, release, pointer};
+    zhitm_deferred_ *copy = (zhitm_deferred_ *)zhitm_enlarge_(call, &added, 1, 1, sizeof added);
+    if (copy) {
+        call->deferred = copy;
+    } else {
+        release(pointer);
+    }
 }
 
 /* ======== enums.h ======== */
@@ -3585,7 +4013,7 @@ static inline int zhitm_convert_text_(const zhitm_place_ *place, const zhitm_val
         return 0;
     }
     argument->length = text.length;
-    return zhitm_valid_length_(text.bytes) == text.length
+    return zhitm_valid_length_(text.bytes, text.length) == text.length
                ? zhitm_point_to_(place->call, argument, text.bytes, text.length + 1)
                : zhitm_must_be_(place, ZHITM_VALUE_ERROR_, "valid UTF-8, without 0 bytes and lone surrogates", NULL);
 }
@@ -4234,6 +4662,99 @@ static inline void zhit_end_map(zhit_call *call) {
     }
 }
 
+/* ======== records.h ======== */
+
+/* Returns a list of records, as objects of JSON or as the marker `columns`. */
+
+typedef struct zhitm_rows_ {
+    const zhitm_signature_ *record;
+    const char *first;
+    size_t count;
+    size_t size;
+    void (*give)(zhit_call *call, const void *row, int field);
+} zhitm_rows_;
+
+static inline void zhitm_return_objects_(zhit_call *call, const zhitm_rows_ *rows) {
+    zhit_begin_list(call);
+    for (size_t row = 0; row < rows->count && !call->error_module; row++) {
+        zhit_begin_map(call);
+        for (int field = 0; field < rows->record->count && !call->error_module; field++) {
+            zhit_return_key(call, rows->record->parameters[field].name);
+            rows->give(call, rows->first + row * rows->size, field);
+        }
+        zhit_end_map(call);
+    }
+    zhit_end_list(call);
+}
+
+static inline void zhitm_add_column_part_(zhit_call *call, const char *key, const char *bytes, size_t length) {
+    if (zhitm_has_room_for_(call, length, 1)) {
+        zhitm_add_between_(&call->page->results, ",\"", key, "\":");
+        zhitm_add_buffer_(call, bytes, length);
+    }
+}
+
+static inline void zhitm_return_column_(zhit_call *call, const zhitm_rows_ *rows, int field) {
+    zhitm_buffer_ *line = &call->page->results;
+    zhitm_column_ *column = &call->column;
+    zhitm_begin_level_(call, 0, "{\"name\":");
+    zhitm_add_string_(line, rows->record->parameters[field].name, "");
+    size_t start = line->length;
+    zhitm_add_plain_(line, ",\"values\":[");
+    memset(column, 0, sizeof *column);
+    column->rows = rows->count;
+    column->is_open = !call->error_module;
+    for (size_t row = 0; row < rows->count && !call->error_module; row++) {
+        rows->give(call, rows->first + row * rows->size, field);
+    }
+    if (call->error_module) {
+        return;
+    }
+    if (column->is_open && !column->cells) {
+        zhitm_give_up_column_(call);
+    }
+    if ((column->is_open ? column->count : call->page->levels[call->depth - 1].count) != rows->count) {
+        zhitm_abort_(call, "it must return one result for the field %s of each row",
+                     rows->record->parameters[field].name);
+    }
+    if (!column->is_open) {
+        zhit_end_list(call);
+        return;
+    }
+    column->is_open = 0;
+    call->depth--;
+    line->length = start;
+    zhitm_add_between_(line, ",\"type\":\"", zhitm_kind_name_(column->kind), "\"");
+    zhitm_add_column_part_(call, "cells", column->cells, column->length);
+    if (column->nulls) {
+        zhitm_add_column_part_(call, "nulls", column->nulls, rows->count);
+    }
+    zhitm_add_plain_(line, "}");
+}
+
+static inline void zhit_return_records(zhit_call *call, const char *record, const void *first, size_t count,
+                                       size_t size, void (*give)(zhit_call *call, const void *row, int field)) {
+    zhitm_rows_ rows = {zhitm_find_method_(&call->page->service->records, NULL, record), (const char *)first, count,
+                        size, give};
+    if (!rows.record) {
+        zhitm_abort_(call, "it returns records of the type %s, which the table `records` lacks", record);
+    }
+    /* A lowered ZHIT_MESSAGE_MAX must not refuse a list that fits as JSON. */
+    int has_room =
+        call->part_count < ZHIT_BUFFERS_MAX / 2 && (ZHIT_MESSAGE_MAX - call->part_bytes) / 4 >= ZHIT_LINE_MAX;
+    if (!call->accepts_columns || count < ZHIT_COLUMNS_FROM || rows.record->count == 0 || !has_room) {
+        zhitm_return_objects_(call, &rows);
+        return;
+    }
+    zhitm_begin_level_(call, 0, "{\"$\":\"columns\",\"rows\":");
+    zhitm_add_digits_(&call->page->results, count, 10);
+    zhitm_add_plain_(&call->page->results, ",\"v\":[");
+    for (int field = 0; field < rows.record->count; field++) {
+        zhitm_return_column_(call, &rows, field);
+    }
+    zhit_end_list(call);
+}
+
 /* ======== ownership.h ======== */
 
 /* How a method returns objects, and changes who owns them. */
@@ -4620,6 +5141,7 @@ static inline void zhitm_postpone_error_(zhit_call *call) {
         generator->error_module = call->error_module;
         call->error_module = NULL;
         call->depth = 0;
+        call->column.is_open = 0;
         call->is_done = 0;
         call->result_count = call->before_item.result_count;
         page->results.length = call->before_item.length;
@@ -4871,21 +5393,15 @@ static inline void zhitm_write_(zhit_call *call, const void *bytes, size_t lengt
     }
 }
 
-static inline void zhitm_return_collected_(zhit_call *call) {
-    const zhitm_buffer_ *collected = &call->page->collected;
-    if (call->has_collected && zhitm_has_room_for_(call, collected->length, 1)) {
-        zhitm_add_part_(call, "bytes", collected->bytes, collected->length);
-        zhitm_add_plain_(&call->page->results, "}");
-    }
-}
-
 /** Completes the line behind the results. */
 static inline void zhitm_end_results_(zhit_call *call) {
     zhitm_buffer_ *line = &call->page->results;
     if (call->depth > 0) {
         zhitm_abort_(call, "it returns without zhit_end_list or zhit_end_map");
     }
-    zhitm_return_collected_(call);
+    if (call->has_collected) {
+        zhit_return_view(call, "bytes", call->page->collected.bytes, call->page->collected.length);
+    }
     call->is_list |= call->result_count > 1;
     if (call->is_list) {
         zhitm_add_plain_(line, "]");
@@ -5019,6 +5535,7 @@ static inline zhitm_page_ *zhitm_new_page_(const zhitm_context_ *context) {
         page->context = context->own;
         page->state = context->own;
         page->arena.is_checked = context->service->is_checked;
+        page->arena.spares = page->arena.is_checked ? NULL : &context->service->spares;
         page->line.most = ZHIT_LINE_MAX + 1; /* with its line feed */
         page->results.most = ZHIT_LINE_MAX - strlen(ZHITM_VALUE_START_);
         page->collected.most = ZHIT_MESSAGE_MAX;
@@ -5185,10 +5702,14 @@ static inline void zhitm_answer_(zhitm_page_ *page, zhit_hit *hit) {
     memset(&call, 0, sizeof call);
     call.page = page;
     call.hit = hit;
+    page->arena.service = hit->service;
     call.has_more = !page->is_broadcast;
     zhitm_do_request_(&call);
     zhit_no_parents(&call);
     zhitm_reply_(&call);
+    for (const zhitm_deferred_ *deferred = call.deferred; deferred; deferred = deferred->next) {
+        deferred->release(deferred->pointer);
+    }
     if (call.error_module) {
         zhit_name_error_(hit, page->error_name);
     }

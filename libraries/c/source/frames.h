@@ -2,6 +2,8 @@
 
 #define ZHIT_HEAD_ 5            /* a frame begins with one byte for its type, and four for its length */
 #define ZHIT_PIECE_ 65536       /* small writes are collected up to this size */
+#define ZHIT_DIRECT_ 16384      /* from this size on, the kernel reads into the memory of the user */
+#define ZHIT_LONG_FRAME_ 262144 /* a large write checks after so many bytes whether it is cancelled */
 #define ZHIT_CONTROL_MAX_ 65536 /* the longest frame other than D and E, in bytes */
 #define ZHIT_OPTION_MAX_ 256    /* the longest value of an option, in bytes */
 #define ZHIT_FAILURE_MAX_ 4000  /* the longest text of zhit_fail, in bytes. The worker passes on no more */

@@ -177,30 +177,37 @@ static inline void zhit_give_back_(zhit_hit *hit, const char *head) {
     zhit_leave_(hit, 0);
 }
 
-/** Sends the unsent frame to the client itself. The bytes stay unsent if they must take the line. */
-static inline void zhit_send_lent_(zhit_hit *hit, int is_last) {
+/** Sends the frame in `out` and `more` to the client itself. Returns 0 if it must take the line. */
+static inline int zhit_send_lent_(zhit_hit *hit, const char *more, size_t length) {
+    struct iovec parts[2] = {{hit->out, ZHIT_HEAD_ + hit->out_length}, {NULL, length}};
+    struct msghdr message;
+    memcpy((void *)&parts[1].iov_base, (const void *)&more, sizeof more); /* sendmsg only reads it */
+    memset(&message, 0, sizeof message);
+    message.msg_iov = parts;
+    message.msg_iovlen = 2;
+    int is_last = hit->out[0] == 'E' || hit->out[0] == 'F';
     uint64_t before = hit->word & 7;
     uint64_t after = is_last ? (uint64_t)ZHIT_IDLE_ : before;
     for (struct pollfd room = {hit->fd, POLLOUT, 0}; hit->slot && zhit_step_(hit, 0, ZHIT_WRITE_);) {
-        ssize_t count = send(hit->fd, hit->unsent, hit->unsent_length, MSG_DONTWAIT | MSG_NOSIGNAL);
+        ssize_t count = sendmsg(hit->fd, &message, MSG_DONTWAIT | MSG_NOSIGNAL);
         int error = count < 0 ? errno : 0;
         int is_full = error && error != EPIPE && error != ECONNRESET;
-        int is_reply = hit->unsent[0] == 'D' || hit->unsent[0] == 'E'; /* only the bytes of the reply count */
+        int is_reply = hit->out[0] == 'D' || hit->out[0] == 'E'; /* only the bytes of the reply count */
         if (!is_full && is_reply) {
-            ZHIT_ADD_(&hit->slot->out, hit->unsent_length - 5);
+            ZHIT_ADD_(&hit->slot->out, hit->out_length + length);
         }
         if (!is_full) {
-            hit->unsent_length = 0;
             hit->is_output_closed |= count < 0;
         }
         if (!zhit_step_(hit, 0, is_full ? before : after) || !is_full) {
-            return;
+            return !is_full;
         }
         int is_short = error != EAGAIN && error != EINTR; /* of memory: poll would not wait */
         if (is_short || poll(&room, 1, ZHIT_ROOM_WITHIN_) == 0) {
             zhit_give_back_(hit, NULL);
         }
     }
+    return 0;
 }
 
 /**
@@ -317,10 +324,10 @@ static inline void zhit_take_slot_(zhit_hit *hit, const char *name) {
     }
 }
 
-/** Counts the bytes that have just arrived in `in`. */
-static inline void zhit_count_input_(zhit_hit *hit) {
+/** Counts the bytes that have just arrived. */
+static inline void zhit_count_input_(zhit_hit *hit, size_t count) {
     if (hit->slot) {
-        ZHIT_ADD_(&hit->slot->in, hit->in_end);
+        ZHIT_ADD_(&hit->slot->in, count);
     }
 }
 

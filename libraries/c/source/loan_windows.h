@@ -11,10 +11,10 @@ static inline int zhit_begin_(zhit_hit *hit) {
 #define zhit_return_loan_(hit) (void)0
 #define zhit_find_options_(hit) (void)0
 #define zhit_take_slot_(hit, name) (void)0
-#define zhit_count_input_(hit) (void)0
+#define zhit_count_input_(hit, count) (void)0
 #define zhit_refuses_frame_(hit, head) 0
 #define zhit_complete_(hit) (void)0
-#define zhit_send_lent_(hit, is_last) (void)0
+#define zhit_send_lent_(hit, more, length) 0
 #define zhit_share_progress_(hit, done, total, text) (void)0
 #define zhit_share_failure_(hit, text) (void)0
 #define zhit_watch_loan_(hit) 0

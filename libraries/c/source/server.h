@@ -1,17 +1,17 @@
 /* The server: one thread reads the requests of its Hit, calls the user's functions, and writes the replies. */
 
-/** Sends a frame with the collected bytes. */
-static inline void zhit_send_frame_(zhit_hit *hit, char type) {
-    zhit_put_head_(hit->out, type, hit->out_length);
-    hit->unsent = hit->out;
-    hit->unsent_length = ZHIT_HEAD_ + hit->out_length;
-    if (hit->slot) {
-        zhit_send_lent_(hit, type == 'E' || type == 'F');
-    }
-    if (!hit->is_output_closed && !zhit_send_all_(hit->fd, hit->unsent, hit->unsent_length)) {
-        hit->is_output_closed = 1;
+/** Sends a frame with the collected bytes, and with `length` further ones. */
+static inline void zhit_send_with_(zhit_hit *hit, char type, const char *more, size_t length) {
+    zhit_put_head_(hit->out, type, hit->out_length + length);
+    if (!zhit_send_lent_(hit, more, length) && !hit->is_output_closed) {
+        hit->is_output_closed =
+            !zhit_send_all_(hit->fd, hit->out, ZHIT_HEAD_ + hit->out_length) || !zhit_send_all_(hit->fd, more, length);
     }
     hit->out_length = 0;
+}
+
+static inline void zhit_send_frame_(zhit_hit *hit, char type) {
+    zhit_send_with_(hit, type, NULL, 0);
 }
 
 /** Returns how many bytes of a text fit into `most` bytes. Never cuts a character of UTF-8. */
@@ -48,12 +48,19 @@ static inline void zhit_fill_input_(zhit_hit *hit, int may_wait) {
     if (hit->options_left) {
         hit->options_left -= hit->in_end;
     }
-    zhit_count_input_(hit);
+    zhit_count_input_(hit, hit->in_end);
 }
 
 /** Receives up to `size` bytes. Returns 0 at the end of the input; unless `may_wait`, also if no byte has arrived. */
 static inline size_t zhit_receive_(zhit_hit *hit, char *to, size_t size, int may_wait) {
     if (hit->in_start == hit->in_end && !hit->is_input_closed) {
+        if (hit->reads_much && hit->is_long_frame && !hit->ahead) {
+            ssize_t received = zhit_receive_some_(hit->fd, to, size, 1);
+            hit->is_input_closed = received <= 0;
+            size = received > 0 ? (size_t)received : 0;
+            zhit_count_input_(hit, size);
+            return size;
+        }
         zhit_lock_input_(hit);
         if (!zhit_take_read_ahead_(hit)) {
             zhit_fill_input_(hit, may_wait);
@@ -144,6 +151,7 @@ static inline void zhit_next_frame_(zhit_hit *hit, int is_first) {
         hit->in_start = hit->in_end;
     } else if (zhit_is_body_(type)) {
         hit->frame_left = length;
+        hit->is_long_frame = length >= ZHIT_DIRECT_;
         hit->last_type = type == 'E' ? 'E' : 0;
     } else if (type == 'H' && is_first) {
         zhit_take_options_(hit);
@@ -168,10 +176,12 @@ static inline int zhit_is_cut_(const zhit_hit *hit) {
 }
 
 static inline ssize_t zhit_read(zhit_hit *hit, void *bytes, size_t size) {
+    hit->reads_much = size >= ZHIT_DIRECT_;
     size_t count = zhit_min_(zhit_frame_left_(hit), size);
     if (count > 0) {
         count = zhit_receive_(hit, (char *)bytes, count, 1);
     }
+    hit->reads_much = 0;
     hit->frame_left -= count;
     zhit_complete_(hit);
     return zhit_is_cut_(hit) ? -1 : (ssize_t)count;
@@ -218,14 +228,30 @@ static inline int zhit_may_write_(const zhit_hit *hit) {
     return !hit->is_output_closed && !hit->has_failed && !hit->is_cancelled;
 }
 
+/** Sends whole frames from the user's memory, and returns their bytes. The rest waits for the next frame. */
+static inline size_t zhit_write_directly_(zhit_hit *hit, const char *from, size_t length) {
+    size_t done = 0;
+    for (size_t checked = 0; length - done >= hit->out_size && zhit_may_write_(hit);) {
+        if (done >= checked) {
+            checked = done + ZHIT_LONG_FRAME_;
+            if (zhit_cancelled(hit)) {
+                break;
+            }
+        }
+        size_t count = hit->slot ? hit->out_size - hit->out_length : zhit_min_(length - done, ZHIT_LONG_FRAME_);
+        zhit_send_with_(hit, 'D', from + done, count);
+        done += count;
+    }
+    return done;
+}
+
 static inline int zhit_write(zhit_hit *hit, const void *bytes, size_t length) {
     const char *from = (const char *)bytes;
-    while (length > 0 && zhit_may_write_(hit)) {
-        size_t count = zhit_min_(length, hit->out_size - hit->out_length);
-        memcpy(hit->out + ZHIT_HEAD_ + hit->out_length, from, count);
+    for (size_t done = zhit_write_directly_(hit, from, length); done < length && zhit_may_write_(hit);) {
+        size_t count = zhit_min_(length - done, hit->out_size - hit->out_length);
+        memcpy(hit->out + ZHIT_HEAD_ + hit->out_length, from + done, count);
         hit->out_length += count;
-        from += count;
-        length -= count;
+        done += count;
         if (hit->out_length == hit->out_size && !zhit_cancelled(hit)) {
             zhit_send_frame_(hit, 'D');
         }

@@ -70,13 +70,13 @@ struct zhit_hit {
 
     /* Input. */
     size_t options_left; /* bytes of the first frame that must be read alone */
+    int is_long_frame;   /* the last frame has had ZHIT_DIRECT_ bytes or more */
+    int reads_much;      /* zhit_read has room for so many */
     size_t in_start;
     size_t in_end;
     char in[ZHIT_PIECE_ - 16];
 
     /* Output. */
-    const char *unsent; /* the frame that is being sent */
-    size_t unsent_length;
     size_t out_length;                  /* the collected bytes */
     size_t out_size;                    /* the most bytes of a frame */
     char out[ZHIT_HEAD_ + ZHIT_PIECE_]; /* begins with room for the head of a frame */

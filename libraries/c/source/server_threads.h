@@ -21,11 +21,11 @@ static inline zhit_hit *zhit_await_work_(zhit_service_ *service);
 /** Returns a new connection for the deputy. Returns NULL if it must check for a stop. */
 static inline zhit_hit *zhit_await_deputy_work_(zhit_service_ *service);
 
-/** Runs a function on a new thread. Waits until the system allows one. */
-static inline void zhit_start_thread_(zhit_service_ *service, void *(*function)(void *), void *argument) {
-    zhit_task_ *task;
-    while (!(task = (zhit_task_ *)calloc(1, sizeof *task))) {
-        zhit_retry_later_("cannot start a thread");
+/** Runs a function on a new thread. Returns 0 if the system allows none. */
+static inline int zhit_try_thread_(zhit_service_ *service, void *(*function)(void *), void *argument) {
+    zhit_task_ *task = (zhit_task_ *)calloc(1, sizeof *task);
+    if (!task) {
+        return 0;
     }
     task->service = service;
     task->function = function;
@@ -33,7 +33,19 @@ static inline void zhit_start_thread_(zhit_service_ *service, void *(*function)(
     zhit_acquire_(&service->system);
     service->threads++;
     zhit_release_(&service->system);
-    while (!zhit_start_task_(task)) {
+    if (zhit_start_task_(task)) {
+        return 1;
+    }
+    free(task);
+    zhit_acquire_(&service->system);
+    service->threads--;
+    zhit_release_(&service->system);
+    return 0;
+}
+
+/** The same, but it waits until the system allows one. */
+static inline void zhit_start_thread_(zhit_service_ *service, void *(*function)(void *), void *argument) {
+    while (!zhit_try_thread_(service, function, argument)) {
         zhit_retry_later_("cannot start a thread");
     }
 }

@@ -119,6 +119,8 @@ def _value(value: Any, buffers: dict[int, bytes]) -> Any:
         return {key: _value(item, buffers) for key, item in value.items()}
     kind, details = value["$"], {key: _value(item, buffers) for key, item in value.items() if key not in ("$", "v")}
     content: Any = buffers.pop(value["v"]) if kind in WITH_BUFFER else _value(value["v"], buffers)
+    if kind == "columns":
+        content = [{key: buffers.pop(item) if key in ("cells", "nulls") else item for key, item in column.items()} for column in content]
     if kind == "str":
         return content.decode()
     if kind == "dict" and all(isinstance(key, str) for key, _ in content):

@@ -80,7 +80,7 @@ template <class T> struct record_builder {
             "zhit: a field of a record must be a variable; write a zhit::convert to a struct, or use server.type");
         static_assert((std::is_same_v<Options, as_bytes_t> && ...),
                       "zhit: the only option of a record's field is zhit::as_bytes");
-        detail::registered<T>().fields.push_back(detail::record_field<T, detail::how_with<Options...>>(name, member));
+        detail::add_field<T, detail::how_with<Options...>>(name, member);
         return *this;
     }
 };

@@ -6,14 +6,28 @@ template <class T, class Member> auto &member_of(T *object, const void *member) 
     return object->**static_cast<const Member *>(member);
 }
 
-template <class T, class How, class M, class Base> field record_field(const std::string &name, M Base::*member) {
+template <class T, class How, class M, class Base> void add_field(const std::string &name, M Base::*member) {
     auto read = [](zhit_call *call, int index, void *record, const void *stored) {
         detail::assign<How>(call, index, member_of<T, M Base::*>(static_cast<T *>(record), stored));
     };
-    auto write = [](zhit_call *call, const void *record, const void *stored) {
-        converter<M>::template write<How>(call, member_of<const T, M Base::*>(static_cast<const T *>(record), stored));
+    auto write = [](zhit_call *call, const void *record, const void *stored, [[maybe_unused]] bool moves) {
+        const M &value = member_of<const T, M Base::*>(static_cast<const T *>(record), stored);
+        if constexpr (converter<M>::is_bulk) {
+            if (moves) {
+                return converter<M>::template write<How>(call, std::move(const_cast<M &>(value)));
+            }
+        } else if constexpr (converter<M>::is_own) {
+            if (registered<M>().kind == registration::record) {
+                return write_record(call, registered<M>(), std::addressof(value), moves);
+            }
+        }
+        converter<M>::template write<How>(call, value);
     };
-    return {name, converter<M>::name, How::as_bytes, detail::erase(member), read, write};
+    field added = {name, converter<M>::name, How::as_bytes, detail::erase(member), read, write, false};
+    for (field &earlier : registered<T>().fields) {
+        earlier.is_repeated |= earlier.type == added.type && memcmp(earlier.member.get(), &member, sizeof member) == 0;
+    }
+    registered<T>().fields.push_back(std::move(added));
 }
 
 template <class T, class... Options, class M, class Base>

@@ -47,6 +47,8 @@
 
 #include "convert/numbers.hpp"
 
+#include "convert/views.hpp"
+
 #include "convert/texts.hpp"
 
 #include "convert/times.hpp"

@@ -3,6 +3,7 @@
 namespace zhit::detail {
 
 inline constexpr size_t piece_bytes = 65536;
+inline constexpr std::streamsize putback_bytes = 1024;
 
 /** A seek fails the call, because a library that ignores its result would read or write wrong bytes. */
 struct sequential : std::streambuf {
@@ -46,6 +47,24 @@ template <> struct argument<std::istream &> : sequential {
     std::istream &get() {
         return stream;
     }
+    /** A large read bypasses the buffer. */
+    std::streamsize xsgetn(char *to, std::streamsize size) override {
+        std::streamsize done = std::streambuf::xsgetn(to, size < egptr() - gptr() ? size : egptr() - gptr());
+        if (size - done < std::streamsize{piece_bytes}) {
+            return done + std::streambuf::xsgetn(to + done, size - done);
+        }
+        for (ssize_t length = 1; length > 0 && done < size; done += length) {
+            length = zhit_receive(call, to + done, static_cast<size_t>(size - done));
+            throw_if_failed(call);
+            before += length;
+        }
+        /* The last bytes stay for unget. */
+        std::streamsize kept = done < putback_bytes ? done : putback_bytes;
+        before += egptr() - eback() - kept;
+        memcpy(piece.data(), to + done - kept, static_cast<size_t>(kept));
+        setg(piece.data(), piece.data() + kept, piece.data() + kept);
+        return done;
+    }
     int_type underflow() override {
         ssize_t length = zhit_receive(call, piece.data(), piece.size());
         throw_if_failed(call);
@@ -74,6 +93,23 @@ template <> struct argument<std::ostream &> : sequential, not_passed {
         before += pptr() - pbase();
         setp(pbase(), epptr());
         return zhit_send(call, pbase(), length);
+    }
+    /** Whole pieces bypass the buffer. They keep their size, because a replay compares them. */
+    std::streamsize xsputn(const char *from, std::streamsize size) override {
+        constexpr std::streamsize whole = piece_bytes;
+        std::streamsize done = (epptr() - pptr()) % whole;
+        if (size - done < whole) {
+            return std::streambuf::xsputn(from, size);
+        }
+        if (std::streambuf::xsputn(from, done) < done || sync() != 0) {
+            return 0;
+        }
+        for (; size - done >= whole; done += whole, before += whole) {
+            if (zhit_send(call, from + done, piece_bytes) != 0) {
+                return done;
+            }
+        }
+        return done + std::streambuf::xsputn(from + done, size - done);
     }
     int_type overflow(int_type next) override {
         if (sync() != 0) {

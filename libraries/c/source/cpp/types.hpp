@@ -33,7 +33,8 @@ struct field {
     bool as_bytes;
     erased member;
     void (*read)(zhit_call *call, int index, void *record, const void *member);
-    void (*write)(zhit_call *call, const void *record, const void *member);
+    void (*write)(zhit_call *call, const void *record, const void *member, bool moves);
+    bool is_repeated; /* a later field has the same member, so this one must not move it */
 };
 
 struct base {

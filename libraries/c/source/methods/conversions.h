@@ -151,7 +151,7 @@ static inline int zhitm_convert_text_(const zhitm_place_ *place, const zhitm_val
         return 0;
     }
     argument->length = text.length;
-    return zhitm_valid_length_(text.bytes) == text.length
+    return zhitm_valid_length_(text.bytes, text.length) == text.length
                ? zhitm_point_to_(place->call, argument, text.bytes, text.length + 1)
                : zhitm_must_be_(place, ZHITM_VALUE_ERROR_, "valid UTF-8, without 0 bytes and lone surrogates", NULL);
 }

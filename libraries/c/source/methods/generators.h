@@ -97,6 +97,7 @@ static inline void zhitm_postpone_error_(zhit_call *call) {
         generator->error_module = call->error_module;
         call->error_module = NULL;
         call->depth = 0;
+        call->column.is_open = 0;
         call->is_done = 0;
         call->result_count = call->before_item.result_count;
         page->results.length = call->before_item.length;

@@ -194,6 +194,23 @@ static inline void zhit_return_floats(zhit_call *call, const float *items, size_
 static inline void zhit_return_int16s(zhit_call *call, const int16_t *items, size_t count);
 static inline void zhit_return_uint8s(zhit_call *call, const uint8_t *items, size_t count);
 
+/**
+ * Returns bytes or an array without a copy. `type` is "bytes", or a number such as "double". The memory must stay
+ * unchanged until the reply is sent, which is after the method and `around`: pass an argument, zhit_alloc, or memory
+ * that zhit_defer frees.
+ */
+static inline void zhit_return_view(zhit_call *call, const char *type, const void *items, size_t count);
+
+/** Calls `release` after the reply, also if the call fails. Without memory, it fails the call and releases at once. */
+static inline void zhit_defer(zhit_call *call, void (*release)(void *pointer), void *pointer);
+
+/**
+ * Returns a list of `count` rows of `size` bytes each, as the `record` of the table `records`. A long list travels as
+ * columns, which is much quicker than maps. `give` returns one field of one row, with the index from 0, in any order.
+ */
+static inline void zhit_return_records(zhit_call *call, const char *record, const void *first, size_t count,
+                                       size_t size, void (*give)(zhit_call *call, const void *row, int field));
+
 /** The results between these two calls make one list. Lists and maps may be nested. */
 static inline void zhit_begin_list(zhit_call *call);
 static inline void zhit_end_list(zhit_call *call);

@@ -15,8 +15,8 @@ static inline void zhitm_add_digits_(zhitm_buffer_ *buffer, uint64_t number, uns
     char digits[20];
     size_t start = sizeof digits;
     do {
-        digits[--start] = "0123456789abcdef"[number % base];
-        number /= base;
+        digits[--start] = "0123456789abcdef"[base == 10 ? number % 10 : number % 16]; /* constants need no division */
+        number = base == 10 ? number / 10 : number / 16;
     } while (number > 0);
     zhitm_add_(buffer, digits + start, sizeof digits - start);
 }
@@ -31,10 +31,13 @@ static inline void zhitm_add_integer_(zhitm_buffer_ *buffer, int64_t value) {
 }
 
 static inline void zhitm_add_finite_(zhitm_buffer_ *buffer, double value) {
-    char text[48];
-    unsigned rounding = zhitm_swap_rounding_(0);
-    snprintf(text, sizeof text, "%.17g", value);
-    zhitm_swap_rounding_(rounding);
+    char text[ZHITM_DOUBLE_SIZE_];
+    size_t length = zhitm_print_usual_(text, zhitm_bits_of_(value));
+    if (length > 0) {
+        zhitm_add_(buffer, text, length);
+        return;
+    }
+    zhitm_print_any_(text, value);
     size_t whole = strspn(text, "-0123456789");
     const char *rest = text + whole;
     zhitm_add_(buffer, text, whole);
@@ -58,15 +61,6 @@ static inline void zhitm_add_double_(zhitm_buffer_ *buffer, double value) {
     zhitm_add_plain_(buffer, "\"}");
 }
 
-/** Returns the number of bytes at the start of a text that need no escape. */
-static inline size_t zhitm_plain_length_(const char *text) {
-    const char *at = text;
-    for (size_t step = 1; step > 0 && (unsigned char)*at >= ' ' && *at != '"' && *at != '\\'; at += step) {
-        step = zhitm_character_length_(at);
-    }
-    return (size_t)(at - text);
-}
-
 static inline void zhitm_add_escape_(zhitm_buffer_ *buffer, unsigned char byte) {
     if (byte >= 0x80) {
         buffer->is_lossy = 1;
@@ -80,14 +74,14 @@ static inline void zhitm_add_escape_(zhitm_buffer_ *buffer, unsigned char byte) 
     }
 }
 
-/** Adds the content of a string. `end` must point to a 0 byte. */
-static inline void zhitm_add_escaped_(zhitm_buffer_ *buffer, const char *text, const char *end) {
-    while (text < end && buffer->room == ZHITM_HAS_ROOM_) {
-        size_t length = zhitm_plain_length_(text);
-        zhitm_add_(buffer, text, length);
-        text += length;
-        if (text < end) {
-            zhitm_add_escape_(buffer, (unsigned char)*text++);
+/** Adds the content of a string. */
+static inline void zhitm_add_escaped_(zhitm_buffer_ *buffer, const char *text, size_t length) {
+    for (size_t at = 0; at < length && buffer->room == ZHITM_HAS_ROOM_;) {
+        size_t count = zhitm_plain_length_(text + at, length - at);
+        zhitm_add_(buffer, text + at, count);
+        at += count;
+        if (at < length) {
+            zhitm_add_escape_(buffer, (unsigned char)text[at++]);
         }
     }
 }
@@ -96,6 +90,6 @@ static inline void zhitm_add_escaped_(zhitm_buffer_ *buffer, const char *text, c
 static inline void zhitm_add_string_(zhitm_buffer_ *buffer, const char *prefix, const char *text) {
     zhitm_add_plain_(buffer, "\"");
     zhitm_add_plain_(buffer, prefix);
-    zhitm_add_escaped_(buffer, text, text + strlen(text));
+    zhitm_add_escaped_(buffer, text, strlen(text));
     zhitm_add_plain_(buffer, "\"");
 }

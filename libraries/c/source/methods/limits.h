@@ -8,6 +8,13 @@
 #define ZHIT_LINE_MAX ((size_t)64 << 20)
 #endif
 
+/** The most bytes of large blocks that the process keeps for later calls. You may define another size. */
+#ifndef ZHIT_SPARE_MAX
+#define ZHIT_SPARE_MAX ((size_t)64 << 20)
+#endif
+
+#define ZHIT_SPARE_MS 1000       /* a block that stays unused for so long is freed */
+#define ZHIT_COLUMNS_FROM 32     /* a shorter list of records is quicker as JSON */
 #define ZHIT_BUFFERS_MAX 1000000 /* of a request or reply */
 #define ZHIT_DEPTH_MAX 310       /* levels of brackets in a request */
 #define ZHIT_NUMBER_MAX 1100     /* characters of a number. That is enough for the exact value of each double */

@@ -34,6 +34,10 @@ extern "C++" {
 #include <cxxabi.h>
 #include <typeinfo>
 #endif
+#if __cplusplus >= 201703L && __has_include(<charconv>)
+#define ZHITM_HAS_CHARCONV_
+#include <charconv>
+#endif
 #endif
 }
 #endif
@@ -44,6 +48,8 @@ extern "C++" {
 
 /* The implementation follows. Do not use names that end in an underscore, or the fields of a zhit_call. */
 
+#include "spares.h"
+
 #include "memory.h"
 
 #include "utf8.h"
@@ -51,6 +57,8 @@ extern "C++" {
 #include "rounding.h"
 
 #include "json_reader.h"
+
+#include "doubles.h"
 
 #include "json_writer.h"
 
@@ -82,6 +90,8 @@ extern "C++" {
 
 #include "places.h"
 
+#include "cells.h"
+
 #include "results.h"
 
 #include "enums.h"
@@ -95,6 +105,8 @@ extern "C++" {
 #include "accessors.h"
 
 #include "nesting.h"
+
+#include "records.h"
 
 #include "ownership.h"
 

@@ -27,6 +27,7 @@ static inline int zhitm_is_checked_(void) {
 typedef struct zhitm_block_ {
     struct zhitm_block_ *next;
     void *memory; /* apart from this struct, so that a sanitizer guards both ends */
+    size_t size;
 } zhitm_block_;
 
 /** Allocations that are freed together. */
@@ -35,12 +36,22 @@ typedef struct zhitm_arena_ {
     zhitm_block_ *kept; /* the first shared block, which zhitm_clear_arena_ keeps */
     char *unused;       /* the rest of the newest shared block */
     size_t left;
-    int is_checked; /* then no allocations share a block */
+    int is_checked;        /* then no allocations share a block */
+    zhitm_spares_ *spares; /* NULL: large blocks are not reused */
+    zhit_service_ *service;
 } zhitm_arena_;
 
 static inline void *zhitm_add_block_(zhitm_arena_ *arena, size_t size) {
     zhitm_block_ *block = size < PTRDIFF_MAX ? (zhitm_block_ *)malloc(sizeof *block) : NULL;
-    if (!block || !(block->memory = malloc(size > 0 ? size : 1))) {
+    if (block && arena->spares && size >= ZHITM_LARGE_) {
+        zhitm_large_ large = zhitm_take_large_(arena->spares, size);
+        block->memory = large.memory;
+        block->size = large.size;
+    } else if (block) {
+        block->memory = malloc(size > 0 ? size : 1);
+        block->size = size;
+    }
+    if (!block || !block->memory) {
         free(block);
         return NULL;
     }
@@ -67,12 +78,29 @@ static inline void *zhitm_allocate_(zhitm_arena_ *arena, size_t size) {
     return arena->unused - size;
 }
 
+static inline int zhitm_is_in_arena_(const zhitm_arena_ *arena, const void *pointer) {
+    const zhitm_block_ *block = arena->blocks;
+    while (block && (uintptr_t)pointer - (uintptr_t)block->memory >= block->size) {
+        block = block->next;
+    }
+    return block != NULL;
+}
+
+static inline void zhitm_free_block_(const zhitm_arena_ *arena, zhitm_block_ *block) {
+    if (arena->spares && block->size >= ZHITM_LARGE_) {
+        zhitm_large_ large = {block->memory, block->size, 0};
+        zhitm_put_large_(arena->spares, arena->service, large);
+    } else {
+        free(block->memory);
+    }
+    free(block);
+}
+
 static inline void zhitm_clear_arena_(zhitm_arena_ *arena) {
     for (zhitm_block_ *block = arena->blocks, *next; block; block = next) {
         next = block->next;
         if (block != arena->kept) {
-            free(block->memory);
-            free(block);
+            zhitm_free_block_(arena, block);
         }
     }
     arena->blocks = arena->kept;

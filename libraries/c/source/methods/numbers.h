@@ -95,7 +95,11 @@ static inline zhitm_number_ zhitm_read_decimal_(const char *at) {
         }
     }
     int has_exponent = *at == 'e' || *at == 'E';
-    snprintf(text + length, sizeof text - length, "e%ld", exponent + (has_exponent ? zhitm_read_exponent_(at + 1) : 0));
+    exponent += has_exponent ? zhitm_read_exponent_(at + 1) : 0;
+    memcpy(text + length, exponent < 0 ? "e-000000" : "e+000000", sizeof "e+000000");
+    for (char *digit = text + length + 7; exponent != 0; exponent /= 10) {
+        *digit-- = (char)('0' + labs(exponent % 10));
+    }
     return zhitm_round_(has_point || has_exponent ? ZHITM_REAL_ : ZHITM_BIG_INTEGER_, text);
 }
 

@@ -8,6 +8,7 @@ static inline zhitm_page_ *zhitm_new_page_(const zhitm_context_ *context) {
         page->context = context->own;
         page->state = context->own;
         page->arena.is_checked = context->service->is_checked;
+        page->arena.spares = page->arena.is_checked ? NULL : &context->service->spares;
         page->line.most = ZHIT_LINE_MAX + 1; /* with its line feed */
         page->results.most = ZHIT_LINE_MAX - strlen(ZHITM_VALUE_START_);
         page->collected.most = ZHIT_MESSAGE_MAX;
@@ -174,10 +175,14 @@ static inline void zhitm_answer_(zhitm_page_ *page, zhit_hit *hit) {
     memset(&call, 0, sizeof call);
     call.page = page;
     call.hit = hit;
+    page->arena.service = hit->service;
     call.has_more = !page->is_broadcast;
     zhitm_do_request_(&call);
     zhit_no_parents(&call);
     zhitm_reply_(&call);
+    for (const zhitm_deferred_ *deferred = call.deferred; deferred; deferred = deferred->next) {
+        deferred->release(deferred->pointer);
+    }
     if (call.error_module) {
         zhit_name_error_(hit, page->error_name);
     }

@@ -10,21 +10,15 @@ static inline void zhitm_write_(zhit_call *call, const void *bytes, size_t lengt
     }
 }
 
-static inline void zhitm_return_collected_(zhit_call *call) {
-    const zhitm_buffer_ *collected = &call->page->collected;
-    if (call->has_collected && zhitm_has_room_for_(call, collected->length, 1)) {
-        zhitm_add_part_(call, "bytes", collected->bytes, collected->length);
-        zhitm_add_plain_(&call->page->results, "}");
-    }
-}
-
 /** Completes the line behind the results. */
 static inline void zhitm_end_results_(zhit_call *call) {
     zhitm_buffer_ *line = &call->page->results;
     if (call->depth > 0) {
         zhitm_abort_(call, "it returns without zhit_end_list or zhit_end_map");
     }
-    zhitm_return_collected_(call);
+    if (call->has_collected) {
+        zhit_return_view(call, "bytes", call->page->collected.bytes, call->page->collected.length);
+    }
     call->is_list |= call->result_count > 1;
     if (call->is_list) {
         zhitm_add_plain_(line, "]");

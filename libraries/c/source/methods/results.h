@@ -2,6 +2,9 @@
 
 /** Returns the line, to which the caller must add one value. */
 static inline zhitm_buffer_ *zhitm_begin_result_(zhit_call *call) {
+    if (call->column.is_open) {
+        zhitm_give_up_column_(call);
+    }
     zhitm_level_ *level = call->depth > 0 && !call->error_module ? &call->page->levels[call->depth - 1] : NULL;
     size_t earlier = level ? level->count++ : call->result_count++;
     int is_in_map = level && level->is_map;
@@ -15,39 +18,47 @@ static inline zhitm_buffer_ *zhitm_begin_result_(zhit_call *call) {
 }
 
 static inline void zhit_return_null(zhit_call *call) {
-    zhitm_add_plain_(zhitm_begin_result_(call), "null");
+    if (!zhitm_put_null_(call)) {
+        zhitm_add_plain_(zhitm_begin_result_(call), "null");
+    }
 }
 
 static inline void zhit_return_int(zhit_call *call, int value) {
-    zhitm_add_integer_(zhitm_begin_result_(call), value);
+    zhit_return_int64(call, value);
 }
 
 static inline void zhit_return_int64(zhit_call *call, int64_t value) {
-    zhitm_add_integer_(zhitm_begin_result_(call), value);
+    if (!zhitm_put_cell_(call, ZHITM_INT64_, &value)) {
+        zhitm_add_integer_(zhitm_begin_result_(call), value);
+    }
 }
 
 static inline void zhit_return_double(zhit_call *call, double value) {
-    zhitm_add_double_(zhitm_begin_result_(call), value);
+    if (!zhitm_put_cell_(call, ZHITM_DOUBLE_, &value)) {
+        zhitm_add_double_(zhitm_begin_result_(call), value);
+    }
 }
 
 static inline void zhit_return_bool(zhit_call *call, int value) {
-    zhitm_add_plain_(zhitm_begin_result_(call), value ? "true" : "false");
+    const unsigned char cell[8] = {value != 0};
+    if (!zhitm_put_cell_(call, ZHITM_BOOL_, cell)) {
+        zhitm_add_plain_(zhitm_begin_result_(call), value ? "true" : "false");
+    }
 }
 
 static inline void zhit_return_text(zhit_call *call, const char *text) {
     if (text) {
-        zhitm_add_string_(zhitm_begin_result_(call), "", text);
+        zhit_return_chars(call, text, strlen(text));
     } else {
         zhit_return_null(call);
     }
 }
 
 static inline void zhit_return_chars(zhit_call *call, const char *text, size_t length) {
-    const char *copy = zhitm_copy_text_(call, text, length);
-    if (copy) {
+    if (!zhitm_put_text_(call, text, length)) {
         zhitm_buffer_ *line = zhitm_begin_result_(call);
         zhitm_add_plain_(line, "\"");
-        zhitm_add_escaped_(line, copy, copy + length);
+        zhitm_add_escaped_(line, text, length);
         zhitm_add_plain_(line, "\"");
     }
 }
@@ -69,8 +80,8 @@ static inline int zhitm_has_room_for_(zhit_call *call, size_t count, size_t size
     return !call->error_module;
 }
 
-/** Adds a buffer without copying it, and begins its marker. The caller must close the marker. */
-static inline void zhitm_add_part_(zhit_call *call, const char *marker, const void *bytes, size_t length) {
+/** Adds a buffer without copying it, and writes its index. */
+static inline void zhitm_add_buffer_(zhit_call *call, const void *bytes, size_t length) {
     zhitm_part_ *part = (zhitm_part_ *)zhitm_new_(call, 1, sizeof *part);
     if (!part) {
         return;
@@ -81,33 +92,34 @@ static inline void zhitm_add_part_(zhit_call *call, const char *marker, const vo
     *(call->last_part ? &call->last_part->next : &call->parts) = part;
     call->last_part = part;
     call->part_bytes += length;
-
-    zhitm_buffer_ *line = zhitm_begin_result_(call);
-    zhitm_add_plain_(line, "{\"$\":");
-    zhitm_add_string_(line, marker, "");
-    zhitm_add_plain_(line, ",\"v\":");
-    zhitm_add_digits_(line, call->part_count++, 10);
+    zhitm_add_digits_(&call->page->results, call->part_count++, 10);
 }
 
-/** Like zhitm_add_part_, for a copy of some items. */
-static inline void zhitm_add_copy_(zhit_call *call, const char *marker, const void *items, size_t count, size_t size) {
-    void *copy = zhitm_has_room_for_(call, count, size) ? zhitm_new_(call, count, size) : NULL;
-    if (copy) {
-        zhitm_add_part_(call, marker, count > 0 ? memcpy(copy, items, count * size) : copy, count * size);
+/** Begins the marker for some items. The caller must close it. */
+static inline void zhitm_add_part_(zhit_call *call, const char *marker, const void *items, size_t count, size_t size,
+                                   int copies) {
+    if (zhitm_has_room_for_(call, count, size)) {
+        zhitm_add_between_(zhitm_begin_result_(call), "{\"$\":\"", marker, "\",\"v\":");
+        zhitm_add_buffer_(call, copies ? zhitm_enlarge_(call, items, count, count, size) : items, count * size);
     }
 }
 
-static inline void zhit_return_bytes(zhit_call *call, const void *bytes, size_t length) {
-    zhitm_add_copy_(call, "bytes", bytes, length, 1);
+static inline void zhitm_return_bytes_(zhit_call *call, const void *bytes, size_t length, int copies) {
+    zhitm_add_part_(call, "bytes", bytes, length, 1, copies);
     zhitm_add_plain_(&call->page->results, "}");
 }
 
-static inline void zhitm_return_ndarray_(zhit_call *call, zhitm_kind_ kind, const void *items, size_t count) {
+static inline void zhit_return_bytes(zhit_call *call, const void *bytes, size_t length) {
+    zhitm_return_bytes_(call, bytes, length, 1);
+}
+
+static inline void zhitm_return_ndarray_(zhit_call *call, zhitm_kind_ kind, const void *items, size_t count,
+                                         int copies) {
     zhitm_buffer_ *line = &call->page->results;
     size_t size = zhitm_numeric_of_(kind)->size;
     const char dtype[] = {(char)(size == 1 ? '|' : ZHITM_OWN_ORDER_), zhitm_numeric_of_(kind)->letter,
                           (char)('0' + size), 0};
-    zhitm_add_copy_(call, "ndarray", items, count, size);
+    zhitm_add_part_(call, "ndarray", items, count, size, copies);
     zhitm_add_plain_(line, ",\"dtype\":");
     zhitm_add_string_(line, dtype, "");
     zhitm_add_plain_(line, ",\"shape\":[");
@@ -117,7 +129,7 @@ static inline void zhitm_return_ndarray_(zhit_call *call, zhitm_kind_ kind, cons
 
 static inline void zhitm_return_array_(zhit_call *call, zhitm_kind_ kind, const void *items, size_t count) {
     if (call->accepts_ndarray) {
-        zhitm_return_ndarray_(call, kind, items, count);
+        zhitm_return_ndarray_(call, kind, items, count, 1);
         return;
     }
     zhitm_buffer_ *line = zhitm_begin_result_(call);
@@ -161,4 +173,28 @@ static inline void zhit_return_int16s(zhit_call *call, const int16_t *items, siz
 
 static inline void zhit_return_uint8s(zhit_call *call, const uint8_t *items, size_t count) {
     zhitm_return_array_(call, ZHITM_UINT8_, items, count);
+}
+
+static inline void zhit_return_view(zhit_call *call, const char *type, const void *items, size_t count) {
+    zhitm_kind_ kind = zhitm_kind_of_(type);
+    if (kind == ZHITM_BYTES_) {
+        zhitm_return_bytes_(call, items, count, 0);
+    } else if (kind > ZHITM_DOUBLE_) {
+        zhitm_abort_(call, "it calls zhit_return_view for %s; write bytes, int, int64, int16, uint8, double or float",
+                     type);
+    } else if (call->accepts_ndarray) {
+        zhitm_return_ndarray_(call, kind, items, count, 0);
+    } else {
+        zhitm_return_array_(call, kind, items, count);
+    }
+}
+
+static inline void zhit_defer(zhit_call *call, void (*release)(void *pointer), void *pointer) {
+    zhitm_deferred_ added = {call->deferred, release, pointer};
+    zhitm_deferred_ *copy = (zhitm_deferred_ *)zhitm_enlarge_(call, &added, 1, 1, sizeof added);
+    if (copy) {
+        call->deferred = copy;
+    } else {
+        release(pointer);
+    }
 }

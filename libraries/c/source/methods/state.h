@@ -17,6 +17,7 @@ struct zhitm_service_ {
     zhitm_table_ records;
     const zhitm_base_ *bases;
     zhit_type generator_type;
+    zhitm_spares_ spares;
     int is_checked;
     zhitm_arena_ arena;
     uint64_t last_handle ZHIT_ATTRIBUTE_(aligned(8)); /* of all pages, so that one's numbers are invalid in another */
@@ -86,6 +87,24 @@ typedef struct zhitm_part_ {
     size_t length;
 } zhitm_part_;
 
+typedef struct zhitm_deferred_ {
+    struct zhitm_deferred_ *next;
+    void (*release)(void *pointer);
+    void *pointer;
+} zhitm_deferred_;
+
+/** The raw cells of one field of a list of records. */
+typedef struct zhitm_column_ {
+    int is_open; /* results go here */
+    zhitm_kind_ kind;
+    size_t rows;
+    size_t count; /* of the cells so far */
+    char *cells;  /* NULL until a value is not null */
+    size_t length;
+    size_t room;
+    char *nulls; /* a byte for each row, or NULL */
+} zhitm_column_;
+
 /** How far a reply had come. */
 typedef struct zhitm_mark_ {
     size_t result_count;
@@ -123,6 +142,7 @@ struct zhit_call {
     size_t buffer_count;
     int accepts_ndarray;
     int accepts_pieces;
+    int accepts_columns;
     int accepts_types;
     int is_last;
 
@@ -161,6 +181,8 @@ struct zhit_call {
     zhitm_part_ *last_part;
     size_t part_count;
     size_t part_bytes;
+    zhitm_column_ column;
+    zhitm_deferred_ *deferred;
     int has_collected;
     int64_t period_start; /* for the limit of pieces that leave at once */
     int period_pieces;

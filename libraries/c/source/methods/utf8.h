@@ -20,18 +20,46 @@ static inline size_t zhitm_read_character_(const char *text, uint32_t *character
     return code < smallest[length] || code > 0x10ffff || is_surrogate ? 0 : length;
 }
 
-static inline size_t zhitm_character_length_(const char *text) {
+/** The same for a text that has `left` bytes, and perhaps no 0 byte. */
+static inline size_t zhitm_character_length_(const char *text, size_t left) {
     uint32_t character;
-    return zhitm_read_character_(text, &character);
+    char last[4] = {0};
+    return zhitm_read_character_(left < sizeof last ? (const char *)memcpy(last, text, left) : text, &character);
+}
+
+#define ZHITM_EACH_BYTE_(byte) (UINT64_MAX / 255 * (byte))
+
+/** Whether these eight bytes are ASCII, and neither control characters, quotes nor backslashes. */
+static inline int zhitm_are_plain_(const char *text) {
+    uint64_t word;
+    memcpy(&word, text, sizeof word);
+    uint64_t quotes = (word ^ ZHITM_EACH_BYTE_('"')) - ZHITM_EACH_BYTE_(1);
+    uint64_t backslashes = (word ^ ZHITM_EACH_BYTE_('\\')) - ZHITM_EACH_BYTE_(1);
+    return !((word | (word - ZHITM_EACH_BYTE_(' ')) | quotes | backslashes) & ZHITM_EACH_BYTE_(0x80));
+}
+
+/** Returns the number of bytes at the start of a text that need no escape in JSON. */
+static inline size_t zhitm_plain_length_(const char *text, size_t length) {
+    size_t at = 0;
+    for (size_t step = 1; step > 0 && at < length; at += step) {
+        if ((unsigned char)text[at] >= 0x80) {
+            step = zhitm_character_length_(text + at, length - at);
+        } else if (length - at >= 8 && zhitm_are_plain_(text + at)) {
+            step = 8;
+        } else {
+            step = text[at] >= ' ' && text[at] != '"' && text[at] != '\\';
+        }
+    }
+    return at;
 }
 
 /** Returns the number of bytes before the first invalid character or 0 byte. */
-static inline size_t zhitm_valid_length_(const char *text) {
-    size_t length = 0;
-    for (size_t step; (step = zhitm_character_length_(text + length)) > 0;) {
-        length += step;
+static inline size_t zhitm_valid_length_(const char *text, size_t length) {
+    size_t at = zhitm_plain_length_(text, length);
+    while (at < length && text[at] && (unsigned char)text[at] < 0x80) {
+        at += 1 + zhitm_plain_length_(text + at + 1, length - at - 1);
     }
-    return length;
+    return at;
 }
 
 /** Writes one to four bytes, and returns their number. */

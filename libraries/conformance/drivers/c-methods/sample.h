@@ -337,6 +337,27 @@ static void pattern_and_fail(zhit_call *c) {
     zhit_raise(c, "Broken", "after the pieces");
 }
 
+/* Records */
+
+static void give_letter_field(zhit_call *c, const void *row, int field) {
+    const char *letter = (const char *)row;
+    if (field == 0) {
+        zhit_return_chars(c, letter, 1);
+    } else if (*letter == '?') {
+        zhit_return_null(c);
+    } else {
+        zhit_return_bool(c, *letter == 'a');
+    }
+}
+
+static void spell(zhit_call *c) {
+    zhit_allow_lossy_text(c);
+    zhit_return_records(c, "Letter", zhit_bytes(c, 0), zhit_length(c, 0), 1, give_letter_field);
+}
+
+#define SAMPLE_RECORD "Letter(text text, bool? is_a)"
+
+static const char *const sample_records[] = {SAMPLE_RECORD, NULL};
 static const zhit_type sample_types[] = {{"Thing", destroy}, {"Part", destroy}, {NULL, NULL}};
 
 static const zhit_method sample_methods[] = {
@@ -358,6 +379,7 @@ static const zhit_method sample_methods[] = {
     {"dot(double a[n], double b[n])", dot},
     {"volume(double sides[3])", volume},
     {"total(int count, int values[count])", total},
+    {"spell(bytes letters)", spell},
     {"count()", count_calls}, /* 1, 2, ... in each page */
 
     {"make(text name)", make},
@@ -398,6 +420,7 @@ static zhit_methods sample_server(void) {
     server.size = sizeof server;
     server.methods = sample_methods;
     server.types = sample_types;
+    server.records = sample_records;
     server.broadcasts = sample_broadcasts;
     server.around = around;
     server.open = open_page;

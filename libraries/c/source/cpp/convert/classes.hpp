@@ -38,12 +38,18 @@ inline void read_record(zhit_call *call, int index, const registration &entry, v
     }
 }
 
-inline void write_record(zhit_call *call, const registration &entry, const void *record) {
+template <class T, bool Moves> void give_field(zhit_call *call, const void *record, int index) {
+    const field &chosen = registered<T>().fields[static_cast<size_t>(index)];
+    chosen.write(call, record, chosen.member.get(), Moves && !chosen.is_repeated);
+}
+
+/** If the record is temporary, its large fields move. */
+inline void write_record(zhit_call *call, const registration &entry, const void *record, bool moves) {
     zhit_begin_map(call);
     throw_if_failed(call);
     for (const field &each : entry.fields) {
         zhit_return_key(call, each.name.c_str());
-        each.write(call, record, each.member.get());
+        each.write(call, record, each.member.get(), moves && !each.is_repeated);
     }
     zhit_end_map(call);
 }
@@ -92,7 +98,7 @@ template <class T> struct own_class : traits {
     }
     template <class How, class V> static void write(zhit_call *call, V &&value) {
         if (registered<T>().kind == registration::record) {
-            write_record(call, registered<T>(), std::addressof(value));
+            write_record(call, registered<T>(), std::addressof(value), std::is_same_v<V, T>);
         } else if constexpr (std::is_reference_v<V> && std::is_same_v<typename How::owner, borrowed_t>) {
             detail::write_pointer<borrowed_t>(call, std::addressof(value));
         } else if constexpr (std::is_constructible_v<T, V> && !std::is_same_v<V, T &>) {

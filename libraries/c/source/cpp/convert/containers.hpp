@@ -5,6 +5,7 @@ namespace zhit::detail {
 /** What all lists and arrays share. */
 template <class Item> struct items : traits_of<Item> {
     static constexpr bool is_keepable = converter<Item>::is_keepable;
+    static constexpr bool is_bulk = is_number<Item> || converter<Item>::is_bulk;
 
     /** Passes each item to `add`. */
     template <class Add> static void read_each(zhit_call *call, int index, Add add) {
@@ -33,15 +34,22 @@ template <class Item> struct items : traits_of<Item> {
     }
     template <class How, class V> static void write(zhit_call *call, V &&list) {
         if constexpr (!is_number<Item> || is_custom<Item>) {
+            if constexpr (converter<Item>::is_own) {
+                if (registered<plain<Item>>().kind == registration::record) {
+                    constexpr bool moves = std::is_same_v<V, plain<V>> && !std::is_const_v<Item>;
+                    return zhit_return_records(call, registered<plain<Item>>().name.c_str(), std::data(list),
+                                               std::size(list), sizeof(Item), give_field<plain<Item>, moves>);
+                }
+            }
             write_each<How>(call, std::forward<V>(list));
         } else if constexpr (std::is_same_v<Item, decltype(widen(Item()))>) {
-            numeric_of<Item>().write_array(call, std::data(list), std::size(list));
+            detail::write_bulk(call, std::forward<V>(list));
         } else {
             std::vector<decltype(widen(Item()))> numbers;
             for (Item item : list) {
                 numbers.push_back(widen(item));
             }
-            detail::write_item<How, void>(call, numbers);
+            detail::write_bulk(call, std::move(numbers));
         }
     }
     static void keep(zhit_call *call, int index) {
@@ -54,6 +62,8 @@ template <class Item> struct items : traits_of<Item> {
 template <class T> constexpr bool is_bytes = is_any<T, std::vector<char>, std::vector<std::byte>>;
 
 template <class T> struct shipped<T, std::enable_if_t<is_bytes<T>>> : traits {
+    static constexpr bool is_bulk = true;
+
     static std::string name(usage) {
         return "bytes";
     }
@@ -61,8 +71,8 @@ template <class T> struct shipped<T, std::enable_if_t<is_bytes<T>>> : traits {
         const auto *bytes = static_cast<typename T::value_type *>(zhit_bytes(call, index));
         return T(bytes, bytes + zhit_length(call, index));
     }
-    template <class How> static void write(zhit_call *call, const T &bytes) {
-        zhit_return_bytes(call, bytes.data(), bytes.size());
+    template <class How, class V> static void write(zhit_call *call, V &&bytes) {
+        detail::write_bulk(call, std::forward<V>(bytes));
     }
 };
 

@@ -46,6 +46,7 @@ struct traits {
     static constexpr bool is_view = false;     /* an argument points to something that may end with the call */
     static constexpr bool is_nullable = false; /* it can have the default null */
     static constexpr bool is_keepable = false; /* it points to objects of handles. It also has `keep` */
+    static constexpr bool is_bulk = false;     /* a temporary one is sent from its own memory */
     static constexpr bool takes_over = false;  /* reading it takes objects away from the page */
 };
 
@@ -61,6 +62,7 @@ template <class T> using converter = std::conditional_t<is_custom<plain<T>>, cus
 template <class... Items> struct traits_of : traits {
     static constexpr bool is_value = (converter<Items>::is_value && ...);
     static constexpr bool is_view = (converter<Items>::is_view || ...);
+    static constexpr bool is_bulk = (converter<Items>::is_bulk && ...);
     static constexpr bool takes_over = (converter<Items>::takes_over || ...);
 };
 

@@ -7,7 +7,7 @@ struct narrow_text : traits {
     static std::string name(usage use) {
         return use.as_bytes ? "bytes" : use.role == usage::result ? "text" : "text|bytes";
     }
-    static std::string_view view(zhit_call *call, int index) {
+    static std::string_view chars(zhit_call *call, int index) {
         return {static_cast<const char *>(zhit_bytes(call, index)), zhit_length(call, index)};
     }
     template <class How> static void write(zhit_call *call, std::string_view text) {
@@ -18,9 +18,17 @@ struct narrow_text : traits {
 
 template <class T> struct shipped<T, std::enable_if_t<is_any<T, std::string, std::string_view>>> : narrow_text {
     static constexpr bool is_view = std::is_same_v<T, std::string_view>;
+    static constexpr bool is_bulk = true;
 
     static T read(zhit_call *call, int index) {
-        return T(view(call, index));
+        return T(chars(call, index));
+    }
+    template <class How, class V> static void write(zhit_call *call, V &&text) {
+        if constexpr (How::as_bytes) {
+            detail::write_bulk(call, std::forward<V>(text));
+        } else {
+            zhit_return_chars(call, text.data(), text.size());
+        }
     }
 };
 
@@ -47,7 +55,7 @@ template <size_t Size> struct shipped<char[Size]> : narrow_text {
     static constexpr bool is_value = false;
 
     template <class How> static void fill(zhit_call *call, int index, char (&target)[Size]) {
-        std::string_view text = view(call, index);
+        std::string_view text = chars(call, index);
         if (size_t most = Size - (How::as_bytes ? 0 : 1); text.size() > most) {
             refuse_argument(call, index, "at most " + std::to_string(most) + " bytes long");
         }

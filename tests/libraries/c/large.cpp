@@ -1,0 +1,36 @@
+/* The server of large.py. */
+#include "zhit.hpp"
+
+struct Picture {
+    std::vector<char> pixels;
+};
+
+int main() {
+    zhit::server server;
+    server.record<Picture>("Picture").field("pixels", &Picture::pixels).field("again", &Picture::pixels);
+    server.function("pid()", getpid);
+    server.function("view(body)", [](zhit::view<const char> body) { return body; });
+    server.function("copy(body)", [](std::vector<char> body) { return body; });
+    server.function("picture(body)", [](std::vector<char> body) { return Picture{std::move(body)}; });
+    server.function("negate(numbers)", [](zhit::view<double> numbers) {
+        for (double &number : numbers) {
+            number = -number;
+        }
+        return numbers;
+    });
+    server.function("zeros(size)", [](zhit_call *call, size_t size) {
+        zhit_return_view(call, "bytes", zhit_alloc(call, size), size);
+    });
+    server.function(
+        "pipe(body, size)",
+        [](std::istream &body, int size, std::ostream &out) {
+            std::vector<char> block(static_cast<size_t>(size));
+            while (body.read(block.data(), size).gcount() > 0) {
+                out.write(block.data(), body.gcount());
+            }
+            body.clear();
+            return std::array<int64_t, 2>{body.tellg(), out.tellp()};
+        },
+        zhit::counts_position);
+    return server.serve();
+}
