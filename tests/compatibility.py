@@ -38,7 +38,6 @@ EXCLUDED = {
 CHANGED = [
     ("*/python/classes", "zhit.errors import read_failure", "zhit._wire.failures import read_failure", "a private name has moved"),
     ("0.4.0/python/trust", "_place._launcher.", "_place.", "a private name has moved"),
-    ("0.4.0/python/attributes", " and full != same", "", "the old result was wrong: equal objects differed after their page"),
     ("*/python/classes", '"setup": lambda self:', '"setup": lambda cls:', "an ordinary method `setup` is no longer refused"),
     ("0.3.0/python/package", '"--no-index",', '"--no-index", "--no-deps",', "the wheel depends on cloudpickle since 0.4.0"),
     ("0.3.0/python/pool_start", "assert advice in site.run(", "continue  # ", "classes that servers cannot import work since 0.4.0"),

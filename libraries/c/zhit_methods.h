@@ -5158,7 +5158,7 @@ static inline int zhitm_begin_next_(zhit_call *call) {
     zhitm_object_ *object = zhitm_self_object_(call);
     if (!object || object->type != &call->page->service->generator_type) {
         return ZHITM_REFUSE_(call, ZHITM_VALUE_ERROR_,
-                             "cannot read the generator: it is released, a method has destroyed it, or it belongs to "
+                             "cannot do next: the generator is released, a method has destroyed it, or it belongs to "
                              "another page");
     }
     uint64_t batch = 1;
