@@ -1541,15 +1541,17 @@ public sealed class Zhit : IDisposable
         }
     }
 
-    /// <summary>A generator of Python that stays in the server. Each item takes one request. You can read it only once.</summary>
+    /// <summary>A generator in the server, which you can read once. Python sends single items, and a C server sends batches.</summary>
     public sealed class Generator : IDisposable
     {
         private readonly Lease _lease;
+        private readonly Batches _batches; // Null if each item takes one request.
         private bool _isDone;
 
-        internal Generator(Lease lease)
+        internal Generator(Lease lease, bool hasBatches)
         {
             _lease = lease;
+            _batches = hasBatches ? new Batches() : null;
         }
 
         /// <summary>Gets the last item. After the end, it gets the value that the generator has returned.</summary>
@@ -1588,10 +1590,14 @@ public sealed class Zhit : IDisposable
             return StepAsync(true, cancellationToken);
         }
 
-        /// <summary>Releases the generator with the next call.</summary>
+        /// <summary>Releases the generator with the next call, and the handles in items that you have not read.</summary>
         public void Dispose()
         {
             _lease.Release();
+            if (_batches != null)
+            {
+                _batches.Drop();
+            }
         }
 
         private T CurrentAs<T>()
@@ -1606,15 +1612,24 @@ public sealed class Zhit : IDisposable
                 return false;
             }
 
-            var request = new RequestWriter(_lease.Hit, "do", "next", _lease) { Token = token };
-            var reply = await _lease.Hit.ExchangeAsync(request, isAsync).ConfigureAwait(false);
-            _isDone = reply.IsSet("done");
+            ReplyReader reply = null;
+            if (_batches == null)
+            {
+                var request = new RequestWriter(_lease.Hit, "do", "next", _lease) { Token = token };
+                reply = await _lease.Hit.ExchangeAsync(request, isAsync).ConfigureAwait(false);
+                _isDone = reply.IsSet("done");
+            }
+            else
+            {
+                _isDone = !await _batches.FillAsync(_lease, isAsync, token).ConfigureAwait(false);
+            }
+
             if (_isDone)
             {
                 Dispose();
             }
 
-            Current = reply.Decode("value");
+            Current = reply != null ? reply.Decode("value") : _isDone ? null : _batches.Take();
             return !_isDone;
         }
 
@@ -1737,6 +1752,70 @@ public sealed class Zhit : IDisposable
                 var all = _numbers.Count == 0 ? Array.Empty<long>() : _numbers.ToArray();
                 _numbers.Clear();
                 return all;
+            }
+        }
+    }
+
+    // The items of a C server's generator that have arrived, and that the page has not got yet.
+    private sealed class Batches
+    {
+        private const int FirstItems = 16; // A loop that ends early wastes little.
+        private const int MaxItems = 512;
+        private const int QuickMilliseconds = 50; // A quicker batch doubles the next one, and a slower one halves it.
+
+        private readonly Queue<object> _items = new Queue<object>();
+        private int _size = FirstItems;
+        private bool _isComplete; // The server has no more items, and none has been dropped.
+
+        // Returns whether there is an item to take.
+        public async Task<bool> FillAsync(Lease generator, bool isAsync, CancellationToken token)
+        {
+            token.ThrowIfCancellationRequested();
+            while (_items.Count == 0 && !_isComplete)
+            {
+                var request = new RequestWriter(generator.Hit, "do", "next", generator) { Token = token };
+                request.AddBatch(_size);
+                var watch = Stopwatch.StartNew();
+                var reply = await generator.Hit.ExchangeAsync(request, isAsync).ConfigureAwait(false);
+                _size = watch.ElapsedMilliseconds < QuickMilliseconds ? Math.Min(2 * _size, MaxItems) : Math.Max(_size / 2, 1);
+                Expect<List<object>>(reply.Decode("value"), "the batch").ForEach(_items.Enqueue);
+                _isComplete = reply.IsSet("done");
+            }
+
+            return _items.Count > 0;
+        }
+
+        public object Take()
+        {
+            return _items.Dequeue();
+        }
+
+        public void Drop()
+        {
+            _isComplete = false;
+            while (_items.Count > 0)
+            {
+                ReleaseHandles(Take());
+            }
+        }
+
+        // Also finds the handles in tuples, records and other containers.
+        private static void ReleaseHandles(object item)
+        {
+            if (item is Handle)
+            {
+                ((Handle)item).Dispose();
+            }
+            else if (item is Marker)
+            {
+                ReleaseHandles(((Marker)item).Value);
+            }
+            else if (item is IDictionary || item is List<object>)
+            {
+                foreach (var part in item is IDictionary ? ((IDictionary)item).Values : (ICollection)item)
+                {
+                    ReleaseHandles(part);
+                }
             }
         }
     }
@@ -1904,6 +1983,11 @@ public sealed class Zhit : IDisposable
             {
                 AddNamed(arguments);
             }
+        }
+
+        public void AddBatch(int items)
+        {
+            _json.Raw(",\"batch\":").Integer(items);
         }
 
         public void AddRaised(string message)
@@ -3028,7 +3112,9 @@ public sealed class Zhit : IDisposable
                 case "handle":
                     return ReadHandle(TakeLease(content), Expect<string>(Member(marker, "class") ?? "", "the name of a class"));
                 case "generator":
-                    return new Generator(TakeLease(content));
+                    var hasBatches = true.Equals(Member(marker, "batch"));
+                    _hit._hasNativeObjects |= hasBatches;
+                    return new Generator(TakeLease(content), hasBatches);
                 case "dict":
                     return ReadPairs(Expect<List<object>>(content, "the marker dict"), depth);
                 case "ndarray":
@@ -3384,6 +3470,11 @@ public sealed class Zhit : IDisposable
                 return FromMarker((Marker)value, type);
             }
 
+            if (value is string && type.IsEnum)
+            {
+                return ToMember((string)value, type);
+            }
+
             if (value is Handle)
             {
                 return Remote.IsInterface(type) ? Remote.Wrap((Handle)value, type) : null;
@@ -3400,6 +3491,18 @@ public sealed class Zhit : IDisposable
             }
 
             return value is IDictionary ? FromPairs(PairsOf(value), type) : from.IsPrimitive && !(value is bool) ? FromNumber(value, type) : null;
+        }
+
+        private static object ToMember(string name, Type type)
+        {
+            var names = Enum.GetNames(type);
+            var found = Array.IndexOf(names, name) >= 0 ? new[] { name } : Array.FindAll(names, one => Spelling.AreAlike(one, name));
+            if (found.Length != 1)
+            {
+                throw new InvalidCastException(type + (found.Length == 0 ? " has no member " : " has several members like ") + name);
+            }
+
+            return Enum.Parse(type, found[0]);
         }
 
         private static object FromNumber(object number, Type type)
@@ -3458,6 +3561,8 @@ public sealed class Zhit : IDisposable
                 case "timedelta":
                     var isSpan = type == typeof(TimeSpan) && items != null && items.Count == 3;
                     return isSpan ? (object)Times.ToTimeSpan((long[])To(items, typeof(long[]))) : null;
+                case "enum":
+                    return type.IsEnum ? TryTo(marker.Value, type) : null;
                 case "path":
                     return type == typeof(string) ? text : null;
                 default:
@@ -4005,7 +4110,7 @@ public sealed class Zhit : IDisposable
             return found;
         }
 
-        private static bool AreAlike(string one, string other)
+        public static bool AreAlike(string one, string other)
         {
             return string.Equals(one.Replace("_", ""), other.Replace("_", ""), StringComparison.OrdinalIgnoreCase);
         }

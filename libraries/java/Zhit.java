@@ -63,6 +63,7 @@ import java.util.Deque;
 import java.util.Iterator;
 import java.util.LinkedHashMap;
 import java.util.LinkedHashSet;
+import java.util.LinkedList;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
@@ -975,6 +976,56 @@ public final class Zhit implements Closeable {
         }
     }
 
+    /** The items of a C server's generator that have arrived, and that the page has not got yet. */
+    private static final class Batches {
+        private static final int FIRST_ITEMS = 16; // A loop that ends early wastes little.
+        private static final int MAX_ITEMS = 512;
+        private static final long QUICK_NANOS = 50_000_000; // A quicker batch doubles the next one, and a slower one halves it.
+
+        private final Queue<Object> items = new LinkedList<>(); // An item may be null.
+        private int size = FIRST_ITEMS;
+        private boolean isComplete; // The server has no more items, and none has been dropped.
+
+        /** Returns whether there is an item to take. */
+        boolean fill(Reference generator) throws IOException {
+            while (items.isEmpty() && !isComplete) {
+                long start = System.nanoTime();
+                Reply reply = generator.begin("next").batch(size).run();
+                size = System.nanoTime() - start < QUICK_NANOS ? Math.min(2 * size, MAX_ITEMS) : Math.max(size / 2, 1);
+                List<?> batch = expect(List.class, reply.value, "the batch");
+                items.addAll(batch);
+                isComplete = reply.isDone();
+            }
+            return !items.isEmpty();
+        }
+
+        <T> T take(Class<T> type) {
+            Object item = items.remove();
+            try {
+                return Converter.convert(item, type, "the result of the generator");
+            } catch (RuntimeException error) {
+                releaseHandles(item); // The caller never gets them.
+                throw error;
+            }
+        }
+
+        void drop() {
+            isComplete = false;
+            releaseHandles(items);
+            items.clear();
+        }
+
+        private static void releaseHandles(Object value) {
+            if (value instanceof Handle) {
+                ((Handle) value).reference.release();
+            } else if (value instanceof Map) {
+                releaseHandles(((Map<?, ?>) value).values());
+            } else if (value instanceof Collection) {
+                ((Collection<?>) value).forEach(Batches::releaseHandles);
+            }
+        }
+    }
+
     /** One request in the format of docs/calls.md. */
     private final class Call {
         private final Encoder encoder = new Encoder(Zhit.this);
@@ -1008,6 +1059,11 @@ public final class Zhit implements Closeable {
                 server = identifyServer();
                 encoder.arguments(method, positional, named, server);
             }
+            return this;
+        }
+
+        Call batch(int items) {
+            encoder.key("batch").value(items, 0);
             return this;
         }
 
@@ -1186,6 +1242,8 @@ public final class Zhit implements Closeable {
                 map((Map<?, ?>) value, depth);
             } else if (value instanceof Handle) {
                 marker("handle").line.append(((Handle) value).reference.numberFor(hit)).append('}');
+            } else if (value instanceof Enum) {
+                text(((Enum<?>) value).name());
             } else if (Component.isRecord(value.getClass())) {
                 record(value, depth);
             } else {
@@ -1334,6 +1392,11 @@ public final class Zhit implements Closeable {
         private static Value toValue(Object value) {
             if (value instanceof BigDecimal || value instanceof UUID || value instanceof LocalDate) {
                 return new Value(value instanceof UUID ? "uuid" : value instanceof LocalDate ? "date" : "decimal", value.toString(), Map.of());
+            } else if (value instanceof Duration) {
+                long seconds = ((Duration) value).getSeconds();
+                long day = TimeUnit.DAYS.toSeconds(1);
+                long micros = TimeUnit.NANOSECONDS.toMicros(((Duration) value).getNano());
+                return new Value("timedelta", List.of(Math.floorDiv(seconds, day), Math.floorMod(seconds, day), micros), Map.of());
             } else if (value instanceof Instant) {
                 return toValue(((Instant) value).atOffset(ZoneOffset.UTC));
             } else if (value instanceof LocalDateTime || value instanceof OffsetDateTime) {
@@ -1787,13 +1850,17 @@ public final class Zhit implements Closeable {
                 case "handle":
                     return new Handle(reference(content, marker.get("class") instanceof String ? (String) marker.get("class") : type));
                 case "generator":
-                    return new Generator(reference(content, type));
+                    return generator(content, Boolean.TRUE.equals(marker.get("batch")));
                 case "ndarray":
                 case "npscalar":
                     return Ndarray.unpack(foreign(type, buffer(content), marker, 0));
                 default:
                     return foreign(type, value(content, depth), marker, depth);
             }
+        }
+
+        private Generator generator(Object number, boolean hasBatches) throws ProtocolException {
+            return new Generator(reference(number, hasBatches ? "native:generator" : "generator"), hasBatches);
         }
 
         private Value foreign(String type, Object content, Map<?, ?> marker, int depth) throws ProtocolException {
@@ -2058,8 +2125,43 @@ public final class Zhit implements Closeable {
                 return exactFloat((Double) value);
             } else if (value instanceof Value && FROM_TEXT.getOrDefault(((Value) value).type, Map.of()).containsKey(box)) {
                 return FROM_TEXT.get(((Value) value).type).get(box).apply((String) ((Value) value).content);
+            } else if (box == Duration.class && isMarker(value, "timedelta")) {
+                return duration((long[]) to(long[].class, ((Value) value).content));
+            } else if (box.isEnum()) {
+                return member(box, isMarker(value, "enum") ? ((Value) value).content : value);
             }
             throw mismatch(value, box);
+        }
+
+        private static boolean isMarker(Object value, String type) {
+            return value instanceof Value && ((Value) value).type.equals(type);
+        }
+
+        private static Duration duration(long[] parts) {
+            if (parts.length != 3) {
+                throw new ClassCastException("the timedelta has " + parts.length + " parts instead of 3");
+            }
+            return Duration.ofDays(parts[0]).plusSeconds(parts[1]).plusNanos(Math.multiplyExact(parts[2], 1000));
+        }
+
+        /** Unless a member has exactly this name, case and underscores may differ. */
+        private static Object member(Class<?> target, Object name) {
+            if (!(name instanceof String)) {
+                throw mismatch(name, target);
+            }
+            List<Object> alike = new ArrayList<>();
+            for (Object member : target.getEnumConstants()) {
+                String own = ((Enum<?>) member).name();
+                if (own.equals(name)) {
+                    return member;
+                } else if (own.replace("_", "").equalsIgnoreCase(((String) name).replace("_", ""))) {
+                    alike.add(member);
+                }
+            }
+            if (alike.size() != 1) {
+                throw new ClassCastException(target.getSimpleName() + (alike.isEmpty() ? " has no member " : " has several members like ") + name);
+            }
+            return alike.get(0);
         }
 
         private static Object container(Class<?> target, Type[] parameters, Object value) {
@@ -2139,9 +2241,9 @@ public final class Zhit implements Closeable {
                 return value instanceof List ? (List<?>) value : new ArrayList<>((Collection<?>) value);
             } else if (value != null && Ndarray.DTYPES.containsKey(value.getClass())) {
                 return view(Array.getLength(value), index -> Array.get(value, index));
-            } else if (value instanceof Value && ((Value) value).type.equals("namedtuple")) {
+            } else if (isMarker(value, "namedtuple")) {
                 return new ArrayList<>(((Map<?, ?>) ((Value) value).content).values());
-            } else if (value instanceof Value && ((Value) value).type.equals("frozenset")) {
+            } else if (isMarker(value, "frozenset")) {
                 return (List<?>) ((Value) value).content;
             } else if (value instanceof Value && Ndarray.of((Value) value) != null) {
                 return items(Ndarray.of((Value) value).toItems(), target);
@@ -2865,13 +2967,19 @@ public final class Zhit implements Closeable {
         }
     }
 
-    /** A generator of Python. Each item takes one request. Its iterators throw {@link UncheckedIOException} with the error of a call. */
+    /**
+     * A generator in the server. Python sends single items, and a C server sends batches.
+     * Its iterators throw {@link UncheckedIOException} with the error of a call.
+     */
     public static final class Generator implements Iterable<Object>, AutoCloseable {
         private final Reference reference;
-        private Reply ahead; // The reply with the next item, or with the result.
+        private final Batches batches; // Null if each item takes one request.
+        private Reply ahead; // Without batches: the reply with the next item, or with the result.
+        private boolean isDone;
 
-        private Generator(Reference reference) {
+        private Generator(Reference reference, boolean hasBatches) {
             this.reference = reference;
+            this.batches = hasBatches ? new Batches() : null;
         }
 
         @Override
@@ -2890,13 +2998,15 @@ public final class Zhit implements Closeable {
             return () -> new Iterator<>() {
                 @Override
                 public boolean hasNext() {
-                    return !lookAhead().isDone();
+                    return !isDone && lookAhead();
                 }
 
                 @Override
                 public T next() {
                     if (!hasNext()) {
                         throw new NoSuchElementException("cannot read an item: the generator has ended");
+                    } else if (batches != null) {
+                        return batches.take(type);
                     }
                     Reply reply = ahead;
                     ahead = null;
@@ -2914,30 +3024,37 @@ public final class Zhit implements Closeable {
          * @throws IllegalStateException if the iteration has not reached the end
          */
         public <T> T result(Class<T> type) {
-            if (ahead == null || !ahead.isDone()) {
+            if (!isDone) {
                 throw new IllegalStateException("cannot get the result of the generator: it has not ended; read all its items first");
             }
-            return ahead.value(type, "the generator");
+            return batches != null ? Converter.convert(null, type, "the result of the generator") : ahead.value(type, "the generator");
         }
 
         /** Lets the server close the generator before the next call. You need this only if you do not read all items. */
         @Override
         public void close() {
             reference.release();
+            if (batches != null) {
+                batches.drop();
+            }
         }
 
-        private Reply lookAhead() {
-            if (ahead == null) {
-                try {
+        /** Returns whether there is another item. */
+        private boolean lookAhead() {
+            try {
+                if (batches != null) {
+                    isDone = !batches.fill(reference);
+                } else if (ahead == null) {
                     ahead = reference.begin("next").run();
-                } catch (IOException error) {
-                    throw new UncheckedIOException(error.getMessage(), error);
+                    isDone = ahead.isDone();
                 }
-                if (ahead.isDone()) {
-                    close();
-                }
+            } catch (IOException error) {
+                throw new UncheckedIOException(error.getMessage(), error);
             }
-            return ahead;
+            if (isDone) {
+                close();
+            }
+            return !isDone;
         }
     }
 

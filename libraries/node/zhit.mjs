@@ -48,6 +48,9 @@ const BUFFERS = 1_000_000;
 const DEPTH = 100;
 const PIECE_LENGTH = 65536; // The encoder counts the bytes of its line after so many characters.
 const PIECE_LINE_BYTES = 1024; // A longer line does not announce a piece.
+const FIRST_BATCH_ITEMS = 16; // A loop that ends early wastes little.
+const MAX_BATCH_ITEMS = 512;
+const QUICK_BATCH_MS = 50; // A quicker batch doubles the next one, and a slower one halves it.
 const BUFFER_TYPES = ["bytes", "bytearray", "str", "ndarray", "npscalar"];
 const BYTE_ORDER = os.endianness() === "LE" ? "<" : ">";
 /** The typed array for each dtype. A Uint8Array travels as bytes. */
@@ -682,6 +685,13 @@ export class Handle {
   }
 }
 
+/** @param {any} value A result that the page never gets. */
+function releaseHandles(value) {
+  if (value instanceof Handle) value.release();
+  else if (Array.isArray(value) || value instanceof Map) value.forEach(releaseHandles);
+  else if (isPlain(value)) Object.values(value).forEach(releaseHandles);
+}
+
 /** The requests of docs/calls.md, on one Hit. */
 class Calls {
   /** @type {number[]} The next request releases these handles and generators. */
@@ -740,6 +750,32 @@ class Calls {
         yield value;
       }
     } finally {
+      this.released.push(object);
+    }
+  }
+
+  /**
+   * Like `items`, for the generator of a C server.
+   *
+   * @param {number} object
+   * @returns {AsyncGenerator<unknown, void, void>}
+   */
+  async *batchedItems(object) {
+    let batch = FIRST_BATCH_ITEMS;
+    let ahead = [];
+    try {
+      for (;;) {
+        const start = performance.now();
+        const { value, done } = await this.ask({ do: "next", object, batch });
+        const isQuick = performance.now() - start < QUICK_BATCH_MS;
+        batch = isQuick ? Math.min(2 * batch, MAX_BATCH_ITEMS) : Math.max(batch / 2, 1);
+        checkReply(Array.isArray(value), "its batch is not an array");
+        ahead = value;
+        while (ahead.length > 0) yield ahead.shift();
+        if (done) return;
+      }
+    } finally {
+      releaseHandles(ahead);
       this.released.push(object);
     }
   }
@@ -1182,7 +1218,7 @@ class Decoder {
     checkReply(type === "handle" || type === "generator", `the type ${type} is unknown; update this client`);
     checkReply(Number.isSafeInteger(content), `the number of a ${type} is invalid`);
     if (type === "generator") {
-      const items = this.#calls.items(content);
+      const items = details.batch === true ? this.#calls.batchedItems(content) : this.#calls.items(content);
       remoteGenerators.set(items, this.#calls);
       return items;
     }

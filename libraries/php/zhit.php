@@ -624,6 +624,13 @@ final class Calls
     public const DEPTH = 100;
     public const LINE_DEPTH = 310;
 
+    /** A loop that ends early wastes little. */
+    private const FIRST_BATCH_ITEMS = 16;
+    private const MAX_BATCH_ITEMS = 512;
+
+    /** A quicker batch doubles the next one, and a slower one halves it. */
+    private const QUICK_BATCH_NANOSECONDS = 50000000;
+
     private bool $mustClose = false;
 
     /** @var list<int> The next request releases these handles and generators. */
@@ -683,6 +690,25 @@ final class Calls
             yield $reply['value'];
         }
         return $reply['value'];
+    }
+
+    /** @return Generator<int, mixed> Like items(), for a C server. It keeps no item that the loop has passed. */
+    public function batchedItems(Handle $generator): Generator
+    {
+        $size = self::FIRST_BATCH_ITEMS;
+        do {
+            $start = hrtime(true);
+            $reply = $this->ask(['do' => 'next', 'object' => $generator->numberIn($this), 'batch' => $size]);
+            $isQuick = hrtime(true) - $start < self::QUICK_BATCH_NANOSECONDS;
+            $size = $isQuick ? min(2 * $size, self::MAX_BATCH_ITEMS) : max(intdiv($size, 2), 1);
+            if (!is_array($reply['value'])) {
+                throw new UnexpectedValueException('cannot read the reply: its batch is not an array');
+            }
+            $reply['value'] = array_reverse($reply['value']);
+            while ($reply['value']) {
+                yield array_pop($reply['value']);
+            }
+        } while (!($reply['done'] ?? false));
     }
 
     /**
@@ -1088,7 +1114,9 @@ final class Decoder
             'dict' => $this->dict($content, $depth),
             'datetime' => self::datetime($content, $details),
             'handle' => new Handle($this->calls, $content, $details['class'] ?? ''),
-            'generator' => $this->calls->items(new Handle($this->calls, $content, '')),
+            'generator' => ($details['batch'] ?? false) === true
+                ? $this->calls->batchedItems(new Handle($this->calls, $content, ''))
+                : $this->calls->items(new Handle($this->calls, $content, '')),
             'ndarray', 'npscalar' => new Value($type, $this->buffer($content), $details),
             'complex', 'fraction', 'timedelta', 'dataclass', 'namedtuple'
                 => new Value($type, $this->items($content, $depth), $details),

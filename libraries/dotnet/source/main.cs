@@ -102,6 +102,8 @@ public sealed class Zhit : IDisposable
 
     // #include "calls/Lease.cs"
 
+    // #include "calls/Batches.cs"
+
     // #include "calls/JsonWriter.cs"
 
     // #include "calls/RequestWriter.cs"

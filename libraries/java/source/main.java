@@ -63,6 +63,7 @@ import java.util.Deque;
 import java.util.Iterator;
 import java.util.LinkedHashMap;
 import java.util.LinkedHashSet;
+import java.util.LinkedList;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
@@ -148,6 +149,8 @@ public final class Zhit implements Closeable {
     // #include "transport/Request.java"
 
     // #include "calls/Reference.java"
+
+    // #include "calls/Batches.java"
 
     // #include "calls/Call.java"
 

@@ -59,6 +59,8 @@ internal static class Native
             Console.WriteLine(error.Message);
         }
 
+        await ReadBatches(hit);
+        ConvertValues(hit);
         await library.Fuse();
         try
         {
@@ -68,6 +70,41 @@ internal static class Native
         {
             Console.WriteLine("close has waited");
         }
+    }
+
+    private static async Task ReadBatches(Zhit hit)
+    {
+        var tokens = hit.Call<Zhit.Generator>("tokens", 100);
+        await tokens.MoveNextAsync();
+        var (_, first) = Zhit.As<(int, Zhit.Handle)>(tokens.Current);
+        var ahead = hit.Call<int>("alive");
+        tokens.Dispose();
+        Console.WriteLine((ahead, hit.Call<int>("alive"), first.Call<int>("number")));
+        foreach (var count in (int[])[0, 16, 100])
+        {
+            var numbers = hit.Call<Zhit.Generator>("tokens", count).Items<(int Number, Zhit.Handle)>().Select(item => item.Number);
+            Console.WriteLine((count, numbers.SequenceEqual(Enumerable.Range(0, count))));
+        }
+    }
+
+    private static void ConvertValues(Zhit hit)
+    {
+        var (time, span) = hit.Call<(DateTimeOffset, TimeSpan)>("later", DateTimeOffset.UnixEpoch, TimeSpan.FromSeconds(-1.5));
+        Console.WriteLine((time.ToUnixTimeMilliseconds(), span, hit.Call<Weight>("weight", Weight.SemiBold)));
+        try
+        {
+            hit.Call<DayOfWeek>("weight", "thin");
+        }
+        catch (InvalidCastException error)
+        {
+            Console.WriteLine(error.Message);
+        }
+    }
+
+    internal enum Weight
+    {
+        Thin,
+        SemiBold,
     }
 
     internal sealed record Word(string Text, double[] Box, int? FontSize);

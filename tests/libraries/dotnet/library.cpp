@@ -1,7 +1,9 @@
-// The server of dotnet/native.py and java/native.py.
+// The server of dotnet/native.py, java/native.py and generators/batches.py.
 
 #include "zhit.hpp"
 
+#include <atomic>
+#include <chrono>
 #include <cstdlib>
 
 struct Word {
@@ -19,6 +21,26 @@ struct Fuse {
     ~Fuse() { std::_Exit(1); }
 };
 
+static std::atomic<int> alive;
+
+struct Token {
+    int number;
+    explicit Token(int own) : number(own) { alive++; }
+    ~Token() { alive--; }
+};
+
+// A range that creates each token only when it is read.
+struct Tokens {
+    int at;
+    Tokens begin() const { return {0}; }
+    Tokens end() const { return *this; }
+    void operator++() { at++; }
+    bool operator!=(Tokens other) const { return at != other.at; }
+    std::pair<int, std::shared_ptr<Token>> operator*() const { return {at, std::make_shared<Token>(at)}; }
+};
+
+enum class Weight { thin, semi_bold };
+
 int main() {
     zhit::server server;
     server.record<Word>("Word").field("text", &Word::text).field("box", &Word::box).field("font_size", &Word::font_size);
@@ -30,5 +52,13 @@ int main() {
     server.function("firstOf(a, b)", [](std::optional<int> a, std::optional<int> b) { return a ? a : b; });
     server.function("rest()", [] {});
     server.function("fuse()", [] { return std::make_unique<Fuse>(); });
+    server.type<Token>("Token").method("number()", [](const Token &token) { return token.number; });
+    server.generator("tokens(count)", [](int count) { return Tokens{count}; });
+    server.function("alive()", [] { return alive.load(); });
+    server.enumeration<Weight>("Weight").value("thin", Weight::thin).value("semi_bold", Weight::semi_bold);
+    server.function("weight(value)", [](Weight value) { return value; });
+    server.function("later(time, span)", [](std::chrono::system_clock::time_point time, std::chrono::microseconds span) {
+        return std::pair(time + span, span);
+    });
     return server.serve();
 }

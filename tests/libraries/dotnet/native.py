@@ -19,6 +19,12 @@ cannot use IWrong with this server:
   IWrong.Channels, result: it is Dictionary<String, Int32[]>, but the server has map<float[]>
   IWrong.FirstOf, result: it is Int32, but the server has int?
   IWrong.Rest, result: it is Int32, but the server has void
+(16, 1, 0)
+(0, True)
+(16, True)
+(100, True)
+(-1500, -00:00:01.5000000, SemiBold)
+cannot convert the result of weight: System.DayOfWeek has no member thin
 close has waited
 """
 

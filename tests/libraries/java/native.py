@@ -1,4 +1,4 @@
-"""A page in Java exchanges records and arrays with a server with zhit.hpp, and its close waits for the destructors."""
+"""A page in Java exchanges records, arrays and batches with a server with zhit.hpp, and its close waits for the destructors."""
 # needs: java javac c++
 
 from pathlib import Path
@@ -6,12 +6,33 @@ from pathlib import Path
 from support import LIBRARIES, Site
 
 PAGE = """
+import java.time.*;
 import java.util.List;
 import java.util.Map;
 
 class Native {
     private record Word(String text, List<Double> box, Integer fontSize) { }
     private record Channels(float[] left) { }
+    private record Item(int number, Zhit.Handle token) { }
+    private record Later(Instant time, Duration span) { }
+    private enum Weight { THIN, SEMIBOLD }
+
+    private static void readBatches(Zhit hit) throws Exception {
+        var tokens = hit.call(Zhit.Generator.class, "tokens", 100);
+        Item first = tokens.items(Item.class).iterator().next();
+        Calls.fails(ClassCastException.class, "expected String", tokens.items(String.class).iterator()::next);
+        Calls.equal(hit.call("alive"), 15L);
+        tokens.close();
+        Calls.equal(List.of(hit.call("alive"), first.token().call("number")), List.of(1L, 0L));
+        Calls.fails(IllegalStateException.class, "it is closed", tokens.iterator()::next);
+        for (int count : new int[] {0, 16, 100}) {
+            int read = 0;
+            for (Item item : hit.call(Zhit.Generator.class, "tokens", count).items(Item.class)) {
+                Calls.equal(item.number(), read++);
+            }
+            Calls.equal(read, count);
+        }
+    }
 
     public static void main(String[] arguments) throws Exception {
         var hit = Zhit.connect(arguments[0]);
@@ -21,7 +42,13 @@ class Native {
         samples[1] = 0.1f;
         Calls.equal(hit.call(Channels.class, "channels", Map.of("left", samples)).left(), samples);
         Calls.equal(hit.call(byte[].class, "pixels", new short[] {0, 255}), new byte[] {0, -1});
+        var span = Duration.ofMillis(-1500);
+        Calls.equal(hit.call(Later.class, "later", Instant.EPOCH, span), new Later(Instant.ofEpochMilli(-1500), span));
+        Calls.equal(hit.call(Weight.class, "weight", Weight.SEMIBOLD), Weight.SEMIBOLD);
+        Calls.fails(ClassCastException.class, "Month has no member thin", () -> hit.call(Month.class, "weight", "thin"));
+        readBatches(hit);
         hit.call("fuse");
+        hit.call("tokens", 0);
         Calls.fails(Zhit.Lost.class, "", () -> {
             hit.close();
             return null;

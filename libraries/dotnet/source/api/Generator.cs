@@ -1,12 +1,14 @@
-/// <summary>A generator of Python that stays in the server. Each item takes one request. You can read it only once.</summary>
+/// <summary>A generator in the server, which you can read once. Python sends single items, and a C server sends batches.</summary>
 public sealed class Generator : IDisposable
 {
     private readonly Lease _lease;
+    private readonly Batches _batches; // Null if each item takes one request.
     private bool _isDone;
 
-    internal Generator(Lease lease)
+    internal Generator(Lease lease, bool hasBatches)
     {
         _lease = lease;
+        _batches = hasBatches ? new Batches() : null;
     }
 
     /// <summary>Gets the last item. After the end, it gets the value that the generator has returned.</summary>
@@ -45,10 +47,14 @@ public sealed class Generator : IDisposable
         return StepAsync(true, cancellationToken);
     }
 
-    /// <summary>Releases the generator with the next call.</summary>
+    /// <summary>Releases the generator with the next call, and the handles in items that you have not read.</summary>
     public void Dispose()
     {
         _lease.Release();
+        if (_batches != null)
+        {
+            _batches.Drop();
+        }
     }
 
     private T CurrentAs<T>()
@@ -63,15 +69,24 @@ public sealed class Generator : IDisposable
             return false;
         }
 
-        var request = new RequestWriter(_lease.Hit, "do", "next", _lease) { Token = token };
-        var reply = await _lease.Hit.ExchangeAsync(request, isAsync).ConfigureAwait(false);
-        _isDone = reply.IsSet("done");
+        ReplyReader reply = null;
+        if (_batches == null)
+        {
+            var request = new RequestWriter(_lease.Hit, "do", "next", _lease) { Token = token };
+            reply = await _lease.Hit.ExchangeAsync(request, isAsync).ConfigureAwait(false);
+            _isDone = reply.IsSet("done");
+        }
+        else
+        {
+            _isDone = !await _batches.FillAsync(_lease, isAsync, token).ConfigureAwait(false);
+        }
+
         if (_isDone)
         {
             Dispose();
         }
 
-        Current = reply.Decode("value");
+        Current = reply != null ? reply.Decode("value") : _isDone ? null : _batches.Take();
         return !_isDone;
     }
 

@@ -94,6 +94,11 @@ private static class Conversion
             return FromMarker((Marker)value, type);
         }
 
+        if (value is string && type.IsEnum)
+        {
+            return ToMember((string)value, type);
+        }
+
         if (value is Handle)
         {
             return Remote.IsInterface(type) ? Remote.Wrap((Handle)value, type) : null;
@@ -110,6 +115,18 @@ private static class Conversion
         }
 
         return value is IDictionary ? FromPairs(PairsOf(value), type) : from.IsPrimitive && !(value is bool) ? FromNumber(value, type) : null;
+    }
+
+    private static object ToMember(string name, Type type)
+    {
+        var names = Enum.GetNames(type);
+        var found = Array.IndexOf(names, name) >= 0 ? new[] { name } : Array.FindAll(names, one => Spelling.AreAlike(one, name));
+        if (found.Length != 1)
+        {
+            throw new InvalidCastException(type + (found.Length == 0 ? " has no member " : " has several members like ") + name);
+        }
+
+        return Enum.Parse(type, found[0]);
     }
 
     private static object FromNumber(object number, Type type)
@@ -168,6 +185,8 @@ private static class Conversion
             case "timedelta":
                 var isSpan = type == typeof(TimeSpan) && items != null && items.Count == 3;
                 return isSpan ? (object)Times.ToTimeSpan((long[])To(items, typeof(long[]))) : null;
+            case "enum":
+                return type.IsEnum ? TryTo(marker.Value, type) : null;
             case "path":
                 return type == typeof(string) ? text : null;
             default:

@@ -63,6 +63,11 @@ private sealed class RequestWriter
         }
     }
 
+    public void AddBatch(int items)
+    {
+        _json.Raw(",\"batch\":").Integer(items);
+    }
+
     public void AddRaised(string message)
     {
         _json.Raw(",\"raised\":{\"classes\":[\"builtins:RuntimeError\",\"builtins:Exception\"],\"traceback\":\"\",\"attributes\":{}");

@@ -118,7 +118,9 @@ private sealed class ValueReader
             case "handle":
                 return ReadHandle(TakeLease(content), Expect<string>(Member(marker, "class") ?? "", "the name of a class"));
             case "generator":
-                return new Generator(TakeLease(content));
+                var hasBatches = true.Equals(Member(marker, "batch"));
+                _hit._hasNativeObjects |= hasBatches;
+                return new Generator(TakeLease(content), hasBatches);
             case "dict":
                 return ReadPairs(Expect<List<object>>(content, "the marker dict"), depth);
             case "ndarray":

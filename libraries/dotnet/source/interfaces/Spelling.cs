@@ -37,7 +37,7 @@ private sealed class Spelling
         return found;
     }
 
-    private static bool AreAlike(string one, string other)
+    public static bool AreAlike(string one, string other)
     {
         return string.Equals(one.Replace("_", ""), other.Replace("_", ""), StringComparison.OrdinalIgnoreCase);
     }

@@ -1,10 +1,16 @@
-/** A generator of Python. Each item takes one request. Its iterators throw {@link UncheckedIOException} with the error of a call. */
+/**
+ * A generator in the server. Python sends single items, and a C server sends batches.
+ * Its iterators throw {@link UncheckedIOException} with the error of a call.
+ */
 public static final class Generator implements Iterable<Object>, AutoCloseable {
     private final Reference reference;
-    private Reply ahead; // The reply with the next item, or with the result.
+    private final Batches batches; // Null if each item takes one request.
+    private Reply ahead; // Without batches: the reply with the next item, or with the result.
+    private boolean isDone;
 
-    private Generator(Reference reference) {
+    private Generator(Reference reference, boolean hasBatches) {
         this.reference = reference;
+        this.batches = hasBatches ? new Batches() : null;
     }
 
     @Override
@@ -23,13 +29,15 @@ public static final class Generator implements Iterable<Object>, AutoCloseable {
         return () -> new Iterator<>() {
             @Override
             public boolean hasNext() {
-                return !lookAhead().isDone();
+                return !isDone && lookAhead();
             }
 
             @Override
             public T next() {
                 if (!hasNext()) {
                     throw new NoSuchElementException("cannot read an item: the generator has ended");
+                } else if (batches != null) {
+                    return batches.take(type);
                 }
                 Reply reply = ahead;
                 ahead = null;
@@ -47,29 +55,36 @@ public static final class Generator implements Iterable<Object>, AutoCloseable {
      * @throws IllegalStateException if the iteration has not reached the end
      */
     public <T> T result(Class<T> type) {
-        if (ahead == null || !ahead.isDone()) {
+        if (!isDone) {
             throw new IllegalStateException("cannot get the result of the generator: it has not ended; read all its items first");
         }
-        return ahead.value(type, "the generator");
+        return batches != null ? Converter.convert(null, type, "the result of the generator") : ahead.value(type, "the generator");
     }
 
     /** Lets the server close the generator before the next call. You need this only if you do not read all items. */
     @Override
     public void close() {
         reference.release();
+        if (batches != null) {
+            batches.drop();
+        }
     }
 
-    private Reply lookAhead() {
-        if (ahead == null) {
-            try {
+    /** Returns whether there is another item. */
+    private boolean lookAhead() {
+        try {
+            if (batches != null) {
+                isDone = !batches.fill(reference);
+            } else if (ahead == null) {
                 ahead = reference.begin("next").run();
-            } catch (IOException error) {
-                throw new UncheckedIOException(error.getMessage(), error);
+                isDone = ahead.isDone();
             }
-            if (ahead.isDone()) {
-                close();
-            }
+        } catch (IOException error) {
+            throw new UncheckedIOException(error.getMessage(), error);
         }
-        return ahead;
+        if (isDone) {
+            close();
+        }
+        return !isDone;
     }
 }

@@ -34,6 +34,11 @@ private final class Call {
         return this;
     }
 
+    Call batch(int items) {
+        encoder.key("batch").value(items, 0);
+        return this;
+    }
+
     /** Only a C server lists a type before the name of a parameter. */
     private Server identifyServer() throws IOException {
         var list = new Call("list", null);

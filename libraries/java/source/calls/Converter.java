@@ -57,8 +57,43 @@ private static final class Converter {
             return exactFloat((Double) value);
         } else if (value instanceof Value && FROM_TEXT.getOrDefault(((Value) value).type, Map.of()).containsKey(box)) {
             return FROM_TEXT.get(((Value) value).type).get(box).apply((String) ((Value) value).content);
+        } else if (box == Duration.class && isMarker(value, "timedelta")) {
+            return duration((long[]) to(long[].class, ((Value) value).content));
+        } else if (box.isEnum()) {
+            return member(box, isMarker(value, "enum") ? ((Value) value).content : value);
         }
         throw mismatch(value, box);
+    }
+
+    private static boolean isMarker(Object value, String type) {
+        return value instanceof Value && ((Value) value).type.equals(type);
+    }
+
+    private static Duration duration(long[] parts) {
+        if (parts.length != 3) {
+            throw new ClassCastException("the timedelta has " + parts.length + " parts instead of 3");
+        }
+        return Duration.ofDays(parts[0]).plusSeconds(parts[1]).plusNanos(Math.multiplyExact(parts[2], 1000));
+    }
+
+    /** Unless a member has exactly this name, case and underscores may differ. */
+    private static Object member(Class<?> target, Object name) {
+        if (!(name instanceof String)) {
+            throw mismatch(name, target);
+        }
+        List<Object> alike = new ArrayList<>();
+        for (Object member : target.getEnumConstants()) {
+            String own = ((Enum<?>) member).name();
+            if (own.equals(name)) {
+                return member;
+            } else if (own.replace("_", "").equalsIgnoreCase(((String) name).replace("_", ""))) {
+                alike.add(member);
+            }
+        }
+        if (alike.size() != 1) {
+            throw new ClassCastException(target.getSimpleName() + (alike.isEmpty() ? " has no member " : " has several members like ") + name);
+        }
+        return alike.get(0);
     }
 
     private static Object container(Class<?> target, Type[] parameters, Object value) {
@@ -138,9 +173,9 @@ private static final class Converter {
             return value instanceof List ? (List<?>) value : new ArrayList<>((Collection<?>) value);
         } else if (value != null && Ndarray.DTYPES.containsKey(value.getClass())) {
             return view(Array.getLength(value), index -> Array.get(value, index));
-        } else if (value instanceof Value && ((Value) value).type.equals("namedtuple")) {
+        } else if (isMarker(value, "namedtuple")) {
             return new ArrayList<>(((Map<?, ?>) ((Value) value).content).values());
-        } else if (value instanceof Value && ((Value) value).type.equals("frozenset")) {
+        } else if (isMarker(value, "frozenset")) {
             return (List<?>) ((Value) value).content;
         } else if (value instanceof Value && Ndarray.of((Value) value) != null) {
             return items(Ndarray.of((Value) value).toItems(), target);

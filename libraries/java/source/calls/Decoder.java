@@ -76,13 +76,17 @@ private static final class Decoder {
             case "handle":
                 return new Handle(reference(content, marker.get("class") instanceof String ? (String) marker.get("class") : type));
             case "generator":
-                return new Generator(reference(content, type));
+                return generator(content, Boolean.TRUE.equals(marker.get("batch")));
             case "ndarray":
             case "npscalar":
                 return Ndarray.unpack(foreign(type, buffer(content), marker, 0));
             default:
                 return foreign(type, value(content, depth), marker, depth);
         }
+    }
+
+    private Generator generator(Object number, boolean hasBatches) throws ProtocolException {
+        return new Generator(reference(number, hasBatches ? "native:generator" : "generator"), hasBatches);
     }
 
     private Value foreign(String type, Object content, Map<?, ?> marker, int depth) throws ProtocolException {

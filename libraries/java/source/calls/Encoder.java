@@ -105,6 +105,8 @@ private static final class Encoder {
             map((Map<?, ?>) value, depth);
         } else if (value instanceof Handle) {
             marker("handle").line.append(((Handle) value).reference.numberFor(hit)).append('}');
+        } else if (value instanceof Enum) {
+            text(((Enum<?>) value).name());
         } else if (Component.isRecord(value.getClass())) {
             record(value, depth);
         } else {
@@ -253,6 +255,11 @@ private static final class Encoder {
     private static Value toValue(Object value) {
         if (value instanceof BigDecimal || value instanceof UUID || value instanceof LocalDate) {
             return new Value(value instanceof UUID ? "uuid" : value instanceof LocalDate ? "date" : "decimal", value.toString(), Map.of());
+        } else if (value instanceof Duration) {
+            long seconds = ((Duration) value).getSeconds();
+            long day = TimeUnit.DAYS.toSeconds(1);
+            long micros = TimeUnit.NANOSECONDS.toMicros(((Duration) value).getNano());
+            return new Value("timedelta", List.of(Math.floorDiv(seconds, day), Math.floorMod(seconds, day), micros), Map.of());
         } else if (value instanceof Instant) {
             return toValue(((Instant) value).atOffset(ZoneOffset.UTC));
         } else if (value instanceof LocalDateTime || value instanceof OffsetDateTime) {
