@@ -77,6 +77,10 @@ inline constexpr struct lossy_t : detail::option {
 inline constexpr struct counts_position_t : detail::option {
 } counts_position;
 
+/** tellp() and tellg() return -1 without a warning, for a library that then avoids seeking. */
+inline constexpr struct no_position_t : detail::option {
+} no_position;
+
 /** The field has no method that sets it. */
 inline constexpr struct read_only_t : detail::option {
 } read_only;
@@ -118,6 +122,7 @@ struct usage {
         field
     } role;
     bool as_bytes;
+    bool is_stored = false; /* in a field of an object */
 };
 
 template <class T> void destroy(void *object) {
@@ -135,14 +140,17 @@ struct field {
     std::string name;
     std::string (*type)(usage);
     bool as_bytes;
+    bool is_view;
     erased member;
     void (*read)(zhit_call *call, int index, void *record, const void *member);
     void (*write)(zhit_call *call, const void *record, const void *member, bool moves);
     bool is_repeated; /* a later field has the same member, so this one must not move it */
 };
 
+struct registration;
+
 struct base {
-    const struct registration *entry;
+    const registration *entry;
     void *(*up)(void *);
     void *(*down)(void *);
 };
@@ -167,6 +175,7 @@ struct registration {
     std::vector<field> fields;
     std::vector<enum_member> members;
     bool is_passable = false; /* its fields have been checked as parameters */
+    bool is_storable = false;
 
     explicit registration(const char *spelled) : spelling(spelled) {
     }
@@ -214,8 +223,12 @@ inline std::string class_name(registration &entry, usage use) {
         refuse("@ is an unknown class; register it with server.type or server.record, or write a zhit::convert for it",
                cpp_name(entry.spelling));
     }
-    if (use.role == usage::parameter && !std::exchange(entry.is_passable, true)) {
+    if (use.role == usage::parameter && !std::exchange(use.is_stored ? entry.is_storable : entry.is_passable, true)) {
         for (const field &each : entry.fields) {
+            if (use.is_stored && each.is_view) {
+                refuse("the field @ points to memory that ends with the call; add zhit::read_only",
+                       entry.name + "." + each.name);
+            }
             name_at("field ", each.name, each.type, use);
         }
     }
@@ -269,7 +282,9 @@ inline constexpr bool has_shape<F, std::void_t<decltype(detail::shape_of(std::de
 
 /** The shape without the object. `Self` is the class of a method, or void. */
 template <class Self, class F> auto passed_shape() {
-    static_assert(has_shape<F>, "zhit: the parameters are unknown; write a function, or a lambda without auto");
+    static_assert(
+        has_shape<F>,
+        "zhit: the parameters are unknown; write a function, or a lambda without auto. Bind a variable with field");
     using Shape = decltype(detail::shape_of(std::declval<F>()));
     return std::conditional_t<std::is_void_v<Self>, Shape, decltype(detail::without_first(Shape()))>();
 }
@@ -295,6 +310,8 @@ template <class... P> struct chooser {
 
 template <class R, class Parameters, size_t... I, class F, class... V>
 auto with_first(std::index_sequence<I...>, F function, V... values) {
+    static_assert(std::is_invocable_v<const F &, std::tuple_element_t<I, Parameters>..., const V &...>,
+                  "zhit: the values of zhit::bind_back must fit the last parameters; write them as in a call");
     return [=](std::tuple_element_t<I, Parameters>... first) -> R {
         return std::invoke(function, std::forward<decltype(first)>(first)..., values...);
     };
@@ -545,7 +562,12 @@ template <class T, class Value> struct unless_registered : own_class<T> {
     static constexpr bool may_be_copy = true;
 
     static T *read_copy(zhit_call *call, int index, copy_of<T> &copy) {
-        copy.held = new typename copy_of<T>::box{read(call, index)};
+        if constexpr (own_class<T>::may_be_copy) {
+            if (is_registered()) {
+                return own_class<T>::read_copy(call, index, copy);
+            }
+        }
+        copy.held = new typename copy_of<T>::box{Value::read(call, index)};
         return std::addressof(copy.held->value);
     }
     static bool is_registered() {
@@ -1232,18 +1254,49 @@ template <class T, class Item> struct set_value : traits_of<Item> {
     }
 };
 
+/** This copies no item. A registered set must compile even if its items only claim that they can be copied. */
+template <class T, class Item> struct record_set : traits {
+    static std::string name(usage use) {
+        if (registered<Item>().kind == registration::handle) {
+            refuse("a set cannot have objects of @; write a std::vector or a generator", registered<Item>().name);
+        }
+        return set_value<T, Item>::name(use);
+    }
+    static T read([[maybe_unused]] zhit_call *call, [[maybe_unused]] int index) {
+        T all;
+        if constexpr (std::is_default_constructible_v<Item>) {
+            for (size_t i = 0; i < zhit_length(call, index); i++) {
+                copy_of<Item> copy;
+                all.insert(std::move(*converter<Item>::read_copy(call, zhit_item(call, index, i), copy)));
+            }
+        }
+        return all;
+    }
+    template <class How> static void write(zhit_call *call, const T &all) {
+        zhit_begin_list(call);
+        for (const Item &item : all) {
+            write_record(call, registered<Item>(), std::addressof(item), false);
+        }
+        zhit_end_list(call);
+    }
+};
+
+template <class T, class Item>
+using any_set =
+    std::conditional_t<std::is_base_of_v<only_registered, converter<Item>>, record_set<T, Item>, set_value<T, Item>>;
+
 template <class T, class Item, class = void> constexpr bool is_set = false;
 template <class T, class Item>
 inline constexpr bool is_set<T, Item,
                              std::enable_if_t<std::is_same_v<typename T::node_type::value_type, Item> &&
                                                   std::is_same_v<typename T::key_type, Item>,
                                               std::void_t<typename T::allocator_type>>> =
-    converter<Item>::is_value && std::is_default_constructible_v<T>;
+    converter<Item>::is_value && std::is_default_constructible_v<T> && std::is_copy_constructible_v<T>;
 
 /* A pointer to a function would be null in a new set. */
 template <template <class...> class Set, class Item, class... Rest>
 struct shipped<Set<Item, Rest...>, std::enable_if_t<is_set<Set<Item, Rest...>, Item> && (std::is_empty_v<Rest> && ...)>>
-    : unless_registered<Set<Item, Rest...>, set_value<Set<Item, Rest...>, Item>> {};
+    : unless_registered<Set<Item, Rest...>, any_set<Set<Item, Rest...>, Item>> {};
 
 template <class T> struct map_value : traits_of<typename T::mapped_type> {
     using Item = converter<typename T::mapped_type>;
@@ -1504,7 +1557,7 @@ template <class T> struct returned_as<T, std::void_t<decltype(convert<T>::to_pag
 template <class T> struct custom : traits_of<typename passed_as<T>::type, typename returned_as<T>::type> {
     using Passed = typename passed_as<T>::type;
     using Returned = typename returned_as<T>::type;
-    static constexpr bool is_view = std::is_pointer_v<T> || converter<Passed>::is_keepable;
+    static constexpr bool is_view = std::is_pointer_v<T> || converter<Passed>::is_view;
     static constexpr bool is_keepable = converter<Passed>::is_keepable;
     static constexpr bool takes_over = converter<Passed>::takes_over;
 
@@ -1523,6 +1576,12 @@ template <class T> struct custom : traits_of<typename passed_as<T>::type, typena
     static T read([[maybe_unused]] zhit_call *call, [[maybe_unused]] int index) {
         if constexpr (std::is_void_v<Passed>) {
             lacks(true);
+        } else if constexpr (std::is_lvalue_reference_v<Passed> &&
+                             !std::is_trivially_destructible_v<argument<Passed>>) {
+            auto *held = new argument<Passed>(call, index); /* the value may point into it */
+            zhit_defer(call, detail::destroy<argument<Passed>>, held);
+            throw_if_failed(call);
+            return convert<T>::from_page(held->get());
         } else {
             return convert<T>::from_page(argument<Passed>(call, index).get());
         }
@@ -1557,6 +1616,7 @@ struct binding_facts {
     bool has_call; /* so it may return more than its result */
     bool sends_pieces;
     bool counts_position;
+    bool no_position;
     bool destroys_children;
     uint64_t kept; /* a bit for each argument of zhit::keep */
 };
@@ -1674,9 +1734,12 @@ struct sequential : std::streambuf {
         if (binding_of(call).facts->counts_position) {
             return before + (gptr() - eback()) + (pptr() - pbase());
         }
-        zhitm_warn_once_(call, ZHITM_NO_POSITION_,
-                         "asks a stream for its position with tellp or tellg, and gets -1; to count the position, add "
-                         "zhit::counts_position");
+        if (!binding_of(call).facts->no_position) {
+            zhitm_warn_once_(
+                call, ZHITM_NO_POSITION_,
+                "asks a stream for its position with tellp or tellg, and gets -1; if it needs the position, add "
+                "zhit::counts_position; if it only tests whether it can seek, add zhit::no_position");
+        }
         return -1;
     }
     pos_type seekpos(pos_type, std::ios::openmode) override {
@@ -1829,7 +1892,7 @@ template <class Self, class... Options> struct option_set {
     template <class Option> static constexpr bool has = is_any<Option, Options...>;
     static_assert((std::is_base_of_v<option, Options> && ...),
                   "zhit: unknown option; write zhit::owned, borrowed, independent, sibling, destroys_children, "
-                  "keep<INDEX>, as_bytes, lossy or counts_position");
+                  "keep<INDEX>, as_bytes, lossy, counts_position or no_position");
     static_assert(!has<borrowed_t> || !(has<owned_t> || has<independent_t>),
                   "zhit: a borrowed result needs its owner; remove zhit::owned and zhit::independent");
     static_assert(!has<sibling_t> || !has<independent_t>, "zhit: a sibling has parents; remove zhit::independent");
@@ -1845,6 +1908,7 @@ template <class Self, class... Options> struct option_set {
                                             is_any<zhit_call *, P...>,
                                             is_any<std::ostream &, P...>,
                                             has<counts_position_t>,
+                                            has<no_position_t>,
                                             has<destroys_children_t>,
                                             (kept_bit<Options> | ... | 0)};
 
@@ -1881,7 +1945,7 @@ template <class F, class... P> inline constexpr bool changes<void, F, P...> = fa
 template <class Self, class F, class... A>
 decltype(auto) invoke([[maybe_unused]] zhit_call *call, const F &function, A &&...values) {
     if constexpr (std::is_void_v<Self>) {
-        return function(std::forward<A>(values)...);
+        return std::invoke(function, std::forward<A>(values)...);
     } else if constexpr (std::is_invocable_v<const F &, Self &, A...>) {
         return std::invoke(function, *static_cast<Self *>(zhit_self(call)), std::forward<A>(values)...);
     } else {
@@ -1922,15 +1986,24 @@ binding bind(const std::string &text, shape<R, P...>, F function) {
 
 namespace zhit::detail {
 
-template <class Range> auto begin_of(Range &range) {
-    using std::begin;
+namespace lookup {
+
+using std::begin;
+using std::end;
+
+template <class Range> auto begin_of(Range &range) -> decltype(begin(range)) {
     return begin(range);
 }
 
-template <class Range> auto end_of(Range &range) {
-    using std::end;
+template <class Range> auto end_of(Range &range) -> decltype(end(range)) {
     return end(range);
 }
+
+} // namespace lookup
+
+template <class T, class = void> constexpr bool is_range = false;
+template <class T>
+inline constexpr bool is_range<T, std::void_t<decltype(lookup::begin_of(std::declval<T &>()))>> = true;
 
 template <class T, class = void> constexpr bool has_const_begin = false;
 template <class T>
@@ -1948,22 +2021,33 @@ template <class First, class Last> struct ends {
     }
 };
 
+/** Copies of an input iterator share their position. */
+template <class T, class = void> constexpr bool is_single_pass = false;
+template <class T>
+inline constexpr bool is_single_pass<T, std::void_t<typename T::iterator_category>> =
+    !std::is_base_of_v<std::forward_iterator_tag, typename T::iterator_category>;
+
 /** The state of a generator. It keeps the arguments, because the range may point to them. */
 template <class Set, class How, class Range, class... P> struct walk {
+    static_assert(is_range<Range>,
+                  "zhit: a generator needs a range with begin() and end(); or name two methods that return its ends");
     arguments<P...> values;
     Range range;
-    decltype(detail::begin_of(range)) at;
-    decltype(detail::end_of(range)) last;
+    plain<decltype(lookup::begin_of(range))> at;
+    plain<decltype(lookup::end_of(range))> last;
     bool has_begun = false;
 
     template <class Start>
     walk(zhit_call *call, Start start)
-        : values(call), range(values.pass_to(start)), at(detail::begin_of(range)), last(detail::end_of(range)) {
+        : values(call), range(values.pass_to(start)), at(lookup::begin_of(range)), last(lookup::end_of(range)) {
     }
 
     /** Without zhit::borrowed, the page gets a copy of the item. */
     decltype(auto) item() {
         if constexpr (Set::template has<iterators_t>) {
+            static_assert(is_custom<decltype(at)> || !is_single_pass<decltype(at)>,
+                          "zhit: copies of this iterator share their position; write a zhit::convert whose to_page "
+                          "reads its values");
             return decltype(at)(at);
         } else if constexpr (std::is_same_v<decltype(*at), std::vector<bool>::reference>) {
             return static_cast<bool>(*at);
@@ -1983,7 +2067,16 @@ template <class Set, class How, class Range, class... P> struct walk {
             return 0;
         }
         Set::before_result(call);
-        converter<decltype(self.item())>::template write<How>(call, self.item());
+        decltype(auto) item = self.item();
+        if constexpr (Set::template has<borrowed_t> && converter<decltype(item)>::is_own) {
+            auto offset = reinterpret_cast<uintptr_t>(std::addressof(item)) -
+                          reinterpret_cast<uintptr_t>(std::addressof(self.at));
+            if (offset < sizeof self.at) {
+                throw error("InvalidBinding",
+                            "cannot borrow an item: it is a part of its iterator; remove zhit::borrowed");
+            }
+        }
+        converter<decltype(item)>::template write<How>(call, std::forward<decltype(item)>(item));
         return 1;
     }
 };
@@ -2066,7 +2159,8 @@ template <class T, class How, class M, class Base> void add_field(const std::str
         }
         converter<M>::template write<How>(call, value);
     };
-    field added = {name, converter<M>::name, How::as_bytes, detail::erase(member), read, write, false};
+    field added = {name, converter<M>::name, How::as_bytes, converter<M>::is_view, detail::erase(member), read, write,
+                   false};
     for (field &earlier : registered<T>().fields) {
         earlier.is_repeated |= earlier.type == added.type && memcmp(earlier.member.get(), &member, sizeof member) == 0;
     }
@@ -2093,6 +2187,33 @@ binding bind_getter(const std::string &text, M Base::*member) {
     return {text, &Set::template facts<false, M>, run, detail::erase(member)};
 }
 
+/** The parameter of set_NAME. */
+template <class M> struct new_value {};
+
+template <class M> struct argument<new_value<M>> {
+    static std::string type(usage) {
+        return converter<M>::name({usage::parameter, false, true});
+    }
+    static constexpr parameter_facts facts = {type, false, always<false>};
+};
+
+/** It reads the value first, because the argument may be among the children that the assignment makes invalid. */
+template <class T, class... Options, class M> void set_field(zhit_call *call, M &target) {
+    option_set<T>::template before_arguments<true>(call);
+    zhit_keep_parents(call);
+    if constexpr (std::is_array_v<M>) {
+        detail::assign<how_with<Options...>>(call, 0, target);
+        option_set<T, Options...>::before_function(call);
+    } else {
+        M value = converter<M>::read(call, 0);
+        if (!std::is_trivially_copyable_v<M> && registered<M>().kind == registration::handle) {
+            zhit_destroy_children(call, registered<M>().name.c_str(), std::addressof(target));
+        }
+        option_set<T, Options...>::before_function(call);
+        target = std::move(value);
+    }
+}
+
 template <class T, class... Options, class M, class Base>
 binding bind_setter(const std::string &text, M Base::*member) {
     constexpr bool is_settable = !converter<M>::is_view &&
@@ -2102,13 +2223,10 @@ binding bind_setter(const std::string &text, M Base::*member) {
                   "zhit: a page cannot set this field safely; add zhit::read_only, and write a method that sets it");
     auto run = []([[maybe_unused]] zhit_call *call, [[maybe_unused]] const void *stored) {
         if constexpr (is_settable) {
-            option_set<T>::template before_arguments<true>(call);
-            detail::assign<how_with<Options...>>(call, 0,
-                                                 member_of<T, M Base::*>(static_cast<T *>(zhit_self(call)), stored));
+            detail::set_field<T, Options...>(call, member_of<T, M Base::*>(static_cast<T *>(zhit_self(call)), stored));
         }
     };
-    using Passed = std::conditional_t<is_settable, const M &, int>;
-    return {text, &option_set<T>::template facts<false, void, Passed>, run, detail::erase(member)};
+    return {text, &option_set<T>::template facts<false, void, new_value<M>>, run, detail::erase(member)};
 }
 
 } // namespace zhit::detail
@@ -2337,8 +2455,8 @@ template <class T> struct type_builder {
     template <class M, class Base, class... Options>
     type_builder field(const std::string &name, M Base::*member, Options...) {
         static_assert(!std::is_function_v<M>, "zhit: this member is a function; bind it with method");
-        static_assert((detail::is_any<Options, read_only_t, as_bytes_t, lossy_t> && ...),
-                      "zhit: the options of a field are zhit::read_only, as_bytes and lossy");
+        static_assert((detail::is_any<Options, read_only_t, destroys_children_t, as_bytes_t, lossy_t> && ...),
+                      "zhit: the options of a field are zhit::read_only, destroys_children, as_bytes and lossy");
         add(detail::bind_getter<T, Options...>(own(name + "()"), member));
         if constexpr (!std::is_const_v<M> && !detail::is_any<read_only_t, Options...>) {
             add(detail::bind_setter<T, Options...>(own("set_" + name + "(value)"), member));

@@ -280,7 +280,8 @@ static inline void zhit_return_uint8s(zhit_call *call, const uint8_t *items, siz
  */
 static inline void zhit_return_view(zhit_call *call, const char *type, const void *items, size_t count);
 
-/** Calls `release` after the reply, also if the call fails. Without memory, it fails the call and releases at once. */
+/** Calls `release` after the reply or its generator, also if the call fails. Without memory, it fails the call and
+ * releases at once. */
 static inline void zhit_defer(zhit_call *call, void (*release)(void *pointer), void *pointer);
 
 /**
@@ -358,6 +359,9 @@ static inline void zhit_return_generator(zhit_call *call, void *state, int (*ste
  * If the argument already keeps zhit_self alive, it fails the call and returns -1, otherwise 0.
  */
 static inline int zhit_keep(zhit_call *call, int index);
+
+/** zhit_self keeps the parents of all arguments alive, unless they would form a cycle. Call it if you store a copy. */
+static inline void zhit_keep_parents(zhit_call *call);
 
 /**
  * The method takes over the object of an argument. Its handles become invalid, and zhit_self keeps its parents alive.
@@ -491,8 +495,9 @@ static inline zhitm_large_ zhitm_remove_spare_(zhitm_spares_ *spares, size_t ind
 static inline zhitm_large_ zhitm_take_large_(zhitm_spares_ *spares, size_t size) {
     zhitm_large_ block = {NULL, 0, 0};
     if (zhit_try_lock_(&spares->lock)) {
-        size_t index = spares->count;
-        while (index > 0 && (spares->blocks[--index].size < size || spares->blocks[index].size / 4 > size)) {
+        size_t index = 0;
+        for (size_t i = 0; i < spares->count; i++) {
+            index = spares->blocks[i].size >= size && spares->blocks[i].size / 4 <= size ? i : index;
         }
         if (spares->count > 0 && spares->blocks[index].size / 4 <= size) {
             block = zhitm_remove_spare_(spares, index);
@@ -584,9 +589,16 @@ typedef struct zhitm_block_ {
     size_t size;
 } zhitm_block_;
 
+typedef struct zhitm_deferred_ {
+    struct zhitm_deferred_ *next;
+    void (*release)(void *pointer);
+    void *pointer;
+} zhitm_deferred_;
+
 /** Allocations that are freed together. */
 typedef struct zhitm_arena_ {
     zhitm_block_ *blocks;
+    zhitm_deferred_ *deferred;
     zhitm_block_ *kept; /* the first shared block, which zhitm_clear_arena_ keeps */
     char *unused;       /* the rest of the newest shared block */
     size_t left;
@@ -650,7 +662,14 @@ static inline void zhitm_free_block_(const zhitm_arena_ *arena, zhitm_block_ *bl
     free(block);
 }
 
+static inline void zhitm_run_deferred_(zhitm_arena_ *arena) {
+    for (; arena->deferred; arena->deferred = arena->deferred->next) {
+        arena->deferred->release(arena->deferred->pointer);
+    }
+}
+
 static inline void zhitm_clear_arena_(zhitm_arena_ *arena) {
+    zhitm_run_deferred_(arena);
     for (zhitm_block_ *block = arena->blocks, *next; block; block = next) {
         next = block->next;
         if (block != arena->kept) {
@@ -675,6 +694,7 @@ static inline void zhitm_free_arena_(zhitm_arena_ *arena) {
 static inline zhitm_arena_ zhitm_take_arena_(zhitm_arena_ *arena) {
     zhitm_arena_ taken = *arena;
     arena->blocks = arena->kept = NULL;
+    arena->deferred = NULL;
     arena->unused = NULL;
     return taken;
 }
@@ -2008,7 +2028,8 @@ static inline int zhitm_parse_members_(zhitm_parser_ *parser, int is_flags, zhit
         zhitm_add_between_(json, json->length > 1 ? ",\"" : "\"", name, "\"");
     } while (is_flags && zhitm_take_sign_(parser, '|'));
     zhitm_add_plain_(json, is_flags ? "]" : "");
-    return 1;
+    return *parser->at != ':' ||
+           zhitm_refuse_row_(parser->text, "write a default with the name that pages use, without ", "::");
 }
 
 static inline int zhitm_parse_default_(zhitm_parser_ *parser, zhitm_parameter_ *parameter) {
@@ -2275,7 +2296,8 @@ static inline int zhitm_add_method_(zhitm_parser_ *parser, zhitm_table_ *table, 
         return zhitm_refuse_row_(method->signature, "its function is NULL", "");
     }
     if (zhitm_find_method_(table, signature->owner, signature->name)) {
-        return zhitm_refuse_row_(method->signature, "two methods have the name ", signature->name);
+        return zhitm_refuse_row_(method->signature, "give each overload its own name: two methods have the name ",
+                                 signature->name);
     }
     table->count++;
     return 1;
@@ -2716,12 +2738,6 @@ typedef struct zhitm_part_ {
     size_t length;
 } zhitm_part_;
 
-typedef struct zhitm_deferred_ {
-    struct zhitm_deferred_ *next;
-    void (*release)(void *pointer);
-    void *pointer;
-} zhitm_deferred_;
-
 /** The raw cells of one field of a list of records. */
 typedef struct zhitm_column_ {
     int is_open; /* results go here */
@@ -2811,7 +2827,6 @@ struct zhit_call {
     size_t part_count;
     size_t part_bytes;
     zhitm_column_ column;
-    zhitm_deferred_ *deferred;
     int has_collected;
     int64_t period_start; /* for the limit of pieces that leave at once */
     int period_pieces;
@@ -3626,10 +3641,10 @@ static inline void zhit_return_view(zhit_call *call, const char *type, const voi
 }
 
 static inline void zhit_defer(zhit_call *call, void (*release)(void *pointer), void *pointer) {
-    zhitm_deferred_ added = {call->deferred, release, pointer};
+    zhitm_deferred_ added = {call->page->arena.deferred, release, pointer};
     zhitm_deferred_ *copy = (zhitm_deferred_ *)zhitm_enlarge_(call, &added, 1, 1, sizeof added);
     if (copy) {
-        call->deferred = copy;
+        call->page->arena.deferred = copy;
     } else {
         release(pointer);
     }
@@ -3682,13 +3697,16 @@ static inline int zhitm_refuse_member_(const zhitm_place_ *place) {
                             enumeration->is_flags ? "a list of members" : "a member", enumeration->name, names);
 }
 
-/** Adds the bits of one name or number to `to`. A member of Python's enums counts by its name, if that is known. */
+/** Adds the bits of one name or number to `to`. A member of Python's enums counts by its name. */
 static inline int zhitm_convert_member_(const zhitm_place_ *place, const zhitm_value_ *value, int64_t *to) {
     const zhit_enumeration *enumeration = place->parameter->enumeration;
     int has_name = value->form == ZHITM_IS_STRING_ || value->form == ZHITM_IS_ENUM_;
     zhitm_name_ name;
     zhitm_read_name_(has_name ? value->content : NULL, name);
     const zhit_member *member = zhitm_member_named_(enumeration, name);
+    if (!member && has_name && *value->content == '"' && !enumeration->is_flags) {
+        return zhitm_refuse_member_(place);
+    }
     zhitm_number_ number =
         member ? zhitm_new_number_(ZHITM_INTEGER_, member->value, 0) : zhitm_number_of_(place->call, value);
     if (number.kind != ZHITM_INTEGER_ || !zhitm_is_value_of_(enumeration, number.integer)) {
@@ -4798,7 +4816,9 @@ static inline zhitm_object_ *zhitm_object_of_(zhit_call *call, const zhit_type *
     if (object || !(object = zhitm_add_object_(all, type, pointer)) || call->parent_count == 0) {
         return object;
     }
-    int is_sibling = call->is_sibling && call->parents[0]->parents;
+    /* An owner of another type is no sibling: a document inherits the methods of its nodes. */
+    const zhitm_object_ *first = call->parents[0];
+    int is_sibling = call->is_sibling && first->parents && (first->owner != first || first->type == type);
     object->owner = call->parents[0]->owner;
     if (is_sibling) {
         zhitm_share_parents_(call, object, call->parents[0]);
@@ -4871,9 +4891,22 @@ static inline zhitm_object_ *zhitm_new_handle_(zhit_call *call, zhitm_typed_ typ
     return object;
 }
 
+/** Without a cast downwards, a method that returns its own object as a base must still give the same object. */
+static inline zhitm_typed_ zhitm_whole_of_(const zhit_call *call, const zhit_type *type, void *pointer) {
+    const zhitm_base_ *bases = call->page->service->bases;
+    for (size_t i = 0; pointer && bases->type && i < 2 * zhit_min_(call->parent_count, ZHIT_PARAMETERS_MAX); i++) {
+        const zhitm_object_ *known = i % 2 ? call->parents[i / 2]->owner : call->parents[i / 2];
+        if (known && known->type && zhitm_cast_(bases, known->type, known->pointer, type) == pointer) {
+            zhitm_typed_ whole = {known->type, known->pointer};
+            return whole;
+        }
+    }
+    return zhitm_most_derived_(bases, type, pointer);
+}
+
 /** Returns the object, or NULL. */
 static inline zhitm_object_ *zhitm_return_object_(zhit_call *call, const char *type, void *pointer, int is_constant) {
-    zhitm_typed_ typed = zhitm_most_derived_(call->page->service->bases, zhitm_type_named_(call, type), pointer);
+    zhitm_typed_ typed = zhitm_whole_of_(call, zhitm_type_named_(call, type), pointer);
     size_t count = call->page->handles.objects.count;
     zhitm_object_ *object = pointer ? zhitm_new_handle_(call, typed) : NULL;
     if (!object) {
@@ -4956,12 +4989,7 @@ static inline void zhit_as_sibling(zhit_call *call) {
     call->is_sibling = 1;
 }
 
-static inline void *zhit_share(zhit_call *call, int index) {
-    const zhitm_object_ *object = zhitm_object_in_(call, index);
-    if (!object || !object->is_shared) {
-        return NULL;
-    }
-    /* zhit_self may store the share, and then needs the object's parents. */
+static inline void zhitm_keep_parents_(zhit_call *call, const zhitm_object_ *object) {
     zhitm_objects_ *all = &call->page->handles.objects;
     const zhitm_object_ *self = zhitm_self_object_(call);
     for (const zhitm_link_ *link = object->parents; link && self && self->owner; link = link->next_parent) {
@@ -4969,6 +4997,20 @@ static inline void *zhit_share(zhit_call *call, int index) {
             zhitm_add_parent_(call, self->owner, link->parent);
         }
     }
+}
+
+static inline void zhit_keep_parents(zhit_call *call) {
+    for (size_t i = 1; i < call->parent_count; i++) {
+        zhitm_keep_parents_(call, call->parents[i]);
+    }
+}
+
+static inline void *zhit_share(zhit_call *call, int index) {
+    const zhitm_object_ *object = zhitm_object_in_(call, index);
+    if (!object || !object->is_shared) {
+        return NULL;
+    }
+    zhitm_keep_parents_(call, object); /* zhit_self may store the share */
     return object->destroyed;
 }
 
@@ -5416,7 +5458,8 @@ static inline void zhitm_end_results_(zhit_call *call) {
     if (line->is_lossy && !call->allows_lossy_text && call->signature) {
         zhitm_warn_once_(call, ZHITM_LOSSY_TEXT_,
                          "returns text that is not UTF-8, so the page gets U+FFFD for each invalid byte; to send the "
-                         "bytes, add zhit::as_bytes (in C: zhit_return_bytes); to accept U+FFFD, add zhit::lossy (in "
+                         "bytes, add zhit::as_bytes (in C: zhit_return_bytes), and return a map as pairs; to accept "
+                         "U+FFFD, add zhit::lossy (in "
                          "C: zhit_allow_lossy_text)");
     }
     for (const zhitm_part_ *part = call->parts; part; part = part->next) {
@@ -5707,9 +5750,10 @@ static inline void zhitm_answer_(zhitm_page_ *page, zhit_hit *hit) {
     zhitm_do_request_(&call);
     zhit_no_parents(&call);
     zhitm_reply_(&call);
-    for (const zhitm_deferred_ *deferred = call.deferred; deferred; deferred = deferred->next) {
-        deferred->release(deferred->pointer);
+    if (call.new_generator) {
+        zhitm_pass_on_memory_(&call);
     }
+    zhitm_run_deferred_(&page->arena);
     if (call.error_module) {
         zhit_name_error_(hit, page->error_name);
     }
@@ -5718,9 +5762,6 @@ static inline void zhitm_answer_(zhitm_page_ *page, zhit_hit *hit) {
     }
     if (call.is_last) {
         zhitm_close_page_(page);
-    }
-    if (call.new_generator) {
-        zhitm_pass_on_memory_(&call);
     }
     zhitm_clear_arena_(&page->arena);
     zhitm_clear_buffer_(&page->line);

@@ -1,4 +1,6 @@
 /* The server of classes.py. */
+struct registration {}; /* the header has this name, too */
+
 #include "zhit.hpp"
 
 #include <chrono>
@@ -132,6 +134,32 @@ struct Steps {
     }
 };
 
+struct Slice {
+    const char *start;
+};
+template <> struct zhit::convert<Slice> {
+    static Slice from_page(const std::string &text) {
+        return {text.c_str()};
+    }
+};
+struct Shelf {
+    Numbers numbers{3};
+    std::optional<Cursor> cursor;
+};
+struct Pointing {
+    const char *text;
+};
+struct Holder {
+    Pointing pointing;
+};
+struct Tree {
+    int size;
+    std::vector<std::unique_ptr<Tree>> branches;
+    bool operator<(const Tree &other) const {
+        return size < other.size;
+    }
+};
+
 template <class T> static T echo(const T &value) {
     return value;
 }
@@ -254,7 +282,21 @@ static void bind_walks(zhit::server &server) {
     server.generator("entries(table)", echo<std::map<std::string, std::string>>, zhit::as_bytes);
 }
 
+static void bind_traps(zhit::server &server) {
+    server.type<Shelf>("Shelf")
+        .constructor<>("shelf()")
+        .field("numbers", &Shelf::numbers)
+        .field("cursor", &Shelf::cursor);
+    server.function("length(slice)", [](Slice slice) { return strlen(slice.start); });
+    server.function("as_point(point)", [](Point &point) -> Point & { return point; }, zhit::borrowed);
+    server.function("is_start(start)", [](Start &) { return true; });
+    server.record<Tree>("Tree").field("size", &Tree::size);
+    server.function("smallest(trees)", [](const std::set<Tree> &trees) { return trees.begin()->size; });
+}
+
 static void bind_wrongly(zhit::server &server) {
+    server.record<Pointing>("Pointing").field("text", &Pointing::text);
+    server.type<Holder>("Holder").field("pointing", &Holder::pointing);
     server.function("a(first, odd)", [](int, const old::Odd &) {});
     server.function("b(report)", [](Report) {});
     server.function("c(one)", [](int, int) {});
@@ -268,6 +310,7 @@ int main(int count, char **words) {
     bind_values(server);
     bind_errors(server);
     bind_walks(server);
+    bind_traps(server);
     if (count == 2) {
         server.function(words[1], echo<Op>);
     }

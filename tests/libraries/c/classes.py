@@ -61,10 +61,10 @@ def check_fields(page):
 
 
 def check_enums(page):
-    equal([page.op(), page.op("and"), page.op(5), page.op(Op.AND), page.op(Size.FIVE)], ["or", "and", "or", "and", "or"])
+    equal([page.op(), page.op("and"), page.op(5), page.op(Op.AND), page.op(Op.OR)], ["or", "and", "or", "and", "or"])
     equal([page.mode(), page.mode("write"), page.mode([]), page.mode({"read", 4}), page.mode(Mode.READ | Mode.WRITE)], [5, 4, 0, 5, 5])
     equal((page.both(Size.FIVE).get(), page.report()), (5, {"state": 3}))
-    for wrong in 1, "xor", True, None, 5.0, ["or"]:
+    for wrong in 1, "xor", Size.FIVE, True, None, 5.0, ["or"]:
         with raises(ValueError, "op must be a member of Op: and, or"):
             page.op(wrong)
     with raises(ValueError, "members of Mode"):
@@ -142,6 +142,17 @@ def check_ends_of_walks(page):
         list(values)
 
 
+def check_traps(page):
+    shelf = page.shelf()
+    shelf.set_cursor(page.numbers(2).first().next())
+    first = shelf.numbers().first()
+    shelf.set_numbers(page.numbers(0))
+    with raises(ValueError, "released"):
+        first.value()
+    equal((shelf.cursor().value(), page.length("x" * 50), page.is_start(page.as_point(page.start()))), (1, 50, True))
+    equal(page.smallest([{"size": 3}, {"size": 2}]), 2)
+
+
 def check_messages(raw):
     def ask(**request):
         return json.loads(raw.ask(json.dumps(request).encode() + b"\n"))
@@ -166,6 +177,7 @@ def check_refusals():
         "parameter report: field state: a page could pass any number as the enum Unlisted; list its values with server.enumeration",
         "the function has 2",
         "wchar_t",
+        "the field Pointing.text points to memory that ends with the call",
         "its base Missing is an unknown class",
         "parameter point (Point): zhit::destroys_children",
         "the default of op must be a member of Op: and, or",
@@ -188,6 +200,7 @@ with Site() as site:
         check_warnings,
         check_exceptions,
         check_walks,
+        check_traps,
         check_ends_of_walks,
     ):
         with zhit.Pool(address=address).open() as opened:

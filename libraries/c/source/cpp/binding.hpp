@@ -30,7 +30,7 @@ template <class Self, class... Options> struct option_set {
     template <class Option> static constexpr bool has = is_any<Option, Options...>;
     static_assert((std::is_base_of_v<option, Options> && ...),
                   "zhit: unknown option; write zhit::owned, borrowed, independent, sibling, destroys_children, "
-                  "keep<INDEX>, as_bytes, lossy or counts_position");
+                  "keep<INDEX>, as_bytes, lossy, counts_position or no_position");
     static_assert(!has<borrowed_t> || !(has<owned_t> || has<independent_t>),
                   "zhit: a borrowed result needs its owner; remove zhit::owned and zhit::independent");
     static_assert(!has<sibling_t> || !has<independent_t>, "zhit: a sibling has parents; remove zhit::independent");
@@ -46,6 +46,7 @@ template <class Self, class... Options> struct option_set {
                                             is_any<zhit_call *, P...>,
                                             is_any<std::ostream &, P...>,
                                             has<counts_position_t>,
+                                            has<no_position_t>,
                                             has<destroys_children_t>,
                                             (kept_bit<Options> | ... | 0)};
 
@@ -82,7 +83,7 @@ template <class F, class... P> inline constexpr bool changes<void, F, P...> = fa
 template <class Self, class F, class... A>
 decltype(auto) invoke([[maybe_unused]] zhit_call *call, const F &function, A &&...values) {
     if constexpr (std::is_void_v<Self>) {
-        return function(std::forward<A>(values)...);
+        return std::invoke(function, std::forward<A>(values)...);
     } else if constexpr (std::is_invocable_v<const F &, Self &, A...>) {
         return std::invoke(function, *static_cast<Self *>(zhit_self(call)), std::forward<A>(values)...);
     } else {

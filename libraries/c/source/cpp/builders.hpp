@@ -36,8 +36,8 @@ template <class T> struct type_builder {
     template <class M, class Base, class... Options>
     type_builder field(const std::string &name, M Base::*member, Options...) {
         static_assert(!std::is_function_v<M>, "zhit: this member is a function; bind it with method");
-        static_assert((detail::is_any<Options, read_only_t, as_bytes_t, lossy_t> && ...),
-                      "zhit: the options of a field are zhit::read_only, as_bytes and lossy");
+        static_assert((detail::is_any<Options, read_only_t, destroys_children_t, as_bytes_t, lossy_t> && ...),
+                      "zhit: the options of a field are zhit::read_only, destroys_children, as_bytes and lossy");
         add(detail::bind_getter<T, Options...>(own(name + "()"), member));
         if constexpr (!std::is_const_v<M> && !detail::is_any<read_only_t, Options...>) {
             add(detail::bind_setter<T, Options...>(own("set_" + name + "(value)"), member));

@@ -23,7 +23,8 @@ template <class T, class How, class M, class Base> void add_field(const std::str
         }
         converter<M>::template write<How>(call, value);
     };
-    field added = {name, converter<M>::name, How::as_bytes, detail::erase(member), read, write, false};
+    field added = {name, converter<M>::name, How::as_bytes, converter<M>::is_view, detail::erase(member), read, write,
+                   false};
     for (field &earlier : registered<T>().fields) {
         earlier.is_repeated |= earlier.type == added.type && memcmp(earlier.member.get(), &member, sizeof member) == 0;
     }
@@ -50,6 +51,33 @@ binding bind_getter(const std::string &text, M Base::*member) {
     return {text, &Set::template facts<false, M>, run, detail::erase(member)};
 }
 
+/** The parameter of set_NAME. */
+template <class M> struct new_value {};
+
+template <class M> struct argument<new_value<M>> {
+    static std::string type(usage) {
+        return converter<M>::name({usage::parameter, false, true});
+    }
+    static constexpr parameter_facts facts = {type, false, always<false>};
+};
+
+/** It reads the value first, because the argument may be among the children that the assignment makes invalid. */
+template <class T, class... Options, class M> void set_field(zhit_call *call, M &target) {
+    option_set<T>::template before_arguments<true>(call);
+    zhit_keep_parents(call);
+    if constexpr (std::is_array_v<M>) {
+        detail::assign<how_with<Options...>>(call, 0, target);
+        option_set<T, Options...>::before_function(call);
+    } else {
+        M value = converter<M>::read(call, 0);
+        if (!std::is_trivially_copyable_v<M> && registered<M>().kind == registration::handle) {
+            zhit_destroy_children(call, registered<M>().name.c_str(), std::addressof(target));
+        }
+        option_set<T, Options...>::before_function(call);
+        target = std::move(value);
+    }
+}
+
 template <class T, class... Options, class M, class Base>
 binding bind_setter(const std::string &text, M Base::*member) {
     constexpr bool is_settable = !converter<M>::is_view &&
@@ -59,13 +87,10 @@ binding bind_setter(const std::string &text, M Base::*member) {
                   "zhit: a page cannot set this field safely; add zhit::read_only, and write a method that sets it");
     auto run = []([[maybe_unused]] zhit_call *call, [[maybe_unused]] const void *stored) {
         if constexpr (is_settable) {
-            option_set<T>::template before_arguments<true>(call);
-            detail::assign<how_with<Options...>>(call, 0,
-                                                 member_of<T, M Base::*>(static_cast<T *>(zhit_self(call)), stored));
+            detail::set_field<T, Options...>(call, member_of<T, M Base::*>(static_cast<T *>(zhit_self(call)), stored));
         }
     };
-    using Passed = std::conditional_t<is_settable, const M &, int>;
-    return {text, &option_set<T>::template facts<false, void, Passed>, run, detail::erase(member)};
+    return {text, &option_set<T>::template facts<false, void, new_value<M>>, run, detail::erase(member)};
 }
 
 } // namespace zhit::detail

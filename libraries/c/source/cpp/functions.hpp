@@ -19,7 +19,9 @@ inline constexpr bool has_shape<F, std::void_t<decltype(detail::shape_of(std::de
 
 /** The shape without the object. `Self` is the class of a method, or void. */
 template <class Self, class F> auto passed_shape() {
-    static_assert(has_shape<F>, "zhit: the parameters are unknown; write a function, or a lambda without auto");
+    static_assert(
+        has_shape<F>,
+        "zhit: the parameters are unknown; write a function, or a lambda without auto. Bind a variable with field");
     using Shape = decltype(detail::shape_of(std::declval<F>()));
     return std::conditional_t<std::is_void_v<Self>, Shape, decltype(detail::without_first(Shape()))>();
 }
@@ -45,6 +47,8 @@ template <class... P> struct chooser {
 
 template <class R, class Parameters, size_t... I, class F, class... V>
 auto with_first(std::index_sequence<I...>, F function, V... values) {
+    static_assert(std::is_invocable_v<const F &, std::tuple_element_t<I, Parameters>..., const V &...>,
+                  "zhit: the values of zhit::bind_back must fit the last parameters; write them as in a call");
     return [=](std::tuple_element_t<I, Parameters>... first) -> R {
         return std::invoke(function, std::forward<decltype(first)>(first)..., values...);
     };

@@ -2,15 +2,24 @@
 
 namespace zhit::detail {
 
-template <class Range> auto begin_of(Range &range) {
-    using std::begin;
+namespace lookup {
+
+using std::begin;
+using std::end;
+
+template <class Range> auto begin_of(Range &range) -> decltype(begin(range)) {
     return begin(range);
 }
 
-template <class Range> auto end_of(Range &range) {
-    using std::end;
+template <class Range> auto end_of(Range &range) -> decltype(end(range)) {
     return end(range);
 }
+
+} // namespace lookup
+
+template <class T, class = void> constexpr bool is_range = false;
+template <class T>
+inline constexpr bool is_range<T, std::void_t<decltype(lookup::begin_of(std::declval<T &>()))>> = true;
 
 template <class T, class = void> constexpr bool has_const_begin = false;
 template <class T>
@@ -28,22 +37,33 @@ template <class First, class Last> struct ends {
     }
 };
 
+/** Copies of an input iterator share their position. */
+template <class T, class = void> constexpr bool is_single_pass = false;
+template <class T>
+inline constexpr bool is_single_pass<T, std::void_t<typename T::iterator_category>> =
+    !std::is_base_of_v<std::forward_iterator_tag, typename T::iterator_category>;
+
 /** The state of a generator. It keeps the arguments, because the range may point to them. */
 template <class Set, class How, class Range, class... P> struct walk {
+    static_assert(is_range<Range>,
+                  "zhit: a generator needs a range with begin() and end(); or name two methods that return its ends");
     arguments<P...> values;
     Range range;
-    decltype(detail::begin_of(range)) at;
-    decltype(detail::end_of(range)) last;
+    plain<decltype(lookup::begin_of(range))> at;
+    plain<decltype(lookup::end_of(range))> last;
     bool has_begun = false;
 
     template <class Start>
     walk(zhit_call *call, Start start)
-        : values(call), range(values.pass_to(start)), at(detail::begin_of(range)), last(detail::end_of(range)) {
+        : values(call), range(values.pass_to(start)), at(lookup::begin_of(range)), last(lookup::end_of(range)) {
     }
 
     /** Without zhit::borrowed, the page gets a copy of the item. */
     decltype(auto) item() {
         if constexpr (Set::template has<iterators_t>) {
+            static_assert(is_custom<decltype(at)> || !is_single_pass<decltype(at)>,
+                          "zhit: copies of this iterator share their position; write a zhit::convert whose to_page "
+                          "reads its values");
             return decltype(at)(at);
         } else if constexpr (std::is_same_v<decltype(*at), std::vector<bool>::reference>) {
             return static_cast<bool>(*at);
@@ -63,7 +83,16 @@ template <class Set, class How, class Range, class... P> struct walk {
             return 0;
         }
         Set::before_result(call);
-        converter<decltype(self.item())>::template write<How>(call, self.item());
+        decltype(auto) item = self.item();
+        if constexpr (Set::template has<borrowed_t> && converter<decltype(item)>::is_own) {
+            auto offset = reinterpret_cast<uintptr_t>(std::addressof(item)) -
+                          reinterpret_cast<uintptr_t>(std::addressof(self.at));
+            if (offset < sizeof self.at) {
+                throw error("InvalidBinding",
+                            "cannot borrow an item: it is a part of its iterator; remove zhit::borrowed");
+            }
+        }
+        converter<decltype(item)>::template write<How>(call, std::forward<decltype(item)>(item));
         return 1;
     }
 };

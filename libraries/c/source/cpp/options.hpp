@@ -38,6 +38,10 @@ inline constexpr struct lossy_t : detail::option {
 inline constexpr struct counts_position_t : detail::option {
 } counts_position;
 
+/** tellp() and tellg() return -1 without a warning, for a library that then avoids seeking. */
+inline constexpr struct no_position_t : detail::option {
+} no_position;
+
 /** The field has no method that sets it. */
 inline constexpr struct read_only_t : detail::option {
 } read_only;

@@ -12,6 +12,7 @@ struct binding_facts {
     bool has_call; /* so it may return more than its result */
     bool sends_pieces;
     bool counts_position;
+    bool no_position;
     bool destroys_children;
     uint64_t kept; /* a bit for each argument of zhit::keep */
 };

@@ -19,9 +19,12 @@ struct sequential : std::streambuf {
         if (binding_of(call).facts->counts_position) {
             return before + (gptr() - eback()) + (pptr() - pbase());
         }
-        zhitm_warn_once_(call, ZHITM_NO_POSITION_,
-                         "asks a stream for its position with tellp or tellg, and gets -1; to count the position, add "
-                         "zhit::counts_position");
+        if (!binding_of(call).facts->no_position) {
+            zhitm_warn_once_(
+                call, ZHITM_NO_POSITION_,
+                "asks a stream for its position with tellp or tellg, and gets -1; if it needs the position, add "
+                "zhit::counts_position; if it only tests whether it can seek, add zhit::no_position");
+        }
         return -1;
     }
     pos_type seekpos(pos_type, std::ios::openmode) override {

@@ -14,6 +14,7 @@ struct usage {
         field
     } role;
     bool as_bytes;
+    bool is_stored = false; /* in a field of an object */
 };
 
 template <class T> void destroy(void *object) {
@@ -31,14 +32,17 @@ struct field {
     std::string name;
     std::string (*type)(usage);
     bool as_bytes;
+    bool is_view;
     erased member;
     void (*read)(zhit_call *call, int index, void *record, const void *member);
     void (*write)(zhit_call *call, const void *record, const void *member, bool moves);
     bool is_repeated; /* a later field has the same member, so this one must not move it */
 };
 
+struct registration;
+
 struct base {
-    const struct registration *entry;
+    const registration *entry;
     void *(*up)(void *);
     void *(*down)(void *);
 };
@@ -63,6 +67,7 @@ struct registration {
     std::vector<field> fields;
     std::vector<enum_member> members;
     bool is_passable = false; /* its fields have been checked as parameters */
+    bool is_storable = false;
 
     explicit registration(const char *spelled) : spelling(spelled) {
     }
@@ -110,8 +115,12 @@ inline std::string class_name(registration &entry, usage use) {
         refuse("@ is an unknown class; register it with server.type or server.record, or write a zhit::convert for it",
                cpp_name(entry.spelling));
     }
-    if (use.role == usage::parameter && !std::exchange(entry.is_passable, true)) {
+    if (use.role == usage::parameter && !std::exchange(use.is_stored ? entry.is_storable : entry.is_passable, true)) {
         for (const field &each : entry.fields) {
+            if (use.is_stored && each.is_view) {
+                refuse("the field @ points to memory that ends with the call; add zhit::read_only",
+                       entry.name + "." + each.name);
+            }
             name_at("field ", each.name, each.type, use);
         }
     }

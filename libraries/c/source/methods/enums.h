@@ -43,13 +43,16 @@ static inline int zhitm_refuse_member_(const zhitm_place_ *place) {
                             enumeration->is_flags ? "a list of members" : "a member", enumeration->name, names);
 }
 
-/** Adds the bits of one name or number to `to`. A member of Python's enums counts by its name, if that is known. */
+/** Adds the bits of one name or number to `to`. A member of Python's enums counts by its name. */
 static inline int zhitm_convert_member_(const zhitm_place_ *place, const zhitm_value_ *value, int64_t *to) {
     const zhit_enumeration *enumeration = place->parameter->enumeration;
     int has_name = value->form == ZHITM_IS_STRING_ || value->form == ZHITM_IS_ENUM_;
     zhitm_name_ name;
     zhitm_read_name_(has_name ? value->content : NULL, name);
     const zhit_member *member = zhitm_member_named_(enumeration, name);
+    if (!member && has_name && *value->content == '"' && !enumeration->is_flags) {
+        return zhitm_refuse_member_(place);
+    }
     zhitm_number_ number =
         member ? zhitm_new_number_(ZHITM_INTEGER_, member->value, 0) : zhitm_number_of_(place->call, value);
     if (number.kind != ZHITM_INTEGER_ || !zhitm_is_value_of_(enumeration, number.integer)) {

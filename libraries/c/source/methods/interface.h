@@ -201,7 +201,8 @@ static inline void zhit_return_uint8s(zhit_call *call, const uint8_t *items, siz
  */
 static inline void zhit_return_view(zhit_call *call, const char *type, const void *items, size_t count);
 
-/** Calls `release` after the reply, also if the call fails. Without memory, it fails the call and releases at once. */
+/** Calls `release` after the reply or its generator, also if the call fails. Without memory, it fails the call and
+ * releases at once. */
 static inline void zhit_defer(zhit_call *call, void (*release)(void *pointer), void *pointer);
 
 /**
@@ -279,6 +280,9 @@ static inline void zhit_return_generator(zhit_call *call, void *state, int (*ste
  * If the argument already keeps zhit_self alive, it fails the call and returns -1, otherwise 0.
  */
 static inline int zhit_keep(zhit_call *call, int index);
+
+/** zhit_self keeps the parents of all arguments alive, unless they would form a cycle. Call it if you store a copy. */
+static inline void zhit_keep_parents(zhit_call *call);
 
 /**
  * The method takes over the object of an argument. Its handles become invalid, and zhit_self keeps its parents alive.

@@ -30,9 +30,16 @@ typedef struct zhitm_block_ {
     size_t size;
 } zhitm_block_;
 
+typedef struct zhitm_deferred_ {
+    struct zhitm_deferred_ *next;
+    void (*release)(void *pointer);
+    void *pointer;
+} zhitm_deferred_;
+
 /** Allocations that are freed together. */
 typedef struct zhitm_arena_ {
     zhitm_block_ *blocks;
+    zhitm_deferred_ *deferred;
     zhitm_block_ *kept; /* the first shared block, which zhitm_clear_arena_ keeps */
     char *unused;       /* the rest of the newest shared block */
     size_t left;
@@ -96,7 +103,14 @@ static inline void zhitm_free_block_(const zhitm_arena_ *arena, zhitm_block_ *bl
     free(block);
 }
 
+static inline void zhitm_run_deferred_(zhitm_arena_ *arena) {
+    for (; arena->deferred; arena->deferred = arena->deferred->next) {
+        arena->deferred->release(arena->deferred->pointer);
+    }
+}
+
 static inline void zhitm_clear_arena_(zhitm_arena_ *arena) {
+    zhitm_run_deferred_(arena);
     for (zhitm_block_ *block = arena->blocks, *next; block; block = next) {
         next = block->next;
         if (block != arena->kept) {
@@ -121,6 +135,7 @@ static inline void zhitm_free_arena_(zhitm_arena_ *arena) {
 static inline zhitm_arena_ zhitm_take_arena_(zhitm_arena_ *arena) {
     zhitm_arena_ taken = *arena;
     arena->blocks = arena->kept = NULL;
+    arena->deferred = NULL;
     arena->unused = NULL;
     return taken;
 }

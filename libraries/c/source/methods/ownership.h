@@ -39,7 +39,9 @@ static inline zhitm_object_ *zhitm_object_of_(zhit_call *call, const zhit_type *
     if (object || !(object = zhitm_add_object_(all, type, pointer)) || call->parent_count == 0) {
         return object;
     }
-    int is_sibling = call->is_sibling && call->parents[0]->parents;
+    /* An owner of another type is no sibling: a document inherits the methods of its nodes. */
+    const zhitm_object_ *first = call->parents[0];
+    int is_sibling = call->is_sibling && first->parents && (first->owner != first || first->type == type);
     object->owner = call->parents[0]->owner;
     if (is_sibling) {
         zhitm_share_parents_(call, object, call->parents[0]);
@@ -112,9 +114,22 @@ static inline zhitm_object_ *zhitm_new_handle_(zhit_call *call, zhitm_typed_ typ
     return object;
 }
 
+/** Without a cast downwards, a method that returns its own object as a base must still give the same object. */
+static inline zhitm_typed_ zhitm_whole_of_(const zhit_call *call, const zhit_type *type, void *pointer) {
+    const zhitm_base_ *bases = call->page->service->bases;
+    for (size_t i = 0; pointer && bases->type && i < 2 * zhit_min_(call->parent_count, ZHIT_PARAMETERS_MAX); i++) {
+        const zhitm_object_ *known = i % 2 ? call->parents[i / 2]->owner : call->parents[i / 2];
+        if (known && known->type && zhitm_cast_(bases, known->type, known->pointer, type) == pointer) {
+            zhitm_typed_ whole = {known->type, known->pointer};
+            return whole;
+        }
+    }
+    return zhitm_most_derived_(bases, type, pointer);
+}
+
 /** Returns the object, or NULL. */
 static inline zhitm_object_ *zhitm_return_object_(zhit_call *call, const char *type, void *pointer, int is_constant) {
-    zhitm_typed_ typed = zhitm_most_derived_(call->page->service->bases, zhitm_type_named_(call, type), pointer);
+    zhitm_typed_ typed = zhitm_whole_of_(call, zhitm_type_named_(call, type), pointer);
     size_t count = call->page->handles.objects.count;
     zhitm_object_ *object = pointer ? zhitm_new_handle_(call, typed) : NULL;
     if (!object) {
@@ -197,12 +212,7 @@ static inline void zhit_as_sibling(zhit_call *call) {
     call->is_sibling = 1;
 }
 
-static inline void *zhit_share(zhit_call *call, int index) {
-    const zhitm_object_ *object = zhitm_object_in_(call, index);
-    if (!object || !object->is_shared) {
-        return NULL;
-    }
-    /* zhit_self may store the share, and then needs the object's parents. */
+static inline void zhitm_keep_parents_(zhit_call *call, const zhitm_object_ *object) {
     zhitm_objects_ *all = &call->page->handles.objects;
     const zhitm_object_ *self = zhitm_self_object_(call);
     for (const zhitm_link_ *link = object->parents; link && self && self->owner; link = link->next_parent) {
@@ -210,6 +220,20 @@ static inline void *zhit_share(zhit_call *call, int index) {
             zhitm_add_parent_(call, self->owner, link->parent);
         }
     }
+}
+
+static inline void zhit_keep_parents(zhit_call *call) {
+    for (size_t i = 1; i < call->parent_count; i++) {
+        zhitm_keep_parents_(call, call->parents[i]);
+    }
+}
+
+static inline void *zhit_share(zhit_call *call, int index) {
+    const zhitm_object_ *object = zhitm_object_in_(call, index);
+    if (!object || !object->is_shared) {
+        return NULL;
+    }
+    zhitm_keep_parents_(call, object); /* zhit_self may store the share */
     return object->destroyed;
 }
 

@@ -180,9 +180,10 @@ static inline void zhitm_answer_(zhitm_page_ *page, zhit_hit *hit) {
     zhitm_do_request_(&call);
     zhit_no_parents(&call);
     zhitm_reply_(&call);
-    for (const zhitm_deferred_ *deferred = call.deferred; deferred; deferred = deferred->next) {
-        deferred->release(deferred->pointer);
+    if (call.new_generator) {
+        zhitm_pass_on_memory_(&call);
     }
+    zhitm_run_deferred_(&page->arena);
     if (call.error_module) {
         zhit_name_error_(hit, page->error_name);
     }
@@ -191,9 +192,6 @@ static inline void zhitm_answer_(zhitm_page_ *page, zhit_hit *hit) {
     }
     if (call.is_last) {
         zhitm_close_page_(page);
-    }
-    if (call.new_generator) {
-        zhitm_pass_on_memory_(&call);
     }
     zhitm_clear_arena_(&page->arena);
     zhitm_clear_buffer_(&page->line);

@@ -190,10 +190,10 @@ static inline void zhit_return_view(zhit_call *call, const char *type, const voi
 }
 
 static inline void zhit_defer(zhit_call *call, void (*release)(void *pointer), void *pointer) {
-    zhitm_deferred_ added = {call->deferred, release, pointer};
+    zhitm_deferred_ added = {call->page->arena.deferred, release, pointer};
     zhitm_deferred_ *copy = (zhitm_deferred_ *)zhitm_enlarge_(call, &added, 1, 1, sizeof added);
     if (copy) {
-        call->deferred = copy;
+        call->page->arena.deferred = copy;
     } else {
         release(pointer);
     }

@@ -51,8 +51,9 @@ static inline zhitm_large_ zhitm_remove_spare_(zhitm_spares_ *spares, size_t ind
 static inline zhitm_large_ zhitm_take_large_(zhitm_spares_ *spares, size_t size) {
     zhitm_large_ block = {NULL, 0, 0};
     if (zhit_try_lock_(&spares->lock)) {
-        size_t index = spares->count;
-        while (index > 0 && (spares->blocks[--index].size < size || spares->blocks[index].size / 4 > size)) {
+        size_t index = 0;
+        for (size_t i = 0; i < spares->count; i++) {
+            index = spares->blocks[i].size >= size && spares->blocks[i].size / 4 <= size ? i : index;
         }
         if (spares->count > 0 && spares->blocks[index].size / 4 <= size) {
             block = zhitm_remove_spare_(spares, index);

@@ -87,12 +87,6 @@ typedef struct zhitm_part_ {
     size_t length;
 } zhitm_part_;
 
-typedef struct zhitm_deferred_ {
-    struct zhitm_deferred_ *next;
-    void (*release)(void *pointer);
-    void *pointer;
-} zhitm_deferred_;
-
 /** The raw cells of one field of a list of records. */
 typedef struct zhitm_column_ {
     int is_open; /* results go here */
@@ -182,7 +176,6 @@ struct zhit_call {
     size_t part_count;
     size_t part_bytes;
     zhitm_column_ column;
-    zhitm_deferred_ *deferred;
     int has_collected;
     int64_t period_start; /* for the limit of pieces that leave at once */
     int period_pieces;

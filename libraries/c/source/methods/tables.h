@@ -96,7 +96,8 @@ static inline int zhitm_add_method_(zhitm_parser_ *parser, zhitm_table_ *table, 
         return zhitm_refuse_row_(method->signature, "its function is NULL", "");
     }
     if (zhitm_find_method_(table, signature->owner, signature->name)) {
-        return zhitm_refuse_row_(method->signature, "two methods have the name ", signature->name);
+        return zhitm_refuse_row_(method->signature, "give each overload its own name: two methods have the name ",
+                                 signature->name);
     }
     table->count++;
     return 1;

@@ -124,7 +124,12 @@ template <class T, class Value> struct unless_registered : own_class<T> {
     static constexpr bool may_be_copy = true;
 
     static T *read_copy(zhit_call *call, int index, copy_of<T> &copy) {
-        copy.held = new typename copy_of<T>::box{read(call, index)};
+        if constexpr (own_class<T>::may_be_copy) {
+            if (is_registered()) {
+                return own_class<T>::read_copy(call, index, copy);
+            }
+        }
+        copy.held = new typename copy_of<T>::box{Value::read(call, index)};
         return std::addressof(copy.held->value);
     }
     static bool is_registered() {

@@ -132,18 +132,49 @@ template <class T, class Item> struct set_value : traits_of<Item> {
     }
 };
 
+/** This copies no item. A registered set must compile even if its items only claim that they can be copied. */
+template <class T, class Item> struct record_set : traits {
+    static std::string name(usage use) {
+        if (registered<Item>().kind == registration::handle) {
+            refuse("a set cannot have objects of @; write a std::vector or a generator", registered<Item>().name);
+        }
+        return set_value<T, Item>::name(use);
+    }
+    static T read([[maybe_unused]] zhit_call *call, [[maybe_unused]] int index) {
+        T all;
+        if constexpr (std::is_default_constructible_v<Item>) {
+            for (size_t i = 0; i < zhit_length(call, index); i++) {
+                copy_of<Item> copy;
+                all.insert(std::move(*converter<Item>::read_copy(call, zhit_item(call, index, i), copy)));
+            }
+        }
+        return all;
+    }
+    template <class How> static void write(zhit_call *call, const T &all) {
+        zhit_begin_list(call);
+        for (const Item &item : all) {
+            write_record(call, registered<Item>(), std::addressof(item), false);
+        }
+        zhit_end_list(call);
+    }
+};
+
+template <class T, class Item>
+using any_set =
+    std::conditional_t<std::is_base_of_v<only_registered, converter<Item>>, record_set<T, Item>, set_value<T, Item>>;
+
 template <class T, class Item, class = void> constexpr bool is_set = false;
 template <class T, class Item>
 inline constexpr bool is_set<T, Item,
                              std::enable_if_t<std::is_same_v<typename T::node_type::value_type, Item> &&
                                                   std::is_same_v<typename T::key_type, Item>,
                                               std::void_t<typename T::allocator_type>>> =
-    converter<Item>::is_value && std::is_default_constructible_v<T>;
+    converter<Item>::is_value && std::is_default_constructible_v<T> && std::is_copy_constructible_v<T>;
 
 /* A pointer to a function would be null in a new set. */
 template <template <class...> class Set, class Item, class... Rest>
 struct shipped<Set<Item, Rest...>, std::enable_if_t<is_set<Set<Item, Rest...>, Item> && (std::is_empty_v<Rest> && ...)>>
-    : unless_registered<Set<Item, Rest...>, set_value<Set<Item, Rest...>, Item>> {};
+    : unless_registered<Set<Item, Rest...>, any_set<Set<Item, Rest...>, Item>> {};
 
 template <class T> struct map_value : traits_of<typename T::mapped_type> {
     using Item = converter<typename T::mapped_type>;

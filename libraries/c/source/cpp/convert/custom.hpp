@@ -21,7 +21,7 @@ template <class T> struct returned_as<T, std::void_t<decltype(convert<T>::to_pag
 template <class T> struct custom : traits_of<typename passed_as<T>::type, typename returned_as<T>::type> {
     using Passed = typename passed_as<T>::type;
     using Returned = typename returned_as<T>::type;
-    static constexpr bool is_view = std::is_pointer_v<T> || converter<Passed>::is_keepable;
+    static constexpr bool is_view = std::is_pointer_v<T> || converter<Passed>::is_view;
     static constexpr bool is_keepable = converter<Passed>::is_keepable;
     static constexpr bool takes_over = converter<Passed>::takes_over;
 
@@ -40,6 +40,12 @@ template <class T> struct custom : traits_of<typename passed_as<T>::type, typena
     static T read([[maybe_unused]] zhit_call *call, [[maybe_unused]] int index) {
         if constexpr (std::is_void_v<Passed>) {
             lacks(true);
+        } else if constexpr (std::is_lvalue_reference_v<Passed> &&
+                             !std::is_trivially_destructible_v<argument<Passed>>) {
+            auto *held = new argument<Passed>(call, index); /* the value may point into it */
+            zhit_defer(call, detail::destroy<argument<Passed>>, held);
+            throw_if_failed(call);
+            return convert<T>::from_page(held->get());
         } else {
             return convert<T>::from_page(argument<Passed>(call, index).get());
         }
