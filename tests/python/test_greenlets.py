@@ -136,6 +136,12 @@ def test_late_teardown_is_killed_quietly(site, patch):
 
 
 @with_both_kinds_of_servers
+def test_gevent_without_its_subprocess(site):
+    run(site, "import gevent.monkey; gevent.monkey.patch_all(subprocess=False)" + POOL + "pool.call('pid')")
+    assert (site.folder / "ended").exists()
+
+
+@with_both_kinds_of_servers
 def test_gevent_without_its_threads(site):
     source = "import gevent.monkey; gevent.monkey.patch_all(thread=False, subprocess={0}, os={0})" + POOL + "pool.call('pid')"
     run(site, source.format(False))

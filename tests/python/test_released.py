@@ -32,6 +32,9 @@ class Book:
     def sheet(self, number):
         return Sheet(number)
 
+class Tuned(Book):
+    setup = classmethod(lambda cls: None)
+
 def large_book():
     return Book(3)
 
@@ -91,6 +94,12 @@ def test_method_of_changed_instance_is_refused(books, change):
     exec(change, {"book": book})  # noqa: S102
     with refused():
         pool.submit(book.scale, 1)
+
+
+def test_setup_may_change_the_new_instance_and_gets_a_warning(books, capsys):
+    book = books.Tuned()
+    assert zhit.Pool(books.Tuned, in_process=True).call(book.scale, 1) == 2
+    assert "may differ from yours after the server's setup" in capsys.readouterr().err
 
 
 def test_instance_is_compared_with_result_of_factory(books):

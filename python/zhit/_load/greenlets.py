@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import importlib
+import os
 import subprocess
 import sys
 import threading
@@ -25,14 +27,16 @@ def replace_threads() -> bool:
 
 def popen(command: list[str], **arguments: Any) -> subprocess.Popen[bytes]:
     """The `Popen` of gevent works only on the main thread, which the other threads share if they are greenlets."""
+    start = subprocess.Popen
+    if replace_threads() and os.close.__module__.startswith("gevent"):  # Python's own `Popen` would wait for ever for a delayed `close`.
+        start = importlib.import_module("gevent.subprocess").Popen
     try:
-        return subprocess.Popen(command, **arguments)
+        return start(command, **arguments)
     except TypeError as error:
-        if replace_threads() or not subprocess.Popen.__module__.startswith("gevent"):
+        if "child watchers" not in str(error):
             raise
-        raise RuntimeError(
-            "cannot start a process: gevent has patched subprocess, but not threading; pass subprocess=False and os=False to patch_all"
-        ) from error
+        fix = "call start() on the main thread" if replace_threads() else "pass subprocess=False and os=False to patch_all"
+        raise RuntimeError(f"cannot start a process: gevent allows this only on its main thread; {fix}") from error
 
 
 def main_frame() -> FrameType | None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import copyreg
 import threading
 import weakref
@@ -37,12 +36,17 @@ def is_like_new(instance: object, create: Factory) -> bool:
 
 
 def _keep_or_close(key: tuple[int, Factory], instance: object, new: Any) -> None:
-    if hasattr(type(new), "close"):
-        new.close()
-        return
-    with contextlib.suppress(TypeError):  # The class allows no weak references.
-        weakref.finalize(instance, _new.pop, key, None)
-        _new[key] = new
+    """`close` may end what the caller's instance still needs, so it waits for the end of that one."""
+    _new[key] = new
+    try:
+        weakref.finalize(instance, _close, key)
+    except TypeError:  # The class allows no weak references.
+        _close(key)
+
+
+def _close(key: tuple[int, Factory]) -> None:
+    if close := getattr(type(new := _new.pop(key, None)), "close", None):
+        close(new)
 
 
 def _state(instance: Any) -> tuple[dict[str, object], object]:

@@ -7,6 +7,7 @@ from types import FunctionType, ModuleType
 from typing import Any
 
 from zhit._page import instances
+from zhit._warning import warn_once
 
 
 def method_name(method: object, cls: type | None = None) -> str:
@@ -41,6 +42,8 @@ def job_method_name(method: Any, cls: type | None, target: object) -> str:
         )
     if is_bound and instances.has_state(owner):
         _check_instance(owner, label, cls or target)
+        if inspect.ismethod(getattr(kind, "setup", None)):
+            warn_once(f"{label} runs on a new instance, which may differ from yours after the server's setup; pass {label} itself")
     return name
 
 
