@@ -46,8 +46,11 @@ def run(mode, names):
 class Reporter:
     """The child's plugin."""
 
+    failed = None
+
     def pytest_runtest_logreport(self, report):
-        if report.when == "call" or not report.passed:
+        if (report.when == "call" or not report.passed) and report.nodeid != self.failed:
+            self.failed = report.failed and report.nodeid  # The first failure of a case is its cause.
             text = report.longrepr[2] if report.skipped else "\n".join([report.longreprtext, *map("\n".join, report.sections)])
             with open(REPORTS, "a") as file:
                 print(json.dumps([report.nodeid, [report.outcome, text, report.duration]]), file=file)

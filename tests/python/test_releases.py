@@ -142,7 +142,9 @@ if __name__ == "__main__":
 
 @pytest.fixture
 def previous(site):
-    commit = (ROOT / "tests/previous-release").read_text().split()[-1]
+    commit = "f3f2e052"  # 0.4.0
+    if not site.run("git", "-C", ROOT, "cat-file", "-t", commit, code=None):
+        pytest.skip("needs the history of git")
     site.run("git", "-C", ROOT, "archive", "--output", site.folder / "previous.tar", commit, "python", "libraries/python")
     site.run("tar", "-xf", "previous.tar")
     site.write("lib.py", LIB)

@@ -11,7 +11,7 @@ const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/libraries/conformance
 
 /// The name of the test, the role, the driver with its arguments, what the driver must be able to do, and what it needs.
 ///
-/// With the need `german`, the driver runs in a locale that writes 1.5 as 1,5.
+/// With the need `german`, the driver runs in a locale that writes 1.5 as 1,5, if the machine has its sources.
 const TABLE: &str = "
     c::client           | client         | c                  |                               | cc
     c::server           | server         | c-server           |                               | cc
@@ -43,8 +43,9 @@ fn trial(row: &'static str) -> Test {
         panic!("this row must have five cells: {row}");
     };
     let (driver, arguments) = driver.split_once(' ').unwrap_or((driver, ""));
-    let needs: Vec<&str> = needs.split_whitespace().chain(["python3"]).collect();
+    let mut needs: Vec<&str> = needs.split_whitespace().chain(["python3"]).collect();
     let is_german = needs.contains(&"german");
+    needs.retain(|need| *need != "german");
     named(format!("conformance::{name}"), &needs, move || {
         let locales = tempfile::tempdir().expect("a directory");
         let mut suite = crate::python::command();
@@ -57,7 +58,7 @@ fn trial(row: &'static str) -> Test {
             )
             .args(["--", &format!("{FOLDER}/drivers/{driver}/start")])
             .args(arguments.split_whitespace());
-        if is_german {
+        if is_german && crate::needs::check("german").is_ok() {
             suite.envs(german(locales.path()));
         }
         assert!(suite.status().expect("python3 starts").success());

@@ -49,7 +49,11 @@ const PROBES: [(&str, &str, &str); 15] = [
         "PHP with the extension pcntl",
         "php -r 'exit(function_exists(\"pcntl_fork\") ? 0 : 1);'",
     ),
-    ("python3", "Python with the module ssl", "python3 -c 'import ssl'"),
+    (
+        "python3",
+        "Python with ssl, and one successful run of tests/environment",
+        "[ -n \"$PYTHON_OF_TESTS\" ] && python3 -c 'import ssl'",
+    ),
     (
         "german",
         "the sources of a German locale",

@@ -16,7 +16,7 @@ use crate::needs;
 
 const TOP: &str = env!("CARGO_MANIFEST_DIR");
 
-/// If this variable is set, the PATH already begins with the environment.
+/// The folder of the environment, with which the PATH begins. It is empty if tests/environment has failed.
 const ENTERED: &str = "PYTHON_OF_TESTS";
 
 /// A case belongs to the first of these marks that it has.
@@ -25,7 +25,7 @@ const GROUPS: [&str; 6] = ["children", "python39", "python314", "gevent", "event
 /// pytest's exit code if no case has been selected.
 const NO_CASES: i32 = 5;
 
-/// Starts this program again, with the `python3` of tests/environment. If there is no Python, its tests count as ignored.
+/// Starts this program again, with the `python3` of tests/environment. Without one, its tests count as ignored.
 pub(crate) fn enter_environment() {
     if env::var_os(ENTERED).is_some() || env::args().any(|word| word == "--list") {
         return;
@@ -34,14 +34,22 @@ pub(crate) fn enter_environment() {
     let Ok(made) = Command::new("python3").arg(script).stderr(Stdio::inherit()).output() else {
         return;
     };
-    assert!(made.status.success(), "tests/environment has failed");
     let folder = String::from_utf8_lossy(made.stdout.trim_ascii_end());
+    let path = env::var("PATH").unwrap_or_default();
     let error = Command::new(env::current_exe().expect("the path of this program"))
         .args(env::args_os().skip(1))
         .env(ENTERED, &*folder)
-        .env("PATH", format!("{folder}/bin:{}", env::var("PATH").unwrap_or_default()))
+        .env(
+            "PATH",
+            if made.status.success() {
+                format!("{folder}/bin:{path}")
+            } else {
+                path
+            },
+        )
         .env_remove("PYTHONPATH")
         .env_remove("PYTHONOPTIMIZE")
+        .env_remove("PYTEST_ADDOPTS")
         .exec();
     panic!("cannot start the tests again: {error}");
 }
@@ -64,6 +72,7 @@ pub(crate) fn trials() -> Vec<Test> {
 fn trials_of(file: &Path) -> Option<Vec<Test>> {
     let name = file.file_name()?.to_str()?.strip_prefix("test_")?.strip_suffix(".py")?;
     let source = fs::read_to_string(file).expect("cannot read a test");
+    assert!(source.contains("def test_"), "{} has no case", file.display());
     let is_alone = source.lines().any(|line| line == "# alone");
     let trial = |name: String, marks: &[String]| {
         let (file, marks) = (file.to_owned(), marks.join(" and "));
@@ -96,7 +105,7 @@ fn trials_of(file: &Path) -> Option<Vec<Test>> {
 fn run(file: PathBuf, marks: &str) -> Result<(), String> {
     needs::check("python3")?;
     let mut pytest = command();
-    pytest.args(["-m", "pytest", "-v", "-p", "no:cacheprovider", "-m", marks]);
+    pytest.args(["-m", "pytest", "-v", "--color=no", "-m", marks]);
     let mut pytest = pytest.arg(file).stdout(Stdio::piped()).spawn().expect("python3 starts");
     let mut result = Ok(());
     for line in BufReader::new(pytest.stdout.take().expect("a pipe")).split(b'\n') {
