@@ -14,6 +14,8 @@ from pool import CALLS, PROCESSES, THREADS
 from pool import measure as pool
 from rounds import FAULTS, SMALL_BYTES, TIMEOUT_SECONDS, Figures, Sizes
 from roundtrip import measure as roundtrip
+from rpc import chart
+from rpc import measure as rpc
 
 NAMES = {
     c.THREADS: f"zhit `{c.THREADS}`",
@@ -173,6 +175,32 @@ def forwarded_section(rows: dict[str, Figures]) -> Iterator[str]:
     )
     yield times_table(forwarded.SUBJECTS, rows)
     yield "Each connection passes two processes of zhit and reserves a slot, so keep connections open."
+
+
+def rpc_section(results: rpc.Results) -> Iterator[str]:
+    def cells(times: Figures) -> Iterator[str]:
+        yield duration(times["zhit"])
+        for peer in rpc.PEERS:
+            yield from (duration(times[peer]), f"{times['zhit'] / times[peer]:.2f}")
+
+    yield paragraph(
+        f"zhit, ZeroC Ice and gRPC serve the same C++ class on {rpc.SLOTS} threads. Each page has one of them to itself; the peers get "
+        f"this from [slots.hpp](../benches/rpc/cpp/slots.hpp). Here, a call has three small arguments, and a page creates an object, "
+        f"makes {rpc.CALLS} calls and closes it. For {rpc.PAGES} at a time, the figure is 1 / throughput. The records are a result with "
+        "four fields each, and the doubles travel both ways. If a ratio is above 1, zhit is slower."
+    )
+    yield f"![{chart.TITLE}]({chart.FILE})"
+    for language, rows in results.items():
+        note = ", beside the peers' clients in Java, because Debian has neither for .NET" if language == rpc.DOTNET else ""
+        yield f"From {language}{note}:"
+        head = ["zhit", *(title for peer in rpc.PEERS for title in (rpc.peer_name(language, peer), "ratio"))]
+        yield table(head, ([name, *cells(times)] for name, times in rows.items()))
+    yield paragraph(
+        "zhit and Python's gRPC use Unix sockets. Ice and Debian's gRPC for Java have none, and use loopback TCP. The pages of a peer "
+        "share one connection. gRPC's server has the synchronous API. Ice has no streams, so several calls of 1 MB overlap. .NET awaits "
+        f"its calls, and the other clients block. All processes run with `{rpc.ALLOCATOR[0]}` and `{rpc.ALLOCATOR[1]}`, "
+        "so that glibc reuses large blocks."
+    )
 
 
 class Page:

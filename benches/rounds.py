@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from pathlib import Path
 from statistics import mean, median
 from typing import TypeVar
 
+CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "zhit")
 SMALL_BYTES = 64
 TIMEOUT_SECONDS = 1  # The deadline of a call that hangs.
 PATIENCE_SECONDS = 60
@@ -35,6 +38,7 @@ class Sizes:
     """Unlike the length of a turn, these change the meaning of the figures."""
 
     large_bytes: int = 20_000_000
+    stream_bytes: int = 1_000_000_000  # In whole MB.
     rows: int = 10_000  # Of a large list of dicts.
     frame_rows: int = 500_000  # Of a large DataFrame.
     many_slots: int = 1024
@@ -50,6 +54,7 @@ class Sizes:
 
 TINY = Sizes(
     large_bytes=1_000_000,
+    stream_bytes=6_000_000,
     rows=10,
     frame_rows=10,
     many_slots=8,

@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
-"""Measures zhit beside its peers, writes docs/benchmarks.md, and prints how the figures compare with the aims.
+"""Measures zhit beside its peers, writes docs/benchmarks.md and docs/rpc.svg, and prints how the figures compare with the aims.
 
-Build PROGRAM from this checkout, because the page names the checkout's commit. All sections take about eight minutes, and need two cores
-without other work. The sections python, full and jobs install pool/requirements.txt into ~/.cache/zhit/benches-python. All but python and
-jobs need some of these packages of Debian: gcc haproxy libssl-dev libzmq3-dev nats-server openssl pkg-config redis-server.
+Build PROGRAM from this checkout, because the page names the checkout's commit. All sections take about 11 minutes, and need two cores
+without other work. The sections python, full and jobs install pool/requirements.txt into ~/.cache/zhit/benches-python. The section rpc
+keeps its builds in ~/.cache/zhit/benches-rpc, and needs the SDK of .NET. All but python and jobs need some of the Debian packages in
+benches/packages.txt. .ci/install installs these packages and the SDK.
 
 --smoke only tests that the sections work. It also accepts a debug build and a busy machine, and writes the page only if you pass --page.
 """
@@ -26,7 +27,7 @@ from pathlib import Path
 import page
 from c_server.measure import cores
 from pool.measure import Exited
-from rounds import TINY, Plan
+from rounds import CACHE, TINY, Plan
 from sections import SECTIONS, Section, version
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -41,7 +42,7 @@ def git(*words: str) -> str:
 def describe(plan: Plan, peers: list[str]) -> str:
     """Returns the first paragraph of a section."""
     commit = git("rev-parse", "--short", "HEAD") or "unknown commit"
-    if git("status", "--porcelain", "--untracked-files=no", "--", ".", ":!*.md"):
+    if git("status", "--porcelain", "--untracked-files=no", "--", ".", ":!*.md", ":!*.svg"):
         commit += " with changes"
     model = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
     memory = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 2**30
@@ -76,6 +77,8 @@ def run(plan: Plan, sections: list[Section], file: Path | None) -> None:
         text = result.text()
         if file:
             file.write_text(text)
+            for name, picture in report.pictures.items():
+                file.with_name(name).write_text(picture)
         lines = [f"passed in {time.monotonic() - section_start:.1f} s"] if plan.sizes is TINY else report.aims
         print(*(f"{section.label}: {line}" for line in lines), sep="\n", flush=True)
     print(f"wrote {file}" if file else "rendered the page", f"after {time.monotonic() - start:.0f} s")
@@ -85,7 +88,9 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("program", metavar="PROGRAM", help="a release build of zhit, such as target/release/zhit")
     parser.add_argument("names", nargs="*", metavar="SECTION", help=f"measure and rewrite only these: {', '.join(SECTIONS)} [default: all]")
-    parser.add_argument("--page", type=Path, metavar="FILE", help="write the page to this file [default: docs/benchmarks.md]")
+    parser.add_argument(
+        "--page", type=Path, metavar="FILE", help="write the page here, and its picture beside it [default: docs/benchmarks.md]"
+    )
     length = parser.add_mutually_exclusive_group()
     length.add_argument("--quick", action="store_true", help=f"one short round instead of {ROUNDS}, for rough figures")
     length.add_argument("--smoke", action="store_true", help="run each section once with tiny sizes, and fail if one fails")
@@ -93,7 +98,7 @@ def main() -> None:
     if unknown := [name for name in options.names if name not in SECTIONS]:
         parser.error(f"cannot find the section {unknown[0]}; choose from {', '.join(SECTIONS)}")
     sections = [section for name, section in SECTIONS.items() if name in (options.names or SECTIONS)]
-    os.environ["PATH"] += ":/usr/sbin"
+    os.environ["PATH"] += f":/usr/sbin:{CACHE}/dotnet/lib/dotnet"
     if what := next(missing(options.program, sections), None):
         parser.error(f"cannot find {what}; see --help")
     if len(cores()) < 2 and not options.smoke:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import subprocess
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 import page
@@ -16,6 +16,8 @@ from jobs import measure as jobs
 from pool import measure as pool
 from rounds import TIMEOUT_SECONDS, Plan
 from roundtrip import measure as roundtrip
+from rpc import build, chart
+from rpc import measure as rpc
 
 
 @dataclass(frozen=True)
@@ -23,6 +25,7 @@ class Report:
     peers: list[str]  # With their versions.
     blocks: Iterable[str]  # Paragraphs and tables.
     aims: list[str]  # Lines for the terminal.
+    pictures: dict[str, str] = field(default_factory=dict)  # The names and texts of files beside the page.
 
 
 @dataclass(frozen=True)
@@ -35,7 +38,9 @@ class Section:
 
 
 def version(*words: str | Path) -> str:
-    found = re.search(r"\d+(\.\d+)+", subprocess.run(words, stdout=subprocess.PIPE, text=True, check=False).stdout)
+    found = re.search(
+        r"\d+(\.\d+)+", subprocess.run(words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False).stdout
+    )
     return found[0] if found else "of an unknown version"
 
 
@@ -44,8 +49,8 @@ def aim(name: str, result: float, relation: str, limit: float) -> str:
     return f"{name:54} {result:5.2f}  {'met' if is_met else 'missed':6}  (aim: {relation} {limit:g})"
 
 
-def python_peers(python: Path, *names: str) -> list[str]:
-    pins = dict(line.split("==") for line in pool.REQUIREMENTS.read_text().split())
+def python_peers(python: Path, *names: str, requirements: Path = pool.REQUIREMENTS) -> list[str]:
+    pins = dict(line.split("==") for line in requirements.read_text().split())
     return [f"Python {version(python, '--version')}", *(f"{name} {pins[name]}" for name in names)]
 
 
@@ -133,8 +138,33 @@ def report_forwarded(plan: Plan) -> Report:
     return Report(peers, page.forwarded_section(rows), aims)
 
 
+def report_rpc(plan: Plan) -> Report:
+    results = rpc.measure(plan)
+    aims = [
+        aim(f"{language}, {row}, zhit / {rpc.peer_name(language, rpc.ICE)}", times["zhit"] / times[rpc.ICE], "at most", 1)
+        for language, rows in results.items()
+        for row, times in rows.items()
+    ]
+    peers = [
+        f"Ice {version('slice2cpp', '--version')}",
+        f"gRPC {version('pkg-config', '--modversion', 'grpc++')} for C++",
+        f"gRPC {version('dpkg-query', '--show', 'libgrpc-java')} for Java",
+        *python_peers(Path(build.PYTHON), "grpcio", requirements=build.REQUIREMENTS),
+        f"Java {version('java', '--version')}",
+        f".NET {version('dotnet', '--list-runtimes')}",
+    ]
+    return Report(peers, page.rpc_section(results), aims, {chart.FILE: chart.draw(results)})
+
+
 SECTIONS = {
     "c": Section("A server in C", "C", ("cc", "haproxy", "taskset"), (), report_c),
+    "rpc": Section(
+        "Ice and gRPC",
+        "RPC",
+        ("c++", "dotnet", "grpc_cpp_plugin", "grpc_java_plugin", "javac", "pkg-config", "protoc", "slice2cpp", "slice2java", "slice2py"),
+        ("grpc++", "protobuf"),
+        report_rpc,
+    ),
     "python": Section("A class in Python", "Python", (), (), report_python),
     "full": Section("Full pools", "Full pool", ("cc", "haproxy"), (), report_full),
     "jobs": Section("Jobs", "Jobs", (), (), report_jobs),

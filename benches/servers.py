@@ -36,19 +36,21 @@ class Servers:
     folder: Path
     stack: contextlib.ExitStack
 
-    def start(self, *words: object, at: Path | int | None = None) -> None:
-        """Starts a server, and waits until it listens `at` this address."""
+    def start(self, *words: object, at: Path | int | None = None, has_pipes: bool = False) -> subprocess.Popen[str]:
+        """Starts a program, and waits until it listens `at` this address."""
         command, env = [str(word) for word in words], processes.environment(str(self.folder))
         with (self.folder / "log").open("a") as log:
-            process = subprocess.Popen(command, cwd=self.folder, env=env, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            stdin, stdout = (subprocess.PIPE, subprocess.PIPE) if has_pipes else (subprocess.DEVNULL, log.fileno())
+            process = subprocess.Popen(command, cwd=self.folder, env=env, stdin=stdin, stdout=stdout, stderr=log, text=True)
         self.stack.enter_context(process)
         self.stack.callback(process.kill)  # Redis overwrites its variables, so `processes.kill` does not find it.
         self.stack.callback(processes.kill, str(self.folder))
         end = time.monotonic() + PATIENCE_SECONDS
         while at is not None and not listens(at):
             if process.poll() is not None or time.monotonic() > end:
-                raise SystemExit(f"cannot start {command[0]}: it does not listen at {at}\n{(self.folder / 'log').read_text()}")
+                raise SystemExit(f"cannot start {' '.join(command)}: it does not listen at {at}\n{(self.folder / 'log').read_text()}")
             time.sleep(0.02)
+        return process
 
     def output(self, *words: object) -> str:
         """Runs a program to its end."""

@@ -21,7 +21,7 @@ from statistics import median
 from typing import Any
 
 import processes
-from rounds import FAULTS, PATIENCE_SECONDS, TIMEOUT_SECONDS, Figures, Plan
+from rounds import CACHE, FAULTS, PATIENCE_SECONDS, TIMEOUT_SECONDS, Figures, Plan
 
 HERE = Path(__file__).resolve().parent
 REQUIREMENTS = HERE / "requirements.txt"
@@ -48,7 +48,7 @@ class Exited(Exception):
 
 def install() -> Path:
     """Returns a Python that has the peers."""
-    folder = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "zhit", "benches-python")
+    folder = CACHE / "benches-python"
     installed = folder / "installed.txt"
     if not installed.exists() or installed.read_bytes() != REQUIREMENTS.read_bytes():
         subprocess.run([sys.executable, "-m", "venv", "--clear", folder], check=True)
@@ -58,7 +58,7 @@ def install() -> Path:
 
 
 class Pages:
-    """The process of pages.py."""
+    """A client that answers each line of JSON with another, as pages.py does."""
 
     def __init__(self, process: subprocess.Popen[str], log: Path) -> None:
         self.process, self.log = process, log

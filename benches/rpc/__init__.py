@@ -1,0 +1,1 @@
+"""zhit, Ice and gRPC in front of the same C++ library."""

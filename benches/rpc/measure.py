@@ -1,0 +1,108 @@
+"""Measures each client with a server of its own. All times are seconds.
+
+A client prints `null` when it is ready. Then it reads lines `[LOAD, SIZE, SECONDS, CHECKS_ALL]`. For each, it repeats the load for this
+time, at least once, and prints the mean time. With CHECKS_ALL it compares whole lists and arrays, and otherwise their lengths.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from dataclasses import dataclass
+from functools import partial
+
+import servers
+from pool.measure import Pages
+from rounds import TINY, Figures, Plan, Sizes, Turns
+
+from rpc import build
+
+SLOTS = 2
+CALLS, RECORDS = 5, 1000  # As in the clients and in library.hpp.
+PAGES, DOUBLES = 8, 100_000
+TURN_SECONDS = 0.15
+WARM_STREAM_BYTES = 100_000_000
+PYTHON, JAVA, DOTNET = "Python", "Java", ".NET"
+ICE, GRPC = PEERS = ("Ice", "gRPC")
+SUBJECTS = ("zhit", *PEERS)
+CLIENTS = {PYTHON: SUBJECTS, JAVA: SUBJECTS, DOTNET: ("zhit",)}
+# By default, glibc adapts these limits, so the time for a large value would depend on the earlier calls.
+ALLOCATOR = (f"MALLOC_MMAP_THRESHOLD_={32 << 20}", f"MALLOC_TRIM_THRESHOLD_={256 << 20}")
+
+Results = dict[str, dict[str, Figures]]  # For each language and row. .NET has the times of Java's peers.
+
+
+@dataclass(frozen=True)
+class Load:
+    name: str
+    size: int
+    jit_seconds: float = 0.5  # Java and .NET run it for so long before the first round.
+
+
+def loads(sizes: Sizes) -> dict[str, Load]:
+    stream = f"{sizes.stream_bytes / 1e9:g} GB"
+    return {
+        "call": Load("call", 0, 3),
+        "page": Load("pages", 1, 2),
+        f"page, {PAGES} at a time": Load("pages", PAGES),
+        f"{RECORDS:,} records": Load("records", RECORDS, 1.5),
+        f"{DOUBLES:,} doubles": Load("doubles", DOUBLES, 1),
+        f"echo of {sizes.large_bytes / 1e6:g} MB": Load("echo", sizes.large_bytes),
+        f"upload of {stream}": Load("upload", sizes.stream_bytes),
+        f"download of {stream}": Load("download", sizes.stream_bytes),
+    }
+
+
+def start_server(site: servers.Servers, plan: Plan, programs: build.Programs, language: str, subject: str) -> str:
+    """Returns the address, which is a Unix socket if the client supports that."""
+    start, server = partial(site.start, "env", *ALLOCATOR), programs.servers[subject]
+    path, port = site.folder / "shop.sock", servers.free_port()
+    if subject == ICE:
+        start(server, SLOTS, port, at=port)
+        return f"carts:tcp -h {servers.LOOPBACK} -p {port}"
+    if subject == GRPC:
+        address = f"{servers.LOOPBACK}:{port}" if language == JAVA else f"unix:{path}"
+        start(server, SLOTS, address, at=port if language == JAVA else path)
+        return address
+    start(plan.program, "serve", "--listen", path, "--slots", SLOTS, "--", server, at=path)
+    return str(path)
+
+
+def client_command(programs: build.Programs, language: str, subject: str) -> list[str]:
+    if language == PYTHON:
+        modules = f"PYTHONPATH={build.ROOT}/python:{build.ROOT}/benches:{programs.python}"
+        return [modules, f"{programs.python}/bin/python", "-m", f"rpc.python.with_{subject.lower()}"]
+    if language == JAVA:
+        return ["java", "-XX:-UsePerfData", "-cp", programs.class_path, f"With{subject.capitalize()}"]
+    return ["DOTNET_EnableDiagnostics=0", "dotnet", programs.assembly]
+
+
+def measure(plan: Plan) -> Results:
+    programs = build.everything(SUBJECTS, is_optimized=plan.sizes is not TINY)
+    results: Results = {language: {} for language in CLIENTS}
+    with contextlib.ExitStack() as stack:
+        clients = {}
+        for language, subjects in CLIENTS.items():
+            for subject in subjects:
+                site = stack.enter_context(servers.temporary())
+                address = start_server(site, plan, programs, language, subject)
+                process = site.start("env", *ALLOCATOR, *client_command(programs, language, subject), address, has_pipes=True)
+                clients[language, subject] = Pages(process, site.folder / "log")
+        for client in clients.values():
+            client.result()
+        for row, load in loads(plan.sizes).items():
+            turns: Turns = {}
+            for (language, subject), client in clients.items():
+                warm_up = partial(client.ask, load.name, min(load.size, WARM_STREAM_BYTES))
+                warm_up(0, True)
+                if language != PYTHON:
+                    warm_up(load.jit_seconds * plan.scale, False)
+                turns[language, subject] = partial(client.ask, load.name, load.size, TURN_SECONDS * plan.scale, False)
+            times = plan.table(f"Ice and gRPC: {row}", turns)
+            times[DOTNET] = times[JAVA] | times[DOTNET]
+            for language, figures in times.items():
+                results[language][row] = figures
+    return results
+
+
+def peer_name(language: str, peer: str) -> str:
+    return f"Java's {peer}" if language == DOTNET else peer
