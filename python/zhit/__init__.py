@@ -25,9 +25,11 @@ __all__ = [
     "Executor",
     "Failed",
     "Hit",
+    "Into",
     "Lost",
     "Pool",
     "Raised",
+    "Stream",
     "Timeout",
     "ask_all_servers",
     "cancelled",
@@ -40,13 +42,22 @@ __all__ = [
 
 if TYPE_CHECKING:
     from zhit._page.proxies import AsyncProxy
+    from zhit._page.transfers import Into, Stream
     from zhit.errors import Raised
     from zhit.everywhere import Answers
     from zhit.executor import Executor
     from zhit.pool import Pool
 else:
     # Users of `Hit` need not wait for these imports.
-    _LATER = {"Answers": "everywhere", "AsyncProxy": "_page.proxies", "Executor": "executor", "Pool": "pool", "Raised": "errors"}
+    _LATER = {
+        "Answers": "everywhere",
+        "AsyncProxy": "_page.proxies",
+        "Executor": "executor",
+        "Into": "_page.transfers",
+        "Pool": "pool",
+        "Raised": "errors",
+        "Stream": "_page.transfers",
+    }
 
     def __getattr__(name):
         if name not in _LATER:

@@ -23,7 +23,7 @@ from zhit._page.pages import Page
 from zhit._page.places import Elsewhere, Here, Options, Place
 from zhit._serve.session import to_base64
 from zhit._wire import classes, pickles
-from zhit._wire.messages import Message, unpack
+from zhit._wire.messages import NATIVE_FORMS, Message, unpack
 from zhit._wire.values import Encoder
 from zhit.client import Busy, Duration, Progress
 
@@ -338,7 +338,7 @@ class Pool(Generic[P, T]):
         def request(key: str) -> bytes:
             message: Message = {"method": name, "key": key} if served.uses_pickle else {"method": name}
             if served.is_classless:
-                message["accept"] = ["ndarray"]
+                message["accept"] = NATIVE_FORMS
             packed = pickles.pack_call(message, args, kwargs, Encoder(), served.uses_pickle, served.is_elsewhere, sender=served.sender)
             return to_base64(packed)
 

@@ -1,6 +1,7 @@
 """A pool without a class calls a real C server: blocking, with asyncio, as jobs, and with ask_all."""
 
 import asyncio
+import io
 import pickle
 from array import array
 
@@ -37,6 +38,14 @@ def test_values_arrive(server):
     equal(server.divide(7, b=2), [3, 1])
     equal(server.digest(b"abc"), "3 38600999")
     equal(server.upper(b"abc"), [3, b"ABC"])
+
+
+def test_a_stream_comes_back_in_pieces(pool, server):
+    data, files = b"abc" * 1_000_000, [io.BytesIO(), io.BytesIO()]
+    equal(server.upper(zhit.Stream(io.BytesIO(data)), zhit.Into(files[0])), len(data))
+    equal(asyncio.run(pool.call_async("upper", zhit.Stream([data]), zhit.Into(files[1]))), len(data))
+    assert files[0].getvalue() == files[1].getvalue() == data.upper()
+    equal(server.upper(zhit.Stream([b"a", b"bc"])), [3, b"ABC"])
 
 
 def test_sequences_become_arrays(server):

@@ -11,6 +11,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 
+from zhit._children.flows import Flow
 from zhit._children.frames import BEGIN, END, QUIT, READY
 from zhit._children.leases import WAKE_SECONDS, Call, Lease
 from zhit._children.processes import Process
@@ -34,13 +35,15 @@ class _Channel:
         self._process, self._socket, self._parser = process, own, _Parser()
         own.settimeout(TICK_SECONDS)
 
-    def exchange(self, data: bytes) -> Iterator[tuple[bytes, bytes]]:
+    def exchange(self, data: bytes, flow: Flow | None = None) -> Iterator[tuple[bytes, bytes]]:
         """Sends the data, and then yields frames. In each pause, it yields an empty type."""
         unsent, events = memoryview(data), self._parser.events
         while True:
             while events:
                 kind, payload = events.popleft()
                 yield kind, bytes(payload)
+            while flow and not flow.has_room(TICK_SECONDS):
+                yield b"", b""
             has_exited = self._process.popen.returncode is not None
             try:
                 if unsent:
@@ -68,6 +71,15 @@ class _Channel:
             if is_late():
                 break
         raise Gone("does not answer")
+
+    def send_all(self, frames: Iterator[bytes]) -> None:
+        """Runs beside `exchange`, which reports the errors."""
+        with contextlib.suppress(OSError):
+            for frame in frames:
+                unsent = memoryview(frame)
+                while unsent:
+                    with contextlib.suppress(socket.timeout):
+                        unsent = unsent[_without_sigpipe(self._socket.send, unsent) :]
 
     def cancel(self, number: int) -> None:
         with contextlib.suppress(OSError):
@@ -109,7 +121,10 @@ class Child:
         lease.wake()
         try:
             while call := self._next_call(lease, idle):
-                self._run(lease, call)
+                if call.flow:
+                    self._run_flow(lease, call, call.flow)
+                else:
+                    self._run(lease, call)
                 call = None  # It may have a large reply.
             return self._stays(_frame(END, b""), lease.timeout + self._grace)
         except Gone as gone:
@@ -135,16 +150,29 @@ class Child:
         lease.end(f"the page has made no call for {idle:g} s (idle)")
         return None
 
-    def _run(self, lease: Lease, call: Call) -> None:
+    def _run_flow(self, lease: Lease, call: Call, flow: Flow) -> None:
+        sender = threading.Thread(target=self._pages.send_all, args=(flow.frames(),), name="zhit stream", daemon=True)
+        sender.start()
+        try:
+            self._run(lease, call, sender.is_alive)
+        finally:
+            flow.end()
+        sender.join(EXIT_SECONDS)
+        if sender.is_alive():
+            raise Gone("does not read the rest of a stream")
+
+    def _run(self, lease: Lease, call: Call, is_sending: Callable[[], bool] = lambda: False) -> None:
         self.requests += 1
         deadline, ended_at = time.monotonic() + lease.timeout, math.inf
         has_arrived = has_cancelled = False
-        for kind, payload in self._pages.exchange(call.frames):
+        for kind, payload in self._pages.exchange(call.frames, call.flow):
             has_arrived |= bool(kind)
             if kind in _BODY and not call.is_done:
-                call.reply.feed(payload)
+                (call.flow or call.reply).feed(payload)
             if kind in (b"E", b"F"):
                 lease.answered, self.method = lease.begun, ""
+                if call.flow and lease.end_reason:  # The flow may have dropped pieces.
+                    call.finish(Lost(lease.end_reason, lease.begun - 1, lease.begun))
                 call.finish(Failed(int.from_bytes(payload[:4], "big"), payload[4:].decode()) if kind == b"F" else None)
                 return
             if kind == b"M":
@@ -158,9 +186,11 @@ class Child:
                 call.finish(Timeout(_TIMED_OUT, f"the call has taken longer than {lease.timeout:g} s (timeout){self._during()}"))
             if call.is_done or lease.end_reason:
                 call.is_cancelled, ended_at = True, min(ended_at, now)
+                if call.flow:
+                    call.flow.end()
             if now > min(ended_at + self._grace, deadline + KILL_SECONDS):
                 raise Gone("was killed, because it hung")
-            if call.is_cancelled and has_arrived and not has_cancelled:  # An earlier frame could land inside of the request.
+            if call.is_cancelled and has_arrived and not has_cancelled and not is_sending():  # It must not land inside of the request.
                 has_cancelled = True
                 self._pages.cancel(self.requests)
 

@@ -7,10 +7,12 @@ import os
 import queue
 import threading
 from collections import deque
-from collections.abc import Callable, Generator
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Generator, Iterator
 from functools import partial
 from typing import TypeVar
 
+from zhit._children.flows import Flow
+from zhit._page.links import AnyParts
 from zhit._serve.session import ANY_KEY
 from zhit._wire.messages import Packed, Reader
 from zhit._wire.notes import Notes
@@ -58,10 +60,10 @@ async def run_async(begin: Callable[[Wake], Steps[T]]) -> T:
 
 
 class Call:
-    def __init__(self, request: Packed, notes: Notes | None, wake: Wake) -> None:
+    def __init__(self, request: Packed, notes: Notes | None, wake: Wake, flow: Flow | None = None) -> None:
         """Copies the request, and empties a list of parts, so that the page can resize its buffers."""
-        self.frames = b"".join(_take_frames([request] if isinstance(request, bytes) else request))
-        self.reply, self.wake = notes or Notes(), wake
+        self.frames = b"" if flow else b"".join(_take_frames([request] if isinstance(request, bytes) else request))
+        self.reply, self.wake, self.flow = notes or Notes(), wake, flow
         self.reports: deque[tuple[int, int, str]] = deque(maxlen=REPORTS)
         self.error: Error | None = None
         self.is_done = self.is_cancelled = False
@@ -103,22 +105,39 @@ class _Link:
             call.is_cancelled = True
 
     def _exchange(self, request: Packed, progress: Progress | None, notes: Notes | None, wake: Wake) -> Steps[bytes | Reader]:
-        lease, call = self._lease, Call(request, notes, wake)
+        with self._running(Call(request, notes, wake)) as call:
+            while not self._is_done(call, progress):
+                yield WAKE_SECONDS
+        return call.reply.reply(call.reply)
+
+    def _await_flow(self, call: Call, flow: Flow, progress: Progress | None, wake: Wake) -> Steps[bool]:
+        """Waits until the flow has a piece or wants a part. Returns false at the end of the call."""
+        flow.wake = wake
+        while not self._is_done(call, progress):
+            if flow.arrived or flow.wants_part():
+                return True
+            yield WAKE_SECONDS
+        return bool(flow.arrived)
+
+    def _is_done(self, call: Call, progress: Progress | None) -> bool:
+        lease = self._lease
+        has_ended, is_done = bool(lease.end_reason), call.is_done
+        while progress and call.reports:
+            progress(*call.reports.popleft())
+        if has_ended and not is_done:
+            raise Lost(lease.end_reason, lease.answered, lease.begun)
+        return is_done
+
+    @contextlib.contextmanager
+    def _running(self, call: Call) -> Iterator[Call]:
+        lease = self._lease
         if self._pid != os.getpid():
             lease.end("cannot use this page after a fork: its server belongs to the parent; open a page in each process")
         self._calls.append(call)
         try:
             if not lease.end_reason:
                 lease.calls.put(call)
-            while True:
-                has_ended, is_done = bool(lease.end_reason), call.is_done
-                while progress and call.reports:
-                    progress(*call.reports.popleft())
-                if is_done:
-                    break
-                if has_ended:
-                    raise Lost(lease.end_reason, lease.answered, lease.begun)
-                yield WAKE_SECONDS
+            yield call
         except BaseException:
             lease.end("the last request was interrupted")
             raise
@@ -126,12 +145,20 @@ class _Link:
             self._calls.remove(call)
         if call.error:
             raise call.error
-        return call.reply.reply(call.reply)
 
 
 class ChildLink(_Link):
     def exchange(self, request: Packed, progress: Progress | None = None, notes: Notes | None = None) -> bytes | Reader:
         return run(partial(self._exchange, request, progress, notes))
+
+    def transfer(self, parts: Iterator[bytes], progress: Progress | None) -> Generator[bytes, None, None]:
+        flow = Flow()
+        with self._running(Call(b"", None, lambda: flow.wake(), flow)) as call:
+            while run(partial(self._await_flow, call, flow, progress)):
+                if flow.arrived:
+                    yield flow.take()
+                else:
+                    flow.send(next(parts, None))
 
     def expect_end(self) -> None:
         pass
@@ -143,6 +170,21 @@ class ChildLink(_Link):
 class AsyncChildLink(_Link):
     async def exchange(self, request: Packed, progress: Progress | None = None, notes: Notes | None = None) -> bytes | Reader:
         return await run_async(partial(self._exchange, request, progress, notes))
+
+    async def transfer(self, parts: AnyParts, progress: Progress | None) -> AsyncGenerator[bytes, None]:
+        import asyncio
+
+        flow = Flow()
+        with self._running(Call(b"", None, lambda: flow.wake(), flow)) as call:
+            while await run_async(partial(self._await_flow, call, flow, progress)):
+                await asyncio.sleep(0)  # A quick server must not starve other tasks.
+                if flow.arrived:
+                    yield flow.take()
+                    continue
+                try:
+                    flow.send(await parts.__anext__() if isinstance(parts, AsyncIterator) else next(parts, None))
+                except StopAsyncIteration:
+                    flow.send(None)
 
     async def close(self) -> None:
         self._lease.end()

@@ -6,6 +6,7 @@ import contextlib
 import faulthandler
 import functools
 import io
+import itertools
 import json
 import os
 import signal
@@ -16,7 +17,7 @@ from collections.abc import Iterator
 from typing import Any, NoReturn
 
 from zhit import server
-from zhit._children.frames import BEGIN, END, QUIT, READY, RETIRED
+from zhit._children.frames import BEGIN, CUT, END, QUIT, READY, RETIRED
 from zhit._load import nesting, origins, setup_arguments
 from zhit._serve import hosting
 from zhit._serve.session import ANY_KEY
@@ -34,7 +35,7 @@ class _Connection(server._Connection):
         server._sockets.add(own)
 
     def is_cancelled(self) -> bool:
-        if self.owner == os.getpid() and _Poller(self.socket).wait(_READ, 0):
+        if self.owner == os.getpid() and len(self._input) < 2 * server.PIECE and _Poller(self.socket).wait(_READ, 0):
             self._receive()
         return self._has_ended or self._cancelled == self.request
 
@@ -110,6 +111,17 @@ def _answer_broadcasts(connection: _Connection, library: server._Library) -> Non
     server._Hit(library, library.open).serve(connection)
 
 
+def _answer(connection: _Connection, hit: server._Hit, request: Iterator[bytes]) -> None:
+    try:
+        for frame in server.reply_frames(hit.answer, request):
+            connection.write(frame)
+    except server.Disconnected:
+        connection.send(b"F", server.CANCELLED.to_bytes(4, "big") + b"the stream was cut")
+    with contextlib.suppress(server.Disconnected):
+        for _ in request:  # The rest of an invalid request, or of a stream.
+            pass
+
+
 def _serve_pages(connection: _Connection, frames: Frames, hit: server._Hit) -> None:
     server.thread.connection = connection
     try:
@@ -122,11 +134,8 @@ def _serve_pages(connection: _Connection, frames: Frames, hit: server._Hit) -> N
                 connection.send(RETIRED if connection.request and hosting.has_retired() else READY)  # `setup` may retire each server.
             elif kind in b"DE":
                 connection.begin_request()
-                request = iter((payload,)) if kind == b"E" else server.read_request(kind, payload, frames)
-                for frame in server.reply_frames(hit.answer, request):
-                    connection.write(frame)
-                for _ in request:  # The rest of an invalid request.
-                    pass
+                uncut = itertools.takewhile(lambda frame: frame[0] != CUT, frames)
+                _answer(connection, hit, iter((payload,)) if kind == b"E" else server.read_request(kind, payload, uncut))
                 connection.is_answering = False
                 connection.flush()
     finally:

@@ -15,13 +15,14 @@ from zhit._page.links import AsyncLink, Link
 from zhit._page.observers import Observed, Observer
 from zhit._page.places import Options, Place
 from zhit._page.remotes import Remote
+from zhit._page.transfers import Argument, Transfer, streams
 from zhit._serve.handles import INSTANCE
 from zhit._wire import failures, pickles
 from zhit._wire.markers import Load
-from zhit._wire.messages import Message, Packed, Reader, unpack
+from zhit._wire.messages import NATIVE_FORMS, Message, Packed, Reader, decode, pack, read
 from zhit._wire.notes import Notes
 from zhit._wire.senders import Sender
-from zhit._wire.values import Encoder, Marker
+from zhit._wire.values import Encoder, Marker, Upload, are_plain
 from zhit.client import Busy, Failed, Hit, Lost, Progress
 from zhit.server import CANCELLED
 
@@ -38,7 +39,7 @@ class Served:
     name: str
     uses_pickle: bool
     handles: list[str]  # The names of the classes in the argument `handles`.
-    is_classless: bool = False  # As for a C server. Then calls accept `ndarray`, and get it as `array.array`.
+    is_classless: bool = False  # As for a C server. Then calls accept `NATIVE_FORMS`, and get arrays as `array.array`.
     is_elsewhere: bool = False  # Whether the servers are behind an address.
     wants_records: bool = False  # The argument `logging`.
     sender: Sender = field(default_factory=Sender)
@@ -110,26 +111,29 @@ class _Caller:
     ) -> Packed:
         """`files` gets each `BytesIO` and `StringIO` of the arguments."""
         if self.served.is_classless:
-            message["accept"] = ["ndarray"]
+            message["accept"] = NATIVE_FORMS + message.get("accept", ())
         if count := len(self.released):
             message["release"] = self.released[:count]
-        request = pickles.pack_call(
-            message,
-            args,
-            kwargs,
-            encoder or Encoder(functools.partial(self._refer, files)),
-            self.served.uses_pickle,
-            self.served.is_elsewhere,
-            files,
-            self.served.sender,
-        )
-        del self.released[:count]
+        if encoder or kwargs or not are_plain(args):
+            served, encoder = self.served, encoder or Encoder(functools.partial(self._refer, files))
+            request = pickles.pack_call(message, args, kwargs, encoder, served.uses_pickle, served.is_elsewhere, files, served.sender)
+        else:
+            if args:
+                message["args"] = args
+            request = pack(message)
+        if count:
+            del self.released[:count]
         return request
 
     def _reply(self, source: bytes | Reader, files: list[Any] | None = None, request: Message = NO_KEYWORDS) -> Message:
+        reply, buffers = read(source)
+        if buffers is None and len(reply) == 1 and "value" in reply and not files and "last" not in request:  # As for most calls.
+            self.hides_method = False
+            return reply
         received: list[object] = []
         try:
-            reply = unpack(source, functools.partial(self._receive, received), self.served.load, self.served.is_classless)
+            is_native = self.served.is_classless
+            decode(reply, buffers, functools.partial(self._receive, received), self.served.load, is_native, is_native)
         except TypeError as error:
             raise TypeError(f"{error}. The method has run") from None
         self.hides_method = "hides" in reply
@@ -168,6 +172,10 @@ class _Caller:
 
     def _refer(self, files: list[Any] | None, value: object) -> Marker | None:
         if not isinstance(value, Remote):
+            if type(value) is Upload:
+                return {"$": "stream", "v": 0}
+            if issubclass(type(value), Argument):
+                value.__reduce__()  # It refuses.
             if files is not None and issubclass(type(value), FILES):
                 files.append(value)
             return None
@@ -218,6 +226,8 @@ class Caller(_Caller):
             self.end_job()
 
     def ask_job(self, wants_more: bool, method: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
+        if streams(args, kwargs):  # A stream cannot be repeated, so the job must have its slot first.
+            self.open((), NO_KEYWORDS)
         return self.ask(self._next_job(wants_more, method), args, kwargs)["value"]
 
     def ask_chunk(self, wants_more: bool, method: str, items: list[tuple[Any, ...]]) -> Chunk | None:
@@ -262,15 +272,23 @@ class Caller(_Caller):
         if self._observer and not notes:
             with Observed(self._observer, message, self.link) as new:
                 return self.ask(message, args, kwargs, new)
+        transfer = None
+        if streams(args, kwargs) and "do" not in message:
+            transfer = Transfer(message, args, kwargs)
+            args, kwargs = transfer.args, transfer.kwargs
         files: list[Any] = []
         link, request = self.link or _ended(), self._request(message, args, kwargs, None, files)
         self._waiting.append(thread := threading.get_ident())
         self._has_sent = True
         try:
-            source = link.exchange(request, self._progress, notes)
+            if transfer:
+                source = transfer.run(link, request, self._progress, notes or Notes())
+            else:
+                source = link.exchange(request, self._progress, notes)
         except BaseException as error:
             self._note_failure(error)
-            self.has_not_run = isinstance(link, Hit) and isinstance(error, Lost) and error is link.over and error.may_have_run < link.asked
+            if isinstance(link, Hit) and not transfer:
+                self.has_not_run = isinstance(error, Lost) and error is link.over and error.may_have_run < link.asked
             raise
         finally:
             self._waiting.remove(thread)
@@ -311,6 +329,8 @@ class AsyncCaller(_Caller):
     async def run_job(self, method: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
         link = self.link or _ended()
         try:
+            if streams(args, kwargs):
+                await self.open((), NO_KEYWORDS)
             return (await self.ask(self._job(link.pool_key, method), args, kwargs))["value"]
         except BaseException as error:
             if isinstance(error, Busy):
@@ -328,10 +348,17 @@ class AsyncCaller(_Caller):
         if self._observer and not notes:
             with Observed(self._observer, message, self.link) as new:
                 return await self.ask(message, args, kwargs, new)
+        transfer = None
+        if streams(args, kwargs) and "do" not in message:
+            transfer = Transfer(message, args, kwargs)
+            args, kwargs = transfer.args, transfer.kwargs
         files: list[Any] = []
         link, request = self.link or _ended(), self._request(message, args, kwargs, None, files)
         try:
-            source = await link.exchange(request, self._progress, notes)
+            if transfer:
+                source = await transfer.run_async(link, request, self._progress, notes or Notes())
+            else:
+                source = await link.exchange(request, self._progress, notes)
         except BaseException as error:
             self._note_failure(error)
             raise

@@ -2,20 +2,28 @@
 
 from __future__ import annotations
 
-from typing import Protocol
+import contextlib
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Generator, Iterator
+from typing import Any, Protocol, TypeVar, Union
 
 from zhit._serve.session import ANY_KEY, Session
 from zhit._wire.factories import Target
 from zhit._wire.messages import Packed, Reader, collect
 from zhit._wire.notes import Notes
-from zhit.client import AsyncHit, Failed, Hit, Progress
-from zhit.server import CANCELLED, thread
+from zhit.client import PIECE, AsyncHit, Failed, Hit, Progress, _closing
+from zhit.server import CANCELLED, Disconnected, thread
+
+T = TypeVar("T")
+AnyParts = Union[Iterator[bytes], AsyncIterator[bytes]]
 
 
 class Link(Protocol):
     pool_key: str  # The page sends this to use pickle.
 
     def exchange(self, request: Packed, progress: Progress | None = None, notes: Notes | None = None) -> bytes | Reader: ...
+    def transfer(self, parts: Iterator[bytes], progress: Progress | None) -> Generator[bytes, None, None]:
+        """Yields the reply while it sends the request. If the parts fail, or the caller stops early, the stream is cut."""
+
     def expect_end(self) -> None: ...
     def cancel(self) -> None: ...
     def close(self) -> None: ...
@@ -25,6 +33,7 @@ class AsyncLink(Protocol):
     pool_key: str
 
     async def exchange(self, request: Packed, progress: Progress | None = None, notes: Notes | None = None) -> bytes | Reader: ...
+    def transfer(self, parts: AnyParts, progress: Progress | None) -> AsyncGenerator[bytes, None]: ...
     def cancel(self) -> None: ...
     async def close(self) -> None: ...
 
@@ -37,6 +46,14 @@ class HitLink(Hit):
         if notes:
             return notes.reply(self._call(request, lambda: notes, progress, at_once=True))
         return self._call(request, Reader, progress)
+
+    def transfer(self, parts: Iterator[bytes], progress: Progress | None) -> Generator[bytes, None, None]:
+        with self._turn:
+            try:
+                yield from self.stream(parts, progress=progress)
+            finally:
+                if self._is_asking:
+                    self._abandon()
 
     def expect_end(self) -> None:
         """The next request is the last one. A listener is not told, because over TCP that would end the Hit at once."""
@@ -51,6 +68,11 @@ class AsyncHitLink(AsyncHit):
             return notes.reply(await self._call(request, lambda: notes, progress, at_once=True))
         return await self._call(request, Reader, progress)
 
+    async def transfer(self, parts: AnyParts, progress: Progress | None) -> AsyncGenerator[bytes, None]:
+        async with self._turn, _closing(self._pieces(parts, progress)) as reply:
+            async for data in reply:
+                yield data
+
 
 class LocalLink:
     """For `in_process`. The values pass through the same messages, so they are copied and refused as with a server."""
@@ -64,14 +86,31 @@ class LocalLink:
 
     def exchange(self, request: Packed, progress: Progress | None = None, notes: Notes | None = None) -> bytes | Reader:
         self._progress, self._is_cancelled, self._has_noticed = progress, False, False
+        reply = self._run(self._session.answer, request if isinstance(request, bytes) else collect(request))
+        return reply if isinstance(reply, bytes) else collect(reply)
+
+    def transfer(self, parts: Iterator[bytes], progress: Progress | None) -> Generator[bytes, None, None]:
+        self._progress, self._is_cancelled, self._has_noticed = progress, False, False
+        reply = self._run(self._session.answer_pieces, _or_cut(parts))
+        pieces = iter([reply] if isinstance(reply, bytes) else reply)
+        try:
+            while (data := self._run(lambda: None if self.is_cancelled() else next(pieces, None))) is not None:
+                yield bytes(data)
+        except Disconnected as cut:
+            raise cut.__cause__ or cut from None
+        finally:
+            if isinstance(pieces, Generator):
+                pieces.close()
+
+    def _run(self, function: Callable[..., T], *arguments: Any) -> T:
         before, thread.caller = thread.caller, self
         try:
-            reply = self._session.answer(request if isinstance(request, bytes) else collect(request))
+            result = function(*arguments)
         finally:
             thread.caller = before
         if self._has_noticed:
             raise Failed(CANCELLED, "cancelled")
-        return reply if isinstance(reply, bytes) else collect(reply)
+        return result
 
     def cancel(self) -> None:
         self._is_cancelled = True
@@ -95,6 +134,14 @@ class LocalLink:
             thread.caller = before
 
 
+def _or_cut(parts: Iterator[bytes]) -> Iterator[bytes]:
+    """The method gets the same error as in a server."""
+    try:
+        yield from parts
+    except Exception as error:
+        raise Disconnected("cannot read the stream: its source has failed") from error
+
+
 class AsyncLocalLink:
     pool_key = ANY_KEY
 
@@ -103,6 +150,19 @@ class AsyncLocalLink:
 
     async def exchange(self, request: Packed, progress: Progress | None = None, notes: Notes | None = None) -> bytes | Reader:
         return self._link.exchange(request, progress)
+
+    async def transfer(self, parts: AnyParts, progress: Progress | None) -> AsyncGenerator[bytes, None]:
+        import tempfile
+
+        with contextlib.ExitStack() as stack:
+            if isinstance(parts, AsyncIterator):  # The method blocks the event loop, so it cannot wait for them.
+                file = stack.enter_context(tempfile.TemporaryFile())
+                async for part in parts:
+                    file.write(part)
+                file.seek(0)
+                parts = iter(lambda: file.read(PIECE), b"")
+            for data in stack.enter_context(contextlib.closing(self._link.transfer(parts, progress))):
+                yield data
 
     def cancel(self) -> None:
         self._link.cancel()

@@ -32,10 +32,10 @@ class Proxy(Remote):
         if name.startswith("_"):
             raise _private(name)
         caller = self._caller
+        if caller.is_async or not caller.served.uses_pickle:
+            return (AwaitableMember if caller.is_async else Unknown)(caller.call, self, name)
         is_listed = self._number is None and name in caller.served.listed.get(self._class_name, ())
-        if caller.is_async or caller.hides_method or not (is_listed or (self._class_name, name) in caller.served.methods):
-            if caller.is_async or not caller.served.uses_pickle:
-                return (AwaitableMember if caller.is_async else Unknown)(caller.call, self, name)
+        if caller.hides_method or not (is_listed or (self._class_name, name) in caller.served.methods):
             reply = caller.ask(self._message({"do": "get", "name": name}))
             if "callable" not in reply:
                 return reply["value"]

@@ -33,6 +33,7 @@ _NOTHING = contextlib.nullcontext()
 _NEEDS_PICKLE = "pass pickle=True to the Pool, and --pickle to zhit.host"
 
 Parts = Iterator[Union[bytes, memoryview]]  # A reply whose method runs while the parts are sent.
+Steps = Generator[Packed, None, None]  # The same as whole pieces, and then the message. Notes may stand between them.
 
 
 class Session:
@@ -80,11 +81,13 @@ class Session:
             raise
         except BaseException as error:  # noqa: BLE001 - the page gets it
             reply = self._error_reply(error)
-        if wants_more and self._is_closed and self._next_job and isinstance(reply, (bytes, list)) and self._next_job():
+        if not isinstance(reply, (bytes, list)):
+            return _parts(reply)
+        if wants_more and self._is_closed and self._next_job and self._next_job():
             request.clear()
             self._drop_instance()
             return chunks.marked(reply, b"more")
-        if self._has_proxy and isinstance(reply, (bytes, list)) and classes.hides_method(self._handles.instance):
+        if self._has_proxy and classes.hides_method(self._handles.instance):
             return chunks.marked(reply, b"hides")
         return reply
 
@@ -98,7 +101,7 @@ class Session:
         if self._is_server and chunks.may_have_cycle(held[0], kind):
             _free(held)
 
-    def _answer(self, request: Message, buffers: Buffers, stream: Stream | None) -> Packed | Parts:
+    def _answer(self, request: Message, buffers: Buffers, stream: Stream | None) -> Packed | Steps:
         if "release" in request:
             self._handles.release(request["release"])
         if "key" in request:
@@ -109,27 +112,27 @@ class Session:
             decode(request, buffers, self._handles.resolve, pickles.load if self._pickles else None, plain_arrays)
         _checked(request)
         has_files = request.get("files") or self._watched
-        return self._run_with_files(request) if has_files and self._pickles and not stream else self._run(request, stream)
+        return self._run_with_files(request, stream) if has_files and self._pickles else self._run(request, stream)
 
-    def _run_with_files(self, request: Message) -> Packed | Parts:
+    def _run_with_files(self, request: Message, stream: Stream | None) -> Packed | Steps:
         """The page also gets what a method has written before an exception."""
         self._watched = self._watched or []
         files = Files(request, self._factory, self._watched)
         try:
-            reply = self._run(request, None)
+            reply = self._run(request, stream, files)
         except KeyboardInterrupt:
             raise
         except BaseException as error:  # noqa: BLE001 - the page gets it
             reply = self._error_reply(error)
         return files.added_to(reply) if isinstance(reply, (bytes, list)) else reply
 
-    def _answer_observed(self, request: Message, buffers: Buffers, stream: Stream | None) -> Packed | Parts:
+    def _answer_observed(self, request: Message, buffers: Buffers, stream: Stream | None) -> Packed | Steps:
         """Answers a page that has a trace, or asks for log records."""
         connection, parent = thread.connection if self._is_server else None, (request.get("traceparent"), request.get("tracestate"))
         records = forwarding.Forwarder(connection, request.pop("levels")) if connection and "levels" in request else _NOTHING
         with records, traces.child_of(*parent) if parent[0] else _NOTHING:
             reply = self._answer(request, buffers, stream)
-        return _traced(reply, parent) if isinstance(reply, GeneratorType) else reply
+        return _observed(reply, records, parent) if isinstance(reply, GeneratorType) else reply
 
     def answer_pieces(self, pieces: Iterator[bytes]) -> Packed | Parts:
         first = next(pieces, b"")
@@ -173,12 +176,12 @@ class Session:
                 if error is not failure:  # The page has the original.
                     raise
 
-    def _run(self, request: Message, stream: Stream | None) -> Packed | Parts:
+    def _run(self, request: Message, stream: Stream | None, files: Files | None = None) -> Packed | Steps:
         action = request.get("do", "call")
         if self._is_closed:
             raise ValueError("cannot run the request: the page has closed its instance")
         if stream or ("accept" in request and action == "call" and "pieces" in request["accept"]):
-            return self._run_large(request, stream)
+            return self._run_large(request, stream, files)
         if action == "call" and request.get("last"):
             return self._run_last(request)
         if action == "call":
@@ -201,7 +204,7 @@ class Session:
             return self._reply({}, classes.signatures(self._cls), note="")
         raise ValueError(f"cannot do {action!r:.50}: write open, call, get, next, list or close")
 
-    def _run_large(self, request: Message, stream: Stream | None) -> Parts:
+    def _run_large(self, request: Message, stream: Stream | None, files: Files | None) -> Steps:
         """Answers a call that has a stream, or accepts pieces. After a cut stream, it sends no reply."""
         try:
             reply = yield from self._call_large(request, stream)
@@ -211,9 +214,11 @@ class Session:
             reply = self._error_reply(error)
         if stream:
             stream.raise_if_cut()
-        yield from [reply] if isinstance(reply, bytes) else reply
+        if files:
+            reply = files.added_to(reply)
+        yield chunks.marked(reply, b"hides") if self._has_proxy and classes.hides_method(self._handles.instance) else reply
 
-    def _call_large(self, request: Message, stream: Stream | None) -> Generator[bytes, None, Packed]:
+    def _call_large(self, request: Message, stream: Stream | None) -> Generator[Packed, None, Packed]:
         """Yields the pieces, and returns the rest of the reply."""
         failure = None
         try:
@@ -431,9 +436,21 @@ class Session:
             raise
 
 
-def _traced(parts: Parts, parent: tuple[object, object]) -> Parts:
-    with traces.child_of(*parent):
-        yield from parts
+def _observed(steps: Steps, records: contextlib.AbstractContextManager[None], parent: tuple[object, object]) -> Steps:
+    """No note may land inside of a piece, so only the method runs with `records`."""
+    with traces.child_of(*parent) if parent[0] else _NOTHING, contextlib.closing(steps):
+        while True:
+            with records:
+                step = next(steps, None)
+            if step is None:
+                return
+            yield step
+
+
+def _parts(steps: Steps) -> Parts:
+    with contextlib.closing(steps):
+        for step in steps:
+            yield from [step] if isinstance(step, bytes) else step
 
 
 def _pack_result(reply: Message, value: object, refer: Refer, may_pickle: bool, note: str = ". The method has run") -> Packed:

@@ -7,7 +7,7 @@ import re
 from collections.abc import Generator, Iterator
 from typing import Any
 
-from zhit._wire.messages import JOIN_BYTES, Message, Reader
+from zhit._wire.messages import JOIN_BYTES, Message, Packed, Reader
 from zhit.server import PIECE, Disconnected, bytes_of
 
 may_have_stream = re.compile(rb'"stream"|\\u00').search
@@ -95,6 +95,8 @@ def _arguments(request: Message) -> Iterator[tuple[Any, int | str]]:
     if request.get("do", "call") != "call":
         return
     args, kwargs = request.get("args"), request.get("kwargs")
+    if type(pickled := request.get("pickled")) is dict:  # The stream is one of the parts that stay outside of the pickle.
+        args = pickled.get("v")
     if type(args) is list:
         yield from ((args, index) for index in range(len(args)))
     if type(kwargs) is dict and "$" not in kwargs:
@@ -103,7 +105,7 @@ def _arguments(request: Message) -> Iterator[tuple[Any, int | str]]:
         yield from ((pair, 1) for pair in kwargs["v"] if type(pair) is list and len(pair) == 2)
 
 
-def as_pieces(generator: Generator[Any, None, Any]) -> Generator[bytes, None, Any]:
+def as_pieces(generator: Generator[Any, None, Any]) -> Generator[Packed, None, Any]:
     """Yields the items of a method's generator as pieces, and returns its result."""
     try:
         while True:
@@ -112,7 +114,7 @@ def as_pieces(generator: Generator[Any, None, Any]) -> Generator[bytes, None, An
             except StopIteration as end:
                 return end.value
             line = b'{"piece":%d}\n' % len(data)
-            yield from [line + data] if len(data) <= JOIN_BYTES else [line, data]
+            yield line + data if len(data) <= JOIN_BYTES else [line, data]
     finally:
         generator.close()
 

@@ -11,7 +11,7 @@ import re
 from collections.abc import Callable
 from typing import Any
 
-from zhit._wire import arrays
+from zhit._wire import arrays, columns
 from zhit._wire.classes import find_class
 from zhit._wire.values import COLLECTIONS, FRACTION_BITS, PURE_PATHS, TIMES, Marker, is_attribute
 
@@ -28,11 +28,13 @@ class CannotReceive(TypeError):
 class Decoder:
     """Rebuilds the values of one message. Without `load`, it refuses pickles. With `plain_arrays`, it prefers `array.array` to numpy."""
 
-    __slots__ = ("_buffers", "_load", "_plain_arrays", "_resolve", "problem")
+    __slots__ = ("_buffers", "_load", "_plain_arrays", "_resolve", "_takes_columns", "problem")
 
-    def __init__(self, buffers: list[io.BytesIO], resolve: Resolve | None, load: Load | None, plain_arrays: bool = False) -> None:
+    def __init__(
+        self, buffers: list[io.BytesIO], resolve: Resolve | None, load: Load | None, plain_arrays: bool = False, takes_columns: bool = False
+    ) -> None:
         self._buffers, self._resolve, self._load = dict(enumerate(buffers)), resolve, load
-        self._plain_arrays = plain_arrays
+        self._plain_arrays, self._takes_columns = plain_arrays, takes_columns
         self.problem: Exception | None = None  # Of the first marker that has failed. Such a marker becomes None.
 
     def decode(self, part: Any) -> Any:
@@ -79,6 +81,8 @@ class Decoder:
         if name in ("handle", "generator") and self._resolve:
             _expect(content, int)
             return self._resolve(marker)
+        if name == "columns" and self._takes_columns:
+            return columns.rebuild(_expect(marker["rows"], int), _expect(content, list), self._take, self.decode)
         if name in ("enum", "dataclass", "namedtuple"):
             return self._instance(name, content, _expect(marker["class"], str), marker.get("attributes", {}))
         if name in TIMES:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import io
 import itertools
 import json
-import re
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, NoReturn, Optional, Union, cast
 
@@ -14,13 +13,14 @@ from zhit._wire.values import DEPTH, check_buffers, check_line
 
 LINE_DEPTH = 3 * DEPTH + 10  # A marker needs up to three levels of brackets.
 JOIN_BYTES = 1 << 15  # A message up to this size is sent as one piece.
+NATIVE_FORMS = ("ndarray", "columns")  # What the calls of a pool without a class accept.
 
 Message = dict[str, Any]
 Packed = Union[bytes, list[Union[bytes, memoryview]]]  # A short message, or the parts of a long one.
 Buffers = Optional[list[io.BytesIO]]  # None if the message has no markers.
 
 _NOT_STRUCTURE = bytes(set(range(256)) - set(b'"[]{}'))
-_has_markers = re.compile(rb'"\$"|\\u0024').search
+_DOLLAR, _BACKSLASH = b"$\\"
 _STEPS = {ord("["): 1, ord("{"): 1, ord("]"): -1, ord("}"): -1}
 
 
@@ -56,10 +56,10 @@ def pack(message: Message, buffers: Sequence[bytes | memoryview] = ()) -> Packed
     return [line, *buffers]
 
 
-def unpack(source: bytes | Reader, resolve: Resolve | None = None, load: Load | None = None, plain_arrays: bool = False) -> Message:
-    """Returns a message with its values."""
+def unpack(source: bytes | Reader, resolve: Resolve | None = None, load: Load | None = None, is_native: bool = False) -> Message:
+    """Returns a message with its values. `is_native` is for the reply to a call with `NATIVE_FORMS`."""
     message, buffers = read(source)
-    return message if buffers is None else decode(message, buffers, resolve, load, plain_arrays)
+    return message if buffers is None else decode(message, buffers, resolve, load, is_native, is_native)
 
 
 def read(source: bytes | Reader) -> tuple[Message, Buffers]:
@@ -80,11 +80,16 @@ def read(source: bytes | Reader) -> tuple[Message, Buffers]:
 
 
 def decode(
-    message: Message, buffers: Buffers, resolve: Resolve | None = None, load: Load | None = None, plain_arrays: bool = False
+    message: Message,
+    buffers: Buffers,
+    resolve: Resolve | None = None,
+    load: Load | None = None,
+    plain_arrays: bool = False,
+    takes_columns: bool = False,
 ) -> Message:
     """Replaces the markers by their values. An exception arrives without the parts that fail."""
     if buffers is not None:
-        decoder = Decoder(buffers, resolve, load, plain_arrays)
+        decoder = Decoder(buffers, resolve, load, plain_arrays, takes_columns)
         buffers.clear()  # So the decoder can free each buffer that it has used.
         try:
             decoder.decode(message)
@@ -102,6 +107,11 @@ def collect(pieces: Iterable[bytes | memoryview]) -> Reader:
     for piece in pieces:
         reader.feed(piece)
     return reader
+
+
+def _has_markers(line: bytes) -> bool:
+    """The search for a single byte is many times faster than that for a text."""
+    return (_DOLLAR in line and b'"$"' in line) or (_BACKSLASH in line and b"\\u0024" in line)
 
 
 def _parse(line: bytes) -> Message:
@@ -161,7 +171,7 @@ class Reader:
         self._start.clear()
         message = _parse(line)
         self._sizes = _sizes(message)[::-1]
-        self._message, self._has_markers = message, bool(_has_markers(line))
+        self._message, self._has_markers = message, _has_markers(line)
 
     def _fill(self, piece: memoryview) -> None:
         while True:
@@ -192,9 +202,13 @@ def _sizes(message: Message) -> list[int]:
 
 def _check_depth(line: bytes) -> None:
     """The parser of JSON is recursive, so this check must come first."""
-    if line.count(b"[") + line.count(b"{") <= LINE_DEPTH:
+    structure = line.translate(None, _NOT_STRUCTURE)
+    if len(structure) - structure.count(b'"') <= LINE_DEPTH:
         return
-    structure = line.replace(b"\\\\", b"").replace(b'\\"', b"").translate(None, _NOT_STRUCTURE).replace(b'""', b"")
-    brackets = b"".join(structure.split(b'"')[::2])
+    if _BACKSLASH in line:
+        structure = line.replace(b"\\\\", b"").replace(b'\\"', b"").translate(None, _NOT_STRUCTURE)
+    brackets = b"".join(structure.replace(b'""', b"").split(b'"')[::2])
+    if len(brackets.replace(b"[]", b"").replace(b"{}", b"")) + 2 <= LINE_DEPTH:  # Each replacement removes at most one level.
+        return
     if max(itertools.accumulate(map(_STEPS.__getitem__, brackets)), default=0) > LINE_DEPTH:
         raise ValueError(f"cannot read the message: it has more than {LINE_DEPTH} levels of brackets (LINE_DEPTH)")

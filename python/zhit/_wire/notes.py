@@ -11,7 +11,7 @@ NOTES = 10_000  # The log records and warnings of one call.
 NOTES_BYTES = 16 << 20  # Their size together.
 RESERVE_BYTES = 1 << 12  # For the note about these limits.
 
-_START = b'{"note":'
+START = b'{"note":'
 
 
 def pack(kind: str, content: Message) -> bytes:
@@ -35,7 +35,7 @@ class Notes:
             return
         pending = self._pending
         pending += piece
-        while pending.startswith(_START) and len(pending) - len(piece) <= self._room:
+        while pending.startswith(START) and len(pending) - len(piece) <= self._room:
             if not 0 < (size := pending.find(b"\n") + 1) <= self._room:
                 return
             self.lines.append(bytes(pending[:size]))
@@ -49,7 +49,7 @@ class Notes:
     def reply(self, last: bytes | Notes) -> bytes | Reader:
         """`last` is the result of `Hit._call`."""
         if isinstance(last, bytes):
-            if not last.startswith(_START):
+            if not last.startswith(START):
                 return last
             self.feed(last)
         return self._reader or bytes(self._pending)

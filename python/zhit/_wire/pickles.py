@@ -23,12 +23,13 @@ from zhit._wire.aliases import travels_in
 from zhit._wire.markers import CannotReceive
 from zhit._wire.messages import Message, Packed, pack
 from zhit._wire.senders import CannotCopy, Sender
-from zhit._wire.values import DEPTH, Encoder, LimitError, Refer, full_name, imported
+from zhit._wire.values import DEPTH, Encoder, LimitError, Refer, Upload, full_name, imported
 
 PROTOCOL = 5
 LARGE_BYTES = 1 << 16  # Larger arrays stay outside of the stream. pickle has the same limit for bytes and text.
 
 _SCALARS = {type(None), bool, int, float, str, bytes}
+_PLAIN_ARGUMENTS = {*_SCALARS, Upload}
 _HOOKS = ("__reduce__", "__reduce_ex__", "__getstate__", "__setstate__", "__getnewargs__", "__getnewargs_ex__")
 _IMMUTABLE = (tuple, int, float, complex, str, bytes)
 _FORGETFUL_PACKAGES = {"collections", "datetime", "decimal", "fractions", "pathlib", "numpy"}
@@ -53,7 +54,7 @@ def pack_call(
     """Servers that are elsewhere may belong to other people, so they get no key of a Manager.
 
     The encoder's `refer` fills `files` while the arguments are pickled, so this list stands last in the pickle."""
-    if may_pickle and not _SCALARS.issuperset(map(type, (*args, *kwargs.values()) if kwargs else args)):
+    if may_pickle and not _PLAIN_ARGUMENTS.issuperset(map(type, (*args, *kwargs.values()) if kwargs else args)):
         message["pickled"] = {
             "$": "pickle",
             "v": dump({"args": list(args), "kwargs": kwargs, "files": files}, encoder, not is_elsewhere, sender),

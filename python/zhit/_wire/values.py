@@ -27,6 +27,7 @@ DEPTH = 100  # How deep values may be nested.
 FRACTION_BITS = 1 << 17  # Of the shorter part. The time to reduce a fraction grows with the square of its length.
 EXACT_INTEGER = (1 << 53) - 1  # JavaScript would round larger ones.
 LONG_TEXT = 1 << 14  # Longer text travels as a buffer, which needs no escaping.
+PLAIN_VALUES = 100  # So many short texts never exceed LINE_BYTES.
 
 Marker = dict[str, Any]
 Refer = Callable[[Any], Optional[Marker]]  # Returns the marker of an object that stays in the server, or None for other objects.
@@ -42,6 +43,10 @@ class LimitError(ValueError):
     """A message is too large."""
 
 
+class Upload:
+    """Stands for the stream among the arguments of a call."""
+
+
 def check_line(verb: str, size: int) -> None:
     if size > LINE_BYTES:
         raise LimitError(f"cannot {verb} more than {LINE_BYTES} bytes of JSON (LINE_BYTES): use bytes, an array, or several calls")
@@ -52,6 +57,18 @@ def check_buffers(verb: str, count: int, size: int) -> None:
         raise LimitError(f"cannot {verb} a message with more than {BUFFERS} buffers (BUFFERS): join them")
     if size > MESSAGE_BYTES:
         raise LimitError(f"cannot {verb} a message with more than {MESSAGE_BYTES} bytes (MESSAGE_BYTES): use several calls")
+
+
+def are_plain(values: tuple[Any, ...]) -> bool:
+    """Returns whether JSON takes these few values as they are, so that they need no `Encoder`."""
+    for value in values:
+        kind = type(value)
+        if kind is int or kind is float:
+            if not -EXACT_INTEGER <= value <= EXACT_INTEGER:
+                return False
+        elif not (len(value) <= LONG_TEXT if kind is str else value is None or kind is bool):
+            return False
+    return len(values) <= PLAIN_VALUES
 
 
 class Encoder:

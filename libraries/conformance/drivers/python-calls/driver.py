@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import contextlib
+import io
 import sys
+import zlib
 from array import array
 from typing import Any
 
@@ -24,7 +26,7 @@ class Driver:
         self.instance: Any = None
 
     def abilities(self) -> str:
-        return "abilities ndarray"
+        return "abilities ndarray stream pieces columns"
 
     def open(self, address: str, with_arguments: str = "") -> str:
         pool = zhit.Pool(sample.Sample if with_arguments else None, address=bytes.fromhex(address).decode())
@@ -50,6 +52,14 @@ class Driver:
 
     def items(self) -> str:
         return " ".join(["items", *map(str, self.instance.count(2))])
+
+    def upload(self, size: str) -> str:
+        pattern = (bytes(range(251)) * (int(size) // 251 + 1))[: int(size)]
+        return "text " + to_hex(self.instance.digest(zhit.Stream(io.BytesIO(pattern))))
+
+    def download(self, size: str) -> str:
+        self.instance.pattern(int(size), zhit.Into(file := io.BytesIO()))
+        return f"sum {file.tell()} {zlib.adler32(file.getvalue())}"
 
     def close(self) -> str:
         self.stack.close()

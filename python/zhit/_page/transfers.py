@@ -1,0 +1,182 @@
+"""The calls that send a stream or take pieces (docs/calls.md). _serve/streams.py is the other side."""
+
+from __future__ import annotations
+
+import contextlib
+import inspect
+import io
+import re
+from collections.abc import AsyncIterable, AsyncIterator, Iterable, Iterator
+from functools import partial
+from typing import TYPE_CHECKING, Any, NoReturn, final
+
+from zhit._wire.messages import Message, Packed, Reader
+from zhit._wire.notes import NOTES_BYTES, START, Notes
+from zhit._wire.values import Upload
+from zhit.client import LONG_PIECE, Progress, _bytes_of, _closing
+
+if TYPE_CHECKING:
+    from _typeshed import SupportsRead, SupportsWrite
+    from typing_extensions import Buffer
+
+    from zhit._page.links import AsyncLink, Link
+
+PART_BYTES = 1 << 20  # A longer piece of a source is cut, so that no queue holds much.
+
+_piece_line = re.compile(rb'\{ *"piece" *: *(\d{1,18}) *[,}]').match
+
+
+class Argument:
+    _file: Any
+
+    def __reduce__(self) -> NoReturn:
+        raise TypeError(f"cannot send this zhit.{type(self).__name__}: pass at most one to a method of a Pool, as an argument of its own")
+
+    def _take(self) -> Any:
+        """A repeated call must not take the rest of a file for the whole."""
+        file, self._file = self._file, None
+        if file is None:
+            raise ValueError(f"cannot use this zhit.{type(self).__name__} again: it serves one call; create another one")
+        return file
+
+
+@final
+class Stream(Argument):
+    """An argument of any size, which the method reads while it arrives: `server.store(zhit.Stream(file))`.
+
+    `source` is a binary file or an iterable of bytes. With asyncio, it may be asynchronous. It stays open."""
+
+    def __init__(self, source: SupportsRead[Any] | Buffer | Iterable[Buffer] | AsyncIterable[Buffer]) -> None:
+        is_file = hasattr(source, "read")
+        if isinstance(source, (str, io.TextIOBase)) or not (is_file or isinstance(source, (Iterable, AsyncIterable))):
+            raise TypeError(f"cannot stream from {type(source).__name__}: pass a binary file, or an iterable of bytes")
+        self._file = source if is_file or _bytes_of(source) is None else [source]
+
+
+@final
+class Into(Argument):
+    """Takes the pieces that a method sends or yields: `server.export("csv", zhit.Into(file))`. The method does not get this argument.
+
+    `file` needs only `write`, which may be asynchronous with asyncio. It stays open. If the call fails, its content is invalid."""
+
+    def __init__(self, file: SupportsWrite[bytes]) -> None:
+        if isinstance(file, io.TextIOBase) or not hasattr(file, "write"):
+            raise TypeError(f"cannot stream into {type(file).__name__}: pass a binary file")
+        self._file = file
+
+
+def streams(args: tuple[Any, ...], kwargs: dict[str, Any]) -> bool:
+    """Returns whether a call needs a `Transfer`."""
+    for value in (*args, *kwargs.values()) if kwargs else args:
+        if type(value) is Stream or type(value) is Into:
+            return True
+    return False
+
+
+class Transfer:
+    """One such call. `args` and `kwargs` lack the `Into`, and have an `Upload` in the place of the `Stream`."""
+
+    def __init__(self, message: Message, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
+        self._source: Any = None
+        self._sink: Any = None
+        self.args = tuple(sent for value in args for sent in self._sent_for(value))
+        self.kwargs = {name: sent for name, value in kwargs.items() for sent in self._sent_for(value)}
+        read = getattr(self._source, "read", None)
+        self._is_async = inspect.iscoroutinefunction(read) if read else isinstance(self._source, AsyncIterable)
+        self._line = bytearray()  # The start of a line of the reply.
+        self._missing = 0  # Bytes of the current piece.
+        self._takes_pieces = self._sink is not None
+        if self._takes_pieces:
+            message["accept"] = ("pieces",)
+
+    def _sent_for(self, value: object) -> Iterator[object]:
+        if type(value) is Into and self._sink is None:
+            self._sink = value._take()
+        elif type(value) is Stream and self._source is None:
+            self._source = value._take()
+            yield Upload()
+        else:
+            yield value
+
+    def run(self, link: Link, request: Packed, progress: Progress | None, notes: Notes) -> bytes | Reader:
+        if self._is_async or inspect.iscoroutinefunction(getattr(self._sink, "write", None)):
+            raise TypeError("cannot stream with an asynchronous file in a blocking call: use async with, or call_async")
+        with contextlib.closing(link.transfer(self._parts(_taken(request)), progress)) as reply:
+            for data in reply:
+                for piece in self._pieces(data, notes):
+                    self._write(piece)
+        return notes.reply(notes)
+
+    async def run_async(self, link: AsyncLink, request: Packed, progress: Progress | None, notes: Notes) -> bytes | Reader:
+        parts = self._async_parts(_taken(request)) if self._is_async else self._parts(_taken(request))
+        async with _closing(link.transfer(parts, progress)) as reply:
+            async for data in reply:
+                for piece in self._pieces(data, notes):
+                    if inspect.isawaitable(written := self._write(piece)):
+                        await written
+        return notes.reply(notes)
+
+    def _parts(self, request: list[bytes]) -> Iterator[bytes]:
+        yield from request
+        if (source := self._source) is not None:
+            for piece in iter(partial(source.read, LONG_PIECE), b"") if hasattr(source, "read") else source:
+                yield from _cut(piece)
+
+    async def _async_parts(self, request: list[bytes]) -> AsyncIterator[bytes]:
+        for part in request:
+            yield part
+        async for piece in _read_async(self._source) if hasattr(self._source, "read") else self._source:
+            for part in _cut(piece):
+                yield part
+
+    def _pieces(self, data: bytes, rest: Notes) -> Iterator[bytes]:
+        """Yields the bytes that belong to pieces, and passes the others on. Notes may stand between pieces."""
+        at, line = 0, self._line
+        while at < len(data) and self._takes_pieces:
+            if self._missing:
+                piece = data[at : at + self._missing]
+                at, self._missing = at + len(piece), self._missing - len(piece)
+                yield piece
+                continue
+            end = data.find(b"\n", at) + 1 or len(data)
+            line += data[at:end]
+            at = end
+            if line.endswith(b"\n") or len(line) > NOTES_BYTES:
+                if found := _piece_line(line):
+                    self._missing = int(found[1])
+                else:
+                    self._takes_pieces = line.startswith(START)
+                    rest.feed(bytes(line))
+                line.clear()
+        if at < len(data):
+            rest.feed(data[at:])
+
+    def _write(self, piece: bytes) -> object:
+        written = self._sink.write(piece)
+        while written != len(piece) and isinstance(self._sink, io.RawIOBase):
+            if not written:
+                raise BlockingIOError("cannot write a piece: the file has taken no bytes; pass a blocking file")
+            written = self._sink.write(piece := piece[written:])
+        return written
+
+
+def _taken(request: Packed) -> list[bytes]:
+    """Empties a list of parts, so that the page can change its buffers while the call runs."""
+    if isinstance(request, bytes):
+        return [request]
+    parts = list(map(bytes, request))
+    request.clear()
+    return parts
+
+
+async def _read_async(file: Any) -> AsyncIterator[object]:
+    while (piece := await file.read(LONG_PIECE)) != b"":
+        yield piece
+
+
+def _cut(piece: object) -> Iterator[bytes]:
+    """Copies other buffers than bytes, because the source may reuse them for its next piece."""
+    if (view := _bytes_of(piece)) is None:
+        raise TypeError(f"cannot send {type(piece).__name__} as a piece of a stream: use bytes")
+    for start in range(0, len(view), PART_BYTES):
+        yield bytes(view[start : start + PART_BYTES])

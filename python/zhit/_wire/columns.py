@@ -1,0 +1,48 @@
+"""Rebuilds a list of records from its columns (docs/calls.md)."""
+
+from __future__ import annotations
+
+import io
+import struct
+from collections.abc import Callable, Sequence
+from itertools import repeat
+from typing import Any
+
+_FORMATS = {"int64": "q", "double": "d", "bool": "?"}
+_WRONG_SIZE = "the size of a column does not match its rows"
+
+Take = Callable[[object], io.BytesIO]  # Returns the buffer with this index.
+
+
+def rebuild(rows: int, columns: list[Any], take: Take, decode: Callable[[Any], Any]) -> list[dict[str, Any]]:
+    fields = {column["name"]: _values(rows, column, take, decode) for column in columns}
+    if len(fields) != len(columns) or set(map(type, fields)) != {str}:
+        raise ValueError("it needs at least one column, and each needs a name of its own")
+    records = list(map(dict.copy, repeat(dict.fromkeys(fields), rows)))  # Filling copies is quicker than `dict(zip(...))` for each row.
+    for name, values in fields.items():
+        for record, value in zip(records, values):
+            record[name] = value
+    return records
+
+
+def _values(rows: int, column: dict[str, Any], take: Take, decode: Callable[[Any], Any]) -> Sequence[Any]:
+    values: Sequence[Any]
+    if "values" in column:
+        if type(column["values"]) is not list or len(column["values"]) != rows:
+            raise ValueError(_WRONG_SIZE)
+        values = decode(column["values"])
+    else:
+        values = _cells(rows, column["type"], take(column["cells"]).getvalue())
+    if "nulls" in column:
+        return [None if is_null else value for value, is_null in zip(values, _cells(rows, "bool", take(column["nulls"]).getvalue()))]
+    return values
+
+
+def _cells(rows: int, kind: str, cells: bytes) -> Sequence[Any]:
+    if kind == "text":
+        if cells.count(0) != rows or any(cells[-1:]):
+            raise ValueError(_WRONG_SIZE)
+        return cells.decode().split("\0")[:-1]
+    if len(cells) != rows * struct.calcsize(_FORMATS[kind]):
+        raise ValueError(_WRONG_SIZE)
+    return struct.unpack(f"<{rows}{_FORMATS[kind]}", cells)
