@@ -38,6 +38,7 @@ using System.Text;
 using System.Text.RegularExpressions;
 using System.Threading;
 using System.Threading.Tasks;
+using ZhitCode = System.Linq.Expressions.Expression; // A class Expression of your project would hide that name.
 
 /// <summary>A Hit: one unit of work, such as a web page. All its requests run in order on one thread of the server.</summary>
 /// <remarks>The Hit connects at its first request. Threads and tasks may share it: their requests wait in turn.</remarks>
@@ -497,12 +498,12 @@ public sealed class Zhit : IDisposable
         return Regex.Replace(Encoding.UTF8.GetString(bytes, 0, end), @"[\p{Cc}\p{Zl}\p{Zp}]", " ");
     }
 
-    private static ArraySegment<byte> Frame(char type, byte[] payload)
+    private static Block Frame(char type, byte[] payload)
     {
         var frame = new byte[HeadBytes + payload.Length];
         WriteHead(frame, type, payload.Length);
         Buffer.BlockCopy(payload, 0, frame, HeadBytes, payload.Length);
-        return new ArraySegment<byte>(frame);
+        return new Block(frame, 0, frame.Length);
     }
 
     private static void WriteHead(byte[] frame, char type, int length)
@@ -514,9 +515,19 @@ public sealed class Zhit : IDisposable
         }
     }
 
+    // The caller must fill the whole array before anybody reads it.
+    private static T[] Uncleared<T>(int count)
+    {
+#if NET
+        return GC.AllocateUninitializedArray<T>(count);
+#else
+        return new T[count];
+#endif
+    }
+
     private static byte[] Slice(byte[] bytes, int offset, int count)
     {
-        var slice = new byte[count];
+        var slice = Uncleared<byte>(count);
         Buffer.BlockCopy(bytes, offset, slice, 0, count);
         return slice;
     }
@@ -528,7 +539,7 @@ public sealed class Zhit : IDisposable
             return pieces[0];
         }
 
-        var whole = new byte[count];
+        var whole = Uncleared<byte>(count);
         var at = 0;
         foreach (var piece in pieces)
         {
@@ -734,7 +745,7 @@ public sealed class Zhit : IDisposable
 
     private async Task<T> CallMethodAsync<T>(Lease target, string method, object[] arguments, bool isAsync)
     {
-        var request = new RequestWriter(this, "method", NotNull(method, "method"), target);
+        var request = new RequestWriter(this, "method", NotNull(method, "method"), target) { IsTyped = Target<T>.IsTyped };
         request.AddArguments(arguments);
         request.FillGaps(request.NeedsCatalog ? await ListAsync(isAsync, request.Token).ConfigureAwait(false) : _catalog ?? Catalog.None);
         var reply = await ExchangeAsync(request, isAsync).ConfigureAwait(false);
@@ -795,7 +806,7 @@ public sealed class Zhit : IDisposable
     private async Task<ReplyReader> RunCallAsync(RequestWriter request, bool isAsync)
     {
         var released = _released.TakeAll();
-        var reply = new ReplyReader(this, request.Into);
+        var reply = new ReplyReader(this, request.Into, request.IsTyped);
         Transfer transfer = null;
         try
         {
@@ -1883,7 +1894,7 @@ public sealed class Zhit : IDisposable
             for (var i = 0; i < text.Length; i++)
             {
                 var letter = text[i];
-                if (char.IsSurrogatePair(text, i))
+                if (char.IsHighSurrogate(letter) && char.IsSurrogatePair(text, i))
                 {
                     i++;
                 }
@@ -1958,6 +1969,9 @@ public sealed class Zhit : IDisposable
 
         public CancellationToken Token { get; set; }
 
+        // Whether each part of the result gets converted, so that it may wait in a form that the page must not see.
+        public bool IsTyped { get; set; }
+
         public void AddArguments(object[] arguments)
         {
             if (arguments == null || arguments.GetType() != typeof(object[]))
@@ -2008,7 +2022,7 @@ public sealed class Zhit : IDisposable
 
         public Outgoing Finish(long[] released)
         {
-            _json.Raw(Into == null ? ",\"accept\":[\"ndarray\"]" : ",\"accept\":[\"ndarray\",\"pieces\"]");
+            _json.Raw(Into == null ? ",\"accept\":[\"ndarray\",\"columns\"]" : ",\"accept\":[\"ndarray\",\"columns\",\"pieces\"]");
             if (released.Length > 0)
             {
                 AddNumbers("release", released);
@@ -2325,7 +2339,13 @@ public sealed class Zhit : IDisposable
         // A C server ignores case and underscores in these names.
         private void WriteRecord(object value, RecordType record, int depth)
         {
-            WriteDictionary(record.Fields.Select(field => new KeyValuePair<object, object>(field.Name.Usual, field.Get(value))).ToList(), depth);
+            var pairs = new List<KeyValuePair<object, object>>(record.Fields.Length);
+            foreach (var field in record.Fields)
+            {
+                pairs.Add(new KeyValuePair<object, object>(field.Name.Usual, field.Get(value)));
+            }
+
+            WriteDictionary(pairs, depth);
         }
 
         private void WriteMarker(Marker marker, int depth)
@@ -2471,17 +2491,21 @@ public sealed class Zhit : IDisposable
     {
         private const int MaxLineDepth = (3 * MaxDepth) + 10; // A marker needs up to three levels of brackets.
         private const int SafeDigits = 18; // So many digits always fit into a long.
+        private const int RecentKeys = 127;
+        private const int ShortLineBytes = 1024; // Such a line repeats few keys.
 
         private readonly byte[] _bytes;
         private readonly int _start;
         private readonly int _end;
         private int _at;
+        private readonly string[] _keys; // Recent keys, by their hash. Null for a short line.
 
         private JsonReader(byte[] bytes, int start, int count)
         {
             _bytes = bytes;
             _start = _at = start;
             _end = start + count;
+            _keys = count > ShortLineBytes ? new string[RecentKeys] : null;
         }
 
         private int Current
@@ -2537,7 +2561,7 @@ public sealed class Zhit : IDisposable
             var members = new Dictionary<string, object>();
             for (var isFirst = true; HasItem('}', isFirst); isFirst = false)
             {
-                var key = ReadText();
+                var key = _keys == null ? ReadText() : ReadKey();
                 Expect(':');
                 members[key] = Read(depth);
             }
@@ -2586,6 +2610,34 @@ public sealed class Zhit : IDisposable
             return value;
         }
 
+        // The records of a list share the strings of their keys, if these are plain ASCII.
+        private string ReadKey()
+        {
+            SkipSpace();
+            var start = _at + 1;
+            var end = start;
+            uint hash = 0;
+            while (end < _end && _bytes[end] > '"' && _bytes[end] <= '~' && _bytes[end] != '\\')
+            {
+                hash = unchecked((31 * hash) + _bytes[end++]);
+            }
+
+            var key = _keys[hash % RecentKeys];
+            var isSame = key != null && key.Length == end - start && Current == '"' && end < _end && _bytes[end] == '"';
+            for (var i = 0; isSame && i < key.Length; i++)
+            {
+                isSame = key[i] == _bytes[start + i];
+            }
+
+            if (!isSame)
+            {
+                return _keys[hash % RecentKeys] = ReadText();
+            }
+
+            _at = end + 1;
+            return key;
+        }
+
         private string ReadText()
         {
             Expect('"');
@@ -2612,11 +2664,13 @@ public sealed class Zhit : IDisposable
         private string ReadUnescaped()
         {
             var start = _at;
-            while (Current >= ' ' && Current != '"' && Current != '\\')
+            var at = start;
+            while (at < _end && _bytes[at] >= ' ' && _bytes[at] != '"' && _bytes[at] != '\\')
             {
-                _at++;
+                at++;
             }
 
+            _at = at;
             return LooseUtf8.Decode(_bytes, start, _at - start);
         }
 
@@ -2671,14 +2725,13 @@ public sealed class Zhit : IDisposable
                 return isNegative ? -size : size;
             }
 
-            var text = Encoding.ASCII.GetString(_bytes, start, _at - start);
             object number = null;
             double real;
             if (_at == endOfInteger)
             {
-                number = ParseInteger(isNegative, text, NumberStyles.None);
+                number = ParseInteger(isNegative, Encoding.ASCII.GetString(_bytes, start, _at - start), NumberStyles.None);
             }
-            else if (double.TryParse(text, NumberStyles.Float, CultureInfo.InvariantCulture, out real) && !double.IsInfinity(real))
+            else if (TryParseReal(start, out real) && !double.IsInfinity(real))
             {
                 number = isNegative ? -real : real; // Mono would parse -0.0 as 0.
             }
@@ -2689,6 +2742,16 @@ public sealed class Zhit : IDisposable
             }
 
             return number;
+        }
+
+        private bool TryParseReal(int start, out double real)
+        {
+#if NET
+            int length;
+            return System.Buffers.Text.Utf8Parser.TryParse(new ReadOnlySpan<byte>(_bytes, start, _at - start), out real, out length);
+#else
+            return double.TryParse(Encoding.ASCII.GetString(_bytes, start, _at - start), NumberStyles.Float, CultureInfo.InvariantCulture, out real);
+#endif
         }
 
         // Returns the value of the digits, which is right for up to SafeDigits.
@@ -2742,6 +2805,8 @@ public sealed class Zhit : IDisposable
     // UTF-8 in which a lone surrogate has three bytes, as with Python's surrogatepass.
     private static class LooseUtf8
     {
+        private const byte Lead = 0xED; // The first byte of each surrogate.
+
         private static readonly UTF8Encoding Strict = new UTF8Encoding(false, true);
 
         public static byte[] Encode(string text)
@@ -2757,7 +2822,7 @@ public sealed class Zhit : IDisposable
                 }
                 else if (char.IsSurrogate(letter))
                 {
-                    bytes[at++] = 0xED;
+                    bytes[at++] = Lead;
                     bytes[at++] = (byte)(0x80 | ((letter >> 6) & 0x3F));
                     bytes[at++] = (byte)(0x80 | (letter & 0x3F));
                 }
@@ -2774,20 +2839,25 @@ public sealed class Zhit : IDisposable
         {
             StringBuilder text = null;
             var end = start + count;
+            for (var at = Array.IndexOf(bytes, Lead, start, count); at >= 0 && at + 2 < end; at = Array.IndexOf(bytes, Lead, at + 1, end - at - 1))
+            {
+                if ((bytes[at + 1] & 0xE0) == 0xA0 && (bytes[at + 2] & 0xC0) == 0x80)
+                {
+                    text = (text ?? new StringBuilder()).Append(DecodeStrictly(bytes, start, at - start));
+                    text.Append((char)(0xD000 | ((bytes[at + 1] & 0x3F) << 6) | (bytes[at + 2] & 0x3F)));
+                    start = at + 3;
+                }
+            }
+
+            var rest = DecodeStrictly(bytes, start, end - start);
+            return text == null ? rest : text.Append(rest).ToString();
+        }
+
+        public static string DecodeStrictly(byte[] bytes, int start, int count)
+        {
             try
             {
-                for (var at = start; at + 2 < end; at++)
-                {
-                    if (bytes[at] == 0xED && (bytes[at + 1] & 0xE0) == 0xA0 && (bytes[at + 2] & 0xC0) == 0x80)
-                    {
-                        text = (text ?? new StringBuilder()).Append(Strict.GetString(bytes, start, at - start));
-                        text.Append((char)(0xD000 | ((bytes[at + 1] & 0x3F) << 6) | (bytes[at + 2] & 0x3F)));
-                        start = at + 3;
-                    }
-                }
-
-                var rest = Strict.GetString(bytes, start, end - start);
-                return text == null ? rest : text.Append(rest).ToString();
+                return Strict.GetString(bytes, start, count);
             }
             catch (DecoderFallbackException)
             {
@@ -2800,19 +2870,21 @@ public sealed class Zhit : IDisposable
     private sealed class ReplyReader : Incoming
     {
         private readonly Zhit _hit;
+        private readonly bool _isTyped;
         private List<byte[]> _lineParts; // The start of a line that is incomplete.
         private int _lineBytes;
         private long _pieceBytes; // The rest of the current piece.
         private Dictionary<string, object> _line;
-        private byte[][] _buffers = Array.Empty<byte[]>();
+        private Array[] _buffers = Array.Empty<Array>();
         private int _fullBuffers;
         private int _filledBytes; // In the first buffer that is not full.
         private InvalidDataException _error; // The rest of an invalid reply is skipped, so that the Hit can go on.
         private ValueReader _values;
 
-        public ReplyReader(Zhit hit, Into into)
+        public ReplyReader(Zhit hit, Into into, bool isTyped)
         {
             _hit = hit;
+            _isTyped = isTyped;
             Sink = into == null ? null : into.Stream;
         }
 
@@ -2832,6 +2904,19 @@ public sealed class Zhit : IDisposable
             }
         }
 
+        public override void Advance(int count)
+        {
+            _filledBytes += count;
+            while (_fullBuffers < _buffers.Length && _filledBytes == Buffer.ByteLength(_buffers[_fullBuffers]))
+            {
+                _fullBuffers++;
+                _filledBytes = 0;
+            }
+
+            var next = _fullBuffers < _buffers.Length ? _buffers[_fullBuffers] : null;
+            Room = next != null && Block.Suits(next) ? new Block(next, _filledBytes, Buffer.ByteLength(next) - _filledBytes) : default(Block);
+        }
+
         // Throws if the reply is invalid, or has an error.
         public void Finish()
         {
@@ -2845,7 +2930,7 @@ public sealed class Zhit : IDisposable
                 throw InvalidReply("it ends too early");
             }
 
-            _values = new ValueReader(_hit, _buffers);
+            _values = new ValueReader(_hit, _buffers, _isTyped);
             object error;
             if (_line.TryGetValue("error", out error))
             {
@@ -2954,8 +3039,35 @@ public sealed class Zhit : IDisposable
                 throw InvalidReply("it exceeds " + MaxBuffers + " buffers (MaxBuffers) or " + MaxBufferBytes + " bytes (MaxBufferBytes); use Into");
             }
 
-            _buffers = sizes.Select(size => new byte[size]).ToArray();
-            SkipFullBuffers();
+            _buffers = new Array[sizes.Count];
+            ReserveNumbers(Member(line, "value"), sizes);
+            for (var i = 0; i < _buffers.Length; i++)
+            {
+                _buffers[i] = _buffers[i] ?? Uncleared<byte>((int)sizes[i]);
+            }
+
+            Advance(0);
+        }
+
+        // Lets numbers arrive in the array that the page will get. ValueReader refuses the markers that are invalid.
+        private void ReserveNumbers(object json, List<long> sizes)
+        {
+            var members = json as Dictionary<string, object>;
+            if (members != null && Member(members, "$") as string == "ndarray")
+            {
+                var index = Member(members, "v") as long? ?? -1;
+                if (index >= 0 && index < sizes.Count && _buffers[index] == null)
+                {
+                    _buffers[index] = Dtype.Reserve(members, sizes[(int)index], _isTyped);
+                }
+            }
+            else if (members != null || json is List<object>)
+            {
+                foreach (var part in members != null ? members.Values : (IEnumerable<object>)json)
+                {
+                    ReserveNumbers(part, sizes);
+                }
+            }
         }
 
         private static long Size(object size)
@@ -2975,20 +3087,10 @@ public sealed class Zhit : IDisposable
                 throw InvalidReply("it has more bytes than its line announces");
             }
 
-            var taken = Math.Min(count, _buffers[_fullBuffers].Length - _filledBytes);
+            var taken = Math.Min(count, Buffer.ByteLength(_buffers[_fullBuffers]) - _filledBytes);
             Buffer.BlockCopy(bytes, offset, _buffers[_fullBuffers], _filledBytes, taken);
-            _filledBytes += taken;
-            SkipFullBuffers();
+            Advance(taken);
             return taken;
-        }
-
-        private void SkipFullBuffers()
-        {
-            while (_fullBuffers < _buffers.Length && _filledBytes == _buffers[_fullBuffers].Length)
-            {
-                _fullBuffers++;
-                _filledBytes = 0;
-            }
         }
     }
 
@@ -2999,13 +3101,15 @@ public sealed class Zhit : IDisposable
             "complex fraction decimal uuid date time datetime timedelta path enum dataclass namedtuple".Split(' '));
 
         private readonly Zhit _hit;
-        private readonly byte[][] _buffers;
+        private readonly Array[] _buffers;
+        private readonly bool _isTyped;
         private List<Lease> _leases;
 
-        public ValueReader(Zhit hit, byte[][] buffers)
+        public ValueReader(Zhit hit, Array[] buffers, bool isTyped)
         {
             _hit = hit;
             _buffers = buffers;
+            _isTyped = isTyped;
         }
 
         public object Read(object json, int depth)
@@ -3017,9 +3121,9 @@ public sealed class Zhit : IDisposable
                 return ReadMarker(members, depth);
             }
 
-            if ((items != null || members != null) && depth >= MaxDepth)
+            if (items != null || members != null)
             {
-                throw InvalidReply("a value is nested more than " + MaxDepth + " deep (MaxDepth)");
+                CheckDepth(depth);
             }
 
             for (var i = 0; items != null && i < items.Count; i++)
@@ -3054,6 +3158,14 @@ public sealed class Zhit : IDisposable
             }
         }
 
+        private static void CheckDepth(int depth)
+        {
+            if (depth >= MaxDepth)
+            {
+                throw InvalidReply("a value is nested more than " + MaxDepth + " deep (MaxDepth)");
+            }
+        }
+
         private static string WithoutModule(object json)
         {
             var name = Expect<string>(json, "the name of a class");
@@ -3062,12 +3174,13 @@ public sealed class Zhit : IDisposable
 
         private static object ReadInteger(string text)
         {
-            if (!Regex.IsMatch(text, @"\A-?[0-9a-fA-F]+\z"))
+            var digits = text.StartsWith("-", StringComparison.Ordinal) ? text.Substring(1) : text;
+            if (digits.Length == 0 || !digits.All(Uri.IsHexDigit))
             {
                 throw InvalidReply("the marker int is not hexadecimal");
             }
 
-            return ParseInteger(text[0] == '-', text.TrimStart('-'), NumberStyles.AllowHexSpecifier)
+            return ParseInteger(text[0] == '-', digits, NumberStyles.AllowHexSpecifier)
                 ?? new Marker("int", text, new Dictionary<string, object>());
         }
 
@@ -3083,7 +3196,18 @@ public sealed class Zhit : IDisposable
 
         private Dictionary<string, object> ReadMembers(Dictionary<string, object> members, int depth)
         {
-            return members.ToDictionary(member => member.Key, member => Read(member.Value, depth));
+            var read = members; // Only a member that changes needs a copy.
+            foreach (var member in members)
+            {
+                var value = Read(member.Value, depth);
+                if (value != member.Value)
+                {
+                    read = read == members ? new Dictionary<string, object>(members) : read;
+                    read[member.Key] = value;
+                }
+            }
+
+            return read;
         }
 
         private object ReadMarker(Dictionary<string, object> marker, int depth)
@@ -3115,11 +3239,14 @@ public sealed class Zhit : IDisposable
                     var hasBatches = true.Equals(Member(marker, "batch"));
                     _hit._hasNativeObjects |= hasBatches;
                     return new Generator(TakeLease(content), hasBatches);
+                case "columns":
+                    var table = ReadTable(Expect<long>(Member(marker, "rows"), "the number of rows"), content, depth);
+                    return _isTyped ? (object)table : table.ToList();
                 case "dict":
                     return ReadPairs(Expect<List<object>>(content, "the marker dict"), depth);
                 case "ndarray":
                 case "npscalar":
-                    return Dtype.Read(new Marker(kind, TakeBuffer(content), ReadMembers(marker, depth)));
+                    return Dtype.Read(new Marker(kind, TakeBuffer(content, kind == "ndarray"), ReadMembers(marker, depth)));
                 case "tuple":
                 case "set":
                 case "frozenset":
@@ -3132,6 +3259,31 @@ public sealed class Zhit : IDisposable
 
                     return new Marker(kind, Read(content, depth), ReadMembers(marker, depth));
             }
+        }
+
+        private Table ReadTable(long rows, object json, int depth)
+        {
+            CheckDepth(depth + 1);
+            var columns = Expect<List<object>>(json, "the marker columns").ConvertAll(one => Expect<Dictionary<string, object>>(one, "a column"));
+            var names = columns.ConvertAll(column => Expect<string>(Member(column, "name"), "the name of a column")).ToArray();
+            if (rows < 0 || rows > int.MaxValue || names.Length == 0 || new HashSet<string>(names).Count < names.Length)
+            {
+                throw InvalidReply("the marker columns has an invalid number of rows, no column, or one name twice");
+            }
+
+            return new Table((int)rows, names, columns.ConvertAll(column => ReadColumn((int)rows, column, depth + 1)).ToArray());
+        }
+
+        private Column ReadColumn(int rows, Dictionary<string, object> column, int depth)
+        {
+            object json;
+            if (column.TryGetValue("values", out json))
+            {
+                return new Column(rows, (List<object>)Read(Expect<List<object>>(json, "the list of a column's values"), depth));
+            }
+
+            var nulls = column.TryGetValue("nulls", out json) ? TakeBuffer(json) : null;
+            return new Column(rows, Expect<string>(Member(column, "type"), "the type of a column"), TakeBuffer(Member(column, "cells")), nulls);
         }
 
         private Handle ReadHandle(Lease lease, string type)
@@ -3166,8 +3318,13 @@ public sealed class Zhit : IDisposable
 
         private byte[] TakeBuffer(object json)
         {
+            return (byte[])TakeBuffer(json, false);
+        }
+
+        private Array TakeBuffer(object json, bool takesNumbers)
+        {
             var index = Expect<long>(json, "the index of a buffer");
-            if (index < 0 || index >= _buffers.Length || _buffers[index] == null)
+            if (index < 0 || index >= _buffers.Length || _buffers[index] == null || (!takesNumbers && _buffers[index].GetType() != typeof(byte[])))
             {
                 throw InvalidReply("the buffer " + index + " is missing, or is used twice");
             }
@@ -3194,19 +3351,38 @@ public sealed class Zhit : IDisposable
 
         private static readonly Dtype[] All =
         {
-            new Dtype("<i4", typeof(int[])), new Dtype("<i8", typeof(long[])), new Dtype("<f8", typeof(double[])),
-            new Dtype("|i1", typeof(sbyte[])), new Dtype("<i2", typeof(short[])), new Dtype("<f4", typeof(float[])),
-            new Dtype("|u1", typeof(byte[])), new Dtype("<u2", typeof(ushort[])), new Dtype("<u4", typeof(uint[])),
-            new Dtype("<u8", typeof(ulong[])), new Dtype("|b1", typeof(bool[])),
+            For<int>("<i4"), For<long>("<i8"), For<double>("<f8"), For<sbyte>("|i1"), For<short>("<i2"), For<float>("<f4"),
+            For<byte>("|u1"), For<ushort>("<u2"), For<uint>("<u4"), For<ulong>("<u8"), For<bool>("|b1"),
         };
 
         private readonly Type _array;
+        private readonly Func<int, Array> _reserve;
 
-        private Dtype(string name, Type array)
+        private Dtype(string name, Type array, Func<int, Array> reserve)
         {
             Name = name;
             Size = name[2] - '0';
             _array = array;
+            _reserve = reserve;
+        }
+
+#if NET
+        public Func<Array, Memory<byte>> View { get; private set; }
+#endif
+
+        // Returns null for other names.
+        public static Dtype Named(string name)
+        {
+            return Array.Find(All, one => one.Name == name);
+        }
+
+        // Returns the array that the buffer of this marker can arrive in, or null if the page may ask for its bytes.
+        public static Array Reserve(Dictionary<string, object> ndarray, long bytes, bool isTyped)
+        {
+            var dtype = Named(Member(ndarray, "dtype") as string);
+            var shape = Member(ndarray, "shape") as List<object>;
+            var fits = dtype != null && shape != null && shape.Count == 1 && bytes % dtype.Size == 0;
+            return fits && (isTyped ? OfNumbers(dtype._array) : OfArray(dtype._array)) != null ? dtype._reserve((int)(bytes / dtype.Size)) : null;
         }
 
         // Returns null unless arrays of this type travel as raw buffers.
@@ -3226,21 +3402,20 @@ public sealed class Zhit : IDisposable
         public static object Read(Marker marker)
         {
             var dtype = Of(marker);
-            return dtype != null && marker.Kind == "ndarray" && OfArray(dtype._array) != null ? dtype.Copy(marker) : (object)marker;
+            return dtype != null && marker.Kind == "ndarray" && OfArray(dtype._array) != null ? dtype.ItemsOf(marker) : (object)marker;
         }
 
         // Returns the number or array in a marker, or else the marker.
         public static object Unpack(Marker marker)
         {
             var dtype = Of(marker);
-            return dtype == null ? marker : marker.Kind == "ndarray" ? dtype.Copy(marker) : dtype.Copy(marker).GetValue(0);
+            return dtype == null ? marker : marker.Kind == "ndarray" ? dtype.ItemsOf(marker) : dtype.ItemsOf(marker).GetValue(0);
         }
 
         // Returns null for other types of items, and for several dimensions.
         private static Dtype Of(Marker marker)
         {
-            var name = Member(marker.Details, "dtype");
-            var dtype = Array.Find(All, one => one.Name.Equals(name as string, StringComparison.Ordinal));
+            var dtype = Named(Member(marker.Details, "dtype") as string);
             var shape = marker.Kind == "ndarray" ? Expect<List<object>>(Member(marker.Details, "shape"), "the shape of an array") : null;
             if (dtype == null || (shape != null && shape.Count != 1))
             {
@@ -3248,7 +3423,7 @@ public sealed class Zhit : IDisposable
             }
 
             var count = shape == null ? 1 : Expect<long>(shape[0], "the length of an array");
-            if (((byte[])marker.Value).Length != (decimal)count * dtype.Size)
+            if (Buffer.ByteLength((Array)marker.Value) != (decimal)count * dtype.Size)
             {
                 throw InvalidReply("the buffer of an array does not match its shape");
             }
@@ -3256,15 +3431,29 @@ public sealed class Zhit : IDisposable
             return dtype;
         }
 
-        private Array Copy(Marker marker)
+        private static Dtype For<T>(string name)
+            where T : struct
         {
-            var bytes = (byte[])marker.Value;
+            var dtype = new Dtype(name, typeof(T[]), Uncleared<T>);
+#if NET
+            dtype.View = items => new BytesOf<T>((T[])items).Memory;
+#endif
+            return dtype;
+        }
+
+        private Array ItemsOf(Marker marker)
+        {
+            return marker.Value.GetType() == typeof(byte[]) ? Copy((byte[])marker.Value) : (Array)marker.Value;
+        }
+
+        public Array Copy(byte[] bytes)
+        {
             if (!BitConverter.IsLittleEndian)
             {
                 bytes = bytes.Select((unused, at) => bytes[at ^ (Size - 1)]).ToArray();
             }
 
-            var items = Array.CreateInstance(_array.GetElementType(), bytes.Length / Size);
+            var items = _reserve(bytes.Length / Size);
             Buffer.BlockCopy(bytes, 0, items, 0, bytes.Length);
             return items;
         }
@@ -3279,15 +3468,16 @@ public sealed class Zhit : IDisposable
 
         private static readonly ConcurrentDictionary<Type, TupleType> Known = new ConcurrentDictionary<Type, TupleType>();
 
-        private readonly Type _type;
-        private readonly ConstructorInfo _constructor;
+        private readonly Func<object[], object> _create;
+        private readonly Lazy<Func<object, object>>[] _getters; // Only arguments need them.
         private readonly TupleType _rest;
 
         private TupleType(Type type)
         {
             var parts = type.GetGenericArguments();
-            _type = type;
-            _constructor = type.GetConstructor(parts);
+            _create = Compiled.Constructor(type.GetConstructor(parts));
+            _getters = parts.Select((part, i) => i < DirectItems ? "Item" + (i + 1) : "Rest")
+                .Select(name => new Lazy<Func<object, object>>(() => Compiled.Getter(type.GetMember(name)[0]))).ToArray();
             _rest = parts.Length > DirectItems ? Of(parts[DirectItems]) : null;
             ItemTypes = _rest == null ? parts : parts.Take(DirectItems).Concat(_rest.ItemTypes).ToArray();
         }
@@ -3305,18 +3495,13 @@ public sealed class Zhit : IDisposable
                 items = items.Take(DirectItems).Concat(new[] { _rest.Create(items.Skip(DirectItems).ToArray()) }).ToArray();
             }
 
-            return _constructor.Invoke(items);
+            return _create(items);
         }
 
         public IEnumerable<object> ItemsOf(object tuple)
         {
-            var items = Enumerable.Range(1, Math.Min(ItemTypes.Length, DirectItems)).Select(number => Get(tuple, "Item" + number));
-            return _rest == null ? items : items.Concat(_rest.ItemsOf(Get(tuple, "Rest")));
-        }
-
-        private object Get(object tuple, string name)
-        {
-            return _type.IsValueType ? _type.GetField(name).GetValue(tuple) : _type.GetProperty(name).GetValue(tuple);
+            var items = _getters.Take(DirectItems).Select(getter => getter.Value(tuple));
+            return _rest == null ? items : items.Concat(_rest.ItemsOf(_getters[DirectItems].Value(tuple)));
         }
     }
 
@@ -3413,34 +3598,34 @@ public sealed class Zhit : IDisposable
             return type.Namespace == "System" && (type.Name == "Memory`1" || type.Name == "ReadOnlyMemory`1");
         }
 
-        // Returns null unless a list can become this type.
-        public static Type ItemTypeOf(Type type)
-        {
-            if (type.IsArray)
-            {
-                return type.GetArrayRank() == 1 ? type.GetElementType() : null;
-            }
-
-            return CollectionFor(type) == null ? null : type.GetGenericArguments()[0];
-        }
-
-        private static Type CollectionFor(Type type)
-        {
-            var wrapsArray = type.IsGenericType && (IsMemory(type) || type.GetGenericTypeDefinition() == typeof(ArraySegment<>));
-            return wrapsArray ? type : Implement(type, typeof(List<>)) ?? Implement(type, typeof(HashSet<>));
-        }
-
         private static object To(object value, Type type)
         {
-            if (value == null && (!type.IsValueType || Nullable.GetUnderlyingType(type) != null))
+            if (value == null ? !type.IsValueType : value.GetType() == type)
+            {
+                return value;
+            }
+
+            if (type == typeof(int) && value is long && (long)value == unchecked((int)(long)value))
+            {
+                return (int)(long)value;
+            }
+
+            var plain = Target.Of(type).Plain;
+            if (value == null && plain != type)
             {
                 return null;
+            }
+
+            var table = value as Table;
+            if (table != null)
+            {
+                return table.ToRecords(Target.Of(plain)) ?? To(table.ToList(), type);
             }
 
             object converted;
             try
             {
-                converted = value == null ? null : TryTo(value, Nullable.GetUnderlyingType(type) ?? type);
+                converted = value == null ? null : TryTo(value, plain);
             }
             catch (OverflowException)
             {
@@ -3459,6 +3644,12 @@ public sealed class Zhit : IDisposable
         private static object TryTo(object value, Type type)
         {
             var from = value.GetType();
+            var record = from == typeof(Dictionary<string, object>) ? RecordType.Of(type) : null;
+            if (record != null)
+            {
+                return record.FromMembers((Dictionary<string, object>)value);
+            }
+
             var mayChangeSigns = from.IsArray && (type.IsArray || type.IsGenericType); // .NET would cast an int[] to a uint[].
             if (from == type || (!mayChangeSigns && type.IsAssignableFrom(from)))
             {
@@ -3480,7 +3671,7 @@ public sealed class Zhit : IDisposable
                 return Remote.IsInterface(type) ? Remote.Wrap((Handle)value, type) : null;
             }
 
-            if (from == typeof(byte[]) && ItemTypeOf(type) != typeof(byte))
+            if (from == typeof(byte[]) && Target.Of(type).ItemType != typeof(byte))
             {
                 return null; // The bytes may hold numbers of any type, in any order.
             }
@@ -3495,14 +3686,15 @@ public sealed class Zhit : IDisposable
 
         private static object ToMember(string name, Type type)
         {
-            var names = Enum.GetNames(type);
+            var target = Target.Of(type);
+            var names = target.MemberNames;
             var found = Array.IndexOf(names, name) >= 0 ? new[] { name } : Array.FindAll(names, one => Spelling.AreAlike(one, name));
             if (found.Length != 1)
             {
                 throw new InvalidCastException(type + (found.Length == 0 ? " has no member " : " has several members like ") + name);
             }
 
-            return Enum.Parse(type, found[0]);
+            return target.Members[Array.IndexOf(names, found[0])];
         }
 
         private static object FromNumber(object number, Type type)
@@ -3572,7 +3764,8 @@ public sealed class Zhit : IDisposable
 
         private static object ParseDecimal(string text)
         {
-            Func<string, string> digits = written => Regex.Replace(written, "[eE].*|[^0-9]", "").Trim('0');
+            Func<string, string> digits = written =>
+                new string(written.TakeWhile(letter => letter != 'e' && letter != 'E').Where(char.IsDigit).ToArray()).Trim('0');
             decimal number;
             var isExact = decimal.TryParse(text, NumberStyles.Float, CultureInfo.InvariantCulture, out number)
                 && digits(number.ToString(CultureInfo.InvariantCulture)) == digits(text);
@@ -3592,9 +3785,10 @@ public sealed class Zhit : IDisposable
 
         private static object FromList(IList items, Type type)
         {
-            if (type.IsArray)
+            var list = Target.Of(type);
+            if (list.ItemType != null)
             {
-                return type.GetArrayRank() == 1 ? ToArray(items, type.GetElementType()) : null;
+                return list.Collect(ToArray(items, list.ItemType));
             }
 
             var tuple = TupleType.Of(type);
@@ -3604,13 +3798,7 @@ public sealed class Zhit : IDisposable
             }
 
             var record = RecordType.Of(type);
-            if (record != null)
-            {
-                return record.FromItems(items);
-            }
-
-            var list = CollectionFor(type);
-            return list == null ? null : Activator.CreateInstance(list, new object[] { ToArray(items, type.GetGenericArguments()[0]) });
+            return record == null ? null : record.FromItems(items);
         }
 
         private static Array ToArray(IList items, Type itemType)
@@ -3642,13 +3830,13 @@ public sealed class Zhit : IDisposable
 
         private static object FromPairs(List<KeyValuePair<object, object>> pairs, Type type)
         {
-            var concrete = Implement(type, typeof(Dictionary<,>));
+            var concrete = Target.Of(type).Dictionary;
             if (concrete == null)
             {
                 return RecordType.Of(type) == null ? null : RecordType.Of(type).FromPairs(pairs);
             }
 
-            var types = type.GetGenericArguments();
+            var types = Target.Of(type).Arguments;
             var dictionary = (IDictionary)Activator.CreateInstance(concrete);
             foreach (var pair in pairs)
             {
@@ -3676,14 +3864,6 @@ public sealed class Zhit : IDisposable
             }
         }
 
-        // Returns the collection with the type arguments of `wanted`, if it is a `wanted`.
-        public static Type Implement(Type wanted, Type collection)
-        {
-            var arguments = wanted.GetGenericArguments();
-            var concrete = arguments.Length == collection.GetGenericArguments().Length ? collection.MakeGenericType(arguments) : null;
-            return wanted.IsAssignableFrom(concrete) ? concrete : null;
-        }
-
         private static string Describe(object value)
         {
             if (value is Marker)
@@ -3706,16 +3886,105 @@ public sealed class Zhit : IDisposable
         }
     }
 
+    // What a conversion must know about a type. Reflection finds it once.
+    private sealed class Target
+    {
+        public readonly Type Plain; // Without Nullable.
+        public readonly Type ItemType; // Null unless a list can become this type.
+        public readonly Type Dictionary; // The class that implements this type, or null.
+        public readonly Type[] Arguments;
+        public readonly string[] MemberNames; // Null unless it is an enum.
+        public readonly object[] Members;
+
+        private const int MaxTypes = 256; // A generic record can contain ever new types.
+
+        private static readonly ConcurrentDictionary<Type, Target> Known = new ConcurrentDictionary<Type, Target>();
+        private static readonly Type[] Containers =
+        {
+            typeof(List<object>), typeof(Dictionary<string, object>), typeof(Dictionary<object, object>), typeof(Marker),
+        };
+
+        private readonly Lazy<Func<object[], object>> _collect; // Null for an array.
+
+        private Target(Type type)
+        {
+            Plain = Nullable.GetUnderlyingType(type) ?? type;
+            Arguments = type.IsGenericType ? type.GetGenericArguments() : Type.EmptyTypes;
+            Dictionary = Implement(type, typeof(Dictionary<,>));
+            var wrapsArray = type.IsGenericType && (Conversion.IsMemory(type) || type.GetGenericTypeDefinition() == typeof(ArraySegment<>));
+            var collection = wrapsArray ? type : Implement(type, typeof(List<>)) ?? Implement(type, typeof(HashSet<>));
+            if (collection != null)
+            {
+                ItemType = Arguments[0];
+                _collect = new Lazy<Func<object[], object>>(() => Compiled.Constructor(collection.GetConstructor(new[] { ItemType.MakeArrayType() })));
+            }
+            else if (type.IsArray && type.GetArrayRank() == 1)
+            {
+                ItemType = type.GetElementType();
+            }
+            else if (type.IsEnum)
+            {
+                MemberNames = Enum.GetNames(type);
+                Members = Array.ConvertAll(MemberNames, name => Enum.Parse(type, name));
+            }
+        }
+
+        public static Target Of(Type type)
+        {
+            return Known.GetOrAdd(type, one => new Target(one));
+        }
+
+        // Returns false if a part of the type, such as `object`, takes a container as it is. The page would then see a Table.
+        public static bool IsTyped(Type type, HashSet<Type> seen)
+        {
+            if (type.IsPrimitive || type == typeof(string) || !seen.Add(type))
+            {
+                return true;
+            }
+
+            if (seen.Count > MaxTypes || Array.Exists(Containers, type.IsAssignableFrom))
+            {
+                return false;
+            }
+
+            var record = RecordType.Of(type);
+            var parts = type.HasElementType ? new[] { type.GetElementType() }
+                : record == null ? type.GetGenericArguments() : Array.ConvertAll(record.Fields, field => field.Type);
+            return Array.TrueForAll(parts, part => IsTyped(part, seen));
+        }
+
+        // Takes an array of ItemType.
+        public object Collect(Array items)
+        {
+            return _collect == null ? items : _collect.Value(new object[] { items });
+        }
+
+        // Returns the collection with the type arguments of `wanted`, if it is a `wanted`.
+        private Type Implement(Type wanted, Type collection)
+        {
+            var concrete = Arguments.Length == collection.GetGenericArguments().Length ? collection.MakeGenericType(Arguments) : null;
+            return wanted.IsAssignableFrom(concrete) ? concrete : null;
+        }
+    }
+
+    private static class Target<T>
+    {
+        public static readonly bool IsTyped = Target.IsTyped(typeof(T), new HashSet<Type>());
+    }
+
     // A record, class or struct of the application. Its fields are the public members that its constructor takes, or that can be set.
     private sealed class RecordType
     {
         public readonly string Name;
         public readonly Field[] Fields; // Those of the constructor come first.
+        public readonly Compiled<Array[]> FromColumns; // Takes an array for each field, or null for its default, and then the array to fill.
 
         private static readonly ConcurrentDictionary<Type, RecordType> Known = new ConcurrentDictionary<Type, RecordType>();
 
         private readonly Type _type;
         private readonly ConstructorInfo _constructor; // A struct may have none.
+        private readonly Compiled<object[]> _fromValues;
+        private volatile Tuple<string[], int[]> _lastPlaces; // The records of a list have the same keys.
 
         private RecordType(Type type)
         {
@@ -3731,6 +4000,9 @@ public sealed class Zhit : IDisposable
             var others = members.Except(parameters.Select(memberOf)).Where(CanSet).Select(member => new Field(member, null));
             Fields = parameters.Select(parameter => new Field(memberOf(parameter), parameter)).Concat(others).ToArray();
             Name = type.Name;
+            FromColumns = new Compiled<Array[]>(CodeForColumns);
+            _fromValues = new Compiled<object[]>(values => CodeForRecord(
+                i => Compiled.Item(values, i, Fields[i].Type), i => ZhitCode.TypeIs(Compiled.Item(values, i, typeof(object)), Type.Missing.GetType())));
         }
 
         // Only a constructor gives the fields an order.
@@ -3758,20 +4030,35 @@ public sealed class Zhit : IDisposable
             return fits ? Create(Fields.Select((field, i) => Conversion.ToItem(items[i], field.Type, field.Name.Own)).ToArray()) : null;
         }
 
-        // It ignores further keys, so that a server can add fields.
         public object FromPairs(List<KeyValuePair<object, object>> pairs)
         {
-            var keys = pairs.ConvertAll(pair => pair.Key as string);
-            return Create(Array.ConvertAll(Fields, field =>
-            {
-                var index = field.Name.IndexIn(keys);
-                if (index < 0 && !field.HasDefault)
-                {
-                    throw new InvalidCastException("it has no single field for " + Name + "." + field.Name.Own);
-                }
+            return FromNamed(pairs.Select(pair => pair.Key as string).ToArray(), pairs.Select(pair => pair.Value).ToArray());
+        }
 
-                return index < 0 ? Type.Missing : Conversion.ToItem(pairs[index].Value, field.Type, keys[index]);
-            }));
+        public object FromMembers(Dictionary<string, object> members)
+        {
+            var keys = new string[members.Count];
+            var values = new object[members.Count];
+            var count = 0;
+            foreach (var member in members)
+            {
+                keys[count] = member.Key;
+                values[count++] = member.Value;
+            }
+
+            return FromNamed(keys, values);
+        }
+
+        // Returns the index of each field's key, or -1. It ignores further keys, so that a server can add fields.
+        public int[] PlacesIn(string[] keys)
+        {
+            var last = _lastPlaces;
+            if (last == null || !last.Item1.SequenceEqual(keys))
+            {
+                _lastPlaces = last = Tuple.Create(keys, Array.ConvertAll(Fields, field => field.Name.IndexIn(keys)));
+            }
+
+            return last.Item2;
         }
 
         private static RecordType Inspect(Type type)
@@ -3790,10 +4077,65 @@ public sealed class Zhit : IDisposable
             return member is FieldInfo || ((PropertyInfo)member).CanWrite;
         }
 
+        private object FromNamed(string[] keys, object[] values)
+        {
+            var places = PlacesIn(keys);
+            var converted = new object[places.Length];
+            for (var i = 0; i < places.Length; i++)
+            {
+                if (places[i] < 0 && !Fields[i].HasDefault)
+                {
+                    throw new InvalidCastException("it has no single field for " + Name + "." + Fields[i].Name.Own);
+                }
+
+                converted[i] = places[i] < 0 ? Type.Missing : Conversion.ToItem(values[places[i]], Fields[i].Type, keys[places[i]]);
+            }
+
+            return Create(converted);
+        }
+
+        // Both functions take the index of a field.
+        private ZhitCode CodeForRecord(Func<int, ZhitCode> valueOf, Func<int, ZhitCode> isMissing)
+        {
+            var record = ZhitCode.Variable(_type);
+            var arguments = Fields.TakeWhile(field => field.Parameter != null)
+                .Select((field, i) => field.HasDefault ? ZhitCode.Condition(isMissing(i), field.CodeForDefault(), valueOf(i)) : valueOf(i)).ToList();
+            var steps = new List<ZhitCode> { ZhitCode.Assign(record, _constructor == null ? ZhitCode.New(_type) : ZhitCode.New(_constructor, arguments)) };
+            for (var i = arguments.Count; i < Fields.Length; i++)
+            {
+                steps.Add(ZhitCode.Assign(ZhitCode.MakeMemberAccess(record, Fields[i].Member), valueOf(i)));
+            }
+
+            steps.Add(record);
+            return ZhitCode.Block(new[] { record }, steps);
+        }
+
+        // for (row = 0; row < records.Length; row++) records[row] = new Record(arrays[0][row], arrays[1][row], ...);
+        private ZhitCode CodeForColumns(ZhitCode input)
+        {
+            var arrays = Fields.Select(field => field.Type).Concat(new[] { _type }).Select(type => ZhitCode.Variable(type.MakeArrayType())).ToList();
+            var records = arrays[Fields.Length];
+            var row = ZhitCode.Variable(typeof(int));
+            var end = ZhitCode.Label();
+            var record = CodeForRecord(i => ZhitCode.ArrayIndex(arrays[i], row), i => ZhitCode.ReferenceEqual(arrays[i], ZhitCode.Constant(null)));
+            var step = ZhitCode.Block(ZhitCode.Assign(ZhitCode.ArrayAccess(records, row), record), ZhitCode.PreIncrementAssign(row));
+            return ZhitCode.Block(
+                arrays.Concat(new[] { row }),
+                ZhitCode.Block(arrays.Select((array, i) => ZhitCode.Assign(array, Compiled.Item(input, i, array.Type)))),
+                ZhitCode.Assign(row, ZhitCode.Constant(0)),
+                ZhitCode.Loop(ZhitCode.IfThenElse(ZhitCode.LessThan(row, ZhitCode.ArrayLength(records)), step, ZhitCode.Break(end)), end),
+                records);
+        }
+
         private object Create(object[] values)
         {
             try
             {
+                if (_fromValues.IsReadyFor(1))
+                {
+                    return _fromValues.Run(values);
+                }
+
                 var count = Fields.Count(field => field.Parameter != null);
                 var record = _constructor == null ? Activator.CreateInstance(_type) : _constructor.Invoke(values.Take(count).ToArray());
                 for (var i = count; i < values.Length; i++)
@@ -3813,6 +4155,7 @@ public sealed class Zhit : IDisposable
         {
             public readonly Spelling Name;
             public readonly Type Type;
+            public readonly MemberInfo Member;
             public readonly ParameterInfo Parameter; // Null unless the constructor takes it.
             public readonly bool HasDefault;
             public readonly Func<object, object> Get;
@@ -3826,9 +4169,303 @@ public sealed class Zhit : IDisposable
                 Type = parameter != null ? parameter.ParameterType : field != null ? field.FieldType : property.PropertyType;
                 Parameter = parameter;
                 HasDefault = parameter != null && parameter.IsOptional;
-                Get = field != null ? (Func<object, object>)field.GetValue : property.GetValue;
+                Member = member;
+                Get = Compiled.Getter(member);
                 Set = field != null ? (Action<object, object>)field.SetValue : property.SetValue;
             }
+
+            public ZhitCode CodeForDefault()
+            {
+                var value = Parameter.DefaultValue;
+                return value == null ? (ZhitCode)ZhitCode.Default(Type) : ZhitCode.Convert(ZhitCode.Constant(value), Type);
+            }
+        }
+    }
+
+    // Code that replaces reflection once it has been needed often. Compiling takes milliseconds, which a few values would not repay.
+    private sealed class Compiled<TInput>
+    {
+        private const int UsesBeforeCompiling = 1000;
+
+        private readonly Lazy<Func<TInput, object>> _code;
+        private int _usesLeft = UsesBeforeCompiling; // Threads may lose a count, which only delays the code.
+
+        public Compiled(Func<ZhitCode, ZhitCode> body)
+        {
+            _code = new Lazy<Func<TInput, object>>(() => Compile(body));
+        }
+
+        // Counts further uses, and returns false if they need reflection.
+        public bool IsReadyFor(int uses)
+        {
+            var left = _usesLeft;
+            if (left > 0)
+            {
+                _usesLeft = left -= uses;
+            }
+
+            return left <= 0 && _code.Value != null;
+        }
+
+        // It wraps the application's exceptions as reflection does.
+        public object Run(TInput input)
+        {
+            try
+            {
+                return _code.Value(input);
+            }
+            catch (Exception error)
+            {
+                throw new TargetInvocationException(error);
+            }
+        }
+
+        private static Func<TInput, object> Compile(Func<ZhitCode, ZhitCode> body)
+        {
+#if NET
+            if (!System.Runtime.CompilerServices.RuntimeFeature.IsDynamicCodeCompiled)
+            {
+                return null;
+            }
+#endif
+            try
+            {
+                var input = ZhitCode.Parameter(typeof(TInput));
+                return ZhitCode.Lambda<Func<TInput, object>>(ZhitCode.Convert(body(input), typeof(object)), input).Compile();
+            }
+            catch (SystemException)
+            {
+                return null; // For example, only reflection can set a readonly field.
+            }
+        }
+    }
+
+    private static class Compiled
+    {
+        public static ZhitCode Item(ZhitCode array, int index, Type type)
+        {
+            return ZhitCode.Convert(ZhitCode.ArrayIndex(array, ZhitCode.Constant(index)), type);
+        }
+
+        public static Func<object, object> Getter(MemberInfo member)
+        {
+            var reflect = member is FieldInfo ? (Func<object, object>)((FieldInfo)member).GetValue : ((PropertyInfo)member).GetValue;
+            var code = new Compiled<object>(owner => ZhitCode.MakeMemberAccess(ZhitCode.Convert(owner, member.DeclaringType), member));
+            return owner => code.IsReadyFor(1) ? code.Run(owner) : reflect(owner);
+        }
+
+        public static Func<object[], object> Constructor(ConstructorInfo constructor)
+        {
+            var code = new Compiled<object[]>(
+                values => ZhitCode.New(constructor, constructor.GetParameters().Select((one, i) => Item(values, i, one.ParameterType))));
+            return values => code.IsReadyFor(1) ? code.Run(values) : constructor.Invoke(values);
+        }
+    }
+
+    // A list of records that has arrived as columns. The page never sees it: it becomes records, or a list of dictionaries.
+    private sealed class Table
+    {
+        private readonly int _rows;
+        private readonly string[] _names;
+        private readonly Column[] _columns;
+
+        public Table(int rows, string[] names, Column[] columns)
+        {
+            _rows = rows;
+            _names = names;
+            _columns = columns;
+        }
+
+        public List<object> ToList()
+        {
+            var rows = new List<object>(_rows);
+            for (var row = 0; row < _rows; row++)
+            {
+                var members = new Dictionary<string, object>(_names.Length);
+                for (var i = 0; i < _names.Length; i++)
+                {
+                    members.Add(_names[i], _columns[i][row]);
+                }
+
+                rows.Add(members);
+            }
+
+            return rows;
+        }
+
+        // Returns null if the rows must be converted one by one. That also finds the same first error as in JSON.
+        public object ToRecords(Target list)
+        {
+            var record = list.ItemType == null ? null : RecordType.Of(list.ItemType);
+            if (record == null || !record.FromColumns.IsReadyFor(_rows))
+            {
+                return null;
+            }
+
+            var places = record.PlacesIn(_names);
+            var arrays = new Array[places.Length + 1];
+            var records = arrays[places.Length] = Array.CreateInstance(list.ItemType, _rows);
+            try
+            {
+                for (var i = 0; i < places.Length; i++)
+                {
+                    if (places[i] < 0 && !record.Fields[i].HasDefault)
+                    {
+                        return null;
+                    }
+
+                    arrays[i] = places[i] < 0 ? null : _columns[places[i]].ToArray(record.Fields[i].Type);
+                }
+
+                record.FromColumns.Run(arrays);
+            }
+            catch (InvalidCastException)
+            {
+                return null;
+            }
+            catch (TargetInvocationException)
+            {
+                return null;
+            }
+
+            return list.Collect(records);
+        }
+    }
+
+    // One field of all rows of a Table.
+    private sealed class Column
+    {
+        private readonly IList _cells; // A long[], double[], bool[], string[] or List<object>.
+        private readonly byte[] _nulls; // It may be null.
+
+        public Column(int rows, List<object> values)
+        {
+            CheckSize(values.Count == rows);
+            _cells = values;
+        }
+
+        public Column(int rows, string type, byte[] cells, byte[] nulls)
+        {
+            CheckSize(nulls == null || nulls.Length == rows);
+            _nulls = nulls;
+            switch (type)
+            {
+                case "int64":
+                case "double":
+                    CheckSize(cells.Length == (long)rows * sizeof(long));
+                    _cells = Dtype.Named(type == "int64" ? "<i8" : "<f8").Copy(cells);
+                    break;
+                case "bool":
+                    CheckSize(cells.Length == rows);
+                    _cells = Array.ConvertAll(cells, cell => cell != 0);
+                    break;
+                case "text":
+                    CheckSize(cells.Length >= rows);
+                    _cells = Split(LooseUtf8.DecodeStrictly(cells, 0, cells.Length), rows);
+                    break;
+                default:
+                    throw InvalidReply("the type " + type + " of a column is unknown");
+            }
+
+            var reals = _cells as double[];
+            for (var row = 0; reals != null && row < reals.Length; row++)
+            {
+                if (double.IsNaN(reals[row]))
+                {
+                    reals[row] = double.NaN; // JSON has only this one.
+                }
+            }
+        }
+
+        public object this[int row]
+        {
+            get { return IsNull(row) ? null : _cells[row]; }
+        }
+
+        // Throws InvalidCastException if a cell does not fit. The usual types need no object for each cell.
+        public Array ToArray(Type type)
+        {
+            var plain = Target.Of(type).Plain;
+            var array = _cells is string[] ? (type == typeof(string) ? (Array)_cells : null)
+                : _cells is long[] ? (plain == typeof(int) ? Offer(Narrow((long[])_cells), type) : Offer((long[])_cells, type))
+                : _cells is double[] ? (plain == typeof(float) ? Offer(Narrow((double[])_cells), type) : Offer((double[])_cells, type))
+                : Offer(_cells as bool[], type);
+            if (array == null)
+            {
+                array = Array.CreateInstance(type, _cells.Count);
+                for (var row = 0; row < array.Length; row++)
+                {
+                    array.SetValue(Conversion.ToItem(this[row], type, row), row);
+                }
+            }
+
+            return array;
+        }
+
+        private static void CheckSize(bool fits)
+        {
+            if (!fits)
+            {
+                throw InvalidReply("the size of a column does not match the number of rows");
+            }
+        }
+
+        // Both return null if a number would change.
+        private static int[] Narrow(long[] wide)
+        {
+            var narrow = new int[wide.Length];
+            var isExact = true;
+            for (var i = 0; i < wide.Length; i++)
+            {
+                narrow[i] = unchecked((int)wide[i]);
+                isExact &= narrow[i] == wide[i];
+            }
+
+            return isExact ? narrow : null;
+        }
+
+        private static float[] Narrow(double[] wide)
+        {
+            return Array.TrueForAll(wide, real => real.Equals((float)real)) ? Array.ConvertAll(wide, real => (float)real) : null;
+        }
+
+        // Returns null unless these cells, with their nulls, have the type.
+        private Array Offer<T>(T[] cells, Type type)
+            where T : struct
+        {
+            if (cells == null || type != typeof(T?))
+            {
+                return type == typeof(T) && _nulls == null ? cells : null;
+            }
+
+            var optional = new T?[cells.Length];
+            for (var row = 0; row < cells.Length; row++)
+            {
+                optional[row] = IsNull(row) ? default(T?) : cells[row];
+            }
+
+            return optional;
+        }
+
+        private string[] Split(string all, int rows)
+        {
+            var texts = new string[rows];
+            var start = 0;
+            for (var row = 0; row < rows; row++)
+            {
+                var end = all.IndexOf('\0', start);
+                CheckSize(end >= 0);
+                texts[row] = IsNull(row) ? null : all.Substring(start, end - start);
+                start = end + 1;
+            }
+
+            CheckSize(start == all.Length);
+            return texts;
+        }
+
+        private bool IsNull(int row)
+        {
+            return _nulls != null && _nulls[row] != 0;
         }
     }
 
@@ -4423,7 +5060,7 @@ public sealed class Zhit : IDisposable
         // A page can send more kinds of collections than it can receive. Returns null for other types.
         private static Type ItemTypeOf(Type type, bool isSent)
         {
-            var item = Conversion.ItemTypeOf(type);
+            var item = Target.Of(type).ItemType;
             if (item != null || !isSent || type == typeof(string))
             {
                 return item;
@@ -4435,7 +5072,7 @@ public sealed class Zhit : IDisposable
 
         private static bool IsBytes(Type type)
         {
-            return Conversion.ItemTypeOf(type) == typeof(byte) && (type.IsArray || type.IsValueType);
+            return Target.Of(type).ItemType == typeof(byte) && (type.IsArray || type.IsValueType);
         }
 
         private void Compare(string place, Type type, Shape shape, bool isSent)
@@ -4479,7 +5116,7 @@ public sealed class Zhit : IDisposable
                 case "text":
                     return code == TypeCode.String || (isSent && code == TypeCode.Char);
                 case "bytes":
-                    return isSent ? IsBytes(type) : Conversion.ItemTypeOf(type) == typeof(byte);
+                    return isSent ? IsBytes(type) : Target.Of(type).ItemType == typeof(byte);
                 case "stream":
                     return IsBytes(type) || typeof(Stream).IsAssignableFrom(type);
                 case "?":
@@ -4488,7 +5125,7 @@ public sealed class Zhit : IDisposable
                     return FitsList(type, shape.Item, isSent);
                 case "<>":
                     var pair = type.GetGenericArguments();
-                    var isMap = Conversion.Implement(type, typeof(Dictionary<,>)) != null || (isSent && typeof(IDictionary).IsAssignableFrom(type));
+                    var isMap = Target.Of(type).Dictionary != null || (isSent && typeof(IDictionary).IsAssignableFrom(type));
                     return isMap && (pair.Length != 2 || (pair[0].IsAssignableFrom(typeof(string)) && Fits(pair[1], shape.Item, isSent)));
                 default:
                     var record = Array.Find(_catalog.Records, one => one.Name == shape.Kind);
@@ -4534,7 +5171,7 @@ public sealed class Zhit : IDisposable
                 CompareFields(record, theirs, isSent);
             }
 
-            return record != null || Conversion.Implement(type, typeof(Dictionary<,>)) != null;
+            return record != null || Target.Of(type).Dictionary != null;
         }
 
         private void CompareFields(RecordType record, Signature theirs, bool isSent)
@@ -4649,6 +5286,87 @@ public sealed class Zhit : IDisposable
         }
     }
 
+    // Some bytes of an array of bytes or numbers, which a socket reads or writes in place.
+    private struct Block
+    {
+        public readonly Array Items;
+        public readonly int Offset;
+        public readonly int Count;
+
+        public Block(Array items, int offset, int count)
+        {
+            Items = items;
+            Offset = offset;
+            Count = count;
+        }
+
+        // Safe code can pin an array only at the start of a number. So many bytes precede the next one.
+        public int OddBytes
+        {
+            get { return Items.GetType() == typeof(byte[]) ? 0 : -Offset & (sizeof(long) - 1); }
+        }
+
+#if NET
+        public Memory<byte> Memory
+        {
+            get { return (Items.GetType() == typeof(byte[]) ? (byte[])Items : Dtype.OfNumbers(Items.GetType()).View(Items)).Slice(Offset, Count); }
+        }
+#endif
+
+        // For a small array, a copy costs less than a further call of the system. The streams of .NET Framework take only byte[].
+        public static bool Suits(Array items)
+        {
+#if NET
+            return Buffer.ByteLength(items) > PieceBytes;
+#else
+            return items.GetType() == typeof(byte[]) && items.Length > PieceBytes;
+#endif
+        }
+
+        public Block Skip(int count)
+        {
+            return new Block(Items, Offset + count, Count - count);
+        }
+    }
+
+#if NET
+    private sealed class BytesOf<T> : System.Buffers.MemoryManager<byte>
+        where T : struct
+    {
+        private readonly T[] _items;
+
+        public BytesOf(T[] items)
+        {
+            _items = items;
+        }
+
+        public override Span<byte> GetSpan()
+        {
+            return System.Runtime.InteropServices.MemoryMarshal.AsBytes(_items.AsSpan());
+        }
+
+        public override System.Buffers.MemoryHandle Pin(int elementIndex)
+        {
+            var size = Buffer.ByteLength(_items) / _items.Length;
+            if (elementIndex % size != 0)
+            {
+                throw new NotSupportedException("cannot pin an array within a number");
+            }
+
+            return _items.AsMemory(elementIndex / size).Pin();
+        }
+
+        public override void Unpin()
+        {
+            // The handle from Pin belongs to the array itself.
+        }
+
+        protected override void Dispose(bool disposing)
+        {
+        }
+    }
+#endif
+
     // One request, the receiver of its reply, and the caller's options.
     private sealed class Transfer
     {
@@ -4707,12 +5425,19 @@ public sealed class Zhit : IDisposable
     // Cuts a request into frames: its first bytes, then its buffers, and then its stream. Each frame is valid until the next one.
     private sealed class Outgoing
     {
+        private const int InPlaceBytes = 4 << 20; // So much of a large array makes one frame. It is a whole number of items.
+#if NET
+        private const int LongFrameBytes = 256 << 10; // It fits into the processor's cache.
+#endif
+
         private readonly ArraySegment<byte> _first;
         private readonly List<Array> _buffers;
         private readonly Stream _source;
         private readonly long _arrayBytes;
-        private readonly byte[] _frame;
         private readonly List<byte[]> _kept; // The frames of a stream, for the next listener.
+        private byte[] _frame;
+        private Block _rest; // The end of the current frame, in the caller's array.
+        private bool _isLastFrame;
         private long _keptBytes;
         private int _keptPosition;
         private long _sentArrayBytes;
@@ -4727,7 +5452,6 @@ public sealed class Zhit : IDisposable
             _source = source;
             _isCutByCancel = isCutByCancel;
             _arrayBytes = first.Count + (buffers == null ? 0 : buffers.Sum(buffer => (long)Buffer.ByteLength(buffer)));
-            _frame = new byte[HeadBytes + (IsShort ? _arrayBytes : PieceBytes)];
             _kept = source == null ? null : new List<byte[]>();
         }
 
@@ -4738,9 +5462,19 @@ public sealed class Zhit : IDisposable
             get { return _source == null && _arrayBytes <= PieceBytes; }
         }
 
+        public bool HasStream
+        {
+            get { return _source != null; }
+        }
+
+        public bool IsAtEnd
+        {
+            get { return _isLastFrame && _rest.Count == 0; }
+        }
+
         public bool IsAtStream
         {
-            get { return _source != null && _sentArrayBytes == _arrayBytes; }
+            get { return _source != null && _sentArrayBytes == _arrayBytes && _rest.Count == 0; }
         }
 
         // True for the stream of a call, until it has been read to its end.
@@ -4753,38 +5487,52 @@ public sealed class Zhit : IDisposable
         public bool Rewind()
         {
             _sentArrayBytes = _keptPosition = _part = _position = 0;
+            _rest = default(Block);
             return KeepsPieces;
         }
 
-        public ArraySegment<byte> NextFrameOfArrays()
+        // Small parts are gathered behind the head. A large array ends their frame, and the next call returns it in place.
+        public Block NextOfArrays()
         {
-            var count = (int)Math.Min(_arrayBytes - _sentArrayBytes, PieceBytes);
-            for (var filled = 0; filled < count;)
+            var rest = _rest;
+            _rest = default(Block);
+            if (rest.Count > 0)
             {
-                filled += CopyFromPart(HeadBytes + filled, count - filled);
+                return rest;
             }
 
-            _sentArrayBytes += count;
-            return Seal(_source == null && _sentArrayBytes == _arrayBytes ? 'E' : 'D', count);
+            ReserveMemory();
+            var most = (int)Math.Min(_arrayBytes - _sentArrayBytes, PieceBytes);
+            var filled = 0;
+            while (filled < most && _rest.Count == 0)
+            {
+                filled += TakeFromPart(HeadBytes + filled, most - filled);
+            }
+
+            _sentArrayBytes += filled + _rest.Count;
+            return Seal(_source == null && _sentArrayBytes == _arrayBytes, filled);
         }
 
-        public async Task<ArraySegment<byte>> NextFrameOfStreamAsync(bool isAsync, CancellationToken token)
+        public async Task<Block> NextFrameOfStreamAsync(bool isAsync, CancellationToken token)
         {
             if (_keptPosition < _kept.Count)
             {
-                return new ArraySegment<byte>(_kept[_keptPosition++]);
+                var kept = _kept[_keptPosition++];
+                _isLastFrame = kept[0] == 'E';
+                return new Block(kept, 0, kept.Length);
             }
 
+            ReserveMemory();
             var count = isAsync
-                ? await _source.ReadAsync(_frame, HeadBytes, PieceBytes, token).ConfigureAwait(false)
-                : _source.Read(_frame, HeadBytes, PieceBytes);
+                ? await _source.ReadAsync(_frame, HeadBytes, _frame.Length - HeadBytes, token).ConfigureAwait(false)
+                : _source.Read(_frame, HeadBytes, _frame.Length - HeadBytes);
             if (_isCutByCancel)
             {
                 token.ThrowIfCancellationRequested(); // The stream may have ended only because the page is cancelled.
                 _isCutByCancel = count > 0;
             }
 
-            var frame = Seal(count == 0 ? 'E' : 'D', count);
+            var frame = Seal(count == 0, count);
             _keptBytes += count;
             KeepsPieces &= _keptBytes <= MaxReplayBytes;
             if (KeepsPieces)
@@ -4800,22 +5548,52 @@ public sealed class Zhit : IDisposable
             return frame;
         }
 
+        public void ReleaseMemory()
+        {
+#if NET
+            if (!IsShort && _frame != null)
+            {
+                System.Buffers.ArrayPool<byte>.Shared.Return(_frame);
+            }
+#endif
+            _frame = null;
+        }
+
+        private void ReserveMemory()
+        {
+#if NET
+            _frame = _frame ?? (IsShort ? new byte[HeadBytes + _arrayBytes] : System.Buffers.ArrayPool<byte>.Shared.Rent(LongFrameBytes));
+#else
+            _frame = _frame ?? new byte[HeadBytes + (IsShort ? _arrayBytes : PieceBytes)];
+#endif
+        }
+
         // Returns how many bytes it has copied into the frame.
-        private int CopyFromPart(int offset, int room)
+        private int TakeFromPart(int offset, int room)
         {
             var part = _part == 0 ? _first.Array : _buffers[_part - 1];
             var left = (_part == 0 ? _first.Count : Buffer.ByteLength(part)) - _position;
-            var count = Math.Min(left, room);
-            Buffer.BlockCopy(part, _position, _frame, offset, count);
+            var isInPlace = !IsShort && Block.Suits(part);
+            var count = Math.Min(left, isInPlace ? InPlaceBytes : room);
+            if (isInPlace)
+            {
+                _rest = new Block(part, _position, count);
+            }
+            else
+            {
+                Buffer.BlockCopy(part, _position, _frame, offset, count);
+            }
+
             _position = count == left ? 0 : _position + count;
             _part += count == left ? 1 : 0;
-            return count;
+            return isInPlace ? 0 : count;
         }
 
-        private ArraySegment<byte> Seal(char type, int length)
+        private Block Seal(bool isLast, int filled)
         {
-            WriteHead(_frame, type, length);
-            return new ArraySegment<byte>(_frame, 0, HeadBytes + length);
+            _isLastFrame = isLast;
+            WriteHead(_frame, isLast ? 'E' : 'D', filled + _rest.Count);
+            return new Block(_frame, 0, HeadBytes + filled);
         }
     }
 
@@ -4825,7 +5603,15 @@ public sealed class Zhit : IDisposable
         // The caller's stream, or null.
         public Stream Sink { get; protected set; }
 
+        // The place of the next bytes, if the socket can put them there. Otherwise it is empty.
+        public Block Room { get; protected set; }
+
         public abstract Task AddAsync(byte[] bytes, int offset, int count, Transfer transfer);
+
+        // Counts the bytes that have arrived in Room.
+        public virtual void Advance(int count)
+        {
+        }
 
         public virtual bool HasRoomFor(long count)
         {
@@ -4986,7 +5772,12 @@ public sealed class Zhit : IDisposable
         // The server may answer before it has read the whole request. So a long request is written while the reply is read.
         private Task StartSender()
         {
-            if (_transfer.Request.IsShort)
+            if (!_transfer.Request.IsShort)
+            {
+                _link.Widen();
+            }
+
+            if (_transfer.Request.IsShort || (_transfer.IsAsync && !_transfer.Request.HasStream))
             {
                 return SendAsync();
             }
@@ -5006,9 +5797,11 @@ public sealed class Zhit : IDisposable
                 {
                     var frame = _transfer.Request.IsAtStream
                         ? await _transfer.Request.NextFrameOfStreamAsync(_transfer.IsAsync, _transfer.Token).ConfigureAwait(false)
-                        : _transfer.Request.NextFrameOfArrays();
-                    goesOn = await _link.TryWriteAsync(frame, _transfer.IsAsync).ConfigureAwait(false) && frame.Array[0] != 'E';
+                        : _transfer.Request.NextOfArrays();
+                    goesOn = await _link.TryWriteAsync(frame, _transfer.IsAsync).ConfigureAwait(false) && !_transfer.Request.IsAtEnd;
                 }
+
+                _transfer.Request.ReleaseMemory(); // After an exception, the caller's stream might still write there.
             }
             catch (Exception error)
             {
@@ -5041,7 +5834,9 @@ public sealed class Zhit : IDisposable
         {
             while (true)
             {
-                Check(await _link.FillAsync(HeadBytes, _transfer.IsAsync).ConfigureAwait(false));
+                var room = _transfer.Reply.Room;
+                var most = room.Count > 0 ? HeadBytes + room.OddBytes : int.MaxValue;
+                Check(await _link.FillAsync(HeadBytes, _transfer.IsAsync, most).ConfigureAwait(false));
                 var head = _link.Take(HeadBytes);
                 var type = (char)_link.Buffer[head];
                 var length = Number(_link.Buffer, head + 1, sizeof(int));
@@ -5061,8 +5856,18 @@ public sealed class Zhit : IDisposable
                 HasReplyBegun = true;
                 while (length > 0)
                 {
+                    room = _transfer.Reply.Room;
+                    if (room.Count > 0 && room.OddBytes == 0 && _link.Count == 0)
+                    {
+                        var got = await _link.ReadInPlaceAsync(room, (int)length, _transfer.IsAsync).ConfigureAwait(false);
+                        Check(got > 0);
+                        _transfer.Reply.Advance(got);
+                        length -= got;
+                        continue;
+                    }
+
                     _link.Expect((int)length);
-                    Check(await _link.FillAsync(1, _transfer.IsAsync).ConfigureAwait(false));
+                    Check(await _link.FillAsync(1, _transfer.IsAsync, room.Count > 0 ? room.OddBytes : int.MaxValue).ConfigureAwait(false));
                     var count = (int)Math.Min(length, _link.Count);
                     await _transfer.Reply.AddAsync(_link.Buffer, _link.Take(count), count, _transfer).ConfigureAwait(false);
                     length -= count;
@@ -5158,12 +5963,14 @@ public sealed class Zhit : IDisposable
     private sealed class Connection : IDisposable
     {
         private const int FirstBufferBytes = 1024;
+        private const int SendBufferBytes = 1 << 20; // The system may grant less.
 
         private static readonly Task<bool> Yes = Task.FromResult(true);
 
         private readonly Socket _socket;
         private readonly Stream _stream;
         private int _start;
+        private bool _isWide;
 
         public Connection(Socket socket, Stream stream)
         {
@@ -5194,24 +6001,78 @@ public sealed class Zhit : IDisposable
             }
         }
 
-        // Reads until the buffer has this many bytes. Returns false if the connection ends before.
-        public Task<bool> FillAsync(int count, bool isAsync)
+        // Prepares for a long request. TCP adapts its buffer, but that of a Unix socket would make the sender wait often.
+        public void Widen()
         {
-            return Count >= count ? Yes : ReadAsync(count, isAsync);
+            try
+            {
+                if (!_isWide && _socket.AddressFamily == AddressFamily.Unix)
+                {
+                    _isWide = true;
+                    _socket.SendBufferSize = SendBufferBytes;
+                }
+            }
+            catch (SocketException)
+            {
+                // The small buffer works, too.
+            }
+            catch (ObjectDisposedException)
+            {
+                // The next write fails.
+            }
+        }
+
+        // Reads until the buffer has `count` bytes, and not beyond `most`. Returns false if the connection ends before.
+        public Task<bool> FillAsync(int count, bool isAsync, int most = int.MaxValue)
+        {
+            return Count >= count ? Yes : ReadAsync(count, isAsync, most);
+        }
+
+        // Reads up to the end of a frame into `room`, while the buffer is empty. Returns the number of bytes, or 0 if the connection ends.
+        // The same call of the system reads the next head, which then moves to the buffer.
+        public async Task<int> ReadInPlaceAsync(Block room, int frameBytes, bool isAsync)
+        {
+            var most = frameBytes >= room.Count ? room.Count : Math.Min(room.Count, frameBytes + HeadBytes + room.Skip(frameBytes).OddBytes);
+            var got = 0;
+            try
+            {
+                got = await ReceiveAsync(new Block(room.Items, room.Offset, most), isAsync).ConfigureAwait(false);
+            }
+            catch (Exception error)
+            {
+                if (!IsConnectionError(error))
+                {
+                    throw;
+                }
+            }
+
+            var taken = Math.Min(got, frameBytes);
+            _start = 0;
+            Count = got - taken;
+            System.Buffer.BlockCopy(room.Items, room.Offset + taken, Buffer, 0, Count);
+            return taken;
         }
 
         // If this fails, the socket holds the reason.
-        public async Task<bool> TryWriteAsync(ArraySegment<byte> bytes, bool isAsync)
+        public async Task<bool> TryWriteAsync(Block bytes, bool isAsync)
         {
             try
             {
                 if (isAsync)
                 {
-                    await _stream.WriteAsync(bytes.Array, bytes.Offset, bytes.Count).ConfigureAwait(false);
+#if NET
+                    await _stream.WriteAsync(bytes.Memory).ConfigureAwait(false);
+#else
+                    await _stream.WriteAsync((byte[])bytes.Items, bytes.Offset, bytes.Count).ConfigureAwait(false);
+#endif
                 }
                 else
                 {
-                    _stream.Write(bytes.Array, bytes.Offset, bytes.Count);
+#if NET
+                    _stream.Write(bytes.Memory.Span);
+#else
+                    _stream.Write((byte[])bytes.Items, bytes.Offset, bytes.Count);
+#endif
                 }
 
                 return true;
@@ -5228,7 +6089,7 @@ public sealed class Zhit : IDisposable
         }
 
         // Writes the last bytes, so that closing the connection cannot lose them.
-        public async Task SendLastAsync(ArraySegment<byte> bytes, bool isAsync)
+        public async Task SendLastAsync(Block bytes, bool isAsync)
         {
             await TryWriteAsync(bytes, isAsync).ConfigureAwait(false);
             if (!(_stream is SslStream))
@@ -5284,7 +6145,7 @@ public sealed class Zhit : IDisposable
             }
         }
 
-        private async Task<bool> ReadAsync(int count, bool isAsync)
+        private async Task<bool> ReadAsync(int count, bool isAsync, int most)
         {
             Expect(count);
             MoveTo(Buffer);
@@ -5292,9 +6153,7 @@ public sealed class Zhit : IDisposable
             {
                 for (var got = 1; got > 0 && Count < count; Count += got)
                 {
-                    got = isAsync
-                        ? await _stream.ReadAsync(Buffer, Count, Buffer.Length - Count).ConfigureAwait(false)
-                        : _stream.Read(Buffer, Count, Buffer.Length - Count);
+                    got = await ReceiveAsync(new Block(Buffer, Count, Math.Min(Buffer.Length, most) - Count), isAsync).ConfigureAwait(false);
                 }
             }
             catch (Exception error)
@@ -5307,6 +6166,19 @@ public sealed class Zhit : IDisposable
 
             return Count >= count;
         }
+
+#if NET
+        private ValueTask<int> ReceiveAsync(Block room, bool isAsync)
+        {
+            return isAsync ? _stream.ReadAsync(room.Memory) : new ValueTask<int>(_stream.Read(room.Memory.Span));
+        }
+#else
+        private Task<int> ReceiveAsync(Block room, bool isAsync)
+        {
+            var bytes = (byte[])room.Items;
+            return isAsync ? _stream.ReadAsync(bytes, room.Offset, room.Count) : Task.FromResult(_stream.Read(bytes, room.Offset, room.Count));
+        }
+#endif
 
         private void MoveTo(byte[] buffer)
         {

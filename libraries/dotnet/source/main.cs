@@ -38,6 +38,7 @@ using System.Text;
 using System.Text.RegularExpressions;
 using System.Threading;
 using System.Threading.Tasks;
+using ZhitCode = System.Linq.Expressions.Expression; // A class Expression of your project would hide that name.
 
 /// <summary>A Hit: one unit of work, such as a web page. All its requests run in order on one thread of the server.</summary>
 /// <remarks>The Hit connects at its first request. Threads and tasks may share it: their requests wait in turn.</remarks>
@@ -124,7 +125,15 @@ public sealed class Zhit : IDisposable
 
     // #include "calls/Conversion.cs"
 
+    // #include "calls/Target.cs"
+
     // #include "calls/RecordType.cs"
+
+    // #include "calls/Compiled.cs"
+
+    // #include "calls/Table.cs"
+
+    // #include "calls/Column.cs"
 
     // #include "interfaces/Remote.cs"
 
@@ -141,6 +150,8 @@ public sealed class Zhit : IDisposable
     // #include "interfaces/Comparison.cs"
 
     // #include "transport/Alarm.cs"
+
+    // #include "transport/Block.cs"
 
     // #include "transport/Transfer.cs"
 

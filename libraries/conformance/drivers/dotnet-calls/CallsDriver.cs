@@ -65,7 +65,7 @@ internal static class CallsDriver
 
     private static async Task<string> RunAsync(string[] words) => words[0] switch
     {
-        "abilities" => "abilities ndarray stream pieces",
+        "abilities" => "abilities ndarray stream pieces columns",
         "open" => await OpenAsync(words[1], words.Length > 2 ? ["a", new Zhit.Named("size", 2)] : []),
         "send" => Word(await CallAsync<bool>("is_sample", words[1], new Zhit.Named("value", Samples[words[1]]))),
         "fetch" => Word(AreSame(await FetchAsync(words[1]), Samples[words[1]])),

@@ -37,34 +37,34 @@ private static class Conversion
         return type.Namespace == "System" && (type.Name == "Memory`1" || type.Name == "ReadOnlyMemory`1");
     }
 
-    // Returns null unless a list can become this type.
-    public static Type ItemTypeOf(Type type)
-    {
-        if (type.IsArray)
-        {
-            return type.GetArrayRank() == 1 ? type.GetElementType() : null;
-        }
-
-        return CollectionFor(type) == null ? null : type.GetGenericArguments()[0];
-    }
-
-    private static Type CollectionFor(Type type)
-    {
-        var wrapsArray = type.IsGenericType && (IsMemory(type) || type.GetGenericTypeDefinition() == typeof(ArraySegment<>));
-        return wrapsArray ? type : Implement(type, typeof(List<>)) ?? Implement(type, typeof(HashSet<>));
-    }
-
     private static object To(object value, Type type)
     {
-        if (value == null && (!type.IsValueType || Nullable.GetUnderlyingType(type) != null))
+        if (value == null ? !type.IsValueType : value.GetType() == type)
+        {
+            return value;
+        }
+
+        if (type == typeof(int) && value is long && (long)value == unchecked((int)(long)value))
+        {
+            return (int)(long)value;
+        }
+
+        var plain = Target.Of(type).Plain;
+        if (value == null && plain != type)
         {
             return null;
+        }
+
+        var table = value as Table;
+        if (table != null)
+        {
+            return table.ToRecords(Target.Of(plain)) ?? To(table.ToList(), type);
         }
 
         object converted;
         try
         {
-            converted = value == null ? null : TryTo(value, Nullable.GetUnderlyingType(type) ?? type);
+            converted = value == null ? null : TryTo(value, plain);
         }
         catch (OverflowException)
         {
@@ -83,6 +83,12 @@ private static class Conversion
     private static object TryTo(object value, Type type)
     {
         var from = value.GetType();
+        var record = from == typeof(Dictionary<string, object>) ? RecordType.Of(type) : null;
+        if (record != null)
+        {
+            return record.FromMembers((Dictionary<string, object>)value);
+        }
+
         var mayChangeSigns = from.IsArray && (type.IsArray || type.IsGenericType); // .NET would cast an int[] to a uint[].
         if (from == type || (!mayChangeSigns && type.IsAssignableFrom(from)))
         {
@@ -104,7 +110,7 @@ private static class Conversion
             return Remote.IsInterface(type) ? Remote.Wrap((Handle)value, type) : null;
         }
 
-        if (from == typeof(byte[]) && ItemTypeOf(type) != typeof(byte))
+        if (from == typeof(byte[]) && Target.Of(type).ItemType != typeof(byte))
         {
             return null; // The bytes may hold numbers of any type, in any order.
         }
@@ -119,14 +125,15 @@ private static class Conversion
 
     private static object ToMember(string name, Type type)
     {
-        var names = Enum.GetNames(type);
+        var target = Target.Of(type);
+        var names = target.MemberNames;
         var found = Array.IndexOf(names, name) >= 0 ? new[] { name } : Array.FindAll(names, one => Spelling.AreAlike(one, name));
         if (found.Length != 1)
         {
             throw new InvalidCastException(type + (found.Length == 0 ? " has no member " : " has several members like ") + name);
         }
 
-        return Enum.Parse(type, found[0]);
+        return target.Members[Array.IndexOf(names, found[0])];
     }
 
     private static object FromNumber(object number, Type type)
@@ -196,7 +203,8 @@ private static class Conversion
 
     private static object ParseDecimal(string text)
     {
-        Func<string, string> digits = written => Regex.Replace(written, "[eE].*|[^0-9]", "").Trim('0');
+        Func<string, string> digits = written =>
+            new string(written.TakeWhile(letter => letter != 'e' && letter != 'E').Where(char.IsDigit).ToArray()).Trim('0');
         decimal number;
         var isExact = decimal.TryParse(text, NumberStyles.Float, CultureInfo.InvariantCulture, out number)
             && digits(number.ToString(CultureInfo.InvariantCulture)) == digits(text);
@@ -216,9 +224,10 @@ private static class Conversion
 
     private static object FromList(IList items, Type type)
     {
-        if (type.IsArray)
+        var list = Target.Of(type);
+        if (list.ItemType != null)
         {
-            return type.GetArrayRank() == 1 ? ToArray(items, type.GetElementType()) : null;
+            return list.Collect(ToArray(items, list.ItemType));
         }
 
         var tuple = TupleType.Of(type);
@@ -228,13 +237,7 @@ private static class Conversion
         }
 
         var record = RecordType.Of(type);
-        if (record != null)
-        {
-            return record.FromItems(items);
-        }
-
-        var list = CollectionFor(type);
-        return list == null ? null : Activator.CreateInstance(list, new object[] { ToArray(items, type.GetGenericArguments()[0]) });
+        return record == null ? null : record.FromItems(items);
     }
 
     private static Array ToArray(IList items, Type itemType)
@@ -266,13 +269,13 @@ private static class Conversion
 
     private static object FromPairs(List<KeyValuePair<object, object>> pairs, Type type)
     {
-        var concrete = Implement(type, typeof(Dictionary<,>));
+        var concrete = Target.Of(type).Dictionary;
         if (concrete == null)
         {
             return RecordType.Of(type) == null ? null : RecordType.Of(type).FromPairs(pairs);
         }
 
-        var types = type.GetGenericArguments();
+        var types = Target.Of(type).Arguments;
         var dictionary = (IDictionary)Activator.CreateInstance(concrete);
         foreach (var pair in pairs)
         {
@@ -298,14 +301,6 @@ private static class Conversion
         {
             throw new InvalidCastException("in item " + key + ", " + error.Message);
         }
-    }
-
-    // Returns the collection with the type arguments of `wanted`, if it is a `wanted`.
-    public static Type Implement(Type wanted, Type collection)
-    {
-        var arguments = wanted.GetGenericArguments();
-        var concrete = arguments.Length == collection.GetGenericArguments().Length ? collection.MakeGenericType(arguments) : null;
-        return wanted.IsAssignableFrom(concrete) ? concrete : null;
     }
 
     private static string Describe(object value)

@@ -6,19 +6,38 @@ private sealed class Dtype
 
     private static readonly Dtype[] All =
     {
-        new Dtype("<i4", typeof(int[])), new Dtype("<i8", typeof(long[])), new Dtype("<f8", typeof(double[])),
-        new Dtype("|i1", typeof(sbyte[])), new Dtype("<i2", typeof(short[])), new Dtype("<f4", typeof(float[])),
-        new Dtype("|u1", typeof(byte[])), new Dtype("<u2", typeof(ushort[])), new Dtype("<u4", typeof(uint[])),
-        new Dtype("<u8", typeof(ulong[])), new Dtype("|b1", typeof(bool[])),
+        For<int>("<i4"), For<long>("<i8"), For<double>("<f8"), For<sbyte>("|i1"), For<short>("<i2"), For<float>("<f4"),
+        For<byte>("|u1"), For<ushort>("<u2"), For<uint>("<u4"), For<ulong>("<u8"), For<bool>("|b1"),
     };
 
     private readonly Type _array;
+    private readonly Func<int, Array> _reserve;
 
-    private Dtype(string name, Type array)
+    private Dtype(string name, Type array, Func<int, Array> reserve)
     {
         Name = name;
         Size = name[2] - '0';
         _array = array;
+        _reserve = reserve;
+    }
+
+#if NET
+    public Func<Array, Memory<byte>> View { get; private set; }
+#endif
+
+    // Returns null for other names.
+    public static Dtype Named(string name)
+    {
+        return Array.Find(All, one => one.Name == name);
+    }
+
+    // Returns the array that the buffer of this marker can arrive in, or null if the page may ask for its bytes.
+    public static Array Reserve(Dictionary<string, object> ndarray, long bytes, bool isTyped)
+    {
+        var dtype = Named(Member(ndarray, "dtype") as string);
+        var shape = Member(ndarray, "shape") as List<object>;
+        var fits = dtype != null && shape != null && shape.Count == 1 && bytes % dtype.Size == 0;
+        return fits && (isTyped ? OfNumbers(dtype._array) : OfArray(dtype._array)) != null ? dtype._reserve((int)(bytes / dtype.Size)) : null;
     }
 
     // Returns null unless arrays of this type travel as raw buffers.
@@ -38,21 +57,20 @@ private sealed class Dtype
     public static object Read(Marker marker)
     {
         var dtype = Of(marker);
-        return dtype != null && marker.Kind == "ndarray" && OfArray(dtype._array) != null ? dtype.Copy(marker) : (object)marker;
+        return dtype != null && marker.Kind == "ndarray" && OfArray(dtype._array) != null ? dtype.ItemsOf(marker) : (object)marker;
     }
 
     // Returns the number or array in a marker, or else the marker.
     public static object Unpack(Marker marker)
     {
         var dtype = Of(marker);
-        return dtype == null ? marker : marker.Kind == "ndarray" ? dtype.Copy(marker) : dtype.Copy(marker).GetValue(0);
+        return dtype == null ? marker : marker.Kind == "ndarray" ? dtype.ItemsOf(marker) : dtype.ItemsOf(marker).GetValue(0);
     }
 
     // Returns null for other types of items, and for several dimensions.
     private static Dtype Of(Marker marker)
     {
-        var name = Member(marker.Details, "dtype");
-        var dtype = Array.Find(All, one => one.Name.Equals(name as string, StringComparison.Ordinal));
+        var dtype = Named(Member(marker.Details, "dtype") as string);
         var shape = marker.Kind == "ndarray" ? Expect<List<object>>(Member(marker.Details, "shape"), "the shape of an array") : null;
         if (dtype == null || (shape != null && shape.Count != 1))
         {
@@ -60,7 +78,7 @@ private sealed class Dtype
         }
 
         var count = shape == null ? 1 : Expect<long>(shape[0], "the length of an array");
-        if (((byte[])marker.Value).Length != (decimal)count * dtype.Size)
+        if (Buffer.ByteLength((Array)marker.Value) != (decimal)count * dtype.Size)
         {
             throw InvalidReply("the buffer of an array does not match its shape");
         }
@@ -68,15 +86,29 @@ private sealed class Dtype
         return dtype;
     }
 
-    private Array Copy(Marker marker)
+    private static Dtype For<T>(string name)
+        where T : struct
     {
-        var bytes = (byte[])marker.Value;
+        var dtype = new Dtype(name, typeof(T[]), Uncleared<T>);
+#if NET
+        dtype.View = items => new BytesOf<T>((T[])items).Memory;
+#endif
+        return dtype;
+    }
+
+    private Array ItemsOf(Marker marker)
+    {
+        return marker.Value.GetType() == typeof(byte[]) ? Copy((byte[])marker.Value) : (Array)marker.Value;
+    }
+
+    public Array Copy(byte[] bytes)
+    {
         if (!BitConverter.IsLittleEndian)
         {
             bytes = bytes.Select((unused, at) => bytes[at ^ (Size - 1)]).ToArray();
         }
 
-        var items = Array.CreateInstance(_array.GetElementType(), bytes.Length / Size);
+        var items = _reserve(bytes.Length / Size);
         Buffer.BlockCopy(bytes, 0, items, 0, bytes.Length);
         return items;
     }

@@ -3,17 +3,21 @@ private struct JsonReader
 {
     private const int MaxLineDepth = (3 * MaxDepth) + 10; // A marker needs up to three levels of brackets.
     private const int SafeDigits = 18; // So many digits always fit into a long.
+    private const int RecentKeys = 127;
+    private const int ShortLineBytes = 1024; // Such a line repeats few keys.
 
     private readonly byte[] _bytes;
     private readonly int _start;
     private readonly int _end;
     private int _at;
+    private readonly string[] _keys; // Recent keys, by their hash. Null for a short line.
 
     private JsonReader(byte[] bytes, int start, int count)
     {
         _bytes = bytes;
         _start = _at = start;
         _end = start + count;
+        _keys = count > ShortLineBytes ? new string[RecentKeys] : null;
     }
 
     private int Current
@@ -69,7 +73,7 @@ private struct JsonReader
         var members = new Dictionary<string, object>();
         for (var isFirst = true; HasItem('}', isFirst); isFirst = false)
         {
-            var key = ReadText();
+            var key = _keys == null ? ReadText() : ReadKey();
             Expect(':');
             members[key] = Read(depth);
         }
@@ -118,6 +122,34 @@ private struct JsonReader
         return value;
     }
 
+    // The records of a list share the strings of their keys, if these are plain ASCII.
+    private string ReadKey()
+    {
+        SkipSpace();
+        var start = _at + 1;
+        var end = start;
+        uint hash = 0;
+        while (end < _end && _bytes[end] > '"' && _bytes[end] <= '~' && _bytes[end] != '\\')
+        {
+            hash = unchecked((31 * hash) + _bytes[end++]);
+        }
+
+        var key = _keys[hash % RecentKeys];
+        var isSame = key != null && key.Length == end - start && Current == '"' && end < _end && _bytes[end] == '"';
+        for (var i = 0; isSame && i < key.Length; i++)
+        {
+            isSame = key[i] == _bytes[start + i];
+        }
+
+        if (!isSame)
+        {
+            return _keys[hash % RecentKeys] = ReadText();
+        }
+
+        _at = end + 1;
+        return key;
+    }
+
     private string ReadText()
     {
         Expect('"');
@@ -144,11 +176,13 @@ private struct JsonReader
     private string ReadUnescaped()
     {
         var start = _at;
-        while (Current >= ' ' && Current != '"' && Current != '\\')
+        var at = start;
+        while (at < _end && _bytes[at] >= ' ' && _bytes[at] != '"' && _bytes[at] != '\\')
         {
-            _at++;
+            at++;
         }
 
+        _at = at;
         return LooseUtf8.Decode(_bytes, start, _at - start);
     }
 
@@ -203,14 +237,13 @@ private struct JsonReader
             return isNegative ? -size : size;
         }
 
-        var text = Encoding.ASCII.GetString(_bytes, start, _at - start);
         object number = null;
         double real;
         if (_at == endOfInteger)
         {
-            number = ParseInteger(isNegative, text, NumberStyles.None);
+            number = ParseInteger(isNegative, Encoding.ASCII.GetString(_bytes, start, _at - start), NumberStyles.None);
         }
-        else if (double.TryParse(text, NumberStyles.Float, CultureInfo.InvariantCulture, out real) && !double.IsInfinity(real))
+        else if (TryParseReal(start, out real) && !double.IsInfinity(real))
         {
             number = isNegative ? -real : real; // Mono would parse -0.0 as 0.
         }
@@ -221,6 +254,16 @@ private struct JsonReader
         }
 
         return number;
+    }
+
+    private bool TryParseReal(int start, out double real)
+    {
+#if NET
+        int length;
+        return System.Buffers.Text.Utf8Parser.TryParse(new ReadOnlySpan<byte>(_bytes, start, _at - start), out real, out length);
+#else
+        return double.TryParse(Encoding.ASCII.GetString(_bytes, start, _at - start), NumberStyles.Float, CultureInfo.InvariantCulture, out real);
+#endif
     }
 
     // Returns the value of the digits, which is right for up to SafeDigits.

@@ -61,7 +61,7 @@ private sealed class JsonWriter
         for (var i = 0; i < text.Length; i++)
         {
             var letter = text[i];
-            if (char.IsSurrogatePair(text, i))
+            if (char.IsHighSurrogate(letter) && char.IsSurrogatePair(text, i))
             {
                 i++;
             }

@@ -1,6 +1,8 @@
 // UTF-8 in which a lone surrogate has three bytes, as with Python's surrogatepass.
 private static class LooseUtf8
 {
+    private const byte Lead = 0xED; // The first byte of each surrogate.
+
     private static readonly UTF8Encoding Strict = new UTF8Encoding(false, true);
 
     public static byte[] Encode(string text)
@@ -16,7 +18,7 @@ private static class LooseUtf8
             }
             else if (char.IsSurrogate(letter))
             {
-                bytes[at++] = 0xED;
+                bytes[at++] = Lead;
                 bytes[at++] = (byte)(0x80 | ((letter >> 6) & 0x3F));
                 bytes[at++] = (byte)(0x80 | (letter & 0x3F));
             }
@@ -33,20 +35,25 @@ private static class LooseUtf8
     {
         StringBuilder text = null;
         var end = start + count;
+        for (var at = Array.IndexOf(bytes, Lead, start, count); at >= 0 && at + 2 < end; at = Array.IndexOf(bytes, Lead, at + 1, end - at - 1))
+        {
+            if ((bytes[at + 1] & 0xE0) == 0xA0 && (bytes[at + 2] & 0xC0) == 0x80)
+            {
+                text = (text ?? new StringBuilder()).Append(DecodeStrictly(bytes, start, at - start));
+                text.Append((char)(0xD000 | ((bytes[at + 1] & 0x3F) << 6) | (bytes[at + 2] & 0x3F)));
+                start = at + 3;
+            }
+        }
+
+        var rest = DecodeStrictly(bytes, start, end - start);
+        return text == null ? rest : text.Append(rest).ToString();
+    }
+
+    public static string DecodeStrictly(byte[] bytes, int start, int count)
+    {
         try
         {
-            for (var at = start; at + 2 < end; at++)
-            {
-                if (bytes[at] == 0xED && (bytes[at + 1] & 0xE0) == 0xA0 && (bytes[at + 2] & 0xC0) == 0x80)
-                {
-                    text = (text ?? new StringBuilder()).Append(Strict.GetString(bytes, start, at - start));
-                    text.Append((char)(0xD000 | ((bytes[at + 1] & 0x3F) << 6) | (bytes[at + 2] & 0x3F)));
-                    start = at + 3;
-                }
-            }
-
-            var rest = Strict.GetString(bytes, start, end - start);
-            return text == null ? rest : text.Append(rest).ToString();
+            return Strict.GetString(bytes, start, count);
         }
         catch (DecoderFallbackException)
         {

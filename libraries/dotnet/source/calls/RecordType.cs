@@ -3,11 +3,14 @@ private sealed class RecordType
 {
     public readonly string Name;
     public readonly Field[] Fields; // Those of the constructor come first.
+    public readonly Compiled<Array[]> FromColumns; // Takes an array for each field, or null for its default, and then the array to fill.
 
     private static readonly ConcurrentDictionary<Type, RecordType> Known = new ConcurrentDictionary<Type, RecordType>();
 
     private readonly Type _type;
     private readonly ConstructorInfo _constructor; // A struct may have none.
+    private readonly Compiled<object[]> _fromValues;
+    private volatile Tuple<string[], int[]> _lastPlaces; // The records of a list have the same keys.
 
     private RecordType(Type type)
     {
@@ -23,6 +26,9 @@ private sealed class RecordType
         var others = members.Except(parameters.Select(memberOf)).Where(CanSet).Select(member => new Field(member, null));
         Fields = parameters.Select(parameter => new Field(memberOf(parameter), parameter)).Concat(others).ToArray();
         Name = type.Name;
+        FromColumns = new Compiled<Array[]>(CodeForColumns);
+        _fromValues = new Compiled<object[]>(values => CodeForRecord(
+            i => Compiled.Item(values, i, Fields[i].Type), i => ZhitCode.TypeIs(Compiled.Item(values, i, typeof(object)), Type.Missing.GetType())));
     }
 
     // Only a constructor gives the fields an order.
@@ -50,20 +56,35 @@ private sealed class RecordType
         return fits ? Create(Fields.Select((field, i) => Conversion.ToItem(items[i], field.Type, field.Name.Own)).ToArray()) : null;
     }
 
-    // It ignores further keys, so that a server can add fields.
     public object FromPairs(List<KeyValuePair<object, object>> pairs)
     {
-        var keys = pairs.ConvertAll(pair => pair.Key as string);
-        return Create(Array.ConvertAll(Fields, field =>
-        {
-            var index = field.Name.IndexIn(keys);
-            if (index < 0 && !field.HasDefault)
-            {
-                throw new InvalidCastException("it has no single field for " + Name + "." + field.Name.Own);
-            }
+        return FromNamed(pairs.Select(pair => pair.Key as string).ToArray(), pairs.Select(pair => pair.Value).ToArray());
+    }
 
-            return index < 0 ? Type.Missing : Conversion.ToItem(pairs[index].Value, field.Type, keys[index]);
-        }));
+    public object FromMembers(Dictionary<string, object> members)
+    {
+        var keys = new string[members.Count];
+        var values = new object[members.Count];
+        var count = 0;
+        foreach (var member in members)
+        {
+            keys[count] = member.Key;
+            values[count++] = member.Value;
+        }
+
+        return FromNamed(keys, values);
+    }
+
+    // Returns the index of each field's key, or -1. It ignores further keys, so that a server can add fields.
+    public int[] PlacesIn(string[] keys)
+    {
+        var last = _lastPlaces;
+        if (last == null || !last.Item1.SequenceEqual(keys))
+        {
+            _lastPlaces = last = Tuple.Create(keys, Array.ConvertAll(Fields, field => field.Name.IndexIn(keys)));
+        }
+
+        return last.Item2;
     }
 
     private static RecordType Inspect(Type type)
@@ -82,10 +103,65 @@ private sealed class RecordType
         return member is FieldInfo || ((PropertyInfo)member).CanWrite;
     }
 
+    private object FromNamed(string[] keys, object[] values)
+    {
+        var places = PlacesIn(keys);
+        var converted = new object[places.Length];
+        for (var i = 0; i < places.Length; i++)
+        {
+            if (places[i] < 0 && !Fields[i].HasDefault)
+            {
+                throw new InvalidCastException("it has no single field for " + Name + "." + Fields[i].Name.Own);
+            }
+
+            converted[i] = places[i] < 0 ? Type.Missing : Conversion.ToItem(values[places[i]], Fields[i].Type, keys[places[i]]);
+        }
+
+        return Create(converted);
+    }
+
+    // Both functions take the index of a field.
+    private ZhitCode CodeForRecord(Func<int, ZhitCode> valueOf, Func<int, ZhitCode> isMissing)
+    {
+        var record = ZhitCode.Variable(_type);
+        var arguments = Fields.TakeWhile(field => field.Parameter != null)
+            .Select((field, i) => field.HasDefault ? ZhitCode.Condition(isMissing(i), field.CodeForDefault(), valueOf(i)) : valueOf(i)).ToList();
+        var steps = new List<ZhitCode> { ZhitCode.Assign(record, _constructor == null ? ZhitCode.New(_type) : ZhitCode.New(_constructor, arguments)) };
+        for (var i = arguments.Count; i < Fields.Length; i++)
+        {
+            steps.Add(ZhitCode.Assign(ZhitCode.MakeMemberAccess(record, Fields[i].Member), valueOf(i)));
+        }
+
+        steps.Add(record);
+        return ZhitCode.Block(new[] { record }, steps);
+    }
+
+    // for (row = 0; row < records.Length; row++) records[row] = new Record(arrays[0][row], arrays[1][row], ...);
+    private ZhitCode CodeForColumns(ZhitCode input)
+    {
+        var arrays = Fields.Select(field => field.Type).Concat(new[] { _type }).Select(type => ZhitCode.Variable(type.MakeArrayType())).ToList();
+        var records = arrays[Fields.Length];
+        var row = ZhitCode.Variable(typeof(int));
+        var end = ZhitCode.Label();
+        var record = CodeForRecord(i => ZhitCode.ArrayIndex(arrays[i], row), i => ZhitCode.ReferenceEqual(arrays[i], ZhitCode.Constant(null)));
+        var step = ZhitCode.Block(ZhitCode.Assign(ZhitCode.ArrayAccess(records, row), record), ZhitCode.PreIncrementAssign(row));
+        return ZhitCode.Block(
+            arrays.Concat(new[] { row }),
+            ZhitCode.Block(arrays.Select((array, i) => ZhitCode.Assign(array, Compiled.Item(input, i, array.Type)))),
+            ZhitCode.Assign(row, ZhitCode.Constant(0)),
+            ZhitCode.Loop(ZhitCode.IfThenElse(ZhitCode.LessThan(row, ZhitCode.ArrayLength(records)), step, ZhitCode.Break(end)), end),
+            records);
+    }
+
     private object Create(object[] values)
     {
         try
         {
+            if (_fromValues.IsReadyFor(1))
+            {
+                return _fromValues.Run(values);
+            }
+
             var count = Fields.Count(field => field.Parameter != null);
             var record = _constructor == null ? Activator.CreateInstance(_type) : _constructor.Invoke(values.Take(count).ToArray());
             for (var i = count; i < values.Length; i++)
@@ -105,6 +181,7 @@ private sealed class RecordType
     {
         public readonly Spelling Name;
         public readonly Type Type;
+        public readonly MemberInfo Member;
         public readonly ParameterInfo Parameter; // Null unless the constructor takes it.
         public readonly bool HasDefault;
         public readonly Func<object, object> Get;
@@ -118,8 +195,15 @@ private sealed class RecordType
             Type = parameter != null ? parameter.ParameterType : field != null ? field.FieldType : property.PropertyType;
             Parameter = parameter;
             HasDefault = parameter != null && parameter.IsOptional;
-            Get = field != null ? (Func<object, object>)field.GetValue : property.GetValue;
+            Member = member;
+            Get = Compiled.Getter(member);
             Set = field != null ? (Action<object, object>)field.SetValue : property.SetValue;
+        }
+
+        public ZhitCode CodeForDefault()
+        {
+            var value = Parameter.DefaultValue;
+            return value == null ? (ZhitCode)ZhitCode.Default(Type) : ZhitCode.Convert(ZhitCode.Constant(value), Type);
         }
     }
 }

@@ -2,19 +2,21 @@
 private sealed class ReplyReader : Incoming
 {
     private readonly Zhit _hit;
+    private readonly bool _isTyped;
     private List<byte[]> _lineParts; // The start of a line that is incomplete.
     private int _lineBytes;
     private long _pieceBytes; // The rest of the current piece.
     private Dictionary<string, object> _line;
-    private byte[][] _buffers = Array.Empty<byte[]>();
+    private Array[] _buffers = Array.Empty<Array>();
     private int _fullBuffers;
     private int _filledBytes; // In the first buffer that is not full.
     private InvalidDataException _error; // The rest of an invalid reply is skipped, so that the Hit can go on.
     private ValueReader _values;
 
-    public ReplyReader(Zhit hit, Into into)
+    public ReplyReader(Zhit hit, Into into, bool isTyped)
     {
         _hit = hit;
+        _isTyped = isTyped;
         Sink = into == null ? null : into.Stream;
     }
 
@@ -34,6 +36,19 @@ private sealed class ReplyReader : Incoming
         }
     }
 
+    public override void Advance(int count)
+    {
+        _filledBytes += count;
+        while (_fullBuffers < _buffers.Length && _filledBytes == Buffer.ByteLength(_buffers[_fullBuffers]))
+        {
+            _fullBuffers++;
+            _filledBytes = 0;
+        }
+
+        var next = _fullBuffers < _buffers.Length ? _buffers[_fullBuffers] : null;
+        Room = next != null && Block.Suits(next) ? new Block(next, _filledBytes, Buffer.ByteLength(next) - _filledBytes) : default(Block);
+    }
+
     // Throws if the reply is invalid, or has an error.
     public void Finish()
     {
@@ -47,7 +62,7 @@ private sealed class ReplyReader : Incoming
             throw InvalidReply("it ends too early");
         }
 
-        _values = new ValueReader(_hit, _buffers);
+        _values = new ValueReader(_hit, _buffers, _isTyped);
         object error;
         if (_line.TryGetValue("error", out error))
         {
@@ -156,8 +171,35 @@ private sealed class ReplyReader : Incoming
             throw InvalidReply("it exceeds " + MaxBuffers + " buffers (MaxBuffers) or " + MaxBufferBytes + " bytes (MaxBufferBytes); use Into");
         }
 
-        _buffers = sizes.Select(size => new byte[size]).ToArray();
-        SkipFullBuffers();
+        _buffers = new Array[sizes.Count];
+        ReserveNumbers(Member(line, "value"), sizes);
+        for (var i = 0; i < _buffers.Length; i++)
+        {
+            _buffers[i] = _buffers[i] ?? Uncleared<byte>((int)sizes[i]);
+        }
+
+        Advance(0);
+    }
+
+    // Lets numbers arrive in the array that the page will get. ValueReader refuses the markers that are invalid.
+    private void ReserveNumbers(object json, List<long> sizes)
+    {
+        var members = json as Dictionary<string, object>;
+        if (members != null && Member(members, "$") as string == "ndarray")
+        {
+            var index = Member(members, "v") as long? ?? -1;
+            if (index >= 0 && index < sizes.Count && _buffers[index] == null)
+            {
+                _buffers[index] = Dtype.Reserve(members, sizes[(int)index], _isTyped);
+            }
+        }
+        else if (members != null || json is List<object>)
+        {
+            foreach (var part in members != null ? members.Values : (IEnumerable<object>)json)
+            {
+                ReserveNumbers(part, sizes);
+            }
+        }
     }
 
     private static long Size(object size)
@@ -177,19 +219,9 @@ private sealed class ReplyReader : Incoming
             throw InvalidReply("it has more bytes than its line announces");
         }
 
-        var taken = Math.Min(count, _buffers[_fullBuffers].Length - _filledBytes);
+        var taken = Math.Min(count, Buffer.ByteLength(_buffers[_fullBuffers]) - _filledBytes);
         Buffer.BlockCopy(bytes, offset, _buffers[_fullBuffers], _filledBytes, taken);
-        _filledBytes += taken;
-        SkipFullBuffers();
+        Advance(taken);
         return taken;
-    }
-
-    private void SkipFullBuffers()
-    {
-        while (_fullBuffers < _buffers.Length && _filledBytes == _buffers[_fullBuffers].Length)
-        {
-            _fullBuffers++;
-            _filledBytes = 0;
-        }
     }
 }

@@ -212,7 +212,13 @@ private void WriteDictionary(List<KeyValuePair<object, object>> pairs, int depth
 // A C server ignores case and underscores in these names.
 private void WriteRecord(object value, RecordType record, int depth)
 {
-    WriteDictionary(record.Fields.Select(field => new KeyValuePair<object, object>(field.Name.Usual, field.Get(value))).ToList(), depth);
+    var pairs = new List<KeyValuePair<object, object>>(record.Fields.Length);
+    foreach (var field in record.Fields)
+    {
+        pairs.Add(new KeyValuePair<object, object>(field.Name.Usual, field.Get(value)));
+    }
+
+    WriteDictionary(pairs, depth);
 }
 
 private void WriteMarker(Marker marker, int depth)

@@ -36,6 +36,9 @@ private sealed class RequestWriter
 
     public CancellationToken Token { get; set; }
 
+    // Whether each part of the result gets converted, so that it may wait in a form that the page must not see.
+    public bool IsTyped { get; set; }
+
     public void AddArguments(object[] arguments)
     {
         if (arguments == null || arguments.GetType() != typeof(object[]))
@@ -86,7 +89,7 @@ private sealed class RequestWriter
 
     public Outgoing Finish(long[] released)
     {
-        _json.Raw(Into == null ? ",\"accept\":[\"ndarray\"]" : ",\"accept\":[\"ndarray\",\"pieces\"]");
+        _json.Raw(Into == null ? ",\"accept\":[\"ndarray\",\"columns\"]" : ",\"accept\":[\"ndarray\",\"columns\",\"pieces\"]");
         if (released.Length > 0)
         {
             AddNumbers("release", released);

@@ -7,15 +7,16 @@ private sealed class TupleType
 
     private static readonly ConcurrentDictionary<Type, TupleType> Known = new ConcurrentDictionary<Type, TupleType>();
 
-    private readonly Type _type;
-    private readonly ConstructorInfo _constructor;
+    private readonly Func<object[], object> _create;
+    private readonly Lazy<Func<object, object>>[] _getters; // Only arguments need them.
     private readonly TupleType _rest;
 
     private TupleType(Type type)
     {
         var parts = type.GetGenericArguments();
-        _type = type;
-        _constructor = type.GetConstructor(parts);
+        _create = Compiled.Constructor(type.GetConstructor(parts));
+        _getters = parts.Select((part, i) => i < DirectItems ? "Item" + (i + 1) : "Rest")
+            .Select(name => new Lazy<Func<object, object>>(() => Compiled.Getter(type.GetMember(name)[0]))).ToArray();
         _rest = parts.Length > DirectItems ? Of(parts[DirectItems]) : null;
         ItemTypes = _rest == null ? parts : parts.Take(DirectItems).Concat(_rest.ItemTypes).ToArray();
     }
@@ -33,17 +34,12 @@ private sealed class TupleType
             items = items.Take(DirectItems).Concat(new[] { _rest.Create(items.Skip(DirectItems).ToArray()) }).ToArray();
         }
 
-        return _constructor.Invoke(items);
+        return _create(items);
     }
 
     public IEnumerable<object> ItemsOf(object tuple)
     {
-        var items = Enumerable.Range(1, Math.Min(ItemTypes.Length, DirectItems)).Select(number => Get(tuple, "Item" + number));
-        return _rest == null ? items : items.Concat(_rest.ItemsOf(Get(tuple, "Rest")));
-    }
-
-    private object Get(object tuple, string name)
-    {
-        return _type.IsValueType ? _type.GetField(name).GetValue(tuple) : _type.GetProperty(name).GetValue(tuple);
+        var items = _getters.Take(DirectItems).Select(getter => getter.Value(tuple));
+        return _rest == null ? items : items.Concat(_rest.ItemsOf(_getters[DirectItems].Value(tuple)));
     }
 }

@@ -5,13 +5,15 @@ private sealed class ValueReader
         "complex fraction decimal uuid date time datetime timedelta path enum dataclass namedtuple".Split(' '));
 
     private readonly Zhit _hit;
-    private readonly byte[][] _buffers;
+    private readonly Array[] _buffers;
+    private readonly bool _isTyped;
     private List<Lease> _leases;
 
-    public ValueReader(Zhit hit, byte[][] buffers)
+    public ValueReader(Zhit hit, Array[] buffers, bool isTyped)
     {
         _hit = hit;
         _buffers = buffers;
+        _isTyped = isTyped;
     }
 
     public object Read(object json, int depth)
@@ -23,9 +25,9 @@ private sealed class ValueReader
             return ReadMarker(members, depth);
         }
 
-        if ((items != null || members != null) && depth >= MaxDepth)
+        if (items != null || members != null)
         {
-            throw InvalidReply("a value is nested more than " + MaxDepth + " deep (MaxDepth)");
+            CheckDepth(depth);
         }
 
         for (var i = 0; items != null && i < items.Count; i++)
@@ -60,6 +62,14 @@ private sealed class ValueReader
         }
     }
 
+    private static void CheckDepth(int depth)
+    {
+        if (depth >= MaxDepth)
+        {
+            throw InvalidReply("a value is nested more than " + MaxDepth + " deep (MaxDepth)");
+        }
+    }
+
     private static string WithoutModule(object json)
     {
         var name = Expect<string>(json, "the name of a class");
@@ -68,12 +78,13 @@ private sealed class ValueReader
 
     private static object ReadInteger(string text)
     {
-        if (!Regex.IsMatch(text, @"\A-?[0-9a-fA-F]+\z"))
+        var digits = text.StartsWith("-", StringComparison.Ordinal) ? text.Substring(1) : text;
+        if (digits.Length == 0 || !digits.All(Uri.IsHexDigit))
         {
             throw InvalidReply("the marker int is not hexadecimal");
         }
 
-        return ParseInteger(text[0] == '-', text.TrimStart('-'), NumberStyles.AllowHexSpecifier)
+        return ParseInteger(text[0] == '-', digits, NumberStyles.AllowHexSpecifier)
             ?? new Marker("int", text, new Dictionary<string, object>());
     }
 
@@ -89,7 +100,18 @@ private sealed class ValueReader
 
     private Dictionary<string, object> ReadMembers(Dictionary<string, object> members, int depth)
     {
-        return members.ToDictionary(member => member.Key, member => Read(member.Value, depth));
+        var read = members; // Only a member that changes needs a copy.
+        foreach (var member in members)
+        {
+            var value = Read(member.Value, depth);
+            if (value != member.Value)
+            {
+                read = read == members ? new Dictionary<string, object>(members) : read;
+                read[member.Key] = value;
+            }
+        }
+
+        return read;
     }
 
     private object ReadMarker(Dictionary<string, object> marker, int depth)
@@ -121,11 +143,14 @@ private sealed class ValueReader
                 var hasBatches = true.Equals(Member(marker, "batch"));
                 _hit._hasNativeObjects |= hasBatches;
                 return new Generator(TakeLease(content), hasBatches);
+            case "columns":
+                var table = ReadTable(Expect<long>(Member(marker, "rows"), "the number of rows"), content, depth);
+                return _isTyped ? (object)table : table.ToList();
             case "dict":
                 return ReadPairs(Expect<List<object>>(content, "the marker dict"), depth);
             case "ndarray":
             case "npscalar":
-                return Dtype.Read(new Marker(kind, TakeBuffer(content), ReadMembers(marker, depth)));
+                return Dtype.Read(new Marker(kind, TakeBuffer(content, kind == "ndarray"), ReadMembers(marker, depth)));
             case "tuple":
             case "set":
             case "frozenset":
@@ -138,6 +163,31 @@ private sealed class ValueReader
 
                 return new Marker(kind, Read(content, depth), ReadMembers(marker, depth));
         }
+    }
+
+    private Table ReadTable(long rows, object json, int depth)
+    {
+        CheckDepth(depth + 1);
+        var columns = Expect<List<object>>(json, "the marker columns").ConvertAll(one => Expect<Dictionary<string, object>>(one, "a column"));
+        var names = columns.ConvertAll(column => Expect<string>(Member(column, "name"), "the name of a column")).ToArray();
+        if (rows < 0 || rows > int.MaxValue || names.Length == 0 || new HashSet<string>(names).Count < names.Length)
+        {
+            throw InvalidReply("the marker columns has an invalid number of rows, no column, or one name twice");
+        }
+
+        return new Table((int)rows, names, columns.ConvertAll(column => ReadColumn((int)rows, column, depth + 1)).ToArray());
+    }
+
+    private Column ReadColumn(int rows, Dictionary<string, object> column, int depth)
+    {
+        object json;
+        if (column.TryGetValue("values", out json))
+        {
+            return new Column(rows, (List<object>)Read(Expect<List<object>>(json, "the list of a column's values"), depth));
+        }
+
+        var nulls = column.TryGetValue("nulls", out json) ? TakeBuffer(json) : null;
+        return new Column(rows, Expect<string>(Member(column, "type"), "the type of a column"), TakeBuffer(Member(column, "cells")), nulls);
     }
 
     private Handle ReadHandle(Lease lease, string type)
@@ -172,8 +222,13 @@ private sealed class ValueReader
 
     private byte[] TakeBuffer(object json)
     {
+        return (byte[])TakeBuffer(json, false);
+    }
+
+    private Array TakeBuffer(object json, bool takesNumbers)
+    {
         var index = Expect<long>(json, "the index of a buffer");
-        if (index < 0 || index >= _buffers.Length || _buffers[index] == null)
+        if (index < 0 || index >= _buffers.Length || _buffers[index] == null || (!takesNumbers && _buffers[index].GetType() != typeof(byte[])))
         {
             throw InvalidReply("the buffer " + index + " is missing, or is used twice");
         }

@@ -1,9 +1,9 @@
-private static ArraySegment<byte> Frame(char type, byte[] payload)
+private static Block Frame(char type, byte[] payload)
 {
     var frame = new byte[HeadBytes + payload.Length];
     WriteHead(frame, type, payload.Length);
     Buffer.BlockCopy(payload, 0, frame, HeadBytes, payload.Length);
-    return new ArraySegment<byte>(frame);
+    return new Block(frame, 0, frame.Length);
 }
 
 private static void WriteHead(byte[] frame, char type, int length)
@@ -15,9 +15,19 @@ private static void WriteHead(byte[] frame, char type, int length)
     }
 }
 
+// The caller must fill the whole array before anybody reads it.
+private static T[] Uncleared<T>(int count)
+{
+#if NET
+    return GC.AllocateUninitializedArray<T>(count);
+#else
+    return new T[count];
+#endif
+}
+
 private static byte[] Slice(byte[] bytes, int offset, int count)
 {
-    var slice = new byte[count];
+    var slice = Uncleared<byte>(count);
     Buffer.BlockCopy(bytes, offset, slice, 0, count);
     return slice;
 }
@@ -29,7 +39,7 @@ private static byte[] Join(List<byte[]> pieces, int count)
         return pieces[0];
     }
 
-    var whole = new byte[count];
+    var whole = Uncleared<byte>(count);
     var at = 0;
     foreach (var piece in pieces)
     {

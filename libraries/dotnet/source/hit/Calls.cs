@@ -1,6 +1,6 @@
 private async Task<T> CallMethodAsync<T>(Lease target, string method, object[] arguments, bool isAsync)
 {
-    var request = new RequestWriter(this, "method", NotNull(method, "method"), target);
+    var request = new RequestWriter(this, "method", NotNull(method, "method"), target) { IsTyped = Target<T>.IsTyped };
     request.AddArguments(arguments);
     request.FillGaps(request.NeedsCatalog ? await ListAsync(isAsync, request.Token).ConfigureAwait(false) : _catalog ?? Catalog.None);
     var reply = await ExchangeAsync(request, isAsync).ConfigureAwait(false);
@@ -61,7 +61,7 @@ private Task<ReplyReader> RunCallInSpanAsync(RequestWriter request, bool isAsync
 private async Task<ReplyReader> RunCallAsync(RequestWriter request, bool isAsync)
 {
     var released = _released.TakeAll();
-    var reply = new ReplyReader(this, request.Into);
+    var reply = new ReplyReader(this, request.Into, request.IsTyped);
     Transfer transfer = null;
     try
     {

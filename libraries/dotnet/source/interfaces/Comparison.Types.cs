@@ -7,7 +7,7 @@ private static string Describe(Type type)
 // A page can send more kinds of collections than it can receive. Returns null for other types.
 private static Type ItemTypeOf(Type type, bool isSent)
 {
-    var item = Conversion.ItemTypeOf(type);
+    var item = Target.Of(type).ItemType;
     if (item != null || !isSent || type == typeof(string))
     {
         return item;
@@ -19,7 +19,7 @@ private static Type ItemTypeOf(Type type, bool isSent)
 
 private static bool IsBytes(Type type)
 {
-    return Conversion.ItemTypeOf(type) == typeof(byte) && (type.IsArray || type.IsValueType);
+    return Target.Of(type).ItemType == typeof(byte) && (type.IsArray || type.IsValueType);
 }
 
 private void Compare(string place, Type type, Shape shape, bool isSent)
@@ -63,7 +63,7 @@ private bool Fits(Type declared, Shape shape, bool isSent)
         case "text":
             return code == TypeCode.String || (isSent && code == TypeCode.Char);
         case "bytes":
-            return isSent ? IsBytes(type) : Conversion.ItemTypeOf(type) == typeof(byte);
+            return isSent ? IsBytes(type) : Target.Of(type).ItemType == typeof(byte);
         case "stream":
             return IsBytes(type) || typeof(Stream).IsAssignableFrom(type);
         case "?":
@@ -72,7 +72,7 @@ private bool Fits(Type declared, Shape shape, bool isSent)
             return FitsList(type, shape.Item, isSent);
         case "<>":
             var pair = type.GetGenericArguments();
-            var isMap = Conversion.Implement(type, typeof(Dictionary<,>)) != null || (isSent && typeof(IDictionary).IsAssignableFrom(type));
+            var isMap = Target.Of(type).Dictionary != null || (isSent && typeof(IDictionary).IsAssignableFrom(type));
             return isMap && (pair.Length != 2 || (pair[0].IsAssignableFrom(typeof(string)) && Fits(pair[1], shape.Item, isSent)));
         default:
             var record = Array.Find(_catalog.Records, one => one.Name == shape.Kind);
@@ -118,7 +118,7 @@ private bool FitsRecord(Type type, Signature theirs, bool isSent)
         CompareFields(record, theirs, isSent);
     }
 
-    return record != null || Conversion.Implement(type, typeof(Dictionary<,>)) != null;
+    return record != null || Target.Of(type).Dictionary != null;
 }
 
 private void CompareFields(RecordType record, Signature theirs, bool isSent)

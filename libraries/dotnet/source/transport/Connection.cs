@@ -2,12 +2,14 @@
 private sealed class Connection : IDisposable
 {
     private const int FirstBufferBytes = 1024;
+    private const int SendBufferBytes = 1 << 20; // The system may grant less.
 
     private static readonly Task<bool> Yes = Task.FromResult(true);
 
     private readonly Socket _socket;
     private readonly Stream _stream;
     private int _start;
+    private bool _isWide;
 
     public Connection(Socket socket, Stream stream)
     {
@@ -38,24 +40,78 @@ private sealed class Connection : IDisposable
         }
     }
 
-    // Reads until the buffer has this many bytes. Returns false if the connection ends before.
-    public Task<bool> FillAsync(int count, bool isAsync)
+    // Prepares for a long request. TCP adapts its buffer, but that of a Unix socket would make the sender wait often.
+    public void Widen()
     {
-        return Count >= count ? Yes : ReadAsync(count, isAsync);
+        try
+        {
+            if (!_isWide && _socket.AddressFamily == AddressFamily.Unix)
+            {
+                _isWide = true;
+                _socket.SendBufferSize = SendBufferBytes;
+            }
+        }
+        catch (SocketException)
+        {
+            // The small buffer works, too.
+        }
+        catch (ObjectDisposedException)
+        {
+            // The next write fails.
+        }
+    }
+
+    // Reads until the buffer has `count` bytes, and not beyond `most`. Returns false if the connection ends before.
+    public Task<bool> FillAsync(int count, bool isAsync, int most = int.MaxValue)
+    {
+        return Count >= count ? Yes : ReadAsync(count, isAsync, most);
+    }
+
+    // Reads up to the end of a frame into `room`, while the buffer is empty. Returns the number of bytes, or 0 if the connection ends.
+    // The same call of the system reads the next head, which then moves to the buffer.
+    public async Task<int> ReadInPlaceAsync(Block room, int frameBytes, bool isAsync)
+    {
+        var most = frameBytes >= room.Count ? room.Count : Math.Min(room.Count, frameBytes + HeadBytes + room.Skip(frameBytes).OddBytes);
+        var got = 0;
+        try
+        {
+            got = await ReceiveAsync(new Block(room.Items, room.Offset, most), isAsync).ConfigureAwait(false);
+        }
+        catch (Exception error)
+        {
+            if (!IsConnectionError(error))
+            {
+                throw;
+            }
+        }
+
+        var taken = Math.Min(got, frameBytes);
+        _start = 0;
+        Count = got - taken;
+        System.Buffer.BlockCopy(room.Items, room.Offset + taken, Buffer, 0, Count);
+        return taken;
     }
 
     // If this fails, the socket holds the reason.
-    public async Task<bool> TryWriteAsync(ArraySegment<byte> bytes, bool isAsync)
+    public async Task<bool> TryWriteAsync(Block bytes, bool isAsync)
     {
         try
         {
             if (isAsync)
             {
-                await _stream.WriteAsync(bytes.Array, bytes.Offset, bytes.Count).ConfigureAwait(false);
+#if NET
+                await _stream.WriteAsync(bytes.Memory).ConfigureAwait(false);
+#else
+                await _stream.WriteAsync((byte[])bytes.Items, bytes.Offset, bytes.Count).ConfigureAwait(false);
+#endif
             }
             else
             {
-                _stream.Write(bytes.Array, bytes.Offset, bytes.Count);
+#if NET
+                _stream.Write(bytes.Memory.Span);
+#else
+                _stream.Write((byte[])bytes.Items, bytes.Offset, bytes.Count);
+#endif
             }
 
             return true;
@@ -72,7 +128,7 @@ private sealed class Connection : IDisposable
     }
 
     // Writes the last bytes, so that closing the connection cannot lose them.
-    public async Task SendLastAsync(ArraySegment<byte> bytes, bool isAsync)
+    public async Task SendLastAsync(Block bytes, bool isAsync)
     {
         await TryWriteAsync(bytes, isAsync).ConfigureAwait(false);
         if (!(_stream is SslStream))
@@ -128,7 +184,7 @@ private sealed class Connection : IDisposable
         }
     }
 
-    private async Task<bool> ReadAsync(int count, bool isAsync)
+    private async Task<bool> ReadAsync(int count, bool isAsync, int most)
     {
         Expect(count);
         MoveTo(Buffer);
@@ -136,9 +192,7 @@ private sealed class Connection : IDisposable
         {
             for (var got = 1; got > 0 && Count < count; Count += got)
             {
-                got = isAsync
-                    ? await _stream.ReadAsync(Buffer, Count, Buffer.Length - Count).ConfigureAwait(false)
-                    : _stream.Read(Buffer, Count, Buffer.Length - Count);
+                got = await ReceiveAsync(new Block(Buffer, Count, Math.Min(Buffer.Length, most) - Count), isAsync).ConfigureAwait(false);
             }
         }
         catch (Exception error)
@@ -151,6 +205,19 @@ private sealed class Connection : IDisposable
 
         return Count >= count;
     }
+
+#if NET
+    private ValueTask<int> ReceiveAsync(Block room, bool isAsync)
+    {
+        return isAsync ? _stream.ReadAsync(room.Memory) : new ValueTask<int>(_stream.Read(room.Memory.Span));
+    }
+#else
+    private Task<int> ReceiveAsync(Block room, bool isAsync)
+    {
+        var bytes = (byte[])room.Items;
+        return isAsync ? _stream.ReadAsync(bytes, room.Offset, room.Count) : Task.FromResult(_stream.Read(bytes, room.Offset, room.Count));
+    }
+#endif
 
     private void MoveTo(byte[] buffer)
     {

@@ -109,7 +109,12 @@ private sealed class Exchange
     // The server may answer before it has read the whole request. So a long request is written while the reply is read.
     private Task StartSender()
     {
-        if (_transfer.Request.IsShort)
+        if (!_transfer.Request.IsShort)
+        {
+            _link.Widen();
+        }
+
+        if (_transfer.Request.IsShort || (_transfer.IsAsync && !_transfer.Request.HasStream))
         {
             return SendAsync();
         }
@@ -129,9 +134,11 @@ private sealed class Exchange
             {
                 var frame = _transfer.Request.IsAtStream
                     ? await _transfer.Request.NextFrameOfStreamAsync(_transfer.IsAsync, _transfer.Token).ConfigureAwait(false)
-                    : _transfer.Request.NextFrameOfArrays();
-                goesOn = await _link.TryWriteAsync(frame, _transfer.IsAsync).ConfigureAwait(false) && frame.Array[0] != 'E';
+                    : _transfer.Request.NextOfArrays();
+                goesOn = await _link.TryWriteAsync(frame, _transfer.IsAsync).ConfigureAwait(false) && !_transfer.Request.IsAtEnd;
             }
+
+            _transfer.Request.ReleaseMemory(); // After an exception, the caller's stream might still write there.
         }
         catch (Exception error)
         {
@@ -164,7 +171,9 @@ private sealed class Exchange
     {
         while (true)
         {
-            Check(await _link.FillAsync(HeadBytes, _transfer.IsAsync).ConfigureAwait(false));
+            var room = _transfer.Reply.Room;
+            var most = room.Count > 0 ? HeadBytes + room.OddBytes : int.MaxValue;
+            Check(await _link.FillAsync(HeadBytes, _transfer.IsAsync, most).ConfigureAwait(false));
             var head = _link.Take(HeadBytes);
             var type = (char)_link.Buffer[head];
             var length = Number(_link.Buffer, head + 1, sizeof(int));
@@ -184,8 +193,18 @@ private sealed class Exchange
             HasReplyBegun = true;
             while (length > 0)
             {
+                room = _transfer.Reply.Room;
+                if (room.Count > 0 && room.OddBytes == 0 && _link.Count == 0)
+                {
+                    var got = await _link.ReadInPlaceAsync(room, (int)length, _transfer.IsAsync).ConfigureAwait(false);
+                    Check(got > 0);
+                    _transfer.Reply.Advance(got);
+                    length -= got;
+                    continue;
+                }
+
                 _link.Expect((int)length);
-                Check(await _link.FillAsync(1, _transfer.IsAsync).ConfigureAwait(false));
+                Check(await _link.FillAsync(1, _transfer.IsAsync, room.Count > 0 ? room.OddBytes : int.MaxValue).ConfigureAwait(false));
                 var count = (int)Math.Min(length, _link.Count);
                 await _transfer.Reply.AddAsync(_link.Buffer, _link.Take(count), count, _transfer).ConfigureAwait(false);
                 length -= count;

@@ -4,7 +4,15 @@ private abstract class Incoming
     // The caller's stream, or null.
     public Stream Sink { get; protected set; }
 
+    // The place of the next bytes, if the socket can put them there. Otherwise it is empty.
+    public Block Room { get; protected set; }
+
     public abstract Task AddAsync(byte[] bytes, int offset, int count, Transfer transfer);
+
+    // Counts the bytes that have arrived in Room.
+    public virtual void Advance(int count)
+    {
+    }
 
     public virtual bool HasRoomFor(long count)
     {

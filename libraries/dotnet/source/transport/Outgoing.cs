@@ -1,12 +1,19 @@
 // Cuts a request into frames: its first bytes, then its buffers, and then its stream. Each frame is valid until the next one.
 private sealed class Outgoing
 {
+    private const int InPlaceBytes = 4 << 20; // So much of a large array makes one frame. It is a whole number of items.
+#if NET
+    private const int LongFrameBytes = 256 << 10; // It fits into the processor's cache.
+#endif
+
     private readonly ArraySegment<byte> _first;
     private readonly List<Array> _buffers;
     private readonly Stream _source;
     private readonly long _arrayBytes;
-    private readonly byte[] _frame;
     private readonly List<byte[]> _kept; // The frames of a stream, for the next listener.
+    private byte[] _frame;
+    private Block _rest; // The end of the current frame, in the caller's array.
+    private bool _isLastFrame;
     private long _keptBytes;
     private int _keptPosition;
     private long _sentArrayBytes;
@@ -21,7 +28,6 @@ private sealed class Outgoing
         _source = source;
         _isCutByCancel = isCutByCancel;
         _arrayBytes = first.Count + (buffers == null ? 0 : buffers.Sum(buffer => (long)Buffer.ByteLength(buffer)));
-        _frame = new byte[HeadBytes + (IsShort ? _arrayBytes : PieceBytes)];
         _kept = source == null ? null : new List<byte[]>();
     }
 
@@ -32,9 +38,19 @@ private sealed class Outgoing
         get { return _source == null && _arrayBytes <= PieceBytes; }
     }
 
+    public bool HasStream
+    {
+        get { return _source != null; }
+    }
+
+    public bool IsAtEnd
+    {
+        get { return _isLastFrame && _rest.Count == 0; }
+    }
+
     public bool IsAtStream
     {
-        get { return _source != null && _sentArrayBytes == _arrayBytes; }
+        get { return _source != null && _sentArrayBytes == _arrayBytes && _rest.Count == 0; }
     }
 
     // True for the stream of a call, until it has been read to its end.
@@ -47,38 +63,52 @@ private sealed class Outgoing
     public bool Rewind()
     {
         _sentArrayBytes = _keptPosition = _part = _position = 0;
+        _rest = default(Block);
         return KeepsPieces;
     }
 
-    public ArraySegment<byte> NextFrameOfArrays()
+    // Small parts are gathered behind the head. A large array ends their frame, and the next call returns it in place.
+    public Block NextOfArrays()
     {
-        var count = (int)Math.Min(_arrayBytes - _sentArrayBytes, PieceBytes);
-        for (var filled = 0; filled < count;)
+        var rest = _rest;
+        _rest = default(Block);
+        if (rest.Count > 0)
         {
-            filled += CopyFromPart(HeadBytes + filled, count - filled);
+            return rest;
         }
 
-        _sentArrayBytes += count;
-        return Seal(_source == null && _sentArrayBytes == _arrayBytes ? 'E' : 'D', count);
+        ReserveMemory();
+        var most = (int)Math.Min(_arrayBytes - _sentArrayBytes, PieceBytes);
+        var filled = 0;
+        while (filled < most && _rest.Count == 0)
+        {
+            filled += TakeFromPart(HeadBytes + filled, most - filled);
+        }
+
+        _sentArrayBytes += filled + _rest.Count;
+        return Seal(_source == null && _sentArrayBytes == _arrayBytes, filled);
     }
 
-    public async Task<ArraySegment<byte>> NextFrameOfStreamAsync(bool isAsync, CancellationToken token)
+    public async Task<Block> NextFrameOfStreamAsync(bool isAsync, CancellationToken token)
     {
         if (_keptPosition < _kept.Count)
         {
-            return new ArraySegment<byte>(_kept[_keptPosition++]);
+            var kept = _kept[_keptPosition++];
+            _isLastFrame = kept[0] == 'E';
+            return new Block(kept, 0, kept.Length);
         }
 
+        ReserveMemory();
         var count = isAsync
-            ? await _source.ReadAsync(_frame, HeadBytes, PieceBytes, token).ConfigureAwait(false)
-            : _source.Read(_frame, HeadBytes, PieceBytes);
+            ? await _source.ReadAsync(_frame, HeadBytes, _frame.Length - HeadBytes, token).ConfigureAwait(false)
+            : _source.Read(_frame, HeadBytes, _frame.Length - HeadBytes);
         if (_isCutByCancel)
         {
             token.ThrowIfCancellationRequested(); // The stream may have ended only because the page is cancelled.
             _isCutByCancel = count > 0;
         }
 
-        var frame = Seal(count == 0 ? 'E' : 'D', count);
+        var frame = Seal(count == 0, count);
         _keptBytes += count;
         KeepsPieces &= _keptBytes <= MaxReplayBytes;
         if (KeepsPieces)
@@ -94,21 +124,51 @@ private sealed class Outgoing
         return frame;
     }
 
+    public void ReleaseMemory()
+    {
+#if NET
+        if (!IsShort && _frame != null)
+        {
+            System.Buffers.ArrayPool<byte>.Shared.Return(_frame);
+        }
+#endif
+        _frame = null;
+    }
+
+    private void ReserveMemory()
+    {
+#if NET
+        _frame = _frame ?? (IsShort ? new byte[HeadBytes + _arrayBytes] : System.Buffers.ArrayPool<byte>.Shared.Rent(LongFrameBytes));
+#else
+        _frame = _frame ?? new byte[HeadBytes + (IsShort ? _arrayBytes : PieceBytes)];
+#endif
+    }
+
     // Returns how many bytes it has copied into the frame.
-    private int CopyFromPart(int offset, int room)
+    private int TakeFromPart(int offset, int room)
     {
         var part = _part == 0 ? _first.Array : _buffers[_part - 1];
         var left = (_part == 0 ? _first.Count : Buffer.ByteLength(part)) - _position;
-        var count = Math.Min(left, room);
-        Buffer.BlockCopy(part, _position, _frame, offset, count);
+        var isInPlace = !IsShort && Block.Suits(part);
+        var count = Math.Min(left, isInPlace ? InPlaceBytes : room);
+        if (isInPlace)
+        {
+            _rest = new Block(part, _position, count);
+        }
+        else
+        {
+            Buffer.BlockCopy(part, _position, _frame, offset, count);
+        }
+
         _position = count == left ? 0 : _position + count;
         _part += count == left ? 1 : 0;
-        return count;
+        return isInPlace ? 0 : count;
     }
 
-    private ArraySegment<byte> Seal(char type, int length)
+    private Block Seal(bool isLast, int filled)
     {
-        WriteHead(_frame, type, length);
-        return new ArraySegment<byte>(_frame, 0, HeadBytes + length);
+        _isLastFrame = isLast;
+        WriteHead(_frame, isLast ? 'E' : 'D', filled + _rest.Count);
+        return new Block(_frame, 0, HeadBytes + filled);
     }
 }

@@ -1,0 +1,79 @@
+// Code that replaces reflection once it has been needed often. Compiling takes milliseconds, which a few values would not repay.
+private sealed class Compiled<TInput>
+{
+    private const int UsesBeforeCompiling = 1000;
+
+    private readonly Lazy<Func<TInput, object>> _code;
+    private int _usesLeft = UsesBeforeCompiling; // Threads may lose a count, which only delays the code.
+
+    public Compiled(Func<ZhitCode, ZhitCode> body)
+    {
+        _code = new Lazy<Func<TInput, object>>(() => Compile(body));
+    }
+
+    // Counts further uses, and returns false if they need reflection.
+    public bool IsReadyFor(int uses)
+    {
+        var left = _usesLeft;
+        if (left > 0)
+        {
+            _usesLeft = left -= uses;
+        }
+
+        return left <= 0 && _code.Value != null;
+    }
+
+    // It wraps the application's exceptions as reflection does.
+    public object Run(TInput input)
+    {
+        try
+        {
+            return _code.Value(input);
+        }
+        catch (Exception error)
+        {
+            throw new TargetInvocationException(error);
+        }
+    }
+
+    private static Func<TInput, object> Compile(Func<ZhitCode, ZhitCode> body)
+    {
+#if NET
+        if (!System.Runtime.CompilerServices.RuntimeFeature.IsDynamicCodeCompiled)
+        {
+            return null;
+        }
+#endif
+        try
+        {
+            var input = ZhitCode.Parameter(typeof(TInput));
+            return ZhitCode.Lambda<Func<TInput, object>>(ZhitCode.Convert(body(input), typeof(object)), input).Compile();
+        }
+        catch (SystemException)
+        {
+            return null; // For example, only reflection can set a readonly field.
+        }
+    }
+}
+
+private static class Compiled
+{
+    public static ZhitCode Item(ZhitCode array, int index, Type type)
+    {
+        return ZhitCode.Convert(ZhitCode.ArrayIndex(array, ZhitCode.Constant(index)), type);
+    }
+
+    public static Func<object, object> Getter(MemberInfo member)
+    {
+        var reflect = member is FieldInfo ? (Func<object, object>)((FieldInfo)member).GetValue : ((PropertyInfo)member).GetValue;
+        var code = new Compiled<object>(owner => ZhitCode.MakeMemberAccess(ZhitCode.Convert(owner, member.DeclaringType), member));
+        return owner => code.IsReadyFor(1) ? code.Run(owner) : reflect(owner);
+    }
+
+    public static Func<object[], object> Constructor(ConstructorInfo constructor)
+    {
+        var code = new Compiled<object[]>(
+            values => ZhitCode.New(constructor, constructor.GetParameters().Select((one, i) => Item(values, i, one.ParameterType))));
+        return values => code.IsReadyFor(1) ? code.Run(values) : constructor.Invoke(values);
+    }
+}

@@ -1,0 +1,85 @@
+// What a conversion must know about a type. Reflection finds it once.
+private sealed class Target
+{
+    public readonly Type Plain; // Without Nullable.
+    public readonly Type ItemType; // Null unless a list can become this type.
+    public readonly Type Dictionary; // The class that implements this type, or null.
+    public readonly Type[] Arguments;
+    public readonly string[] MemberNames; // Null unless it is an enum.
+    public readonly object[] Members;
+
+    private const int MaxTypes = 256; // A generic record can contain ever new types.
+
+    private static readonly ConcurrentDictionary<Type, Target> Known = new ConcurrentDictionary<Type, Target>();
+    private static readonly Type[] Containers =
+    {
+        typeof(List<object>), typeof(Dictionary<string, object>), typeof(Dictionary<object, object>), typeof(Marker),
+    };
+
+    private readonly Lazy<Func<object[], object>> _collect; // Null for an array.
+
+    private Target(Type type)
+    {
+        Plain = Nullable.GetUnderlyingType(type) ?? type;
+        Arguments = type.IsGenericType ? type.GetGenericArguments() : Type.EmptyTypes;
+        Dictionary = Implement(type, typeof(Dictionary<,>));
+        var wrapsArray = type.IsGenericType && (Conversion.IsMemory(type) || type.GetGenericTypeDefinition() == typeof(ArraySegment<>));
+        var collection = wrapsArray ? type : Implement(type, typeof(List<>)) ?? Implement(type, typeof(HashSet<>));
+        if (collection != null)
+        {
+            ItemType = Arguments[0];
+            _collect = new Lazy<Func<object[], object>>(() => Compiled.Constructor(collection.GetConstructor(new[] { ItemType.MakeArrayType() })));
+        }
+        else if (type.IsArray && type.GetArrayRank() == 1)
+        {
+            ItemType = type.GetElementType();
+        }
+        else if (type.IsEnum)
+        {
+            MemberNames = Enum.GetNames(type);
+            Members = Array.ConvertAll(MemberNames, name => Enum.Parse(type, name));
+        }
+    }
+
+    public static Target Of(Type type)
+    {
+        return Known.GetOrAdd(type, one => new Target(one));
+    }
+
+    // Returns false if a part of the type, such as `object`, takes a container as it is. The page would then see a Table.
+    public static bool IsTyped(Type type, HashSet<Type> seen)
+    {
+        if (type.IsPrimitive || type == typeof(string) || !seen.Add(type))
+        {
+            return true;
+        }
+
+        if (seen.Count > MaxTypes || Array.Exists(Containers, type.IsAssignableFrom))
+        {
+            return false;
+        }
+
+        var record = RecordType.Of(type);
+        var parts = type.HasElementType ? new[] { type.GetElementType() }
+            : record == null ? type.GetGenericArguments() : Array.ConvertAll(record.Fields, field => field.Type);
+        return Array.TrueForAll(parts, part => IsTyped(part, seen));
+    }
+
+    // Takes an array of ItemType.
+    public object Collect(Array items)
+    {
+        return _collect == null ? items : _collect.Value(new object[] { items });
+    }
+
+    // Returns the collection with the type arguments of `wanted`, if it is a `wanted`.
+    private Type Implement(Type wanted, Type collection)
+    {
+        var concrete = Arguments.Length == collection.GetGenericArguments().Length ? collection.MakeGenericType(Arguments) : null;
+        return wanted.IsAssignableFrom(concrete) ? concrete : null;
+    }
+}
+
+private static class Target<T>
+{
+    public static readonly bool IsTyped = Target.IsTyped(typeof(T), new HashSet<Type>());
+}

@@ -1,0 +1,80 @@
+// Some bytes of an array of bytes or numbers, which a socket reads or writes in place.
+private struct Block
+{
+    public readonly Array Items;
+    public readonly int Offset;
+    public readonly int Count;
+
+    public Block(Array items, int offset, int count)
+    {
+        Items = items;
+        Offset = offset;
+        Count = count;
+    }
+
+    // Safe code can pin an array only at the start of a number. So many bytes precede the next one.
+    public int OddBytes
+    {
+        get { return Items.GetType() == typeof(byte[]) ? 0 : -Offset & (sizeof(long) - 1); }
+    }
+
+#if NET
+    public Memory<byte> Memory
+    {
+        get { return (Items.GetType() == typeof(byte[]) ? (byte[])Items : Dtype.OfNumbers(Items.GetType()).View(Items)).Slice(Offset, Count); }
+    }
+#endif
+
+    // For a small array, a copy costs less than a further call of the system. The streams of .NET Framework take only byte[].
+    public static bool Suits(Array items)
+    {
+#if NET
+        return Buffer.ByteLength(items) > PieceBytes;
+#else
+        return items.GetType() == typeof(byte[]) && items.Length > PieceBytes;
+#endif
+    }
+
+    public Block Skip(int count)
+    {
+        return new Block(Items, Offset + count, Count - count);
+    }
+}
+
+#if NET
+private sealed class BytesOf<T> : System.Buffers.MemoryManager<byte>
+    where T : struct
+{
+    private readonly T[] _items;
+
+    public BytesOf(T[] items)
+    {
+        _items = items;
+    }
+
+    public override Span<byte> GetSpan()
+    {
+        return System.Runtime.InteropServices.MemoryMarshal.AsBytes(_items.AsSpan());
+    }
+
+    public override System.Buffers.MemoryHandle Pin(int elementIndex)
+    {
+        var size = Buffer.ByteLength(_items) / _items.Length;
+        if (elementIndex % size != 0)
+        {
+            throw new NotSupportedException("cannot pin an array within a number");
+        }
+
+        return _items.AsMemory(elementIndex / size).Pin();
+    }
+
+    public override void Unpin()
+    {
+        // The handle from Pin belongs to the array itself.
+    }
+
+    protected override void Dispose(bool disposing)
+    {
+    }
+}
+#endif
