@@ -5,8 +5,8 @@ use std::fs;
 use harness::Test;
 use serde_json::Value;
 
-use crate::support::host::{AMPLE, eventually};
-use crate::support::site::{Site, text};
+use crate::support::host::{AMPLE, Host, eventually};
+use crate::support::site::{Site, server, text};
 use crate::test;
 
 pub(crate) fn trials() -> Vec<Test> {
@@ -14,7 +14,38 @@ pub(crate) fn trials() -> Vec<Test> {
     vec![
         test(&["gdb", "root"], a_page_at_a_breakpoint_keeps_its_server),
         test(&["gdb", "root"], a_broadcast_names_a_server_that_a_debugger_holds),
+        test(&["gdb"], a_server_that_gdb_has_started_shows_where_it_hangs),
     ]
+}
+
+/// The Hit runs on a thread of its own, or with `ALONE` on the main thread.
+fn a_server_that_gdb_has_started_shows_where_it_hangs() {
+    for variable in ["", "ALONE=1"] {
+        let gdb = format!("exec env DEBUGINFOD_URLS= {variable} gdb -nx -batch -ex run -ex backtrace \"$0\"");
+        let worker = [
+            "--grace",
+            "1s",
+            "--processes",
+            "1",
+            "--server",
+            "--",
+            "sh",
+            "-c",
+            &gdb,
+            server(),
+        ];
+        let mut site = Site::of(Host::serving(1, &worker), &[]);
+        let mut page = site.connect();
+        page.send(b"h");
+        site.host.worker().wait_for_stderr(": hangs");
+        drop(page);
+        site.host.worker().wait_for_stderr(" in call (");
+        site.host
+            .worker()
+            .wait_for_stderr("was killed, because it did not end its Hit in time");
+        assert!(text(site.connect().ask(b"t")).ends_with("request 1"));
+        site.stop();
+    }
 }
 
 /// The page waits longer than its deadline, if it has one, and the grace of the server.

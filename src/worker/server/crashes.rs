@@ -188,7 +188,7 @@ impl CrashReports {
         }
         if let Some(cause) = cause {
             let _ = writeln!(rest, "SIGKILL leaves no stacks. zhit has not sent it: {cause}.");
-        } else if !is_crash {
+        } else if !is_crash && !process.debugger.has_aborted() {
             rest += "There are no stacks, because the server has not crashed.\n";
         }
         let records = self.records.clone();
@@ -254,6 +254,11 @@ impl CrashReports {
             left.push((slot, hit));
         }
         Some(id)
+    }
+
+    /// The slot of a process that belongs to its Hit.
+    pub(super) fn slot_of(&self, process: &ProcessRecord) -> Option<SlotId> {
+        self.hits_of(process).first().map(|(slot, _)| *slot)
     }
 
     /// The Hits that a process serves now. A slot writes into the file only after its Hit has moved there.

@@ -6,15 +6,19 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use zhit_core::protocol::Moment;
+use rustix::process::{Pid, Signal, kill_process};
+use zhit_core::protocol::{Moment, SlotId};
 
-use crate::os::{Debugged, family, thread_named};
+use crate::os::{Debugged, Stat, family, thread_named};
 
 /// How long a look stays valid. So many slots cost no more than one.
 pub(super) const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// How long a look stays valid when a time is over. An older one would miss a breakpoint shortly before a deadline.
 const LAST_LOOK_AGE_MAX: Duration = Duration::from_millis(10);
+
+/// How long a tool may take to report the abort of its server, and to end. A tool that holds the server has no limit.
+const TOOL_REPORT_MAX: Duration = Duration::from_secs(10);
 
 /// A server process, and its debuggers.
 #[derive(Debug)]
@@ -33,6 +37,8 @@ struct Looks {
     looked_at: Option<Moment>,
     found: Debugged,
     held_at: Option<Moment>,
+    /// When the server below the tool got SIGABRT.
+    aborted_at: Option<Moment>,
 }
 
 impl Debugger {
@@ -87,6 +93,39 @@ impl Debugger {
     /// Whether the worker has started the server through its debugger. A second one would need the same port or terminal.
     pub(super) fn is_tool(&self) -> bool {
         self.looks().is_tool
+    }
+
+    /// Sends SIGABRT to the server that a tool has started, so that the tool can show where `slot` hangs. Returns false if there
+    /// is no such server.
+    pub(super) fn abort_below_tool(&self, slot: Option<SlotId>, now: Moment) -> bool {
+        let is_traced = |pid: u32| Debugged::of(&[pid]) != Debugged::No;
+        if !self.is_tool() || is_traced(self.pid) {
+            return false;
+        }
+        let mut traced = family::started_by(self.pid);
+        traced.retain(|pid| is_traced(*pid));
+        let is_first = |pid: &u32| Stat::of(*pid).is_some_and(|stat| !traced.contains(&stat.parent));
+        // gdb shows the thread that gets the signal, and kill(2) prefers the thread whose number it has got. A Hit on the main
+        // thread does not name it.
+        let thread = slot.and_then(|slot| traced.iter().find_map(|pid| thread_named(*pid, &slot.to_string())));
+        let is_sent = thread
+            .or_else(|| traced.iter().copied().find(is_first))
+            .and_then(|target| Pid::from_raw(target.try_into().ok()?))
+            .is_some_and(|target| kill_process(target, Signal::ABORT).is_ok());
+        self.looks().aborted_at = is_sent.then_some(now);
+        is_sent
+    }
+
+    /// Whether the server below a tool has got SIGABRT.
+    pub(super) fn has_aborted(&self) -> bool {
+        self.looks().aborted_at.is_some()
+    }
+
+    /// Whether the tool still has time to report that.
+    pub(super) fn is_reporting(&self, now: Moment) -> bool {
+        self.looks()
+            .aborted_at
+            .is_some_and(|at| now.since(at) < TOOL_REPORT_MAX)
     }
 
     /// The server's process and thread with this name.

@@ -199,7 +199,10 @@ impl Supervisor {
             }
             (Action::Abort(_), Some(process)) => {
                 process.ending = Ending::Aborted;
-                process.leader.abort();
+                let slot = servers.reports.slot_of(&process.record);
+                if !process.record.debugger.abort_below_tool(slot, clock::now()) {
+                    process.leader.abort();
+                }
             }
             (Action::Kill(_), Some(Process { leader, ending, .. })) => {
                 if *ending != Ending::Aborted {
@@ -219,12 +222,14 @@ impl Supervisor {
     }
 
     /// Whether a debugger is attached. A tool that has itself started the server must end with it, unless it holds the server
-    /// now. An exiting worker waits for no debugger, except for its own one, which reads the stacks of a hung server.
+    /// now, or reports its abort. An exiting worker waits for no debugger, except for its own one, which reads the stacks of a
+    /// hung server.
     fn must_not_end(&self, id: ServerId) -> bool {
         let Some(Process { record, .. }) = self.process(id) else {
             return false;
         };
         let is_debugged = || match record.debugger.look(clock::now()) {
+            _ if record.debugger.is_reporting(clock::now()) => true,
             Debugged::No => false,
             Debugged::Attached => !record.debugger.is_tool(),
             Debugged::Held => true,
