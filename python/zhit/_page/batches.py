@@ -22,14 +22,19 @@ class _Ahead:
         self.is_done = False
         self._size = FIRST_BATCH_ITEMS
         self._asked_at = 0.0
+        self._is_unanswered = False
 
     def request(self) -> Message:
+        if self._is_unanswered:
+            raise ValueError("cannot read on: the generator's last batch has not arrived, so items may be missing; call its method again")
+        self._is_unanswered = True
         self._asked_at = time.monotonic()
         return {"do": "next", "batch": self._size}
 
     def add(self, reply: Message) -> None:
         if type(reply["value"]) is not list:
             raise ValueError("cannot read the reply: its batch is not an array")
+        self._is_unanswered = False
         is_quick = time.monotonic() - self._asked_at < QUICK_BATCH_SECONDS
         self._size = min(2 * self._size, MAX_BATCH_ITEMS) if is_quick else max(self._size // 2, 1)
         self.items.extend(reply["value"])

@@ -133,8 +133,11 @@ def check_walks(page):
 
 def check_ends_of_walks(page):
     numbers, seen = page.numbers(5000), []
+    cursors = numbers.cursors("21")
     with raises(zhit.Raised, "Missing"):
-        seen.extend(cursor.value() for cursor in numbers.cursors("21"))
+        seen.extend(cursor.value() for cursor in cursors)
+    with raises(ValueError, "items may be missing"):
+        next(cursors)
     equal(seen, list(range(21)))
     next(values := numbers.values())
     numbers.clear()
