@@ -3,7 +3,6 @@
 // The client of zhit for Java 11 or later. Copy this file into your project, and add a line with your package if you use one.
 // In zhit's repository, edit the files in libraries/java/source/. libraries/join writes Zhit.java from them.
 
-import java.io.BufferedInputStream;
 import java.io.ByteArrayInputStream;
 import java.io.ByteArrayOutputStream;
 import java.io.Closeable;
@@ -60,6 +59,8 @@ import java.util.Base64;
 import java.util.Collection;
 import java.util.Collections;
 import java.util.Deque;
+import java.util.HashMap;
+import java.util.IdentityHashMap;
 import java.util.Iterator;
 import java.util.LinkedHashMap;
 import java.util.LinkedHashSet;
@@ -71,6 +72,7 @@ import java.util.NoSuchElementException;
 import java.util.Objects;
 import java.util.Queue;
 import java.util.Set;
+import java.util.TreeMap;
 import java.util.UUID;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.ConcurrentHashMap;
@@ -339,7 +341,7 @@ public final class Zhit implements Closeable {
      */
     public byte[] ask(byte[] request, Control control) throws IOException {
         var reply = new WholeReply();
-        ask(new Request(List.of(Objects.requireNonNull(request, "request")), null, control), reply);
+        ask(new Request(List.of(new Bulk(Objects.requireNonNull(request, "request"))), null, control), reply);
         return reply.toByteArray();
     }
 
@@ -352,7 +354,7 @@ public final class Zhit implements Closeable {
      * @throws IOException if the stream throws it. This ends the Hit
      */
     public void ask(byte[] request, OutputStream reply) throws IOException {
-        ask(new Request(List.of(Objects.requireNonNull(request, "request")), null, null), reply);
+        ask(new Request(List.of(new Bulk(Objects.requireNonNull(request, "request"))), null, null), reply);
     }
 
     /**
@@ -609,7 +611,12 @@ public final class Zhit implements Closeable {
                 hasSent = true;
                 sender = Threads.SENDERS.submit(this::send);
             }
-            Failed failure = receive();
+            Failed failure;
+            try {
+                failure = receive();
+            } finally {
+                link.endReply();
+            }
             awaitSender();
             return failure;
         }
@@ -660,7 +667,7 @@ public final class Zhit implements Closeable {
             try {
                 boolean isOpen = number > 1 || options.length == 0 || write(frame('H', options));
                 while (isOpen && !request.isComplete) {
-                    ByteBuffer frame = request.nextFrame();
+                    ByteBuffer frame = request.nextFrame(link);
                     if (request.isComplete) {
                         enter(Stage.LAST_FRAME);
                     }
@@ -671,6 +678,8 @@ public final class Zhit implements Closeable {
             } catch (IOException | RuntimeException | Error error) {
                 requestError = error;
                 link.close(); // Without the frame E, the server does not run the request.
+            } finally {
+                request.dropFrame();
             }
         }
 
@@ -714,20 +723,32 @@ public final class Zhit implements Closeable {
             if (reply instanceof WholeReply && length > MAX_REPLY_BYTES - ((WholeReply) reply).size()) {
                 throw lose("the reply has more than " + MAX_REPLY_BYTES + " bytes (MAX_REPLY_BYTES); read it into a stream");
             }
-            if (piece.length < Math.min(length, PIECE_BYTES)) {
-                piece = new byte[Math.min(length, PIECE_BYTES)];
-            }
             for (int left = length; left > 0;) {
-                int count = read(piece, 0, Math.min(left, piece.length));
-                if (mustWatchStream()) {
-                    awaitWriter(Threads.SENDERS.submit(() -> {
-                        reply.write(piece, 0, count);
-                        return null;
-                    }));
+                ByteBuffer input = arrived();
+                int count = Math.min(left, input.remaining());
+                if (reply instanceof Reply && ((Reply) reply).head != null) {
+                    ((Reply) reply).takeBuffers(input.slice().limit(count));
+                    input.position(input.position() + count);
                 } else {
-                    reply.write(piece, 0, count);
+                    count = Math.min(count, PIECE_BYTES);
+                    writePiece(input, count);
                 }
                 left -= count;
+            }
+        }
+
+        private void writePiece(ByteBuffer input, int count) throws IOException {
+            if (piece.length < count) {
+                piece = new byte[Math.min(Math.max(count, 2 * piece.length), PIECE_BYTES)];
+            }
+            input.get(piece, 0, count);
+            if (mustWatchStream()) {
+                awaitWriter(Threads.SENDERS.submit(() -> {
+                    reply.write(piece, 0, count);
+                    return null;
+                }));
+            } else {
+                reply.write(piece, 0, count);
             }
         }
 
@@ -805,19 +826,15 @@ public final class Zhit implements Closeable {
         }
 
         private ByteBuffer readFully(ByteBuffer target) throws IOException {
-            for (int at = 0; at < target.capacity();) {
-                at += read(target.array(), at, target.capacity() - at);
+            for (target.clear(); target.hasRemaining();) {
+                target.put(arrived().get());
             }
-            return target.clear();
+            return target.flip();
         }
 
-        private int read(byte[] bytes, int offset, int length) throws IOException {
+        private ByteBuffer arrived() throws IOException {
             try {
-                int count = link.input.read(bytes, offset, length);
-                if (count < 0) {
-                    throw new EOFException();
-                }
-                return count;
+                return link.arrived();
             } catch (IOException error) {
                 throwRequestError();
                 String reason = Thread.currentThread().isInterrupted() ? "the thread was interrupted" : "the connection ended";
@@ -851,29 +868,29 @@ public final class Zhit implements Closeable {
 
     /** Cuts arrays, and then a stream, into frames. */
     private static final class Request {
-        private final List<byte[]> arrays;
+        private static final int LONG_STREAM_BYTES = 1 << 20; // After so many bytes, larger frames are worth their memory.
+
+        private final List<Bulk> arrays;
         private final long arrayBytes;
         private final InputStream stream; // May be null.
         private final Control control; // May be null.
-        private final ByteBuffer frame; // All frames use this memory, so that a large request leaves no garbage.
         private final List<byte[]> kept = new ArrayList<>(0); // The frames of the stream, for the next listener.
+        private ByteBuffer frame; // Frames share this memory, so that a large request leaves no garbage.
         private boolean keepsPieces;
         private long keptBytes;
         private int arrayIndex;
-        private int arrayOffset;
         private int keptIndex;
         private boolean isComplete;
 
-        Request(List<byte[]> arrays, InputStream stream, Control control) {
+        Request(List<Bulk> arrays, InputStream stream, Control control) {
             long bytes = 0;
-            for (byte[] array : arrays) {
-                bytes += array.length;
+            for (Bulk array : arrays) {
+                bytes += array.bytes();
             }
             this.arrays = arrays;
             this.arrayBytes = bytes;
             this.stream = stream;
             this.control = control;
-            this.frame = ByteBuffer.allocate(HEAD_BYTES + (isShort() ? (int) arrayBytes : PIECE_BYTES));
         }
 
         boolean isShort() {
@@ -881,8 +898,8 @@ public final class Zhit implements Closeable {
         }
 
         /** The frame is valid until the next one is made. */
-        ByteBuffer nextFrame() throws IOException {
-            ByteBuffer next = arrayIndex < arrays.size() ? nextOfArrays() : nextOfStream();
+        ByteBuffer nextFrame(Connection link) throws IOException {
+            ByteBuffer next = arrayIndex < arrays.size() ? nextOfArrays(link) : nextOfStream();
             isComplete = next.get(0) == 'E';
             return next;
         }
@@ -890,24 +907,30 @@ public final class Zhit implements Closeable {
         /** Returns false if the request cannot be sent again. */
         boolean rewind() {
             arrayIndex = 0;
-            arrayOffset = 0;
+            arrays.forEach(array -> array.copied = 0);
             keptIndex = 0;
             isComplete = false;
             return keepsPieces;
         }
 
-        private ByteBuffer nextOfArrays() {
-            frame.clear().position(HEAD_BYTES);
-            do {
-                byte[] array = arrays.get(arrayIndex);
-                int count = Math.min(array.length - arrayOffset, frame.remaining());
-                frame.put(array, arrayOffset, count);
-                arrayOffset += count;
-                if (arrayOffset == array.length) {
-                    arrayIndex++;
-                    arrayOffset = 0;
+        /** Only the thread that sends may call this, after its last write. */
+        void dropFrame() {
+            if (frame != null) {
+                Blocks.giveBack(frame);
+                frame = null;
+            }
+        }
+
+        private ByteBuffer nextOfArrays(Connection link) {
+            if (frame == null) {
+                frame = arrayBytes <= PIECE_BYTES ? ByteBuffer.allocate(HEAD_BYTES + (int) arrayBytes) : link.borrow();
+            }
+            for (frame.clear().position(HEAD_BYTES); arrayIndex < arrays.size(); arrayIndex++) {
+                arrays.get(arrayIndex).writeTo(frame);
+                if (!arrays.get(arrayIndex).isDone()) {
+                    break;
                 }
-            } while (arrayIndex < arrays.size() && frame.hasRemaining());
+            }
             return seal(arrayIndex == arrays.size() && stream == null, frame.position() - HEAD_BYTES);
         }
 
@@ -915,7 +938,12 @@ public final class Zhit implements Closeable {
             if (keptIndex < kept.size()) {
                 return ByteBuffer.wrap(kept.get(keptIndex++));
             }
-            int count = stream.read(frame.array(), HEAD_BYTES, PIECE_BYTES);
+            int size = keptBytes < LONG_STREAM_BYTES ? HEAD_BYTES + PIECE_BYTES : Blocks.BLOCK_BYTES;
+            if (frame == null || frame.isDirect() || frame.capacity() < size) {
+                dropFrame();
+                frame = ByteBuffer.allocate(size);
+            }
+            int count = stream.read(frame.array(), HEAD_BYTES, size - HEAD_BYTES);
             seal(count < 0, Math.max(count, 0));
             keptBytes += frame.limit() - HEAD_BYTES;
             keepsPieces &= keptBytes <= MAX_REPLAY_BYTES;
@@ -936,6 +964,85 @@ public final class Zhit implements Closeable {
 
     /** A reply that is returned as an array, and so has a limit. */
     private static final class WholeReply extends ByteArrayOutputStream {
+    }
+
+    /** An array of bytes or numbers, which is copied to or from frames part by part, in little endian. */
+    private static final class Bulk {
+        private final Object array;
+        private final int length;
+        private final int itemBytes;
+        private int copied; // In items.
+        private ByteBuffer split; // The first bytes of a number that continues in the next part.
+
+        Bulk(Object array) {
+            this.array = array;
+            this.length = Array.getLength(array);
+            this.itemBytes = array instanceof byte[] ? Byte.BYTES : array instanceof short[] ? Short.BYTES
+                    : array instanceof int[] || array instanceof float[] ? Integer.BYTES : Long.BYTES;
+        }
+
+        long bytes() {
+            return (long) length * itemBytes;
+        }
+
+        boolean isDone() {
+            return copied == length;
+        }
+
+        /** Copies as many whole items as fit. */
+        void writeTo(ByteBuffer target) {
+            int count = Math.min(length - copied, target.remaining() / itemBytes);
+            if (array instanceof byte[]) {
+                target.put((byte[]) array, copied, count);
+            } else if (array instanceof double[]) {
+                cut(target, count).asDoubleBuffer().put((double[]) array, copied, count);
+            } else if (array instanceof long[]) {
+                cut(target, count).asLongBuffer().put((long[]) array, copied, count);
+            } else if (array instanceof int[]) {
+                cut(target, count).asIntBuffer().put((int[]) array, copied, count);
+            } else if (array instanceof float[]) {
+                cut(target, count).asFloatBuffer().put((float[]) array, copied, count);
+            } else {
+                cut(target, count).asShortBuffer().put((short[]) array, copied, count);
+            }
+            copied += count;
+        }
+
+        /** Takes bytes until the source is empty or the array is full. */
+        void readFrom(ByteBuffer source) {
+            while (source.hasRemaining() && !isDone()) {
+                if (split == null && source.remaining() >= itemBytes) {
+                    readItems(source);
+                    continue;
+                }
+                split = split == null ? ByteBuffer.allocate(itemBytes) : split;
+                if (!split.put(source.get()).hasRemaining()) {
+                    readItems(split.flip());
+                    split = null;
+                }
+            }
+        }
+
+        private void readItems(ByteBuffer source) {
+            int count = Math.min(length - copied, source.remaining() / itemBytes);
+            if (array instanceof byte[]) {
+                source.get((byte[]) array, copied, count);
+            } else if (array instanceof double[]) {
+                cut(source, count).asDoubleBuffer().get((double[]) array, copied, count);
+            } else if (array instanceof long[]) {
+                cut(source, count).asLongBuffer().get((long[]) array, copied, count);
+            } else {
+                cut(source, count).asIntBuffer().get((int[]) array, copied, count);
+            }
+            copied += count;
+        }
+
+        /** Returns the memory of the next items, and skips it. */
+        private ByteBuffer cut(ByteBuffer bytes, int count) {
+            ByteBuffer items = bytes.slice().order(ByteOrder.LITTLE_ENDIAN);
+            bytes.position(bytes.position() + count * itemBytes);
+            return items;
+        }
     }
 
     /** The number of a handle or a generator in the server. */
@@ -1047,7 +1154,7 @@ public final class Zhit implements Closeable {
         <T> T invoke(Class<T> type, String method, Object[] args) throws IOException {
             Objects.requireNonNull(type, "type");
             encoder.key("method").quote(Objects.requireNonNull(method, "method"));
-            return with(method, args).run().value(type, method);
+            return with(method, args).run(type).value(type, method);
         }
 
         Call with(String method, Object[] args) throws IOException {
@@ -1080,13 +1187,17 @@ public final class Zhit implements Closeable {
         }
 
         Reply run() throws IOException {
+            return run(Object.class);
+        }
+
+        private Reply run(Class<?> type) throws IOException {
             Reply reply = send();
-            reply.decode(Zhit.this);
+            reply.decode(Zhit.this, type);
             return reply;
         }
 
         Reply send() throws IOException {
-            encoder.key("accept").value(into == null ? List.of("ndarray") : List.of("ndarray", "pieces"), 0);
+            encoder.key("accept").line.append(into == null ? "[\"ndarray\",\"columns\"]" : "[\"ndarray\",\"columns\",\"pieces\"]");
             List<Long> numbers = new ArrayList<>();
             for (Long number = released.poll(); number != null; number = released.poll()) {
                 numbers.add(number);
@@ -1145,7 +1256,7 @@ public final class Zhit implements Closeable {
 
         private final Zhit hit;
         private final StringBuilder line = new StringBuilder("{");
-        private final List<byte[]> buffers = new ArrayList<>();
+        private final List<Bulk> buffers = new ArrayList<>();
         private long bufferBytes;
         private Server server;
         private boolean needsServer; // If true, the line is incomplete.
@@ -1206,15 +1317,15 @@ public final class Zhit implements Closeable {
         }
 
         /** Returns the line, and then the buffers. */
-        List<byte[]> finish() {
+        List<Bulk> finish() {
             if (!buffers.isEmpty()) {
-                key("buffers").list(view(buffers.size(), index -> buffers.get(index).length), 0);
+                key("buffers").list(view(buffers.size(), index -> buffers.get(index).bytes()), 0);
             }
             byte[] bytes = line.append("}\n").toString().getBytes(StandardCharsets.UTF_8);
             if (bytes.length > LINE_BYTES) {
                 throw new IllegalArgumentException("cannot send the call: " + tooLong());
             }
-            buffers.add(0, bytes);
+            buffers.add(0, new Bulk(bytes));
             return buffers;
         }
 
@@ -1225,6 +1336,8 @@ public final class Zhit implements Closeable {
                 throw new IllegalArgumentException(tooLong());
             } else if (value == null || value instanceof Boolean || value instanceof Integer || value instanceof Short || value instanceof Byte) {
                 line.append(value);
+            } else if (value instanceof Long && Math.abs((Long) value) >>> EXACT_BITS == 0) {
+                line.append((long) (Long) value);
             } else if (value instanceof Long || value instanceof BigInteger) {
                 integer(value instanceof Long ? BigInteger.valueOf((Long) value) : (BigInteger) value);
             } else if (value instanceof Double || value instanceof Float) {
@@ -1244,7 +1357,7 @@ public final class Zhit implements Closeable {
                 marker("handle").line.append(((Handle) value).reference.numberFor(hit)).append('}');
             } else if (value instanceof Enum) {
                 text(((Enum<?>) value).name());
-            } else if (Component.isRecord(value.getClass())) {
+            } else if (RecordType.of(value.getClass()) != null) {
                 record(value, depth);
             } else {
                 foreign(value instanceof Value ? (Value) value : toValue(value), depth);
@@ -1252,8 +1365,12 @@ public final class Zhit implements Closeable {
         }
 
         void quote(String text) {
-            line.append('"');
-            for (int at = 0; at < text.length();) {
+            int plain = 0;
+            while (plain < text.length() && isPlain(text.charAt(plain))) {
+                plain++;
+            }
+            line.append('"').append(text.substring(0, plain));
+            for (int at = plain; at < text.length();) {
                 int point = text.codePointAt(at);
                 at += Character.charCount(point);
                 if (point == '"' || point == '\\') {
@@ -1308,7 +1425,9 @@ public final class Zhit implements Closeable {
 
         private void record(Object record, int depth) {
             Map<String, Object> fields = new LinkedHashMap<>();
-            Component.OF_RECORD.get(record.getClass()).forEach(component -> fields.put(component.name, component.valueIn(record)));
+            for (Component component : RecordType.of(record.getClass()).components) {
+                fields.put(component.name, component.valueIn(record));
+            }
             map(fields, depth);
         }
 
@@ -1316,10 +1435,12 @@ public final class Zhit implements Closeable {
             boolean isFurther = Ndarray.FURTHER_DTYPES.containsKey(array.getClass());
             furtherItems += isFurther ? Array.getLength(array) : 0;
             if (array instanceof byte[]) {
-                marker("bytes").buffer((byte[]) array);
+                marker("bytes").buffer(array);
                 line.append('}');
             } else if (Ndarray.DTYPES.containsKey(array.getClass()) || isFurther && packsAll) {
-                foreign(Ndarray.pack(array), 0);
+                marker("ndarray").buffer(array);
+                key("dtype").quote((isFurther ? Ndarray.FURTHER_DTYPES : Ndarray.DTYPES).get(array.getClass()));
+                key("shape").line.append('[').append(Array.getLength(array)).append("]}");
             } else if (server == Server.UNKNOWN && furtherItems > FEW_ITEMS) {
                 needsServer = true;
             } else {
@@ -1337,7 +1458,7 @@ public final class Zhit implements Closeable {
         }
 
         private void map(Map<?, ?> map, int depth) {
-            if (map.keySet().stream().allMatch(key -> key instanceof String && !key.equals("$"))) {
+            if (hasPlainKeys(map)) {
                 line.append('{');
                 map.forEach((key, item) -> key((String) key).value(item, depth + 1));
                 line.append('}');
@@ -1354,7 +1475,7 @@ public final class Zhit implements Closeable {
         private void foreign(Value value, int depth) {
             marker(value.type);
             if (value.content instanceof byte[]) {
-                buffer((byte[]) value.content);
+                buffer(value.content);
             } else if (value.content instanceof String) {
                 quote((String) value.content);
             } else {
@@ -1370,8 +1491,9 @@ public final class Zhit implements Closeable {
             return this;
         }
 
-        private void buffer(byte[] bytes) {
-            bufferBytes += bytes.length;
+        private void buffer(Object array) {
+            var bulk = new Bulk(array);
+            bufferBytes += bulk.bytes();
             if (bufferBytes > MESSAGE_BYTES) {
                 throw new IllegalArgumentException("the call has more than " + MESSAGE_BYTES + " bytes (MESSAGE_BYTES); send an InputStream");
             }
@@ -1379,7 +1501,7 @@ public final class Zhit implements Closeable {
                 throw new IllegalArgumentException("the call has more than " + BUFFERS + " arrays (BUFFERS); join them");
             }
             line.append(buffers.size());
-            buffers.add(bytes);
+            buffers.add(bulk);
         }
 
         private void separate() {
@@ -1421,6 +1543,19 @@ public final class Zhit implements Closeable {
             return "the line has more than " + LINE_BYTES + " bytes (LINE_BYTES); send large data as an array or an InputStream";
         }
 
+        private static boolean isPlain(char letter) {
+            return letter >= ' ' && letter != '"' && letter != '\\' && !isSurrogate(letter);
+        }
+
+        private static boolean hasPlainKeys(Map<?, ?> map) {
+            for (Object key : map.keySet()) {
+                if (!(key instanceof String) || key.equals("$")) {
+                    return false;
+                }
+            }
+            return true;
+        }
+
         private static boolean isSurrogate(int point) {
             return point >= Character.MIN_SURROGATE && point <= Character.MAX_SURROGATE;
         }
@@ -1459,11 +1594,10 @@ public final class Zhit implements Closeable {
 
         private final Into into; // May be null.
         private final ByteArrayOutputStream line = new ByteArrayOutputStream();
-        private final List<byte[]> buffers = new ArrayList<>();
+        private final List<Bulk> buffers = new ArrayList<>();
         private Map<?, ?> head; // Null until the line is complete.
         private long pieceBytes; // What is missing of the current piece.
         private int bufferIndex;
-        private int bufferOffset;
         private ProtocolException defect; // It is thrown only after the end of the reply, so that the Hit can go on.
         private Object value;
         private List<Reference> references;
@@ -1486,17 +1620,20 @@ public final class Zhit implements Closeable {
                     pieceBytes -= count;
                     at += count;
                     continue;
+                } else if (head != null) {
+                    takeBuffers(ByteBuffer.wrap(bytes, at, end - at));
+                    return;
                 }
                 try {
-                    at = head == null ? takeLine(bytes, at, end) : takeBuffer(bytes, at, end);
+                    at = takeLine(bytes, at, end);
                 } catch (ProtocolException error) {
                     defect = error;
                 }
             }
         }
 
-        /** Reads the complete reply. It throws the error of the method, if there is one. */
-        void decode(Zhit hit) throws IOException {
+        /** Reads the complete reply, whose value will be converted to `type`. It throws the error of the method, if there is one. */
+        void decode(Zhit hit, Class<?> type) throws IOException {
             if (defect != null) {
                 throw defect;
             } else if (head == null) {
@@ -1512,6 +1649,7 @@ public final class Zhit implements Closeable {
                 } else if (!head.containsKey("value")) {
                     throw invalid("it has neither a value nor an error");
                 }
+                decoder.keepColumns(head.get("value"), type);
                 value = decoder.value(head.get("value"), 0);
             } catch (ProtocolException error) {
                 references.forEach(Reference::release);
@@ -1554,31 +1692,30 @@ public final class Zhit implements Closeable {
             if (at == end) {
                 return end;
             }
-            Map<?, ?> object = expect(Map.class, Json.parse(Decoder.text(line.toByteArray())), "the object in its line");
+            var json = new Json(Decoder.text(line.toByteArray()));
+            Map<?, ?> object = expect(Map.class, json.parse(), "the object in its line");
             line.reset();
             if (into != null && object.containsKey("piece")) {
                 pieceBytes = size(object.get("piece"));
             } else {
-                allocate(object.containsKey("buffers") ? expect(List.class, object.get("buffers"), "the list of buffers") : List.of());
+                allocate(object.containsKey("buffers") ? expect(List.class, object.get("buffers"), "the list of buffers") : List.of(), json.ndarrays);
                 head = object;
             }
             return at + 1;
         }
 
-        /** Returns the position of the first byte that it has not taken. */
-        private int takeBuffer(byte[] bytes, int start, int end) throws ProtocolException {
-            if (bufferIndex == buffers.size()) {
-                throw invalid("it has more bytes than its line announces");
+        /** Takes bytes that follow the line. */
+        void takeBuffers(ByteBuffer bytes) {
+            while (bytes.hasRemaining() && bufferIndex < buffers.size()) {
+                buffers.get(bufferIndex).readFrom(bytes);
+                skipFullBuffers();
             }
-            byte[] buffer = buffers.get(bufferIndex);
-            int count = Math.min(buffer.length - bufferOffset, end - start);
-            System.arraycopy(bytes, start, buffer, bufferOffset, count);
-            bufferOffset += count;
-            skipFullBuffers();
-            return start + count;
+            if (bytes.hasRemaining() && defect == null) {
+                defect = invalid("it has more bytes than its line announces");
+            }
         }
 
-        private void allocate(List<?> sizes) throws ProtocolException {
+        private void allocate(List<?> sizes, Map<Object, Map<?, ?>> ndarrays) throws ProtocolException {
             if (sizes.size() > BUFFERS) {
                 throw invalid("it has more than " + BUFFERS + " buffers (BUFFERS)");
             }
@@ -1590,15 +1727,14 @@ public final class Zhit implements Closeable {
                 room -= size(size);
             }
             for (Object size : sizes) {
-                buffers.add(new byte[(int) size(size)]);
+                buffers.add(new Bulk(Ndarray.allocate(ndarrays.get((long) buffers.size()), (int) size(size))));
             }
             skipFullBuffers();
         }
 
         private void skipFullBuffers() {
-            while (bufferIndex < buffers.size() && bufferOffset == buffers.get(bufferIndex).length) {
+            while (bufferIndex < buffers.size() && buffers.get(bufferIndex).isDone()) {
                 bufferIndex++;
-                bufferOffset = 0;
             }
         }
 
@@ -1632,22 +1768,21 @@ public final class Zhit implements Closeable {
     private static final class Json {
         private static final int NUMBER_CHARS = 4300; // The time to parse an integer grows with the square of its length.
         private static final int LONG_CHARS = 18; // Every integer of this length fits into a long.
-        private static final Pattern NUMBER = Pattern.compile("-?(?:0|[1-9][0-9]*+)((?:\\.[0-9]++)?(?:[eE][-+]?[0-9]++)?)");
 
         private final String text;
-        private Matcher number;
+        private final Map<Object, Map<?, ?>> ndarrays = new HashMap<>(); // These markers, by the index of their buffer.
         private int at;
+        private long digits; // Those of the current number, without its point. Negative if there are too many.
 
-        private Json(String text) {
+        Json(String text) {
             this.text = text;
         }
 
-        static Object parse(String text) throws ProtocolException {
-            var json = new Json(text);
-            Object value = json.value(0);
-            json.skipSpace();
-            if (json.at < text.length()) {
-                throw json.unexpected();
+        Object parse() throws ProtocolException {
+            Object value = value(0);
+            skipSpace();
+            if (at < text.length()) {
+                throw unexpected();
             }
             return value;
         }
@@ -1660,48 +1795,76 @@ public final class Zhit implements Closeable {
         private Object value(int depth) throws ProtocolException {
             if (depth > LINE_DEPTH) {
                 throw invalid("its line has more than " + LINE_DEPTH + " levels of brackets (LINE_DEPTH)");
-            } else if (take("{")) {
-                return object(depth);
-            } else if (take("[")) {
-                return array(depth);
-            } else if (take("\"")) {
-                return string();
-            } else if (take("true")) {
-                return true;
-            } else if (take("false")) {
-                return false;
             }
-            return take("null") ? null : number();
+            skipSpace();
+            switch (peek()) {
+                case '{':
+                    at++;
+                    return object(depth);
+                case '[':
+                    at++;
+                    return array(depth);
+                case '"':
+                    at++;
+                    return string();
+                case 't':
+                    return word("true", true);
+                case 'f':
+                    return word("false", false);
+                case 'n':
+                    return word("null", null);
+                default:
+                    return number();
+            }
+        }
+
+        private Object word(String word, Object value) throws ProtocolException {
+            if (!text.startsWith(word, at)) {
+                throw unexpected();
+            }
+            at += word.length();
+            return value;
         }
 
         private Map<String, Object> object(int depth) throws ProtocolException {
             Map<String, Object> object = new LinkedHashMap<>();
-            if (!take("}")) {
+            if (!take('}')) {
                 do {
-                    require("\"");
+                    require('"');
                     String key = string();
-                    require(":");
+                    require(':');
                     object.put(key, value(depth + 1));
-                } while (take(","));
-                require("}");
+                } while (take(','));
+                require('}');
+            }
+            if ("ndarray".equals(object.get("$"))) {
+                ndarrays.put(object.get("v"), object);
             }
             return object;
         }
 
         private List<Object> array(int depth) throws ProtocolException {
             List<Object> array = new ArrayList<>();
-            if (!take("]")) {
+            if (!take(']')) {
                 do {
                     array.add(value(depth + 1));
-                } while (take(","));
-                require("]");
+                } while (take(','));
+                require(']');
             }
             return array;
         }
 
         private String string() throws ProtocolException {
-            var string = new StringBuilder();
-            for (char next = next(); next != '"'; next = next()) {
+            int start = at;
+            char next = next();
+            while (next != '"' && next != '\\') {
+                next = next();
+            }
+            if (next == '"') {
+                return text.substring(start, at - 1);
+            }
+            var string = new StringBuilder().append(text, start, at - 1);
+            for (; next != '"'; next = next()) {
                 string.append(next == '\\' ? escaped() : next);
             }
             return string.toString();
@@ -1720,18 +1883,38 @@ public final class Zhit implements Closeable {
         }
 
         private Object number() throws ProtocolException {
-            number = number == null ? NUMBER.matcher(text) : number;
-            if (!number.region(at, text.length()).lookingAt()) {
+            int start = at;
+            boolean isNegative = skip('-');
+            digits = 0;
+            if (!skip('0')) {
+                readDigits();
+            }
+            int places = skip('.') ? readDigits() : 0;
+            boolean hasExponent = skip('e') || skip('E');
+            if (hasExponent) {
+                at += peek() == '+' || peek() == '-' ? 1 : 0;
+                readDigits();
+            }
+            if (at - start > NUMBER_CHARS) {
+                throw invalid("a number has more than " + NUMBER_CHARS + " characters (NUMBER_CHARS)");
+            } else if (places == 0 && !hasExponent) {
+                return digits < 0 ? narrow(new BigInteger(text.substring(start, at))) : Long.valueOf(isNegative ? -digits : digits);
+            }
+            double quick = hasExponent || digits < 0 ? Double.NaN : Decimals.nearest(digits, places);
+            return Double.isNaN(quick) ? Double.parseDouble(text.substring(start, at)) : isNegative ? -quick : quick;
+        }
+
+        /** Appends at least one digit to `digits`, and returns how many. */
+        private int readDigits() throws ProtocolException {
+            int start = at;
+            for (char next = peek(); next >= '0' && next <= '9'; next = peek()) {
+                digits = digits < 0 || digits >= Long.MAX_VALUE / 10 ? -1 : digits * 10 + next - '0';
+                at++;
+            }
+            if (at == start) {
                 throw unexpected();
             }
-            String digits = number.group();
-            at = number.end();
-            if (digits.length() > NUMBER_CHARS) {
-                throw invalid("a number has more than " + NUMBER_CHARS + " characters (NUMBER_CHARS)");
-            } else if (number.start(1) < at) {
-                return Double.valueOf(digits);
-            }
-            return digits.length() <= LONG_CHARS ? Long.valueOf(digits) : narrow(new BigInteger(digits));
+            return at - start;
         }
 
         private int indexIn(String letters, char letter) throws ProtocolException {
@@ -1748,21 +1931,29 @@ public final class Zhit implements Closeable {
             return text.charAt(at++);
         }
 
-        private void require(String word) throws ProtocolException {
-            if (!take(word)) {
+        private char peek() {
+            return at < text.length() ? text.charAt(at) : '\0';
+        }
+
+        private void require(char letter) throws ProtocolException {
+            if (!take(letter)) {
                 throw unexpected();
             }
         }
 
-        private boolean take(String word) {
+        private boolean take(char letter) {
             skipSpace();
-            boolean isThere = text.startsWith(word, at);
-            at += isThere ? word.length() : 0;
+            return skip(letter);
+        }
+
+        private boolean skip(char letter) {
+            boolean isThere = peek() == letter;
+            at += isThere ? 1 : 0;
             return isThere;
         }
 
         private void skipSpace() {
-            while (at < text.length() && " \t\r".indexOf(text.charAt(at)) >= 0) {
+            for (char next = peek(); next == ' ' || next == '\t' || next == '\r'; next = peek()) {
                 at++;
             }
         }
@@ -1772,23 +1963,60 @@ public final class Zhit implements Closeable {
         }
     }
 
+    /** Rounds decimal fractions. Double.parseDouble is slow for the 17 digits that a C server writes. */
+    private static final class Decimals {
+        private static final int MAX_PLACES = 22; // A double holds the powers of ten up to this one exactly.
+        private static final int FRACTION_BITS = 52;
+        private static final long LEADING_BIT = 1L << FRACTION_BITS;
+        private static final long[] FIVES = new long[MAX_PLACES + 1];
+
+        static {
+            Arrays.setAll(FIVES, power -> BigInteger.valueOf(5).pow(power).longValue());
+        }
+
+        /** Returns the double that is nearest to digits / 10^places, or NaN if that needs longer arithmetic. */
+        static double nearest(long digits, int places) {
+            if (places > MAX_PLACES) {
+                return Double.NaN;
+            }
+            long five = FIVES[places];
+            double guess = digits / ((double) five * (1L << places));
+            if (digits <= 2 * LEADING_BIT) {
+                return guess; // Both operands are exact.
+            }
+            long bits = Double.doubleToRawLongBits(guess);
+            long mantissa = bits & LEADING_BIT - 1 | LEADING_BIT;
+            int shift = FRACTION_BITS - Math.getExponent(guess) - places;
+            // The exact mantissa is (digits << shift) / five. The guess misses it by less than 2, so the overflows cancel each other.
+            // There are no ties, because five is odd.
+            long error = Math.floorDiv((digits << shift) - mantissa * five + five / 2, five);
+            boolean keepsExponent = mantissa + error > LEADING_BIT && mantissa + error < 2 * LEADING_BIT;
+            return shift >= 0 && keepsExponent ? Double.longBitsToDouble(bits + error) : Double.NaN;
+        }
+    }
+
     /** Turns the JSON of a reply, with its markers and buffers, into values of Java. */
     private static final class Decoder {
-        private static final Pattern HEXADECIMAL = Pattern.compile("-?[0-9a-fA-F]++");
+        private static final char REPLACEMENT = 0xfffd; // Java decodes invalid UTF-8 to this.
         private static final Map<String, Double> FLOATS =
                 Map.of("nan", Double.NaN, "inf", Double.POSITIVE_INFINITY, "-inf", Double.NEGATIVE_INFINITY);
 
         private final Zhit hit;
-        private final List<byte[]> buffers;
+        private final List<Bulk> buffers;
         private final List<Reference> references = new ArrayList<>(0);
+        private Map<Object, Boolean> keeps = Map.of(); // For markers of columns: whether all their uses are lists of records.
 
-        Decoder(Zhit hit, List<byte[]> buffers) {
+        Decoder(Zhit hit, List<Bulk> buffers) {
             this.hit = hit;
             this.buffers = buffers;
         }
 
         /** Decodes UTF-8 in which a lone surrogate has three bytes. */
         static String text(byte[] bytes) {
+            String plain = new String(bytes, StandardCharsets.UTF_8);
+            if (plain.indexOf(REPLACEMENT) < 0) {
+                return plain;
+            }
             var text = new StringBuilder();
             int start = 0;
             for (int at = 0; at + 2 < bytes.length; at++) {
@@ -1802,12 +2030,34 @@ public final class Zhit implements Closeable {
             return start == 0 ? rest : text.append(rest).toString();
         }
 
+        /** Finds the columns that `type` turns into records, at the top or in fields of records. They need no map for each row. */
+        void keepColumns(Object json, Type type) {
+            if (buffers.isEmpty()) {
+                return;
+            }
+            RecordType record = RecordType.of(Converter.rawClass(type));
+            Map<?, ?> object = json instanceof Map ? (Map<?, ?>) json : null;
+            if (object != null && "columns".equals(object.get("$"))) {
+                keeps = keeps.isEmpty() ? new IdentityHashMap<>(1) : keeps;
+                keeps.merge(json, RecordType.ofItems(type) != null, Boolean::logicalAnd);
+            } else if (record != null && object != null && !object.containsKey("$")) {
+                for (Component component : record.components) {
+                    keepColumns(object.get(component.findIn(object.keySet())), component.type);
+                }
+            } else if (record != null && json instanceof List && ((List<?>) json).size() == record.components.length) {
+                for (int i = 0; i < record.components.length; i++) {
+                    keepColumns(((List<?>) json).get(i), record.components[i].type);
+                }
+            }
+        }
+
+        /** Reuses the lists and maps of the JSON. It tests for their classes, because a failing test for an interface is slow. */
         Object value(Object json, int depth) throws ProtocolException {
             if (depth > DEPTH) {
                 throw invalid("its value is nested more than " + DEPTH + " deep (DEPTH)");
-            } else if (json instanceof List) {
+            } else if (json instanceof ArrayList) {
                 return list(json, depth);
-            } else if (json instanceof Map) {
+            } else if (json instanceof LinkedHashMap) {
                 Map<?, ?> object = (Map<?, ?>) json;
                 return object.containsKey("$") ? marker(expect(String.class, object.get("$"), "a marker"), object, depth) : fields(object, depth + 1);
             }
@@ -1851,9 +2101,13 @@ public final class Zhit implements Closeable {
                     return new Handle(reference(content, marker.get("class") instanceof String ? (String) marker.get("class") : type));
                 case "generator":
                     return generator(content, Boolean.TRUE.equals(marker.get("batch")));
+                case "columns":
+                    var columns = new Columns(this, marker, depth);
+                    return keeps.getOrDefault(marker, false) ? columns : new ArrayList<>(columns);
                 case "ndarray":
                 case "npscalar":
-                    return Ndarray.unpack(foreign(type, buffer(content), marker, 0));
+                    Object array = type.equals("ndarray") ? array(content) : buffer(content);
+                    return array instanceof byte[] ? Ndarray.checked(foreign(type, array, marker, 0)) : array;
                 default:
                     return foreign(type, value(content, depth), marker, depth);
             }
@@ -1872,17 +2126,19 @@ public final class Zhit implements Closeable {
         }
 
         private List<Object> list(Object json, int depth) throws ProtocolException {
-            List<Object> items = new ArrayList<>();
-            for (Object item : expect(List.class, json, "an array")) {
-                items.add(value(item, depth + 1));
+            @SuppressWarnings("unchecked") // Json has made it.
+            List<Object> items = expect(List.class, json, "an array");
+            for (int i = 0; i < items.size(); i++) {
+                items.set(i, value(items.get(i), depth + 1));
             }
             return items;
         }
 
         private Map<String, Object> fields(Map<?, ?> json, int fieldDepth) throws ProtocolException {
-            Map<String, Object> fields = new LinkedHashMap<>();
-            for (Map.Entry<?, ?> field : json.entrySet()) {
-                fields.put((String) field.getKey(), value(field.getValue(), fieldDepth));
+            @SuppressWarnings("unchecked") // Json has made it.
+            var fields = (Map<String, Object>) json;
+            for (Map.Entry<String, Object> field : fields.entrySet()) {
+                field.setValue(value(field.getValue(), fieldDepth));
             }
             return fields;
         }
@@ -1900,11 +2156,19 @@ public final class Zhit implements Closeable {
         }
 
         private byte[] buffer(Object json) throws ProtocolException {
+            Object array = array(json);
+            if (!(array instanceof byte[])) {
+                throw invalid("buffer " + json + " is missing, or is used twice");
+            }
+            return (byte[]) array;
+        }
+
+        private Object array(Object json) throws ProtocolException {
             long index = expect(Long.class, json, "the index of a buffer");
             if (index < 0 || index >= buffers.size() || buffers.get((int) index) == null) {
                 throw invalid("buffer " + index + " is missing, or is used twice");
             }
-            return buffers.set((int) index, null);
+            return buffers.set((int) index, null).array;
         }
 
         private Reference reference(Object json, String kind) throws ProtocolException {
@@ -1914,10 +2178,124 @@ public final class Zhit implements Closeable {
         }
 
         private static Number integer(String digits) throws ProtocolException {
-            if (!HEXADECIMAL.matcher(digits).matches()) {
+            int start = digits.startsWith("-") ? 1 : 0;
+            int end = start;
+            while (end < digits.length() && "0123456789abcdefABCDEF".indexOf(digits.charAt(end)) >= 0) {
+                end++;
+            }
+            if (end == start || end < digits.length()) {
                 throw invalid("an int is not hexadecimal");
             }
             return Json.narrow(new BigInteger(digits, 16));
+        }
+    }
+
+    /** The marker columns, as a list of maps. A page never gets this class: it gets a copy, or records. */
+    private static final class Columns extends AbstractList<Object> {
+        private final int rows;
+        private final Map<String, Column> byName = new LinkedHashMap<>();
+
+        Columns(Decoder decoder, Map<?, ?> marker, int depth) throws ProtocolException {
+            long count = expect(Long.class, marker.get("rows"), "the number of rows");
+            List<?> columns = expect(List.class, marker.get("v"), "the list of columns");
+            if (count < 0 || count > Integer.MAX_VALUE || columns.isEmpty()) {
+                throw invalid("it has " + count + " rows in " + columns.size() + " columns");
+            } else if (count > 0 && depth + 2 > DEPTH) {
+                throw invalid("its value is nested more than " + DEPTH + " deep (DEPTH)");
+            }
+            rows = (int) count;
+            for (Object json : columns) {
+                var column = new Column(decoder, expect(Map.class, json, "a column"), rows, depth);
+                if (byName.put(column.name, column) != null) {
+                    throw invalid("two columns have the name " + column.name);
+                }
+            }
+        }
+
+        @Override
+        public Object get(int row) {
+            Map<String, Object> fields = new LinkedHashMap<>();
+            for (Column column : byName.values()) {
+                fields.put(column.name, column.get(row));
+            }
+            return fields;
+        }
+
+        @Override
+        public int size() {
+            return rows;
+        }
+    }
+
+    /** One field of all rows. The constructor checks all of it. */
+    private static final class Column {
+        private final String name;
+        private Object[] values; // Null for numbers and booleans, which stay in their cells.
+        private ByteBuffer cells;
+        private boolean isBool;
+        private boolean isDouble;
+        private byte[] nulls; // May be null.
+
+        Column(Decoder decoder, Map<?, ?> json, int rows, int depth) throws ProtocolException {
+            name = expect(String.class, json.get("name"), "the name of a column");
+            if (json.containsKey("values")) {
+                if (json.containsKey("type") || json.containsKey("cells") || json.containsKey("nulls")) {
+                    throw invalid("the column " + name + " has both values and cells");
+                }
+                values = decoder.list(json.get("values"), depth + 1).toArray();
+                requireRows(values.length == rows);
+                return;
+            }
+            String type = expect(String.class, json.get("type"), "the type of a column");
+            byte[] bytes = decoder.buffer(json.get("cells"));
+            nulls = json.containsKey("nulls") ? decoder.buffer(json.get("nulls")) : null;
+            requireRows(nulls == null || nulls.length == rows);
+            isBool = type.equals("bool");
+            isDouble = type.equals("double");
+            if (type.equals("text")) {
+                readTexts(bytes, rows);
+            } else if (isBool || isDouble || type.equals("int64")) {
+                requireRows(bytes.length == (isBool ? rows : (long) rows * Long.BYTES));
+                cells = ByteBuffer.wrap(bytes).order(ByteOrder.LITTLE_ENDIAN);
+            } else {
+                throw invalid("the column " + name + " has the unknown type " + type);
+            }
+        }
+
+        Object get(int row) {
+            if (nulls != null && nulls[row] != 0) {
+                return null;
+            } else if (values != null) {
+                return values[row];
+            } else if (isBool) {
+                return cells.get(row) != 0;
+            } else if (isDouble) {
+                return cells.getDouble(row * Double.BYTES);
+            }
+            return cells.getLong(row * Long.BYTES);
+        }
+
+        private void readTexts(byte[] bytes, int rows) throws ProtocolException {
+            requireRows(rows <= bytes.length);
+            String all = new String(bytes, StandardCharsets.UTF_8);
+            if (all.indexOf(Decoder.REPLACEMENT) >= 0 && !Arrays.equals(all.getBytes(StandardCharsets.UTF_8), bytes)) {
+                throw invalid("the column " + name + " has invalid UTF-8");
+            }
+            values = new Object[rows];
+            int start = 0;
+            for (int row = 0; row < rows; row++) {
+                int end = all.indexOf(0, start);
+                requireRows(end >= 0);
+                values[row] = all.substring(start, end);
+                start = end + 1;
+            }
+            requireRows(start == all.length());
+        }
+
+        private void requireRows(boolean matches) throws ProtocolException {
+            if (!matches) {
+                throw invalid("the size of the column " + name + " does not match the number of rows");
+            }
         }
     }
 
@@ -1925,7 +2303,7 @@ public final class Zhit implements Closeable {
     private static final class Ndarray {
         private static final Map<Class<?>, String> DTYPES = Map.of(int[].class, "<i4", long[].class, "<i8", double[].class, "<f8");
         private static final Map<Class<?>, String> FURTHER_DTYPES = Map.of(float[].class, "<f4", short[].class, "<i2");
-        private static final Pattern NUMERIC = Pattern.compile("[<>|](?:b1|[iu][1248]|f[48])");
+        private static final Set<String> NUMERIC = Set.of("b1", "i1", "i2", "i4", "i8", "u1", "u2", "u4", "u8", "f4", "f8");
 
         private final ByteBuffer bytes;
         private final char kind;
@@ -1943,41 +2321,33 @@ public final class Zhit implements Closeable {
         static Ndarray of(Value value) {
             Object dtype = value.details.get("dtype");
             Object shape = value.details.getOrDefault("shape", List.of());
-            boolean isNumeric = value.content instanceof byte[] && dtype instanceof String && NUMERIC.matcher((String) dtype).matches();
+            boolean isNumeric = value.content instanceof byte[] && dtype instanceof String && isNumeric((String) dtype);
             return isNumeric && shape instanceof List ? new Ndarray(value, (String) dtype, (List<?>) shape) : null;
         }
 
-        /** Takes an array with a class of DTYPES or FURTHER_DTYPES. */
-        static Value pack(Object array) {
-            int length = Array.getLength(array);
-            String dtype = DTYPES.getOrDefault(array.getClass(), FURTHER_DTYPES.get(array.getClass()));
-            long size = (long) length * (dtype.charAt(2) - '0');
-            if (size > MAX_REPLY_BYTES) {
-                throw new IllegalArgumentException("the array has " + size + " bytes, too many for a call (MESSAGE_BYTES); send an InputStream");
-            }
-            ByteBuffer bytes = ByteBuffer.allocate((int) size).order(ByteOrder.LITTLE_ENDIAN);
-            if (array instanceof int[]) {
-                bytes.asIntBuffer().put((int[]) array);
-            } else if (array instanceof long[]) {
-                bytes.asLongBuffer().put((long[]) array);
-            } else if (array instanceof float[]) {
-                bytes.asFloatBuffer().put((float[]) array);
-            } else if (array instanceof short[]) {
-                bytes.asShortBuffer().put((short[]) array);
-            } else {
-                bytes.asDoubleBuffer().put((double[]) array);
-            }
-            return new Value("ndarray", bytes.array(), Map.of("dtype", dtype, "shape", List.of(length)));
+        private static boolean isNumeric(String dtype) {
+            return !dtype.isEmpty() && "<>|".indexOf(dtype.charAt(0)) >= 0 && NUMERIC.contains(dtype.substring(1));
         }
 
-        /** Returns an array if {@link #pack} would turn it into the same value, and otherwise the value. */
-        static Object unpack(Value value) throws ProtocolException {
+        /** Returns the memory for a buffer: the page's own array if the marker is a valid vector of DTYPES. The marker may be null. */
+        static Object allocate(Map<?, ?> marker, int size) {
+            Object dtype = marker == null ? null : marker.get("dtype");
+            if (dtype != null && DTYPES.containsValue(dtype)) {
+                int itemBytes = dtype.equals("<i4") ? Integer.BYTES : Long.BYTES;
+                int length = size / itemBytes;
+                if (size % itemBytes == 0 && List.of((long) length).equals(marker.get("shape"))) {
+                    return dtype.equals("<f8") ? new double[length] : dtype.equals("<i8") ? new long[length] : new int[length];
+                }
+            }
+            return new byte[size];
+        }
+
+        static Value checked(Value value) throws ProtocolException {
             Ndarray numbers = of(value);
             if (numbers != null && !numbers.fitsShape()) {
                 throw invalid("the shape of an " + value.type + " does not match its buffer");
             }
-            boolean isVector = numbers != null && value.type.equals("ndarray") && numbers.shape.size() == 1;
-            return isVector && DTYPES.containsValue(value.details.get("dtype")) ? numbers.toArray() : value;
+            return value;
         }
 
         /** Returns a number, or one level of lists for each dimension. */
@@ -1998,22 +2368,6 @@ public final class Zhit implements Closeable {
                 return shorts;
             }
             return target == byte[].class && vector.equals("u1") ? bytes.array().clone() : toItems();
-        }
-
-        private Object toArray() {
-            int length = length(0);
-            if (kind == 'f') {
-                double[] doubles = new double[length];
-                bytes.asDoubleBuffer().get(doubles);
-                return doubles;
-            } else if (itemBytes == Long.BYTES) {
-                long[] longs = new long[length];
-                bytes.asLongBuffer().get(longs);
-                return longs;
-            }
-            int[] ints = new int[length];
-            bytes.asIntBuffer().get(ints);
-            return ints;
         }
 
         private boolean fitsShape() {
@@ -2080,6 +2434,16 @@ public final class Zhit implements Closeable {
                 "date", Map.of(LocalDate.class, LocalDate::parse),
                 "datetime", Map.of(LocalDateTime.class, LocalDateTime::parse, OffsetDateTime.class, OffsetDateTime::parse,
                         Instant.class, text -> OffsetDateTime.parse(text).toInstant()));
+        private static final ClassValue<Map<String, List<Enum<?>>>> MEMBERS = new ClassValue<>() {
+            @Override
+            protected Map<String, List<Enum<?>>> computeValue(Class<?> type) {
+                Map<String, List<Enum<?>>> alike = new TreeMap<>(String.CASE_INSENSITIVE_ORDER);
+                for (Enum<?> member : (Enum<?>[]) type.getEnumConstants()) {
+                    alike.computeIfAbsent(member.name().replace("_", ""), name -> new ArrayList<>()).add(member);
+                }
+                return alike;
+            }
+        };
 
         @SuppressWarnings("unchecked") // Class.cast refuses primitive types.
         static <T> T convert(Object value, Class<T> type, String place) {
@@ -2092,12 +2456,24 @@ public final class Zhit implements Closeable {
             }
         }
 
+        /** Converts the most common values. Returns null for all others. */
+        static Object plain(Class<?> box, Object value) {
+            if (box == Integer.class && value instanceof Long && ((Long) value).intValue() == (Long) value) {
+                return ((Long) value).intValue();
+            }
+            return value != null && value.getClass() == box ? value : null;
+        }
+
         private static Object to(Type type, Object value) {
             Class<?> target = rawClass(type);
             Class<?> box = BOXES.getOrDefault(target, target);
-            if (value == null && !target.isPrimitive()) {
-                return null;
-            } else if (type instanceof ParameterizedType && (target == List.class || target == Set.class || target == Map.class)) {
+            Object plain = plain(box, value);
+            if (plain != null || value == null && !target.isPrimitive()) {
+                return plain;
+            } else if (value instanceof Columns && RecordType.ofItems(type) != null) {
+                Object[] records = RecordType.ofItems(type).createAll((Columns) value);
+                return target.isArray() ? records : new ArrayList<>(Arrays.asList(records));
+            } else if ((target == List.class || target == Set.class || target == Map.class) && type instanceof ParameterizedType) {
                 return container(target, ((ParameterizedType) type).getActualTypeArguments(), value);
             } else if (box.isInstance(value)) {
                 return value;
@@ -2107,7 +2483,7 @@ public final class Zhit implements Closeable {
                 return array(target, items(value, target));
             } else if (target == Tuple.class || target == List.class) {
                 return target == Tuple.class ? new Tuple(items(value, target)) : new ArrayList<>(items(value, target));
-            } else if (Component.isRecord(target)) {
+            } else if (RecordType.of(target) != null) {
                 return record(target, value);
             }
             try {
@@ -2149,13 +2525,10 @@ public final class Zhit implements Closeable {
             if (!(name instanceof String)) {
                 throw mismatch(name, target);
             }
-            List<Object> alike = new ArrayList<>();
-            for (Object member : target.getEnumConstants()) {
-                String own = ((Enum<?>) member).name();
-                if (own.equals(name)) {
+            List<Enum<?>> alike = MEMBERS.get(target).getOrDefault(((String) name).replace("_", ""), List.of());
+            for (Enum<?> member : alike) {
+                if (member.name().equals(name)) {
                     return member;
-                } else if (own.replace("_", "").equalsIgnoreCase(((String) name).replace("_", ""))) {
-                    alike.add(member);
                 }
             }
             if (alike.size() != 1) {
@@ -2183,30 +2556,23 @@ public final class Zhit implements Closeable {
         private static Object array(Class<?> target, List<?> items) {
             Object array = Array.newInstance(target.getComponentType(), items.size());
             for (int i = 0; i < items.size(); i++) {
-                Array.set(array, i, part(target.getComponentType(), items.get(i), i));
+                Object item = part(target.getComponentType(), items.get(i), i);
+                if (array instanceof Object[]) {
+                    ((Object[]) array)[i] = item; // Array.set is a native call.
+                } else {
+                    Array.set(array, i, item);
+                }
             }
             return array;
         }
 
         private static Object record(Class<?> target, Object value) {
-            List<Component> components = Component.OF_RECORD.get(target);
-            Class<?>[] classes = new Class<?>[components.size()];
-            Object[] arguments = new Object[classes.length];
-            for (int i = 0; i < classes.length; i++) {
-                Component component = components.get(i);
-                classes[i] = component.accessor.getReturnType();
-                arguments[i] = part(component.accessor.getGenericReturnType(), field(target, value, component, i, classes.length), component.name);
+            RecordType record = RecordType.of(target);
+            Object[] arguments = new Object[record.components.length];
+            for (int i = 0; i < arguments.length; i++) {
+                arguments[i] = record.components[i].convert(field(target, value, record.components[i], i, arguments.length));
             }
-            try {
-                Constructor<?> constructor = target.getDeclaredConstructor(classes);
-                constructor.trySetAccessible();
-                return constructor.newInstance(arguments);
-            } catch (ReflectiveOperationException error) {
-                Throwable cause = error instanceof InvocationTargetException ? error.getCause() : error;
-                var refused = new ClassCastException("cannot create the record: " + cause);
-                refused.initCause(cause);
-                throw refused;
-            }
+            return record.create(arguments);
         }
 
         /** Finds a component of a record: by its name in a dict, a dataclass or a named tuple, and by its position in a list. */
@@ -2215,7 +2581,7 @@ public final class Zhit implements Closeable {
             if (fields instanceof Map) {
                 String name = component.findIn(((Map<?, ?>) fields).keySet());
                 if (name == null) {
-                    throw new ClassCastException("it has no field " + component.name);
+                    throw component.missing();
                 }
                 return ((Map<?, ?>) fields).get(name);
             }
@@ -2230,10 +2596,14 @@ public final class Zhit implements Closeable {
             try {
                 return to(type, item);
             } catch (ClassCastException error) {
-                var explained = new ClassCastException("in item " + key + ", " + error.getMessage());
-                explained.initCause(error.getCause());
-                throw explained;
+                throw inItem(key, error);
             }
+        }
+
+        static ClassCastException inItem(Object key, ClassCastException error) {
+            var explained = new ClassCastException("in item " + key + ", " + error.getMessage());
+            explained.initCause(error.getCause());
+            return explained;
         }
 
         private static List<?> items(Object value, Class<?> target) {
@@ -2252,8 +2622,10 @@ public final class Zhit implements Closeable {
         }
 
         private static Class<?> rawClass(Type type) {
-            Type raw = type instanceof ParameterizedType ? ((ParameterizedType) type).getRawType() : type;
-            return raw instanceof Class ? (Class<?>) raw : Object.class;
+            if (type instanceof Class) {
+                return (Class<?>) type;
+            }
+            return type instanceof ParameterizedType ? rawClass(((ParameterizedType) type).getRawType()) : Object.class;
         }
 
         private static double exactDouble(BigInteger number) {
@@ -2285,34 +2657,104 @@ public final class Zhit implements Closeable {
         }
     }
 
-    /** A component of a record. With reflection, this file also compiles and runs before Java 16, which has brought records. */
-    private static final class Component {
-        private static final ClassValue<List<Component>> OF_RECORD = new ClassValue<>() {
+    /** A record class, which is inspected once. With reflection, this file also compiles and runs before Java 16, which has brought records. */
+    private static final class RecordType {
+        private static final ClassValue<RecordType> OF_CLASS = new ClassValue<>() {
             @Override
-            protected List<Component> computeValue(Class<?> type) {
-                List<Component> components = new ArrayList<>();
+            protected RecordType computeValue(Class<?> type) {
                 try {
-                    for (Object one : (Object[]) Class.class.getMethod("getRecordComponents").invoke(type)) {
-                        components.add(new Component((Method) one.getClass().getMethod("getAccessor").invoke(one)));
-                    }
+                    return type.getSuperclass() != null && type.getSuperclass().getName().equals("java.lang.Record") ? new RecordType(type) : null;
                 } catch (ReflectiveOperationException error) {
                     throw new IllegalArgumentException("cannot list the components of " + type.getName(), error);
                 }
-                return components;
             }
         };
 
+        private final Component[] components;
+        private final Constructor<?> constructor;
+
+        private RecordType(Class<?> type) throws ReflectiveOperationException {
+            var found = (Object[]) Class.class.getMethod("getRecordComponents").invoke(type);
+            Class<?>[] classes = new Class<?>[found.length];
+            components = new Component[found.length];
+            for (int i = 0; i < found.length; i++) {
+                components[i] = new Component((Method) found[i].getClass().getMethod("getAccessor").invoke(found[i]));
+                classes[i] = components[i].accessor.getReturnType();
+            }
+            constructor = type.getDeclaredConstructor(classes);
+            constructor.trySetAccessible();
+        }
+
+        /** Returns null unless the class is a record. */
+        static RecordType of(Class<?> type) {
+            return OF_CLASS.get(type);
+        }
+
+        /** Returns null unless the type is an array or a List of records. */
+        static RecordType ofItems(Type type) {
+            Class<?> raw = Converter.rawClass(type);
+            if (raw == List.class && type instanceof ParameterizedType) {
+                return of(Converter.rawClass(((ParameterizedType) type).getActualTypeArguments()[0]));
+            }
+            return raw.isArray() ? of(raw.getComponentType()) : null;
+        }
+
+        Object create(Object[] arguments) {
+            try {
+                return constructor.newInstance(arguments);
+            } catch (ReflectiveOperationException error) {
+                Throwable cause = error instanceof InvocationTargetException ? error.getCause() : error;
+                var refused = new ClassCastException("cannot create the record: " + cause);
+                refused.initCause(cause);
+                throw refused;
+            }
+        }
+
+        /** It goes row by row, so that its first error is the same as for a list of maps. */
+        Object[] createAll(Columns columns) {
+            var sources = new Column[components.length];
+            Arrays.setAll(sources, i -> columns.byName.get(components[i].findIn(columns.byName.keySet())));
+            var records = (Object[]) Array.newInstance(constructor.getDeclaringClass(), columns.rows);
+            var arguments = new Object[components.length];
+            for (int row = 0; row < records.length; row++) {
+                try {
+                    for (int i = 0; i < sources.length; i++) {
+                        if (sources[i] == null) {
+                            throw components[i].missing();
+                        }
+                        arguments[i] = components[i].convert(sources[i].get(row));
+                    }
+                    records[row] = create(arguments);
+                } catch (ClassCastException error) {
+                    throw Converter.inItem(row, error);
+                }
+            }
+            return records;
+        }
+    }
+
+    /** A component of a record. */
+    private static final class Component {
         private final Method accessor;
         private final String name;
+        private final Type type;
+        private final Class<?> box;
 
-        private Component(Method accessor) {
+        Component(Method accessor) {
             this.accessor = accessor;
             this.name = accessor.getName();
+            this.type = accessor.getGenericReturnType();
+            this.box = Converter.BOXES.getOrDefault(accessor.getReturnType(), accessor.getReturnType());
             accessor.trySetAccessible();
         }
 
-        static boolean isRecord(Class<?> type) {
-            return type.getSuperclass() != null && type.getSuperclass().getName().equals("java.lang.Record");
+        Object convert(Object value) {
+            Object plain = Converter.plain(box, value);
+            return plain != null ? plain : Converter.part(type, value, name);
+        }
+
+        ClassCastException missing() {
+            return new ClassCastException("it has no field " + name);
         }
 
         /** Returns this name if `names` has it. Otherwise, pageCount also finds page_count. Returns null unless exactly one name fits. */
@@ -2320,8 +2762,16 @@ public final class Zhit implements Closeable {
             if (names.contains(name)) {
                 return name;
             }
-            Object[] found = names.stream().filter(one -> one instanceof String && ((String) one).replace("_", "").equalsIgnoreCase(name)).toArray();
-            return found.length == 1 ? (String) found[0] : null;
+            String found = null;
+            for (Object one : names) {
+                if (one instanceof String && ((String) one).replace("_", "").equalsIgnoreCase(name)) {
+                    if (found != null) {
+                        return null;
+                    }
+                    found = (String) one;
+                }
+            }
+            return found;
         }
 
         Object valueIn(Object record) {
@@ -2340,6 +2790,7 @@ public final class Zhit implements Closeable {
         private static final int MAX_PORT = 65535;
         private static final int KEEPALIVE_SECONDS = 15;
         private static final int KEEPALIVE_PROBES = 3;
+        private static volatile Method unixAddressOf;
 
         private final String text;
         private final String host; // Null for a Unix socket.
@@ -2382,7 +2833,10 @@ public final class Zhit implements Closeable {
         private Connection connectLocal() throws IOException {
             SocketAddress address;
             try { // With reflection, this file also compiles and runs before Java 16.
-                address = (SocketAddress) Class.forName("java.net.UnixDomainSocketAddress").getMethod("of", String.class).invoke(null, text);
+                if (unixAddressOf == null) {
+                    unixAddressOf = Class.forName("java.net.UnixDomainSocketAddress").getMethod("of", String.class);
+                }
+                address = (SocketAddress) unixAddressOf.invoke(null, text);
             } catch (ClassNotFoundException error) {
                 throw new IOException("cannot connect to " + text + ": Unix sockets need Java 16; use tcp://HOST:PORT");
             } catch (ReflectiveOperationException error) {
@@ -2457,13 +2911,48 @@ public final class Zhit implements Closeable {
 
     /** A connection that one thread can read while another one writes. */
     private abstract static class Connection {
-        private final InputStream input;
-        private final Closeable socket;
+        private static final int SMALL_BYTES = 2048; // Most replies fit. Longer ones borrow a block.
 
-        Connection(InputStream input, Closeable socket) {
-            this.input = new BufferedInputStream(input);
+        private final Closeable socket;
+        private final ByteBuffer small = ByteBuffer.allocate(SMALL_BYTES).limit(0);
+        private ByteBuffer input = small;
+
+        Connection(Closeable socket) {
             this.socket = socket;
         }
+
+        /** Returns the bytes that have arrived and are unread. If there are none, it waits for some. */
+        ByteBuffer arrived() throws IOException {
+            while (!input.hasRemaining()) {
+                if (input == small && small.limit() == SMALL_BYTES) {
+                    input = borrow();
+                }
+                int count = 0;
+                try {
+                    count = read(input.clear());
+                } finally {
+                    input.position(0).limit(Math.max(count, 0));
+                }
+                if (count < 0) {
+                    throw new EOFException();
+                }
+            }
+            return input;
+        }
+
+        /** Gives the block back, but keeps its unread bytes: they may hold a frame X. */
+        void endReply() {
+            if (input.isDirect()) {
+                ByteBuffer block = input;
+                input = (block.remaining() <= SMALL_BYTES ? small.clear() : ByteBuffer.allocate(block.remaining())).put(block).flip();
+                Blocks.giveBack(block);
+            }
+        }
+
+        /** Returns the best memory for a large message. Pass it to {@link Blocks#giveBack} afterwards. */
+        abstract ByteBuffer borrow();
+
+        abstract int read(ByteBuffer empty) throws IOException;
 
         abstract void write(ByteBuffer bytes) throws IOException;
 
@@ -2486,19 +2975,18 @@ public final class Zhit implements Closeable {
         private final SocketChannel channel;
 
         LocalConnection(SocketChannel channel) {
-            super(new InputStream() {
-                @Override
-                public int read() throws IOException {
-                    byte[] one = new byte[1];
-                    return read(one, 0, 1) < 0 ? -1 : one[0] & 0xff;
-                }
-
-                @Override
-                public int read(byte[] bytes, int offset, int length) throws IOException {
-                    return channel.read(ByteBuffer.wrap(bytes, offset, length));
-                }
-            }, channel);
+            super(channel);
             this.channel = channel;
+        }
+
+        @Override
+        ByteBuffer borrow() {
+            return Blocks.borrow();
+        }
+
+        @Override
+        int read(ByteBuffer empty) throws IOException {
+            return channel.read(empty);
         }
 
         @Override
@@ -2512,12 +3000,24 @@ public final class Zhit implements Closeable {
     /** TCP, with or without TLS. It closes the TCP socket, because closing TLS would wait for a thread that writes. */
     private static final class RemoteConnection extends Connection {
         private final Socket outer;
+        private final InputStream source;
         private final OutputStream output;
 
         RemoteConnection(Socket tcp, Socket outer) throws IOException {
-            super(outer.getInputStream(), tcp);
+            super(tcp);
+            this.source = outer.getInputStream();
             this.outer = outer;
             this.output = outer.getOutputStream();
+        }
+
+        @Override
+        ByteBuffer borrow() {
+            return ByteBuffer.allocate(PIECE_BYTES);
+        }
+
+        @Override
+        int read(ByteBuffer empty) throws IOException {
+            return source.read(empty.array());
         }
 
         @Override
@@ -2538,11 +3038,35 @@ public final class Zhit implements Closeable {
             Future<?> timer = Threads.TIMER.schedule(this::close, CONNECT_MILLIS, TimeUnit.MILLISECONDS);
             try {
                 outer.shutdownOutput();
-                outer.getInputStream().transferTo(OutputStream.nullOutputStream());
+                source.transferTo(OutputStream.nullOutputStream());
             } catch (IOException ignored) {
                 // The listener has reset the connection, or is slow. It has the bytes in both cases.
             } finally {
                 timer.cancel(false);
+            }
+        }
+    }
+
+    /** Memory outside the heap for large messages. Java passes it to a Unix socket without a copy of its own. */
+    private static final class Blocks {
+        private static final int BLOCK_BYTES = 256 << 10; // Few system calls, and it stays in the processor's cache.
+        private static final int MAX_BLOCKS = 16; // For the whole process. Further messages use the heap.
+        private static final Deque<ByteBuffer> FREE = new ArrayDeque<>();
+        private static int created;
+
+        static synchronized ByteBuffer borrow() {
+            if (FREE.isEmpty() && created < MAX_BLOCKS) {
+                FREE.push(ByteBuffer.allocateDirect(BLOCK_BYTES));
+                created++;
+            }
+            return FREE.isEmpty() ? ByteBuffer.allocate(PIECE_BYTES) : FREE.pop().clear();
+        }
+
+        static void giveBack(ByteBuffer block) {
+            if (block.isDirect()) {
+                synchronized (Blocks.class) {
+                    FREE.push(block);
+                }
             }
         }
     }

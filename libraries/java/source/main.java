@@ -3,7 +3,6 @@
 // The client of zhit for Java 11 or later. Copy this file into your project, and add a line with your package if you use one.
 // In zhit's repository, edit the files in libraries/java/source/. libraries/join writes Zhit.java from them.
 
-import java.io.BufferedInputStream;
 import java.io.ByteArrayInputStream;
 import java.io.ByteArrayOutputStream;
 import java.io.Closeable;
@@ -60,6 +59,8 @@ import java.util.Base64;
 import java.util.Collection;
 import java.util.Collections;
 import java.util.Deque;
+import java.util.HashMap;
+import java.util.IdentityHashMap;
 import java.util.Iterator;
 import java.util.LinkedHashMap;
 import java.util.LinkedHashSet;
@@ -71,6 +72,7 @@ import java.util.NoSuchElementException;
 import java.util.Objects;
 import java.util.Queue;
 import java.util.Set;
+import java.util.TreeMap;
 import java.util.UUID;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.ConcurrentHashMap;
@@ -148,6 +150,8 @@ public final class Zhit implements Closeable {
 
     // #include "transport/Request.java"
 
+    // #include "transport/Bulk.java"
+
     // #include "calls/Reference.java"
 
     // #include "calls/Batches.java"
@@ -162,17 +166,25 @@ public final class Zhit implements Closeable {
 
     // #include "calls/Json.java"
 
+    // #include "calls/Decimals.java"
+
     // #include "calls/Decoder.java"
+
+    // #include "calls/Columns.java"
 
     // #include "calls/Ndarray.java"
 
     // #include "calls/Converter.java"
+
+    // #include "calls/RecordType.java"
 
     // #include "calls/Component.java"
 
     // #include "transport/Address.java"
 
     // #include "transport/Connection.java"
+
+    // #include "transport/Blocks.java"
 
     // #include "transport/Threads.java"
 

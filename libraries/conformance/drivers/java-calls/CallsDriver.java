@@ -48,7 +48,7 @@ final class CallsDriver {
     private String run(String[] words) throws IOException {
         switch (words[0]) {
             case "abilities":
-                return "abilities ndarray stream pieces";
+                return "abilities ndarray stream pieces columns";
             case "open":
                 hit = Zhit.connect(Driver.text(words[1])).open(words.length > 2 ? new Object[] {"a", Zhit.named("size", 2)} : new Object[0]);
                 return "ok";

@@ -24,7 +24,7 @@ public byte[] ask(byte[] request) throws IOException {
  */
 public byte[] ask(byte[] request, Control control) throws IOException {
     var reply = new WholeReply();
-    ask(new Request(List.of(Objects.requireNonNull(request, "request")), null, control), reply);
+    ask(new Request(List.of(new Bulk(Objects.requireNonNull(request, "request"))), null, control), reply);
     return reply.toByteArray();
 }
 
@@ -37,7 +37,7 @@ public byte[] ask(byte[] request, Control control) throws IOException {
  * @throws IOException if the stream throws it. This ends the Hit
  */
 public void ask(byte[] request, OutputStream reply) throws IOException {
-    ask(new Request(List.of(Objects.requireNonNull(request, "request")), null, null), reply);
+    ask(new Request(List.of(new Bulk(Objects.requireNonNull(request, "request"))), null, null), reply);
 }
 
 /**

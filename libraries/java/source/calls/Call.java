@@ -19,7 +19,7 @@ private final class Call {
     <T> T invoke(Class<T> type, String method, Object[] args) throws IOException {
         Objects.requireNonNull(type, "type");
         encoder.key("method").quote(Objects.requireNonNull(method, "method"));
-        return with(method, args).run().value(type, method);
+        return with(method, args).run(type).value(type, method);
     }
 
     Call with(String method, Object[] args) throws IOException {
@@ -52,13 +52,17 @@ private final class Call {
     }
 
     Reply run() throws IOException {
+        return run(Object.class);
+    }
+
+    private Reply run(Class<?> type) throws IOException {
         Reply reply = send();
-        reply.decode(Zhit.this);
+        reply.decode(Zhit.this, type);
         return reply;
     }
 
     Reply send() throws IOException {
-        encoder.key("accept").value(into == null ? List.of("ndarray") : List.of("ndarray", "pieces"), 0);
+        encoder.key("accept").line.append(into == null ? "[\"ndarray\",\"columns\"]" : "[\"ndarray\",\"columns\",\"pieces\"]");
         List<Long> numbers = new ArrayList<>();
         for (Long number = released.poll(); number != null; number = released.poll()) {
             numbers.add(number);

@@ -1,31 +1,25 @@
-/** A component of a record. With reflection, this file also compiles and runs before Java 16, which has brought records. */
+/** A component of a record. */
 private static final class Component {
-    private static final ClassValue<List<Component>> OF_RECORD = new ClassValue<>() {
-        @Override
-        protected List<Component> computeValue(Class<?> type) {
-            List<Component> components = new ArrayList<>();
-            try {
-                for (Object one : (Object[]) Class.class.getMethod("getRecordComponents").invoke(type)) {
-                    components.add(new Component((Method) one.getClass().getMethod("getAccessor").invoke(one)));
-                }
-            } catch (ReflectiveOperationException error) {
-                throw new IllegalArgumentException("cannot list the components of " + type.getName(), error);
-            }
-            return components;
-        }
-    };
-
     private final Method accessor;
     private final String name;
+    private final Type type;
+    private final Class<?> box;
 
-    private Component(Method accessor) {
+    Component(Method accessor) {
         this.accessor = accessor;
         this.name = accessor.getName();
+        this.type = accessor.getGenericReturnType();
+        this.box = Converter.BOXES.getOrDefault(accessor.getReturnType(), accessor.getReturnType());
         accessor.trySetAccessible();
     }
 
-    static boolean isRecord(Class<?> type) {
-        return type.getSuperclass() != null && type.getSuperclass().getName().equals("java.lang.Record");
+    Object convert(Object value) {
+        Object plain = Converter.plain(box, value);
+        return plain != null ? plain : Converter.part(type, value, name);
+    }
+
+    ClassCastException missing() {
+        return new ClassCastException("it has no field " + name);
     }
 
     /** Returns this name if `names` has it. Otherwise, pageCount also finds page_count. Returns null unless exactly one name fits. */
@@ -33,8 +27,16 @@ private static final class Component {
         if (names.contains(name)) {
             return name;
         }
-        Object[] found = names.stream().filter(one -> one instanceof String && ((String) one).replace("_", "").equalsIgnoreCase(name)).toArray();
-        return found.length == 1 ? (String) found[0] : null;
+        String found = null;
+        for (Object one : names) {
+            if (one instanceof String && ((String) one).replace("_", "").equalsIgnoreCase(name)) {
+                if (found != null) {
+                    return null;
+                }
+                found = (String) one;
+            }
+        }
+        return found;
     }
 
     Object valueIn(Object record) {

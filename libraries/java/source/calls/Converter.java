@@ -12,6 +12,16 @@ private static final class Converter {
             "date", Map.of(LocalDate.class, LocalDate::parse),
             "datetime", Map.of(LocalDateTime.class, LocalDateTime::parse, OffsetDateTime.class, OffsetDateTime::parse,
                     Instant.class, text -> OffsetDateTime.parse(text).toInstant()));
+    private static final ClassValue<Map<String, List<Enum<?>>>> MEMBERS = new ClassValue<>() {
+        @Override
+        protected Map<String, List<Enum<?>>> computeValue(Class<?> type) {
+            Map<String, List<Enum<?>>> alike = new TreeMap<>(String.CASE_INSENSITIVE_ORDER);
+            for (Enum<?> member : (Enum<?>[]) type.getEnumConstants()) {
+                alike.computeIfAbsent(member.name().replace("_", ""), name -> new ArrayList<>()).add(member);
+            }
+            return alike;
+        }
+    };
 
     @SuppressWarnings("unchecked") // Class.cast refuses primitive types.
     static <T> T convert(Object value, Class<T> type, String place) {
@@ -24,12 +34,24 @@ private static final class Converter {
         }
     }
 
+    /** Converts the most common values. Returns null for all others. */
+    static Object plain(Class<?> box, Object value) {
+        if (box == Integer.class && value instanceof Long && ((Long) value).intValue() == (Long) value) {
+            return ((Long) value).intValue();
+        }
+        return value != null && value.getClass() == box ? value : null;
+    }
+
     private static Object to(Type type, Object value) {
         Class<?> target = rawClass(type);
         Class<?> box = BOXES.getOrDefault(target, target);
-        if (value == null && !target.isPrimitive()) {
-            return null;
-        } else if (type instanceof ParameterizedType && (target == List.class || target == Set.class || target == Map.class)) {
+        Object plain = plain(box, value);
+        if (plain != null || value == null && !target.isPrimitive()) {
+            return plain;
+        } else if (value instanceof Columns && RecordType.ofItems(type) != null) {
+            Object[] records = RecordType.ofItems(type).createAll((Columns) value);
+            return target.isArray() ? records : new ArrayList<>(Arrays.asList(records));
+        } else if ((target == List.class || target == Set.class || target == Map.class) && type instanceof ParameterizedType) {
             return container(target, ((ParameterizedType) type).getActualTypeArguments(), value);
         } else if (box.isInstance(value)) {
             return value;
@@ -39,7 +61,7 @@ private static final class Converter {
             return array(target, items(value, target));
         } else if (target == Tuple.class || target == List.class) {
             return target == Tuple.class ? new Tuple(items(value, target)) : new ArrayList<>(items(value, target));
-        } else if (Component.isRecord(target)) {
+        } else if (RecordType.of(target) != null) {
             return record(target, value);
         }
         try {
@@ -81,13 +103,10 @@ private static final class Converter {
         if (!(name instanceof String)) {
             throw mismatch(name, target);
         }
-        List<Object> alike = new ArrayList<>();
-        for (Object member : target.getEnumConstants()) {
-            String own = ((Enum<?>) member).name();
-            if (own.equals(name)) {
+        List<Enum<?>> alike = MEMBERS.get(target).getOrDefault(((String) name).replace("_", ""), List.of());
+        for (Enum<?> member : alike) {
+            if (member.name().equals(name)) {
                 return member;
-            } else if (own.replace("_", "").equalsIgnoreCase(((String) name).replace("_", ""))) {
-                alike.add(member);
             }
         }
         if (alike.size() != 1) {
@@ -115,30 +134,23 @@ private static final class Converter {
     private static Object array(Class<?> target, List<?> items) {
         Object array = Array.newInstance(target.getComponentType(), items.size());
         for (int i = 0; i < items.size(); i++) {
-            Array.set(array, i, part(target.getComponentType(), items.get(i), i));
+            Object item = part(target.getComponentType(), items.get(i), i);
+            if (array instanceof Object[]) {
+                ((Object[]) array)[i] = item; // Array.set is a native call.
+            } else {
+                Array.set(array, i, item);
+            }
         }
         return array;
     }
 
     private static Object record(Class<?> target, Object value) {
-        List<Component> components = Component.OF_RECORD.get(target);
-        Class<?>[] classes = new Class<?>[components.size()];
-        Object[] arguments = new Object[classes.length];
-        for (int i = 0; i < classes.length; i++) {
-            Component component = components.get(i);
-            classes[i] = component.accessor.getReturnType();
-            arguments[i] = part(component.accessor.getGenericReturnType(), field(target, value, component, i, classes.length), component.name);
+        RecordType record = RecordType.of(target);
+        Object[] arguments = new Object[record.components.length];
+        for (int i = 0; i < arguments.length; i++) {
+            arguments[i] = record.components[i].convert(field(target, value, record.components[i], i, arguments.length));
         }
-        try {
-            Constructor<?> constructor = target.getDeclaredConstructor(classes);
-            constructor.trySetAccessible();
-            return constructor.newInstance(arguments);
-        } catch (ReflectiveOperationException error) {
-            Throwable cause = error instanceof InvocationTargetException ? error.getCause() : error;
-            var refused = new ClassCastException("cannot create the record: " + cause);
-            refused.initCause(cause);
-            throw refused;
-        }
+        return record.create(arguments);
     }
 
     /** Finds a component of a record: by its name in a dict, a dataclass or a named tuple, and by its position in a list. */
@@ -147,7 +159,7 @@ private static final class Converter {
         if (fields instanceof Map) {
             String name = component.findIn(((Map<?, ?>) fields).keySet());
             if (name == null) {
-                throw new ClassCastException("it has no field " + component.name);
+                throw component.missing();
             }
             return ((Map<?, ?>) fields).get(name);
         }
@@ -162,10 +174,14 @@ private static final class Converter {
         try {
             return to(type, item);
         } catch (ClassCastException error) {
-            var explained = new ClassCastException("in item " + key + ", " + error.getMessage());
-            explained.initCause(error.getCause());
-            throw explained;
+            throw inItem(key, error);
         }
+    }
+
+    static ClassCastException inItem(Object key, ClassCastException error) {
+        var explained = new ClassCastException("in item " + key + ", " + error.getMessage());
+        explained.initCause(error.getCause());
+        return explained;
     }
 
     private static List<?> items(Object value, Class<?> target) {
@@ -184,8 +200,10 @@ private static final class Converter {
     }
 
     private static Class<?> rawClass(Type type) {
-        Type raw = type instanceof ParameterizedType ? ((ParameterizedType) type).getRawType() : type;
-        return raw instanceof Class ? (Class<?>) raw : Object.class;
+        if (type instanceof Class) {
+            return (Class<?>) type;
+        }
+        return type instanceof ParameterizedType ? rawClass(((ParameterizedType) type).getRawType()) : Object.class;
     }
 
     private static double exactDouble(BigInteger number) {

@@ -1,20 +1,25 @@
 /** Turns the JSON of a reply, with its markers and buffers, into values of Java. */
 private static final class Decoder {
-    private static final Pattern HEXADECIMAL = Pattern.compile("-?[0-9a-fA-F]++");
+    private static final char REPLACEMENT = 0xfffd; // Java decodes invalid UTF-8 to this.
     private static final Map<String, Double> FLOATS =
             Map.of("nan", Double.NaN, "inf", Double.POSITIVE_INFINITY, "-inf", Double.NEGATIVE_INFINITY);
 
     private final Zhit hit;
-    private final List<byte[]> buffers;
+    private final List<Bulk> buffers;
     private final List<Reference> references = new ArrayList<>(0);
+    private Map<Object, Boolean> keeps = Map.of(); // For markers of columns: whether all their uses are lists of records.
 
-    Decoder(Zhit hit, List<byte[]> buffers) {
+    Decoder(Zhit hit, List<Bulk> buffers) {
         this.hit = hit;
         this.buffers = buffers;
     }
 
     /** Decodes UTF-8 in which a lone surrogate has three bytes. */
     static String text(byte[] bytes) {
+        String plain = new String(bytes, StandardCharsets.UTF_8);
+        if (plain.indexOf(REPLACEMENT) < 0) {
+            return plain;
+        }
         var text = new StringBuilder();
         int start = 0;
         for (int at = 0; at + 2 < bytes.length; at++) {
@@ -28,12 +33,34 @@ private static final class Decoder {
         return start == 0 ? rest : text.append(rest).toString();
     }
 
+    /** Finds the columns that `type` turns into records, at the top or in fields of records. They need no map for each row. */
+    void keepColumns(Object json, Type type) {
+        if (buffers.isEmpty()) {
+            return;
+        }
+        RecordType record = RecordType.of(Converter.rawClass(type));
+        Map<?, ?> object = json instanceof Map ? (Map<?, ?>) json : null;
+        if (object != null && "columns".equals(object.get("$"))) {
+            keeps = keeps.isEmpty() ? new IdentityHashMap<>(1) : keeps;
+            keeps.merge(json, RecordType.ofItems(type) != null, Boolean::logicalAnd);
+        } else if (record != null && object != null && !object.containsKey("$")) {
+            for (Component component : record.components) {
+                keepColumns(object.get(component.findIn(object.keySet())), component.type);
+            }
+        } else if (record != null && json instanceof List && ((List<?>) json).size() == record.components.length) {
+            for (int i = 0; i < record.components.length; i++) {
+                keepColumns(((List<?>) json).get(i), record.components[i].type);
+            }
+        }
+    }
+
+    /** Reuses the lists and maps of the JSON. It tests for their classes, because a failing test for an interface is slow. */
     Object value(Object json, int depth) throws ProtocolException {
         if (depth > DEPTH) {
             throw invalid("its value is nested more than " + DEPTH + " deep (DEPTH)");
-        } else if (json instanceof List) {
+        } else if (json instanceof ArrayList) {
             return list(json, depth);
-        } else if (json instanceof Map) {
+        } else if (json instanceof LinkedHashMap) {
             Map<?, ?> object = (Map<?, ?>) json;
             return object.containsKey("$") ? marker(expect(String.class, object.get("$"), "a marker"), object, depth) : fields(object, depth + 1);
         }
@@ -77,9 +104,13 @@ private static final class Decoder {
                 return new Handle(reference(content, marker.get("class") instanceof String ? (String) marker.get("class") : type));
             case "generator":
                 return generator(content, Boolean.TRUE.equals(marker.get("batch")));
+            case "columns":
+                var columns = new Columns(this, marker, depth);
+                return keeps.getOrDefault(marker, false) ? columns : new ArrayList<>(columns);
             case "ndarray":
             case "npscalar":
-                return Ndarray.unpack(foreign(type, buffer(content), marker, 0));
+                Object array = type.equals("ndarray") ? array(content) : buffer(content);
+                return array instanceof byte[] ? Ndarray.checked(foreign(type, array, marker, 0)) : array;
             default:
                 return foreign(type, value(content, depth), marker, depth);
         }
@@ -98,17 +129,19 @@ private static final class Decoder {
     }
 
     private List<Object> list(Object json, int depth) throws ProtocolException {
-        List<Object> items = new ArrayList<>();
-        for (Object item : expect(List.class, json, "an array")) {
-            items.add(value(item, depth + 1));
+        @SuppressWarnings("unchecked") // Json has made it.
+        List<Object> items = expect(List.class, json, "an array");
+        for (int i = 0; i < items.size(); i++) {
+            items.set(i, value(items.get(i), depth + 1));
         }
         return items;
     }
 
     private Map<String, Object> fields(Map<?, ?> json, int fieldDepth) throws ProtocolException {
-        Map<String, Object> fields = new LinkedHashMap<>();
-        for (Map.Entry<?, ?> field : json.entrySet()) {
-            fields.put((String) field.getKey(), value(field.getValue(), fieldDepth));
+        @SuppressWarnings("unchecked") // Json has made it.
+        var fields = (Map<String, Object>) json;
+        for (Map.Entry<String, Object> field : fields.entrySet()) {
+            field.setValue(value(field.getValue(), fieldDepth));
         }
         return fields;
     }
@@ -126,11 +159,19 @@ private static final class Decoder {
     }
 
     private byte[] buffer(Object json) throws ProtocolException {
+        Object array = array(json);
+        if (!(array instanceof byte[])) {
+            throw invalid("buffer " + json + " is missing, or is used twice");
+        }
+        return (byte[]) array;
+    }
+
+    private Object array(Object json) throws ProtocolException {
         long index = expect(Long.class, json, "the index of a buffer");
         if (index < 0 || index >= buffers.size() || buffers.get((int) index) == null) {
             throw invalid("buffer " + index + " is missing, or is used twice");
         }
-        return buffers.set((int) index, null);
+        return buffers.set((int) index, null).array;
     }
 
     private Reference reference(Object json, String kind) throws ProtocolException {
@@ -140,7 +181,12 @@ private static final class Decoder {
     }
 
     private static Number integer(String digits) throws ProtocolException {
-        if (!HEXADECIMAL.matcher(digits).matches()) {
+        int start = digits.startsWith("-") ? 1 : 0;
+        int end = start;
+        while (end < digits.length() && "0123456789abcdefABCDEF".indexOf(digits.charAt(end)) >= 0) {
+            end++;
+        }
+        if (end == start || end < digits.length()) {
             throw invalid("an int is not hexadecimal");
         }
         return Json.narrow(new BigInteger(digits, 16));

@@ -8,7 +8,7 @@ private static final class Encoder {
 
     private final Zhit hit;
     private final StringBuilder line = new StringBuilder("{");
-    private final List<byte[]> buffers = new ArrayList<>();
+    private final List<Bulk> buffers = new ArrayList<>();
     private long bufferBytes;
     private Server server;
     private boolean needsServer; // If true, the line is incomplete.
@@ -69,15 +69,15 @@ private static final class Encoder {
     }
 
     /** Returns the line, and then the buffers. */
-    List<byte[]> finish() {
+    List<Bulk> finish() {
         if (!buffers.isEmpty()) {
-            key("buffers").list(view(buffers.size(), index -> buffers.get(index).length), 0);
+            key("buffers").list(view(buffers.size(), index -> buffers.get(index).bytes()), 0);
         }
         byte[] bytes = line.append("}\n").toString().getBytes(StandardCharsets.UTF_8);
         if (bytes.length > LINE_BYTES) {
             throw new IllegalArgumentException("cannot send the call: " + tooLong());
         }
-        buffers.add(0, bytes);
+        buffers.add(0, new Bulk(bytes));
         return buffers;
     }
 
@@ -88,6 +88,8 @@ private static final class Encoder {
             throw new IllegalArgumentException(tooLong());
         } else if (value == null || value instanceof Boolean || value instanceof Integer || value instanceof Short || value instanceof Byte) {
             line.append(value);
+        } else if (value instanceof Long && Math.abs((Long) value) >>> EXACT_BITS == 0) {
+            line.append((long) (Long) value);
         } else if (value instanceof Long || value instanceof BigInteger) {
             integer(value instanceof Long ? BigInteger.valueOf((Long) value) : (BigInteger) value);
         } else if (value instanceof Double || value instanceof Float) {
@@ -107,7 +109,7 @@ private static final class Encoder {
             marker("handle").line.append(((Handle) value).reference.numberFor(hit)).append('}');
         } else if (value instanceof Enum) {
             text(((Enum<?>) value).name());
-        } else if (Component.isRecord(value.getClass())) {
+        } else if (RecordType.of(value.getClass()) != null) {
             record(value, depth);
         } else {
             foreign(value instanceof Value ? (Value) value : toValue(value), depth);
@@ -115,8 +117,12 @@ private static final class Encoder {
     }
 
     void quote(String text) {
-        line.append('"');
-        for (int at = 0; at < text.length();) {
+        int plain = 0;
+        while (plain < text.length() && isPlain(text.charAt(plain))) {
+            plain++;
+        }
+        line.append('"').append(text.substring(0, plain));
+        for (int at = plain; at < text.length();) {
             int point = text.codePointAt(at);
             at += Character.charCount(point);
             if (point == '"' || point == '\\') {
@@ -171,7 +177,9 @@ private static final class Encoder {
 
     private void record(Object record, int depth) {
         Map<String, Object> fields = new LinkedHashMap<>();
-        Component.OF_RECORD.get(record.getClass()).forEach(component -> fields.put(component.name, component.valueIn(record)));
+        for (Component component : RecordType.of(record.getClass()).components) {
+            fields.put(component.name, component.valueIn(record));
+        }
         map(fields, depth);
     }
 
@@ -179,10 +187,12 @@ private static final class Encoder {
         boolean isFurther = Ndarray.FURTHER_DTYPES.containsKey(array.getClass());
         furtherItems += isFurther ? Array.getLength(array) : 0;
         if (array instanceof byte[]) {
-            marker("bytes").buffer((byte[]) array);
+            marker("bytes").buffer(array);
             line.append('}');
         } else if (Ndarray.DTYPES.containsKey(array.getClass()) || isFurther && packsAll) {
-            foreign(Ndarray.pack(array), 0);
+            marker("ndarray").buffer(array);
+            key("dtype").quote((isFurther ? Ndarray.FURTHER_DTYPES : Ndarray.DTYPES).get(array.getClass()));
+            key("shape").line.append('[').append(Array.getLength(array)).append("]}");
         } else if (server == Server.UNKNOWN && furtherItems > FEW_ITEMS) {
             needsServer = true;
         } else {
@@ -200,7 +210,7 @@ private static final class Encoder {
     }
 
     private void map(Map<?, ?> map, int depth) {
-        if (map.keySet().stream().allMatch(key -> key instanceof String && !key.equals("$"))) {
+        if (hasPlainKeys(map)) {
             line.append('{');
             map.forEach((key, item) -> key((String) key).value(item, depth + 1));
             line.append('}');
@@ -217,7 +227,7 @@ private static final class Encoder {
     private void foreign(Value value, int depth) {
         marker(value.type);
         if (value.content instanceof byte[]) {
-            buffer((byte[]) value.content);
+            buffer(value.content);
         } else if (value.content instanceof String) {
             quote((String) value.content);
         } else {
@@ -233,8 +243,9 @@ private static final class Encoder {
         return this;
     }
 
-    private void buffer(byte[] bytes) {
-        bufferBytes += bytes.length;
+    private void buffer(Object array) {
+        var bulk = new Bulk(array);
+        bufferBytes += bulk.bytes();
         if (bufferBytes > MESSAGE_BYTES) {
             throw new IllegalArgumentException("the call has more than " + MESSAGE_BYTES + " bytes (MESSAGE_BYTES); send an InputStream");
         }
@@ -242,7 +253,7 @@ private static final class Encoder {
             throw new IllegalArgumentException("the call has more than " + BUFFERS + " arrays (BUFFERS); join them");
         }
         line.append(buffers.size());
-        buffers.add(bytes);
+        buffers.add(bulk);
     }
 
     private void separate() {
@@ -282,6 +293,19 @@ private static final class Encoder {
 
     private static String tooLong() {
         return "the line has more than " + LINE_BYTES + " bytes (LINE_BYTES); send large data as an array or an InputStream";
+    }
+
+    private static boolean isPlain(char letter) {
+        return letter >= ' ' && letter != '"' && letter != '\\' && !isSurrogate(letter);
+    }
+
+    private static boolean hasPlainKeys(Map<?, ?> map) {
+        for (Object key : map.keySet()) {
+            if (!(key instanceof String) || key.equals("$")) {
+                return false;
+            }
+        }
+        return true;
     }
 
     private static boolean isSurrogate(int point) {

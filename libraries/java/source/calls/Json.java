@@ -2,22 +2,21 @@
 private static final class Json {
     private static final int NUMBER_CHARS = 4300; // The time to parse an integer grows with the square of its length.
     private static final int LONG_CHARS = 18; // Every integer of this length fits into a long.
-    private static final Pattern NUMBER = Pattern.compile("-?(?:0|[1-9][0-9]*+)((?:\\.[0-9]++)?(?:[eE][-+]?[0-9]++)?)");
 
     private final String text;
-    private Matcher number;
+    private final Map<Object, Map<?, ?>> ndarrays = new HashMap<>(); // These markers, by the index of their buffer.
     private int at;
+    private long digits; // Those of the current number, without its point. Negative if there are too many.
 
-    private Json(String text) {
+    Json(String text) {
         this.text = text;
     }
 
-    static Object parse(String text) throws ProtocolException {
-        var json = new Json(text);
-        Object value = json.value(0);
-        json.skipSpace();
-        if (json.at < text.length()) {
-            throw json.unexpected();
+    Object parse() throws ProtocolException {
+        Object value = value(0);
+        skipSpace();
+        if (at < text.length()) {
+            throw unexpected();
         }
         return value;
     }
@@ -30,48 +29,76 @@ private static final class Json {
     private Object value(int depth) throws ProtocolException {
         if (depth > LINE_DEPTH) {
             throw invalid("its line has more than " + LINE_DEPTH + " levels of brackets (LINE_DEPTH)");
-        } else if (take("{")) {
-            return object(depth);
-        } else if (take("[")) {
-            return array(depth);
-        } else if (take("\"")) {
-            return string();
-        } else if (take("true")) {
-            return true;
-        } else if (take("false")) {
-            return false;
         }
-        return take("null") ? null : number();
+        skipSpace();
+        switch (peek()) {
+            case '{':
+                at++;
+                return object(depth);
+            case '[':
+                at++;
+                return array(depth);
+            case '"':
+                at++;
+                return string();
+            case 't':
+                return word("true", true);
+            case 'f':
+                return word("false", false);
+            case 'n':
+                return word("null", null);
+            default:
+                return number();
+        }
+    }
+
+    private Object word(String word, Object value) throws ProtocolException {
+        if (!text.startsWith(word, at)) {
+            throw unexpected();
+        }
+        at += word.length();
+        return value;
     }
 
     private Map<String, Object> object(int depth) throws ProtocolException {
         Map<String, Object> object = new LinkedHashMap<>();
-        if (!take("}")) {
+        if (!take('}')) {
             do {
-                require("\"");
+                require('"');
                 String key = string();
-                require(":");
+                require(':');
                 object.put(key, value(depth + 1));
-            } while (take(","));
-            require("}");
+            } while (take(','));
+            require('}');
+        }
+        if ("ndarray".equals(object.get("$"))) {
+            ndarrays.put(object.get("v"), object);
         }
         return object;
     }
 
     private List<Object> array(int depth) throws ProtocolException {
         List<Object> array = new ArrayList<>();
-        if (!take("]")) {
+        if (!take(']')) {
             do {
                 array.add(value(depth + 1));
-            } while (take(","));
-            require("]");
+            } while (take(','));
+            require(']');
         }
         return array;
     }
 
     private String string() throws ProtocolException {
-        var string = new StringBuilder();
-        for (char next = next(); next != '"'; next = next()) {
+        int start = at;
+        char next = next();
+        while (next != '"' && next != '\\') {
+            next = next();
+        }
+        if (next == '"') {
+            return text.substring(start, at - 1);
+        }
+        var string = new StringBuilder().append(text, start, at - 1);
+        for (; next != '"'; next = next()) {
             string.append(next == '\\' ? escaped() : next);
         }
         return string.toString();
@@ -90,18 +117,38 @@ private static final class Json {
     }
 
     private Object number() throws ProtocolException {
-        number = number == null ? NUMBER.matcher(text) : number;
-        if (!number.region(at, text.length()).lookingAt()) {
+        int start = at;
+        boolean isNegative = skip('-');
+        digits = 0;
+        if (!skip('0')) {
+            readDigits();
+        }
+        int places = skip('.') ? readDigits() : 0;
+        boolean hasExponent = skip('e') || skip('E');
+        if (hasExponent) {
+            at += peek() == '+' || peek() == '-' ? 1 : 0;
+            readDigits();
+        }
+        if (at - start > NUMBER_CHARS) {
+            throw invalid("a number has more than " + NUMBER_CHARS + " characters (NUMBER_CHARS)");
+        } else if (places == 0 && !hasExponent) {
+            return digits < 0 ? narrow(new BigInteger(text.substring(start, at))) : Long.valueOf(isNegative ? -digits : digits);
+        }
+        double quick = hasExponent || digits < 0 ? Double.NaN : Decimals.nearest(digits, places);
+        return Double.isNaN(quick) ? Double.parseDouble(text.substring(start, at)) : isNegative ? -quick : quick;
+    }
+
+    /** Appends at least one digit to `digits`, and returns how many. */
+    private int readDigits() throws ProtocolException {
+        int start = at;
+        for (char next = peek(); next >= '0' && next <= '9'; next = peek()) {
+            digits = digits < 0 || digits >= Long.MAX_VALUE / 10 ? -1 : digits * 10 + next - '0';
+            at++;
+        }
+        if (at == start) {
             throw unexpected();
         }
-        String digits = number.group();
-        at = number.end();
-        if (digits.length() > NUMBER_CHARS) {
-            throw invalid("a number has more than " + NUMBER_CHARS + " characters (NUMBER_CHARS)");
-        } else if (number.start(1) < at) {
-            return Double.valueOf(digits);
-        }
-        return digits.length() <= LONG_CHARS ? Long.valueOf(digits) : narrow(new BigInteger(digits));
+        return at - start;
     }
 
     private int indexIn(String letters, char letter) throws ProtocolException {
@@ -118,21 +165,29 @@ private static final class Json {
         return text.charAt(at++);
     }
 
-    private void require(String word) throws ProtocolException {
-        if (!take(word)) {
+    private char peek() {
+        return at < text.length() ? text.charAt(at) : '\0';
+    }
+
+    private void require(char letter) throws ProtocolException {
+        if (!take(letter)) {
             throw unexpected();
         }
     }
 
-    private boolean take(String word) {
+    private boolean take(char letter) {
         skipSpace();
-        boolean isThere = text.startsWith(word, at);
-        at += isThere ? word.length() : 0;
+        return skip(letter);
+    }
+
+    private boolean skip(char letter) {
+        boolean isThere = peek() == letter;
+        at += isThere ? 1 : 0;
         return isThere;
     }
 
     private void skipSpace() {
-        while (at < text.length() && " \t\r".indexOf(text.charAt(at)) >= 0) {
+        for (char next = peek(); next == ' ' || next == '\t' || next == '\r'; next = peek()) {
             at++;
         }
     }

@@ -2,7 +2,7 @@
 private static final class Ndarray {
     private static final Map<Class<?>, String> DTYPES = Map.of(int[].class, "<i4", long[].class, "<i8", double[].class, "<f8");
     private static final Map<Class<?>, String> FURTHER_DTYPES = Map.of(float[].class, "<f4", short[].class, "<i2");
-    private static final Pattern NUMERIC = Pattern.compile("[<>|](?:b1|[iu][1248]|f[48])");
+    private static final Set<String> NUMERIC = Set.of("b1", "i1", "i2", "i4", "i8", "u1", "u2", "u4", "u8", "f4", "f8");
 
     private final ByteBuffer bytes;
     private final char kind;
@@ -20,41 +20,33 @@ private static final class Ndarray {
     static Ndarray of(Value value) {
         Object dtype = value.details.get("dtype");
         Object shape = value.details.getOrDefault("shape", List.of());
-        boolean isNumeric = value.content instanceof byte[] && dtype instanceof String && NUMERIC.matcher((String) dtype).matches();
+        boolean isNumeric = value.content instanceof byte[] && dtype instanceof String && isNumeric((String) dtype);
         return isNumeric && shape instanceof List ? new Ndarray(value, (String) dtype, (List<?>) shape) : null;
     }
 
-    /** Takes an array with a class of DTYPES or FURTHER_DTYPES. */
-    static Value pack(Object array) {
-        int length = Array.getLength(array);
-        String dtype = DTYPES.getOrDefault(array.getClass(), FURTHER_DTYPES.get(array.getClass()));
-        long size = (long) length * (dtype.charAt(2) - '0');
-        if (size > MAX_REPLY_BYTES) {
-            throw new IllegalArgumentException("the array has " + size + " bytes, too many for a call (MESSAGE_BYTES); send an InputStream");
-        }
-        ByteBuffer bytes = ByteBuffer.allocate((int) size).order(ByteOrder.LITTLE_ENDIAN);
-        if (array instanceof int[]) {
-            bytes.asIntBuffer().put((int[]) array);
-        } else if (array instanceof long[]) {
-            bytes.asLongBuffer().put((long[]) array);
-        } else if (array instanceof float[]) {
-            bytes.asFloatBuffer().put((float[]) array);
-        } else if (array instanceof short[]) {
-            bytes.asShortBuffer().put((short[]) array);
-        } else {
-            bytes.asDoubleBuffer().put((double[]) array);
-        }
-        return new Value("ndarray", bytes.array(), Map.of("dtype", dtype, "shape", List.of(length)));
+    private static boolean isNumeric(String dtype) {
+        return !dtype.isEmpty() && "<>|".indexOf(dtype.charAt(0)) >= 0 && NUMERIC.contains(dtype.substring(1));
     }
 
-    /** Returns an array if {@link #pack} would turn it into the same value, and otherwise the value. */
-    static Object unpack(Value value) throws ProtocolException {
+    /** Returns the memory for a buffer: the page's own array if the marker is a valid vector of DTYPES. The marker may be null. */
+    static Object allocate(Map<?, ?> marker, int size) {
+        Object dtype = marker == null ? null : marker.get("dtype");
+        if (dtype != null && DTYPES.containsValue(dtype)) {
+            int itemBytes = dtype.equals("<i4") ? Integer.BYTES : Long.BYTES;
+            int length = size / itemBytes;
+            if (size % itemBytes == 0 && List.of((long) length).equals(marker.get("shape"))) {
+                return dtype.equals("<f8") ? new double[length] : dtype.equals("<i8") ? new long[length] : new int[length];
+            }
+        }
+        return new byte[size];
+    }
+
+    static Value checked(Value value) throws ProtocolException {
         Ndarray numbers = of(value);
         if (numbers != null && !numbers.fitsShape()) {
             throw invalid("the shape of an " + value.type + " does not match its buffer");
         }
-        boolean isVector = numbers != null && value.type.equals("ndarray") && numbers.shape.size() == 1;
-        return isVector && DTYPES.containsValue(value.details.get("dtype")) ? numbers.toArray() : value;
+        return value;
     }
 
     /** Returns a number, or one level of lists for each dimension. */
@@ -75,22 +67,6 @@ private static final class Ndarray {
             return shorts;
         }
         return target == byte[].class && vector.equals("u1") ? bytes.array().clone() : toItems();
-    }
-
-    private Object toArray() {
-        int length = length(0);
-        if (kind == 'f') {
-            double[] doubles = new double[length];
-            bytes.asDoubleBuffer().get(doubles);
-            return doubles;
-        } else if (itemBytes == Long.BYTES) {
-            long[] longs = new long[length];
-            bytes.asLongBuffer().get(longs);
-            return longs;
-        }
-        int[] ints = new int[length];
-        bytes.asIntBuffer().get(ints);
-        return ints;
     }
 
     private boolean fitsShape() {

@@ -4,11 +4,10 @@ private static final class Reply extends OutputStream {
 
     private final Into into; // May be null.
     private final ByteArrayOutputStream line = new ByteArrayOutputStream();
-    private final List<byte[]> buffers = new ArrayList<>();
+    private final List<Bulk> buffers = new ArrayList<>();
     private Map<?, ?> head; // Null until the line is complete.
     private long pieceBytes; // What is missing of the current piece.
     private int bufferIndex;
-    private int bufferOffset;
     private ProtocolException defect; // It is thrown only after the end of the reply, so that the Hit can go on.
     private Object value;
     private List<Reference> references;
@@ -31,17 +30,20 @@ private static final class Reply extends OutputStream {
                 pieceBytes -= count;
                 at += count;
                 continue;
+            } else if (head != null) {
+                takeBuffers(ByteBuffer.wrap(bytes, at, end - at));
+                return;
             }
             try {
-                at = head == null ? takeLine(bytes, at, end) : takeBuffer(bytes, at, end);
+                at = takeLine(bytes, at, end);
             } catch (ProtocolException error) {
                 defect = error;
             }
         }
     }
 
-    /** Reads the complete reply. It throws the error of the method, if there is one. */
-    void decode(Zhit hit) throws IOException {
+    /** Reads the complete reply, whose value will be converted to `type`. It throws the error of the method, if there is one. */
+    void decode(Zhit hit, Class<?> type) throws IOException {
         if (defect != null) {
             throw defect;
         } else if (head == null) {
@@ -57,6 +59,7 @@ private static final class Reply extends OutputStream {
             } else if (!head.containsKey("value")) {
                 throw invalid("it has neither a value nor an error");
             }
+            decoder.keepColumns(head.get("value"), type);
             value = decoder.value(head.get("value"), 0);
         } catch (ProtocolException error) {
             references.forEach(Reference::release);
@@ -99,31 +102,30 @@ private static final class Reply extends OutputStream {
         if (at == end) {
             return end;
         }
-        Map<?, ?> object = expect(Map.class, Json.parse(Decoder.text(line.toByteArray())), "the object in its line");
+        var json = new Json(Decoder.text(line.toByteArray()));
+        Map<?, ?> object = expect(Map.class, json.parse(), "the object in its line");
         line.reset();
         if (into != null && object.containsKey("piece")) {
             pieceBytes = size(object.get("piece"));
         } else {
-            allocate(object.containsKey("buffers") ? expect(List.class, object.get("buffers"), "the list of buffers") : List.of());
+            allocate(object.containsKey("buffers") ? expect(List.class, object.get("buffers"), "the list of buffers") : List.of(), json.ndarrays);
             head = object;
         }
         return at + 1;
     }
 
-    /** Returns the position of the first byte that it has not taken. */
-    private int takeBuffer(byte[] bytes, int start, int end) throws ProtocolException {
-        if (bufferIndex == buffers.size()) {
-            throw invalid("it has more bytes than its line announces");
+    /** Takes bytes that follow the line. */
+    void takeBuffers(ByteBuffer bytes) {
+        while (bytes.hasRemaining() && bufferIndex < buffers.size()) {
+            buffers.get(bufferIndex).readFrom(bytes);
+            skipFullBuffers();
         }
-        byte[] buffer = buffers.get(bufferIndex);
-        int count = Math.min(buffer.length - bufferOffset, end - start);
-        System.arraycopy(bytes, start, buffer, bufferOffset, count);
-        bufferOffset += count;
-        skipFullBuffers();
-        return start + count;
+        if (bytes.hasRemaining() && defect == null) {
+            defect = invalid("it has more bytes than its line announces");
+        }
     }
 
-    private void allocate(List<?> sizes) throws ProtocolException {
+    private void allocate(List<?> sizes, Map<Object, Map<?, ?>> ndarrays) throws ProtocolException {
         if (sizes.size() > BUFFERS) {
             throw invalid("it has more than " + BUFFERS + " buffers (BUFFERS)");
         }
@@ -135,15 +137,14 @@ private static final class Reply extends OutputStream {
             room -= size(size);
         }
         for (Object size : sizes) {
-            buffers.add(new byte[(int) size(size)]);
+            buffers.add(new Bulk(Ndarray.allocate(ndarrays.get((long) buffers.size()), (int) size(size))));
         }
         skipFullBuffers();
     }
 
     private void skipFullBuffers() {
-        while (bufferIndex < buffers.size() && bufferOffset == buffers.get(bufferIndex).length) {
+        while (bufferIndex < buffers.size() && buffers.get(bufferIndex).isDone()) {
             bufferIndex++;
-            bufferOffset = 0;
         }
     }
 

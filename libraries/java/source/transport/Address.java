@@ -4,6 +4,7 @@ private static final class Address {
     private static final int MAX_PORT = 65535;
     private static final int KEEPALIVE_SECONDS = 15;
     private static final int KEEPALIVE_PROBES = 3;
+    private static volatile Method unixAddressOf;
 
     private final String text;
     private final String host; // Null for a Unix socket.
@@ -46,7 +47,10 @@ private static final class Address {
     private Connection connectLocal() throws IOException {
         SocketAddress address;
         try { // With reflection, this file also compiles and runs before Java 16.
-            address = (SocketAddress) Class.forName("java.net.UnixDomainSocketAddress").getMethod("of", String.class).invoke(null, text);
+            if (unixAddressOf == null) {
+                unixAddressOf = Class.forName("java.net.UnixDomainSocketAddress").getMethod("of", String.class);
+            }
+            address = (SocketAddress) unixAddressOf.invoke(null, text);
         } catch (ClassNotFoundException error) {
             throw new IOException("cannot connect to " + text + ": Unix sockets need Java 16; use tcp://HOST:PORT");
         } catch (ReflectiveOperationException error) {

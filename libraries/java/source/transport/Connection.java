@@ -1,12 +1,47 @@
 /** A connection that one thread can read while another one writes. */
 private abstract static class Connection {
-    private final InputStream input;
-    private final Closeable socket;
+    private static final int SMALL_BYTES = 2048; // Most replies fit. Longer ones borrow a block.
 
-    Connection(InputStream input, Closeable socket) {
-        this.input = new BufferedInputStream(input);
+    private final Closeable socket;
+    private final ByteBuffer small = ByteBuffer.allocate(SMALL_BYTES).limit(0);
+    private ByteBuffer input = small;
+
+    Connection(Closeable socket) {
         this.socket = socket;
     }
+
+    /** Returns the bytes that have arrived and are unread. If there are none, it waits for some. */
+    ByteBuffer arrived() throws IOException {
+        while (!input.hasRemaining()) {
+            if (input == small && small.limit() == SMALL_BYTES) {
+                input = borrow();
+            }
+            int count = 0;
+            try {
+                count = read(input.clear());
+            } finally {
+                input.position(0).limit(Math.max(count, 0));
+            }
+            if (count < 0) {
+                throw new EOFException();
+            }
+        }
+        return input;
+    }
+
+    /** Gives the block back, but keeps its unread bytes: they may hold a frame X. */
+    void endReply() {
+        if (input.isDirect()) {
+            ByteBuffer block = input;
+            input = (block.remaining() <= SMALL_BYTES ? small.clear() : ByteBuffer.allocate(block.remaining())).put(block).flip();
+            Blocks.giveBack(block);
+        }
+    }
+
+    /** Returns the best memory for a large message. Pass it to {@link Blocks#giveBack} afterwards. */
+    abstract ByteBuffer borrow();
+
+    abstract int read(ByteBuffer empty) throws IOException;
 
     abstract void write(ByteBuffer bytes) throws IOException;
 
@@ -29,19 +64,18 @@ private static final class LocalConnection extends Connection {
     private final SocketChannel channel;
 
     LocalConnection(SocketChannel channel) {
-        super(new InputStream() {
-            @Override
-            public int read() throws IOException {
-                byte[] one = new byte[1];
-                return read(one, 0, 1) < 0 ? -1 : one[0] & 0xff;
-            }
-
-            @Override
-            public int read(byte[] bytes, int offset, int length) throws IOException {
-                return channel.read(ByteBuffer.wrap(bytes, offset, length));
-            }
-        }, channel);
+        super(channel);
         this.channel = channel;
+    }
+
+    @Override
+    ByteBuffer borrow() {
+        return Blocks.borrow();
+    }
+
+    @Override
+    int read(ByteBuffer empty) throws IOException {
+        return channel.read(empty);
     }
 
     @Override
@@ -55,12 +89,24 @@ private static final class LocalConnection extends Connection {
 /** TCP, with or without TLS. It closes the TCP socket, because closing TLS would wait for a thread that writes. */
 private static final class RemoteConnection extends Connection {
     private final Socket outer;
+    private final InputStream source;
     private final OutputStream output;
 
     RemoteConnection(Socket tcp, Socket outer) throws IOException {
-        super(outer.getInputStream(), tcp);
+        super(tcp);
+        this.source = outer.getInputStream();
         this.outer = outer;
         this.output = outer.getOutputStream();
+    }
+
+    @Override
+    ByteBuffer borrow() {
+        return ByteBuffer.allocate(PIECE_BYTES);
+    }
+
+    @Override
+    int read(ByteBuffer empty) throws IOException {
+        return source.read(empty.array());
     }
 
     @Override
@@ -81,7 +127,7 @@ private static final class RemoteConnection extends Connection {
         Future<?> timer = Threads.TIMER.schedule(this::close, CONNECT_MILLIS, TimeUnit.MILLISECONDS);
         try {
             outer.shutdownOutput();
-            outer.getInputStream().transferTo(OutputStream.nullOutputStream());
+            source.transferTo(OutputStream.nullOutputStream());
         } catch (IOException ignored) {
             // The listener has reset the connection, or is slow. It has the bytes in both cases.
         } finally {

@@ -50,7 +50,12 @@ private final class Exchange {
             hasSent = true;
             sender = Threads.SENDERS.submit(this::send);
         }
-        Failed failure = receive();
+        Failed failure;
+        try {
+            failure = receive();
+        } finally {
+            link.endReply();
+        }
         awaitSender();
         return failure;
     }
@@ -101,7 +106,7 @@ private final class Exchange {
         try {
             boolean isOpen = number > 1 || options.length == 0 || write(frame('H', options));
             while (isOpen && !request.isComplete) {
-                ByteBuffer frame = request.nextFrame();
+                ByteBuffer frame = request.nextFrame(link);
                 if (request.isComplete) {
                     enter(Stage.LAST_FRAME);
                 }
@@ -112,6 +117,8 @@ private final class Exchange {
         } catch (IOException | RuntimeException | Error error) {
             requestError = error;
             link.close(); // Without the frame E, the server does not run the request.
+        } finally {
+            request.dropFrame();
         }
     }
 
@@ -155,20 +162,32 @@ private final class Exchange {
         if (reply instanceof WholeReply && length > MAX_REPLY_BYTES - ((WholeReply) reply).size()) {
             throw lose("the reply has more than " + MAX_REPLY_BYTES + " bytes (MAX_REPLY_BYTES); read it into a stream");
         }
-        if (piece.length < Math.min(length, PIECE_BYTES)) {
-            piece = new byte[Math.min(length, PIECE_BYTES)];
-        }
         for (int left = length; left > 0;) {
-            int count = read(piece, 0, Math.min(left, piece.length));
-            if (mustWatchStream()) {
-                awaitWriter(Threads.SENDERS.submit(() -> {
-                    reply.write(piece, 0, count);
-                    return null;
-                }));
+            ByteBuffer input = arrived();
+            int count = Math.min(left, input.remaining());
+            if (reply instanceof Reply && ((Reply) reply).head != null) {
+                ((Reply) reply).takeBuffers(input.slice().limit(count));
+                input.position(input.position() + count);
             } else {
-                reply.write(piece, 0, count);
+                count = Math.min(count, PIECE_BYTES);
+                writePiece(input, count);
             }
             left -= count;
+        }
+    }
+
+    private void writePiece(ByteBuffer input, int count) throws IOException {
+        if (piece.length < count) {
+            piece = new byte[Math.min(Math.max(count, 2 * piece.length), PIECE_BYTES)];
+        }
+        input.get(piece, 0, count);
+        if (mustWatchStream()) {
+            awaitWriter(Threads.SENDERS.submit(() -> {
+                reply.write(piece, 0, count);
+                return null;
+            }));
+        } else {
+            reply.write(piece, 0, count);
         }
     }
 
@@ -246,19 +265,15 @@ private final class Exchange {
     }
 
     private ByteBuffer readFully(ByteBuffer target) throws IOException {
-        for (int at = 0; at < target.capacity();) {
-            at += read(target.array(), at, target.capacity() - at);
+        for (target.clear(); target.hasRemaining();) {
+            target.put(arrived().get());
         }
-        return target.clear();
+        return target.flip();
     }
 
-    private int read(byte[] bytes, int offset, int length) throws IOException {
+    private ByteBuffer arrived() throws IOException {
         try {
-            int count = link.input.read(bytes, offset, length);
-            if (count < 0) {
-                throw new EOFException();
-            }
-            return count;
+            return link.arrived();
         } catch (IOException error) {
             throwRequestError();
             String reason = Thread.currentThread().isInterrupted() ? "the thread was interrupted" : "the connection ended";

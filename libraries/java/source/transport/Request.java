@@ -1,28 +1,28 @@
 /** Cuts arrays, and then a stream, into frames. */
 private static final class Request {
-    private final List<byte[]> arrays;
+    private static final int LONG_STREAM_BYTES = 1 << 20; // After so many bytes, larger frames are worth their memory.
+
+    private final List<Bulk> arrays;
     private final long arrayBytes;
     private final InputStream stream; // May be null.
     private final Control control; // May be null.
-    private final ByteBuffer frame; // All frames use this memory, so that a large request leaves no garbage.
     private final List<byte[]> kept = new ArrayList<>(0); // The frames of the stream, for the next listener.
+    private ByteBuffer frame; // Frames share this memory, so that a large request leaves no garbage.
     private boolean keepsPieces;
     private long keptBytes;
     private int arrayIndex;
-    private int arrayOffset;
     private int keptIndex;
     private boolean isComplete;
 
-    Request(List<byte[]> arrays, InputStream stream, Control control) {
+    Request(List<Bulk> arrays, InputStream stream, Control control) {
         long bytes = 0;
-        for (byte[] array : arrays) {
-            bytes += array.length;
+        for (Bulk array : arrays) {
+            bytes += array.bytes();
         }
         this.arrays = arrays;
         this.arrayBytes = bytes;
         this.stream = stream;
         this.control = control;
-        this.frame = ByteBuffer.allocate(HEAD_BYTES + (isShort() ? (int) arrayBytes : PIECE_BYTES));
     }
 
     boolean isShort() {
@@ -30,8 +30,8 @@ private static final class Request {
     }
 
     /** The frame is valid until the next one is made. */
-    ByteBuffer nextFrame() throws IOException {
-        ByteBuffer next = arrayIndex < arrays.size() ? nextOfArrays() : nextOfStream();
+    ByteBuffer nextFrame(Connection link) throws IOException {
+        ByteBuffer next = arrayIndex < arrays.size() ? nextOfArrays(link) : nextOfStream();
         isComplete = next.get(0) == 'E';
         return next;
     }
@@ -39,24 +39,30 @@ private static final class Request {
     /** Returns false if the request cannot be sent again. */
     boolean rewind() {
         arrayIndex = 0;
-        arrayOffset = 0;
+        arrays.forEach(array -> array.copied = 0);
         keptIndex = 0;
         isComplete = false;
         return keepsPieces;
     }
 
-    private ByteBuffer nextOfArrays() {
-        frame.clear().position(HEAD_BYTES);
-        do {
-            byte[] array = arrays.get(arrayIndex);
-            int count = Math.min(array.length - arrayOffset, frame.remaining());
-            frame.put(array, arrayOffset, count);
-            arrayOffset += count;
-            if (arrayOffset == array.length) {
-                arrayIndex++;
-                arrayOffset = 0;
+    /** Only the thread that sends may call this, after its last write. */
+    void dropFrame() {
+        if (frame != null) {
+            Blocks.giveBack(frame);
+            frame = null;
+        }
+    }
+
+    private ByteBuffer nextOfArrays(Connection link) {
+        if (frame == null) {
+            frame = arrayBytes <= PIECE_BYTES ? ByteBuffer.allocate(HEAD_BYTES + (int) arrayBytes) : link.borrow();
+        }
+        for (frame.clear().position(HEAD_BYTES); arrayIndex < arrays.size(); arrayIndex++) {
+            arrays.get(arrayIndex).writeTo(frame);
+            if (!arrays.get(arrayIndex).isDone()) {
+                break;
             }
-        } while (arrayIndex < arrays.size() && frame.hasRemaining());
+        }
         return seal(arrayIndex == arrays.size() && stream == null, frame.position() - HEAD_BYTES);
     }
 
@@ -64,7 +70,12 @@ private static final class Request {
         if (keptIndex < kept.size()) {
             return ByteBuffer.wrap(kept.get(keptIndex++));
         }
-        int count = stream.read(frame.array(), HEAD_BYTES, PIECE_BYTES);
+        int size = keptBytes < LONG_STREAM_BYTES ? HEAD_BYTES + PIECE_BYTES : Blocks.BLOCK_BYTES;
+        if (frame == null || frame.isDirect() || frame.capacity() < size) {
+            dropFrame();
+            frame = ByteBuffer.allocate(size);
+        }
+        int count = stream.read(frame.array(), HEAD_BYTES, size - HEAD_BYTES);
         seal(count < 0, Math.max(count, 0));
         keptBytes += frame.limit() - HEAD_BYTES;
         keepsPieces &= keptBytes <= MAX_REPLAY_BYTES;

@@ -1,0 +1,23 @@
+/** Memory outside the heap for large messages. Java passes it to a Unix socket without a copy of its own. */
+private static final class Blocks {
+    private static final int BLOCK_BYTES = 256 << 10; // Few system calls, and it stays in the processor's cache.
+    private static final int MAX_BLOCKS = 16; // For the whole process. Further messages use the heap.
+    private static final Deque<ByteBuffer> FREE = new ArrayDeque<>();
+    private static int created;
+
+    static synchronized ByteBuffer borrow() {
+        if (FREE.isEmpty() && created < MAX_BLOCKS) {
+            FREE.push(ByteBuffer.allocateDirect(BLOCK_BYTES));
+            created++;
+        }
+        return FREE.isEmpty() ? ByteBuffer.allocate(PIECE_BYTES) : FREE.pop().clear();
+    }
+
+    static void giveBack(ByteBuffer block) {
+        if (block.isDirect()) {
+            synchronized (Blocks.class) {
+                FREE.push(block);
+            }
+        }
+    }
+}
