@@ -199,10 +199,18 @@ class Session:
             self._close(self._failure(request["raised"]) if "raised" in request else None)
             return b'{"value":null}\n'
         if action == "list":
-            if self._cls is object:  # Only the result of a factory has methods.
-                self._target({})
-            return self._reply({}, classes.signatures(self._cls), note="")
+            return self._list(request)
         raise ValueError(f"cannot do {action!r:.50}: write open, call, get, next, list or close")
+
+    def _list(self, request: Message) -> Packed:
+        if self._cls is object:  # Only the result of a factory has methods.
+            self._target({})
+        reply: Message = {}
+        if "types" in request.get("accept", ()) and request.get("annotations", True):
+            from zhit._serve import annotated
+
+            reply["types"] = Encoder().encode(annotated.describe(self._cls))
+        return self._reply(reply, classes.signatures(self._cls), note="")
 
     def _run_large(self, request: Message, stream: Stream | None, files: Files | None) -> Steps:
         """Answers a call that has a stream, or accepts pieces. After a cut stream, it sends no reply."""

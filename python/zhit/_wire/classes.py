@@ -192,16 +192,25 @@ def check_method(cls: type, name: str, hooks: tuple[str, ...] = ()) -> None:
 
 def signatures(cls: type) -> list[str]:
     """Returns a text for each method that a page may call, such as "render(page, dpi=...)". The methods of handles follow."""
-    own = [_signature(cls, name) for name in _public_methods(cls) if name not in hooks_of(cls)]
-    return own + [f"{kind.__name__}.{_signature(kind, name)}" for kind in getattr(cls, "handles", ()) for name in _public_methods(kind)]
+    own = [_signature(cls, name) for name in public_methods(cls) if name not in hooks_of(cls)]
+    return own + [f"{kind.__name__}.{_signature(kind, name)}" for kind in getattr(cls, "handles", ()) for name in public_methods(kind)]
 
 
-def _public_methods(cls: type) -> list[str]:
+def public_methods(cls: type) -> list[str]:
     return [name for name in dir(cls) if not name.startswith("_") and is_method(cls, name)]
 
 
 def _signature(cls: type, name: str) -> str:
     """Leaves out the defaults, because they may be secret."""
+    if (signature := signature_of(cls, name)) is None:
+        return f"{name}(...)"
+    parameters = signature.parameters.values()
+    bare = [each.replace(annotation=each.empty, default=each.empty if each.default is each.empty else ...) for each in parameters]
+    return name + str(signature.replace(parameters=bare, return_annotation=signature.empty)).replace("=Ellipsis", "=...")
+
+
+def signature_of(cls: type, name: str) -> Any:
+    """Returns the `inspect.Signature` without `self`. A function in C may have none."""
     import inspect
 
     options: dict[str, Any] = {}
@@ -210,12 +219,12 @@ def _signature(cls: type, name: str) -> str:
 
         options["annotation_format"] = annotationlib.Format.STRING
     try:
-        parameters = list(inspect.signature(getattr(cls, name), **options).parameters.values())
-    except (TypeError, ValueError):  # A function in C may have no signature.
-        return f"{name}(...)"
+        signature = inspect.signature(getattr(cls, name), **options)
+    except (TypeError, ValueError):
+        return None
+    parameters = list(signature.parameters.values())
     has_self = inspect.isfunction(_member(cls, name)) or [each.name for each in parameters[:1]] == ["self"]
-    bare = [each.replace(annotation=each.empty, default=each.empty if each.default is each.empty else ...) for each in parameters]
-    return name + str(inspect.Signature(bare[has_self:])).replace("=Ellipsis", "=...")
+    return signature.replace(parameters=parameters[has_self:])
 
 
 def special_methods(cls: type) -> list[str]:
