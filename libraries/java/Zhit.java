@@ -1092,12 +1092,19 @@ public final class Zhit implements Closeable {
         private final Queue<Object> items = new LinkedList<>(); // An item may be null.
         private int size = FIRST_ITEMS;
         private boolean isComplete; // The server has no more items, and none has been dropped.
+        private boolean isUnanswered;
 
         /** Returns whether there is an item to take. */
         boolean fill(Reference generator) throws IOException {
             while (items.isEmpty() && !isComplete) {
+                if (isUnanswered) {
+                    throw new IllegalStateException("cannot read on: the generator's last batch has not arrived; call its method again");
+                }
                 long start = System.nanoTime();
-                Reply reply = generator.begin("next").batch(size).run();
+                Call call = generator.begin("next").batch(size);
+                isUnanswered = true;
+                Reply reply = call.run();
+                isUnanswered = false;
                 size = System.nanoTime() - start < QUICK_NANOS ? Math.min(2 * size, MAX_ITEMS) : Math.max(size / 2, 1);
                 List<?> batch = expect(List.class, reply.value, "the batch");
                 items.addAll(batch);
