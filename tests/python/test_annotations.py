@@ -9,7 +9,6 @@ import typing
 from collections.abc import Iterable
 
 import pytest
-
 from zhit._serve.session import Session
 
 pytestmark = pytest.mark.modes("in_process", "python39", "python314")

@@ -172,7 +172,7 @@ class _Types:
         if issubclass(cls, enum.Enum):
             return self._enum(cls)
         if values.is_dataclass(cls):
-            return self._record(cls, "dataclass", [field.name for field in dataclasses.fields(cls)])
+            return self._record(cls, "dataclass", [field.name for field in dataclasses.fields(typing.cast("Any", cls))])
         if values.is_named_tuple(cls):
             return self._record(cls, "namedtuple", typing.cast("Any", cls)._fields)
         if issubclass(cls, dict) and hasattr(cls, "__optional_keys__"):
