@@ -1,9 +1,10 @@
-"""`Executor`: a `Pool` for plain functions, with the interface of `ProcessPoolExecutor`."""
+"""`Executor`: runs plain functions as jobs, with the interface of `ProcessPoolExecutor`."""
 
 from __future__ import annotations
 
 import concurrent.futures
 import contextlib
+import itertools
 import math
 import os
 import threading
@@ -12,17 +13,18 @@ from collections.abc import Callable, Iterable, Iterator, Sized
 from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from zhit._page import jobs, serve_flags
+from zhit import _servers
+from zhit._keeper.life import START_SECONDS
+from zhit._load.origins import Origin
+from zhit._page import jobs, maps, serve_flags
+from zhit._page.callers import NO_KEYWORDS, Served
+from zhit._page.places import Options
 from zhit._serve import functions
 from zhit._wire import pickles
 from zhit.client import Duration
-from zhit.pool import Pool
 
 if TYPE_CHECKING:
     from typing_extensions import ParamSpec
-
-    from zhit._children.place import Children
-    from zhit._launch.launcher import Launcher
 
     P = ParamSpec("P")
 
@@ -71,28 +73,24 @@ class Executor(concurrent.futures.Executor):
         if initializer is not None:
             from concurrent.futures import process  # noqa: F401 - a page finds only the exceptions that it has imported
         self._max_workers = serve_flags.count("max_workers", max_workers)  # dask reads this attribute.
-        self._pool: Pool[..., Any] = Pool(
-            functions.Executor,
-            processes=max_workers,
-            timeout=math.inf if timeout is None else timeout,
-            grace=None if timeout is None else GRACE_SECONDS,
-            setup_args=(None if pool else os.urandom(16).hex(), initializer, tuple(initargs)),
-            max_hits=None if max_tasks_per_child is None else serve_flags.count("max_tasks_per_child", max_tasks_per_child),
-            max_memory=max_memory,
-            pool=pool,
-        )
-        self._pool._served.load = pickles.load  # A result may import its module.
-        self._launcher: Launcher | Children = self._pool._place  # type: ignore[assignment]
-        self._launcher.lends_stdout = not pool
+        max_hits = None if max_tasks_per_child is None else serve_flags.count("max_tasks_per_child", max_tasks_per_child)
+        origin, setup_args = Origin(functions.Executor), (None if pool else os.urandom(16).hex(), initializer, tuple(initargs))
+        timeout, grace = (math.inf, None) if timeout is None else (timeout, GRACE_SECONDS)
+        self._place, slots = _servers.own(origin, setup_args, max_workers, max_hits, max_memory, pool, timeout=timeout, grace=grace)
+        self._place.lends_stdout = not pool
+        served = Served(origin.name, uses_pickle=True, handles=[], sender=origin.sender)
+        served.load = pickles.load  # A result may import its module.
+        self._jobs, self._options = jobs.Jobs(served, self._place, slots, START_SECONDS, may_share=max_hits is None), Options()
+        self._jobs.is_private = not pool and max_memory is None  # zhit checks the memory between Hits.
         self._is_shut_down = False
-        self._finalizer = weakref.finalize(self, _close_later, self._pool)
+        self._finalizer = weakref.finalize(self, _close_later, self._jobs)
         self._finalizer.atexit = False
-        _all_jobs.add(self._pool._jobs)
+        _all_jobs.add(self._jobs)
 
     def submit(self, fn: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> Future[R]:
         """Returns the future of `fn(*args, **kwargs)`. Do not change an argument until the job is done."""
         self._check_open()
-        return self._pool.submit("run", fn, args, kwargs)
+        return self._jobs.submit(self._options, "run", (fn, args, kwargs), NO_KEYWORDS)
 
     def map(
         self,
@@ -109,28 +107,30 @@ class Executor(concurrent.futures.Executor):
         if buffersize is not None:
             serve_flags.count("buffersize", buffersize)
         self._check_open()
-        items = ((fn, args) for args in zip(*iterables))
+        items = zip(itertools.repeat(fn), zip(*iterables))
         has_length = any(isinstance(each, Sized) for each in iterables)
-        results = self._pool._map("run", items, ahead=buffersize, has_length=has_length, chunksize=chunksize, timeout=timeout)
+        results = maps.Results(
+            self._jobs, self._options, "run", items, ahead=buffersize, has_length=has_length, chunksize=chunksize, timeout=timeout
+        )
         return _keeping(self, results) if buffersize else results
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
         """Takes no more jobs, and ends the servers after the last one. `cancel_futures` cancels the jobs that have not begun."""
         self._stop_accepting()
         if cancel_futures:
-            self._pool._jobs.refuse(_after_shutdown)
-            self._pool._jobs.cancel()
-        if wait and threading.current_thread() not in self._pool._jobs._threads:  # The callback of a future cannot wait for itself.
-            _close(self._pool)
+            self._jobs.refuse(_after_shutdown)
+            self._jobs.cancel()
+        if wait and not self._jobs.is_in_callback():
+            _close(self._jobs)
         else:
-            _close_later(self._pool)
+            _close_later(self._jobs)
 
     def terminate_workers(self) -> None:
         """Shuts down at once: waiting jobs are cancelled, and running jobs get `zhit.Lost`. Servers that others share go on."""
         self._stop_accepting()
-        self._pool._jobs.refuse(_after_shutdown)
-        self._pool._jobs.abort()
-        self._launcher.terminate()
+        self._jobs.refuse(_after_shutdown)
+        self._jobs.abort()
+        self._place.terminate()
 
     kill_workers = terminate_workers
 
@@ -141,7 +141,7 @@ class Executor(concurrent.futures.Executor):
     def _check_open(self) -> None:
         if self._is_shut_down:
             raise _after_shutdown()
-        if failure := self._launcher.refusal:
+        if failure := self._place.refusal:
             raise failure()
         if jobs.Exit.has_begun or not threading.main_thread().is_alive():
             raise RuntimeError("cannot schedule new futures after interpreter shutdown")
@@ -156,15 +156,15 @@ def _keeping(executor: Executor, results: Iterator[R]) -> Iterator[R]:
     yield from results
 
 
-def _close(pool: Pool[..., Any]) -> None:
+def _close(engine: jobs.Jobs) -> None:
     """A `map` with `buffersize` must not start the servers again."""
     try:
-        pool.close()
+        engine.close()
     finally:
-        pool._jobs.refuse(_after_shutdown)
-    pool.close()  # Another thread may have read such a map meanwhile.
+        engine.refuse(_after_shutdown)
+    engine.close()  # Another thread may have read such a map meanwhile.
 
 
-def _close_later(pool: Pool[..., Any]) -> None:
+def _close_later(engine: jobs.Jobs) -> None:
     with contextlib.suppress(RuntimeError):  # Python exits, and then closes all pools.
-        threading.Thread(target=_close, args=(pool,), name="zhit shutdown", daemon=True).start()
+        threading.Thread(target=_close, args=(engine,), name="zhit shutdown", daemon=True).start()

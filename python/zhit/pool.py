@@ -3,33 +3,26 @@
 from __future__ import annotations
 
 import binascii
-import contextvars
 import copy
-import functools
 import os
-import sys
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypedDict, TypeVar, overload
 
-from zhit._children import place as children
-from zhit._children.group import Limits
+from zhit import _servers
 from zhit._keeper.life import START_SECONDS
-from zhit._load import setup_arguments
-from zhit._page import advice, jobs, maps, serve_flags, spans
-from zhit._page.callers import Served, connect, connect_async
+from zhit._load import origins, setup_arguments
+from zhit._page import advice, jobs, maps, serve_flags
+from zhit._page.callers import Served, connect, connect_async, observe
 from zhit._page.methods import job_method_name
 from zhit._page.pages import Page
 from zhit._page.places import Elsewhere, Here, Options, Place
 from zhit._serve.session import to_base64
 from zhit._wire import classes, pickles
-from zhit._wire.messages import NATIVE_FORMS, Message, unpack
+from zhit._wire.keys import Request
+from zhit._wire.messages import NATIVE_FORMS, unpack
 from zhit._wire.values import Encoder
 from zhit.client import Busy, Duration, Progress
-
-if sys.platform == "linux":  # A fork during a later import would leave its lock to the child.
-    from zhit._launch.launcher import Launcher
-    from zhit._launch.plan import Planner
 
 if TYPE_CHECKING:
     from typing_extensions import Concatenate, ParamSpec, Self, Unpack
@@ -137,7 +130,7 @@ class Pool(Generic[P, T]):
         self._served = Served(name, uses_pickle, _names_of(handles), is_classless=target is None, is_elsewhere=address is not None)
         if type(logging) is not bool:
             raise TypeError(f"cannot use logging={logging!r:.100}: write True or False; the levels of the page's loggers apply")
-        self._has_logging, self._served.wants_records = logging, logging and not in_process
+        self._served.wants_records = logging and not in_process
         if self._served.handles and not uses_pickle:
             raise ValueError("cannot use handles= without pickle: pass pickle=True, or list the types in `handles` of the class")
         self._options = Options()  # A pool that runs by itself has its own defaults.
@@ -154,27 +147,16 @@ class Pool(Generic[P, T]):
         elif certificate or ca:
             raise ValueError("cannot use certificate or ca without address: they describe the servers of zhit serve; add address=")
         else:
-            flags = serve_flags.flags(
-                processes, slots, max_hits, max_memory, stop_first, wait=wait, timeout=timeout, idle=idle, grace=grace
-            )
-            pool = serve_flags.pool_name(pool)
             if start_wait is not None:
                 start_seconds = serve_flags.seconds("start_wait", start_wait)
-            if children.is_chosen():
-                at_a_time, times = processes or 1, {"wait": wait, "timeout": timeout, "grace": grace, "idle": idle}
-                seconds = {key: serve_flags.seconds(key, value) for key, value in times.items() if value is not None}
-                given = {"slots": (slots or 1) > at_a_time, "max_memory": max_memory, "watch": serve_flags.paths(watch), "pool": pool}
-                ignored = [key for key, value in {**given, "isolated": isolated is False}.items() if value]
-                limits = Limits(at_a_time, max_hits, start_seconds, **seconds)
-                place = children.Children(target, setup_arguments.checked(setup_args), limits, ignored)
-                self._place, self._served.sender = place, place.origin.sender
-            elif sys.platform == "linux":
-                at_a_time = slots or processes or 1
-                planner = Planner(target, flags, serve_flags.paths(watch), isolated, setup_arguments.checked(setup_args), pool)
-                if grace is not None:
-                    planner.grace_seconds = serve_flags.seconds("grace", grace)
-                self._place, self._served.sender = Launcher(planner, start_seconds), planner.origin.sender
-        self._jobs = jobs.Jobs(at_a_time, start_seconds, may_share=max_hits is None)
+            origin, arguments = origins.Origin(target), setup_arguments.checked(setup_args)
+            times = {"wait": wait, "timeout": timeout, "idle": idle, "grace": grace}
+            self._place, at_a_time = _servers.own(
+                origin, arguments, processes, max_hits, max_memory, pool, slots, stop_first, watch, isolated, start_seconds, **times
+            )
+            self._served.sender = origin.sender
+        self._jobs = jobs.Jobs(self._served, self._place, at_a_time, start_seconds, may_share=max_hits is None)
+        self._jobs.has_logging = logging
         self._target, self._class = target, target if isinstance(target, type) else None
 
     def __repr__(self) -> str:
@@ -191,7 +173,7 @@ class Pool(Generic[P, T]):
     def call(self, method: Any, /, *args: Any, **kwargs: Any) -> Any:
         """Runs one method as a page of its own, on a new instance without arguments: `models.call(Model.predict, text)`."""
         name = self._name_of(method)
-        return connect(self._served, self._place, self._options).run_job(name, args, kwargs)
+        return connect(self._served, self._place, *observe(self._served, self._options)).run_job(name, args, kwargs)
 
     @overload
     async def call_async(self, method: Callable[Concatenate[T, Q], R], /, *args: Q.args, **kwargs: Q.kwargs) -> R: ...
@@ -213,7 +195,7 @@ class Pool(Generic[P, T]):
     def submit(self, method: str, /, *args: Any, **kwargs: Any) -> Future[Any]: ...
     def submit(self, method: Any, /, *args: Any, **kwargs: Any) -> Future[Any]:
         """Like `call`, but returns a future. The job waits in this process for as long as it takes, unless no server works."""
-        return self._submit(jobs.Runner.call, self._name_of(method), args, kwargs)
+        return self._jobs.submit(self._options, self._name_of(method), args, kwargs)
 
     @overload
     def map(
@@ -249,43 +231,16 @@ class Pool(Generic[P, T]):
         If nobody reads the results, `close` runs the remaining items, unless the input has no length."""
         if not iterables:
             raise TypeError("cannot map without items: write pool.map(method, items)")
-        return self._map(
-            method,
+        return maps.Results(
+            self._jobs,
+            self._options,
+            self._name_of(method),
             zip(*iterables),
             has_length=any(hasattr(each, "__len__") for each in iterables),  # The shortest input ends the map.
             ahead=maps.AHEAD_PER_SLOT * self._jobs.slots if buffersize is None else serve_flags.count("buffersize", buffersize),
-            chunksize=chunksize,
-            return_exceptions=return_exceptions,
-        )
-
-    def _map(
-        self,
-        method: Any,
-        items: Iterable[tuple[Any, ...]],
-        *,
-        ahead: int | None,
-        has_length: bool = False,
-        chunksize: int = 1,
-        timeout: float | None = None,
-        return_exceptions: bool = False,
-    ) -> maps.Results:
-        name = self._name_of(method)
-        return maps.Results(
-            self._jobs,
-            name,
-            functools.partial(self._submit, maps.run_chunk, name),
-            items,
-            has_length=has_length,
-            ahead=ahead,
             chunksize=serve_flags.count("chunksize", chunksize),
-            timeout=timeout,
             return_exceptions=return_exceptions,
         )
-
-    def _submit(self, work: jobs.Work, *arguments: Any) -> Future[Any]:
-        is_observed = self._has_logging or spans.tracer() is not None  # Filters and spans need the context variables of the caller.
-        route = jobs.Route(self._served, self._place, self._options)
-        return self._jobs.submit(route, contextvars.copy_context() if is_observed else None, work, *arguments)
 
     def _name_of(self, method: object) -> str:
         if isinstance(method, str):
@@ -310,13 +265,7 @@ class Pool(Generic[P, T]):
 
     def close(self) -> None:
         """Waits for the jobs, and gives up the servers. They end unless another process uses them. A later page starts them again."""
-        try:
-            if jobs.is_interrupt(sys.exc_info()[1]):
-                self._jobs.cancel()
-            else:
-                self._jobs.wait()
-        finally:
-            self._place.close()
+        self._jobs.close()
 
     def __enter__(self) -> Self:
         self.start()
@@ -336,7 +285,7 @@ class Pool(Generic[P, T]):
         served, name = self._served, self._name_of(method)
 
         def request(key: str) -> bytes:
-            message: Message = {"method": name, "key": key} if served.uses_pickle else {"method": name}
+            message: Request = {"method": name, "key": key} if served.uses_pickle else {"method": name}
             if served.is_classless:
                 message["accept"] = NATIVE_FORMS
             packed = pickles.pack_call(message, args, kwargs, Encoder(), served.uses_pickle, served.is_elsewhere, sender=served.sender)

@@ -24,7 +24,6 @@ from zhit._page.places import Decode, Options, Request
 from zhit._page.serve_flags import seconds
 from zhit._serve.session import ANY_KEY
 from zhit._warning import warn_once
-from zhit._wire.factories import Target
 from zhit.client import Busy, Lost
 from zhit.everywhere import Answers
 from zhit.server import program
@@ -47,8 +46,8 @@ def is_chosen() -> bool:
 class Children(PerProcess):
     """`ignored` names the arguments of the `Pool` that need the program."""
 
-    def __init__(self, target: Target | str, setup_args: tuple[Any, ...], limits: Limits, ignored: list[str]) -> None:
-        self.origin, self._limits, self._ignored = origins.Origin(target), limits, ignored
+    def __init__(self, origin: origins.Origin, setup_args: tuple[Any, ...], limits: Limits, ignored: list[str]) -> None:
+        self.origin, self._limits, self._ignored = origin, limits, ignored
         self._setup_args = setup_arguments.pack(setup_args, self.origin.sender)
         self._is_fallback = sys.platform == "linux" and not os.environ.get(VARIABLE)
         self._django: object = None

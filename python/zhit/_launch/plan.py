@@ -15,7 +15,6 @@ from zhit._keeper.life import GRACE_SECONDS
 from zhit._keeper.protocol import Plan
 from zhit._keeper.sharing import identity_of
 from zhit._load import fingerprints, greenlets, origins, recording, setup_arguments
-from zhit._wire.factories import Target
 from zhit.server import program
 
 FAMILY_CHARS = 12  # Hexadecimal digits of the hash that begins the names of a pool's folders.
@@ -35,9 +34,15 @@ class Planner:
     """Remembers the process as it is in `Pool()`. Forks may change their environment later, and still share an isolated pool."""
 
     def __init__(
-        self, target: Target | str, flags: list[str], watch: list[str], isolated: bool | None, setup_args: tuple[Any, ...], name: str | None
+        self,
+        origin: origins.Origin,
+        flags: list[str],
+        watch: list[str],
+        isolated: bool | None,
+        setup_args: tuple[Any, ...],
+        name: str | None,
     ) -> None:
-        self.origin = origins.Origin(target)
+        self.origin = origin
         self._flags, self._watch, self._isolated, self._name = flags, watch, isolated, name
         self._setup_args, self._fingerprint = setup_arguments.pack(setup_args, self.origin.sender), fingerprints.of(setup_args)
         self._at_first = recording.settings()

@@ -7,7 +7,7 @@ import time
 from typing import Any
 
 from zhit._page.proxies import AsyncRemoteGenerator, RemoteGenerator
-from zhit._wire.messages import Message
+from zhit._wire.keys import Reply, Request
 
 FIRST_BATCH_ITEMS = 16  # A loop that ends early wastes little.
 MAX_BATCH_ITEMS = 512
@@ -24,14 +24,14 @@ class _Ahead:
         self._asked_at = 0.0
         self._is_unanswered = False
 
-    def request(self) -> Message:
+    def request(self) -> Request:
         if self._is_unanswered:
             raise ValueError("cannot read on: the generator's last batch has not arrived, so items may be missing; call its method again")
         self._is_unanswered = True
         self._asked_at = time.monotonic()
         return {"do": "next", "batch": self._size}
 
-    def add(self, reply: Message) -> None:
+    def add(self, reply: Reply) -> None:
         if type(reply["value"]) is not list:
             raise ValueError("cannot read the reply: its batch is not an array")
         self._is_unanswered = False

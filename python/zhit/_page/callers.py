@@ -18,8 +18,9 @@ from zhit._page.remotes import Remote
 from zhit._page.transfers import Argument, Transfer, streams
 from zhit._serve.handles import INSTANCE
 from zhit._wire import failures, pickles
+from zhit._wire.keys import Reply, Request
 from zhit._wire.markers import Load
-from zhit._wire.messages import NATIVE_FORMS, Message, Packed, Reader, decode, pack, read
+from zhit._wire.messages import NATIVE_FORMS, ONE_PICKLE, Packed, Reader, decode, pack, read
 from zhit._wire.notes import Notes
 from zhit._wire.senders import Sender
 from zhit._wire.values import Encoder, Marker, Upload, are_plain
@@ -28,7 +29,6 @@ from zhit.server import CANCELLED
 
 NO_KEYWORDS: dict[str, Any] = {}  # It never changes.
 
-_MARKS = ("more", "ran")  # Keys of replies: the Hit takes another job; a chunk has begun.
 _UNOBSERVED = contextlib.nullcontext()
 
 
@@ -50,7 +50,7 @@ class Served:
     def load(self) -> Load | None:
         return functools.partial(pickles.load, served=self.name) if self.uses_pickle else None
 
-    def checked(self, reply: Message) -> Message:
+    def checked(self, reply: Reply) -> Reply:
         """Raises the exception of a reply."""
         if "error" in reply:
             raise failures.rebuild(reply["error"], self.load)
@@ -72,38 +72,39 @@ class _Caller:
     is_async: bool
 
     def __init__(self, served: Served, link: object, progress: Progress | None, observer: Observer | None) -> None:
-        self.served, self._progress, self._observer = served, progress, observer
+        self.served, self.progress, self.observer = served, progress, observer
         self.released: list[int] = []  # Handles that the page has dropped. The next request tells the server.
         self.is_stuck = False  # Whether the last request has no reply. Then the end of the page must not wait for the server.
         self._owner = link.owner if isinstance(link, Hit) else os.getpid()
         self.hides_method = False  # Whether an attribute of the instance has the name of a method. Then the page asks about each name.
-        self._opened: Message = {}  # The reply to `open`.
-        self._marks: set[str] | None = None  # The keys of `_MARKS` in the reply to a job.
+        self._opened: Reply = {}  # The reply to `open`.
+        self.takes_more = False  # Whether the last reply says that the Hit takes another job.
+        self._may_have_run = False  # Whether the last request was sent, and no reply without the key `ran` has come.
 
-    def _opening(self, key: str) -> Message:
+    def _opening(self, key: str) -> Request:
         if not self.served.uses_pickle:
             return {"do": "open"}
-        message: Message = {"do": "open", "key": key}
+        message: Request = {"do": "open", "key": key}
         if self.served.handles:
             message["handles"] = self.served.handles
         if not (self.served.listed or self.is_async):
             message["methods"] = True
         return message
 
-    def _job(self, key: str, method: str) -> Message:
+    def _job(self, key: str, method: str) -> Request:
         return {"method": method, "last": True, "key": key} if self.served.uses_pickle else {"method": method, "last": True}
 
-    def _instance(self, reply: Message) -> Any:
+    def _instance(self, reply: Reply) -> Any:
         if self.served.uses_pickle and "pickle" not in reply:
             raise ValueError("cannot use pickle: the server's zhit is too old; upgrade it, and add --pickle to zhit.host")
-        self._opened, name = reply, reply.get("class", self.served.name)
+        self._opened, name = reply, str(reply.get("class", self.served.name))
         if "methods" in reply:
             self.served.listed[name] = frozenset(reply["methods"])
         return proxies.make(self, None, name, reply)
 
     def _request(
         self,
-        message: Message,
+        message: Request,
         args: tuple[Any, ...],
         kwargs: dict[str, Any],
         encoder: Encoder | None = None,
@@ -111,23 +112,34 @@ class _Caller:
     ) -> Packed:
         """`files` gets each `BytesIO` and `StringIO` of the arguments."""
         if self.served.is_classless:
-            message["accept"] = NATIVE_FORMS + message.get("accept", ())
+            message["accept"] = (*NATIVE_FORMS, *message.get("accept", ()))
         if count := len(self.released):
             message["release"] = self.released[:count]
-        if encoder or kwargs or not are_plain(args):
-            served, encoder = self.served, encoder or Encoder(functools.partial(self._refer, files))
-            request = pickles.pack_call(message, args, kwargs, encoder, served.uses_pickle, served.is_elsewhere, files, served.sender)
-        else:
+        served = self.served
+        if not (encoder or kwargs) and are_plain(args):
             if args:
                 message["args"] = args
             request = pack(message)
+        elif (
+            served.uses_pickle
+            and not pickles.PLAIN_ARGUMENTS.issuperset(map(type, (*args, *kwargs.values())))
+            and (buffers := pickles.dump_plain({"args": list(args), "kwargs": kwargs}, served.sender))
+        ):
+            message["pickled"] = ONE_PICKLE
+            request = pack(message, buffers)
+        else:
+            encoder = encoder or Encoder(functools.partial(self._refer, files))
+            request = pickles.pack_call(message, args, kwargs, encoder, served.uses_pickle, served.is_elsewhere, files, served.sender)
         if count:
             del self.released[:count]
         return request
 
-    def _reply(self, source: bytes | Reader, files: list[Any] | None = None, request: Message = NO_KEYWORDS) -> Message:
-        reply, buffers = read(source)
-        if buffers is None and len(reply) == 1 and "value" in reply and not files and "last" not in request:  # As for most calls.
+    def _reply(self, source: bytes | Reader, files: list[Any] | None = None, request: Request | None = None) -> Reply:
+        message, buffers = read(source)
+        reply: Reply = message
+        if request:
+            self.takes_more, self._may_have_run = reply.pop("more", False), "ran" in reply
+        if buffers is None and len(reply) == 1 and "value" in reply and not files:  # As for most calls.
             self.hides_method = False
             return reply
         received: list[object] = []
@@ -137,9 +149,7 @@ class _Caller:
         except TypeError as error:
             raise TypeError(f"{error}. The method has run") from None
         self.hides_method = "hides" in reply
-        if "last" in request:
-            self._marks = reply.keys() & _MARKS
-        if files:
+        if files and request:
             copy_back(files, reply, f"{request.get('method') or request.get('name') or 'open'}() in the pool of {self.served.name}")
         if "late" in reply:
             announce_late(reply["late"], self.served.name)
@@ -147,7 +157,7 @@ class _Caller:
             strays.announce(reply, received)
         return self.served.checked(reply)
 
-    def _closing(self, failure: BaseException | None) -> tuple[Message, Encoder | None] | None:
+    def _closing(self, failure: BaseException | None) -> tuple[Request, Encoder | None] | None:
         """Returns the last request, if the page must wait for one. A forked child must not close the instance of its parent."""
         if not self._opened.get("close") or self.is_stuck or self._owner != os.getpid():
             return None
@@ -157,8 +167,8 @@ class _Caller:
         raised = failures.describe(failure, encoder, may_pickle=True) if self.served.uses_pickle else failures.outline(failure)
         return {"do": "close", "raised": raised}, encoder
 
-    def _observed(self, message: Message, link: object) -> contextlib.AbstractContextManager[Notes | None]:
-        return Observed(self._observer, message, link) if self._observer else _UNOBSERVED
+    def _observed(self, message: Request, link: object) -> contextlib.AbstractContextManager[Notes | None]:
+        return Observed(self.observer, message, link) if self.observer else _UNOBSERVED
 
     def _note_failure(self, error: BaseException) -> None:
         """A request has got no reply."""
@@ -167,8 +177,8 @@ class _Caller:
             advice.name_arguments(error)
 
     def end_spans(self, failure: BaseException | None) -> None:
-        if self._observer and self._owner == os.getpid():
-            self._observer.end(failure)
+        if self.observer and self._owner == os.getpid():
+            self.observer.end(failure)
 
     def _refer(self, files: list[Any] | None, value: object) -> Marker | None:
         if not isinstance(value, Remote):
@@ -204,12 +214,11 @@ class Caller(_Caller):
         super().__init__(served, link, progress, observer)
         self.link: Link | None = link
         self._waiting: list[int] = []  # The threads that wait for a reply. They may run callbacks meanwhile.
-        self._has_sent = False
         self.has_not_run = False  # Whether the Hit has ended, and zhit has proved that the last request did not run.
 
     def can_ask(self) -> bool:
         """No thread may wait for a call with `progress`: the callback may need a lock of this thread, such as that of a log handler."""
-        is_busy = bool(self._waiting) if self._progress else threading.get_ident() in self._waiting
+        is_busy = bool(self._waiting) if self.progress else threading.get_ident() in self._waiting
         return bool(self.link) and not self.is_stuck and self._owner == os.getpid() and not is_busy
 
     def open(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
@@ -223,19 +232,28 @@ class Caller(_Caller):
             self.end_spans(error)
             raise
         finally:
-            self.end_job()
+            self.hang_up()
 
-    def ask_job(self, wants_more: bool, method: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
-        if streams(args, kwargs):  # A stream cannot be repeated, so the job must have its slot first.
+    def ask_job(self, wants_more: bool, method: str, args: tuple[Any, ...], kwargs: dict[str, Any] | None) -> Any:
+        """Without `kwargs`, the job is a chunk, and `args` has the arguments of each item."""
+        link = self.link or _ended()
+        self.takes_more = self._may_have_run = False
+        if kwargs is not None and streams(args, kwargs):  # A stream cannot be repeated, so the job must have its slot first.
             self.open((), NO_KEYWORDS)
-        return self.ask(self._next_job(wants_more, method), args, kwargs)["value"]
+        message = self._job(link.pool_key, method)
+        if wants_more:
+            message["more"] = True
+        else:
+            link.expect_end()
+        return self._ask_chunk(message, list(args)) if kwargs is None else self.ask(message, args, kwargs)["value"]
 
-    def ask_chunk(self, wants_more: bool, method: str, items: list[tuple[Any, ...]]) -> Chunk | None:
+    def _ask_chunk(self, message: Request, items: list[tuple[Any, ...]]) -> Chunk | None:
         """Returns None if the request could not be written or read. Then no item has run."""
+        message["do"] = "each"
         try:
-            values, replies = self.ask({**self._next_job(wants_more, method), "do": "each"}, (items,))["value"]
+            values, replies = self.ask(message, (items,))["value"]
         except Exception:
-            if self._has_sent and (self._marks is None or "ran" in self._marks):
+            if self._may_have_run:
                 raise
             return None
         chunk = Chunk(values, {})
@@ -246,31 +264,16 @@ class Caller(_Caller):
                 values[number], chunk.errors[number] = None, error
         return chunk
 
-    def _next_job(self, wants_more: bool, method: str) -> Message:
-        link = self.link or _ended()
-        message = self._job(link.pool_key, method)
-        if wants_more:
-            message["more"] = True
-        else:
-            link.expect_end()
-        return message
-
-    def end_job(self) -> Link | None:
-        """Returns the link if the server takes another job on it. Otherwise closes it."""
+    def hang_up(self) -> None:
+        """Ends the Hit after a job, whose instance the server has closed."""
         link, self.link = self.link, None
         self.end_spans(None)
-        if link and self._marks and "more" in self._marks:
-            vars(link).pop("_waited", None)  # The next job does not wait for a slot.
-            return link
         if link:
             link.close()
-        return None
 
-    def ask(
-        self, message: Message, args: tuple[Any, ...] = (), kwargs: dict[str, Any] = NO_KEYWORDS, notes: Notes | None = None
-    ) -> Message:
-        if self._observer and not notes:
-            with Observed(self._observer, message, self.link) as new:
+    def ask(self, message: Request, args: tuple[Any, ...] = (), kwargs: dict[str, Any] = NO_KEYWORDS, notes: Notes | None = None) -> Reply:
+        if self.observer and not notes:
+            with Observed(self.observer, message, self.link) as new:
                 return self.ask(message, args, kwargs, new)
         transfer = None
         if streams(args, kwargs) and "do" not in message:
@@ -279,12 +282,12 @@ class Caller(_Caller):
         files: list[Any] = []
         link, request = self.link or _ended(), self._request(message, args, kwargs, None, files)
         self._waiting.append(thread := threading.get_ident())
-        self._has_sent = True
+        self._may_have_run = True
         try:
             if transfer:
-                source = transfer.run(link, request, self._progress, notes or Notes())
+                source = transfer.run(link, request, self.progress, notes or Notes())
             else:
-                source = link.exchange(request, self._progress, notes)
+                source = link.exchange(request, self.progress, notes)
         except BaseException as error:
             self._note_failure(error)
             if isinstance(link, Hit) and not transfer:
@@ -343,10 +346,10 @@ class AsyncCaller(_Caller):
             await link.close()
 
     async def ask(
-        self, message: Message, args: tuple[Any, ...] = (), kwargs: dict[str, Any] = NO_KEYWORDS, notes: Notes | None = None
-    ) -> Message:
-        if self._observer and not notes:
-            with Observed(self._observer, message, self.link) as new:
+        self, message: Request, args: tuple[Any, ...] = (), kwargs: dict[str, Any] = NO_KEYWORDS, notes: Notes | None = None
+    ) -> Reply:
+        if self.observer and not notes:
+            with Observed(self.observer, message, self.link) as new:
                 return await self.ask(message, args, kwargs, new)
         transfer = None
         if streams(args, kwargs) and "do" not in message:
@@ -356,9 +359,9 @@ class AsyncCaller(_Caller):
         link, request = self.link or _ended(), self._request(message, args, kwargs, None, files)
         try:
             if transfer:
-                source = await transfer.run_async(link, request, self._progress, notes or Notes())
+                source = await transfer.run_async(link, request, self.progress, notes or Notes())
             else:
-                source = await link.exchange(request, self._progress, notes)
+                source = await link.exchange(request, self.progress, notes)
         except BaseException as error:
             self._note_failure(error)
             raise
@@ -385,14 +388,8 @@ class AsyncCaller(_Caller):
                 await link.close()
 
 
-def connect(served: Served, place: Place, options: Options) -> Caller:
-    """Begins a page."""
-    if served.wants_records or spans.tracer() is not None:
-        return connect_observed(served, place, *observe(served, options, None))
-    return Caller(served, place.connect(options), options.progress)
-
-
-def connect_observed(served: Served, place: Place, observer: Observer | None, options: Options) -> Caller:
+def connect(served: Served, place: Place, observer: Observer | None, options: Options) -> Caller:
+    """Begins a page. The last arguments come from `observe`."""
     try:
         return Caller(served, place.connect(options), options.progress, observer)
     except BaseException as error:
@@ -402,7 +399,7 @@ def connect_observed(served: Served, place: Place, observer: Observer | None, op
 
 
 async def connect_async(served: Served, place: Place, options: Options) -> AsyncCaller:
-    observer, options = observe(served, options, None)
+    observer, options = observe(served, options)
     try:
         return AsyncCaller(served, await place.connect_async(options), options.progress, observer)
     except BaseException as error:
@@ -411,7 +408,7 @@ async def connect_async(served: Served, place: Place, options: Options) -> Async
         raise
 
 
-def observe(served: Served, options: Options, since: int | None) -> tuple[Observer | None, Options]:
+def observe(served: Served, options: Options, since: int | None = None) -> tuple[Observer | None, Options]:
     """A job has waited in the caller `since` this time, in nanoseconds."""
     if (tracer := spans.tracer()) is None:
         return Observer(True, None) if served.wants_records else None, options

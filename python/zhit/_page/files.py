@@ -6,14 +6,14 @@ import io
 from typing import Any
 
 from zhit._warning import warn_once
-from zhit._wire.messages import Message
+from zhit._wire.keys import Reply
 
 FILES = (io.BytesIO, io.StringIO)
 
 _ADVICE = "add a method that writes to a file of its own, and returns the content"
 
 
-def copy_back(files: list[Any], reply: Message, method: str) -> None:
+def copy_back(files: list[Any], reply: Reply, method: str) -> None:
     """`files` are the request's files, in its order. A method that has only read a file does not move its position."""
     if "files" not in reply:  # The server has version 0.4.0, or could not read the request.
         if "error" not in reply and (empty := next(filter(_is_empty, files), None)) is not None:

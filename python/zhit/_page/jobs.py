@@ -1,4 +1,14 @@
-"""The jobs of `submit` and `map` wait in the caller, and only as many go to the pool as it has slots. So a page waits behind few of them."""
+"""The engine of `Pool` and `Executor`. Jobs wait here, and only as many go to the pool as it has slots. So a page waits behind few of them.
+
+    the caller's thread          a thread for each slot                                  a server
+
+    Jobs.submit --> waiting --> Runner.run --> Runner.send --> Caller.ask_job --Hit--> Session.answer
+       ^                           |           gets or keeps   packs the request,         |
+    maps.Results                   |           a Hit           and reads the reply     Session._run_job
+       ^                           |                                                   once for each item
+       +--------- Future <---------+
+
+Each job is one request. So it has its own deadline, and a crash fails no other job."""
 
 from __future__ import annotations
 
@@ -14,17 +24,19 @@ import traceback
 from collections import deque
 from collections.abc import Callable, Iterable
 from concurrent.futures import CancelledError, Future
-from typing import Any, NamedTuple
+from typing import Any
 
-from zhit._page.callers import Caller, Served, connect_observed, observe
+from zhit._page import spans
+from zhit._page.callers import NO_KEYWORDS, Caller, Chunk, Served, connect, observe
 from zhit._page.forks import PerProcess, daemon
-from zhit._page.links import Link
 from zhit._page.places import Options, Place
-from zhit.client import Busy, Lost
+from zhit.client import Busy, Hit, Lost
 
 JOBS_AT_ADDRESS = 8  # So many jobs run at a time behind an address, unless `slots` or `processes` names another number.
 RETRY_SECONDS = 0.1  # A job asks for a slot at most this often.
 SHARE_SECONDS = 0.02  # A Hit that is older gets no further job, so pages and other processes get their turn.
+PRIVATE_SECONDS = 1  # The same if nobody else waits for the servers. An open Hit still delays their reload.
+IDLE_SECONDS = 0.05  # A thread waits so long for another job. It must end soon, because Python warns of a fork beside threads.
 LOST_HITS = 3  # So many Hits may end before the same job has begun.
 CHILD_EXIT_PRIORITY = 20  # multiprocessing ends its queues and managers later, and zhit its pools.
 
@@ -36,25 +48,15 @@ _OLD_CAUSES = {
 }
 
 
-class Route(NamedTuple):
-    """The way of a job to its pool."""
-
-    served: Served
-    place: Place
-    options: Options
-
-
-Work = Callable[..., Any]  # Gets a `Runner`, and then the arguments of `Jobs.submit`.
-
-
 class _Job:
-    __slots__ = ("arguments", "context", "future", "is_claimed", "route", "since", "submitted_at", "work")
+    __slots__ = ("args", "context", "future", "is_claimed", "kwargs", "method", "options", "since", "submitted_at")
 
-    def __init__(self, route: Route, context: contextvars.Context | None, work: Work, arguments: tuple[Any, ...]) -> None:
+    def __init__(self, options: Options, method: str, args: tuple[Any, ...], kwargs: dict[str, Any] | None, is_observed: bool) -> None:
         self.future: Future[Any] = Future()
-        self.route, self.context, self.work, self.arguments = route, context, work, arguments
-        self.submitted_at, self.since = time.monotonic(), None if context is None else time.time_ns()
-        self.is_claimed = False
+        self.options, self.method, self.args, self.kwargs = options, method, args, kwargs
+        self.submitted_at, self.is_claimed = time.monotonic(), False
+        self.context = contextvars.copy_context() if is_observed else None  # Filters and spans need the caller's context variables.
+        self.since = time.time_ns() if is_observed else None
 
     def claim(self) -> bool:
         """Returns false if the future is cancelled. Afterwards, it cannot be cancelled anymore."""
@@ -65,11 +67,13 @@ class _Job:
 
 
 class Jobs(PerProcess):
-    """The jobs of one `Pool`. Each running job has a thread, which then takes the next one."""
+    """The jobs of one pool. Each running job has a thread, which then takes the next one."""
 
-    def __init__(self, slots: int, start_seconds: float, may_share: bool) -> None:
+    def __init__(self, served: Served, place: Place, slots: int, start_seconds: float, may_share: bool) -> None:
         """A job waits `start_seconds` for the successor of a server. With `may_share`, several jobs may use one Hit."""
-        self.slots, self.start_seconds, self.may_share = slots, start_seconds, may_share
+        self.served, self.place, self.slots, self.start_seconds, self.may_share = served, place, slots, start_seconds, may_share
+        self.is_private = False  # Whether only these jobs wait for the end of a Hit.
+        self.has_logging = False
         self.aborted: BaseException | None = None
         self._refusal: Callable[[], BaseException] | None = None
         self.outages = 0  # How often a job has found no working server.
@@ -78,26 +82,31 @@ class Jobs(PerProcess):
     def _reset(self) -> None:
         self.waiting: deque[_Job] = deque()
         self._threads: dict[threading.Thread, Future[Any] | None] = {}  # With the future of each thread's job.
+        self._idle = self._finishers = 0  # So many threads wait for a job, and so many for the end of all jobs.
+        self.unserved: set[Runner] = set()  # Their Hits have no reply yet, so they may wait for a slot.
         self._unread: dict[Callable[[], None], None] = {}  # A function for each map that must still submit its items.
 
     def _renew_lock(self) -> None:
         if not self._threads:
             super()._renew_lock()
-            self._changed = threading.Condition(self._lock)
+            self._changed, self._arrived = threading.Condition(self._lock), threading.Condition(self._lock)
 
     def _own(self) -> threading.Condition:
         """The jobs of a parent do not run in its forked child."""
         self._notice_fork()
         return self._changed
 
-    def submit(self, route: Route, context: contextvars.Context | None, work: Work, *arguments: Any) -> Future[Any]:
-        """The job runs in this context."""
-        job, is_alone = _Job(route, context, work, arguments), False
-        with self._own():
+    def submit(self, options: Options, method: str, args: tuple[Any, ...], kwargs: dict[str, Any] | None = None) -> Future[Any]:
+        """Without `kwargs`, `args` has the arguments of several calls, and the result is a `Chunk`."""
+        job, is_alone = _Job(options, method, args, kwargs, self.has_logging or spans.tracer() is not None), False
+        self._notice_fork()
+        with self._lock:
             if self._refusal:
                 raise self._refusal()
-            if len(self._threads) < self.slots:
-                thread = daemon("zhit job", self._work)
+            if self._idle > len(self.waiting):
+                self._arrived.notify()
+            elif len(self._threads) < self.slots:
+                thread = daemon("zhit job", self._work, IDLE_SECONDS)
                 try:
                     thread.start()
                     self._threads[thread] = None
@@ -108,23 +117,28 @@ class Jobs(PerProcess):
                 _prepare_exit()
             self.waiting.append(job)
         if is_alone:
-            self._work()
+            self._work(0)
         return job.future
 
-    def _work(self) -> None:
-        runner, thread = Runner(self), threading.current_thread()
-        while True:
-            with self._changed:
-                if runner.is_inherited():
-                    return
+    def _work(self, idle_seconds: float) -> None:
+        runner, thread, pid = Runner(self), threading.current_thread(), self._pid
+        may_wait = True
+        while pid == self._pid:  # Unlike a thread, a greenlet goes on in a forked child.
+            with self._lock:
                 job = self.waiting.popleft() if self.waiting else None
                 self._threads[thread] = job.future if job else None
-                if not job and not runner.has_hit():
+                if not job and may_wait and not self._finishers and (not runner.caller or runner.may_keep_hit()):
+                    self._idle += 1
+                    may_wait = self._arrived.wait(idle_seconds)
+                    self._idle -= pid == self._pid
+                    continue
+                if not job and not runner.caller:
                     del self._threads[thread]
                     self._note_idle()
                     return
             if job:
                 runner.run(job)
+                may_wait = True
             else:
                 runner.end_hit()
 
@@ -140,7 +154,7 @@ class Jobs(PerProcess):
                 if not self.waiting or self.waiting[0].submitted_at > before:
                     return
                 job = self.waiting.popleft()
-            job.arguments = ()
+            job.args, job.kwargs = (), None
             if job.claim():
                 job.future.set_exception(error)
 
@@ -181,16 +195,35 @@ class Jobs(PerProcess):
     def wait(self) -> None:
         """Waits for all jobs, also for the jobs of unread maps. If that is interrupted, it cancels the jobs that have not begun."""
         try:
-            with self._own():
-                if threading.current_thread() in self._threads:  # The callback of a future may close the pool.
-                    return
+            if self.is_in_callback():
+                return
             while finish := self._take_unread():
                 finish()
             with self._changed:
-                self._changed.wait_for(lambda: not self._threads)
+                self._finishers += 1
+                try:
+                    self._arrived.notify_all()
+                    self._changed.wait_for(lambda: not self._threads)
+                finally:
+                    self._finishers -= 1
         except BaseException:
             self.cancel()
             raise
+
+    def is_in_callback(self) -> bool:
+        """The callback of a future may close the pool, but cannot wait for itself."""
+        with self._own():
+            return threading.current_thread() in self._threads
+
+    def close(self) -> None:
+        """Waits for the jobs, except after Ctrl-C, and gives up the servers."""
+        try:
+            if is_interrupt(sys.exc_info()[1]):
+                self.cancel()
+            else:
+                self.wait()
+        finally:
+            self.place.close()
 
     def _take_unread(self) -> Callable[[], None] | None:
         with self._changed:
@@ -202,108 +235,114 @@ class Jobs(PerProcess):
 class Runner:
     """Runs the jobs of one thread, and keeps its Hit between them."""
 
-    _job: _Job
-
     def __init__(self, jobs: Jobs) -> None:
-        self._jobs, self._pid = jobs, jobs._pid
-        self._link: Link | None = None
+        self._jobs, self._pid = jobs, jobs._pid  # In a forked child, the job of a greenlet still belongs to the parent.
+        self.caller: Caller | None = None
         self._options = ""  # Of the Hit. A job with another label, deadline or trace needs another one.
-        self._ends_at = 0.0
+        self._hit_at = 0.0
         self._outage: tuple[BaseException, float] | None = None  # The arguments of `fail_waiting`.
 
-    def is_inherited(self) -> bool:
-        """Unlike a thread, a greenlet goes on in a forked child. Its job still belongs to the parent."""
-        return self._pid != self._jobs._pid
-
-    def has_hit(self) -> bool:
-        return self._link is not None
-
-    def has_outage(self) -> bool:
-        """Returns whether the running job has found no working server."""
-        return self._outage is not None
+    def may_keep_hit(self, future: Future[Any] | None = None) -> bool:
+        """Only the program can prove that a server has died before the next job, so a child is not kept idle."""
+        jobs, age = self._jobs, time.monotonic() - self._hit_at
+        if jobs.is_private and not jobs.unserved:
+            return age < PRIVATE_SECONDS and bool(jobs.waiting or (self.caller and isinstance(self.caller.link, Hit)))
+        return age < SHARE_SECONDS and bool(jobs.waiting) and (future is None or _is_quick_to_finish(future))
 
     def end_hit(self) -> None:
-        link, self._link = self._link, None
-        if link:
-            link.close()
+        caller, self.caller = self.caller, None
+        if caller:
+            caller.hang_up()
 
     def run(self, job: _Job) -> None:
-        self._job, future = job, job.future
         result, error = self._outcome(job) if job.context is None else job.context.run(self._outcome, job)
-        if self.is_inherited():
+        if self._pid != self._jobs._pid:
             return
-        del self._job
-        job.arguments = ()
+        job.args, job.kwargs = (), None
+        if self.caller and not self.may_keep_hit(job.future):
+            self.end_hit()
         if error is not None:
             free_frames(error)
-        if self._link and not (self._jobs.waiting and time.monotonic() < self._ends_at and _is_quick_to_finish(future)):
-            self.end_hit()
-        if job.claim():
-            if error is None:
-                future.set_result(result)
-            else:
-                future.set_exception(error)
+            if job.claim():
+                job.future.set_exception(error)
+        else:
+            job.future.set_result(result)
         if outage := self._outage:
             self._outage = None
             self._jobs.fail_waiting(*outage)
 
     def _outcome(self, job: _Job) -> tuple[Any, BaseException | None]:
         try:
-            return None if job.future.cancelled() else job.work(self, *job.arguments), None
+            return self._send_chunk(job) if job.kwargs is None else self.send(job, job.args, job.kwargs), None
         except BaseException as error:  # noqa: BLE001 - the future gets it
             return None, error
 
-    def call(self, method: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
-        return self.send(Caller.ask_job, method, args, kwargs)
+    def _send_chunk(self, job: _Job) -> Chunk:
+        """Each item gets its own request if the server knows no chunks, or if one of the arguments cannot travel."""
+        chunk: Chunk | None = self.send(job, job.args, None)
+        if chunk is None:
+            chunk = Chunk([None] * (count := len(job.args)), {})
+            for number in range(count):
+                try:
+                    chunk.values[number] = self.send(job, job.args[number], NO_KEYWORDS)
+                except Exception as error:  # noqa: BLE001 - the item gets it
+                    chunk.errors.update(dict.fromkeys(range(number, count if self._outage else number + 1), error))
+                    if self._outage:
+                        break
+                if not self.may_keep_hit():
+                    self.end_hit()
+        for failure in chunk.errors.values():
+            free_frames(failure)
+        return chunk
 
-    def send(self, ask: Callable[..., Any], *arguments: Any) -> Any:
-        """Calls `ask(caller, wants_more, *arguments)`. It repeats that only if zhit proves that the request has not run."""
-        hopeful_at, losses = time.monotonic(), 0
+    def send(self, job: _Job, args: tuple[Any, ...], kwargs: dict[str, Any] | None) -> Any:
+        """Sends one request. It repeats that only if zhit proves that the request has not run."""
+        jobs, losses = self._jobs, 0
+        hopeful_at = began_at = time.monotonic()
         while True:
-            if self._jobs.aborted or self.is_inherited():
-                raise self._jobs.aborted or CancelledError()
-            began_at, caller = time.monotonic(), None
+            caller = None
             try:
-                caller = self._caller()
-                return self._ask(caller, ask, arguments)
-            except Lost as error:
-                losses += 1
-                if losses > LOST_HITS or not (caller and caller.has_not_run) or error.code not in _MAY_REPEAT:
-                    raise
+                caller = self._caller_for(job)
+                if jobs.aborted or self._pid != jobs._pid or not job.claim():
+                    raise jobs.aborted or CancelledError()
+                return caller.ask_job(jobs.may_share and (jobs.is_private or bool(jobs.waiting)), job.method, args, kwargs)
             except BaseException as error:
+                if caller:
+                    caller.end_spans(error)
                 cause = _cause_of(error) if isinstance(error, Busy) else None  # With a cause, nothing has run.
-                if cause == "full":
+                if isinstance(error, Lost):
+                    losses += 1
+                    if losses > LOST_HITS or not (caller and caller.has_not_run) or error.code not in _MAY_REPEAT:
+                        raise
+                elif cause == "full":
                     hopeful_at = time.monotonic()
-                if cause != "full" and (cause != "starting" or time.monotonic() >= hopeful_at + self._jobs.start_seconds):
-                    if caller is None or cause:
+                elif cause != "starting" or time.monotonic() >= hopeful_at + jobs.start_seconds:
+                    if cause or not (caller or isinstance(error, CancelledError)):
                         self._outage = (error, began_at)
-                        self._jobs.outages += 1
+                        jobs.outages += 1
                     raise
-                time.sleep(max(0, began_at + RETRY_SECONDS - time.monotonic()))
+            finally:
+                jobs.unserved.discard(self)
+                if caller and not caller.takes_more:
+                    self.end_hit()
+                elif caller and caller.observer:
+                    caller.end_spans(None)
+            time.sleep(max(0, began_at + RETRY_SECONDS - time.monotonic()) if cause else 0)
+            began_at = time.monotonic()
 
-    def _caller(self) -> Caller:
-        served, place, options = self._job.route
-        observer, options = observe(served, options, self._job.since)
-        if self._link and (options.text != self._options or time.monotonic() >= self._ends_at):
-            self.end_hit()
-        if link := self._link:
-            self._link = None
-            return Caller(served, link, options.progress, observer)
-        caller = connect_observed(served, place, observer, options)
-        self._options, self._ends_at = options.text, time.monotonic() + SHARE_SECONDS
-        return caller
-
-    def _ask(self, caller: Caller, ask: Callable[..., Any], arguments: tuple[Any, ...]) -> Any:
-        jobs = self._jobs
-        try:
-            if jobs.aborted or self.is_inherited() or not self._job.claim():
-                raise jobs.aborted or CancelledError()
-            return ask(caller, jobs.may_share and bool(jobs.waiting), *arguments)
-        except BaseException as error:
-            caller.end_spans(error)
-            raise
-        finally:
-            self._link = caller.end_job()
+    def _caller_for(self, job: _Job) -> Caller:
+        jobs, caller = self._jobs, self.caller
+        if (not caller or job.since) and (jobs.aborted or self._pid != jobs._pid or job.future.cancelled()):
+            raise jobs.aborted or CancelledError()
+        observer, options = observe(jobs.served, job.options, job.since) if job.since else (None, job.options)
+        if caller and options.text == self._options:
+            caller.observer, caller.progress = observer, options.progress
+            return caller
+        self.end_hit()
+        jobs.unserved.add(self)
+        self.caller = connect(jobs.served, jobs.place, observer, options)
+        self._options, self._hit_at = options.text, time.monotonic()
+        return self.caller
 
 
 def _is_quick_to_finish(future: Any) -> bool:

@@ -13,49 +13,29 @@ from collections.abc import Callable, Generator, Iterable, Iterator
 from concurrent.futures import Future
 from typing import Any
 
-from zhit._page.callers import NO_KEYWORDS, Caller, Chunk
-from zhit._page.jobs import Jobs, Runner, free_frames
+from zhit._page.callers import NO_KEYWORDS
+from zhit._page.jobs import Jobs
+from zhit._page.places import Options
 from zhit._warning import warn
 
 AHEAD_PER_SLOT = 8  # `map` submits so many jobs ahead for each slot. The other slots go on with them beside a slow job.
-
-Items = list[tuple[Any, ...]]  # The arguments of each call.
-
-
-def run_chunk(runner: Runner, method: str, items: Items) -> Chunk:
-    """Each item gets its own request if the server knows no chunks, or if one of the arguments cannot travel."""
-    chunk: Chunk | None = runner.send(Caller.ask_chunk, method, items) if len(items) > 1 else None
-    if chunk is None:
-        chunk = Chunk([None] * len(items), {})
-        for number in range(len(items)):
-            try:
-                chunk.values[number] = runner.call(method, items[number], NO_KEYWORDS)
-            except Exception as error:  # noqa: BLE001 - the item gets it
-                chunk.errors[number] = error
-                if runner.has_outage():
-                    chunk.errors.update(dict.fromkeys(range(number, len(items)), error))
-                    break
-    del items  # The frames of the errors refer to this frame.
-    for failure in chunk.errors.values():
-        free_frames(failure)
-    return chunk
 
 
 class _Feed:
     """The input of a map, and the futures of its jobs with their numbers of items."""
 
-    def __init__(self, submit: Callable[[Items], Future[Chunk]], items: Iterator[tuple[Any, ...]], chunksize: int) -> None:
-        self.futures: deque[tuple[Future[Chunk], int]] = deque()
+    def __init__(self, submit: Callable[..., Future[Any]], items: Iterator[tuple[Any, ...]], chunksize: int) -> None:
+        self.futures: deque[tuple[Future[Any], int]] = deque()
         self.problem: Exception | None = None  # Of the input, or of `submit`. The results before it come first.
         self.items: Iterator[tuple[Any, ...]] | None = items
         self._submit, self._chunksize = submit, chunksize
         self._lock = threading.RLock()  # One thread may begin to read while another one closes the pool.
 
-    def submit_next(self) -> Future[Chunk] | None:
+    def submit_next(self) -> Future[Any] | None:
         with self._lock:
             if self.items is None:
                 return None
-            items: Items = []
+            items: list[tuple[Any, ...]] = []
             try:
                 items.extend(itertools.islice(self.items, self._chunksize))
             except Exception as error:  # noqa: BLE001
@@ -65,7 +45,8 @@ class _Feed:
             if not items:
                 return None
             try:
-                self.futures.append((future := self._submit(items), len(items)))
+                future = self._submit(items[0], NO_KEYWORDS) if len(items) == 1 else self._submit(tuple(items))
+                self.futures.append((future, len(items)))
             except RuntimeError as error:  # An executor has shut down.
                 self.problem, self.items = error, None
                 return None
@@ -87,19 +68,19 @@ class Results(Iterator[Any]):
     def __init__(
         self,
         jobs: Jobs,
+        options: Options,
         name: str,
-        submit: Callable[[Items], Future[Chunk]],
         items: Iterable[tuple[Any, ...]],
         *,
         has_length: bool,
         ahead: int | None,
         chunksize: int,
-        timeout: float | None,
-        return_exceptions: bool,
+        timeout: float | None = None,
+        return_exceptions: bool = False,
     ) -> None:
         """`ahead` counts jobs, and None submits all. `timeout` limits the wait for all results."""
         ends_at = None if timeout is None else time.monotonic() + timeout
-        self._jobs, self._feed = jobs, _Feed(submit, iter(items), chunksize)
+        self._jobs, self._feed = jobs, _Feed(functools.partial(jobs.submit, options, name), iter(items), chunksize)
         self._feed.fill(ahead)
         if ahead is None and self._feed.problem:
             raise self._feed.problem
@@ -139,12 +120,16 @@ def _results(feed: _Feed, ahead: int | None, ends_at: float | None, return_excep
         while feed.futures:
             future, count = feed.futures[0]
             error = future.exception(None if ends_at is None else ends_at - time.monotonic())
-            values, errors = future.result() if error is None else Chunk([None] * count, dict.fromkeys(range(count), error))
+            if error is None:
+                values, errors = ([future.result()], {}) if count == 1 else future.result()
+            else:
+                values, errors = [None] * count, dict.fromkeys(range(count), error)
             del future
             if not errors or return_exceptions:  # An error that ends the map must not begin another job.
                 feed.futures.popleft()
-                feed.fill(ahead)
-            for number, failure in sorted(errors.items()):
+                if feed.items is not None:
+                    feed.fill(ahead)
+            for number, failure in sorted(errors.items()) if errors else ():
                 if not (return_exceptions and isinstance(failure, Exception)):
                     feed.cancel()
                     yield from values[:number]

@@ -6,7 +6,7 @@ import time
 
 from zhit._page import logs
 from zhit._page.spans import Spans
-from zhit._wire.messages import Message
+from zhit._wire.keys import Request
 from zhit._wire.notes import Notes
 
 
@@ -27,7 +27,7 @@ class Observed:
 
     __slots__ = ("_link", "_notes", "_sent_at", "_span", "_spans")
 
-    def __init__(self, observer: Observer, message: Message, link: object) -> None:
+    def __init__(self, observer: Observer, message: Request, link: object) -> None:
         self._notes, self._spans, self._link = Notes(), observer.spans, link
         if observer.wants_records:
             message["levels"] = logs.levels()
@@ -39,6 +39,6 @@ class Observed:
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         if self._spans:
-            self._spans.end_call(self._span, self._sent_at, getattr(self._link, "_waited", None), error)
+            self._spans.end_call(self._span, self._sent_at, getattr(self._link, "__dict__", {}).pop("_waited", None), error)
         if self._notes.lines:
             logs.hand_over(self._notes, has_failed=error is not None)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar
 
-from zhit._page.callers import Served, connect, connect_async
+from zhit._page.callers import Served, connect, connect_async, observe
 from zhit._page.places import Options, Place
 from zhit._page.proxies import AsyncProxy
 
@@ -22,7 +22,7 @@ class Page(Generic[T]):
 
     def __enter__(self) -> T:
         self._begin()
-        caller = self._caller = connect(self._served, self._place, self._options)
+        caller = self._caller = connect(self._served, self._place, *observe(self._served, self._options))
         try:
             instance: T = caller.open(self._args, self._kwargs)
         except BaseException as error:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
 
 from zhit._page import operators
@@ -11,7 +11,7 @@ from zhit._page.members import AwaitableMember, CallableAttribute, Method, Unkno
 from zhit._page.methods import method_name
 from zhit._page.remotes import Remote, set_slot
 from zhit._wire.classes import NATIVE
-from zhit._wire.messages import Message
+from zhit._wire.keys import Request
 
 if TYPE_CHECKING:
     from typing_extensions import Concatenate, ParamSpec, Self
@@ -63,7 +63,7 @@ def _change(proxy: Proxy, verb: str, method: str, name: str, *value: object) -> 
     proxy._caller.call(proxy, method, name, *value)
 
 
-def make(caller: Any, number: int | None, name: str, description: Message) -> Proxy:
+def make(caller: Any, number: int | None, name: str, description: Mapping[str, Any]) -> Proxy:
     """Returns a proxy that has the special methods of the object. For the others, Python's defaults apply."""
     if number is not None and caller.served.is_classless and name.startswith(NATIVE):
         return NativeHandle(caller, number, name)
@@ -126,7 +126,7 @@ class NativeHandle(Proxy):
     async def __aexit__(self, *_: object) -> None:
         self.__exit__()
 
-    def _message(self, message: Message) -> Message:
+    def _message(self, message: Request) -> Request:
         if self._release is None:
             raise ValueError(f"cannot use {self!r}: its with block has released it")
         return super()._message(message)

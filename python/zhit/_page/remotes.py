@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 from typing import Any, NoReturn
 
-from zhit._wire.messages import Message
+from zhit._wire.keys import Request
 
 set_slot = object.__setattr__  # Ordinary assignments to a proxy go to the server.
 
@@ -49,7 +49,7 @@ class Remote:
     def __hash__(self) -> int:
         return self._object_id
 
-    def _message(self, message: Message) -> Message:
+    def _message(self, message: Request) -> Request:
         if self._number is not None:
             message["object"] = self._number
         return message

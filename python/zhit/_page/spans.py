@@ -7,7 +7,7 @@ import time
 from typing import Any
 
 from zhit._wire import failures
-from zhit._wire.messages import Message
+from zhit._wire.keys import Request
 from zhit.client import Busy
 
 _tracer: tuple[Any, Any] = (None, None)  # The application's provider, and zhit's tracer from it.
@@ -42,7 +42,7 @@ class Spans:
         context = self._page.get_span_context()
         return f"{context.trace_id:032x}" if context.is_valid else None
 
-    def begin_call(self, message: Message) -> Any:
+    def begin_call(self, message: Request) -> Any:
         """Adds the call's span to its request. Its parent is the page, unless the block has begun a span of its own."""
         current = self._api.get_current_span()
         parent = None if current is not self._outer and current.get_span_context().is_valid else self._inside

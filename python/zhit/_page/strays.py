@@ -7,12 +7,12 @@ from zhit._page.proxies import Proxy
 from zhit._page.remotes import Remote
 from zhit._warning import warn_once
 from zhit._wire import strays
-from zhit._wire.messages import Message
+from zhit._wire.keys import Reply
 
 _announced: set[str] = set()
 
 
-def announce(reply: Message, received: list[object]) -> None:
+def announce(reply: Reply, received: list[object]) -> None:
     """`received` has the handles and generators of the reply. The server lists the copies that refer to a copy of the instance."""
     names = list(reply.get("strays", ()))
     if handles := {id(each) for each in received if isinstance(each, Proxy)}:

@@ -10,7 +10,8 @@ from collections.abc import AsyncIterable, AsyncIterator, Iterable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Any, NoReturn, final
 
-from zhit._wire.messages import Message, Packed, Reader
+from zhit._wire.keys import Request
+from zhit._wire.messages import Packed, Reader
 from zhit._wire.notes import NOTES_BYTES, START, Notes
 from zhit._wire.values import Upload
 from zhit.client import LONG_PIECE, Progress, _bytes_of, _closing
@@ -76,7 +77,7 @@ def streams(args: tuple[Any, ...], kwargs: dict[str, Any]) -> bool:
 class Transfer:
     """One such call. `args` and `kwargs` lack the `Into`, and have an `Upload` in the place of the `Stream`."""
 
-    def __init__(self, message: Message, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
+    def __init__(self, message: Request, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
         self._source: Any = None
         self._sink: Any = None
         self.args = tuple(sent for value in args for sent in self._sent_for(value))

@@ -15,7 +15,7 @@ from collections import abc
 from typing import Any, NamedTuple
 
 from zhit._wire import classes, values
-from zhit._wire.messages import Message
+from zhit._wire.keys import Fields
 
 UNKNOWN = "any"
 
@@ -49,7 +49,7 @@ class _Place(NamedTuple):
     aliases: tuple[object, ...] = ()  # Those that are being expanded. An alias may contain itself.
 
 
-def describe(cls: type) -> Message:
+def describe(cls: type) -> Fields:
     handles = list(dict.fromkeys(getattr(cls, "handles", ())))
     found = _Types(handles)
     methods = [found.method(cls, name) for name in classes.public_methods(cls) if name not in classes.hooks_of(cls)]
@@ -84,20 +84,20 @@ class _Types:
     """Spells annotations as types of C servers, and collects the records and enums in them."""
 
     def __init__(self, handles: list[type]) -> None:
-        self.records: list[Message] = []
-        self.enums: list[Message] = []
+        self.records: list[Fields] = []
+        self.enums: list[Fields] = []
         self.names: dict[type, str] = {}
         self._handles = handles
         for kind in handles:
             self._add_name(kind)
 
-    def method(self, cls: type, name: str) -> Message:
+    def method(self, cls: type, name: str) -> Fields:
         signature = classes.signature_of(cls, name)
         if signature is None:
             return {"name": name, "parameters": [], "more": True}
         function, owner = inspect.unwrap(getattr(cls, name)), _definer(cls, name)
         place = _Place(getattr(function, "__globals__", None) or _globals_of(owner.__module__), owner)
-        method: Message = {"name": name, "parameters": []}
+        method: Fields = {"name": name, "parameters": []}
         for each in signature.parameters.values():
             if each.kind is each.VAR_POSITIONAL:
                 method["more"] = True
@@ -196,7 +196,7 @@ class _Types:
             for base in reversed(cls.__mro__)
             for name, hint in _annotations_of(base).items()
         }
-        record: Message = {"name": self._add_name(cls), **({"class": classes.name_of(cls), "marker": marker} if marker else {})}
+        record: Fields = {"name": self._add_name(cls), **({"class": classes.name_of(cls), "marker": marker} if marker else {})}
         record["fields"] = [{"name": name, "type": self._value(*hints[name]) if name in hints else UNKNOWN} for name in fields]
         self.records.append(record)
         return self.names[cls]

@@ -9,7 +9,8 @@ import weakref
 from collections.abc import Hashable
 from typing import Any, NamedTuple
 
-from zhit._wire.messages import Message, Packed, pack, read
+from zhit._wire.keys import Fields, Request
+from zhit._wire.messages import Packed, pack, read
 from zhit._wire.values import Encoder
 
 REMEMBERED_METHODS = 1000  # For so many methods, a process remembers whether they keep a file.
@@ -29,10 +30,10 @@ class Watched(NamedTuple):
 class Files:
     """The files of one request, and the `watched` files of the page's earlier requests."""
 
-    def __init__(self, request: Message, target: object, watched: list[Watched]) -> None:
+    def __init__(self, request: Request, target: object, watched: list[Watched]) -> None:
         self._request, self._watched = request, watched
         self._method = id(target), request.get("do"), request.get("method"), request.get("name"), "object" in request
-        self._files: list[Any] = request.pop("files", None) or []
+        self._files: list[Any] = request.pop("files", []) or []
         self._before = list(map(_content, self._files))  # A BytesIO shares these bytes until it changes.
 
     def added_to(self, reply: Packed) -> Packed:
@@ -45,7 +46,7 @@ class Files:
         ]
         is_last = self._request.get("last")
         self._files.clear()
-        self._request.clear()
+        self._request.clear()  # type: ignore[attr-defined]
         late = self._sweep()
         if not is_last and any(file() is not None for _, file in references) and self._keeps_any([file for _, file in references]):
             for report, file in references:
@@ -86,14 +87,14 @@ def _content(file: Any) -> bytes | str | None:
     return base.getvalue(file) if (base := _base_of(file)) and not file.closed else None
 
 
-def _report(file: Any, before: bytes | str | None) -> Message:
+def _report(file: Any, before: bytes | str | None) -> Fields:
     content = _content(file)
     if content == before:
         return {}
     return {"closed": True} if content is None else {"content": content, "position": _base_of(file).tell(file)}
 
 
-def _with_reports(reply: Packed, reports: list[Message], late: list[str]) -> Packed:
+def _with_reports(reply: Packed, reports: list[Fields], late: list[str]) -> Packed:
     """The reply must be packed first, because its value may refer to a file, and `close` of a job may still write."""
     encoder = Encoder()
     if isinstance(reply, bytes):

@@ -1,4 +1,4 @@
-"""The class that the servers of an `Executor` serve."""
+"""What the servers of an `Executor` run."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from zhit._wire import failures, senders
 
 
 class Executor:
-    """Messages about the pool show the name of this class."""
+    """Prepares a server, and has no instances. Pages of other releases name this class."""
 
     @classmethod
     def setup(cls, _owner: str | None, initializer: Callable[..., object] | None, initargs: tuple[Any, ...]) -> None:
@@ -25,8 +25,9 @@ class Executor:
             raise BrokenProcessPool(f"cannot start the executor: its initializer has raised {failures.summary(error)}") from error
         senders.fix_globals()
 
-    def run(self, function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any] | None = None) -> Any:
-        return function(*args, **kwargs) if kwargs else function(*args)
+
+def run(function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any] | None = None) -> Any:
+    return function(*args, **kwargs) if kwargs else function(*args)
 
 
 def name_of(function: object) -> str:

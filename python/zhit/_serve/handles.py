@@ -8,7 +8,7 @@ from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import Any
 
 from zhit._wire import classes, operations, strays, values
-from zhit._wire.messages import Message
+from zhit._wire.keys import Reply
 from zhit._wire.values import LimitError, Marker
 
 HANDLES = 10_000  # So many handles and generators can a page hold at a time.
@@ -63,7 +63,7 @@ class Handles:
             return {"$": "generator", "v": self.last}
         return {"$": "handle", "class": classes.name_of(type(value)), "v": self.last, **self.describe(value)}
 
-    def refer_in(self, reply: Message, result: object, value: object) -> Marker | None:
+    def refer_in(self, reply: Reply, result: object, value: object) -> Marker | None:
         """`refer` for the parts of a result. An instance that is a dataclass travels as a copy, so only the server sees what refers to it."""
         marker = self.refer(value)
         if marker is None and value is self.instance and value is not result and self.is_trusted:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import sys
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NoReturn
 
@@ -51,8 +52,9 @@ def serve_class(
         return Session(cls, key, is_server=True, next_job=next_job if shares_hits else None)
 
     def next_job() -> bool:
-        traces.forget()
-        databases.renew_connections()
+        if "opentelemetry.trace" in sys.modules or "django.db" in sys.modules:
+            traces.forget()
+            databases.renew_connections()
         return not has_retired()
 
     def close_page(session: Session) -> None:

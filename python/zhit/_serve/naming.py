@@ -59,7 +59,7 @@ class _InFrames(Namer):
         self._request = 0
 
     def begin(self, method: str) -> None:
-        if connection := thread.connection:
+        if (connection := thread.connection) and connection.request != self._request:  # A chunk is one call.
             self._request = connection.request
             connection.write(server.frame(b"M", method.encode("utf-8", "replace")[:METHOD_BYTES]))
             connection.flush()  # The method may crash.

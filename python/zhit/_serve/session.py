@@ -5,23 +5,25 @@ from __future__ import annotations
 import binascii
 import contextlib
 import functools
+import gc
 import hmac
 import time
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Generator, Iterator, Sequence
 from operator import length_hint
 from types import GeneratorType
-from typing import Any, Union
+from typing import Any, Literal, Union
 
-from zhit._serve import chunks, forwarding, functions, naming, traces
+from zhit._serve import forwarding, functions, naming, traces
 from zhit._serve.files import Files, Watched
 from zhit._serve.handles import Handles, change_attribute, refuse_async
-from zhit._serve.streams import Request, Stream, as_pieces, may_have_stream
+from zhit._serve.streams import RequestReader, Stream, as_pieces, may_have_stream
 from zhit._wire import arrays, classes, pickles
 from zhit._wire.factories import Target, label
 from zhit._wire.failures import only_builtin, pack_error, rebuild
-from zhit._wire.messages import Buffers, Message, Packed, Reader, decode, pack, read
+from zhit._wire.keys import Fields, Reply, Request
+from zhit._wire.messages import Buffers, Packed, Reader, decode, joined, marked, pack, read
 from zhit._wire.operations import OPERATIONS
-from zhit._wire.values import Encoder, LimitError, Refer
+from zhit._wire.values import Encoder, LimitError, Refer, are_plain
 from zhit.client import Lost
 from zhit.server import _exit_if_child, _free, thread
 
@@ -29,6 +31,7 @@ ANY_KEY = ""  # The key of a server that loads pickles for every page that asks.
 CHECK_SECONDS = 0.01  # Between its items, a chunk checks this often whether its deadline has passed or its page has disconnected.
 
 _REQUEST = {"do": str, "method": str, "name": str, "object": int, "args": list, "kwargs": dict, "key": str, "handles": list, "accept": list}
+_SCALARS = frozenset((type(None), bool, int, float, str, bytes))  # Later items of a chunk and `close` cannot change such a result.
 _NOTHING = contextlib.nullcontext()
 _NEEDS_PICKLE = "pass pickle=True to the Pool, and --pickle to zhit.host"
 
@@ -40,6 +43,7 @@ class Session:
     """The instance of one page. `key` is what a page must send to use pickle, or None if no page may."""
 
     __slots__ = (
+        "_bare_method",
         "_cls",
         "_factory",
         "_handles",
@@ -62,6 +66,7 @@ class Session:
         self._cls = target if isinstance(target, type) else object  # The class of a function's result is unknown until it has run.
         self._hooks = classes.hooks_of(target)
         self._is_closed = False
+        self._bare_method: str | None = None  # A job has passed the checks of this method, and its class needs no closing.
         self._has_proxy = False  # Whether a page with pickle has a proxy of the instance.
         self._pickles = False  # Whether the page has sent the key.
         self._handles = Handles(self._cls)
@@ -85,10 +90,12 @@ class Session:
             return _parts(reply)
         if wants_more and self._is_closed and self._next_job and self._next_job():
             request.clear()
-            self._drop_instance()
-            return chunks.marked(reply, b"more")
+            self._is_closed = False
+            if self._handles.instance is not None:
+                self._drop_instance()
+            return marked(reply, b"more")
         if self._has_proxy and classes.hides_method(self._handles.instance):
-            return chunks.marked(reply, b"hides")
+            return marked(reply, b"hides")
         return reply
 
     def _drop_instance(self) -> None:
@@ -98,23 +105,23 @@ class Session:
         if kind is not self._factory:
             self._cls, self._handles = object, Handles(object)
             self._handles.is_trusted = self._pickles
-        if self._is_server and chunks.may_have_cycle(held[0], kind):
+        if self._is_server and sum(map(gc.is_tracked, gc.get_referents(held[0]))) > gc.is_tracked(kind):  # It may have a cycle.
             _free(held)
 
-    def _answer(self, request: Message, buffers: Buffers, stream: Stream | None) -> Packed | Steps:
+    def _answer(self, request: Request, buffers: Buffers, stream: Stream | None) -> Packed | Steps:
         if "release" in request:
             self._handles.release(request["release"])
         if "key" in request:
             _check_key(request.pop("key"), self._key)
             self._pickles = self._handles.is_trusted = True
         if buffers is not None:
-            plain_arrays = bool(buffers) and _takes_plain_arrays(request)
+            plain_arrays = "accept" in request and bool(buffers) and _takes_plain_arrays(request)
             decode(request, buffers, self._handles.resolve, pickles.load if self._pickles else None, plain_arrays)
         _checked(request)
         has_files = request.get("files") or self._watched
         return self._run_with_files(request, stream) if has_files and self._pickles else self._run(request, stream)
 
-    def _run_with_files(self, request: Message, stream: Stream | None) -> Packed | Steps:
+    def _run_with_files(self, request: Request, stream: Stream | None) -> Packed | Steps:
         """The page also gets what a method has written before an exception."""
         self._watched = self._watched or []
         files = Files(request, self._factory, self._watched)
@@ -126,7 +133,7 @@ class Session:
             reply = self._error_reply(error)
         return files.added_to(reply) if isinstance(reply, (bytes, list)) else reply
 
-    def _answer_observed(self, request: Message, buffers: Buffers, stream: Stream | None) -> Packed | Steps:
+    def _answer_observed(self, request: Request, buffers: Buffers, stream: Stream | None) -> Packed | Steps:
         """Answers a page that has a trace, or asks for log records."""
         connection, parent = thread.connection if self._is_server else None, (request.get("traceparent"), request.get("tracestate"))
         records = forwarding.Forwarder(connection, request.pop("levels")) if connection and "levels" in request else _NOTHING
@@ -139,7 +146,7 @@ class Session:
         is_whole = not length_hint(pieces, 1)  # To ask for a second piece would delay the method of a stream.
         if is_whole and not may_have_stream(first, 0, first.find(b"\n")):
             return self.answer(first)
-        request = Request(first, pieces)
+        request = RequestReader(first, pieces)
         return self.answer(request, request.stream)
 
     def _error_reply(self, error: BaseException) -> Packed:
@@ -176,14 +183,18 @@ class Session:
                 if error is not failure:  # The page has the original.
                     raise
 
-    def _run(self, request: Message, stream: Stream | None, files: Files | None = None) -> Packed | Steps:
+    def _run(self, request: Request, stream: Stream | None, files: Files | None = None) -> Packed | Steps:
         action = request.get("do", "call")
         if self._is_closed:
             raise ValueError("cannot run the request: the page has closed its instance")
         if stream or ("accept" in request and action == "call" and "pieces" in request["accept"]):
             return self._run_large(request, stream, files)
         if action == "call" and request.get("last"):
-            return self._run_last(request)
+            self._name_job(request, args := request.get("args", ()))
+            outcome = self._run_job(request, args, request.get("kwargs", {}))
+            if type(outcome) is list:
+                return outcome if len(outcome) > 1 else joined(outcome)
+            return _pack_result({}, outcome, refuse_async, self._pickles)
         if action == "call":
             return self._reply({}, self._call(request))
         if action == "each":
@@ -202,17 +213,17 @@ class Session:
             return self._list(request)
         raise ValueError(f"cannot do {action!r:.50}: write open, call, get, next, list or close")
 
-    def _list(self, request: Message) -> Packed:
+    def _list(self, request: Request) -> Packed:
         if self._cls is object:  # Only the result of a factory has methods.
             self._target({})
-        reply: Message = {}
+        reply: Reply = {}
         if "types" in request.get("accept", ()) and request.get("annotations", True):
             from zhit._serve import annotated
 
             reply["types"] = Encoder().encode(annotated.describe(self._cls))
         return self._reply(reply, classes.signatures(self._cls), note="")
 
-    def _run_large(self, request: Message, stream: Stream | None, files: Files | None) -> Steps:
+    def _run_large(self, request: Request, stream: Stream | None, files: Files | None) -> Steps:
         """Answers a call that has a stream, or accepts pieces. After a cut stream, it sends no reply."""
         try:
             reply = yield from self._call_large(request, stream)
@@ -224,9 +235,9 @@ class Session:
             stream.raise_if_cut()
         if files:
             reply = files.added_to(reply)
-        yield chunks.marked(reply, b"hides") if self._has_proxy and classes.hides_method(self._handles.instance) else reply
+        yield marked(reply, b"hides") if self._has_proxy and classes.hides_method(self._handles.instance) else reply
 
-    def _call_large(self, request: Message, stream: Stream | None) -> Generator[Packed, None, Packed]:
+    def _call_large(self, request: Request, stream: Stream | None) -> Generator[Packed, None, Packed]:
         """Yields the pieces, and returns the rest of the reply."""
         failure = None
         try:
@@ -247,100 +258,91 @@ class Session:
             if request.get("last"):
                 self._close(failure)
 
-    def _run_last(self, request: Message) -> Packed:
-        """Calls the method, and closes the instance."""
-        failure = None
+    def _run_job(self, request: Request, args: Sequence[Any], kwargs: dict[str, Any]) -> Any:
+        """Runs a job or an item of a chunk, and closes its instance. Returns a scalar result, or else a list with the parts of a reply."""
+        name, handles, failure = request["method"], self._handles, None
         try:
-            return self._last_reply(self._call(request))
-        except BaseException as error:
-            _exit_if_child(error)
-            failure = error
+            is_bare = True
+            try:
+                if self._cls is functions.Executor and self._pickles:
+                    value = functions.run(*args)
+                elif name == self._bare_method and handles.instance is None and "object" not in request:
+                    handles.instance = self._factory()
+                    value = getattr(handles.instance, name)(*args, **kwargs)
+                else:
+                    is_bare = False
+                    value = self._named_method(request)(*args, **kwargs)
+                    if self._cls is self._factory and name[:1] != "_" and "object" not in request and not self._has_end():
+                        self._bare_method = name
+                _exit_if_child()
+                if type(value) in _SCALARS:
+                    return value
+                reply = self._last_reply(value)
+            except BaseException as error:
+                _exit_if_child(failure := error)
+                raise
+            finally:
+                if is_bare:
+                    self._is_closed = True
+                else:
+                    self._close(failure)
+        except KeyboardInterrupt:
             raise
-        finally:
-            self._close(failure)
+        except BaseException as error:  # noqa: BLE001 - the page gets it
+            reply, failure = self._error_reply(error), None
+        return [reply] if isinstance(reply, bytes) else reply
 
-    def _run_chunk(self, request: Message) -> Packed:
+    def _run_chunk(self, request: Request) -> Packed:
         """Without the mark `ran`, the page sends each item again by itself."""
-        args, call = request.get("args"), {"method": _required(request, "method")}
-        if self._handles.instance is not None or not args or type(args[0]) is not list:
+        items = next(iter(request.get("args", ())), None)
+        if self._handles.instance is not None or type(items) is not list:
             raise ValueError("cannot run a chunk: it needs a list of items, and a page without an instance")
+        self._name_job(request, items[0] if items else ())
+        connection, check_at = thread.connection if self._is_server else None, time.monotonic() + CHECK_SECONDS
+        values: list[Any] = []
+        replies = []  # The positions of the values that are the bytes of a whole reply.
         try:
-            if self._cls is object or hasattr(self._cls, call["method"]):
-                self._name_job(call["method"], args[0][0] if args[0] else ())
-            outcomes = self._run_items(call, args[0])
-            reply = _pack_result({}, [outcomes.values, outcomes.replies], self._handles.refuse, self._pickles)
+            for args in items:
+                if type(outcome := self._run_job(request, args, {})) is list:
+                    replies.append(len(values))
+                    outcome = joined(outcome)
+                values.append(outcome)
+                if self._handles.instance is not None:
+                    self._drop_instance()
+                if connection and (now := time.monotonic()) > check_at:
+                    check_at = now + CHECK_SECONDS
+                    if connection.is_cancelled():
+                        raise Lost("cannot finish the chunk: its page has stopped waiting")
+            reply = _pack_result({}, [values, replies], refuse_async, self._pickles)
         except Exception as error:  # noqa: BLE001 - the page gets it
             reply = self._error_reply(error)
         self._is_closed = True
-        return chunks.marked(reply, b"ran")
+        return marked(reply, b"ran")
 
-    def _run_items(self, call: Message, items: list[Any]) -> chunks.Outcomes:
-        outcomes, connection = chunks.Outcomes(), thread.connection if self._is_server else None
-        check_at = time.monotonic() + CHECK_SECONDS
-        run = self._run_item
-        if self._cls is self._factory and not hasattr(self._cls, "close") and not classes.is_context_manager(self._cls):
-            with contextlib.suppress(AttributeError):  # Each item gets this error.
-                classes.check_method(self._cls, call["method"], self._hooks)
-                run = self._run_bare_item
-        for args in items:
-            try:
-                run(call, args, outcomes)
-            except KeyboardInterrupt:
-                raise
-            except BaseException as error:  # noqa: BLE001 - the page gets it
-                outcomes.add_reply(self._error_reply(error))
-            if self._handles.instance is not None:
-                self._drop_instance()
-            if connection and (now := time.monotonic()) > check_at:
-                check_at = now + CHECK_SECONDS
-                if connection.is_cancelled():
-                    raise Lost("cannot finish the chunk: its page has stopped waiting")
-        return outcomes
+    def _name_job(self, request: Request, args: Sequence[Any]) -> None:
+        """The constructor of a job is a part of its call. Wrong names must not fill the metrics."""
+        name = _required(request, "method")
+        if self._cls is functions.Executor and args:
+            self._namer.begin(functions.name_of(args[0]))
+        elif self._handles.instance is None and hasattr(self._cls, name):
+            self._namer.begin(name)
 
-    def _run_bare_item(self, call: Message, args: Any, outcomes: chunks.Outcomes) -> None:
-        """`_run_item` for a checked method of a class without an end. It takes a fraction of the time."""
-        instance = self._handles.instance = self._factory()
-        value = getattr(instance, call["method"])(*args)
-        _exit_if_child()
-        if type(value) in chunks.PLAIN:
-            outcomes.values.append(value)
-        else:
-            outcomes.add_reply(_pack_result({}, value, self._handles.refuse, self._pickles))
-        if not chunks.may_have_cycle(instance, self._cls):
-            self._handles.instance = None
-
-    def _run_item(self, call: Message, args: Any, outcomes: chunks.Outcomes) -> None:
-        failure = reply = None
-        try:
-            value = self._method(call)(*args)
-            _exit_if_child()
-            if type(value) not in chunks.PLAIN:
-                reply = chunks.joined(_pack_result({}, value, self._handles.refuse, self._pickles))
-        except BaseException as error:
-            _exit_if_child(error)
-            failure = error
-            raise
-        finally:
-            self._close(failure)
-        if reply is None:
-            outcomes.values.append(value)
-        else:
-            outcomes.add_reply(reply)
+    def _has_end(self) -> bool:
+        return hasattr(self._cls, "close") or classes.is_context_manager(self._cls)
 
     def _last_reply(self, value: object) -> Packed:
         """The result may lie in memory that `close` frees, so this copies it."""
         reply = _pack_result({}, value, self._handles.refuse, self._pickles)
-        has_end = hasattr(self._cls, "close") or classes.is_context_manager(self._cls)
-        return [bytes(part) for part in reply] if has_end and isinstance(reply, list) else reply
+        return [bytes(part) for part in reply] if isinstance(reply, list) and self._has_end() else reply
 
-    def _open(self, request: Message) -> Packed:
+    def _open(self, request: Request) -> Packed:
         if self._handles.instance is not None:
             raise ValueError("cannot open an instance: this page already has one")
         if self._pickles:
             self._handles.names = request.get("handles", ())
         self._namer.begin("__init__" if self._cls is self._factory else label(self._factory))
         self._create(request.get("args", ()), request.get("kwargs", {}))
-        reply: Message = {"value": None, **self._handles.describe(self._handles.instance)}
+        reply: Fields = {"value": None, **self._handles.describe(self._handles.instance)}
         if self._cls is not self._factory:
             reply["class"] = classes.name_of(self._cls)
         if hasattr(self._cls, "close"):
@@ -374,31 +376,30 @@ class Session:
         """Returns the exception of the page's block. A page without the key can name only Python's own classes."""
         return rebuild(raised, pickles.load) if self._pickles else rebuild(only_builtin(raised))
 
-    def _target(self, request: Message) -> Any:
+    def _target(self, request: Request) -> Any:
         if "object" in request:
             return self._handles.find(request["object"])
         if self._handles.instance is None:
             self._create()
         return self._handles.instance
 
-    def _call(self, request: Message) -> Any:
+    def _call(self, request: Request) -> Any:
         """Each call of a page's method passes here."""
-        args = request.get("args", ())
-        if self._handles.instance is None and hasattr(self._cls, request.get("method", "")):
-            self._name_job(request["method"], args)  # The constructor of a job is a part of its call.
-            method = self._method(request)
-        else:
-            method = self._method(request)  # This comes first, so that wrong names do not fill the metrics.
-            self._namer.begin(self._name_in(self._target(request), request["method"]) if "object" in request else request["method"])
-        return method(*args, **request.get("kwargs", {}))
+        if self._handles.instance is None:
+            self._name_job(request, ())
+        return self._named_method(request)(*request.get("args", ()), **request.get("kwargs", {}))
 
-    def _name_job(self, method: str, args: Any) -> None:
-        self._namer.begin(functions.name_of(args[0]) if self._cls is functions.Executor and args else method)
+    def _named_method(self, request: Request) -> Any:
+        is_named = self._handles.instance is None and hasattr(self._cls, request["method"])  # By `_name_job`.
+        method = self._method(request)
+        if not is_named:
+            self._namer.begin(self._name_in(self._target(request), request["method"]) if "object" in request else request["method"])
+        return method
 
     def _name_in(self, target: object, name: str) -> str:
         return name if target is self._handles.instance else f"{type(target).__name__}.{name}"
 
-    def _method(self, request: Message) -> Any:
+    def _method(self, request: Request) -> Any:
         name = _required(request, "method")
         if self._handles.instance is None and not self._pickles and self._cls is self._factory:
             classes.check_method(self._cls, name, self._hooks)  # A wrong request creates no instance.
@@ -435,7 +436,7 @@ class Session:
             return self._reply({"done": True}, end.value)
         return self._reply({}, item)
 
-    def _reply(self, reply: Message, value: object, note: str = ". The method has run") -> Packed:
+    def _reply(self, reply: Reply, value: object, note: str = ". The method has run") -> Packed:
         before = self._handles.last
         try:
             return _pack_result(reply, value, functools.partial(self._handles.refer_in, reply, value), self._pickles, note)
@@ -461,7 +462,10 @@ def _parts(steps: Steps) -> Parts:
             yield from [step] if isinstance(step, bytes) else step
 
 
-def _pack_result(reply: Message, value: object, refer: Refer, may_pickle: bool, note: str = ". The method has run") -> Packed:
+def _pack_result(reply: Reply, value: object, refer: Refer, may_pickle: bool, note: str = ". The method has run") -> Packed:
+    if are_plain((value,)):
+        reply["value"] = value
+        return pack(reply)
     refuse_async(value)
     try:
         return pickles.pack_result(reply, value, refer, may_pickle)
@@ -489,7 +493,7 @@ def call_classmethod(cls: Target, source: bytes, key: str | None = None) -> byte
         return to_base64(pack_error(error, may_pickle=may_pickle))
 
 
-def _takes_plain_arrays(request: Message) -> bool:
+def _takes_plain_arrays(request: Request) -> bool:
     """Without numpy, the arrays of a page that accepts `ndarray` become `array.array`. Other pages expect an exact copy, or an error."""
     accept = request.get("accept")
     return type(accept) is list and "ndarray" in accept and not arrays.has_numpy()
@@ -503,7 +507,7 @@ def _check_key(sent: object, key: str | None) -> None:
 
 
 def to_base64(packed: Packed) -> bytes:
-    return binascii.b2a_base64(packed if isinstance(packed, bytes) else b"".join(packed), newline=False)
+    return binascii.b2a_base64(joined(packed), newline=False)
 
 
 def _from_base64(request: bytes) -> bytes:
@@ -513,7 +517,7 @@ def _from_base64(request: bytes) -> bytes:
         raise ValueError("cannot read the broadcast: it is not Base64; use Pool.ask_all") from None
 
 
-def _checked(request: Message) -> Message:
+def _checked(request: Request) -> Request:
     if "error" in request:  # Invalid markers in such a message have become None.
         raise ValueError("cannot read the request: only a reply may have the key error")
     for key, value in request.items():
@@ -522,8 +526,7 @@ def _checked(request: Message) -> Message:
     return request
 
 
-def _required(request: Message, key: str) -> str:
+def _required(request: Request, key: Literal["method", "name"]) -> str:
     if key not in request:
         raise ValueError(f"cannot read the request: it needs the key {key}")
-    name: str = request[key]
-    return name
+    return request[key]

@@ -7,7 +7,8 @@ import re
 from collections.abc import Generator, Iterator
 from typing import Any
 
-from zhit._wire.messages import JOIN_BYTES, Message, Packed, Reader
+from zhit._wire.keys import Fields
+from zhit._wire.messages import JOIN_BYTES, Packed, Reader
 from zhit.server import PIECE, Disconnected, bytes_of
 
 may_have_stream = re.compile(rb'"stream"|\\u00').search
@@ -61,7 +62,7 @@ class Stream(io.RawIOBase):
             self.unread = memoryview(b"")
 
 
-class Request(Reader):
+class RequestReader(Reader):
     """Reads a request up to its end, or up to the start of its stream. The marker of the stream becomes a file."""
 
     def __init__(self, first: bytes, pieces: Iterator[bytes]) -> None:
@@ -90,7 +91,7 @@ class Request(Reader):
             super()._add_excess(piece)
 
 
-def _arguments(request: Message) -> Iterator[tuple[Any, int | str]]:
+def _arguments(request: Fields) -> Iterator[tuple[Any, int | str]]:
     """Yields the list or dict that holds each argument of a call, and its key there."""
     if request.get("do", "call") != "call":
         return

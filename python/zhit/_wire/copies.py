@@ -20,6 +20,7 @@ from zhit._wire.aliases import travels_in
 from zhit._wire.classes import BY_KEY, KEYS
 from zhit._wire.factories import Target
 
+SCRIPT = ("__main__", "__mp_main__")  # A child of multiprocessing has the second name for the script.
 CACHE_WRAPPER = type(functools.lru_cache(len))
 
 
@@ -92,7 +93,7 @@ def is_definition(value: object) -> bool:
 
 
 def lacks_module(item: Any) -> bool:
-    return item.__module__ in ("__main__", "__mp_main__") or "<locals>" in getattr(item, "__qualname__", "")
+    return item.__module__ in SCRIPT or "<locals>" in getattr(item, "__qualname__", "")
 
 
 @travels_in("zhit.copies")

@@ -9,8 +9,9 @@ from typing import Any
 
 from zhit._wire import exception_parts, pickles
 from zhit._wire.classes import NATIVE, exact_name_of, find_class
+from zhit._wire.keys import Fields
 from zhit._wire.markers import Load
-from zhit._wire.messages import Message, Packed, pack, unpack
+from zhit._wire.messages import Packed, pack, unpack
 from zhit._wire.values import Encoder, LimitError
 from zhit.client import Busy, Failed, Lost
 from zhit.errors import BAD_SERVER, Raised, ServerTraceback
@@ -35,7 +36,7 @@ def summary(error: BaseException) -> str:
     return f"{type(error).__name__}: {_text_of(error)!s:.200}"
 
 
-def outline(error: BaseException) -> Message:
+def outline(error: BaseException) -> Fields:
     start = error.__traceback__
     while start and _is_machinery(start.tb_frame.f_globals.get("__package__")):  # The user's code begins below these frames.
         start = start.tb_next
@@ -51,7 +52,7 @@ def _is_machinery(package: object) -> bool:
     return package == "importlib" or str(package).partition(".")[0] == "zhit"
 
 
-def describe(error: BaseException, encoder: Encoder, may_pickle: bool, room: int = GROUP_DEPTH) -> Message:
+def describe(error: BaseException, encoder: Encoder, may_pickle: bool, room: int = GROUP_DEPTH) -> Fields:
     """The parts travel as JSON. Only refused parts are pickled, each by itself, so that one failure loses no other part."""
     description = outline(error)
     parts: dict[str, object] = dict(exception_parts.attributes(error))
@@ -112,7 +113,7 @@ def rebuild(description: Any, load: Load | None = None) -> Exception:
     return error
 
 
-def only_builtin(description: Any) -> Message | None:
+def only_builtin(description: Any) -> Fields | None:
     """Returns the description without its parts, and without classes that could run code of the application."""
     if not _is_valid(description):
         return None
@@ -127,7 +128,7 @@ def _is_valid(description: Any) -> bool:
     return all(type(name) is str for name in description["classes"])
 
 
-def _unpickled(cls: type[Exception], description: Message, load: Load) -> Exception | None:
+def _unpickled(cls: type[Exception], description: Fields, load: Load) -> Exception | None:
     """Returns the copy that pickle makes, if it is right. Many classes get wrong arguments from it."""
     with contextlib.suppress(KeyError, TypeError):
         error = load(description["pickles"][_WHOLE])
@@ -136,7 +137,7 @@ def _unpickled(cls: type[Exception], description: Message, load: Load) -> Except
     return None
 
 
-def _create(cls: type[Exception], description: Message, load: Load | None, is_exact: bool) -> Exception:
+def _create(cls: type[Exception], description: Fields, load: Load | None, is_exact: bool) -> Exception:
     message, parts = description["message"], dict(description.get("attributes", {}))
     for name, pickled in dict(description.get("pickles", {})).items():
         if load and name != _WHOLE:

@@ -8,14 +8,16 @@ import json
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, NoReturn, Optional, Union, cast
 
-from zhit._wire.markers import Decoder, Load, Resolve
+from zhit._wire.keys import Fields, Reply, Request
+from zhit._wire.markers import CannotReceive, Decoder, Load, Resolve
 from zhit._wire.values import DEPTH, check_buffers, check_line
 
 LINE_DEPTH = 3 * DEPTH + 10  # A marker needs up to three levels of brackets.
 JOIN_BYTES = 1 << 15  # A message up to this size is sent as one piece.
 NATIVE_FORMS = ("ndarray", "columns")  # What the calls of a pool without a class accept.
 
-Message = dict[str, Any]
+ONE_PICKLE = {"$": "pickle", "v": [{"$": "bytes", "v": 0}]}  # The marker of a pickle that is the only buffer of its message.
+
 Packed = Union[bytes, list[Union[bytes, memoryview]]]  # A short message, or the parts of a long one.
 Buffers = Optional[list[io.BytesIO]]  # None if the message has no markers.
 
@@ -28,7 +30,7 @@ def _refuse_constant(name: str) -> NoReturn:
     raise ValueError(f"{name} is not JSON")
 
 
-def _json_writer() -> Callable[[Message, int], Iterable[str]]:
+def _json_writer() -> Callable[[object, int], Iterable[str]]:
     """`JSONEncoder` creates a new encoder in C for each message, which takes longer than to write a short one. So this creates it once."""
     encoder = json.JSONEncoder(ensure_ascii=False, check_circular=False, separators=(",", ":"))
     internals: Any = json.encoder
@@ -36,18 +38,18 @@ def _json_writer() -> Callable[[Message, int], Iterable[str]]:
         writer = internals.c_make_encoder(None, encoder.default, internals.encode_basestring, None, ":", ",", False, False, False)
     except (AttributeError, TypeError):  # Another implementation of Python.
         return lambda message, _: [encoder.encode(message)]
-    return cast("Callable[[Message, int], Iterable[str]]", writer)
+    return cast("Callable[[object, int], Iterable[str]]", writer)
 
 
 _write_json = _json_writer()
 _read_json = json.JSONDecoder(parse_constant=_refuse_constant).raw_decode
 
 
-def pack(message: Message, buffers: Sequence[bytes | memoryview] = ()) -> Packed:
+def pack(message: Request | Reply | Fields, buffers: Sequence[bytes | memoryview] = ()) -> Packed:
     """The values of the message come from an `Encoder`, which also has the buffers."""
     total = 0
     if buffers:
-        message["buffers"] = sizes = [len(buffer) for buffer in buffers]
+        message["buffers"] = sizes = list(map(len, buffers))  # type: ignore[typeddict-unknown-key]
         total = sum(sizes)
     line = "".join(_write_json(message, 0)).encode("utf-8", "surrogatepass") + b"\n"
     if len(line) + total <= JOIN_BYTES:
@@ -56,49 +58,65 @@ def pack(message: Message, buffers: Sequence[bytes | memoryview] = ()) -> Packed
     return [line, *buffers]
 
 
-def unpack(source: bytes | Reader, resolve: Resolve | None = None, load: Load | None = None, is_native: bool = False) -> Message:
-    """Returns a message with its values. `is_native` is for the reply to a call with `NATIVE_FORMS`."""
-    message, buffers = read(source)
-    return message if buffers is None else decode(message, buffers, resolve, load, is_native, is_native)
+def joined(packed: Packed) -> bytes:
+    return packed if isinstance(packed, bytes) else b"".join(packed)
 
 
-def read(source: bytes | Reader) -> tuple[Message, Buffers]:
-    """Returns a message whose markers are not decoded yet, and its buffers."""
+def marked(reply: Packed, key: bytes) -> Packed:
+    """Adds a key with the value true."""
+    start = b'{"%b":true,' % key
+    return start + reply[1:] if isinstance(reply, bytes) else [start + reply[0][1:], *reply[1:]]
+
+
+def unpack(source: bytes | Reader, resolve: Resolve | None = None, load: Load | None = None, is_native: bool = False) -> Reply:
+    """Returns a reply with its values. `is_native` is for a call with `NATIVE_FORMS`."""
+    reply: Reply = decode(*read(source), resolve, load, is_native, is_native)
+    return reply
+
+
+def read(source: bytes | Reader) -> tuple[Any, Buffers]:
+    """Returns a `Request` or `Reply` whose markers are not decoded yet, and its buffers."""
     if not isinstance(source, bytes):
         return source.finish()
-    end = source.find(b"\n")
-    if end < 0:
+    line, has_end, rest = source.partition(b"\n")
+    if not has_end:
         return collect([source]).finish()
-    line = source[:end]
-    message, buffers = _parse(line), []
+    message, end = _parse(line), 0
+    buffers = []
     for size in _sizes(message) if "buffers" in message else ():
-        buffers.append(io.BytesIO(source[end + 1 : end + 1 + size]))
+        buffers.append(io.BytesIO(rest[end : end + size]))
         end += size
-    if end + 1 != len(source):
-        raise ValueError(f"cannot read the message: it is {'longer' if end < len(source) else 'shorter'} than its buffers")
+    if end != len(rest):
+        raise ValueError(f"cannot read the message: it is {'longer' if end < len(rest) else 'shorter'} than its buffers")
     return message, buffers if _has_markers(line) else None
 
 
 def decode(
-    message: Message,
+    message: Any,
     buffers: Buffers,
     resolve: Resolve | None = None,
     load: Load | None = None,
     plain_arrays: bool = False,
     takes_columns: bool = False,
-) -> Message:
+) -> Any:
     """Replaces the markers by their values. An exception arrives without the parts that fail."""
-    if buffers is not None:
-        decoder = Decoder(buffers, resolve, load, plain_arrays, takes_columns)
-        buffers.clear()  # So the decoder can free each buffer that it has used.
-        try:
+    if buffers is None:
+        return message
+    try:
+        if load and len(buffers) == 1 and message.get(key := "pickled" if "pickled" in message else "value") == ONE_PICKLE:
+            message[key] = load([buffers.pop().getvalue()])
+        else:
+            decoder = Decoder(buffers, resolve, load, plain_arrays, takes_columns)
+            buffers.clear()  # So the decoder can free each buffer that it has used.
             decoder.decode(message)
-        except RecursionError:
-            raise ValueError("cannot read the message: it is nested too deep for the stack of this thread") from None
-        if decoder.problem and "error" not in message:
-            raise decoder.problem
-        if load and "pickled" in message:
-            message.update(message.pop("pickled"))
+            if decoder.problem and "error" not in message:
+                raise decoder.problem
+    except CannotReceive as error:
+        raise TypeError(str(error)) from None
+    except RecursionError:
+        raise ValueError("cannot read the message: it is nested too deep for the stack of this thread") from None
+    if load and "pickled" in message:
+        message.update(message.pop("pickled"))
     return message
 
 
@@ -114,7 +132,7 @@ def _has_markers(line: bytes) -> bool:
     return (_DOLLAR in line and b'"$"' in line) or (_BACKSLASH in line and b"\\u0024" in line)
 
 
-def _parse(line: bytes) -> Message:
+def _parse(line: bytes) -> Fields:
     if len(line) > LINE_DEPTH:
         check_line("read", len(line))
         _check_depth(line)
@@ -136,7 +154,7 @@ class Reader:
     def __init__(self) -> None:
         self._start = bytearray()  # Of a line whose end has not arrived.
         self._has_markers = False
-        self._message: Message | None = None  # With markers that are not decoded yet.
+        self._message: Fields | None = None  # With markers that are not decoded yet.
         self._sizes: list[int] = []  # Of the buffers that have not begun, the next one last.
         self._buffers: list[io.BytesIO] = []
         self._missing = 0  # Bytes of the last buffer.
@@ -158,7 +176,7 @@ class Reader:
         except ValueError as error:
             self._problem = error
 
-    def finish(self) -> tuple[Message, Buffers]:
+    def finish(self) -> tuple[Fields, Buffers]:
         if self._problem:
             raise self._problem
         if self._message is None:
@@ -192,9 +210,9 @@ class Reader:
         raise ValueError("cannot read the message: it is longer than its buffers")
 
 
-def _sizes(message: Message) -> list[int]:
+def _sizes(message: Fields) -> list[int]:
     sizes = message.get("buffers", [])
-    if type(sizes) is not list or not all(type(size) is int and size >= 0 for size in sizes):
+    if type(sizes) is not list or (sizes and ({*map(type, sizes)} != {int} or min(sizes) < 0)):
         raise ValueError("cannot read the message: buffers must be an array of sizes")
     check_buffers("read", len(sizes), sum(sizes))
     return sizes

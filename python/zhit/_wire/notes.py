@@ -5,7 +5,8 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from zhit._wire.messages import JOIN_BYTES, Message, Reader
+from zhit._wire.keys import Fields
+from zhit._wire.messages import JOIN_BYTES, Reader
 
 NOTES = 10_000  # The log records and warnings of one call.
 NOTES_BYTES = 16 << 20  # Their size together.
@@ -14,7 +15,7 @@ RESERVE_BYTES = 1 << 12  # For the note about these limits.
 START = b'{"note":'
 
 
-def pack(kind: str, content: Message) -> bytes:
+def pack(kind: str, content: Fields) -> bytes:
     return json.dumps({"note": kind, **content}, separators=(",", ":")).encode() + b"\n"
 
 

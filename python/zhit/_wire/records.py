@@ -7,7 +7,7 @@ import sys
 from typing import Any
 
 from zhit._wire import failures
-from zhit._wire.messages import Message
+from zhit._wire.keys import Fields
 
 RECORD_CHARACTERS = 1 << 16  # The message and its arguments have at most so many, and so do the extra fields together.
 RECORD_DEPTH = 10  # Values that are nested deeper become text.
@@ -47,9 +47,9 @@ class _Plain:
         return text if len(text) <= room else text[:room] + CUT
 
 
-def describe(record: logging.LogRecord) -> Message:
+def describe(record: logging.LogRecord) -> Fields:
     """Raises what `record.getMessage` raises."""
-    note: Message = {name: getattr(record, name) for name in (*_PLACE, *_ORIGIN)}
+    note: Fields = {name: getattr(record, name) for name in (*_PLACE, *_ORIGIN)}
     plain, args = _Plain(), record.args
     if isinstance(record.msg, dict) and not args:  # structlog and others format it later.
         note["msg"] = plain(record.msg)
@@ -71,7 +71,7 @@ def describe(record: logging.LogRecord) -> Message:
     return note
 
 
-def rebuild(note: Message) -> logging.LogRecord:
+def rebuild(note: Fields) -> logging.LogRecord:
     """The page's factory of records runs, and its fields replace the server's fields."""
     error = failures.rebuild(note["error"]) if "error" in note else None
     message = note["msg"]
@@ -89,7 +89,7 @@ def rebuild(note: Message) -> logging.LogRecord:
     return record
 
 
-def describe_warning(warning: Warning, filename: str, lineno: int) -> Message:
+def describe_warning(warning: Warning, filename: str, lineno: int) -> Fields:
     """Call this while the warning is issued, because only the stack knows its module."""
     frame: Any = sys._getframe()
     while frame and frame.f_code.co_filename != filename:
@@ -99,7 +99,7 @@ def describe_warning(warning: Warning, filename: str, lineno: int) -> Message:
     return {"warning": description, "filename": filename, "lineno": lineno, "module": str(module or filename.removesuffix(".py"))}
 
 
-def rebuild_warning(note: Message) -> Warning:
+def rebuild_warning(note: Fields) -> Warning:
     """Returns the warning with the nearest class that this process has imported."""
     warning = failures.rebuild(note["warning"])
     return warning if isinstance(warning, Warning) else UserWarning(str(warning))
@@ -111,7 +111,7 @@ def _error_of(exc_info: object) -> BaseException | None:
     return error if isinstance(error, BaseException) else None
 
 
-def _describe_error(error: BaseException) -> Message:
+def _describe_error(error: BaseException) -> Fields:
     description, plain = failures.outline(error), _Plain()
     if _SCALARS.issuperset(map(type, error.args)) and (args := plain(error.args)) and plain.room > 0:
         description["args"] = args

@@ -56,7 +56,12 @@ class Sender:
         """Returns how a pickle carries this class or function, or `NotImplemented` if its name is enough."""
         if self.keys and KEYS.get(item) in self.keys:
             return copies.reduce(item)
-        if self.has_name(item):
+        is_imported = (
+            type(item) is FunctionType
+            and (module := item.__module__) not in copies.SCRIPT
+            and getattr(sys.modules.get(module), "__dict__", {}).get(item.__qualname__) is item
+        )
+        if is_imported or self.has_name(item):
             return NotImplemented
         if self._pid != os.getpid():  # A thread of the parent may have had the lock.
             self._lock, self._pid = threading.RLock(), os.getpid()
@@ -128,9 +133,7 @@ class _Module(NamedTuple):
     def is_importable(self) -> bool:
         name = self.names.get("__name__")
         module = sys.modules.get(name or "")
-        return (
-            name not in ("__main__", "__mp_main__") and module is not None and vars(module) is self.names and not copies.is_invented(module)
-        )
+        return name not in copies.SCRIPT and module is not None and vars(module) is self.names and not copies.is_invented(module)
 
 
 class _Process:

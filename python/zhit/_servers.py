@@ -1,0 +1,44 @@
+"""Chooses how a `Pool` or an `Executor` runs its own servers: with the program, or as children."""
+
+from __future__ import annotations
+
+import sys
+from typing import TYPE_CHECKING, Any
+
+from zhit._children import place as children
+from zhit._children.group import Limits
+from zhit._keeper.life import GRACE_SECONDS, START_SECONDS
+from zhit._load.origins import Origin
+from zhit._page import serve_flags
+from zhit.client import Duration
+
+if TYPE_CHECKING or sys.platform == "linux":  # A fork during a later import would leave its lock to the child.
+    from zhit._launch.launcher import Launcher
+    from zhit._launch.plan import Planner
+
+
+def own(
+    origin: Origin,
+    setup_args: tuple[Any, ...],
+    processes: int | None,
+    max_hits: int | None,
+    max_memory: int | str | None,
+    pool: str | None,
+    slots: int | None = None,
+    stop_first: bool = False,
+    watch: object = (),
+    isolated: bool | None = None,
+    start_seconds: float = START_SECONDS,
+    **times: Duration | None,
+) -> tuple[Launcher | children.Children, int]:
+    """Checks these arguments of `Pool`. Returns the place, and how many jobs it runs at a time."""
+    flags = serve_flags.flags(processes, slots, max_hits, max_memory, stop_first, **times)
+    pool, paths, processes = serve_flags.pool_name(pool), serve_flags.paths(watch), processes or 1
+    seconds = {key: serve_flags.seconds(key, value) for key, value in times.items() if value is not None}
+    if children.is_chosen():
+        given = {"slots": (slots or 1) > processes, "max_memory": max_memory, "watch": paths, "pool": pool, "isolated": isolated is False}
+        limits = Limits(processes, max_hits, start_seconds, **seconds)
+        return children.Children(origin, setup_args, limits, [key for key, value in given.items() if value]), processes
+    planner = Planner(origin, flags, paths, isolated, setup_args, pool)
+    planner.grace_seconds = seconds.get("grace", GRACE_SECONDS)
+    return Launcher(planner, start_seconds), slots or processes
