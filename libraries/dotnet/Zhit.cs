@@ -21,10 +21,12 @@ using System.Diagnostics;
 using System.Globalization;
 using System.IO;
 using System.Linq;
+using System.Linq.Expressions;
 using System.Net;
 using System.Net.Security;
 using System.Net.Sockets;
 using System.Reflection;
+using System.Reflection.Emit;
 using System.Runtime.ExceptionServices;
 #if !NET
 using System.Runtime.Remoting;
@@ -38,7 +40,6 @@ using System.Text;
 using System.Text.RegularExpressions;
 using System.Threading;
 using System.Threading.Tasks;
-using ZhitCode = System.Linq.Expressions.Expression; // A class Expression of your project would hide that name.
 
 /// <summary>A Hit: one unit of work, such as a web page. All its requests run in order on one thread of the server.</summary>
 /// <remarks>The Hit connects at its first request. Threads and tasks may share it: their requests wait in turn.</remarks>
@@ -86,6 +87,8 @@ public sealed class Zhit : IDisposable
     public const int MaxDepth = 100;
 
     private const int MaxControlBytes = 65536; // The payload of all frames but D and E.
+    private const string LongestTime = "8760h"; // Listeners refuse longer ones.
+    private const string LongestTtl = "24h";
     private const int HeadBytes = 5;
     private const int PieceBytes = 65536; // A socket takes this much even if the other side does not read.
     private const int NoBroker = 4;
@@ -152,13 +155,14 @@ public sealed class Zhit : IDisposable
             throw new ArgumentException("cannot use the option credentials together with certificate or ca: remove one of them");
         }
 
+        deadline = ((Duration)deadline).IsLongest ? null : deadline;
         if (deadline < TimeSpan.Zero || deadline > TimeSpan.FromMilliseconds(int.MaxValue))
         {
             throw new ArgumentException("cannot use the option deadline: it must be 0 to 2147483647 ms; use null for no limit", "deadline");
         }
 
         label = Clean(label);
-        var text = options + Option("label", label) + Option("pool", pool) + Option("ttl", ttl) + Option("hit", hit)
+        var text = options + Option("label", label) + Option("pool", pool) + Option("ttl", ttl, LongestTtl) + Option("hit", hit)
             + Option("wait", wait) + Option("timeout", timeout);
         _addressList = NotNull(addresses, "addresses");
         _options = Encoding.UTF8.GetBytes(text.TrimStart('\n'));
@@ -326,12 +330,13 @@ public sealed class Zhit : IDisposable
 
     /// <summary>Converts a result, or a part of one. It never rounds a number.</summary>
     /// <typeparam name="T">A number, text, handle, array, list, dictionary, tuple, record or interface, among others.</typeparam>
-    /// <param name="value">A value from a server.</param>
+    /// <param name="value">A value from a server. The interface of a handle can become that of a derived class.</param>
     /// <returns>The same value in this type.</returns>
     /// <exception cref="InvalidCastException">The value does not fit into this type.</exception>
     public static T As<T>(object value)
     {
-        return Conversion.To<T>(value, "the value", "");
+        var remote = value is T ? null : Proxy.RemoteOf(value);
+        return Conversion.To<T>(remote == null ? value : remote.Handle ?? value, "the value", "");
     }
 
     /// <summary>Returns an object whose methods call the server. <c>PageCount</c> and <c>PageCountAsync</c> mean page_count or pageCount.</summary>
@@ -366,7 +371,50 @@ public sealed class Zhit : IDisposable
         return CompareAsync(typeof(T), true, cancellationToken);
     }
 
-    /// <summary>Gives the exact name that a method, parameter, field or type of handles has in the server.</summary>
+    /// <summary>Returns C# with the server's interfaces, records, enums and names of errors. For a Python class, it uses the annotations.</summary>
+    /// <param name="name">The namespace and name of the main interface, such as "Shop.IPdf".</param>
+    /// <param name="forFramework">Writes C# 5 for .NET Framework.</param>
+    /// <returns>The text of a source file.</returns>
+    public string WriteInterfaces(string name, bool forFramework = false)
+    {
+        if (!Regex.IsMatch(NotNull(name, "name"), @"\A((?!\d)\w+\.)+(?!\d)\w+\z") || name.Split('.').Any(part => part == "Zhit" || Identifiers.Escape(part) != part))
+        {
+            throw new ArgumentException("cannot name the interface " + name + ": write a namespace and a name, such as Shop.IPdf, without Zhit or keywords");
+        }
+
+        return SourceWriter.Run(AskCatalogAsync(true, false, CancellationToken.None).GetAwaiter().GetResult(), name, forFramework);
+    }
+
+    /// <summary>Lets <see cref="Check{T}"/> also compare this interface with the annotations of a Python class.</summary>
+    [AttributeUsage(AttributeTargets.Interface)]
+    public sealed class AnnotatedAttribute : Attribute
+    {
+    }
+
+    /// <summary>Sends a record or enum as this dataclass or enum of Python, instead of a dict or a number.</summary>
+    [AttributeUsage(AttributeTargets.Class | AttributeTargets.Struct | AttributeTargets.Enum, Inherited = false)]
+    public sealed class PythonClassAttribute : Attribute
+    {
+        /// <summary>Creates the attribute.</summary>
+        /// <param name="name">The module and the class, such as "shop:Order".</param>
+        public PythonClassAttribute(string name)
+        {
+            Name = NotNull(name, "name");
+        }
+
+        /// <summary>Gets the module and the class.</summary>
+        public string Name { get; private set; }
+
+        /// <summary>Gets or sets a value indicating whether the class is a named tuple.</summary>
+        public bool IsNamedTuple { get; set; }
+
+        internal static PythonClassAttribute Of(Type type)
+        {
+            return (PythonClassAttribute)GetCustomAttribute(type, typeof(PythonClassAttribute));
+        }
+    }
+
+    /// <summary>Gives the exact name that a method, parameter, field, member of an enum or type of handles has in the server.</summary>
     [AttributeUsage(AttributeTargets.Method | AttributeTargets.Parameter | AttributeTargets.Property | AttributeTargets.Field
         | AttributeTargets.Interface)]
     public sealed class ServerNameAttribute : Attribute
@@ -434,17 +482,51 @@ public sealed class Zhit : IDisposable
 
 #if !ZHIT_NO_MAIN
     // Sends requests from the command line: dotnet run --property:PublishAot=false Zhit.cs ADDRESSES REQUEST...
+    // With --interfaces ADDRESSES NAMESPACE.INTERFACE, it prints the C# for a server.
     // For TLS, set ZHIT_CERTIFICATE and ZHIT_CA. If your program has its own Main, delete this one or define ZHIT_NO_MAIN.
     private static void Main(string[] words)
     {
-        var credentials = Credentials.FromFiles(
-            Environment.GetEnvironmentVariable("ZHIT_CERTIFICATE"), Environment.GetEnvironmentVariable("ZHIT_CA"));
-        using (var hit = new Zhit(words.FirstOrDefault() ?? "", credentials: credentials))
+        if (words.FirstOrDefault() == "--interfaces")
+        {
+            Environment.ExitCode = PrintInterfaces(words.Skip(1).ToList());
+            return;
+        }
+
+        using (var hit = new Zhit(words.FirstOrDefault() ?? "", credentials: CredentialsOfCommand()))
         {
             foreach (var word in words.Skip(1))
             {
                 Console.WriteLine(Encoding.UTF8.GetString(hit.Ask(Encoding.UTF8.GetBytes(word))));
             }
+        }
+    }
+
+    private static Credentials CredentialsOfCommand()
+    {
+        return Credentials.FromFiles(Environment.GetEnvironmentVariable("ZHIT_CERTIFICATE"), Environment.GetEnvironmentVariable("ZHIT_CA"));
+    }
+
+    private static int PrintInterfaces(List<string> words)
+    {
+        var forFramework = words.Remove("--net-framework");
+        if (words.Count != 2 && (words.Count != 4 || words[2] != "--pool"))
+        {
+            Console.Error.WriteLine("usage: --interfaces ADDRESSES NAMESPACE.INTERFACE [--pool NAME] [--net-framework]");
+            return 2;
+        }
+
+        try
+        {
+            using (var hit = new Zhit(words[0], pool: words.ElementAtOrDefault(3), credentials: CredentialsOfCommand()))
+            {
+                Console.Write(hit.WriteInterfaces(words[1], forFramework));
+                return 0;
+            }
+        }
+        catch (Exception error)
+        {
+            Console.Error.WriteLine(error.Message);
+            return 1;
         }
     }
 #endif
@@ -460,14 +542,14 @@ public sealed class Zhit : IDisposable
         return value;
     }
 
-    private static string Option(string name, Duration time)
+    private static string Option(string name, Duration time, string longest = LongestTime)
     {
         if (time.Text != null && time.Text.StartsWith("-", StringComparison.Ordinal))
         {
             throw new ArgumentException("cannot use the option " + name + ": " + time.Text + " is negative; use null for no limit", name);
         }
 
-        return Option(name, time.Text);
+        return Option(name, time.IsLongest ? longest : time.Text);
     }
 
     private static string Option(string name, string value)
@@ -870,7 +952,7 @@ public sealed class Zhit : IDisposable
     {
         try
         {
-            return await AskCatalogAsync(isAsync, token).ConfigureAwait(false);
+            return await AskCatalogAsync(false, isAsync, token).ConfigureAwait(false);
         }
         catch (Raised)
         {
@@ -878,9 +960,13 @@ public sealed class Zhit : IDisposable
         }
     }
 
-    private async Task<Catalog> AskCatalogAsync(bool isAsync, CancellationToken token)
+    // To evaluate annotations runs code of a Python class, so a page must ask for this.
+    private async Task<Catalog> AskCatalogAsync(bool withAnnotations, bool isAsync, CancellationToken token)
     {
-        var catalog = new Catalog(await ExchangeAsync(new RequestWriter(this, "do", "list", null) { Token = token }, isAsync).ConfigureAwait(false));
+        var request = new RequestWriter(this, "do", "list", null) { Token = token };
+        request.AcceptTypes(withAnnotations);
+        var reply = await ExchangeAsync(request, isAsync).ConfigureAwait(false);
+        var catalog = new Catalog(reply.Decode("value"), reply.Json("records"), reply.Json("types"));
         if (Catalogs.Count >= MaxKnownServers)
         {
             Catalogs.Clear();
@@ -892,7 +978,8 @@ public sealed class Zhit : IDisposable
     private async Task CompareAsync(Type type, bool isAsync, CancellationToken token)
     {
         Remote.RequireInterface(type);
-        var differences = Comparison.Run(type, await AskCatalogAsync(isAsync, token).ConfigureAwait(false));
+        var isAnnotated = type.IsDefined(typeof(AnnotatedAttribute), false);
+        var differences = Comparison.Run(type, await AskCatalogAsync(isAnnotated, isAsync, token).ConfigureAwait(false));
         if (differences.Count > 0)
         {
             throw new Mismatch(type, differences);
@@ -1155,6 +1242,8 @@ public sealed class Zhit : IDisposable
     {
         internal string Text { get; private set; }
 
+        internal bool IsLongest { get; private set; }
+
         /// <summary>Converts text.</summary>
         /// <param name="text">A number with a unit, or null.</param>
         public static implicit operator Duration(string text)
@@ -1163,12 +1252,17 @@ public sealed class Zhit : IDisposable
         }
 
         /// <summary>Converts a time span, and rounds it up to milliseconds.</summary>
-        /// <param name="time">The time span, or null.</param>
+        /// <param name="time">The time span, or null. <c>MaxValue</c> and <c>InfiniteTimeSpan</c> mean the longest time that listeners accept.</param>
         public static implicit operator Duration(TimeSpan? time)
         {
             if (time == null)
             {
                 return default(Duration);
+            }
+
+            if (time == TimeSpan.MaxValue || time == Timeout.InfiniteTimeSpan)
+            {
+                return new Duration { IsLongest = true };
             }
 
             return Math.Ceiling((decimal)time.Value.Ticks / TimeSpan.TicksPerMillisecond).ToString(CultureInfo.InvariantCulture) + "ms";
@@ -1430,7 +1524,7 @@ public sealed class Zhit : IDisposable
     public sealed class Raised : Failed
     {
         internal Raised(string[] names, string text, string traceback)
-            : base(MethodFailed, text.Length == 0 ? names[0] : names[0] + ": " + text)
+            : base(MethodFailed, text.Length == 0 ? names[0] : names[0] + ": " + text + AdviceFor(text))
         {
             Names = Array.AsReadOnly(names);
             Text = text;
@@ -1458,6 +1552,13 @@ public sealed class Zhit : IDisposable
         {
             return Traceback.Length == 0 ? base.ToString() : base.ToString() + Environment.NewLine + "In the server: " + Traceback;
         }
+
+        // Servers report their limit of handles as a plain ValueError, and do not know the page's language.
+        private static string AdviceFor(string text)
+        {
+            var isAtLimit = text.Contains("for a page (HANDLES)") || text.Contains(" handles; release some");
+            return isAtLimit ? ". Call Dispose on each handle after its use, or declare it with `using`; its interface must extend IDisposable" : "";
+        }
     }
 
     /// <summary>An argument with the name of its parameter.</summary>
@@ -1479,13 +1580,13 @@ public sealed class Zhit : IDisposable
     /// <summary>Among the arguments of a call, this names the stream for the pieces that the method sends.</summary>
     public sealed class Into
     {
-        internal readonly Stream Stream;
+        internal readonly Stream Sink;
 
         /// <summary>Names the stream.</summary>
         /// <param name="stream">Gets the pieces as they arrive, and stays open. After an exception, its bytes are invalid.</param>
         public Into(Stream stream)
         {
-            Stream = NotNull(stream, "stream");
+            Sink = NotNull(stream, "stream");
             if (!stream.CanWrite)
             {
                 throw new ArgumentException("cannot use this stream for Into: it is closed or read-only", "stream");
@@ -1501,11 +1602,14 @@ public sealed class Zhit : IDisposable
         internal Handle(Lease lease, string name)
         {
             Lease = lease;
-            Name = name;
+            lease.Owner = name;
         }
 
         /// <summary>Gets the name of the object's type without its module.</summary>
-        public string Name { get; private set; }
+        public string Name
+        {
+            get { return Lease.Owner; }
+        }
 
         /// <summary>Like <see cref="Zhit.Call(string, object[])"/>, for a method of this object.</summary>
         /// <param name="method">The name of the method.</param>
@@ -1558,11 +1662,12 @@ public sealed class Zhit : IDisposable
         private readonly Lease _lease;
         private readonly Batches _batches; // Null if each item takes one request.
         private bool _isDone;
+        private Exception _interruption; // Of a request whose items are lost.
 
         internal Generator(Lease lease, bool hasBatches)
         {
             _lease = lease;
-            _batches = hasBatches ? new Batches() : null;
+            _batches = hasBatches ? new Batches(NextAsync) : null;
         }
 
         /// <summary>Gets the last item. After the end, it gets the value that the generator has returned.</summary>
@@ -1589,7 +1694,7 @@ public sealed class Zhit : IDisposable
         /// <returns>The items.</returns>
         public IAsyncEnumerable<T> ItemsAsync<T>()
         {
-            return new AsyncItems<T>(this, CancellationToken.None);
+            return new AsyncItems<T>(token => Task.FromResult(this), CancellationToken.None);
         }
 #endif
 
@@ -1611,7 +1716,52 @@ public sealed class Zhit : IDisposable
             }
         }
 
-        private T CurrentAs<T>()
+        // Returns null unless a generator can become this type.
+        internal static Type ItemTypeOf(Type type)
+        {
+            var definition = type.IsGenericType ? type.GetGenericTypeDefinition() : null;
+            var isLoop = definition == typeof(IEnumerable<>);
+#if NET
+            isLoop |= definition == typeof(IAsyncEnumerable<>);
+#endif
+            return isLoop ? type.GetGenericArguments()[0] : null;
+        }
+
+        internal object ItemsAs(Type type)
+        {
+            var item = ItemTypeOf(type);
+            var blocks = typeof(IEnumerable).IsAssignableFrom(type);
+            return item == null ? null : typeof(Generator).GetMethod(blocks ? "Items" : "ItemsAsync").MakeGenericMethod(item)
+                .Invoke(this, blocks ? new object[] { CancellationToken.None } : null);
+        }
+
+        // A batch of 0 asks for a single item.
+        private async Task<ReplyReader> NextAsync(int batch, bool isAsync, CancellationToken token)
+        {
+            var request = new RequestWriter(_lease.Hit, "do", "next", _lease) { Token = token };
+            if (_interruption != null)
+            {
+                throw new InvalidOperationException(
+                    "cannot read on in this generator: a request was interrupted, so items may be missing; call its method again", _interruption);
+            }
+
+            if (batch > 0)
+            {
+                request.AddBatch(batch);
+            }
+
+            try
+            {
+                return await _lease.Hit.ExchangeAsync(request, isAsync).ConfigureAwait(false);
+            }
+            catch (Exception error)
+            {
+                _interruption = (error is Failed && !(error is Raised)) || error.InnerException is Failed ? error : null;
+                throw;
+            }
+        }
+
+        internal T CurrentAs<T>()
         {
             return Conversion.To<T>(Current, "the item of a generator", "");
         }
@@ -1626,13 +1776,12 @@ public sealed class Zhit : IDisposable
             ReplyReader reply = null;
             if (_batches == null)
             {
-                var request = new RequestWriter(_lease.Hit, "do", "next", _lease) { Token = token };
-                reply = await _lease.Hit.ExchangeAsync(request, isAsync).ConfigureAwait(false);
+                reply = await NextAsync(0, isAsync, token).ConfigureAwait(false);
                 _isDone = reply.IsSet("done");
             }
             else
             {
-                _isDone = !await _batches.FillAsync(_lease, isAsync, token).ConfigureAwait(false);
+                _isDone = !await _batches.FillAsync(isAsync, token).ConfigureAwait(false);
             }
 
             if (_isDone)
@@ -1643,41 +1792,6 @@ public sealed class Zhit : IDisposable
             Current = reply != null ? reply.Decode("value") : _isDone ? null : _batches.Take();
             return !_isDone;
         }
-
-#if NET
-        private sealed class AsyncItems<T> : IAsyncEnumerable<T>, IAsyncEnumerator<T>
-        {
-            private readonly Generator _generator;
-            private readonly CancellationToken _token;
-
-            public AsyncItems(Generator generator, CancellationToken token)
-            {
-                _generator = generator;
-                _token = token;
-            }
-
-            public T Current
-            {
-                get { return _generator.CurrentAs<T>(); }
-            }
-
-            public IAsyncEnumerator<T> GetAsyncEnumerator(CancellationToken cancellationToken)
-            {
-                return new AsyncItems<T>(_generator, cancellationToken);
-            }
-
-            public ValueTask<bool> MoveNextAsync()
-            {
-                return new ValueTask<bool>(_generator.MoveNextAsync(_token));
-            }
-
-            public ValueTask DisposeAsync()
-            {
-                _generator.Dispose();
-                return default(ValueTask);
-            }
-        }
-#endif
     }
 
     /// <summary>A value of Python that has no exact type in .NET, such as a tuple or a dataclass. As an argument, it goes back unchanged.</summary>
@@ -1713,6 +1827,9 @@ public sealed class Zhit : IDisposable
             Hit = hit;
             _number = number;
         }
+
+        // The name of a handle's type.
+        public string Owner { get; set; }
 
         public long NumberIn(Zhit hit)
         {
@@ -1775,19 +1892,23 @@ public sealed class Zhit : IDisposable
         private const int QuickMilliseconds = 50; // A quicker batch doubles the next one, and a slower one halves it.
 
         private readonly Queue<object> _items = new Queue<object>();
+        private readonly Func<int, bool, CancellationToken, Task<ReplyReader>> _next;
         private int _size = FirstItems;
         private bool _isComplete; // The server has no more items, and none has been dropped.
 
+        public Batches(Func<int, bool, CancellationToken, Task<ReplyReader>> next)
+        {
+            _next = next;
+        }
+
         // Returns whether there is an item to take.
-        public async Task<bool> FillAsync(Lease generator, bool isAsync, CancellationToken token)
+        public async Task<bool> FillAsync(bool isAsync, CancellationToken token)
         {
             token.ThrowIfCancellationRequested();
             while (_items.Count == 0 && !_isComplete)
             {
-                var request = new RequestWriter(generator.Hit, "do", "next", generator) { Token = token };
-                request.AddBatch(_size);
                 var watch = Stopwatch.StartNew();
-                var reply = await generator.Hit.ExchangeAsync(request, isAsync).ConfigureAwait(false);
+                var reply = await _next(_size, isAsync, token).ConfigureAwait(false);
                 _size = watch.ElapsedMilliseconds < QuickMilliseconds ? Math.Min(2 * _size, MaxItems) : Math.Max(_size / 2, 1);
                 Expect<List<object>>(reply.Decode("value"), "the batch").ForEach(_items.Enqueue);
                 _isComplete = reply.IsSet("done");
@@ -1830,6 +1951,61 @@ public sealed class Zhit : IDisposable
             }
         }
     }
+
+#if NET
+    // The items of a generator for `await foreach`. Each loop calls `start` for its generator.
+    private sealed class AsyncItems<T> : IAsyncEnumerable<T>
+    {
+        private readonly Func<CancellationToken, Task<Generator>> _start;
+        private readonly CancellationToken _token;
+
+        public AsyncItems(Func<CancellationToken, Task<Generator>> start, CancellationToken token)
+        {
+            _start = start;
+            _token = token;
+        }
+
+        public IAsyncEnumerator<T> GetAsyncEnumerator(CancellationToken cancellationToken)
+        {
+            return new Loop(this, cancellationToken);
+        }
+
+        private sealed class Loop : IAsyncEnumerator<T>
+        {
+            private readonly CancellationTokenSource _both; // Null unless both the call and the loop have a token.
+            private readonly CancellationToken _token;
+            private readonly Task<Generator> _started;
+
+            public Loop(AsyncItems<T> items, CancellationToken token)
+            {
+                _both = token.CanBeCanceled && items._token.CanBeCanceled ? CancellationTokenSource.CreateLinkedTokenSource(token, items._token) : null;
+                _token = _both != null ? _both.Token : token.CanBeCanceled ? token : items._token;
+                _started = items._start(_token);
+            }
+
+            public T Current
+            {
+                get { return _started.Result.CurrentAs<T>(); }
+            }
+
+            public async ValueTask<bool> MoveNextAsync()
+            {
+                return await (await _started.ConfigureAwait(false)).MoveNextAsync(_token).ConfigureAwait(false);
+            }
+
+            public async ValueTask DisposeAsync()
+            {
+                using (_both)
+                {
+                    if ((await Task.WhenAny(_started).ConfigureAwait(false)).IsCompletedSuccessfully)
+                    {
+                        _started.Result.Dispose();
+                    }
+                }
+            }
+        }
+    }
+#endif
 
     // The line of a request, as JSON in UTF-8.
     private sealed class JsonWriter
@@ -1937,18 +2113,25 @@ public sealed class Zhit : IDisposable
         private const long MaxPlainInteger = (1L << 53) - 1;
         private const int LongTextChars = 16384; // Longer text travels in a buffer.
 
+        private static readonly string[] IntegerKinds = { "int", "int64", "int16", "uint8" };
+
         private readonly Zhit _hit;
         private readonly string _name;
+        private readonly string _owner;
         private JsonWriter _json = new JsonWriter();
         private List<Array> _buffers;
         private long _bufferBytes;
         private bool _hasToken;
         private int _position; // Of the argument that is being written, from 1.
+        private int _place; // Its index in `args`,
+        private string _keyword; // or its name.
+        private bool _acceptsTypes;
 
         public RequestWriter(Zhit hit, string key, string name, Lease target)
         {
             _hit = hit;
             _name = name;
+            _owner = target == null ? "" : target.Owner;
             _json.Raw("{\"").Raw(key).Raw("\":").Text(name);
             if (target != null)
             {
@@ -1989,6 +2172,7 @@ public sealed class Zhit : IDisposable
                 {
                     _json.Next();
                     WriteArgument(argument);
+                    _place++;
                 }
             }
 
@@ -1997,6 +2181,12 @@ public sealed class Zhit : IDisposable
             {
                 AddNamed(arguments);
             }
+        }
+
+        public void AcceptTypes(bool withAnnotations)
+        {
+            _acceptsTypes = true;
+            _json.Raw(withAnnotations ? "" : ",\"annotations\":false");
         }
 
         public void AddBatch(int items)
@@ -2022,7 +2212,8 @@ public sealed class Zhit : IDisposable
 
         public Outgoing Finish(long[] released)
         {
-            _json.Raw(Into == null ? ",\"accept\":[\"ndarray\",\"columns\"]" : ",\"accept\":[\"ndarray\",\"columns\",\"pieces\"]");
+            _json.Raw(_acceptsTypes ? ",\"accept\":[\"types\"]"
+                : Into == null ? ",\"accept\":[\"ndarray\",\"columns\"]" : ",\"accept\":[\"ndarray\",\"columns\",\"pieces\"]");
             if (released.Length > 0)
             {
                 AddNumbers("release", released);
@@ -2065,6 +2256,7 @@ public sealed class Zhit : IDisposable
                 }
 
                 _json.Next().Text(named.Name).Raw(":");
+                _keyword = named.Name;
                 WriteArgument(named.Value);
             }
 
@@ -2127,6 +2319,12 @@ public sealed class Zhit : IDisposable
 
         private void Write(object value, int depth)
         {
+            if (value is Enum)
+            {
+                WriteEnum(value);
+                return;
+            }
+
             var culture = CultureInfo.InvariantCulture;
             switch (value is DBNull ? TypeCode.Empty : Convert.GetTypeCode(value))
             {
@@ -2211,6 +2409,13 @@ public sealed class Zhit : IDisposable
             {
                 WriteMarker(Times.ToMarker((TimeSpan)value), depth);
             }
+#if NET
+            else if (type == typeof(DateOnly) || type == typeof(TimeOnly))
+            {
+                var format = type == typeof(DateOnly) ? "yyyy-MM-dd" : "HH:mm:ss.ffffff";
+                Begin(Times.KindOf(type)).Text(((IFormattable)value).ToString(format, CultureInfo.InvariantCulture)).Raw("}");
+            }
+#endif
             else
             {
                 WriteCollection(value, depth);
@@ -2345,7 +2550,15 @@ public sealed class Zhit : IDisposable
                 pairs.Add(new KeyValuePair<object, object>(field.Name.Usual, field.Get(value)));
             }
 
+            if (record.PythonClass == null)
+            {
+                WriteDictionary(pairs, depth);
+                return;
+            }
+
+            Begin(record.PythonClass.IsNamedTuple ? "namedtuple" : "dataclass");
             WriteDictionary(pairs, depth);
+            _json.Raw(",\"class\":").Text(record.PythonClass.Name).Raw("}");
         }
 
         private void WriteMarker(Marker marker, int depth)
@@ -2385,8 +2598,8 @@ public sealed class Zhit : IDisposable
             return _json.Raw("{\"$\":\"").Raw(kind).Raw("\",\"v\":");
         }
 
-        // Arrays such as float[] travel raw to a C server, and as lists to a class. The line has gaps for them until the client knows the server.
-        // Writing the arguments twice would run their enumerators twice.
+        // Arrays such as float[] travel raw to a C server, and as lists to a class. The line has gaps for them and for enums
+        // until the client knows the server. Writing the arguments twice would run their enumerators twice.
         private const int FewItems = 4096; // So many numbers take less time as JSON than a request for the signatures.
 
         private List<Gap> _gaps;
@@ -2405,7 +2618,7 @@ public sealed class Zhit : IDisposable
             var length = _json.Bytes.Count;
             try
             {
-                Rewrite(draft, length, catalog.IsNative);
+                Rewrite(draft, length, catalog, catalog.IsNative);
             }
             catch (ArgumentException)
             {
@@ -2414,11 +2627,11 @@ public sealed class Zhit : IDisposable
                     throw;
                 }
 
-                Rewrite(draft, length, true); // A class gets lists, unless they exceed MaxLineBytes.
+                Rewrite(draft, length, catalog, true); // A class gets lists, unless they exceed MaxLineBytes.
             }
         }
 
-        private void Rewrite(byte[] draft, int length, bool isRaw)
+        private void Rewrite(byte[] draft, int length, Catalog catalog, bool isRaw)
         {
             var start = 0;
             _json = new JsonWriter();
@@ -2427,13 +2640,17 @@ public sealed class Zhit : IDisposable
                 _json.Copy(draft, start, gap.Offset - start);
                 _position = gap.Argument;
                 start = gap.Offset + 1;
-                if (isRaw)
+                if (gap.Value is Enum)
                 {
-                    WriteNumbers(gap.Numbers, Dtype.OfNumbers(gap.Numbers.GetType()));
+                    FillEnum(gap, catalog);
+                }
+                else if (isRaw)
+                {
+                    WriteNumbers((Array)gap.Value, Dtype.OfNumbers(gap.Value.GetType()));
                 }
                 else
                 {
-                    WriteList(gap.Numbers, 0);
+                    WriteList((Array)gap.Value, 0);
                 }
             }
 
@@ -2444,9 +2661,14 @@ public sealed class Zhit : IDisposable
         {
             CheckDepth(depth);
             _itemsInGaps += numbers.Length;
-            NeedsCatalog = NeedsCatalog || (_itemsInGaps > FewItems && _hit.KnownCatalog() == null);
+            AddGap(numbers, _itemsInGaps > FewItems);
+        }
+
+        private void AddGap(object value, bool needsCatalog)
+        {
+            NeedsCatalog = NeedsCatalog || (needsCatalog && _hit.KnownCatalog() == null);
             _gaps = _gaps ?? new List<Gap>();
-            _gaps.Add(new Gap { Offset = _json.Bytes.Count, Argument = _position, Numbers = numbers });
+            _gaps.Add(new Gap { Offset = _json.Bytes.Count, Argument = _position, Place = _place, Keyword = _keyword, Value = value });
             _json.Raw("?");
         }
 
@@ -2454,7 +2676,76 @@ public sealed class Zhit : IDisposable
         {
             public int Offset;
             public int Argument;
-            public Array Numbers;
+            public int Place;
+            public string Keyword;
+            public object Value;
+        }
+
+        // An enum travels by name if the server has an enum there, because their numbers may differ. Otherwise it travels as its number.
+        private void WriteEnum(object value)
+        {
+            var own = EnumType.Of(value.GetType());
+            if (own.PythonClass == null)
+            {
+                AddGap(value, true);
+                return;
+            }
+
+            var member = own.IsFlags ? null : Array.Find(own.Members, one => one.Value.Equals(value));
+            if (member == null && !own.IsFlags)
+            {
+                throw Refusal(value.GetType().Name + " has no member " + value);
+            }
+
+            Begin("enum");
+            Write(member == null ? NumberOf(value) : member.Name.InCapitals, 0);
+            _json.Raw(",\"class\":").Text(own.PythonClass.Name).Raw("}");
+        }
+
+        private static object NumberOf(object member)
+        {
+            return Convert.ChangeType(member, Convert.GetTypeCode(member), CultureInfo.InvariantCulture);
+        }
+
+        // Returns the kinds of types within the parameter of this gap, or null if it can have no enum.
+        private HashSet<string> KindsAt(Gap gap, Catalog catalog)
+        {
+            var method = catalog.IsNative && catalog.Enums.Count > 0 ? catalog.Methods[_owner].FirstOrDefault(one => one.Name == _name) : null;
+            var parameter = method == null ? null
+                : gap.Keyword == null ? method.Parameters.ElementAtOrDefault(gap.Place) : method.Parameters.Find(one => one.Name == gap.Keyword);
+            return parameter == null || parameter.Shape == null ? null : parameter.KindsIn(catalog);
+        }
+
+        private void FillEnum(Gap gap, Catalog catalog)
+        {
+            var kinds = KindsAt(gap, catalog);
+            var candidates = kinds == null ? null : catalog.Enums.FindAll(one => kinds.Contains(one.Name));
+            if (candidates == null || candidates.Count == 0)
+            {
+                Write(NumberOf(gap.Value), 0);
+                return;
+            }
+
+            var type = gap.Value.GetType();
+            var own = EnumType.Of(type);
+            var bits = EnumType.BitsOf(gap.Value);
+            var theirs = candidates.OrderBy(one => one.IsFlags != own.IsFlags).FirstOrDefault(one => own.NamesIn(one, bits) != null);
+            var names = theirs == null ? null : own.NamesIn(theirs, bits);
+            if (names == null && !kinds.Overlaps(IntegerKinds))
+            {
+                throw Refusal("the server's " + candidates[0].Name + " has no member like " + gap.Value + "; name it with [Zhit.ServerName]");
+            }
+
+            if (names != null && names.Count > 1 && theirs.IsFlags)
+            {
+                WriteList(names, 0);
+                return;
+            }
+
+            // A record may have both enums and integers. Each takes its part of this marker.
+            Begin("enum").Text(names == null || names.Count == 0 ? gap.Value.ToString() : names[0]).Raw(",\"number\":");
+            Write(NumberOf(gap.Value), 0);
+            _json.Raw("}");
         }
 
         // Returns the index of the buffer.
@@ -2885,7 +3176,7 @@ public sealed class Zhit : IDisposable
         {
             _hit = hit;
             _isTyped = isTyped;
-            Sink = into == null ? null : into.Stream;
+            Sink = into == null ? null : into.Sink;
         }
 
         public override async Task AddAsync(byte[] bytes, int offset, int count, Transfer transfer)
@@ -2940,9 +3231,10 @@ public sealed class Zhit : IDisposable
             }
         }
 
-        public bool Has(string key)
+        // Returns the JSON of a key with its markers, or null.
+        public object Json(string key)
         {
-            return _line.ContainsKey(key);
+            return Member(_line, key);
         }
 
         public bool IsSet(string key)
@@ -3464,7 +3756,7 @@ public sealed class Zhit : IDisposable
     {
         public readonly Type[] ItemTypes;
 
-        private const int DirectItems = 7; // Further items are in the tuple Rest.
+        public const int DirectItems = 7; // Further items are in the tuple Rest.
 
         private static readonly ConcurrentDictionary<Type, TupleType> Known = new ConcurrentDictionary<Type, TupleType>();
 
@@ -3505,7 +3797,74 @@ public sealed class Zhit : IDisposable
         }
     }
 
-    // The markers datetime, date and timedelta. Python has only microseconds, so a sender drops the last digit of the ticks.
+    // An enum of the application.
+    private sealed class EnumType
+    {
+        public readonly Constant[] Members;
+        public readonly PythonClassAttribute PythonClass;
+        public readonly bool IsFlags;
+
+        private static readonly ConcurrentDictionary<Type, EnumType> Known = new ConcurrentDictionary<Type, EnumType>();
+
+        private EnumType(Type type)
+        {
+            Members = Array.ConvertAll(type.GetFields(BindingFlags.Public | BindingFlags.Static), field => new Constant(field));
+            PythonClass = PythonClassAttribute.Of(type);
+            IsFlags = type.IsDefined(typeof(FlagsAttribute), false);
+        }
+
+        public static EnumType Of(Type type)
+        {
+            return Known.GetOrAdd(type, one => new EnumType(one));
+        }
+
+        public static long BitsOf(object value)
+        {
+            var culture = CultureInfo.InvariantCulture;
+            return Convert.GetTypeCode(value) == TypeCode.UInt64 ? unchecked((long)Convert.ToUInt64(value, culture)) : Convert.ToInt64(value, culture);
+        }
+
+        // Returns the members that fit a name of the server best.
+        public Constant[] Like(string name)
+        {
+            var exact = Array.FindAll(Members, one => (one.Name.IsExact ? one.Name.Usual : one.Name.Own) == name);
+            return exact.Length > 0 ? exact : Array.FindAll(Members, one => !one.Name.IsExact && Spelling.AreAlike(one.Name.Own, name));
+        }
+
+        // Returns the server's names for a value, or null if it lacks one. Only flags can need none, or several.
+        public List<string> NamesIn(Enumeration theirs, long bits)
+        {
+            var names = new List<string>();
+            var rest = bits;
+            foreach (var member in Members.Where(one => one.Bits == bits || (theirs.IsFlags && IsFlags && (one.Bits & ~bits) == 0 && one.Bits != 0)))
+            {
+                var index = member.Name.IndexIn(theirs.Names);
+                if (index >= 0)
+                {
+                    names.Add(theirs.Names[index]);
+                    rest &= ~member.Bits;
+                }
+            }
+
+            return rest == 0 && (theirs.IsFlags || names.Count > 0) ? names : null;
+        }
+
+        public sealed class Constant
+        {
+            public readonly Spelling Name;
+            public readonly object Value;
+            public readonly long Bits;
+
+            public Constant(FieldInfo field)
+            {
+                Name = new Spelling(field.Name, field.Name, field);
+                Value = field.GetValue(null);
+                Bits = BitsOf(Value);
+            }
+        }
+    }
+
+    // The markers datetime, date, time and timedelta. Python has only microseconds, so a sender drops the last digit of the ticks.
     private static class Times
     {
         private const long TicksPerMicrosecond = 10;
@@ -3513,6 +3872,18 @@ public sealed class Zhit : IDisposable
 
         private static readonly string[] WithOffset = { Seconds + ".FFFFFFzzz" };
         private static readonly string[] WithoutOffset = { Seconds + ".FFFFFF", "yyyy-MM-dd" };
+
+        // Returns the marker for a type, or null.
+        public static string KindOf(Type type)
+        {
+#if NET
+            if (type == typeof(DateOnly) || type == typeof(TimeOnly))
+            {
+                return type == typeof(DateOnly) ? "date" : "time";
+            }
+#endif
+            return type == typeof(TimeSpan) ? "timedelta" : type == typeof(DateTime) || type == typeof(DateTimeOffset) ? "datetime" : null;
+        }
 
         public static string Format(DateTime time)
         {
@@ -3548,6 +3919,19 @@ public sealed class Zhit : IDisposable
         public static object Parse(string text, Type type)
         {
             var culture = CultureInfo.InvariantCulture;
+#if NET
+            if (type == typeof(DateOnly))
+            {
+                DateOnly day;
+                return DateOnly.TryParseExact(text, "yyyy-MM-dd", culture, DateTimeStyles.None, out day) ? (object)day : null;
+            }
+
+            if (type == typeof(TimeOnly))
+            {
+                TimeOnly clock;
+                return TimeOnly.TryParseExact(text, "HH:mm:ss.FFFFFF", culture, DateTimeStyles.None, out clock) ? (object)clock : null;
+            }
+#endif
             DateTimeOffset moment;
             if (DateTimeOffset.TryParseExact(text, WithOffset, culture, DateTimeStyles.None, out moment))
             {
@@ -3671,6 +4055,11 @@ public sealed class Zhit : IDisposable
                 return Remote.IsInterface(type) ? Remote.Wrap((Handle)value, type) : null;
             }
 
+            if (value is Generator)
+            {
+                return ((Generator)value).ItemsAs(type);
+            }
+
             if (from == typeof(byte[]) && Target.Of(type).ItemType != typeof(byte))
             {
                 return null; // The bytes may hold numbers of any type, in any order.
@@ -3686,15 +4075,13 @@ public sealed class Zhit : IDisposable
 
         private static object ToMember(string name, Type type)
         {
-            var target = Target.Of(type);
-            var names = target.MemberNames;
-            var found = Array.IndexOf(names, name) >= 0 ? new[] { name } : Array.FindAll(names, one => Spelling.AreAlike(one, name));
+            var found = EnumType.Of(type).Like(name);
             if (found.Length != 1)
             {
                 throw new InvalidCastException(type + (found.Length == 0 ? " has no member " : " has several members like ") + name);
             }
 
-            return target.Members[Array.IndexOf(names, found[0])];
+            return found[0].Value;
         }
 
         private static object FromNumber(object number, Type type)
@@ -3748,8 +4135,9 @@ public sealed class Zhit : IDisposable
                     Guid guid;
                     return type == typeof(Guid) && Guid.TryParse(text, out guid) ? (object)guid : null;
                 case "date":
+                case "time":
                 case "datetime":
-                    return type == typeof(DateTime) || type == typeof(DateTimeOffset) ? Times.Parse(text, type) : null;
+                    return Times.KindOf(type) == marker.Kind || type == typeof(DateTime) ? Times.Parse(text, type) : null;
                 case "timedelta":
                     var isSpan = type == typeof(TimeSpan) && items != null && items.Count == 3;
                     return isSpan ? (object)Times.ToTimeSpan((long[])To(items, typeof(long[]))) : null;
@@ -3830,7 +4218,7 @@ public sealed class Zhit : IDisposable
 
         private static object FromPairs(List<KeyValuePair<object, object>> pairs, Type type)
         {
-            var concrete = Target.Of(type).Dictionary;
+            var concrete = Target.Of(type).Concrete;
             if (concrete == null)
             {
                 return RecordType.Of(type) == null ? null : RecordType.Of(type).FromPairs(pairs);
@@ -3891,10 +4279,8 @@ public sealed class Zhit : IDisposable
     {
         public readonly Type Plain; // Without Nullable.
         public readonly Type ItemType; // Null unless a list can become this type.
-        public readonly Type Dictionary; // The class that implements this type, or null.
+        public readonly Type Concrete; // The Dictionary that implements this type, or null.
         public readonly Type[] Arguments;
-        public readonly string[] MemberNames; // Null unless it is an enum.
-        public readonly object[] Members;
 
         private const int MaxTypes = 256; // A generic record can contain ever new types.
 
@@ -3910,7 +4296,7 @@ public sealed class Zhit : IDisposable
         {
             Plain = Nullable.GetUnderlyingType(type) ?? type;
             Arguments = type.IsGenericType ? type.GetGenericArguments() : Type.EmptyTypes;
-            Dictionary = Implement(type, typeof(Dictionary<,>));
+            Concrete = Implement(type, typeof(Dictionary<,>));
             var wrapsArray = type.IsGenericType && (Conversion.IsMemory(type) || type.GetGenericTypeDefinition() == typeof(ArraySegment<>));
             var collection = wrapsArray ? type : Implement(type, typeof(List<>)) ?? Implement(type, typeof(HashSet<>));
             if (collection != null)
@@ -3921,11 +4307,6 @@ public sealed class Zhit : IDisposable
             else if (type.IsArray && type.GetArrayRank() == 1)
             {
                 ItemType = type.GetElementType();
-            }
-            else if (type.IsEnum)
-            {
-                MemberNames = Enum.GetNames(type);
-                Members = Array.ConvertAll(MemberNames, name => Enum.Parse(type, name));
             }
         }
 
@@ -3949,7 +4330,7 @@ public sealed class Zhit : IDisposable
 
             var record = RecordType.Of(type);
             var parts = type.HasElementType ? new[] { type.GetElementType() }
-                : record == null ? type.GetGenericArguments() : Array.ConvertAll(record.Fields, field => field.Type);
+                : record == null ? type.GetGenericArguments() : Array.ConvertAll(record.Fields, field => field.Declared);
             return Array.TrueForAll(parts, part => IsTyped(part, seen));
         }
 
@@ -3976,6 +4357,7 @@ public sealed class Zhit : IDisposable
     private sealed class RecordType
     {
         public readonly string Name;
+        public readonly PythonClassAttribute PythonClass;
         public readonly Field[] Fields; // Those of the constructor come first.
         public readonly Compiled<Array[]> FromColumns; // Takes an array for each field, or null for its default, and then the array to fill.
 
@@ -4000,9 +4382,10 @@ public sealed class Zhit : IDisposable
             var others = members.Except(parameters.Select(memberOf)).Where(CanSet).Select(member => new Field(member, null));
             Fields = parameters.Select(parameter => new Field(memberOf(parameter), parameter)).Concat(others).ToArray();
             Name = type.Name;
+            PythonClass = PythonClassAttribute.Of(type);
             FromColumns = new Compiled<Array[]>(CodeForColumns);
             _fromValues = new Compiled<object[]>(values => CodeForRecord(
-                i => Compiled.Item(values, i, Fields[i].Type), i => ZhitCode.TypeIs(Compiled.Item(values, i, typeof(object)), Type.Missing.GetType())));
+                i => Compiled.Item(values, i, Fields[i].Declared), i => Expression.TypeIs(Compiled.Item(values, i, typeof(object)), Type.Missing.GetType())));
         }
 
         // Only a constructor gives the fields an order.
@@ -4027,7 +4410,7 @@ public sealed class Zhit : IDisposable
         public object FromItems(IList items)
         {
             var fits = IsPositional && items.Count == Fields.Length;
-            return fits ? Create(Fields.Select((field, i) => Conversion.ToItem(items[i], field.Type, field.Name.Own)).ToArray()) : null;
+            return fits ? Create(Fields.Select((field, i) => Conversion.ToItem(items[i], field.Declared, field.Name.Own)).ToArray()) : null;
         }
 
         public object FromPairs(List<KeyValuePair<object, object>> pairs)
@@ -4088,42 +4471,42 @@ public sealed class Zhit : IDisposable
                     throw new InvalidCastException("it has no single field for " + Name + "." + Fields[i].Name.Own);
                 }
 
-                converted[i] = places[i] < 0 ? Type.Missing : Conversion.ToItem(values[places[i]], Fields[i].Type, keys[places[i]]);
+                converted[i] = places[i] < 0 ? Type.Missing : Conversion.ToItem(values[places[i]], Fields[i].Declared, keys[places[i]]);
             }
 
             return Create(converted);
         }
 
         // Both functions take the index of a field.
-        private ZhitCode CodeForRecord(Func<int, ZhitCode> valueOf, Func<int, ZhitCode> isMissing)
+        private Expression CodeForRecord(Func<int, Expression> valueOf, Func<int, Expression> isMissing)
         {
-            var record = ZhitCode.Variable(_type);
+            var record = Expression.Variable(_type);
             var arguments = Fields.TakeWhile(field => field.Parameter != null)
-                .Select((field, i) => field.HasDefault ? ZhitCode.Condition(isMissing(i), field.CodeForDefault(), valueOf(i)) : valueOf(i)).ToList();
-            var steps = new List<ZhitCode> { ZhitCode.Assign(record, _constructor == null ? ZhitCode.New(_type) : ZhitCode.New(_constructor, arguments)) };
+                .Select((field, i) => field.HasDefault ? Expression.Condition(isMissing(i), field.CodeForDefault(), valueOf(i)) : valueOf(i)).ToList();
+            var steps = new List<Expression> { Expression.Assign(record, _constructor == null ? Expression.New(_type) : Expression.New(_constructor, arguments)) };
             for (var i = arguments.Count; i < Fields.Length; i++)
             {
-                steps.Add(ZhitCode.Assign(ZhitCode.MakeMemberAccess(record, Fields[i].Member), valueOf(i)));
+                steps.Add(Expression.Assign(Expression.MakeMemberAccess(record, Fields[i].Member), valueOf(i)));
             }
 
             steps.Add(record);
-            return ZhitCode.Block(new[] { record }, steps);
+            return Expression.Block(new[] { record }, steps);
         }
 
         // for (row = 0; row < records.Length; row++) records[row] = new Record(arrays[0][row], arrays[1][row], ...);
-        private ZhitCode CodeForColumns(ZhitCode input)
+        private Expression CodeForColumns(Expression input)
         {
-            var arrays = Fields.Select(field => field.Type).Concat(new[] { _type }).Select(type => ZhitCode.Variable(type.MakeArrayType())).ToList();
+            var arrays = Fields.Select(field => field.Declared).Concat(new[] { _type }).Select(type => Expression.Variable(type.MakeArrayType())).ToList();
             var records = arrays[Fields.Length];
-            var row = ZhitCode.Variable(typeof(int));
-            var end = ZhitCode.Label();
-            var record = CodeForRecord(i => ZhitCode.ArrayIndex(arrays[i], row), i => ZhitCode.ReferenceEqual(arrays[i], ZhitCode.Constant(null)));
-            var step = ZhitCode.Block(ZhitCode.Assign(ZhitCode.ArrayAccess(records, row), record), ZhitCode.PreIncrementAssign(row));
-            return ZhitCode.Block(
+            var row = Expression.Variable(typeof(int));
+            var end = Expression.Label();
+            var record = CodeForRecord(i => Expression.ArrayIndex(arrays[i], row), i => Expression.ReferenceEqual(arrays[i], Expression.Constant(null)));
+            var step = Expression.Block(Expression.Assign(Expression.ArrayAccess(records, row), record), Expression.PreIncrementAssign(row));
+            return Expression.Block(
                 arrays.Concat(new[] { row }),
-                ZhitCode.Block(arrays.Select((array, i) => ZhitCode.Assign(array, Compiled.Item(input, i, array.Type)))),
-                ZhitCode.Assign(row, ZhitCode.Constant(0)),
-                ZhitCode.Loop(ZhitCode.IfThenElse(ZhitCode.LessThan(row, ZhitCode.ArrayLength(records)), step, ZhitCode.Break(end)), end),
+                Expression.Block(arrays.Select((array, i) => Expression.Assign(array, Compiled.Item(input, i, array.Type)))),
+                Expression.Assign(row, Expression.Constant(0)),
+                Expression.Loop(Expression.IfThenElse(Expression.LessThan(row, Expression.ArrayLength(records)), step, Expression.Break(end)), end),
                 records);
         }
 
@@ -4154,7 +4537,7 @@ public sealed class Zhit : IDisposable
         public sealed class Field
         {
             public readonly Spelling Name;
-            public readonly Type Type;
+            public readonly Type Declared;
             public readonly MemberInfo Member;
             public readonly ParameterInfo Parameter; // Null unless the constructor takes it.
             public readonly bool HasDefault;
@@ -4166,7 +4549,7 @@ public sealed class Zhit : IDisposable
                 var field = member as FieldInfo;
                 var property = member as PropertyInfo;
                 Name = new Spelling(member.Name, member.Name, member, parameter);
-                Type = parameter != null ? parameter.ParameterType : field != null ? field.FieldType : property.PropertyType;
+                Declared = parameter != null ? parameter.ParameterType : field != null ? field.FieldType : property.PropertyType;
                 Parameter = parameter;
                 HasDefault = parameter != null && parameter.IsOptional;
                 Member = member;
@@ -4174,10 +4557,10 @@ public sealed class Zhit : IDisposable
                 Set = field != null ? (Action<object, object>)field.SetValue : property.SetValue;
             }
 
-            public ZhitCode CodeForDefault()
+            public Expression CodeForDefault()
             {
                 var value = Parameter.DefaultValue;
-                return value == null ? (ZhitCode)ZhitCode.Default(Type) : ZhitCode.Convert(ZhitCode.Constant(value), Type);
+                return value == null ? (Expression)Expression.Default(Declared) : Expression.Convert(Expression.Constant(value), Declared);
             }
         }
     }
@@ -4190,7 +4573,7 @@ public sealed class Zhit : IDisposable
         private readonly Lazy<Func<TInput, object>> _code;
         private int _usesLeft = UsesBeforeCompiling; // Threads may lose a count, which only delays the code.
 
-        public Compiled(Func<ZhitCode, ZhitCode> body)
+        public Compiled(Func<Expression, Expression> body)
         {
             _code = new Lazy<Func<TInput, object>>(() => Compile(body));
         }
@@ -4220,7 +4603,7 @@ public sealed class Zhit : IDisposable
             }
         }
 
-        private static Func<TInput, object> Compile(Func<ZhitCode, ZhitCode> body)
+        private static Func<TInput, object> Compile(Func<Expression, Expression> body)
         {
 #if NET
             if (!System.Runtime.CompilerServices.RuntimeFeature.IsDynamicCodeCompiled)
@@ -4230,8 +4613,8 @@ public sealed class Zhit : IDisposable
 #endif
             try
             {
-                var input = ZhitCode.Parameter(typeof(TInput));
-                return ZhitCode.Lambda<Func<TInput, object>>(ZhitCode.Convert(body(input), typeof(object)), input).Compile();
+                var input = Expression.Parameter(typeof(TInput));
+                return Expression.Lambda<Func<TInput, object>>(Expression.Convert(body(input), typeof(object)), input).Compile();
             }
             catch (SystemException)
             {
@@ -4242,22 +4625,22 @@ public sealed class Zhit : IDisposable
 
     private static class Compiled
     {
-        public static ZhitCode Item(ZhitCode array, int index, Type type)
+        public static Expression Item(Expression array, int index, Type type)
         {
-            return ZhitCode.Convert(ZhitCode.ArrayIndex(array, ZhitCode.Constant(index)), type);
+            return Expression.Convert(Expression.ArrayIndex(array, Expression.Constant(index)), type);
         }
 
         public static Func<object, object> Getter(MemberInfo member)
         {
             var reflect = member is FieldInfo ? (Func<object, object>)((FieldInfo)member).GetValue : ((PropertyInfo)member).GetValue;
-            var code = new Compiled<object>(owner => ZhitCode.MakeMemberAccess(ZhitCode.Convert(owner, member.DeclaringType), member));
+            var code = new Compiled<object>(owner => Expression.MakeMemberAccess(Expression.Convert(owner, member.DeclaringType), member));
             return owner => code.IsReadyFor(1) ? code.Run(owner) : reflect(owner);
         }
 
         public static Func<object[], object> Constructor(ConstructorInfo constructor)
         {
             var code = new Compiled<object[]>(
-                values => ZhitCode.New(constructor, constructor.GetParameters().Select((one, i) => Item(values, i, one.ParameterType))));
+                values => Expression.New(constructor, constructor.GetParameters().Select((one, i) => Item(values, i, one.ParameterType))));
             return values => code.IsReadyFor(1) ? code.Run(values) : constructor.Invoke(values);
         }
     }
@@ -4314,7 +4697,7 @@ public sealed class Zhit : IDisposable
                         return null;
                     }
 
-                    arrays[i] = places[i] < 0 ? null : _columns[places[i]].ToArray(record.Fields[i].Type);
+                    arrays[i] = places[i] < 0 ? null : _columns[places[i]].ToArray(record.Fields[i].Declared);
                 }
 
                 record.FromColumns.Run(arrays);
@@ -4502,6 +4885,15 @@ public sealed class Zhit : IDisposable
             }
         }
 
+        public static void RequireProxy(Type type)
+        {
+            RequireInterface(type);
+            if (Bodies.DefectOf(type) != null)
+            {
+                throw new NotSupportedException("cannot call a server through " + Bodies.DefectOf(type));
+            }
+        }
+
         public static object Wrap(Handle handle, Type type)
         {
             var create = Factories.GetOrAdd(type, one => (Func<Remote, object>)Delegate.CreateDelegate(
@@ -4531,7 +4923,7 @@ public sealed class Zhit : IDisposable
         public static T Create<T>(Remote remote)
             where T : class
         {
-            Remote.RequireInterface(typeof(T));
+            Remote.RequireProxy(typeof(T));
             var proxy = Create<T, Proxy>();
             ((Proxy)(object)proxy)._remote = remote;
             return proxy;
@@ -4545,7 +4937,8 @@ public sealed class Zhit : IDisposable
 
         protected override object Invoke(MethodInfo targetMethod, object[] args)
         {
-            return Operation.Of(targetMethod).Run(_remote, args);
+            var operation = Operation.Of(targetMethod);
+            return operation.Body == null ? operation.Run(_remote, args) : operation.Body.Value(this, args);
         }
     }
 #else
@@ -4563,7 +4956,7 @@ public sealed class Zhit : IDisposable
         public static T Create<T>(Remote remote)
             where T : class
         {
-            Remote.RequireInterface(typeof(T));
+            Remote.RequireProxy(typeof(T));
             return (T)new Proxy(typeof(T), remote).GetTransparentProxy();
         }
 
@@ -4603,7 +4996,11 @@ public sealed class Zhit : IDisposable
         public readonly Type Result; // Without its task. Null if there is none.
         public readonly string Defect; // Null unless no server can have such a method.
         public readonly bool IsDispose;
+        public readonly MethodInfo Method;
         public readonly Func<Remote, object[], object> Run;
+#if NET
+        public readonly Lazy<Func<object, object[], object>> Body; // Null unless the interface has the code.
+#endif
 
         private static readonly ConcurrentDictionary<MethodInfo, Operation> Known = new ConcurrentDictionary<MethodInfo, Operation>();
 
@@ -4614,7 +5011,8 @@ public sealed class Zhit : IDisposable
         private Operation(MethodInfo method)
         {
             var type = method.ReturnType;
-            Name = new Spelling(method.Name, Regex.Replace(method.Name, "(?<=.)Async$", ""), method);
+            Name = new Spelling(method.Name, Spelling.OfMethod(method.Name), method);
+            Method = method;
             Title = method.DeclaringType.Name + "." + method.Name;
             Parameters = method.GetParameters();
             IsDispose = method.DeclaringType == typeof(IDisposable) || method.DeclaringType.FullName == "System.IAsyncDisposable";
@@ -4622,7 +5020,16 @@ public sealed class Zhit : IDisposable
             _isAsync = _isValueTask || typeof(Task).IsAssignableFrom(type);
             Result = _isAsync ? type.GetGenericArguments().FirstOrDefault() : type == typeof(void) ? null : type;
             Defect = DefectOf(method);
-            var run = typeof(Operation).GetMethod("RunFor").MakeGenericMethod(Defect == null && Result != null ? Result : typeof(object));
+            var isCall = Defect == null && method.IsAbstract;
+            var run = typeof(Operation).GetMethod("RunFor").MakeGenericMethod(isCall && Result != null ? Result : typeof(object));
+#if NET
+            Body = Defect == null && !isCall ? new Lazy<Func<object, object[], object>>(() => Bodies.Compile(method)) : null;
+            if (isCall && type.IsGenericType && type.GetGenericTypeDefinition() == typeof(IAsyncEnumerable<>))
+            {
+                _isAsync = true;
+                run = typeof(Operation).GetMethod("LoopFor").MakeGenericMethod(type.GetGenericArguments());
+            }
+#endif
             Run = (Func<Remote, object[], object>)Delegate.CreateDelegate(typeof(Func<Remote, object[], object>), this, run);
         }
 
@@ -4661,6 +5068,16 @@ public sealed class Zhit : IDisposable
             return Result == null ? null : (object)((Task<T>)task).Result;
         }
 
+#if NET
+        public object LoopFor<T>(Remote remote, object[] arguments)
+        {
+            var place = Array.FindIndex(arguments, argument => argument is CancellationToken);
+            Func<CancellationToken, Task<Generator>> start = token => CallAsync<Generator>(
+                remote, (place < 0 ? arguments.Append(token) : arguments.Select((argument, i) => i == place ? token : argument)).ToArray());
+            return new AsyncItems<T>(start, place < 0 ? CancellationToken.None : (CancellationToken)arguments[place]);
+        }
+#endif
+
         private string DefectOf(MethodInfo method)
         {
 #if !NET
@@ -4668,8 +5085,18 @@ public sealed class Zhit : IDisposable
             {
                 return "ValueTask needs .NET 6; return a Task";
             }
+
+            if (!method.IsAbstract)
+            {
+                return "a body needs .NET 6; write an extension method";
+            }
+#else
+            if (method.ReturnType.IsByRefLike || Parameters.Any(parameter => parameter.ParameterType.IsByRefLike))
+            {
+                return "it uses a Span or another ref struct; use an array or Memory";
+            }
 #endif
-            if (method.IsSpecialName || method.IsGenericMethod)
+            if (method.IsAbstract && (method.IsSpecialName || method.IsGenericMethod))
             {
                 return "it is a property, an event or generic; write a plain method";
             }
@@ -4708,6 +5135,51 @@ public sealed class Zhit : IDisposable
         }
     }
 
+    // Methods of interfaces that have a body. A proxy overrides them like all others.
+    private static class Bodies
+    {
+        private static readonly ConcurrentDictionary<Type, string> Defects = new ConcurrentDictionary<Type, string>();
+
+        // Returns null unless an interface implements a method of its base. A proxy does not learn of such a body.
+        public static string DefectOf(Type type)
+        {
+            return Defects.GetOrAdd(type, own => new[] { own }.Concat(own.GetInterfaces())
+                .SelectMany(one => one.GetMethods(BindingFlags.NonPublic | BindingFlags.Instance)).Where(method => method.IsFinal && !method.IsAbstract)
+                .Select(method => method.DeclaringType.Name + ": it has a body for " + method.Name + "; move the body to that interface").FirstOrDefault());
+        }
+
+#if NET
+        // Returns a function of the proxy and the arguments. Only IL can call a virtual method without its override.
+        public static Func<object, object[], object> Compile(MethodInfo method)
+        {
+            var caller = new DynamicMethod(method.Name, typeof(object), new[] { typeof(object), typeof(object[]) }, method.Module, true);
+            var code = caller.GetILGenerator();
+            code.Emit(OpCodes.Ldarg_0);
+            code.Emit(OpCodes.Castclass, method.DeclaringType);
+            foreach (var parameter in method.GetParameters())
+            {
+                code.Emit(OpCodes.Ldarg_1);
+                code.Emit(OpCodes.Ldc_I4, parameter.Position);
+                code.Emit(OpCodes.Ldelem_Ref);
+                code.Emit(OpCodes.Unbox_Any, parameter.ParameterType);
+            }
+
+            code.Emit(OpCodes.Call, method);
+            if (method.ReturnType == typeof(void))
+            {
+                code.Emit(OpCodes.Ldnull);
+            }
+            else
+            {
+                code.Emit(OpCodes.Box, method.ReturnType);
+            }
+
+            code.Emit(OpCodes.Ret);
+            return caller.CreateDelegate<Func<object, object[], object>>();
+        }
+#endif
+    }
+
     // A name in .NET, and the names that it can have in a server.
     private sealed class Spelling
     {
@@ -4724,6 +5196,28 @@ public sealed class Zhit : IDisposable
             Own = own;
             Usual = exact != null ? exact.Name : Regex.Replace(stem, "(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])", "_").ToLowerInvariant();
             _stem = exact != null ? null : stem;
+        }
+
+        public bool IsExact
+        {
+            get { return _stem == null; }
+        }
+
+        // For the members of Python's enums.
+        public string InCapitals
+        {
+            get { return IsExact ? Usual : Usual.ToUpperInvariant(); }
+        }
+
+        // This and the next method return a stem.
+        public static string OfInterface(string name)
+        {
+            return Regex.Replace(name, "^I(?=[A-Z])", "");
+        }
+
+        public static string OfMethod(string name)
+        {
+            return Regex.Replace(name, "(?<=.)Async$", "");
         }
 
         // Returns the names that fit best. Several names are a tie.
@@ -4773,6 +5267,23 @@ public sealed class Zhit : IDisposable
         public readonly List<Parameter> Parameters = new List<Parameter>();
         public readonly bool TakesMore;
         public readonly Shape Result; // Null if the server does not say.
+        public readonly bool SendsPieces;
+        public readonly string PythonClass; // Of a record that is not a dict.
+        public readonly bool IsNamedTuple;
+
+        // `plain` is the line for the same method or record, or null.
+        public Signature(Listed exact, Signature plain, bool isNative)
+        {
+            Name = exact.Name;
+            Text = plain == null ? Name : plain.Text;
+            Owner = plain == null ? "" : plain.Owner;
+            Parameters = exact.All(exact.Has("fields") ? "fields" : "parameters").ConvertAll(one => new Parameter(one, isNative));
+            TakesMore = exact.Has("more");
+            Result = exact.ShapeOf("result");
+            SendsPieces = exact.Has("pieces");
+            PythonClass = exact.Has("marker") ? exact["class"] as string : null;
+            IsNamedTuple = "namedtuple".Equals(exact["marker"]);
+        }
 
         public Signature(string text)
         {
@@ -4792,15 +5303,31 @@ public sealed class Zhit : IDisposable
                 }
             }
         }
+
+        // Returns whether the lines differ only in their owners.
+        public bool IsLike(Signature other)
+        {
+            return Text.SkipWhile(letter => letter != '(').SequenceEqual(other.Text.SkipWhile(letter => letter != '('));
+        }
     }
 
     // A parameter, or a field of a record.
     private sealed class Parameter
     {
         public readonly string Name;
-        public readonly Shape Shape; // Null in Python.
+        public readonly Shape Shape; // Null if the server does not say.
         public readonly bool IsOptional;
         public readonly bool NeedsName;
+
+        private volatile HashSet<string> _kinds;
+
+        public Parameter(Listed exact, bool isNative)
+        {
+            Name = exact.Name;
+            Shape = Expect<Shape>(exact.ShapeOf("type"), "a type");
+            IsOptional = exact.Has("default") || exact.Has("optional") || (isNative && Shape.Kind == "?");
+            NeedsName = exact.Has("keyword");
+        }
 
         public Parameter(string text, bool needsName)
         {
@@ -4810,49 +5337,163 @@ public sealed class Zhit : IDisposable
             IsOptional = parts[4].Success || (Shape != null && Shape.Kind == "?");
             NeedsName = needsName;
         }
+
+        public HashSet<string> KindsIn(Catalog catalog)
+        {
+            if (_kinds == null)
+            {
+                var kinds = new HashSet<string>();
+                catalog.CollectKinds(Shape, kinds);
+                _kinds = kinds;
+            }
+
+            return _kinds;
+        }
     }
 
-    // A type of a C server.
+    // A type of the server.
     private sealed class Shape
     {
         public readonly string Text;
-        public readonly string Kind; // The name of a type, or "[]" for a list, "<>" for a map and "?" for an optional value.
-        public readonly Shape Item;
+        public readonly string Kind; // The name of a type, "[]" for a list, "?" for an optional value, or a name with "<>", such as "map<>".
+        public readonly Shape[] Items = Array.Empty<Shape>();
 
-        public Shape(string text)
+        public Shape(string text, int depth = 0)
         {
+            if (depth > MaxDepth)
+            {
+                throw InvalidReply("a type is nested more than " + MaxDepth + " deep (MaxDepth)");
+            }
+
             Text = Kind = Regex.Replace(text, @"\s", "");
-            var outer = Regex.Match(Text, @"\A(?:(?<item>.+)(?:\[\w*\]|\?)|map<(?<item>.+)>)\z");
+            var outer = Regex.Match(Text, @"\A(?:(?<items>.+)(?:\[\w*\]|\?)|(?<name>\w+)<(?<items>.+)>)\z");
             if (outer.Success)
             {
                 var last = Text[Text.Length - 1];
-                Kind = last == ']' ? "[]" : last == '?' ? "?" : "<>";
-                Item = new Shape(outer.Groups["item"].Value);
+                Kind = last == ']' ? "[]" : last == '?' ? "?" : outer.Groups["name"].Value + "<>";
+                Items = Split(outer.Groups["items"].Value).Select(item => new Shape(item, depth + 1)).ToArray();
             }
+        }
+
+        public Shape Item
+        {
+            get { return Items[Items.Length - 1]; }
+        }
+
+        private static IEnumerable<string> Split(string list)
+        {
+            int start = 0, depth = 0;
+            for (var i = 0; i < list.Length; i++)
+            {
+                depth += list[i] == '<' ? 1 : list[i] == '>' ? -1 : 0;
+                if (list[i] == ',' && depth == 0)
+                {
+                    yield return list.Substring(start, i - start);
+                    start = i + 1;
+                }
+            }
+
+            yield return list.Substring(start);
+        }
+    }
+
+    // An object within `types` of the reply to `list`.
+    private sealed class Listed
+    {
+        private readonly Dictionary<string, object> _members;
+
+        public Listed(object json)
+        {
+            _members = Expect<Dictionary<string, object>>(json, "an item of the types");
+        }
+
+        public string Name
+        {
+            get { return Expect<string>(this["name"], "a name in the types"); }
+        }
+
+        public object this[string key]
+        {
+            get { return Member(_members, key); }
+        }
+
+        public bool Has(string key)
+        {
+            return _members.ContainsKey(key);
+        }
+
+        public List<object> Values(string key)
+        {
+            return Has(key) ? Expect<List<object>>(this[key], "the list of " + key) : new List<object>();
+        }
+
+        public List<Listed> All(string key)
+        {
+            return Values(key).ConvertAll(json => new Listed(json));
+        }
+
+        public Shape ShapeOf(string key)
+        {
+            return Has(key) ? new Shape(Expect<string>(this[key], "a type")) : null;
+        }
+    }
+
+    // An enum of the server.
+    private sealed class Enumeration
+    {
+        public readonly string Name;
+        public readonly string PythonClass;
+        public readonly bool IsFlags;
+        public readonly List<string> Names;
+        public readonly List<long?> Numbers; // A member of Python may have another value.
+
+        public Enumeration(Listed listed)
+        {
+            var values = new ValueReader(null, Array.Empty<Array>(), false);
+            Name = listed.Name;
+            PythonClass = listed["class"] as string;
+            IsFlags = listed.Has("flags");
+            Names = listed.All("members").ConvertAll(member => member.Name);
+            Numbers = listed.All("members").ConvertAll(member => values.Read(member["value"], 0) as long?);
         }
     }
 
     // The reply to `list`. Many Hits share it.
     private sealed class Catalog
     {
-        public static readonly Catalog None = new Catalog(Array.Empty<Signature>(), Array.Empty<Signature>());
+        public static readonly Catalog None = new Catalog(new List<object>(), null, null);
 
-        public readonly ILookup<string, Signature> Methods; // By their owner.
-        public readonly Signature[] Records;
+        public readonly ILookup<string, Signature> Methods; // By their owner, with the inherited ones.
+        public readonly List<Signature> Records;
+        public readonly List<Enumeration> Enums;
+        public readonly List<string> Classes;
+        public readonly ILookup<string, string> Bases;
+        public readonly List<string> Errors;
         public readonly bool IsNative;
+        public readonly bool HasAnnotations;
 
+        private readonly ILookup<string, Listed> _declared; // By "Owner.method".
         private readonly ConcurrentDictionary<Tuple<Operation, string>, Binding> _bindings = new ConcurrentDictionary<Tuple<Operation, string>, Binding>();
 
-        public Catalog(ReplyReader reply)
-            : this(Parse(reply.Decode("value")), reply.Has("records") ? Parse(reply.Decode("records")) : Array.Empty<Signature>())
+        // Takes the keys of the reply. Servers up to 0.5.0 have no types.
+        public Catalog(object value, object records, object exactTypes)
         {
-        }
-
-        private Catalog(Signature[] methods, Signature[] records)
-        {
-            Methods = methods.ToLookup(method => method.Owner);
-            Records = records;
-            IsNative = methods.Any(method => method.Result != null || method.Parameters.Exists(parameter => parameter.Shape != null));
+            var types = new Listed(exactTypes ?? new Dictionary<string, object>());
+            var methods = Parse(value);
+            var plainRecords = Parse(records ?? new List<object>());
+            HasAnnotations = "python".Equals(types["language"]);
+            IsNative = exactTypes != null ? !HasAnnotations
+                : methods.Exists(method => method.Result != null || method.Parameters.Exists(parameter => parameter.Shape != null));
+            Bases = types.All("classes").SelectMany(one => one.Values("bases").Select(name => new { one.Name, Base = Expect<string>(name, "a base") }))
+                .ToLookup(pair => pair.Name, pair => pair.Base);
+            _declared = types.All("methods").ToLookup(method => method["class"] + "." + method.Name);
+            var byName = methods.ToLookup(method => method.Owner + "." + method.Name);
+            Methods = methods.Select(method => WithTypes(method, byName)).ToLookup(method => method.Owner);
+            Records = exactTypes == null ? plainRecords
+                : types.All("records").ConvertAll(record => new Signature(record, plainRecords.Find(one => one.Name == record.Name), IsNative));
+            Enums = types.All("enums").ConvertAll(one => new Enumeration(one));
+            Classes = types.All("classes").Select(one => one.Name).Union(Owners).ToList();
+            Errors = types.All("errors").ConvertAll(one => one.Name);
         }
 
         // The types of handles that have methods.
@@ -4866,9 +5507,45 @@ public sealed class Zhit : IDisposable
             return _bindings.GetOrAdd(Tuple.Create(operation, owner), key => new Binding(this, key.Item1, key.Item2));
         }
 
-        private static Signature[] Parse(object list)
+        // Returns the class, and then all its ancestors.
+        public List<string> Lineage(string owner)
         {
-            return Expect<List<object>>(list, "the list of signatures").Select(text => new Signature(Expect<string>(text, "a signature"))).ToArray();
+            var all = new List<string> { owner };
+            for (var i = 0; i < all.Count; i++)
+            {
+                all.InsertRange(i + 1, Bases[all[i]].Except(all).ToList());
+            }
+
+            return all;
+        }
+
+        // Returns the classes in the lineage that have a method of this name themselves.
+        public List<string> Declarers(string owner, string method)
+        {
+            return Lineage(owner).FindAll(one => _declared.Contains(one + "." + method));
+        }
+
+        // Adds the kinds of a type and of all its parts.
+        public void CollectKinds(Shape shape, HashSet<string> kinds)
+        {
+            var record = kinds.Add(shape.Kind) ? Records.Find(one => one.Name == shape.Kind) : null;
+            foreach (var part in record == null ? shape.Items : record.Parameters.Select(field => field.Shape))
+            {
+                CollectKinds(part, kinds);
+            }
+        }
+
+        private static List<Signature> Parse(object list)
+        {
+            return Expect<List<object>>(list, "the list of signatures").ConvertAll(text => new Signature(Expect<string>(text, "a signature")));
+        }
+
+        // If several ancestors have the method, its text shows which one the server has chosen.
+        private Signature WithTypes(Signature plain, ILookup<string, Signature> all)
+        {
+            var declarers = Declarers(plain.Owner, plain.Name).FindAll(owner => all[owner + "." + plain.Name].Any(plain.IsLike));
+            var nearest = declarers.Except(declarers.SelectMany(owner => Lineage(owner).Skip(1))).FirstOrDefault();
+            return nearest == null ? plain : new Signature(_declared[nearest + "." + plain.Name].First(), plain, IsNative);
         }
     }
 
@@ -4894,7 +5571,8 @@ public sealed class Zhit : IDisposable
             Catalog = catalog;
             Owner = owner;
             Name = names.Length == 1 ? names[0] : operation.Name.Usual;
-            Signature = names.Length == 1 && methods.Count(one => one.Name == Name) == 1 ? methods.Find(one => one.Name == Name) : null;
+            var namesakes = methods.FindAll(one => one.Name == Name);
+            Signature = names.Length == 1 && namesakes.TrueForAll(namesakes[0].IsLike) ? namesakes[0] : null;
             if (names.Length > 1 || (names.Length == 0 && isListed))
             {
                 Defect = (owner.Length == 0 ? "the server" : owner) + " has " + (names.Length == 0 ? "no method " + Name : string.Join(" and ", names))
@@ -4918,7 +5596,7 @@ public sealed class Zhit : IDisposable
             var hasGap = false;
             for (var i = 0; i < arguments.Length; i++)
             {
-                var target = Targets[i];
+                var target = i < Targets.Length ? Targets[i] : null; // A loop may have added its token.
                 if (arguments[i] == null && (target == null ? Operation.IsOption(_parameters[i]) : target.IsOptional && IsNullByDefault(_parameters[i])))
                 {
                     hasGap |= target != null;
@@ -4972,7 +5650,7 @@ public sealed class Zhit : IDisposable
         private static IEnumerable<Operation> OperationsOf(Type type)
         {
             return new[] { type }.Concat(type.GetInterfaces()).SelectMany(one => one.GetMethods(BindingFlags.Public | BindingFlags.Instance))
-                .Select(Operation.Of).Where(operation => !operation.IsDispose);
+                .Where(method => method.IsVirtual).Select(Operation.Of).Where(one => !one.IsDispose && (one.Method.IsAbstract || one.Defect != null));
         }
 
         private void CompareMethods(Type type, string owner)
@@ -4982,8 +5660,14 @@ public sealed class Zhit : IDisposable
                 return;
             }
 
-            foreach (var operation in OperationsOf(type))
+            if (Bodies.DefectOf(type) != null)
             {
+                _differences.Add(Bodies.DefectOf(type));
+            }
+
+            foreach (var operation in OperationsOf(type).Where(one => !IsHidden(one, type, owner)))
+            {
+                var before = _differences.Count;
                 var binding = _catalog.Bind(operation, owner);
                 var defect = operation.Defect ?? binding.Defect ?? (binding.Signature == null ? "the server lists no method " + binding.Name : null);
                 if (defect != null)
@@ -4995,11 +5679,34 @@ public sealed class Zhit : IDisposable
                     CompareParameters(operation, binding);
                 }
 
-                if (operation.Result != null)
+                if (operation.Result != null && operation.Defect == null)
                 {
-                    Compare(operation.Title + ", result", operation.Result, defect == null ? binding.Signature.Result : null, false);
+                    var isListed = defect == null && !binding.Signature.SendsPieces
+                        && (_catalog.IsNative || operation.Parameters.All(one => one.ParameterType != typeof(Into)));
+                    Compare(operation.Title + ", result", operation.Result, isListed ? binding.Signature.Result : null, false);
+                }
+
+                if (_differences.Count == before)
+                {
+                    _differences.AddRange(ObstaclesOf(operation));
                 }
             }
+        }
+
+        // Returns whether both sides replace this method of a base. Its signature may then differ.
+        private bool IsHidden(Operation operation, Type type, string owner)
+        {
+            var method = operation.Method;
+            return _catalog.Declarers(owner, _catalog.Bind(operation, owner).Name).Count > 1
+                && OperationsOf(type).Any(one => one.Method.Name == method.Name && one.Method.DeclaringType.GetInterfaces().Contains(method.DeclaringType));
+        }
+
+        // Returns the class with the name of the interface, or else the first one that has most of its methods.
+        private string ClassFor(Type type, List<string> classes)
+        {
+            var name = new Spelling(type.Name, Spelling.OfInterface(type.Name), type);
+            var nearest = classes.OrderBy(owner => OperationsOf(type).Count(one => _catalog.Bind(one, owner).Defect != null));
+            return name.AllIn(classes).Concat(nearest).FirstOrDefault() ?? name.Usual;
         }
 
         private void CompareParameters(Operation operation, Binding binding)
@@ -5040,15 +5747,66 @@ public sealed class Zhit : IDisposable
 
             if (Remote.IsInterface(type))
             {
-                var name = new Spelling(type.Name, Regex.Replace(type.Name, "^I(?=[A-Z])", ""), type);
-                var nearest = _catalog.Owners.OrderBy(owner => OperationsOf(type).Count(one => _catalog.Bind(one, owner).Defect != null));
-                CompareMethods(type, name.AllIn(_catalog.Owners).Concat(nearest).FirstOrDefault() ?? name.Usual);
+                CompareMethods(type, ClassFor(type, _catalog.Owners.ToList()));
                 return;
             }
 
             var record = RecordType.Of(type);
             var parts = type.IsArray ? new[] { type.GetElementType() } : type.GetGenericArguments();
-            Array.ForEach(record == null ? parts : Array.ConvertAll(record.Fields, field => field.Type), Explore);
+            Array.ForEach(record == null ? parts : Array.ConvertAll(record.Fields, field => field.Declared), Explore);
+        }
+
+        // Finds the methods whose calls fail with any server.
+        private static readonly Type[] OncePerCall = { typeof(CancellationToken), typeof(Stream), typeof(Into), typeof(IProgress<Progress>) };
+
+        private static readonly Type[] Received =
+        {
+            typeof(string), typeof(bool), typeof(long), typeof(double), typeof(byte[]), typeof(Guid), typeof(Handle), typeof(Generator), typeof(Marker),
+            typeof(List<object>), typeof(Dictionary<string, object>), typeof(Dictionary<object, object>),
+        };
+
+        private static bool CanTravel(Type declared, bool isSent)
+        {
+            var target = Target.Of(Target.Of(declared).Plain);
+            var type = target.Plain;
+            var code = Type.GetTypeCode(type);
+            var item = target.ItemType ?? (isSent ? null : Generator.ItemTypeOf(type));
+            if (item != null || type.IsArray)
+            {
+                return item != null && CanTravel(item, isSent);
+            }
+
+            if (isSent && (type.IsInterface || code != TypeCode.Object || typeof(IEnumerable).IsAssignableFrom(type) || typeof(IConvertible).IsAssignableFrom(type)))
+            {
+                return Generator.ItemTypeOf(type) == null;
+            }
+
+            var mayBeDerived = isSent && !type.IsSealed && (RecordType.IsOfApplication(type) || type == typeof(Enum) || type == typeof(EventArgs));
+            return mayBeDerived || (code >= TypeCode.SByte && code <= TypeCode.Decimal) || Times.KindOf(type) != null || target.Concrete != null
+                || Remote.IsInterface(type) || TupleType.Of(type) != null || RecordType.Of(type) != null
+                || (Array.Exists(Received, type.IsAssignableFrom) && !(isSent && type == typeof(Generator)));
+        }
+
+        private static IEnumerable<string> ObstaclesOf(Operation operation)
+        {
+            var needed = operation.Parameters.Where(one => !one.IsOptional || one.ParameterType == typeof(CancellationToken)).ToList();
+            foreach (var type in OncePerCall.Where(once => needed.Count(one => once.IsAssignableFrom(one.ParameterType)) > 1))
+            {
+                yield return operation.Title + ": a call takes only one " + Describe(type) + (type == typeof(Stream) ? "; to receive, declare Zhit.Into" : "");
+            }
+
+            foreach (var own in needed.Where(one => !Operation.IsOption(one) && one.ParameterType != typeof(Named)))
+            {
+                if (!typeof(Stream).IsAssignableFrom(own.ParameterType) && !CanTravel(own.ParameterType, true))
+                {
+                    yield return operation.Title + ", parameter " + own.Name + ": the client cannot send " + Describe(own.ParameterType);
+                }
+            }
+
+            if (operation.Result != null && !CanTravel(operation.Result, false))
+            {
+                yield return operation.Title + ", result: the client cannot receive " + Describe(operation.Result);
+            }
         }
 
         private static string Describe(Type type)
@@ -5083,7 +5841,7 @@ public sealed class Zhit : IDisposable
             }
             else if (!Fits(type, shape, isSent))
             {
-                _differences.Add(place + ": it is " + Describe(type) + ", but the server has " + shape.Text);
+                _differences.Add(place + ": it is " + Describe(type) + ", but the server has " + shape.Text.Replace("|bytes", ""));
             }
         }
 
@@ -5097,6 +5855,15 @@ public sealed class Zhit : IDisposable
             if (type == typeof(object) || type == typeof(Marker))
             {
                 return true;
+            }
+
+            // A C server may give its own type a name such as `path`.
+            var record = _catalog.Records.Find(one => one.Name == shape.Kind);
+            var enumeration = _catalog.Enums.Find(one => one.Name == shape.Kind);
+            if (record != null || enumeration != null || _catalog.Classes.Contains(shape.Kind))
+            {
+                return record != null ? FitsRecord(type, record, isSent)
+                    : enumeration != null ? FitsEnum(type, enumeration, isInteger, isSent) : FitsHandle(type, shape.Kind, isSent);
             }
 
             switch (shape.Kind)
@@ -5114,7 +5881,8 @@ public sealed class Zhit : IDisposable
                 case "bool":
                     return code == TypeCode.Boolean;
                 case "text":
-                    return code == TypeCode.String || (isSent && code == TypeCode.Char);
+                case "text|bytes":
+                    return code == TypeCode.String || (isSent ? code == TypeCode.Char || (shape.Kind != "text" && IsBytes(type)) : type.IsEnum);
                 case "bytes":
                     return isSent ? IsBytes(type) : Target.Of(type).ItemType == typeof(byte);
                 case "stream":
@@ -5122,14 +5890,106 @@ public sealed class Zhit : IDisposable
                 case "?":
                     return (isSent || !type.IsValueType || type != declared) && Fits(type, shape.Item, isSent);
                 case "[]":
+                case "set<>":
                     return FitsList(type, shape.Item, isSent);
-                case "<>":
-                    var pair = type.GetGenericArguments();
-                    var isMap = Target.Of(type).Dictionary != null || (isSent && typeof(IDictionary).IsAssignableFrom(type));
-                    return isMap && (pair.Length != 2 || (pair[0].IsAssignableFrom(typeof(string)) && Fits(pair[1], shape.Item, isSent)));
+                case "map<>":
+                case "dict<>":
+                    return FitsMap(type, shape, isSent);
+                case "tuple<>":
+                    return FitsTuple(type, shape.Items, isSent);
+                case "generator<>":
+                    var item = isSent ? ItemTypeOf(type, true) : Generator.ItemTypeOf(type);
+                    return item != null ? Fits(item, shape.Item, isSent) : !isSent && type.IsAssignableFrom(typeof(Generator));
+                case "timedelta":
+                    return type == typeof(TimeSpan) || (isSent && _catalog.IsNative && (isInteger || isReal));
+                case "datetime":
+                    return Times.KindOf(type) == shape.Kind || (isSent && _catalog.IsNative && code == TypeCode.String);
                 default:
-                    var record = Array.Find(_catalog.Records, one => one.Name == shape.Kind);
-                    return record != null ? FitsRecord(type, record, isSent) : FitsHandle(type, shape.Kind);
+                    return _catalog.IsNative ? FitsHandle(type, shape.Kind, isSent) : FitsPython(type, shape.Kind);
+            }
+        }
+
+        private bool FitsPython(Type type, string kind)
+        {
+            switch (kind)
+            {
+                case "date":
+                case "time":
+                    return Times.KindOf(type) == kind || (kind == "date" && type == typeof(DateTime));
+                case "decimal":
+                    return type == typeof(decimal);
+                case "uuid":
+                    return type == typeof(Guid);
+                case "path":
+                    return type == typeof(string);
+                default:
+                    Explore(type);
+                    return true;
+            }
+        }
+
+        private bool FitsMap(Type type, Shape shape, bool isSent)
+        {
+            var pair = type.GetGenericArguments();
+            var isMap = Target.Of(type).Concrete != null || (isSent && typeof(IDictionary).IsAssignableFrom(type));
+            if (!isMap || pair.Length != 2)
+            {
+                return isMap;
+            }
+
+            return (shape.Items.Length == 1 ? pair[0].IsAssignableFrom(typeof(string)) : Fits(pair[0], shape.Items[0], isSent)) && Fits(pair[1], shape.Item, isSent);
+        }
+
+        // Servers of 0.5.0 list no tuples, so their pages may rely on an optional item that is never null.
+        private bool FitsTuple(Type type, Shape[] items, bool isSent)
+        {
+            var itemType = ItemTypeOf(type, isSent);
+            var parts = itemType != null ? Array.ConvertAll(items, item => itemType) : PartsOf(type, isSent);
+            return parts == null ? type.IsAssignableFrom(typeof(List<object>))
+                : parts.Length == items.Length && parts.Zip(items, (part, item) => Fits(part, item.Kind == "?" ? item.Item : item, isSent)).All(fits => fits);
+        }
+
+        private bool FitsEnum(Type type, Enumeration theirs, bool isInteger, bool isSent)
+        {
+            if (type.IsEnum)
+            {
+                CompareMembers(type, theirs, isSent);
+                return true;
+            }
+
+            var item = isSent && theirs.IsFlags ? ItemTypeOf(type, true) : null;
+            return _catalog.IsNative && (item != null ? Fits(item, new Shape(theirs.Name), true)
+                : type == typeof(string) ? isSent || !theirs.IsFlags : isInteger && (isSent || theirs.IsFlags));
+        }
+
+        // The receiver must know each member of the sender. Flags travel as numbers, except to a C server.
+        private void CompareMembers(Type type, Enumeration theirs, bool isSent)
+        {
+            var own = EnumType.Of(type);
+            CompareClass(type.Name, own.PythonClass, isSent ? theirs.PythonClass : null);
+            foreach (var member in own.Members)
+            {
+                var place = type.Name + "." + member.Name.Own + ": ";
+                var index = member.Name.IndexIn(theirs.Names);
+                if (isSent && (_catalog.IsNative || theirs.IsFlags ? own.NamesIn(theirs, member.Bits) == null : !theirs.Names.Contains(member.Name.InCapitals)))
+                {
+                    _differences.Add(place + "the server's " + theirs.Name + " has only " + string.Join(", ", theirs.Names));
+                }
+                else if (theirs.IsFlags && !(isSent && _catalog.IsNative) && index >= 0 && theirs.Numbers[index] != member.Bits)
+                {
+                    _differences.Add(place + "it is " + member.Bits + ", but the server has " + theirs.Numbers[index]);
+                }
+            }
+
+            var missing = theirs.Names.Where((name, i) => !isSent && own.Like(name).Length != 1 && (theirs.Numbers[i] == null || theirs.Numbers.IndexOf(theirs.Numbers[i]) == i));
+            _differences.AddRange(missing.Select(name => type.Name + ": it lacks the member " + name + " of " + theirs.Name));
+        }
+
+        private void CompareClass(string place, PythonClassAttribute own, string theirs)
+        {
+            if (theirs != null && (own == null || own.Name != theirs))
+            {
+                _differences.Add(place + ": it needs [Zhit.PythonClass(\"" + theirs + "\")]");
             }
         }
 
@@ -5150,14 +6010,16 @@ public sealed class Zhit : IDisposable
         {
             var tuple = TupleType.Of(type);
             var record = isSent ? null : RecordType.Of(type);
-            return tuple != null ? tuple.ItemTypes : record != null && record.IsPositional ? Array.ConvertAll(record.Fields, field => field.Type) : null;
+            return tuple != null ? tuple.ItemTypes : record != null && record.IsPositional ? Array.ConvertAll(record.Fields, field => field.Declared) : null;
         }
 
-        private bool FitsHandle(Type type, string owner)
+        // An argument may have a derived class.
+        private bool FitsHandle(Type type, string owner, bool isSent)
         {
             if (Remote.IsInterface(type))
             {
-                CompareMethods(type, owner);
+                var derived = _catalog.Classes.Where(one => isSent && _catalog.Lineage(one).Contains(owner));
+                CompareMethods(type, ClassFor(type, new[] { owner }.Union(derived).ToList()));
             }
 
             return Remote.IsInterface(type) || type.IsAssignableFrom(typeof(Handle));
@@ -5171,11 +6033,12 @@ public sealed class Zhit : IDisposable
                 CompareFields(record, theirs, isSent);
             }
 
-            return record != null || Target.Of(type).Dictionary != null;
+            return record != null || Target.Of(type).Concrete != null;
         }
 
         private void CompareFields(RecordType record, Signature theirs, bool isSent)
         {
+            CompareClass(record.Name, record.PythonClass, isSent ? theirs.PythonClass : null);
             var names = theirs.Parameters.ConvertAll(field => field.Name);
             var missing = theirs.Parameters.FindAll(field => isSent && !field.IsOptional);
             foreach (var field in record.Fields)
@@ -5185,7 +6048,7 @@ public sealed class Zhit : IDisposable
                 if (index >= 0)
                 {
                     missing.Remove(theirs.Parameters[index]);
-                    Compare(place, field.Type, theirs.Parameters[index].Shape, isSent);
+                    Compare(place, field.Declared, theirs.Parameters[index].Shape, isSent);
                 }
                 else if (isSent || !field.HasDefault)
                 {
@@ -5194,6 +6057,369 @@ public sealed class Zhit : IDisposable
             }
 
             _differences.AddRange(missing.Select(field => record.Name + ": it lacks the field " + field.Name + " of " + theirs.Text));
+        }
+    }
+
+    // Writes the C# for a server's signatures.
+    private sealed class SourceWriter
+    {
+        private const string Indent = "    ";
+
+        private readonly Catalog _catalog;
+        private readonly bool _isFramework;
+        private readonly TypeNames _types;
+        private readonly Dictionary<string, string> _methods;
+        private readonly List<string> _lines = new List<string>();
+
+        private SourceWriter(Catalog catalog, string root, bool isFramework)
+        {
+            var names = new Identifiers("DisposeAsync");
+            _catalog = catalog;
+            _isFramework = isFramework;
+            _types = new TypeNames(catalog, root, isFramework);
+            _methods = catalog.Methods.SelectMany(group => group).Select(method => method.Name).Distinct()
+                .ToDictionary(name => name, name => names.Take(Identifiers.Pascal(name), "Async"));
+        }
+
+        public static string Run(Catalog catalog, string fullName, bool isFramework)
+        {
+            var dot = fullName.LastIndexOf('.');
+            var writer = new SourceWriter(catalog, fullName.Substring(dot + 1), isFramework);
+            writer.AddInterface("");
+            catalog.Classes.ForEach(writer.AddInterface);
+            catalog.Records.FindAll(record => record.Parameters.Count > 0).ForEach(writer.AddRecord);
+            catalog.Enums.ForEach(writer.AddEnum);
+            writer.AddErrors();
+
+            // Within the namespace, the usings come before the application's types.
+            var body = writer._types.Usings.Select(name => "using global::" + name + ";").Concat(writer._lines);
+            var text = "// <auto-generated/> Zhit has written this file from the server's signatures.\n"
+                + (isFramework ? "" : "#nullable enable\n") + "#pragma warning disable 1591 // The server lists no documentation.\n\n"
+                + "namespace " + fullName.Substring(0, dot) + "\n{\n" + string.Concat(body.Select(line => (Indent + line).TrimEnd() + "\n")) + "}\n";
+            return Escape(text, @"[^\n -~]"); // A console of Windows would change other letters.
+        }
+
+        private static string Escape(string text, string letters)
+        {
+            return Regex.Replace(text, letters, found => "\\u" + ((int)found.Value[0]).ToString("x4", CultureInfo.InvariantCulture));
+        }
+
+        private static string Quote(string text)
+        {
+            return "\"" + Escape(text, "[\"\\\\\n]") + "\"";
+        }
+
+        private static string NameUnless(bool isFound, string name)
+        {
+            return isFound ? "" : "[Zhit.ServerName(" + Quote(name) + ")] ";
+        }
+
+        private static bool Finds(string identifier, string stem, string name, IEnumerable<string> names)
+        {
+            return new Spelling(identifier, stem).AllIn(names).SequenceEqual(new[] { name });
+        }
+
+        private static string PythonClass(string name, bool isNamedTuple)
+        {
+            return name == null ? "" : "[Zhit.PythonClass(" + Quote(name) + (isNamedTuple ? ", IsNamedTuple = true" : "") + ")]";
+        }
+
+        private void AddType(string attributes, string head, IEnumerable<string> members)
+        {
+            _lines.Add("");
+            _lines.AddRange(new[] { attributes.Trim(), "public " + head }.Where(line => line.Length > 0));
+            if (members != null)
+            {
+                _lines.Add("{");
+                _lines.AddRange(members.Select(member => Indent + member));
+                _lines.Add("}");
+            }
+        }
+
+        private static bool TakesBytes(Parameter parameter)
+        {
+            return parameter.Shape != null && parameter.Shape.Kind == "text|bytes" && !parameter.IsOptional;
+        }
+
+        // A method that needs `text|bytes` has a second form, which takes bytes.
+        private static IEnumerable<bool> FormsOf(Signature method)
+        {
+            yield return false;
+            if (method.Parameters.Exists(TakesBytes))
+            {
+                yield return true;
+            }
+        }
+
+        private void AddInterface(string owner)
+        {
+            var name = _types.Own[owner];
+            var methods = _catalog.Methods[owner].Where(NeedsDeclaration).SelectMany(method => FormsOf(method).Select(asBytes => Declare(method, asBytes)));
+            if (owner.Length == 0)
+            {
+                AddType(_catalog.HasAnnotations ? "[Zhit.Annotated]" : "", "partial interface " + name, methods);
+                return;
+            }
+
+            var bases = _catalog.Bases[owner].Select(one => _types.Own[one]).DefaultIfEmpty(_types.Import("System.IDisposable"));
+            var isFound = Finds(name, Spelling.OfInterface(name), owner, _catalog.Classes);
+            AddType(NameUnless(isFound, owner), "partial interface " + name + " : " + string.Join(", ", bases), methods);
+        }
+
+        // C# finds a call ambiguous if two bases declare its method.
+        private bool NeedsDeclaration(Signature method)
+        {
+            var declarers = _catalog.Declarers(method.Owner, method.Name);
+            return declarers.Count == 0 || declarers[0] == method.Owner || (declarers.Count > 1 && _catalog.Bases[method.Owner].Count() > 1);
+        }
+
+        private string Declare(Signature method, bool asBytes)
+        {
+            const string TaskType = "System.Threading.Tasks.Task";
+            var name = _methods[method.Name];
+            var hides = _catalog.Lineage(method.Owner).Skip(1).SelectMany(owner => _catalog.Methods[owner]).Where(one => one.Name == method.Name)
+                .Any(one => FormsOf(one).Any(form => ParametersOf(one, form, true) == ParametersOf(method, asBytes, true)));
+            var kind = method.Result == null ? null : method.Result.Kind;
+            var result = _types.Of(method.Result, false);
+            result = kind == "void" ? _types.Import(TaskType) : kind == "generator<>" && !_isFramework ? result : _types.Import(TaskType, result);
+            return NameUnless(Finds(name, Spelling.OfMethod(name), method.Name, _methods.Keys), method.Name)
+                + (hides ? "new " : "") + result + " " + name + "(" + ParametersOf(method, asBytes, false) + ");";
+        }
+
+        // In C#, optional parameters come last. Those that need their name may change their place for this.
+        private string ParametersOf(Signature method, bool asBytes, bool hasOnlyTypes)
+        {
+            var all = method.Parameters;
+            var lastNeeded = all.FindLastIndex(one => !one.IsOptional && !one.NeedsName);
+            var optional = all.Where((one, i) => one.IsOptional && i > lastNeeded).ToList();
+            var names = new Identifiers("cancellationToken", method.SendsPieces ? "output" : "");
+            Func<Parameter, string> declare = one =>
+            {
+                var type = asBytes && TakesBytes(one) ? "byte[]" : _types.Of(one.Shape, true, optional.Contains(one), !hasOnlyTypes);
+                var own = names.Take(Identifiers.Camel(Identifiers.Pascal(one.Name)));
+                var mark = NameUnless(Finds(own, own, one.Name, all.Select(other => other.Name)), one.Name);
+                return hasOnlyTypes ? type : mark + type + " " + Identifiers.Escape(own) + (optional.Contains(one) ? " = null" : "");
+            };
+            var parts = all.Except(optional).Select(declare).ToList();
+            if (method.SendsPieces)
+            {
+                parts.Add("Zhit.Into output");
+            }
+
+            var token = _types.Import("System.Threading.CancellationToken");
+            parts.AddRange(optional.Select(declare));
+            parts.Add(token + " cancellationToken = default" + (_isFramework ? "(" + token + ")" : ""));
+            return string.Join(", ", parts);
+        }
+
+        private void AddRecord(Signature record)
+        {
+            var name = _types.Own[record.Name];
+            var names = Identifiers.ForMembersOf(name);
+            var fields = record.Parameters.ConvertAll(field =>
+            {
+                var own = names.Take(Identifiers.Pascal(field.Name));
+                var isFound = new Spelling(own, own).Usual == field.Name && Finds(own, own, field.Name, record.Parameters.Select(one => one.Name));
+                return new { Own = own, Mark = NameUnless(isFound, field.Name), Kind = _types.Of(field.Shape, false) };
+            });
+            var attribute = PythonClass(record.PythonClass, record.IsNamedTuple);
+            if (_isFramework)
+            {
+                AddType(attribute, "sealed partial class " + name, fields.Select(one => one.Mark + "public " + one.Kind + " " + one.Own + " { get; set; }"));
+            }
+            else
+            {
+                AddType(attribute, "sealed partial record " + name + "(" + string.Join(", ", fields.Select(one => one.Mark + one.Kind + " " + one.Own)) + ");", null);
+            }
+        }
+
+        private void AddEnum(Enumeration listed)
+        {
+            var names = new Identifiers();
+            var hasNumbers = !listed.Numbers.Contains(null);
+            var isLong = hasNumbers && listed.Numbers.Exists(number => number < int.MinValue || number > int.MaxValue);
+            var members = listed.Names.Select((name, i) =>
+            {
+                var own = names.Take(Identifiers.Pascal(name));
+                var isFound = Finds(own, own, name, listed.Names) && (_catalog.IsNative || name.Equals(new Spelling(own, own).InCapitals, StringComparison.Ordinal));
+                return NameUnless(isFound, name) + own + (hasNumbers ? " = " + listed.Numbers[i].Value.ToString(CultureInfo.InvariantCulture) : "") + ",";
+            });
+            var flags = listed.IsFlags ? "[" + _types.Import("System.Flags") + "] " : "";
+            AddType(flags + PythonClass(listed.PythonClass, false), "enum " + _types.Own[listed.Name] + (isLong ? " : long" : ""), members);
+        }
+
+        private void AddErrors()
+        {
+            var names = Identifiers.ForMembersOf(_types.Errors);
+            if (_catalog.Errors.Count > 0)
+            {
+                var constants = _catalog.Errors.Distinct().Select(name => "public const string " + names.Take(Identifiers.Pascal(name)) + " = " + Quote(name) + ";");
+                AddType("", "static partial class " + _types.Errors, constants);
+            }
+        }
+    }
+
+    // Spells the types of a server in C#.
+    private sealed class TypeNames
+    {
+        public readonly SortedSet<string> Usings = new SortedSet<string>(StringComparer.Ordinal);
+        public readonly Dictionary<string, string> Own = new Dictionary<string, string>(); // The interfaces, records and enums.
+        public readonly string Errors;
+
+        private static readonly Dictionary<string, string> Primitives = new Dictionary<string, string>
+        {
+            { "bool", "bool" }, { "uint8", "byte" }, { "int16", "short" }, { "int", "int" }, { "int64", "long" },
+            { "float", "float" }, { "double", "double" }, { "decimal", "decimal" },
+        };
+
+        private readonly Catalog _catalog;
+        private readonly bool _isFramework;
+        private readonly Identifiers _names;
+
+        public TypeNames(Catalog catalog, string root, bool isFramework)
+        {
+            _catalog = catalog;
+            _isFramework = isFramework;
+            _names = new Identifiers(root, "Zhit", "System");
+            Own[""] = root;
+            catalog.Classes.ForEach(name => Own[name] = _names.Take("I" + Identifiers.Pascal(name)));
+            catalog.Records.FindAll(one => one.Parameters.Count > 0).ForEach(one => Own[one.Name] = _names.Take(Identifiers.Pascal(one.Name)));
+            catalog.Enums.ForEach(one => Own[one.Name] = _names.Take(Identifiers.Pascal(one.Name)));
+            Errors = _names.Take(Spelling.OfInterface(root) + "Errors");
+        }
+
+        // Returns the shortest name for a type of .NET, and notes its namespace.
+        public string Import(string fullName, params string[] arguments)
+        {
+            var dot = fullName.LastIndexOf('.');
+            var name = fullName.Substring(dot + 1);
+            Usings.Add(fullName.Substring(0, dot));
+            return arguments.Length > 0 ? name + "<" + string.Join(", ", arguments) + ">" : _names.Has(name) ? "global::" + fullName : name;
+        }
+
+        // Without `marksNull`, it omits the ? of reference types, which does not distinguish overloads.
+        public string Of(Shape shape, bool isSent, bool isOptional = false, bool marksNull = true)
+        {
+            shape = shape ?? new Shape("any");
+            if (shape.Kind == "?")
+            {
+                return Of(shape.Item, isSent, true, marksNull);
+            }
+
+            var items = Array.ConvertAll(shape.Items, item => Of(item, isSent, false, marksNull));
+            string own;
+            var value = !Own.TryGetValue(shape.Kind, out own) ? OfValue(shape.Kind, items) : _catalog.Enums.Exists(one => one.Name == shape.Kind) ? own : null;
+            var isMarked = value != null ? isOptional : marksNull && !_isFramework && (isOptional || shape.Kind == "any");
+            return (value ?? own ?? OfReference(shape.Kind, items, isSent)) + (isMarked ? "?" : "");
+        }
+
+        private string OfValue(string kind, string[] items)
+        {
+            switch (kind)
+            {
+                case "timedelta":
+                    return Import("System.TimeSpan");
+                case "datetime":
+                    return Import(_catalog.IsNative ? "System.DateTimeOffset" : "System.DateTime"); // In Python, it may have no offset.
+                case "date":
+                    return Import(_isFramework ? "System.DateTime" : "System.DateOnly");
+                case "time":
+                    return _isFramework ? null : Import("System.TimeOnly");
+                case "uuid":
+                    return Import("System.Guid");
+                case "tuple<>":
+                    return _isFramework ? null : items.Length == 1 ? Import("System.ValueTuple", items) : "(" + string.Join(", ", items) + ")";
+                default:
+                    string primitive;
+                    return Primitives.TryGetValue(kind, out primitive) ? primitive : null;
+            }
+        }
+
+        private string OfReference(string kind, string[] items, bool isSent)
+        {
+            const string Generic = "System.Collections.Generic.";
+            switch (kind)
+            {
+                case "text":
+                case "path":
+                    return "string";
+                case "text|bytes":
+                    return isSent || _catalog.IsNative ? "string" : "object";
+                case "bytes":
+                    return "byte[]";
+                case "stream":
+                    return isSent ? Import("System.IO.Stream") : "object";
+                case "[]":
+                    return _catalog.IsNative ? items[0] + "[]" : Import(Generic + "List", items); // Python would get a long[] as an array of numpy.
+                case "set<>":
+                    return Import(Generic + "HashSet", items);
+                case "map<>":
+                    return Import(Generic + "Dictionary", "string", items[0]);
+                case "dict<>":
+                    return Import(Generic + "Dictionary", items[0].EndsWith("?", StringComparison.Ordinal) ? "object" : items[0], items[items.Length - 1]);
+                case "tuple<>":
+                    return items.Length <= TupleType.DirectItems ? Import("System.Tuple", items) : "object[]";
+                case "generator<>":
+                    return Import(Generic + (isSent || _isFramework ? "IEnumerable" : "IAsyncEnumerable"), items);
+                default:
+                    return "object";
+            }
+        }
+    }
+
+    // Gives the names of a server their form in .NET. No two names of one scope get the same identifier.
+    private sealed class Identifiers
+    {
+        private static readonly HashSet<string> Keywords = new HashSet<string>((
+            "abstract as base bool break byte case catch char checked class const continue decimal default delegate do double else enum event "
+            + "explicit extern false finally fixed float for foreach goto if implicit in int interface internal is lock long namespace new null "
+            + "object operator out override params private protected public readonly ref return sbyte sealed short sizeof stackalloc static "
+            + "string struct switch this throw true try typeof uint ulong unchecked unsafe ushort using virtual void volatile while").Split(' '));
+
+        private readonly HashSet<string> _taken;
+
+        public Identifiers(params string[] reserved)
+        {
+            _taken = new HashSet<string>(reserved);
+        }
+
+        public static Identifiers ForMembersOf(string type)
+        {
+            const string OfEachRecord = " Clone Deconstruct EqualityContract Equals Finalize GetHashCode GetType MemberwiseClone PrintMembers ReferenceEquals ToString";
+            return new Identifiers((type + OfEachRecord).Split(' '));
+        }
+
+        public static string Pascal(string name)
+        {
+            var words = Regex.Split(name, @"[^\p{L}\p{Nd}]+").Where(word => word.Length > 0);
+            var text = string.Concat(words.Select(word => char.ToUpperInvariant(word[0]) + (word.Any(char.IsLower) ? word : word.ToLowerInvariant()).Substring(1)));
+            return text.Length > 0 && char.IsLetter(text[0]) ? text : "N" + text;
+        }
+
+        public static string Camel(string identifier)
+        {
+            return char.ToLowerInvariant(identifier[0]) + identifier.Substring(1);
+        }
+
+        public static string Escape(string identifier)
+        {
+            return Keywords.Contains(identifier) ? "@" + identifier : identifier;
+        }
+
+        public bool Has(string identifier)
+        {
+            return _taken.Contains(identifier);
+        }
+
+        public string Take(string stem, string suffix = "")
+        {
+            var identifier = stem + suffix;
+            for (var count = 2; !_taken.Add(identifier); count++)
+            {
+                identifier = stem + count + suffix;
+            }
+
+            return identifier;
         }
     }
 
@@ -5838,8 +7064,8 @@ public sealed class Zhit : IDisposable
                 var most = room.Count > 0 ? HeadBytes + room.OddBytes : int.MaxValue;
                 Check(await _link.FillAsync(HeadBytes, _transfer.IsAsync, most).ConfigureAwait(false));
                 var head = _link.Take(HeadBytes);
-                var type = (char)_link.Buffer[head];
-                var length = Number(_link.Buffer, head + 1, sizeof(int));
+                var type = (char)_link.Inbox[head];
+                var length = Number(_link.Inbox, head + 1, sizeof(int));
                 CheckLength(type, length);
                 if (type != 'D' && type != 'E')
                 {
@@ -5869,7 +7095,7 @@ public sealed class Zhit : IDisposable
                     _link.Expect((int)length);
                     Check(await _link.FillAsync(1, _transfer.IsAsync, room.Count > 0 ? room.OddBytes : int.MaxValue).ConfigureAwait(false));
                     var count = (int)Math.Min(length, _link.Count);
-                    await _transfer.Reply.AddAsync(_link.Buffer, _link.Take(count), count, _transfer).ConfigureAwait(false);
+                    await _transfer.Reply.AddAsync(_link.Inbox, _link.Take(count), count, _transfer).ConfigureAwait(false);
                     length -= count;
                 }
 
@@ -5899,7 +7125,7 @@ public sealed class Zhit : IDisposable
         // Handles a frame other than D and E. Returns null if the reply goes on.
         private Failed HandleControl(char type, int start, int length)
         {
-            var bytes = _link.Buffer;
+            var bytes = _link.Inbox;
             Func<int, string> text = at => Encoding.UTF8.GetString(bytes, start + at, length - at);
             Func<int> code = () => unchecked((int)Number(bytes, start, sizeof(int)));
             Func<int, long> number = at => Number(bytes, start + at, sizeof(long));
@@ -5976,10 +7202,10 @@ public sealed class Zhit : IDisposable
         {
             _socket = socket;
             _stream = stream;
-            Buffer = new byte[FirstBufferBytes];
+            Inbox = new byte[FirstBufferBytes];
         }
 
-        public byte[] Buffer { get; private set; }
+        public byte[] Inbox { get; private set; }
 
         // The number of unread bytes in the buffer.
         public int Count { get; private set; }
@@ -5995,7 +7221,7 @@ public sealed class Zhit : IDisposable
         // Grows the buffer for a long frame.
         public void Expect(int count)
         {
-            if (count > Buffer.Length && Buffer.Length < PieceBytes)
+            if (count > Inbox.Length && Inbox.Length < PieceBytes)
             {
                 MoveTo(new byte[PieceBytes]);
             }
@@ -6049,7 +7275,7 @@ public sealed class Zhit : IDisposable
             var taken = Math.Min(got, frameBytes);
             _start = 0;
             Count = got - taken;
-            System.Buffer.BlockCopy(room.Items, room.Offset + taken, Buffer, 0, Count);
+            Buffer.BlockCopy(room.Items, room.Offset + taken, Inbox, 0, Count);
             return taken;
         }
 
@@ -6148,12 +7374,12 @@ public sealed class Zhit : IDisposable
         private async Task<bool> ReadAsync(int count, bool isAsync, int most)
         {
             Expect(count);
-            MoveTo(Buffer);
+            MoveTo(Inbox);
             try
             {
                 for (var got = 1; got > 0 && Count < count; Count += got)
                 {
-                    got = await ReceiveAsync(new Block(Buffer, Count, Math.Min(Buffer.Length, most) - Count), isAsync).ConfigureAwait(false);
+                    got = await ReceiveAsync(new Block(Inbox, Count, Math.Min(Inbox.Length, most) - Count), isAsync).ConfigureAwait(false);
                 }
             }
             catch (Exception error)
@@ -6182,8 +7408,8 @@ public sealed class Zhit : IDisposable
 
         private void MoveTo(byte[] buffer)
         {
-            System.Buffer.BlockCopy(Buffer, _start, buffer, 0, Count);
-            Buffer = buffer;
+            Buffer.BlockCopy(Inbox, _start, buffer, 0, Count);
+            Inbox = buffer;
             _start = 0;
         }
     }

@@ -21,10 +21,12 @@ using System.Diagnostics;
 using System.Globalization;
 using System.IO;
 using System.Linq;
+using System.Linq.Expressions;
 using System.Net;
 using System.Net.Security;
 using System.Net.Sockets;
 using System.Reflection;
+using System.Reflection.Emit;
 using System.Runtime.ExceptionServices;
 #if !NET
 using System.Runtime.Remoting;
@@ -38,7 +40,6 @@ using System.Text;
 using System.Text.RegularExpressions;
 using System.Threading;
 using System.Threading.Tasks;
-using ZhitCode = System.Linq.Expressions.Expression; // A class Expression of your project would hide that name.
 
 /// <summary>A Hit: one unit of work, such as a web page. All its requests run in order on one thread of the server.</summary>
 /// <remarks>The Hit connects at its first request. Threads and tasks may share it: their requests wait in turn.</remarks>
@@ -105,6 +106,8 @@ public sealed class Zhit : IDisposable
 
     // #include "calls/Batches.cs"
 
+    // #include "calls/AsyncItems.cs"
+
     // #include "calls/JsonWriter.cs"
 
     // #include "calls/RequestWriter.cs"
@@ -120,6 +123,8 @@ public sealed class Zhit : IDisposable
     // #include "calls/Dtype.cs"
 
     // #include "calls/TupleType.cs"
+
+    // #include "calls/EnumType.cs"
 
     // #include "calls/Times.cs"
 
@@ -139,15 +144,27 @@ public sealed class Zhit : IDisposable
 
     // #include "interfaces/Operation.cs"
 
+    // #include "interfaces/Bodies.cs"
+
     // #include "interfaces/Spelling.cs"
 
     // #include "interfaces/Signature.cs"
+
+    // #include "interfaces/Shape.cs"
+
+    // #include "interfaces/Listed.cs"
 
     // #include "interfaces/Catalog.cs"
 
     // #include "interfaces/Binding.cs"
 
     // #include "interfaces/Comparison.cs"
+
+    // #include "writer/SourceWriter.cs"
+
+    // #include "writer/TypeNames.cs"
+
+    // #include "writer/Identifiers.cs"
 
     // #include "transport/Alarm.cs"
 

@@ -17,13 +17,13 @@ public sealed class Named
 /// <summary>Among the arguments of a call, this names the stream for the pieces that the method sends.</summary>
 public sealed class Into
 {
-    internal readonly Stream Stream;
+    internal readonly Stream Sink;
 
     /// <summary>Names the stream.</summary>
     /// <param name="stream">Gets the pieces as they arrive, and stays open. After an exception, its bytes are invalid.</param>
     public Into(Stream stream)
     {
-        Stream = NotNull(stream, "stream");
+        Sink = NotNull(stream, "stream");
         if (!stream.CanWrite)
         {
             throw new ArgumentException("cannot use this stream for Into: it is closed or read-only", "stream");

@@ -65,10 +65,11 @@ public Task OpenAsync(params object[] arguments)
 
 /// <summary>Converts a result, or a part of one. It never rounds a number.</summary>
 /// <typeparam name="T">A number, text, handle, array, list, dictionary, tuple, record or interface, among others.</typeparam>
-/// <param name="value">A value from a server.</param>
+/// <param name="value">A value from a server. The interface of a handle can become that of a derived class.</param>
 /// <returns>The same value in this type.</returns>
 /// <exception cref="InvalidCastException">The value does not fit into this type.</exception>
 public static T As<T>(object value)
 {
-    return Conversion.To<T>(value, "the value", "");
+    var remote = value is T ? null : Proxy.RemoteOf(value);
+    return Conversion.To<T>(remote == null ? value : remote.Handle ?? value, "the value", "");
 }

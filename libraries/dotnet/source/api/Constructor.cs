@@ -56,13 +56,14 @@ public Zhit(
         throw new ArgumentException("cannot use the option credentials together with certificate or ca: remove one of them");
     }
 
+    deadline = ((Duration)deadline).IsLongest ? null : deadline;
     if (deadline < TimeSpan.Zero || deadline > TimeSpan.FromMilliseconds(int.MaxValue))
     {
         throw new ArgumentException("cannot use the option deadline: it must be 0 to 2147483647 ms; use null for no limit", "deadline");
     }
 
     label = Clean(label);
-    var text = options + Option("label", label) + Option("pool", pool) + Option("ttl", ttl) + Option("hit", hit)
+    var text = options + Option("label", label) + Option("pool", pool) + Option("ttl", ttl, LongestTtl) + Option("hit", hit)
         + Option("wait", wait) + Option("timeout", timeout);
     _addressList = NotNull(addresses, "addresses");
     _options = Encoding.UTF8.GetBytes(text.TrimStart('\n'));

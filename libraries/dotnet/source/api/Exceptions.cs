@@ -81,7 +81,7 @@ public class Lost : ZhitException
 public sealed class Raised : Failed
 {
     internal Raised(string[] names, string text, string traceback)
-        : base(MethodFailed, text.Length == 0 ? names[0] : names[0] + ": " + text)
+        : base(MethodFailed, text.Length == 0 ? names[0] : names[0] + ": " + text + AdviceFor(text))
     {
         Names = Array.AsReadOnly(names);
         Text = text;
@@ -108,5 +108,12 @@ public sealed class Raised : Failed
     public override string ToString()
     {
         return Traceback.Length == 0 ? base.ToString() : base.ToString() + Environment.NewLine + "In the server: " + Traceback;
+    }
+
+    // Servers report their limit of handles as a plain ValueError, and do not know the page's language.
+    private static string AdviceFor(string text)
+    {
+        var isAtLimit = text.Contains("for a page (HANDLES)") || text.Contains(" handles; release some");
+        return isAtLimit ? ". Call Dispose on each handle after its use, or declare it with `using`; its interface must extend IDisposable" : "";
     }
 }

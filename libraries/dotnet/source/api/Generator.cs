@@ -4,11 +4,12 @@ public sealed class Generator : IDisposable
     private readonly Lease _lease;
     private readonly Batches _batches; // Null if each item takes one request.
     private bool _isDone;
+    private Exception _interruption; // Of a request whose items are lost.
 
     internal Generator(Lease lease, bool hasBatches)
     {
         _lease = lease;
-        _batches = hasBatches ? new Batches() : null;
+        _batches = hasBatches ? new Batches(NextAsync) : null;
     }
 
     /// <summary>Gets the last item. After the end, it gets the value that the generator has returned.</summary>
@@ -35,7 +36,7 @@ public sealed class Generator : IDisposable
     /// <returns>The items.</returns>
     public IAsyncEnumerable<T> ItemsAsync<T>()
     {
-        return new AsyncItems<T>(this, CancellationToken.None);
+        return new AsyncItems<T>(token => Task.FromResult(this), CancellationToken.None);
     }
 #endif
 
@@ -57,7 +58,52 @@ public sealed class Generator : IDisposable
         }
     }
 
-    private T CurrentAs<T>()
+    // Returns null unless a generator can become this type.
+    internal static Type ItemTypeOf(Type type)
+    {
+        var definition = type.IsGenericType ? type.GetGenericTypeDefinition() : null;
+        var isLoop = definition == typeof(IEnumerable<>);
+#if NET
+        isLoop |= definition == typeof(IAsyncEnumerable<>);
+#endif
+        return isLoop ? type.GetGenericArguments()[0] : null;
+    }
+
+    internal object ItemsAs(Type type)
+    {
+        var item = ItemTypeOf(type);
+        var blocks = typeof(IEnumerable).IsAssignableFrom(type);
+        return item == null ? null : typeof(Generator).GetMethod(blocks ? "Items" : "ItemsAsync").MakeGenericMethod(item)
+            .Invoke(this, blocks ? new object[] { CancellationToken.None } : null);
+    }
+
+    // A batch of 0 asks for a single item.
+    private async Task<ReplyReader> NextAsync(int batch, bool isAsync, CancellationToken token)
+    {
+        var request = new RequestWriter(_lease.Hit, "do", "next", _lease) { Token = token };
+        if (_interruption != null)
+        {
+            throw new InvalidOperationException(
+                "cannot read on in this generator: a request was interrupted, so items may be missing; call its method again", _interruption);
+        }
+
+        if (batch > 0)
+        {
+            request.AddBatch(batch);
+        }
+
+        try
+        {
+            return await _lease.Hit.ExchangeAsync(request, isAsync).ConfigureAwait(false);
+        }
+        catch (Exception error)
+        {
+            _interruption = (error is Failed && !(error is Raised)) || error.InnerException is Failed ? error : null;
+            throw;
+        }
+    }
+
+    internal T CurrentAs<T>()
     {
         return Conversion.To<T>(Current, "the item of a generator", "");
     }
@@ -72,13 +118,12 @@ public sealed class Generator : IDisposable
         ReplyReader reply = null;
         if (_batches == null)
         {
-            var request = new RequestWriter(_lease.Hit, "do", "next", _lease) { Token = token };
-            reply = await _lease.Hit.ExchangeAsync(request, isAsync).ConfigureAwait(false);
+            reply = await NextAsync(0, isAsync, token).ConfigureAwait(false);
             _isDone = reply.IsSet("done");
         }
         else
         {
-            _isDone = !await _batches.FillAsync(_lease, isAsync, token).ConfigureAwait(false);
+            _isDone = !await _batches.FillAsync(isAsync, token).ConfigureAwait(false);
         }
 
         if (_isDone)
@@ -89,39 +134,4 @@ public sealed class Generator : IDisposable
         Current = reply != null ? reply.Decode("value") : _isDone ? null : _batches.Take();
         return !_isDone;
     }
-
-#if NET
-    private sealed class AsyncItems<T> : IAsyncEnumerable<T>, IAsyncEnumerator<T>
-    {
-        private readonly Generator _generator;
-        private readonly CancellationToken _token;
-
-        public AsyncItems(Generator generator, CancellationToken token)
-        {
-            _generator = generator;
-            _token = token;
-        }
-
-        public T Current
-        {
-            get { return _generator.CurrentAs<T>(); }
-        }
-
-        public IAsyncEnumerator<T> GetAsyncEnumerator(CancellationToken cancellationToken)
-        {
-            return new AsyncItems<T>(_generator, cancellationToken);
-        }
-
-        public ValueTask<bool> MoveNextAsync()
-        {
-            return new ValueTask<bool>(_generator.MoveNextAsync(_token));
-        }
-
-        public ValueTask DisposeAsync()
-        {
-            _generator.Dispose();
-            return default(ValueTask);
-        }
-    }
-#endif
 }

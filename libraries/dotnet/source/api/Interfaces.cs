@@ -30,7 +30,50 @@ public Task CheckAsync<T>(CancellationToken cancellationToken = default(Cancella
     return CompareAsync(typeof(T), true, cancellationToken);
 }
 
-/// <summary>Gives the exact name that a method, parameter, field or type of handles has in the server.</summary>
+/// <summary>Returns C# with the server's interfaces, records, enums and names of errors. For a Python class, it uses the annotations.</summary>
+/// <param name="name">The namespace and name of the main interface, such as "Shop.IPdf".</param>
+/// <param name="forFramework">Writes C# 5 for .NET Framework.</param>
+/// <returns>The text of a source file.</returns>
+public string WriteInterfaces(string name, bool forFramework = false)
+{
+    if (!Regex.IsMatch(NotNull(name, "name"), @"\A((?!\d)\w+\.)+(?!\d)\w+\z") || name.Split('.').Any(part => part == "Zhit" || Identifiers.Escape(part) != part))
+    {
+        throw new ArgumentException("cannot name the interface " + name + ": write a namespace and a name, such as Shop.IPdf, without Zhit or keywords");
+    }
+
+    return SourceWriter.Run(AskCatalogAsync(true, false, CancellationToken.None).GetAwaiter().GetResult(), name, forFramework);
+}
+
+/// <summary>Lets <see cref="Check{T}"/> also compare this interface with the annotations of a Python class.</summary>
+[AttributeUsage(AttributeTargets.Interface)]
+public sealed class AnnotatedAttribute : Attribute
+{
+}
+
+/// <summary>Sends a record or enum as this dataclass or enum of Python, instead of a dict or a number.</summary>
+[AttributeUsage(AttributeTargets.Class | AttributeTargets.Struct | AttributeTargets.Enum, Inherited = false)]
+public sealed class PythonClassAttribute : Attribute
+{
+    /// <summary>Creates the attribute.</summary>
+    /// <param name="name">The module and the class, such as "shop:Order".</param>
+    public PythonClassAttribute(string name)
+    {
+        Name = NotNull(name, "name");
+    }
+
+    /// <summary>Gets the module and the class.</summary>
+    public string Name { get; private set; }
+
+    /// <summary>Gets or sets a value indicating whether the class is a named tuple.</summary>
+    public bool IsNamedTuple { get; set; }
+
+    internal static PythonClassAttribute Of(Type type)
+    {
+        return (PythonClassAttribute)GetCustomAttribute(type, typeof(PythonClassAttribute));
+    }
+}
+
+/// <summary>Gives the exact name that a method, parameter, field, member of an enum or type of handles has in the server.</summary>
 [AttributeUsage(AttributeTargets.Method | AttributeTargets.Parameter | AttributeTargets.Property | AttributeTargets.Field
     | AttributeTargets.Interface)]
 public sealed class ServerNameAttribute : Attribute

@@ -6,19 +6,23 @@ private sealed class Batches
     private const int QuickMilliseconds = 50; // A quicker batch doubles the next one, and a slower one halves it.
 
     private readonly Queue<object> _items = new Queue<object>();
+    private readonly Func<int, bool, CancellationToken, Task<ReplyReader>> _next;
     private int _size = FirstItems;
     private bool _isComplete; // The server has no more items, and none has been dropped.
 
+    public Batches(Func<int, bool, CancellationToken, Task<ReplyReader>> next)
+    {
+        _next = next;
+    }
+
     // Returns whether there is an item to take.
-    public async Task<bool> FillAsync(Lease generator, bool isAsync, CancellationToken token)
+    public async Task<bool> FillAsync(bool isAsync, CancellationToken token)
     {
         token.ThrowIfCancellationRequested();
         while (_items.Count == 0 && !_isComplete)
         {
-            var request = new RequestWriter(generator.Hit, "do", "next", generator) { Token = token };
-            request.AddBatch(_size);
             var watch = Stopwatch.StartNew();
-            var reply = await generator.Hit.ExchangeAsync(request, isAsync).ConfigureAwait(false);
+            var reply = await _next(_size, isAsync, token).ConfigureAwait(false);
             _size = watch.ElapsedMilliseconds < QuickMilliseconds ? Math.Min(2 * _size, MaxItems) : Math.Max(_size / 2, 1);
             Expect<List<object>>(reply.Decode("value"), "the batch").ForEach(_items.Enqueue);
             _isComplete = reply.IsSet("done");

@@ -6,7 +6,7 @@ private sealed class Compiled<TInput>
     private readonly Lazy<Func<TInput, object>> _code;
     private int _usesLeft = UsesBeforeCompiling; // Threads may lose a count, which only delays the code.
 
-    public Compiled(Func<ZhitCode, ZhitCode> body)
+    public Compiled(Func<Expression, Expression> body)
     {
         _code = new Lazy<Func<TInput, object>>(() => Compile(body));
     }
@@ -36,7 +36,7 @@ private sealed class Compiled<TInput>
         }
     }
 
-    private static Func<TInput, object> Compile(Func<ZhitCode, ZhitCode> body)
+    private static Func<TInput, object> Compile(Func<Expression, Expression> body)
     {
 #if NET
         if (!System.Runtime.CompilerServices.RuntimeFeature.IsDynamicCodeCompiled)
@@ -46,8 +46,8 @@ private sealed class Compiled<TInput>
 #endif
         try
         {
-            var input = ZhitCode.Parameter(typeof(TInput));
-            return ZhitCode.Lambda<Func<TInput, object>>(ZhitCode.Convert(body(input), typeof(object)), input).Compile();
+            var input = Expression.Parameter(typeof(TInput));
+            return Expression.Lambda<Func<TInput, object>>(Expression.Convert(body(input), typeof(object)), input).Compile();
         }
         catch (SystemException)
         {
@@ -58,22 +58,22 @@ private sealed class Compiled<TInput>
 
 private static class Compiled
 {
-    public static ZhitCode Item(ZhitCode array, int index, Type type)
+    public static Expression Item(Expression array, int index, Type type)
     {
-        return ZhitCode.Convert(ZhitCode.ArrayIndex(array, ZhitCode.Constant(index)), type);
+        return Expression.Convert(Expression.ArrayIndex(array, Expression.Constant(index)), type);
     }
 
     public static Func<object, object> Getter(MemberInfo member)
     {
         var reflect = member is FieldInfo ? (Func<object, object>)((FieldInfo)member).GetValue : ((PropertyInfo)member).GetValue;
-        var code = new Compiled<object>(owner => ZhitCode.MakeMemberAccess(ZhitCode.Convert(owner, member.DeclaringType), member));
+        var code = new Compiled<object>(owner => Expression.MakeMemberAccess(Expression.Convert(owner, member.DeclaringType), member));
         return owner => code.IsReadyFor(1) ? code.Run(owner) : reflect(owner);
     }
 
     public static Func<object[], object> Constructor(ConstructorInfo constructor)
     {
         var code = new Compiled<object[]>(
-            values => ZhitCode.New(constructor, constructor.GetParameters().Select((one, i) => Item(values, i, one.ParameterType))));
+            values => Expression.New(constructor, constructor.GetParameters().Select((one, i) => Item(values, i, one.ParameterType))));
         return values => code.IsReadyFor(1) ? code.Run(values) : constructor.Invoke(values);
     }
 }

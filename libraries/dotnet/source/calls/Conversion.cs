@@ -110,6 +110,11 @@ private static class Conversion
             return Remote.IsInterface(type) ? Remote.Wrap((Handle)value, type) : null;
         }
 
+        if (value is Generator)
+        {
+            return ((Generator)value).ItemsAs(type);
+        }
+
         if (from == typeof(byte[]) && Target.Of(type).ItemType != typeof(byte))
         {
             return null; // The bytes may hold numbers of any type, in any order.
@@ -125,15 +130,13 @@ private static class Conversion
 
     private static object ToMember(string name, Type type)
     {
-        var target = Target.Of(type);
-        var names = target.MemberNames;
-        var found = Array.IndexOf(names, name) >= 0 ? new[] { name } : Array.FindAll(names, one => Spelling.AreAlike(one, name));
+        var found = EnumType.Of(type).Like(name);
         if (found.Length != 1)
         {
             throw new InvalidCastException(type + (found.Length == 0 ? " has no member " : " has several members like ") + name);
         }
 
-        return target.Members[Array.IndexOf(names, found[0])];
+        return found[0].Value;
     }
 
     private static object FromNumber(object number, Type type)
@@ -187,8 +190,9 @@ private static class Conversion
                 Guid guid;
                 return type == typeof(Guid) && Guid.TryParse(text, out guid) ? (object)guid : null;
             case "date":
+            case "time":
             case "datetime":
-                return type == typeof(DateTime) || type == typeof(DateTimeOffset) ? Times.Parse(text, type) : null;
+                return Times.KindOf(type) == marker.Kind || type == typeof(DateTime) ? Times.Parse(text, type) : null;
             case "timedelta":
                 var isSpan = type == typeof(TimeSpan) && items != null && items.Count == 3;
                 return isSpan ? (object)Times.ToTimeSpan((long[])To(items, typeof(long[]))) : null;
@@ -269,7 +273,7 @@ private static class Conversion
 
     private static object FromPairs(List<KeyValuePair<object, object>> pairs, Type type)
     {
-        var concrete = Target.Of(type).Dictionary;
+        var concrete = Target.Of(type).Concrete;
         if (concrete == null)
         {
             return RecordType.Of(type) == null ? null : RecordType.Of(type).FromPairs(pairs);

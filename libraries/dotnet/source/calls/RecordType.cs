@@ -2,6 +2,7 @@
 private sealed class RecordType
 {
     public readonly string Name;
+    public readonly PythonClassAttribute PythonClass;
     public readonly Field[] Fields; // Those of the constructor come first.
     public readonly Compiled<Array[]> FromColumns; // Takes an array for each field, or null for its default, and then the array to fill.
 
@@ -26,9 +27,10 @@ private sealed class RecordType
         var others = members.Except(parameters.Select(memberOf)).Where(CanSet).Select(member => new Field(member, null));
         Fields = parameters.Select(parameter => new Field(memberOf(parameter), parameter)).Concat(others).ToArray();
         Name = type.Name;
+        PythonClass = PythonClassAttribute.Of(type);
         FromColumns = new Compiled<Array[]>(CodeForColumns);
         _fromValues = new Compiled<object[]>(values => CodeForRecord(
-            i => Compiled.Item(values, i, Fields[i].Type), i => ZhitCode.TypeIs(Compiled.Item(values, i, typeof(object)), Type.Missing.GetType())));
+            i => Compiled.Item(values, i, Fields[i].Declared), i => Expression.TypeIs(Compiled.Item(values, i, typeof(object)), Type.Missing.GetType())));
     }
 
     // Only a constructor gives the fields an order.
@@ -53,7 +55,7 @@ private sealed class RecordType
     public object FromItems(IList items)
     {
         var fits = IsPositional && items.Count == Fields.Length;
-        return fits ? Create(Fields.Select((field, i) => Conversion.ToItem(items[i], field.Type, field.Name.Own)).ToArray()) : null;
+        return fits ? Create(Fields.Select((field, i) => Conversion.ToItem(items[i], field.Declared, field.Name.Own)).ToArray()) : null;
     }
 
     public object FromPairs(List<KeyValuePair<object, object>> pairs)
@@ -114,42 +116,42 @@ private sealed class RecordType
                 throw new InvalidCastException("it has no single field for " + Name + "." + Fields[i].Name.Own);
             }
 
-            converted[i] = places[i] < 0 ? Type.Missing : Conversion.ToItem(values[places[i]], Fields[i].Type, keys[places[i]]);
+            converted[i] = places[i] < 0 ? Type.Missing : Conversion.ToItem(values[places[i]], Fields[i].Declared, keys[places[i]]);
         }
 
         return Create(converted);
     }
 
     // Both functions take the index of a field.
-    private ZhitCode CodeForRecord(Func<int, ZhitCode> valueOf, Func<int, ZhitCode> isMissing)
+    private Expression CodeForRecord(Func<int, Expression> valueOf, Func<int, Expression> isMissing)
     {
-        var record = ZhitCode.Variable(_type);
+        var record = Expression.Variable(_type);
         var arguments = Fields.TakeWhile(field => field.Parameter != null)
-            .Select((field, i) => field.HasDefault ? ZhitCode.Condition(isMissing(i), field.CodeForDefault(), valueOf(i)) : valueOf(i)).ToList();
-        var steps = new List<ZhitCode> { ZhitCode.Assign(record, _constructor == null ? ZhitCode.New(_type) : ZhitCode.New(_constructor, arguments)) };
+            .Select((field, i) => field.HasDefault ? Expression.Condition(isMissing(i), field.CodeForDefault(), valueOf(i)) : valueOf(i)).ToList();
+        var steps = new List<Expression> { Expression.Assign(record, _constructor == null ? Expression.New(_type) : Expression.New(_constructor, arguments)) };
         for (var i = arguments.Count; i < Fields.Length; i++)
         {
-            steps.Add(ZhitCode.Assign(ZhitCode.MakeMemberAccess(record, Fields[i].Member), valueOf(i)));
+            steps.Add(Expression.Assign(Expression.MakeMemberAccess(record, Fields[i].Member), valueOf(i)));
         }
 
         steps.Add(record);
-        return ZhitCode.Block(new[] { record }, steps);
+        return Expression.Block(new[] { record }, steps);
     }
 
     // for (row = 0; row < records.Length; row++) records[row] = new Record(arrays[0][row], arrays[1][row], ...);
-    private ZhitCode CodeForColumns(ZhitCode input)
+    private Expression CodeForColumns(Expression input)
     {
-        var arrays = Fields.Select(field => field.Type).Concat(new[] { _type }).Select(type => ZhitCode.Variable(type.MakeArrayType())).ToList();
+        var arrays = Fields.Select(field => field.Declared).Concat(new[] { _type }).Select(type => Expression.Variable(type.MakeArrayType())).ToList();
         var records = arrays[Fields.Length];
-        var row = ZhitCode.Variable(typeof(int));
-        var end = ZhitCode.Label();
-        var record = CodeForRecord(i => ZhitCode.ArrayIndex(arrays[i], row), i => ZhitCode.ReferenceEqual(arrays[i], ZhitCode.Constant(null)));
-        var step = ZhitCode.Block(ZhitCode.Assign(ZhitCode.ArrayAccess(records, row), record), ZhitCode.PreIncrementAssign(row));
-        return ZhitCode.Block(
+        var row = Expression.Variable(typeof(int));
+        var end = Expression.Label();
+        var record = CodeForRecord(i => Expression.ArrayIndex(arrays[i], row), i => Expression.ReferenceEqual(arrays[i], Expression.Constant(null)));
+        var step = Expression.Block(Expression.Assign(Expression.ArrayAccess(records, row), record), Expression.PreIncrementAssign(row));
+        return Expression.Block(
             arrays.Concat(new[] { row }),
-            ZhitCode.Block(arrays.Select((array, i) => ZhitCode.Assign(array, Compiled.Item(input, i, array.Type)))),
-            ZhitCode.Assign(row, ZhitCode.Constant(0)),
-            ZhitCode.Loop(ZhitCode.IfThenElse(ZhitCode.LessThan(row, ZhitCode.ArrayLength(records)), step, ZhitCode.Break(end)), end),
+            Expression.Block(arrays.Select((array, i) => Expression.Assign(array, Compiled.Item(input, i, array.Type)))),
+            Expression.Assign(row, Expression.Constant(0)),
+            Expression.Loop(Expression.IfThenElse(Expression.LessThan(row, Expression.ArrayLength(records)), step, Expression.Break(end)), end),
             records);
     }
 
@@ -180,7 +182,7 @@ private sealed class RecordType
     public sealed class Field
     {
         public readonly Spelling Name;
-        public readonly Type Type;
+        public readonly Type Declared;
         public readonly MemberInfo Member;
         public readonly ParameterInfo Parameter; // Null unless the constructor takes it.
         public readonly bool HasDefault;
@@ -192,7 +194,7 @@ private sealed class RecordType
             var field = member as FieldInfo;
             var property = member as PropertyInfo;
             Name = new Spelling(member.Name, member.Name, member, parameter);
-            Type = parameter != null ? parameter.ParameterType : field != null ? field.FieldType : property.PropertyType;
+            Declared = parameter != null ? parameter.ParameterType : field != null ? field.FieldType : property.PropertyType;
             Parameter = parameter;
             HasDefault = parameter != null && parameter.IsOptional;
             Member = member;
@@ -200,10 +202,10 @@ private sealed class RecordType
             Set = field != null ? (Action<object, object>)field.SetValue : property.SetValue;
         }
 
-        public ZhitCode CodeForDefault()
+        public Expression CodeForDefault()
         {
             var value = Parameter.DefaultValue;
-            return value == null ? (ZhitCode)ZhitCode.Default(Type) : ZhitCode.Convert(ZhitCode.Constant(value), Type);
+            return value == null ? (Expression)Expression.Default(Declared) : Expression.Convert(Expression.Constant(value), Declared);
         }
     }
 }

@@ -17,7 +17,7 @@ private sealed class ReplyReader : Incoming
     {
         _hit = hit;
         _isTyped = isTyped;
-        Sink = into == null ? null : into.Stream;
+        Sink = into == null ? null : into.Sink;
     }
 
     public override async Task AddAsync(byte[] bytes, int offset, int count, Transfer transfer)
@@ -72,9 +72,10 @@ private sealed class ReplyReader : Incoming
         }
     }
 
-    public bool Has(string key)
+    // Returns the JSON of a key with its markers, or null.
+    public object Json(string key)
     {
-        return _line.ContainsKey(key);
+        return Member(_line, key);
     }
 
     public bool IsSet(string key)

@@ -1,5 +1,5 @@
-// Arrays such as float[] travel raw to a C server, and as lists to a class. The line has gaps for them until the client knows the server.
-// Writing the arguments twice would run their enumerators twice.
+// Arrays such as float[] travel raw to a C server, and as lists to a class. The line has gaps for them and for enums
+// until the client knows the server. Writing the arguments twice would run their enumerators twice.
 private const int FewItems = 4096; // So many numbers take less time as JSON than a request for the signatures.
 
 private List<Gap> _gaps;
@@ -18,7 +18,7 @@ public void FillGaps(Catalog catalog)
     var length = _json.Bytes.Count;
     try
     {
-        Rewrite(draft, length, catalog.IsNative);
+        Rewrite(draft, length, catalog, catalog.IsNative);
     }
     catch (ArgumentException)
     {
@@ -27,11 +27,11 @@ public void FillGaps(Catalog catalog)
             throw;
         }
 
-        Rewrite(draft, length, true); // A class gets lists, unless they exceed MaxLineBytes.
+        Rewrite(draft, length, catalog, true); // A class gets lists, unless they exceed MaxLineBytes.
     }
 }
 
-private void Rewrite(byte[] draft, int length, bool isRaw)
+private void Rewrite(byte[] draft, int length, Catalog catalog, bool isRaw)
 {
     var start = 0;
     _json = new JsonWriter();
@@ -40,13 +40,17 @@ private void Rewrite(byte[] draft, int length, bool isRaw)
         _json.Copy(draft, start, gap.Offset - start);
         _position = gap.Argument;
         start = gap.Offset + 1;
-        if (isRaw)
+        if (gap.Value is Enum)
         {
-            WriteNumbers(gap.Numbers, Dtype.OfNumbers(gap.Numbers.GetType()));
+            FillEnum(gap, catalog);
+        }
+        else if (isRaw)
+        {
+            WriteNumbers((Array)gap.Value, Dtype.OfNumbers(gap.Value.GetType()));
         }
         else
         {
-            WriteList(gap.Numbers, 0);
+            WriteList((Array)gap.Value, 0);
         }
     }
 
@@ -57,9 +61,14 @@ private void WriteFurtherNumbers(Array numbers, int depth)
 {
     CheckDepth(depth);
     _itemsInGaps += numbers.Length;
-    NeedsCatalog = NeedsCatalog || (_itemsInGaps > FewItems && _hit.KnownCatalog() == null);
+    AddGap(numbers, _itemsInGaps > FewItems);
+}
+
+private void AddGap(object value, bool needsCatalog)
+{
+    NeedsCatalog = NeedsCatalog || (needsCatalog && _hit.KnownCatalog() == null);
     _gaps = _gaps ?? new List<Gap>();
-    _gaps.Add(new Gap { Offset = _json.Bytes.Count, Argument = _position, Numbers = numbers });
+    _gaps.Add(new Gap { Offset = _json.Bytes.Count, Argument = _position, Place = _place, Keyword = _keyword, Value = value });
     _json.Raw("?");
 }
 
@@ -67,5 +76,7 @@ private struct Gap
 {
     public int Offset;
     public int Argument;
-    public Array Numbers;
+    public int Place;
+    public string Keyword;
+    public object Value;
 }

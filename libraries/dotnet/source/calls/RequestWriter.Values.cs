@@ -1,5 +1,11 @@
 private void Write(object value, int depth)
 {
+    if (value is Enum)
+    {
+        WriteEnum(value);
+        return;
+    }
+
     var culture = CultureInfo.InvariantCulture;
     switch (value is DBNull ? TypeCode.Empty : Convert.GetTypeCode(value))
     {
@@ -84,6 +90,13 @@ private void WriteObject(object value, int depth)
     {
         WriteMarker(Times.ToMarker((TimeSpan)value), depth);
     }
+#if NET
+    else if (type == typeof(DateOnly) || type == typeof(TimeOnly))
+    {
+        var format = type == typeof(DateOnly) ? "yyyy-MM-dd" : "HH:mm:ss.ffffff";
+        Begin(Times.KindOf(type)).Text(((IFormattable)value).ToString(format, CultureInfo.InvariantCulture)).Raw("}");
+    }
+#endif
     else
     {
         WriteCollection(value, depth);
@@ -218,7 +231,15 @@ private void WriteRecord(object value, RecordType record, int depth)
         pairs.Add(new KeyValuePair<object, object>(field.Name.Usual, field.Get(value)));
     }
 
+    if (record.PythonClass == null)
+    {
+        WriteDictionary(pairs, depth);
+        return;
+    }
+
+    Begin(record.PythonClass.IsNamedTuple ? "namedtuple" : "dataclass");
     WriteDictionary(pairs, depth);
+    _json.Raw(",\"class\":").Text(record.PythonClass.Name).Raw("}");
 }
 
 private void WriteMarker(Marker marker, int depth)

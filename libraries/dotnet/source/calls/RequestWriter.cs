@@ -4,18 +4,25 @@ private sealed class RequestWriter
     private const long MaxPlainInteger = (1L << 53) - 1;
     private const int LongTextChars = 16384; // Longer text travels in a buffer.
 
+    private static readonly string[] IntegerKinds = { "int", "int64", "int16", "uint8" };
+
     private readonly Zhit _hit;
     private readonly string _name;
+    private readonly string _owner;
     private JsonWriter _json = new JsonWriter();
     private List<Array> _buffers;
     private long _bufferBytes;
     private bool _hasToken;
     private int _position; // Of the argument that is being written, from 1.
+    private int _place; // Its index in `args`,
+    private string _keyword; // or its name.
+    private bool _acceptsTypes;
 
     public RequestWriter(Zhit hit, string key, string name, Lease target)
     {
         _hit = hit;
         _name = name;
+        _owner = target == null ? "" : target.Owner;
         _json.Raw("{\"").Raw(key).Raw("\":").Text(name);
         if (target != null)
         {
@@ -56,6 +63,7 @@ private sealed class RequestWriter
             {
                 _json.Next();
                 WriteArgument(argument);
+                _place++;
             }
         }
 
@@ -64,6 +72,12 @@ private sealed class RequestWriter
         {
             AddNamed(arguments);
         }
+    }
+
+    public void AcceptTypes(bool withAnnotations)
+    {
+        _acceptsTypes = true;
+        _json.Raw(withAnnotations ? "" : ",\"annotations\":false");
     }
 
     public void AddBatch(int items)
@@ -89,7 +103,8 @@ private sealed class RequestWriter
 
     public Outgoing Finish(long[] released)
     {
-        _json.Raw(Into == null ? ",\"accept\":[\"ndarray\",\"columns\"]" : ",\"accept\":[\"ndarray\",\"columns\",\"pieces\"]");
+        _json.Raw(_acceptsTypes ? ",\"accept\":[\"types\"]"
+            : Into == null ? ",\"accept\":[\"ndarray\",\"columns\"]" : ",\"accept\":[\"ndarray\",\"columns\",\"pieces\"]");
         if (released.Length > 0)
         {
             AddNumbers("release", released);
@@ -132,6 +147,7 @@ private sealed class RequestWriter
             }
 
             _json.Next().Text(named.Name).Raw(":");
+            _keyword = named.Name;
             WriteArgument(named.Value);
         }
 
@@ -195,6 +211,8 @@ private sealed class RequestWriter
     // #include "calls/RequestWriter.Values.cs"
 
     // #include "calls/RequestWriter.Gaps.cs"
+
+    // #include "calls/RequestWriter.Enums.cs"
 
     // Returns the index of the buffer.
     private int AddBuffer(Array items, int itemBytes)

@@ -50,7 +50,7 @@ private sealed class Table
                     return null;
                 }
 
-                arrays[i] = places[i] < 0 ? null : _columns[places[i]].ToArray(record.Fields[i].Type);
+                arrays[i] = places[i] < 0 ? null : _columns[places[i]].ToArray(record.Fields[i].Declared);
             }
 
             record.FromColumns.Run(arrays);

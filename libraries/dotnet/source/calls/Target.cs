@@ -3,10 +3,8 @@ private sealed class Target
 {
     public readonly Type Plain; // Without Nullable.
     public readonly Type ItemType; // Null unless a list can become this type.
-    public readonly Type Dictionary; // The class that implements this type, or null.
+    public readonly Type Concrete; // The Dictionary that implements this type, or null.
     public readonly Type[] Arguments;
-    public readonly string[] MemberNames; // Null unless it is an enum.
-    public readonly object[] Members;
 
     private const int MaxTypes = 256; // A generic record can contain ever new types.
 
@@ -22,7 +20,7 @@ private sealed class Target
     {
         Plain = Nullable.GetUnderlyingType(type) ?? type;
         Arguments = type.IsGenericType ? type.GetGenericArguments() : Type.EmptyTypes;
-        Dictionary = Implement(type, typeof(Dictionary<,>));
+        Concrete = Implement(type, typeof(Dictionary<,>));
         var wrapsArray = type.IsGenericType && (Conversion.IsMemory(type) || type.GetGenericTypeDefinition() == typeof(ArraySegment<>));
         var collection = wrapsArray ? type : Implement(type, typeof(List<>)) ?? Implement(type, typeof(HashSet<>));
         if (collection != null)
@@ -33,11 +31,6 @@ private sealed class Target
         else if (type.IsArray && type.GetArrayRank() == 1)
         {
             ItemType = type.GetElementType();
-        }
-        else if (type.IsEnum)
-        {
-            MemberNames = Enum.GetNames(type);
-            Members = Array.ConvertAll(MemberNames, name => Enum.Parse(type, name));
         }
     }
 
@@ -61,7 +54,7 @@ private sealed class Target
 
         var record = RecordType.Of(type);
         var parts = type.HasElementType ? new[] { type.GetElementType() }
-            : record == null ? type.GetGenericArguments() : Array.ConvertAll(record.Fields, field => field.Type);
+            : record == null ? type.GetGenericArguments() : Array.ConvertAll(record.Fields, field => field.Declared);
         return Array.TrueForAll(parts, part => IsTyped(part, seen));
     }
 

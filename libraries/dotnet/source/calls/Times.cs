@@ -1,4 +1,4 @@
-// The markers datetime, date and timedelta. Python has only microseconds, so a sender drops the last digit of the ticks.
+// The markers datetime, date, time and timedelta. Python has only microseconds, so a sender drops the last digit of the ticks.
 private static class Times
 {
     private const long TicksPerMicrosecond = 10;
@@ -6,6 +6,18 @@ private static class Times
 
     private static readonly string[] WithOffset = { Seconds + ".FFFFFFzzz" };
     private static readonly string[] WithoutOffset = { Seconds + ".FFFFFF", "yyyy-MM-dd" };
+
+    // Returns the marker for a type, or null.
+    public static string KindOf(Type type)
+    {
+#if NET
+        if (type == typeof(DateOnly) || type == typeof(TimeOnly))
+        {
+            return type == typeof(DateOnly) ? "date" : "time";
+        }
+#endif
+        return type == typeof(TimeSpan) ? "timedelta" : type == typeof(DateTime) || type == typeof(DateTimeOffset) ? "datetime" : null;
+    }
 
     public static string Format(DateTime time)
     {
@@ -41,6 +53,19 @@ private static class Times
     public static object Parse(string text, Type type)
     {
         var culture = CultureInfo.InvariantCulture;
+#if NET
+        if (type == typeof(DateOnly))
+        {
+            DateOnly day;
+            return DateOnly.TryParseExact(text, "yyyy-MM-dd", culture, DateTimeStyles.None, out day) ? (object)day : null;
+        }
+
+        if (type == typeof(TimeOnly))
+        {
+            TimeOnly clock;
+            return TimeOnly.TryParseExact(text, "HH:mm:ss.FFFFFF", culture, DateTimeStyles.None, out clock) ? (object)clock : null;
+        }
+#endif
         DateTimeOffset moment;
         if (DateTimeOffset.TryParseExact(text, WithOffset, culture, DateTimeStyles.None, out moment))
         {

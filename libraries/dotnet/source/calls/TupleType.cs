@@ -3,7 +3,7 @@ private sealed class TupleType
 {
     public readonly Type[] ItemTypes;
 
-    private const int DirectItems = 7; // Further items are in the tuple Rest.
+    public const int DirectItems = 7; // Further items are in the tuple Rest.
 
     private static readonly ConcurrentDictionary<Type, TupleType> Known = new ConcurrentDictionary<Type, TupleType>();
 

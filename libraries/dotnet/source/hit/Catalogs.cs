@@ -41,7 +41,7 @@ private async Task<Catalog> ListAsync(bool isAsync, CancellationToken token)
 {
     try
     {
-        return await AskCatalogAsync(isAsync, token).ConfigureAwait(false);
+        return await AskCatalogAsync(false, isAsync, token).ConfigureAwait(false);
     }
     catch (Raised)
     {
@@ -49,9 +49,13 @@ private async Task<Catalog> ListAsync(bool isAsync, CancellationToken token)
     }
 }
 
-private async Task<Catalog> AskCatalogAsync(bool isAsync, CancellationToken token)
+// To evaluate annotations runs code of a Python class, so a page must ask for this.
+private async Task<Catalog> AskCatalogAsync(bool withAnnotations, bool isAsync, CancellationToken token)
 {
-    var catalog = new Catalog(await ExchangeAsync(new RequestWriter(this, "do", "list", null) { Token = token }, isAsync).ConfigureAwait(false));
+    var request = new RequestWriter(this, "do", "list", null) { Token = token };
+    request.AcceptTypes(withAnnotations);
+    var reply = await ExchangeAsync(request, isAsync).ConfigureAwait(false);
+    var catalog = new Catalog(reply.Decode("value"), reply.Json("records"), reply.Json("types"));
     if (Catalogs.Count >= MaxKnownServers)
     {
         Catalogs.Clear();
@@ -63,7 +67,8 @@ private async Task<Catalog> AskCatalogAsync(bool isAsync, CancellationToken toke
 private async Task CompareAsync(Type type, bool isAsync, CancellationToken token)
 {
     Remote.RequireInterface(type);
-    var differences = Comparison.Run(type, await AskCatalogAsync(isAsync, token).ConfigureAwait(false));
+    var isAnnotated = type.IsDefined(typeof(AnnotatedAttribute), false);
+    var differences = Comparison.Run(type, await AskCatalogAsync(isAnnotated, isAsync, token).ConfigureAwait(false));
     if (differences.Count > 0)
     {
         throw new Mismatch(type, differences);

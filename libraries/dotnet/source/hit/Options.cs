@@ -9,14 +9,14 @@ private static T NotNull<T>(T value, string name)
     return value;
 }
 
-private static string Option(string name, Duration time)
+private static string Option(string name, Duration time, string longest = LongestTime)
 {
     if (time.Text != null && time.Text.StartsWith("-", StringComparison.Ordinal))
     {
         throw new ArgumentException("cannot use the option " + name + ": " + time.Text + " is negative; use null for no limit", name);
     }
 
-    return Option(name, time.Text);
+    return Option(name, time.IsLongest ? longest : time.Text);
 }
 
 private static string Option(string name, string value)

@@ -20,7 +20,8 @@ private sealed class Binding
         Catalog = catalog;
         Owner = owner;
         Name = names.Length == 1 ? names[0] : operation.Name.Usual;
-        Signature = names.Length == 1 && methods.Count(one => one.Name == Name) == 1 ? methods.Find(one => one.Name == Name) : null;
+        var namesakes = methods.FindAll(one => one.Name == Name);
+        Signature = names.Length == 1 && namesakes.TrueForAll(namesakes[0].IsLike) ? namesakes[0] : null;
         if (names.Length > 1 || (names.Length == 0 && isListed))
         {
             Defect = (owner.Length == 0 ? "the server" : owner) + " has " + (names.Length == 0 ? "no method " + Name : string.Join(" and ", names))
@@ -44,7 +45,7 @@ private sealed class Binding
         var hasGap = false;
         for (var i = 0; i < arguments.Length; i++)
         {
-            var target = Targets[i];
+            var target = i < Targets.Length ? Targets[i] : null; // A loop may have added its token.
             if (arguments[i] == null && (target == null ? Operation.IsOption(_parameters[i]) : target.IsOptional && IsNullByDefault(_parameters[i])))
             {
                 hasGap |= target != null;

@@ -1,24 +1,39 @@
 // The reply to `list`. Many Hits share it.
 private sealed class Catalog
 {
-    public static readonly Catalog None = new Catalog(Array.Empty<Signature>(), Array.Empty<Signature>());
+    public static readonly Catalog None = new Catalog(new List<object>(), null, null);
 
-    public readonly ILookup<string, Signature> Methods; // By their owner.
-    public readonly Signature[] Records;
+    public readonly ILookup<string, Signature> Methods; // By their owner, with the inherited ones.
+    public readonly List<Signature> Records;
+    public readonly List<Enumeration> Enums;
+    public readonly List<string> Classes;
+    public readonly ILookup<string, string> Bases;
+    public readonly List<string> Errors;
     public readonly bool IsNative;
+    public readonly bool HasAnnotations;
 
+    private readonly ILookup<string, Listed> _declared; // By "Owner.method".
     private readonly ConcurrentDictionary<Tuple<Operation, string>, Binding> _bindings = new ConcurrentDictionary<Tuple<Operation, string>, Binding>();
 
-    public Catalog(ReplyReader reply)
-        : this(Parse(reply.Decode("value")), reply.Has("records") ? Parse(reply.Decode("records")) : Array.Empty<Signature>())
+    // Takes the keys of the reply. Servers up to 0.5.0 have no types.
+    public Catalog(object value, object records, object exactTypes)
     {
-    }
-
-    private Catalog(Signature[] methods, Signature[] records)
-    {
-        Methods = methods.ToLookup(method => method.Owner);
-        Records = records;
-        IsNative = methods.Any(method => method.Result != null || method.Parameters.Exists(parameter => parameter.Shape != null));
+        var types = new Listed(exactTypes ?? new Dictionary<string, object>());
+        var methods = Parse(value);
+        var plainRecords = Parse(records ?? new List<object>());
+        HasAnnotations = "python".Equals(types["language"]);
+        IsNative = exactTypes != null ? !HasAnnotations
+            : methods.Exists(method => method.Result != null || method.Parameters.Exists(parameter => parameter.Shape != null));
+        Bases = types.All("classes").SelectMany(one => one.Values("bases").Select(name => new { one.Name, Base = Expect<string>(name, "a base") }))
+            .ToLookup(pair => pair.Name, pair => pair.Base);
+        _declared = types.All("methods").ToLookup(method => method["class"] + "." + method.Name);
+        var byName = methods.ToLookup(method => method.Owner + "." + method.Name);
+        Methods = methods.Select(method => WithTypes(method, byName)).ToLookup(method => method.Owner);
+        Records = exactTypes == null ? plainRecords
+            : types.All("records").ConvertAll(record => new Signature(record, plainRecords.Find(one => one.Name == record.Name), IsNative));
+        Enums = types.All("enums").ConvertAll(one => new Enumeration(one));
+        Classes = types.All("classes").Select(one => one.Name).Union(Owners).ToList();
+        Errors = types.All("errors").ConvertAll(one => one.Name);
     }
 
     // The types of handles that have methods.
@@ -32,8 +47,44 @@ private sealed class Catalog
         return _bindings.GetOrAdd(Tuple.Create(operation, owner), key => new Binding(this, key.Item1, key.Item2));
     }
 
-    private static Signature[] Parse(object list)
+    // Returns the class, and then all its ancestors.
+    public List<string> Lineage(string owner)
     {
-        return Expect<List<object>>(list, "the list of signatures").Select(text => new Signature(Expect<string>(text, "a signature"))).ToArray();
+        var all = new List<string> { owner };
+        for (var i = 0; i < all.Count; i++)
+        {
+            all.InsertRange(i + 1, Bases[all[i]].Except(all).ToList());
+        }
+
+        return all;
+    }
+
+    // Returns the classes in the lineage that have a method of this name themselves.
+    public List<string> Declarers(string owner, string method)
+    {
+        return Lineage(owner).FindAll(one => _declared.Contains(one + "." + method));
+    }
+
+    // Adds the kinds of a type and of all its parts.
+    public void CollectKinds(Shape shape, HashSet<string> kinds)
+    {
+        var record = kinds.Add(shape.Kind) ? Records.Find(one => one.Name == shape.Kind) : null;
+        foreach (var part in record == null ? shape.Items : record.Parameters.Select(field => field.Shape))
+        {
+            CollectKinds(part, kinds);
+        }
+    }
+
+    private static List<Signature> Parse(object list)
+    {
+        return Expect<List<object>>(list, "the list of signatures").ConvertAll(text => new Signature(Expect<string>(text, "a signature")));
+    }
+
+    // If several ancestors have the method, its text shows which one the server has chosen.
+    private Signature WithTypes(Signature plain, ILookup<string, Signature> all)
+    {
+        var declarers = Declarers(plain.Owner, plain.Name).FindAll(owner => all[owner + "." + plain.Name].Any(plain.IsLike));
+        var nearest = declarers.Except(declarers.SelectMany(owner => Lineage(owner).Skip(1))).FirstOrDefault();
+        return nearest == null ? plain : new Signature(_declared[nearest + "." + plain.Name].First(), plain, IsNative);
     }
 }

@@ -20,7 +20,7 @@ private sealed class Comparison
     private static IEnumerable<Operation> OperationsOf(Type type)
     {
         return new[] { type }.Concat(type.GetInterfaces()).SelectMany(one => one.GetMethods(BindingFlags.Public | BindingFlags.Instance))
-            .Select(Operation.Of).Where(operation => !operation.IsDispose);
+            .Where(method => method.IsVirtual).Select(Operation.Of).Where(one => !one.IsDispose && (one.Method.IsAbstract || one.Defect != null));
     }
 
     private void CompareMethods(Type type, string owner)
@@ -30,8 +30,14 @@ private sealed class Comparison
             return;
         }
 
-        foreach (var operation in OperationsOf(type))
+        if (Bodies.DefectOf(type) != null)
         {
+            _differences.Add(Bodies.DefectOf(type));
+        }
+
+        foreach (var operation in OperationsOf(type).Where(one => !IsHidden(one, type, owner)))
+        {
+            var before = _differences.Count;
             var binding = _catalog.Bind(operation, owner);
             var defect = operation.Defect ?? binding.Defect ?? (binding.Signature == null ? "the server lists no method " + binding.Name : null);
             if (defect != null)
@@ -43,11 +49,34 @@ private sealed class Comparison
                 CompareParameters(operation, binding);
             }
 
-            if (operation.Result != null)
+            if (operation.Result != null && operation.Defect == null)
             {
-                Compare(operation.Title + ", result", operation.Result, defect == null ? binding.Signature.Result : null, false);
+                var isListed = defect == null && !binding.Signature.SendsPieces
+                    && (_catalog.IsNative || operation.Parameters.All(one => one.ParameterType != typeof(Into)));
+                Compare(operation.Title + ", result", operation.Result, isListed ? binding.Signature.Result : null, false);
+            }
+
+            if (_differences.Count == before)
+            {
+                _differences.AddRange(ObstaclesOf(operation));
             }
         }
+    }
+
+    // Returns whether both sides replace this method of a base. Its signature may then differ.
+    private bool IsHidden(Operation operation, Type type, string owner)
+    {
+        var method = operation.Method;
+        return _catalog.Declarers(owner, _catalog.Bind(operation, owner).Name).Count > 1
+            && OperationsOf(type).Any(one => one.Method.Name == method.Name && one.Method.DeclaringType.GetInterfaces().Contains(method.DeclaringType));
+    }
+
+    // Returns the class with the name of the interface, or else the first one that has most of its methods.
+    private string ClassFor(Type type, List<string> classes)
+    {
+        var name = new Spelling(type.Name, Spelling.OfInterface(type.Name), type);
+        var nearest = classes.OrderBy(owner => OperationsOf(type).Count(one => _catalog.Bind(one, owner).Defect != null));
+        return name.AllIn(classes).Concat(nearest).FirstOrDefault() ?? name.Usual;
     }
 
     private void CompareParameters(Operation operation, Binding binding)
@@ -88,16 +117,16 @@ private sealed class Comparison
 
         if (Remote.IsInterface(type))
         {
-            var name = new Spelling(type.Name, Regex.Replace(type.Name, "^I(?=[A-Z])", ""), type);
-            var nearest = _catalog.Owners.OrderBy(owner => OperationsOf(type).Count(one => _catalog.Bind(one, owner).Defect != null));
-            CompareMethods(type, name.AllIn(_catalog.Owners).Concat(nearest).FirstOrDefault() ?? name.Usual);
+            CompareMethods(type, ClassFor(type, _catalog.Owners.ToList()));
             return;
         }
 
         var record = RecordType.Of(type);
         var parts = type.IsArray ? new[] { type.GetElementType() } : type.GetGenericArguments();
-        Array.ForEach(record == null ? parts : Array.ConvertAll(record.Fields, field => field.Type), Explore);
+        Array.ForEach(record == null ? parts : Array.ConvertAll(record.Fields, field => field.Declared), Explore);
     }
+
+    // #include "interfaces/Comparison.Calls.cs"
 
     // #include "interfaces/Comparison.Types.cs"
 }

@@ -7,7 +7,11 @@ private sealed class Operation
     public readonly Type Result; // Without its task. Null if there is none.
     public readonly string Defect; // Null unless no server can have such a method.
     public readonly bool IsDispose;
+    public readonly MethodInfo Method;
     public readonly Func<Remote, object[], object> Run;
+#if NET
+    public readonly Lazy<Func<object, object[], object>> Body; // Null unless the interface has the code.
+#endif
 
     private static readonly ConcurrentDictionary<MethodInfo, Operation> Known = new ConcurrentDictionary<MethodInfo, Operation>();
 
@@ -18,7 +22,8 @@ private sealed class Operation
     private Operation(MethodInfo method)
     {
         var type = method.ReturnType;
-        Name = new Spelling(method.Name, Regex.Replace(method.Name, "(?<=.)Async$", ""), method);
+        Name = new Spelling(method.Name, Spelling.OfMethod(method.Name), method);
+        Method = method;
         Title = method.DeclaringType.Name + "." + method.Name;
         Parameters = method.GetParameters();
         IsDispose = method.DeclaringType == typeof(IDisposable) || method.DeclaringType.FullName == "System.IAsyncDisposable";
@@ -26,7 +31,16 @@ private sealed class Operation
         _isAsync = _isValueTask || typeof(Task).IsAssignableFrom(type);
         Result = _isAsync ? type.GetGenericArguments().FirstOrDefault() : type == typeof(void) ? null : type;
         Defect = DefectOf(method);
-        var run = typeof(Operation).GetMethod("RunFor").MakeGenericMethod(Defect == null && Result != null ? Result : typeof(object));
+        var isCall = Defect == null && method.IsAbstract;
+        var run = typeof(Operation).GetMethod("RunFor").MakeGenericMethod(isCall && Result != null ? Result : typeof(object));
+#if NET
+        Body = Defect == null && !isCall ? new Lazy<Func<object, object[], object>>(() => Bodies.Compile(method)) : null;
+        if (isCall && type.IsGenericType && type.GetGenericTypeDefinition() == typeof(IAsyncEnumerable<>))
+        {
+            _isAsync = true;
+            run = typeof(Operation).GetMethod("LoopFor").MakeGenericMethod(type.GetGenericArguments());
+        }
+#endif
         Run = (Func<Remote, object[], object>)Delegate.CreateDelegate(typeof(Func<Remote, object[], object>), this, run);
     }
 
@@ -65,6 +79,16 @@ private sealed class Operation
         return Result == null ? null : (object)((Task<T>)task).Result;
     }
 
+#if NET
+    public object LoopFor<T>(Remote remote, object[] arguments)
+    {
+        var place = Array.FindIndex(arguments, argument => argument is CancellationToken);
+        Func<CancellationToken, Task<Generator>> start = token => CallAsync<Generator>(
+            remote, (place < 0 ? arguments.Append(token) : arguments.Select((argument, i) => i == place ? token : argument)).ToArray());
+        return new AsyncItems<T>(start, place < 0 ? CancellationToken.None : (CancellationToken)arguments[place]);
+    }
+#endif
+
     private string DefectOf(MethodInfo method)
     {
 #if !NET
@@ -72,8 +96,18 @@ private sealed class Operation
         {
             return "ValueTask needs .NET 6; return a Task";
         }
+
+        if (!method.IsAbstract)
+        {
+            return "a body needs .NET 6; write an extension method";
+        }
+#else
+        if (method.ReturnType.IsByRefLike || Parameters.Any(parameter => parameter.ParameterType.IsByRefLike))
+        {
+            return "it uses a Span or another ref struct; use an array or Memory";
+        }
 #endif
-        if (method.IsSpecialName || method.IsGenericMethod)
+        if (method.IsAbstract && (method.IsSpecialName || method.IsGenericMethod))
         {
             return "it is a property, an event or generic; write a plain method";
         }

@@ -31,6 +31,15 @@ internal sealed class Remote
         }
     }
 
+    public static void RequireProxy(Type type)
+    {
+        RequireInterface(type);
+        if (Bodies.DefectOf(type) != null)
+        {
+            throw new NotSupportedException("cannot call a server through " + Bodies.DefectOf(type));
+        }
+    }
+
     public static object Wrap(Handle handle, Type type)
     {
         var create = Factories.GetOrAdd(type, one => (Func<Remote, object>)Delegate.CreateDelegate(
@@ -60,7 +69,7 @@ internal class Proxy : DispatchProxy
     public static T Create<T>(Remote remote)
         where T : class
     {
-        Remote.RequireInterface(typeof(T));
+        Remote.RequireProxy(typeof(T));
         var proxy = Create<T, Proxy>();
         ((Proxy)(object)proxy)._remote = remote;
         return proxy;
@@ -74,7 +83,8 @@ internal class Proxy : DispatchProxy
 
     protected override object Invoke(MethodInfo targetMethod, object[] args)
     {
-        return Operation.Of(targetMethod).Run(_remote, args);
+        var operation = Operation.Of(targetMethod);
+        return operation.Body == null ? operation.Run(_remote, args) : operation.Body.Value(this, args);
     }
 }
 #else
@@ -92,7 +102,7 @@ private sealed class Proxy : RealProxy
     public static T Create<T>(Remote remote)
         where T : class
     {
-        Remote.RequireInterface(typeof(T));
+        Remote.RequireProxy(typeof(T));
         return (T)new Proxy(typeof(T), remote).GetTransparentProxy();
     }
 

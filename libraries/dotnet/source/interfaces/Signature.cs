@@ -7,6 +7,23 @@ private sealed class Signature
     public readonly List<Parameter> Parameters = new List<Parameter>();
     public readonly bool TakesMore;
     public readonly Shape Result; // Null if the server does not say.
+    public readonly bool SendsPieces;
+    public readonly string PythonClass; // Of a record that is not a dict.
+    public readonly bool IsNamedTuple;
+
+    // `plain` is the line for the same method or record, or null.
+    public Signature(Listed exact, Signature plain, bool isNative)
+    {
+        Name = exact.Name;
+        Text = plain == null ? Name : plain.Text;
+        Owner = plain == null ? "" : plain.Owner;
+        Parameters = exact.All(exact.Has("fields") ? "fields" : "parameters").ConvertAll(one => new Parameter(one, isNative));
+        TakesMore = exact.Has("more");
+        Result = exact.ShapeOf("result");
+        SendsPieces = exact.Has("pieces");
+        PythonClass = exact.Has("marker") ? exact["class"] as string : null;
+        IsNamedTuple = "namedtuple".Equals(exact["marker"]);
+    }
 
     public Signature(string text)
     {
@@ -26,15 +43,31 @@ private sealed class Signature
             }
         }
     }
+
+    // Returns whether the lines differ only in their owners.
+    public bool IsLike(Signature other)
+    {
+        return Text.SkipWhile(letter => letter != '(').SequenceEqual(other.Text.SkipWhile(letter => letter != '('));
+    }
 }
 
 // A parameter, or a field of a record.
 private sealed class Parameter
 {
     public readonly string Name;
-    public readonly Shape Shape; // Null in Python.
+    public readonly Shape Shape; // Null if the server does not say.
     public readonly bool IsOptional;
     public readonly bool NeedsName;
+
+    private volatile HashSet<string> _kinds;
+
+    public Parameter(Listed exact, bool isNative)
+    {
+        Name = exact.Name;
+        Shape = Expect<Shape>(exact.ShapeOf("type"), "a type");
+        IsOptional = exact.Has("default") || exact.Has("optional") || (isNative && Shape.Kind == "?");
+        NeedsName = exact.Has("keyword");
+    }
 
     public Parameter(string text, bool needsName)
     {
@@ -44,24 +77,16 @@ private sealed class Parameter
         IsOptional = parts[4].Success || (Shape != null && Shape.Kind == "?");
         NeedsName = needsName;
     }
-}
 
-// A type of a C server.
-private sealed class Shape
-{
-    public readonly string Text;
-    public readonly string Kind; // The name of a type, or "[]" for a list, "<>" for a map and "?" for an optional value.
-    public readonly Shape Item;
-
-    public Shape(string text)
+    public HashSet<string> KindsIn(Catalog catalog)
     {
-        Text = Kind = Regex.Replace(text, @"\s", "");
-        var outer = Regex.Match(Text, @"\A(?:(?<item>.+)(?:\[\w*\]|\?)|map<(?<item>.+)>)\z");
-        if (outer.Success)
+        if (_kinds == null)
         {
-            var last = Text[Text.Length - 1];
-            Kind = last == ']' ? "[]" : last == '?' ? "?" : "<>";
-            Item = new Shape(outer.Groups["item"].Value);
+            var kinds = new HashSet<string>();
+            catalog.CollectKinds(Shape, kinds);
+            _kinds = kinds;
         }
+
+        return _kinds;
     }
 }

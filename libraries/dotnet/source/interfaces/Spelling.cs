@@ -16,6 +16,28 @@ private sealed class Spelling
         _stem = exact != null ? null : stem;
     }
 
+    public bool IsExact
+    {
+        get { return _stem == null; }
+    }
+
+    // For the members of Python's enums.
+    public string InCapitals
+    {
+        get { return IsExact ? Usual : Usual.ToUpperInvariant(); }
+    }
+
+    // This and the next method return a stem.
+    public static string OfInterface(string name)
+    {
+        return Regex.Replace(name, "^I(?=[A-Z])", "");
+    }
+
+    public static string OfMethod(string name)
+    {
+        return Regex.Replace(name, "(?<=.)Async$", "");
+    }
+
     // Returns the names that fit best. Several names are a tie.
     public string[] AllIn(IEnumerable<string> names)
     {

@@ -15,10 +15,10 @@ private sealed class Connection : IDisposable
     {
         _socket = socket;
         _stream = stream;
-        Buffer = new byte[FirstBufferBytes];
+        Inbox = new byte[FirstBufferBytes];
     }
 
-    public byte[] Buffer { get; private set; }
+    public byte[] Inbox { get; private set; }
 
     // The number of unread bytes in the buffer.
     public int Count { get; private set; }
@@ -34,7 +34,7 @@ private sealed class Connection : IDisposable
     // Grows the buffer for a long frame.
     public void Expect(int count)
     {
-        if (count > Buffer.Length && Buffer.Length < PieceBytes)
+        if (count > Inbox.Length && Inbox.Length < PieceBytes)
         {
             MoveTo(new byte[PieceBytes]);
         }
@@ -88,7 +88,7 @@ private sealed class Connection : IDisposable
         var taken = Math.Min(got, frameBytes);
         _start = 0;
         Count = got - taken;
-        System.Buffer.BlockCopy(room.Items, room.Offset + taken, Buffer, 0, Count);
+        Buffer.BlockCopy(room.Items, room.Offset + taken, Inbox, 0, Count);
         return taken;
     }
 
@@ -187,12 +187,12 @@ private sealed class Connection : IDisposable
     private async Task<bool> ReadAsync(int count, bool isAsync, int most)
     {
         Expect(count);
-        MoveTo(Buffer);
+        MoveTo(Inbox);
         try
         {
             for (var got = 1; got > 0 && Count < count; Count += got)
             {
-                got = await ReceiveAsync(new Block(Buffer, Count, Math.Min(Buffer.Length, most) - Count), isAsync).ConfigureAwait(false);
+                got = await ReceiveAsync(new Block(Inbox, Count, Math.Min(Inbox.Length, most) - Count), isAsync).ConfigureAwait(false);
             }
         }
         catch (Exception error)
@@ -221,8 +221,8 @@ private sealed class Connection : IDisposable
 
     private void MoveTo(byte[] buffer)
     {
-        System.Buffer.BlockCopy(Buffer, _start, buffer, 0, Count);
-        Buffer = buffer;
+        Buffer.BlockCopy(Inbox, _start, buffer, 0, Count);
+        Inbox = buffer;
         _start = 0;
     }
 }

@@ -175,8 +175,8 @@ private sealed class Exchange
             var most = room.Count > 0 ? HeadBytes + room.OddBytes : int.MaxValue;
             Check(await _link.FillAsync(HeadBytes, _transfer.IsAsync, most).ConfigureAwait(false));
             var head = _link.Take(HeadBytes);
-            var type = (char)_link.Buffer[head];
-            var length = Number(_link.Buffer, head + 1, sizeof(int));
+            var type = (char)_link.Inbox[head];
+            var length = Number(_link.Inbox, head + 1, sizeof(int));
             CheckLength(type, length);
             if (type != 'D' && type != 'E')
             {
@@ -206,7 +206,7 @@ private sealed class Exchange
                 _link.Expect((int)length);
                 Check(await _link.FillAsync(1, _transfer.IsAsync, room.Count > 0 ? room.OddBytes : int.MaxValue).ConfigureAwait(false));
                 var count = (int)Math.Min(length, _link.Count);
-                await _transfer.Reply.AddAsync(_link.Buffer, _link.Take(count), count, _transfer).ConfigureAwait(false);
+                await _transfer.Reply.AddAsync(_link.Inbox, _link.Take(count), count, _transfer).ConfigureAwait(false);
                 length -= count;
             }
 
@@ -236,7 +236,7 @@ private sealed class Exchange
     // Handles a frame other than D and E. Returns null if the reply goes on.
     private Failed HandleControl(char type, int start, int length)
     {
-        var bytes = _link.Buffer;
+        var bytes = _link.Inbox;
         Func<int, string> text = at => Encoding.UTF8.GetString(bytes, start + at, length - at);
         Func<int> code = () => unchecked((int)Number(bytes, start, sizeof(int)));
         Func<int, long> number = at => Number(bytes, start + at, sizeof(long));
