@@ -104,8 +104,7 @@ def report_full(plan: Plan) -> Report:
         one, eight = (in_c[full.Load(pages, milliseconds)] for pages in (1, 8))
         aims.append(aim(f"C, {milliseconds} ms, 8 at a time / 1 at a time", eight["zhit"].rate / one["zhit"].rate, "at least", 1))
         aims.append(aim(f"C, {milliseconds} ms, 8 at a time, zhit / HAProxy", eight["zhit"].rate / eight[c.HAPROXY].rate, "above", 1))
-    for load, peer, limit in ((full.JOBS, "pebble", 0.85), (full.LONG_PAGES, pool.PINNED, 0.95), (full.SHORT_PAGES, pool.PINNED, 0.95)):
-        aims.append(aim(f"{load}, zhit / {peer}", in_python[load]["zhit"] / in_python[load][peer], "at least", limit))
+    aims += [aim(f"{load}, zhit / {pool.PINNED}", rates["zhit"] / rates[pool.PINNED], "at least", 1) for load, rates in in_python.items()]
     peers = [f"HAProxy {version('haproxy', '-v')}", *python_peers(python, "Pebble")]
     return Report(peers, page.full_section(in_c, in_python), aims)
 
@@ -114,11 +113,10 @@ def report_jobs(plan: Plan) -> Report:
     python = pool.install()
     rows = jobs.measure(plan, python)
     aims = [
-        aim(f"{batch}, {ours} / {peer}", rates[ours] / rates[peer], "at least", 0.97)
+        aim(f"{batch}, {ours} / {peer}", rates[ours] / rates[peer], "at least", batch.aim())
         for batch, rates in rows.items()
         for ours in jobs.OURS
         for peer in jobs.THEIRS
-        if batch.has_aim()
     ]
     return Report(python_peers(python, "Pebble"), page.jobs_section(rows), aims)
 

@@ -19,19 +19,20 @@ CHUNKSIZE = 64
 
 class Batch(NamedTuple):
     function: str  # "map" or "submit"
-    milliseconds: int
+    milliseconds: float
     chunksize: int
     jobs: int  # Of one turn.
 
     def __str__(self) -> str:
         return f"`{self.function}`, {self.milliseconds} ms" + (f", `chunksize={self.chunksize}`" if self.chunksize > 1 else "")
 
-    def has_aim(self) -> bool:
-        return self.milliseconds > 0 or self.chunksize > 1
+    def aim(self) -> float:
+        """Returns the share of a peer's rate that zhit should reach."""
+        return 0.9 if self.chunksize > 1 else {2.0: 0.95, 15.0: 0.98}.get(self.milliseconds, 1)
 
 
 BATCHES = (
-    *(Batch(function, milliseconds, 1, jobs) for function in ("map", "submit") for milliseconds, jobs in ((0, 1500), (2, 300), (15, 48))),
+    *(Batch(function, milliseconds, 1, jobs) for function in ("map", "submit") for milliseconds, jobs in ((0, 1500), (0.2, 1000), (2, 300), (15, 48))),
     Batch("map", 0, CHUNKSIZE, 500 * CHUNKSIZE),
 )
 

@@ -24,7 +24,7 @@ class Library:
     def echo(self, value: Any) -> Any:
         return value
 
-    def work(self, milliseconds: int) -> int:
+    def work(self, milliseconds: float) -> float:
         return work(milliseconds)
 
     def result(self, kind_and_size: tuple[str, int]) -> Any:
@@ -82,11 +82,11 @@ class Locked:
 class Jobs:
     """The class for `map` and `submit`. The other pools get the function `work`."""
 
-    def work(self, milliseconds: int) -> int:
+    def work(self, milliseconds: float) -> float:
         return work(milliseconds)
 
 
-def work(milliseconds: int) -> int:
+def work(milliseconds: float) -> float:
     """Uses so much CPU time."""
     if milliseconds:
         end = time.thread_time() + milliseconds / 1e3

@@ -89,14 +89,14 @@ def pdfium(peer: Peer, seconds: float, lines: int, curves: int) -> float:
     return rate_of(lambda: peer.page(data, RENDER_CALLS), job(data, RENDER_CALLS), seconds, THREADS)
 
 
-def full(peer: Peer, seconds: float, threads: int, milliseconds: int, calls: int) -> float:
+def full(peer: Peer, seconds: float, threads: int, milliseconds: float, calls: int) -> float:
     """With 0 `calls`, it runs single jobs instead of pages."""
     if not calls:
         return rate_of(lambda: peer.job("work", milliseconds), milliseconds, seconds, threads)
     return rate_of(lambda: peer.page(b"", [("work", milliseconds)] * calls), [milliseconds] * calls, seconds, threads)
 
 
-def batch(peer: Peer, function: str, milliseconds: int, chunksize: int, jobs: int) -> float:
+def batch(peer: Peer, function: str, milliseconds: float, chunksize: int, jobs: int) -> float:
     """Returns the jobs a second, from the first submission to the last result."""
     items, start = [milliseconds] * jobs, time.perf_counter()
     if function == "map":

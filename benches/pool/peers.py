@@ -50,11 +50,11 @@ class Peer(ABC):
         """Runs one call on a new object."""
         return self.page(b"", [(method, argument)])[0]
 
-    def submit(self, milliseconds: int) -> Future[int]:
+    def submit(self, milliseconds: float) -> Future[float]:
         """Submits `work`, if the peer has jobs."""
         raise NotImplementedError
 
-    def map(self, items: list[int], chunksize: int) -> Iterator[int]:
+    def map(self, items: list[float], chunksize: int) -> Iterator[float]:
         raise NotImplementedError
 
 
@@ -75,10 +75,10 @@ class Zhit(Peer):
         pool.start()
         return pool
 
-    def submit(self, milliseconds: int) -> Future[int]:
+    def submit(self, milliseconds: float) -> Future[float]:
         return self.jobs.submit(Jobs.work, milliseconds)
 
-    def map(self, items: list[int], chunksize: int) -> Iterator[int]:
+    def map(self, items: list[float], chunksize: int) -> Iterator[float]:
         return self.jobs.map(Jobs.work, items, chunksize=chunksize)
 
 
@@ -103,12 +103,12 @@ class Pebble(JobPool):
     def run(self, function: Callable[..., Any], *arguments: Any) -> Any:
         return self.pool.schedule(function, arguments, timeout=self.timeout).result()
 
-    def submit(self, milliseconds: int) -> Future[int]:
-        future: Future[int] = self.pool.schedule(work, (milliseconds,))
+    def submit(self, milliseconds: float) -> Future[float]:
+        future: Future[float] = self.pool.schedule(work, (milliseconds,))
         return future
 
-    def map(self, items: list[int], chunksize: int) -> Iterator[int]:
-        results: Iterator[int] = self.pool.map(work, items, chunksize=chunksize).result()
+    def map(self, items: list[float], chunksize: int) -> Iterator[float]:
+        results: Iterator[float] = self.pool.map(work, items, chunksize=chunksize).result()
         return results
 
 
@@ -164,10 +164,10 @@ class StandardExecutor(JobPool):
     def run(self, function: Callable[..., Any], *arguments: Any) -> Any:
         return self.pool.submit(function, *arguments).result(self.timeout)
 
-    def submit(self, milliseconds: int) -> Future[int]:
+    def submit(self, milliseconds: float) -> Future[float]:
         return self.pool.submit(work, milliseconds)
 
-    def map(self, items: list[int], chunksize: int) -> Iterator[int]:
+    def map(self, items: list[float], chunksize: int) -> Iterator[float]:
         return self.pool.map(work, items, chunksize=chunksize)
 
 

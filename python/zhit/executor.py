@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from zhit import _servers
 from zhit._keeper.life import START_SECONDS
+from zhit._load import nesting, script
 from zhit._load.origins import Origin
 from zhit._page import jobs, maps, serve_flags
 from zhit._page.callers import NO_KEYWORDS, Served
@@ -50,6 +51,7 @@ class Executor(concurrent.futures.Executor):
     - `max_tasks_per_child` and `max_memory` replace a server after so many jobs, or when it has grown to this size, such as "500MiB".
     - `timeout` is the deadline of each job, from its start (none). Then its future has `zhit.Timeout`; after a crash, `zhit.Lost`.
     - `pool="name"` shares the servers with all your processes whose executors have this name and the same arguments.
+    - `import_script=True` runs the top level of your script in each server, as spawn does. `False` silences the warning about it.
     - `mp_context` is ignored, because each server is a new interpreter."""
 
     def __init__(
@@ -63,6 +65,7 @@ class Executor(concurrent.futures.Executor):
         timeout: Duration | None = None,
         max_memory: int | str | None = None,
         pool: str | None = None,
+        import_script: bool | None = None,
     ) -> None:
         if max_workers is None:
             max_workers = getattr(os, "process_cpu_count", os.cpu_count)() or 1
@@ -74,7 +77,9 @@ class Executor(concurrent.futures.Executor):
             from concurrent.futures import process  # noqa: F401 - a page finds only the exceptions that it has imported
         self._max_workers = serve_flags.count("max_workers", max_workers)  # dask reads this attribute.
         max_hits = None if max_tasks_per_child is None else serve_flags.count("max_tasks_per_child", max_tasks_per_child)
-        origin, setup_args = Origin(functions.Executor), (None if pool else os.urandom(16).hex(), initializer, tuple(initargs))
+        main = _script_to_import(import_script)
+        origin, owner = Origin(functions.Executor, main), (main and main.path) if pool else os.urandom(16).hex()
+        origin.sender.has_handles, setup_args = False, (owner, initializer, tuple(initargs))
         timeout, grace = (math.inf, None) if timeout is None else (timeout, GRACE_SECONDS)
         self._place, slots = _servers.own(origin, setup_args, max_workers, max_hits, max_memory, pool, timeout=timeout, grace=grace)
         self._place.lends_stdout = not pool
@@ -139,12 +144,21 @@ class Executor(concurrent.futures.Executor):
         self._finalizer.detach()
 
     def _check_open(self) -> None:
+        script.stop_loading()  # A script without a guard begins its work here.
         if self._is_shut_down:
             raise _after_shutdown()
         if failure := self._place.refusal:
             raise failure()
         if jobs.Exit.has_begun or not threading.main_thread().is_alive():
             raise RuntimeError("cannot schedule new futures after interpreter shutdown")
+
+
+def _script_to_import(import_script: bool | None) -> script.Script | None:
+    if import_script is not None and type(import_script) is not bool:
+        raise TypeError(f"cannot use import_script={import_script!r:.100}: write True or False")
+    if import_script is None and not nesting.forbids(functions.NAME) and (main := script.current()):
+        main.warn_of_settings()
+    return script.current() if import_script else None
 
 
 def _after_shutdown() -> RuntimeError:

@@ -235,7 +235,13 @@ def test_processes_share_an_executor_with_a_name(site):
 
 
 @pytest.mark.parametrize(
-    ("kind", "name", "value"), [(ValueError, "max_workers", 0), (TypeError, "initializer", 1), (ValueError, "max_tasks_per_child", 0)]
+    ("kind", "name", "value"),
+    [
+        (ValueError, "max_workers", 0),
+        (TypeError, "initializer", 1),
+        (TypeError, "import_script", "yes"),
+        (ValueError, "max_tasks_per_child", 0),
+    ],
 )
 def test_a_bad_argument_is_refused(kind, name, value):
     with raises(kind, name):

@@ -64,3 +64,27 @@ def test_a_wrong_import_is_found(allowed, wrong):
 def test_all_imports_follow_the_table(allowed):
     files = [path.relative_to(TOP) for path in sorted(TOP.glob("zhit/**/*.py"))]
     equal([f"{path} imports {name}" for path in files for name in forbidden(allowed, path.parts, (TOP / path).read_text())], [])
+
+
+def private_names(path):
+    """Returns the private names that a file defines, and those that it takes from another module."""
+    defined, used = set(), set()
+    for node in ast.walk(ast.parse(path.read_text())):
+        name = getattr(node, "attr", None) or getattr(node, "name", None) or getattr(node, "id", None) or ""
+        if not re.match("_[a-zA-Z]", name):
+            continue
+        is_foreign = isinstance(node, ast.alias) or (isinstance(node, ast.Attribute) and ast.unparse(node.value) in ("server", "client"))
+        if is_foreign:
+            used.add(name)
+        elif isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef)) or isinstance(getattr(node, "ctx", None), ast.Store):
+            defined.add(name)
+    return defined, used
+
+
+def test_the_package_uses_only_the_declared_parts_of_the_single_files():
+    singles = [TOP / "zhit/client.py", TOP / "zhit/server.py"]
+    defined = {name for path in singles for name in private_names(path)[0]}
+    used = {name for path in TOP.glob("zhit/**/*.py") if path not in singles for name in private_names(path)[1]}
+    section = (TOP / "README.md").read_text().partition("## The single files")[2].partition("\n## ")[0]
+    declared = set(re.findall(r"`(_\w+)`", section))
+    equal((used & defined - declared, declared - defined), (set(), set()))

@@ -437,3 +437,14 @@ def test_ctrl_c_reaches_the_page_while_a_proxy_is_made_or_dropped(pools, monkeyp
         gc.collect()
         assert 10 < step < 999, step
     equal([each.exc_value for each in unraisable], [])
+
+
+class Edges(list):
+    def __call__(self):
+        return list(self)
+
+
+def test_an_attribute_that_can_be_called_has_its_own_truth(shelf):
+    for items in [], [1]:
+        shelf.hook = Edges(items)
+        equal((bool(shelf.hook), shelf.hook()), (bool(items), items))

@@ -120,3 +120,13 @@ waiting.result()
 assert wait.start_time < still_full_at < wait.end_time
 """
     run_page(site, route, code)
+
+
+def test_the_span_of_a_job_names_its_function(site):
+    code = """
+with zhit.Executor(1) as executor:
+    for name, chunksize in ("abs", 1), ("hex", 2):
+        list(executor.map(eval(name), range(chunksize), chunksize=chunksize))
+        equal(taken(page(None, "run"))["zhit.call run"].attributes["zhit.function"], name)
+"""
+    run_page(site, "here", code)

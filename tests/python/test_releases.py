@@ -1,4 +1,4 @@
-"""The package of the previous release and this one understand each other. Pickles and exceptions contain the names of zhit's modules."""
+"""The packages of earlier releases and this one understand each other. Pickles and exceptions contain the names of zhit's modules."""
 
 import shutil
 import sys
@@ -8,6 +8,7 @@ from support import ROOT, equal
 
 pytestmark = [pytest.mark.needs("git"), pytest.mark.slow]
 
+OLDEST, LATEST = "f3f2e052", (ROOT / "tests/previous-release").read_text().split()[-1]  # The first one is 0.4.0.
 CURRENT = ROOT / "python"
 LIB = """
 import collections, dataclasses, enum, pickle
@@ -64,10 +65,15 @@ import zhit
 from lib import *
 from support import equal, raises
 
-address, own, other = sys.argv[1:]
+address, own, other, release = sys.argv[1:]
+has_oldest_server = release == "oldest" and address.endswith("old_server.sock")
 with zhit.Pool(Lib, address=address, pickle=True, slots=1) as pool:
-    chunks = {"chunksize": 3} if hasattr(pool, "_map") else {}
-    equal(list(pool.map(Lib.echo, range(10), **chunks)), list(range(10)))
+    chunks = {"chunksize": 3} if hasattr(zhit, "Executor") else {}
+    items = [*range(10), *([n] * n for n in range(10)), Point(1), bytes(100_000), None]
+    equal(list(pool.map(Lib.echo, items, **chunks)), items)
+    equal([future.result() for future in [pool.submit(Lib.echo, value=item) for item in items]], items)
+    equal(type(pool.submit(Lib.refuse).exception()), Refusal)
+    equal([type(each) for each in pool.map(Lib.save, range(4), return_exceptions=True, **chunks)], [AttributeError] * 4)
 with zhit.Pool(Lib, address=address, pickle=True).open() as lib:
     assert zhit.__file__.startswith(own) and lib.home().startswith(other)
     length, tally = Meters(2), Tally("aab")
@@ -79,14 +85,14 @@ with zhit.Pool(Lib, address=address, pickle=True).open() as lib:
     equal(lib.echo(lib.parts())[0].size(), 3)
     equal(type(lib.answers()), zhit.Answers)
     with contextlib.redirect_stderr(io.StringIO()) as stderr:
-        equal([lib.save(file := io.BytesIO()), file.getvalue()], [5, b""])
-    equal("too old to copy it back" in stderr.getvalue(), address.endswith("old_server.sock"))
+        equal([lib.save(file := io.BytesIO()), file.getvalue()], [5, b"" if release == "oldest" else b"saved"])
+    equal("too old to copy it back" in stderr.getvalue(), has_oldest_server)
 
     class OnlyHere: pass
     part = lib.parts()[0]
     equal([len(part), part == lib.parts()[0], part != 1, part == "x"], [3, True, True, "a rule"])
     equal([part == map(str, []), part == OnlyHere()], [False, False])
-    if address.endswith("old_server.sock"):
+    if has_oldest_server:
         with raises(TypeError, "too old"):
             part != "x"
         with raises(AttributeError, "too old"):
@@ -140,9 +146,31 @@ if __name__ == "__main__":
 """
 
 
+# The servers of this executor run the package in "next".
+EXECUTOR = """
+import os, zhit
+from support import equal
+
+def home(): return os.path.exists(os.path.join(os.path.dirname(zhit.__file__), "new"))
+
+with zhit.Executor(1) as executor:
+    os.rename("site/zhit", "site/previous")
+    os.rename("next", "site/zhit")
+    equal(executor.submit(home).result(), True)
+    equal([future.result() for future in [executor.submit(int, "10", base=n) for n in range(2, 9)]], list(range(2, 9)))
+    equal(list(executor.map(divmod, range(10), [3] * 10, chunksize=3)), [divmod(n, 3) for n in range(10)])
+    equal(type(executor.submit(int, "x").exception()), ValueError)
+"""
+
+
+@pytest.fixture(params=["oldest", "latest"])
+def release(request):
+    return request.param
+
+
 @pytest.fixture
-def previous(site):
-    commit = "f3f2e052"  # 0.4.0
+def previous(site, release):
+    commit = OLDEST if release == "oldest" else LATEST
     if not site.run("git", "-C", ROOT, "cat-file", "-t", commit, code=None):
         pytest.skip("needs the history of git")
     site.run("git", "-C", ROOT, "archive", "--output", site.folder / "previous.tar", commit, "python", "libraries/python")
@@ -156,12 +184,12 @@ def using(package):
 
 
 @pytest.mark.parametrize("name", ["old_page", "old_server"])
-def test_the_releases_understand_each_other(site, previous, name):
+def test_the_releases_understand_each_other(site, previous, release, name):
     page, server = (previous, CURRENT) if name == "old_page" else (CURRENT, previous)
-    host = (sys.executable, "-m", "zhit.host", "--pickle", "lib:Lib")
+    host = (sys.executable, "-m", "zhit.host", "--pickle", *["--share-hits"] * (release == "latest"), "lib:Lib")
     site.worker("--pool", name, "--server", "--", *host, env=using(server))
     address = site.listener("--pool", name, "--wait", "60s", address=f"{name}.sock")
-    site.run(sys.executable, site.write("page.py", PAGE), address, page, server, env=using(page))
+    site.run(sys.executable, site.write("page.py", PAGE), address, page, server, release, env=using(page))
 
 
 def test_functions_keep_their_names_in_pickles(site, previous):
@@ -169,8 +197,18 @@ def test_functions_keep_their_names_in_pickles(site, previous):
         equal(site.run(sys.executable, "-c", NAMES, env=using(page)), "")
 
 
-def test_the_package_is_replaced_under_a_running_process(site, previous):
-    shutil.copytree(previous / "zhit", site.folder / "site/zhit")
-    shutil.copytree(CURRENT / "zhit", site.folder / "next")
+def replace(site, first, second, script):
+    shutil.copytree(first / "zhit", site.folder / "site/zhit")
+    shutil.copytree(second / "zhit", site.folder / "next")
     site.write("next/new", "")
-    site.run(sys.executable, site.write("upgrade.py", UPGRADE), env=using(site.folder / "site"))
+    site.run(sys.executable, site.write("upgrade.py", script), env=using(site.folder / "site"))
+
+
+def test_the_package_is_replaced_under_a_running_process(site, previous):
+    replace(site, previous, CURRENT, UPGRADE)
+
+
+@pytest.mark.parametrize("release", ["latest"])
+@pytest.mark.parametrize("name", ["old_page", "old_server"])
+def test_an_executor_uses_servers_of_the_other_release(site, previous, name):
+    replace(site, *((previous, CURRENT) if name == "old_page" else (CURRENT, previous)), EXECUTOR)

@@ -12,11 +12,11 @@ import sys
 import threading
 import weakref
 
-from zhit._launch.plan import interpreter
+from zhit._launch.plan import FIND_ZHIT, interpreter
 from zhit._load import greenlets
 
 _ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-_SERVER = "import sys; sys.path[:] = [sys.argv[1], *filter(None, sys.path)]; from zhit._children import serving; serving.main()"
+_SERVER = FIND_ZHIT.format("sys.argv[1]") + "; from zhit._children import serving; serving.main()"
 
 # A call that holds the GIL would stop a thread in the server, so the guard is a process. The page's exit or exec closes its stdin, unless
 # a fork has a copy.

@@ -20,6 +20,7 @@ from zhit import server
 from zhit._children.frames import BEGIN, CUT, END, QUIT, READY, RETIRED
 from zhit._load import nesting, origins, setup_arguments
 from zhit._serve import hosting
+from zhit._serve.ending import Sigint
 from zhit._serve.session import ANY_KEY
 from zhit._wire import failures
 from zhit.client import _READ, _Poller
@@ -90,7 +91,7 @@ def _serve(pages: _Connection, frames: Frames, broadcasts: _Connection, *functio
 
     def interrupt_call(*_: object) -> None:
         if pages.is_answering:
-            raise KeyboardInterrupt
+            Sigint.interrupt()
 
     if signal.getsignal(signal.SIGINT) is signal.default_int_handler:
         signal.signal(signal.SIGINT, interrupt_call)

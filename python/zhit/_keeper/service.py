@@ -25,6 +25,15 @@ LAST_LINES = 20  # So many lines of output explain a failed start.
 # A child program of a server has inherited these. They do not describe its own pool.
 _OF_OUTER_SERVER = re.compile(r"ZHIT_(POOL|PROCESS|SLOTS|LEND|SERVER_SOCKET)")
 
+# The program's advice names flags, which the user of a pool cannot pass.
+_REWORDED = {
+    b"already has more than --max-memory": b"already has more than max_memory",
+    b"; a longer --grace gives them more time": b"",
+    b"; --plain-output cuts nothing]": b"]",
+    b"; choose another directory with --crashes.": b".",
+    b"lower --slots or raise the limit": b"raise the limit",
+}
+
 
 class Service:
     """One run. It finishes when its stdin ends, and so also if the keeper is killed."""
@@ -59,6 +68,8 @@ class Service:
         old_greeting = b" INFO ready on " + os.fsencode(self.address)  # Only the program of 0.4.0 logs this for a keeper.
         with pipe:
             for text in read_lines(pipe.fileno()):
+                for old, new in _REWORDED.items() if b" --" in text else ():
+                    text = text.replace(old, new)
                 if lines := [line for line in text.splitlines(keepends=True) if old_greeting not in line]:
                     self._last_lines.extend(lines)
                     output.write(b"".join(lines))

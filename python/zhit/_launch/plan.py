@@ -25,7 +25,12 @@ TEST_RUNNERS = ("_pytest", "unittest", "nose2", "behave", "ward")
 # These programs run a module of this package, also from an archive. The keeper starts sooner because it skips `__init__.py`.
 _TOP = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 _KEEPER = "import os, sys; sys.modules['zhit'] = zhit = type(sys)('zhit'); zhit.__path__ = [os.path.dirname(sys.argv[1])]"
-_SERVER = "import sys; sys.path[0] = sys.argv[1].rsplit('/', 2)[0]"
+# An old backport beside zhit, such as enum34, must not hide the standard library.
+FIND_ZHIT = (
+    "import sys; sys.path[:] = [*(p for p in sys.path if p.startswith(sys.base_prefix) and '-packages' not in p), "
+    "{}, *filter(None, sys.path)]"
+)
+_SERVER = FIND_ZHIT.format("sys.argv[1].rsplit('/', 2)[0]")
 
 sysconfig.get_paths()  # Before Python 3.12, the first use of this module is not safe on two threads.
 
@@ -107,6 +112,11 @@ def interpreter() -> str:
     own = sys.executable or ""
     if any(os.path.basename(path).startswith(("python", "pypy")) for path in (own, os.path.realpath(own))):
         return own
+    if getattr(sys, "frozen", False):
+        raise FileNotFoundError(
+            "cannot start servers in a frozen program, as from PyInstaller: it has no Python to run them; "
+            "ship the program with an interpreter, or use ProcessPoolExecutor there"
+        )
     path = os.path.join(sys.exec_prefix, "bin", "python{}.{}".format(*sys.version_info))
     if not os.access(path, os.X_OK):
         raise FileNotFoundError(

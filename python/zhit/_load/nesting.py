@@ -6,6 +6,7 @@ import os
 
 from zhit import server
 from zhit._load import script
+from zhit._serve import functions
 
 _CLASSES = "ZHIT_SERVED_CLASSES"  # The classes of all servers above this process, one a line.
 
@@ -32,6 +33,11 @@ def forbids(name: str) -> bool:
 def refuse_in_server(target: str) -> None:
     if forbids(target):
         script.stop_loading()
+        if target == functions.NAME:
+            raise RuntimeError(
+                "cannot start an executor inside a server: each server would start more servers; use threads in a job, "
+                "and submit no jobs during an import"
+            )
         raise RuntimeError(
             f"cannot start the pool of {target} inside a server, or in a child program of its own servers: each server would "
             "start more servers; use the pool only in functions or below `if __name__ == '__main__':`, and not during an import. "

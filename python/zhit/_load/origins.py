@@ -12,7 +12,7 @@ from collections.abc import Callable
 
 from zhit._keeper.protocol import Recipe
 from zhit._load import modules, script
-from zhit._serve import databases, hosting
+from zhit._serve import databases, functions, hosting
 from zhit._wire import classes, copies
 from zhit._wire.factories import Target
 from zhit._wire.senders import Sender
@@ -21,17 +21,18 @@ from zhit._wire.senders import Sender
 class Origin:
     """The page's side. `Pool()` creates it, because Celery, Streamlit and others change `sys.path` and `__main__` afterwards."""
 
-    def __init__(self, target: Target | str) -> None:
+    def __init__(self, target: Target | str, main: script.Script | None = None) -> None:
+        """The servers run `main` although the class is in a module."""
         self.name = target if isinstance(target, str) else classes.name_of_target(target)
         self.is_copied = False  # Whether the servers get a copy of the class. Then the pool belongs to one `Pool`, and ends with it.
         self._module, _, self._qualname = self.name.rpartition(":")
         self._cls = None if isinstance(target, str) else target
         self._path = modules.search_path()
         self._files = modules.files_of(self._module)
-        self._script = script.find(self._qualname, self._cls) if self._module == "__main__" else None
+        self._script = script.find(self._qualname, self._cls) if self._module == "__main__" else main
         self.sender = Sender()
         if self._script:
-            self.sender.is_in_script = functools.partial(_is_in_script, weakref.WeakKeyDictionary())
+            self.sender.is_in_script = functools.partial(_is_in_script, main.defines if main else script.find, weakref.WeakKeyDictionary())
         if self._needs_copy():
             copies.prepare()
 
@@ -69,9 +70,9 @@ class Origin:
         return not isinstance(found, type) if isinstance(self._cls, type) else not callable(found)
 
 
-def _is_in_script(known: weakref.WeakKeyDictionary[Target, bool], item: Target) -> bool:
+def _is_in_script(find: Callable[[str, Target], object], known: weakref.WeakKeyDictionary[Target, bool], item: Target) -> bool:
     if item not in known:
-        known[item] = script.find(item.__qualname__, item) is not None
+        known[item] = bool(find(item.__qualname__, item))
     return known[item]
 
 
@@ -90,6 +91,8 @@ def load(recipe: Recipe, django: databases.Databases | None, note_source: Callab
 
     Its second argument is the first line of the file that the server has skipped."""
     modules.make_importable(recipe["files"], recipe["path"])
+    if is_executor := recipe["name"] == functions.NAME:
+        functions.name_process()
     if django is not None:
         databases.use_only(django)
     if "copy" in recipe:
@@ -97,5 +100,7 @@ def load(recipe: Recipe, django: databases.Databases | None, note_source: Callab
         return copies.load_class(recipe["name"], recipe["copy"])
     if "script" in recipe:
         note_source(path := recipe["script"]["path"])
-        script.load(recipe["name"].partition(":")[2], **recipe["script"], note_skip=functools.partial(note_source, path))
+        script.load(
+            None if is_executor else recipe["name"].partition(":")[2], **recipe["script"], note_skip=functools.partial(note_source, path)
+        )
     return hosting.import_class(recipe["name"])

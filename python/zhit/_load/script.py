@@ -13,6 +13,7 @@ import functools
 import importlib.util
 import os
 import sys
+import sysconfig
 import threading
 import zipimport
 from collections.abc import Callable
@@ -23,7 +24,7 @@ from zhit._keeper.protocol import ScriptLine
 from zhit._load import greenlets, statements
 from zhit._load.outputs import Outputs
 from zhit._load.statements import GUARD_NAME
-from zhit._warning import warn
+from zhit._warning import warn, warn_once
 from zhit._wire.factories import Target
 
 _MISSING = object()
@@ -40,7 +41,7 @@ class Script:
     """The page's side."""
 
     def __init__(self, main: ModuleType, file: str) -> None:
-        self._file, self.path = file, os.path.abspath(file)
+        self._main, self._file, self.path = main, file, os.path.abspath(file)
         self._module = getattr(getattr(main, "__spec__", None), "name", None)
         self.source = _read(self.path)
 
@@ -48,6 +49,34 @@ class Script:
         with contextlib.suppress(SyntaxError, ValueError):  # The servers report it.
             if not _analyse(self.source).has_guard:
                 _warn_once(self.path, f"{self.path} has no main guard, so each server repeats the statements before the use of the pool")
+
+    def warn_of_settings(self) -> None:
+        """For an executor whose servers do not run the script. The user cannot change the script of an installed tool."""
+        if "-packages" in self.path or self.path.startswith(sysconfig.get_path("stdlib")):
+            return
+        with contextlib.suppress(SyntaxError, ValueError):
+            if (analysis := _analyse(self.source)).has_guard and analysis.first_effect:
+                warn_once(
+                    f"the servers of an Executor do not run {self.path}, so jobs miss the effect of its line {analysis.first_effect}; "
+                    "pass import_script=True to run the script's top level there, or import_script=False if jobs do not need it"
+                )
+
+    def defines(self, qualname: str, cls: Target | None) -> bool:
+        if "<locals>" in qualname:
+            return False
+        try:
+            bindings, guarded, *_ = _analyse(self.source)
+        except (SyntaxError, ValueError):  # An edit is unfinished. The servers report it.
+            return True
+        name = qualname.partition(".")[0]
+        lines = {line for bound, line in bindings if bound == name}
+        if not cls:
+            return not (lines and lines <= guarded)
+        codes = [member.__code__ for member in (cls, *getattr(cls, "__dict__", {}).values()) if isinstance(member, FunctionType)]
+        own = {code.co_firstlineno for code in codes if code.co_filename == self._file}
+        if not lines:  # `exec` or a function may have bound it.
+            return vars(self._main).get(name) is cls and _runs(self._file) and not own & guarded
+        return not (lines <= guarded or (lines & guarded and own & guarded))
 
     def describe(self) -> ScriptLine:
         """Returns the arguments of `load`."""
@@ -78,28 +107,19 @@ def _warn_once(path: str, text: str) -> None:
 
 def find(qualname: str, cls: Target | None) -> Script | None:
     """Returns the script of this process, if a server that runs it gets this class."""
+    return script if (script := current()) and script.defines(qualname, cls) else None
+
+
+def current() -> Script | None:
     main = sys.modules.get("__main__")
     if main and not hasattr(main, "__file__"):  # A child of multiprocessing may still be importing the script.
         main = sys.modules.get(GUARD_NAME, main)
-    if not main or not isinstance(file := getattr(main, "__file__", None), str) or file.endswith(".pyc") or "<locals>" in qualname:
+    if not main or not isinstance(file := getattr(main, "__file__", None), str) or file.endswith(".pyc"):
         return None
     try:
-        script = Script(main, file)
+        return Script(main, file)
     except (OSError, ImportError):
         return None
-    try:
-        bindings, guarded, _ = _analyse(script.source)
-    except (SyntaxError, ValueError):  # An edit is unfinished. The servers report it.
-        return script
-    name = qualname.partition(".")[0]
-    lines = {line for bound, line in bindings if bound == name}
-    if not cls:
-        return None if lines and lines <= guarded else script
-    codes = [member.__code__ for member in (cls, *getattr(cls, "__dict__", {}).values()) if isinstance(member, FunctionType)]
-    own = {code.co_firstlineno for code in codes if code.co_filename == file}
-    if not lines:  # `exec` or a function may have bound it.
-        return script if vars(main).get(name) is cls and _runs(file) and not own & guarded else None
-    return None if lines <= guarded or (lines & guarded and own & guarded) else script
 
 
 def _runs(file: str) -> bool:
@@ -114,12 +134,14 @@ class _Analysis(NamedTuple):
     bindings: list[tuple[str, int]]
     guarded_lines: set[int]
     has_guard: bool
+    first_effect: int | None
 
 
 @functools.lru_cache(1)
 def _analyse(source: bytes) -> _Analysis:
     tree = ast.parse(source)
-    return _Analysis(list(statements.bindings(tree)), statements.guarded_lines(tree), any(map(statements.is_guard, ast.walk(tree))))
+    has_guard, guarded = any(map(statements.is_guard, ast.walk(tree))), statements.guarded_lines(tree)
+    return _Analysis(list(statements.bindings(tree)), guarded, has_guard, min(statements.effects(tree) - guarded, default=None))
 
 
 def _read(path: str) -> bytes:
@@ -139,7 +161,7 @@ def stop_loading() -> None:
         raise _Stop
 
 
-def load(name: str, path: str, module: str | None, line: int, text: str, is_hosted: bool, note_skip: Callable[[int], None]) -> None:
+def load(name: str | None, path: str, module: str | None, line: int, text: str, is_hosted: bool, note_skip: Callable[[int], None]) -> None:
     """Replaces `__main__` by the script. `module` is its name after `python -m`. The caller was in this `line`, which had this `text`.
 
     `note_skip` gets the line of the first statement that does not run to its end."""
@@ -147,6 +169,8 @@ def load(name: str, path: str, module: str | None, line: int, text: str, is_host
     main = ModuleType("__main__")
     main.__file__ = path
     sys.modules["__zhit_boot__"], sys.modules["__main__"] = sys.modules["__main__"], main
+    if GUARD_NAME in sys.modules:  # The import of multiprocessing has remembered the old `__main__`.
+        sys.modules[GUARD_NAME] = main
     if module and module != "__main__":
         main.__spec__, main.__package__ = importlib.util.find_spec(module), module.rpartition(".")[0]
     elif not os.path.isfile(path):
@@ -164,7 +188,7 @@ def load(name: str, path: str, module: str | None, line: int, text: str, is_host
         _loader = None
         if skipped := [statement for statement in run.skipped if statement not in idle]:
             note_skip(skipped[0].lineno)
-    if not hasattr(main, name.partition(".")[0]):
+    if name and not hasattr(main, name.partition(".")[0]):
         raise ImportError(
             f"cannot find {name} in {path}: define the class at the top level, before the script uses a pool, or move it into a module"
         )

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import ast
+import re
 from collections.abc import Iterator
 
 GUARD_NAME = "__mp_main__"  # The value of `__name__` in the condition of a main guard. multiprocessing uses the same.
 
+_HARMLESS = re.compile(r"(sys\.(path|argv|exit)|(os\.)?environ|os\.chdir|print)\b").match
 _NAMED = (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef)
 _SCOPES = (*_NAMED, ast.Lambda, ast.ListComp, ast.SetComp, ast.DictComp, ast.GeneratorExp)
 
@@ -86,6 +88,17 @@ def bindings(statement: ast.AST) -> Iterator[tuple[str, int]]:
             yield node.name, node.lineno
         elif isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store):
             yield node.id, node.lineno
+
+
+def effects(tree: ast.Module) -> set[int]:
+    """Returns the lines of the calls and assignments that may change more than global names, and whose effect servers do not inherit."""
+    lines = set()
+    for node in _outside_of_scopes(tree):
+        is_call = isinstance(node, ast.Expr) and not isinstance(node.value, ast.Constant)
+        is_change = isinstance(node, (ast.Attribute, ast.Subscript)) and not isinstance(node.ctx, ast.Load)
+        if (is_call or is_change) and isinstance(node, (ast.stmt, ast.expr)) and not _HARMLESS(ast.unparse(node)):
+            lines.add(node.lineno)
+    return lines
 
 
 def bound_names(statement: ast.stmt) -> set[str]:

@@ -30,7 +30,8 @@ from zhit._page import spans
 from zhit._page.callers import NO_KEYWORDS, Caller, Chunk, Served, connect, observe
 from zhit._page.forks import PerProcess, daemon
 from zhit._page.places import Options, Place
-from zhit.client import Busy, Hit, Lost
+from zhit._serve import functions
+from zhit.client import Busy, Lost
 
 JOBS_AT_ADDRESS = 8  # So many jobs run at a time behind an address, unless `slots` or `processes` names another number.
 RETRY_SECONDS = 0.1  # A job asks for a slot at most this often.
@@ -127,15 +128,15 @@ class Jobs(PerProcess):
             with self._lock:
                 job = self.waiting.popleft() if self.waiting else None
                 self._threads[thread] = job.future if job else None
-                if not job and may_wait and not self._finishers and (not runner.caller or runner.may_keep_hit()):
+                if not job and not runner.caller:
+                    if self._finishers or not may_wait:
+                        del self._threads[thread]
+                        self._note_idle()
+                        return
                     self._idle += 1
                     may_wait = self._arrived.wait(idle_seconds)
-                    self._idle -= pid == self._pid
-                    continue
-                if not job and not runner.caller:
-                    del self._threads[thread]
-                    self._note_idle()
-                    return
+                    if pid == self._pid:
+                        self._idle -= 1
             if job:
                 runner.run(job)
                 may_wait = True
@@ -243,11 +244,10 @@ class Runner:
         self._outage: tuple[BaseException, float] | None = None  # The arguments of `fail_waiting`.
 
     def may_keep_hit(self, future: Future[Any] | None = None) -> bool:
-        """Only the program can prove that a server has died before the next job, so a child is not kept idle."""
-        jobs, age = self._jobs, time.monotonic() - self._hit_at
-        if jobs.is_private and not jobs.unserved:
-            return age < PRIVATE_SECONDS and bool(jobs.waiting or (self.caller and isinstance(self.caller.link, Hit)))
-        return age < SHARE_SECONDS and bool(jobs.waiting) and (future is None or _is_quick_to_finish(future))
+        """No Hit stays idle: if its server died then, zhit could not prove that the next job has not run."""
+        jobs = self._jobs
+        limit = PRIVATE_SECONDS if jobs.is_private and not jobs.unserved else SHARE_SECONDS
+        return bool(jobs.waiting) and time.monotonic() - self._hit_at < limit and (future is None or _is_quick_to_finish(future))
 
     def end_hit(self) -> None:
         caller, self.caller = self.caller, None
@@ -305,7 +305,7 @@ class Runner:
                 caller = self._caller_for(job)
                 if jobs.aborted or self._pid != jobs._pid or not job.claim():
                     raise jobs.aborted or CancelledError()
-                return caller.ask_job(jobs.may_share and (jobs.is_private or bool(jobs.waiting)), job.method, args, kwargs)
+                return caller.ask_job(jobs.may_share and bool(jobs.waiting), job.method, args, kwargs)
             except BaseException as error:
                 if caller:
                     caller.end_spans(error)
@@ -335,6 +335,8 @@ class Runner:
         if (not caller or job.since) and (jobs.aborted or self._pid != jobs._pid or job.future.cancelled()):
             raise jobs.aborted or CancelledError()
         observer, options = observe(jobs.served, job.options, job.since) if job.since else (None, job.options)
+        if observer and observer.spans and jobs.served.name == functions.NAME:
+            observer.spans.function = functions.name_of(job.args[0][0] if job.kwargs is None else job.args[0])
         if caller and options.text == self._options:
             caller.observer, caller.progress = observer, options.progress
             return caller

@@ -8,6 +8,7 @@ import sys
 from collections.abc import Generator
 from typing import Any, NoReturn
 
+from zhit._warning import warn_once
 from zhit._wire.classes import find_class, is_method
 from zhit._wire.operations import OPERATIONS
 
@@ -91,6 +92,12 @@ class CallableAttribute(Unknown):
     _ADVICE = "it can be called, so it stays in the server; call it, or add its type to `handles`"
 
     def __bool__(self) -> bool:
+        proxy, name = self.args
+        if proxy._caller.can_ask():
+            reply = proxy._caller.ask(proxy._message({"do": "get", "name": name, "truth": True}))
+            if reply["value"] is not None or "callable" not in reply:
+                return bool(reply["value"])
+        warn_once(f"{name} of {proxy!r} counts as true, because its server is too old or cannot be asked now; test it in a method")
         return True
 
     def __eq__(self, other: object) -> bool:

@@ -35,6 +35,7 @@ class Spans:
         self._tracer, self._outer, since = tracer, self._api.get_current_span(), since or time.time_ns()
         attributes = {"zhit.class": name, "zhit.label": str(label)} if label else {"zhit.class": name}
         self._page = tracer.start_span("zhit.page", attributes=attributes, start_time=since)
+        self.function: str | None = None  # Of an executor's job.
         self._inside = self._api.set_span_in_context(self._page)
         self._wait = tracer.start_span("zhit.wait", self._inside, start_time=since)
 
@@ -48,6 +49,9 @@ class Spans:
         parent = None if current is not self._outer and current.get_span_context().is_valid else self._inside
         name = message.get("method") or f"{message['do']} {message.get('name', '')}".rstrip()
         span = self._tracer.start_span(f"zhit.call {name}", parent, self._api.SpanKind.CLIENT)
+        if "last" in message:
+            for each in span, self._page:
+                each.set_attribute("zhit.function", self.function or name)
         if (context := span.get_span_context()).is_valid:
             message["traceparent"] = f"00-{context.trace_id:032x}-{context.span_id:016x}-{context.trace_flags:02x}"
             if context.trace_state:

@@ -23,12 +23,26 @@ class _Sigterm(server._Sigterm):
             super().__call__(*arguments)
 
 
+class Sigint:
+    """Tells Ctrl-C from a `KeyboardInterrupt` that a job raises by itself."""
+
+    has_come = False
+
+    @classmethod
+    def interrupt(cls) -> None:
+        cls.has_come = True
+        raise KeyboardInterrupt
+
+    @classmethod
+    def may_have_come(cls) -> bool:
+        return cls.has_come or signal.getsignal(signal.SIGINT) is signal.default_int_handler
+
+
 class Ending:
     """The keeper sends SIGINT if Ctrl-C has ended the last user. That interrupts only a call, so `close` and `teardown` still run."""
 
     def __init__(self, report: Callable[[Literal["begins", "ends"]], None]) -> None:
         self._report = report
-        self._has_interrupted = False
 
     def handle_signals(self) -> None:
         """Leaves alone the handlers that the class has installed."""
@@ -39,15 +53,14 @@ class Ending:
     def _on_sigint(self, *_: object) -> None:
         connection = server.thread.connection
         if not server._servers or (connection and connection.is_answering):  # A forked child has no servers.
-            self._has_interrupted = True
-            raise KeyboardInterrupt
+            Sigint.interrupt()
 
     def interruptible(self, answer: Callable[[A, B], R]) -> Callable[[A, B], R]:
         def answer_or_fail(session: A, request: B) -> R:
             try:
                 return answer(session, request)
             except KeyboardInterrupt:
-                if not self._has_interrupted:
+                if not Sigint.has_come:
                     raise
                 raise server.Failed(INTERRUPTED, "the call was interrupted by SIGINT") from None
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import os
 from collections.abc import Callable
 from typing import Any
 
@@ -26,8 +27,14 @@ class Executor:
         senders.fix_globals()
 
 
-def run(function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any] | None = None) -> Any:
-    return function(*args, **kwargs) if kwargs else function(*args)
+NAME = f"{__name__}:Executor"
+
+
+def name_process() -> None:
+    """Programs compare this name with "MainProcess"."""
+    import multiprocessing
+
+    multiprocessing.current_process().name = f"ZhitProcess-{os.getpid()}"
 
 
 def name_of(function: object) -> str:

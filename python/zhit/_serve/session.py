@@ -14,8 +14,10 @@ from types import GeneratorType
 from typing import Any, Literal, Union
 
 from zhit._serve import forwarding, functions, naming, traces
+from zhit._serve.ending import Sigint
 from zhit._serve.files import Files, Watched
 from zhit._serve.handles import Handles, change_attribute, refuse_async
+from zhit._serve.repeats import LastJob
 from zhit._serve.streams import RequestReader, Stream, as_pieces, may_have_stream
 from zhit._wire import arrays, classes, pickles
 from zhit._wire.factories import Target, label
@@ -52,6 +54,7 @@ class Session:
         "_is_closed",
         "_is_server",
         "_key",
+        "_last_job",
         "_namer",
         "_next_job",
         "_pickles",
@@ -67,6 +70,7 @@ class Session:
         self._hooks = classes.hooks_of(target)
         self._is_closed = False
         self._bare_method: str | None = None  # A job has passed the checks of this method, and its class needs no closing.
+        self._last_job: LastJob | None = None
         self._has_proxy = False  # Whether a page with pickle has a proxy of the instance.
         self._pickles = False  # Whether the page has sent the key.
         self._handles = Handles(self._cls)
@@ -75,13 +79,18 @@ class Session:
     def answer(self, source: bytes | Reader, stream: Stream | None = None) -> Packed | Parts:
         """Returns the reply, which may be an exception."""
         wants_more = False
+        request: Any
         try:
-            request, buffers = read(source)
-            wants_more = "more" in request and bool(request.get("last"))
-            if "levels" in request or "traceparent" in request:
-                reply = self._answer_observed(request, buffers, stream)
+            if self._last_job and type(source) is bytes and (request := self._last_job.repeated(source)):
+                wants_more = True
+                reply = self._run_with_files(request, None) if request.get("files") else self._run(request, None)
             else:
-                reply = self._answer(request, buffers, stream)
+                request, buffers = read(source)
+                wants_more = "more" in request and bool(request.get("last"))
+                job = LastJob.of(request, source) if wants_more else None
+                is_observed = "levels" in request or "traceparent" in request
+                reply = (self._answer_observed if is_observed else self._answer)(request, buffers, stream)
+                self._last_job = job
         except KeyboardInterrupt:
             raise
         except BaseException as error:  # noqa: BLE001 - the page gets it
@@ -204,7 +213,7 @@ class Session:
         if action == "next":
             return self._next(self._handles.find(request.get("object")))
         if action == "get":
-            return self._get(self._target(request), _required(request, "name"))
+            return self._get(self._target(request), _required(request, "name"), "truth" in request)
         if action == "close":
             self._namer.begin("__exit__" if classes.is_context_manager(self._cls) else "close")
             self._close(self._failure(request["raised"]) if "raised" in request else None)
@@ -264,8 +273,8 @@ class Session:
         try:
             is_bare = True
             try:
-                if self._cls is functions.Executor and self._pickles:
-                    value = functions.run(*args)
+                if self._cls is functions.Executor and self._pickles:  # Its jobs have a function, its arguments, and maybe its keywords.
+                    value = args[0](*args[1], **args[2]) if len(args) > 2 else args[0](*args[1])
                 elif name == self._bare_method and handles.instance is None and "object" not in request:
                     handles.instance = self._factory()
                     value = getattr(handles.instance, name)(*args, **kwargs)
@@ -286,9 +295,9 @@ class Session:
                     self._is_closed = True
                 else:
                     self._close(failure)
-        except KeyboardInterrupt:
-            raise
-        except BaseException as error:  # noqa: BLE001 - the page gets it
+        except BaseException as error:
+            if isinstance(error, KeyboardInterrupt) and (not self._is_server or Sigint.may_have_come()):
+                raise
             reply, failure = self._error_reply(error), None
         return [reply] if isinstance(reply, bytes) else reply
 
@@ -332,6 +341,8 @@ class Session:
 
     def _last_reply(self, value: object) -> Packed:
         """The result may lie in memory that `close` frees, so this copies it."""
+        if self._cls is functions.Executor:
+            return _pack_result({}, value, None, self._pickles, ". The job has run")
         reply = _pack_result({}, value, self._handles.refuse, self._pickles)
         return [bytes(part) for part in reply] if isinstance(reply, list) and self._has_end() else reply
 
@@ -414,7 +425,7 @@ class Session:
         check(type(target), name, self._hooks if target is self._handles.instance else ())
         return getattr(target, name)
 
-    def _get(self, target: object, name: str) -> Packed:
+    def _get(self, target: object, name: str, wants_truth: bool) -> Packed:
         """A callable attribute stays here. The page may remember that it is a method of the class."""
         classes.check_public(type(target), name, self._hooks if target is self._handles.instance else ())
         is_method = classes.is_method(type(target), name)
@@ -423,7 +434,9 @@ class Session:
         if not is_method and hasattr(type(target), name):  # A property runs code.
             self._namer.begin(self._name_in(target, name))
         if not self._pickles or (callable(value := getattr(target, name)) and not self._handles.keeps(value)):
-            return pack({"value": None, "callable": "method" if is_method else "attribute"})
+            return pack(
+                {"value": bool(value) if wants_truth and self._pickles else None, "callable": "method" if is_method else "attribute"}
+            )
         return self._reply({}, value, note="")
 
     def _next(self, generator: object) -> Packed:
@@ -462,7 +475,7 @@ def _parts(steps: Steps) -> Parts:
             yield from [step] if isinstance(step, bytes) else step
 
 
-def _pack_result(reply: Reply, value: object, refer: Refer, may_pickle: bool, note: str = ". The method has run") -> Packed:
+def _pack_result(reply: Reply, value: object, refer: Refer | None, may_pickle: bool, note: str = ". The method has run") -> Packed:
     if are_plain((value,)):
         reply["value"] = value
         return pack(reply)

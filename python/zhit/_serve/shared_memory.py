@@ -8,7 +8,7 @@ from collections.abc import Sized
 def leave_to_owners() -> None:
     """Children of multiprocessing share the resource tracker of their parent. A server would get its own, which unlinks all blocks when
     the server ends."""
-    from multiprocessing import resource_tracker  # Not before the script is loaded: this import remembers `__main__`.
+    from multiprocessing import resource_tracker
 
     register, unregister = resource_tracker.register, resource_tracker.unregister
     had_tracker = getattr(resource_tracker._resource_tracker, "_fd", None) is not None

@@ -7,20 +7,25 @@ from __future__ import annotations
 
 import base64
 import contextlib
+import enum
 import functools
 import io
 import os
 import pickle
+import pkgutil
 import sys
-from types import FunctionType, ModuleType
+from types import BuiltinMethodType, FunctionType, MethodType, ModuleType
 from typing import Any
 
+from zhit._warning import warn_once
 from zhit._wire import classes
 from zhit._wire.aliases import travels_in
 from zhit._wire.classes import BY_KEY, KEYS
 from zhit._wire.factories import Target
 
 SCRIPT = ("__main__", "__mp_main__")  # A child of multiprocessing has the second name for the script.
+METHODS = (MethodType, BuiltinMethodType)
+_GENERATORS = {"random": ("Random",), "numpy.random": ("RandomState", "Generator")}
 CACHE_WRAPPER = type(functools.lru_cache(len))
 
 
@@ -88,6 +93,19 @@ def reduce(item: Any) -> Any:
     return (find, (key, classes.name_of(item), None)) if key else NotImplemented
 
 
+def reduce_draw(method: Any) -> Any:
+    """A function such as `random.randint` is a method of a hidden generator. With copies of that, all servers would draw the same numbers."""
+    name = getattr(method, "__name__", "")
+    for module in _GENERATORS:
+        if getattr(sys.modules.get(module), "__dict__", {}).get(name) is method:
+            return pkgutil.resolve_name, (f"{module}:{name}",)
+    return NotImplemented
+
+
+def _is_generator(kind: type) -> bool:
+    return any(issubclass(kind, getattr(sys.modules.get(module), name, ())) for module, names in _GENERATORS.items() for name in names)
+
+
 def is_definition(value: object) -> bool:
     return type(value) in (FunctionType, CACHE_WRAPPER) or issubclass(type(value), type)
 
@@ -113,6 +131,7 @@ def pickler_class() -> Any:
     class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         def __init__(self, file: io.BytesIO, cls: Target) -> None:
             super().__init__(file, pickle.HIGHEST_PROTOCOL)
+            self._name = cls.__qualname__
             self.copied: list[Any] = []
             self.modules: set[str] = set()
             module = sys.modules.get(cls.__module__)
@@ -126,6 +145,13 @@ def pickler_class() -> Any:
                 return _cached_property, (value.func, value.attrname)
             if kind is CACHE_WRAPPER and lacks_module(value):  # pickle would send only its name.
                 return _cache_wrapper, (value.__wrapped__, value.cache_parameters())
+            if kind in METHODS and (by_name := reduce_draw(value)) is not NotImplemented:
+                return by_name
+            if _is_generator(kind):
+                warn_once(
+                    f"each server gets a copy of the random generator that {self._name} uses, so all draw the same numbers; "
+                    "create it in the server, or pass a seed to each job"
+                )
             reduced = super().reducer_override(value)
             if kind is ModuleType:
                 self.modules.add(value.__name__)
@@ -134,6 +160,8 @@ def pickler_class() -> Any:
                     self.modules.add(str(value.__module__))
                 elif len(reduced) == 6:
                     self.copied.append(value)
+                    if _has_slots(value):  # cloudpickle would store them in a `__dict__`, which the original lacks.
+                        reduced[1][3]["__slots__"] = value.__slots__
                     return self.by_value(value, reduced[0], reduced[1], reduced[2], reduced[5])
             return reduced
 
@@ -141,6 +169,11 @@ def pickler_class() -> Any:
             return make, arguments, (fill, state), None, None, _fill_once
 
     return Pickler
+
+
+def _has_slots(item: Any) -> bool:
+    is_class = isinstance(item, type) and not issubclass(item, enum.Enum)
+    return is_class and "__slots__" in vars(item) and ("__dict__" not in vars(item) or "__dict__" in vars(item)["__slots__"])
 
 
 def is_invented(module: ModuleType) -> bool:

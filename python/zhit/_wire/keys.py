@@ -23,6 +23,7 @@ class Request(TypedDict, total=False):
     accept: Sequence[str]
     annotations: bool
     batch: int
+    truth: bool
     handles: list[str]
     methods: bool
     release: list[int]

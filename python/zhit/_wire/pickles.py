@@ -69,7 +69,7 @@ def pack_call(
     return pack(message, encoder.buffers)
 
 
-def pack_result(reply: Reply, value: object, refer: Refer, may_pickle: bool, sender: Sender | None = None) -> Packed:
+def pack_result(reply: Reply, value: object, refer: Refer | None, may_pickle: bool, sender: Sender | None = None) -> Packed:
     is_pickled = may_pickle and type(value) not in _SCALARS
     if is_pickled and (buffers := dump_plain(value)):
         reply["value"] = ONE_PICKLE
@@ -114,7 +114,7 @@ def dump(value: object, encoder: Encoder, sends_keys: bool = True, sender: Sende
     """Returns the parts of the pickle, ready for JSON. The encoder gets their buffers."""
     stream = _Stream(encoder)
     pickler = _Pickler(stream)
-    pickler.sends_keys, pickler.sender = sends_keys, sender
+    pickler.sends_keys, pickler.sender, pickler.has_handles = sends_keys, sender, sender.has_handles if sender else bool(encoder.refer)
     try:
         pickler.dump(value)
     except (LimitError, _Refused):
@@ -124,7 +124,9 @@ def dump(value: object, encoder: Encoder, sends_keys: bool = True, sender: Sende
     except Exception as error:
         is_part = type(value).__module__ != "builtins" and pickler.last not in (None, type(value))
         whole = f"the type {full_name(type(value))}, which contains it," if is_part else "its type"
-        advice = f"send its data; or, to keep a result in the server, add {whole} to `handles`"
+        advice = f"send its data; or, to keep a result in the server, add {whole} to `handles`" if pickler.has_handles else "send its data"
+        if sender and _package_of(pickler.last or object) in ("multiprocessing", "_thread"):
+            advice = "servers inherit nothing, so use the locks, queues and values of a multiprocessing.Manager()"
         raise TypeError(f"cannot send a value of the type {full_name(pickler.last or type(value))}: {error}; {advice}") from error
     return stream.finish()
 
@@ -196,6 +198,7 @@ class _Pickler(pickle.Pickler):
         self._is_plain = True  # Whether there was no object yet whose class may depend on the order of its arrays.
         self.sends_keys = False  # Whether the proxy of a Manager takes the key of this Manager along.
         self.sender: Sender | None = None  # Only a page has one.
+        self.has_handles = True  # Whether errors may advise `handles`.
         self.last: type | None = None  # Probably the cause of an error.
 
     def reducer_override(self, value: Any) -> Any:
@@ -214,6 +217,8 @@ class _Pickler(pickle.Pickler):
             return lambda pickler, definition: (pickler.sender or copies).reduce(definition)
         if kind is copies.CACHE_WRAPPER:
             return lambda pickler, function: pickler.sender.reduce(function) if pickler.sender else NotImplemented
+        if kind in copies.METHODS and self.sender:
+            return lambda _, method: copies.reduce_draw(method)
         if issubclass(kind, enum.Enum):
             return _Pickler._enum
         if kind is imported("numpy", "ndarray"):
@@ -251,7 +256,7 @@ class _Pickler(pickle.Pickler):
     def _refuse(self, value: object) -> NoReturn:
         raise _Refused(
             f"cannot send a value of the type {full_name(type(value))}: it has __del__, so its copy could free what is in use; "
-            "send its data, or add its type to `handles`"
+            f"send its data{', or add its type to `handles`' if self.has_handles else ''}"
         )
 
     def _proxy(self, proxy: Any) -> Any:

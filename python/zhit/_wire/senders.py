@@ -47,6 +47,7 @@ class Sender:
 
     def __init__(self) -> None:
         self.is_in_script: Callable[[Any], bool] = lambda _: False  # Whether the servers get this item by running the script.
+        self.has_handles = True  # An `Executor` has no such argument.
         self.keys: set[str] = set()  # The servers have these items from the copy of their class.
         self._copies: weakref.WeakKeyDictionary[Any, _Copy] = weakref.WeakKeyDictionary()
         self._stamps: dict[tuple[int, str], tuple[object, str]] = {}

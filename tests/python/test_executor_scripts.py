@@ -1,0 +1,181 @@
+"""A script gets the same results from `zhit.Executor` as from `ProcessPoolExecutor`, or a message that fits an executor."""
+
+import ast
+import multiprocessing
+import os
+import shutil
+import signal
+import sys
+import threading
+
+import pytest
+import zhit
+from pools import wait_for_end
+from support import PATIENCE, ROOT, equal, eventually, raises
+from zhit._load import statements
+from zhit._page import jobs
+
+both = pytest.mark.modes("program", "children")
+
+COPIES = """
+import dataclasses, random, numpy, zhit
+from random import randint, random as draw
+from numpy.random import rand
+OWN, DATA = random.Random(1), {"a": 1}
+look_up = DATA.get
+
+@dataclasses.dataclass(frozen=True)
+class Box:
+    __slots__ = ("width",)
+    width: int
+
+class Point:
+    __slots__ = ("x", "__y")
+    def __init__(self): self.x, self.__y = 1, 2
+    def sum(self): return self.x + self.__y
+
+def draws(): return randint(0, 1 << 60), draw(), rand()
+def own(): return OWN.random()
+
+with zhit.Executor(1) as executor:
+    run = lambda *job: executor.submit(*job).result()
+    assert not set(run(draws)) & set(draws()) and run(draw) != run(draw)
+    assert (run(own), run(lambda: look_up("a"))) == (own(), 1)
+    assert (run(Box, 7), run(Point).sum(), run(Point.sum, Point())) == (Box(7), 3, 3)
+"""
+
+SETTINGS = """import multiprocessing, pkgutil, sys, threading, zhit, lib
+lib.SCALE = 10
+LOCK, NAME = threading.Lock(), multiprocessing.current_process().name
+
+def scale(): return lib.SCALE
+def is_main(): return LOCK.locked() or NAME == "MainProcess"
+
+if __name__ == "__main__":
+    def guarded(): return scale() + 1
+    zhit.Executor(1, import_script=(choice := eval(sys.argv[1])))
+    executor = zhit.Executor(1, import_script=choice)
+    print(*(executor.submit(job).result() for job in (scale, guarded, lambda: scale() + 2)))
+    if choice:
+        assert executor.submit(pkgutil.resolve_name, "__main__:is_main").result() is is_main
+        assert not executor.submit(is_main).result()
+"""
+
+UNGUARDED = """import zhit
+executor = zhit.Executor(1, import_script=True)
+future = executor.submit(abs, -1)
+print(future.result())
+"""
+
+BACKPORT = """import os, sys
+sys.path.append(os.path.abspath("packages"))
+import zhit
+print(zhit.Executor(1).submit(abs, -1).result())
+"""
+
+
+def run(site, source, *words, **more):
+    return site.run(sys.executable, site.write("script.py", source), *words, **more)
+
+
+def test_copies_keep_their_slots_and_draw_their_own_numbers(site):
+    run(site, COPIES)
+    [warning] = site.log("run").splitlines()
+    assert "random generator that own uses" in warning
+
+
+@both
+def test_servers_import_the_script(site):
+    site.write("lib.py", "SCALE = 1")
+    equal((run(site, SETTINGS, "True"), site.log("run")), ("10 11 12\n", ""))
+
+
+def test_an_imported_script_without_a_guard_stops_at_its_first_job(site):
+    equal(run(site, UNGUARDED), "1\n")
+    assert "has no main guard" in site.log("run")
+
+
+@pytest.mark.parametrize(("choice", "warnings"), [("None", 1), ("False", 0)])
+def test_a_missed_statement_gets_one_warning(site, choice, warnings):
+    site.write("lib.py", "SCALE = 1")
+    equal(run(site, SETTINGS, choice), "1 2 3\n")
+    equal(["line 2; pass import_script=True" in line for line in site.log("run").splitlines()], [True] * warnings)
+
+
+def test_only_statements_with_other_effects_count():
+    harmless = "'doc'\na, b = f()\nsys.path.insert(0, a)\nos.environ['A'] = b\ntry: import c\nexcept E: c = None\ndef f(): g()\n"
+    equal(statements.effects(ast.parse(harmless + "f()\nif a: b[0] += 1\ndel a.b")), {8, 9, 10})
+
+
+@both
+def test_a_backport_does_not_hide_the_standard_library(site):
+    shutil.copytree(ROOT / "python/zhit", site.folder / "packages/zhit")
+    site.write("packages/dataclasses.py", "")
+    equal(run(site, BACKPORT, env={"PYTHONPATH": ""}), "1\n")
+
+
+@both
+def test_errors_fail_only_their_job_and_fit_an_executor(here):
+    with zhit.Executor(1) as executor:
+        pid = executor.submit(os.getpid).result()
+        with raises(zhit.Failed, "KeyboardInterrupt"):
+            executor.submit(exec, "raise KeyboardInterrupt").result()
+        for job in (id, memoryview(b"")), (memoryview, b""), (eval, "(n for n in [1])"), (eval, "type('A', (), {'__del__': int})()"):
+            error = executor.submit(*job).exception()
+            assert isinstance(error, TypeError) and "handles" not in str(error) and "open()" not in str(error), error
+        equal(executor.submit(os.getpid).result(), pid)
+
+
+def test_a_lock_in_initargs_names_the_manager(here):
+    for lock in multiprocessing.Lock(), threading.Lock():
+        with raises(TypeError, "Manager"):
+            zhit.Executor(1, initializer=id, initargs=(lock,))
+
+
+def test_a_warning_of_the_program_names_the_argument(site):
+    run(site, "import zhit; zhit.Executor(1, max_memory='1MiB').map(abs, [1, 2])")
+    eventually("the warning has arrived", lambda: "more than max_memory" in site.log("run"))
+
+
+@both
+def test_a_frozen_program_gets_a_clear_error(here, monkeypatch):
+    monkeypatch.setattr(sys, "frozen", True, raising=False)
+    monkeypatch.setattr(sys, "executable", "/opt/shop/shop")
+    with zhit.Executor(1) as executor:
+        assert "in a frozen program" in str(executor.submit(abs, 1).exception())
+
+
+def job_threads():
+    return {thread for thread in threading.enumerate() if thread.name == "zhit job"}
+
+
+@both
+def test_single_jobs_share_a_thread_and_survive_the_death_of_an_idle_server(here, monkeypatch):
+    monkeypatch.setattr(jobs, "IDLE_SECONDS", 100 * PATIENCE)
+    others, threads = job_threads(), set()
+    with zhit.Executor(1) as executor:
+        for _ in range(3):
+            executor.submit(abs, 1).result()
+            threads |= job_threads() - others
+        equal(len(threads), 1)
+        os.kill(pid := executor.submit(os.getpid).result(), signal.SIGKILL)
+        wait_for_end(pid)
+        assert executor.submit(os.getpid).result() != pid
+
+
+def test_idle_threads_end(here):
+    with zhit.Executor(1) as executor:
+        executor.submit(abs, 1).result()
+        eventually("the thread has ended", lambda: not job_threads())
+
+
+@pytest.mark.parametrize(("arguments", "is_kept"), [({}, True), ({"pool": "shared"}, False), ({"max_memory": "9GiB"}, False)])
+def test_only_a_private_executor_keeps_its_hit(here, monkeypatch, arguments, is_kept):
+    monkeypatch.setattr(jobs, "SHARE_SECONDS", 0)
+    monkeypatch.setattr(jobs, "PRIVATE_SECONDS", 100 * PATIENCE)
+    os.mkfifo("gate")
+    with zhit.Executor(1, **arguments) as executor:
+        executor.submit(os.open, "gate", os.O_RDONLY)
+        numbers = executor.map(eval, ["__import__('zhit').server.thread.connection.request"] * 3)
+        os.close(os.open("gate", os.O_WRONLY))
+        equal(len(set(numbers)), 3 if is_kept else 1)  # Each Hit counts its requests from 1.
