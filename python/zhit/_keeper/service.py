@@ -25,8 +25,12 @@ LAST_LINES = 20  # So many lines of output explain a failed start.
 # A child program of a server has inherited these. They do not describe its own pool.
 _OF_OUTER_SERVER = re.compile(r"ZHIT_(POOL|PROCESS|SLOTS|LEND|SERVER_SOCKET)")
 
-# The program's advice names flags, which the user of a pool cannot pass.
+# The program's advice is for users of `zhit serve`. Those of a pool have no flags, and write no server.
 _REWORDED = {
+    b"unless it is still starting, it must accept connections on file descriptor 3, and close each one that ends; "
+    b"without zhit.h or zhit.serve, a script must start it with exec": b"it may still be starting",
+    b"a licence), use --stop-first": b"a licence), use a Pool with stop_first=True",
+    b", and --max-hits does not retire it": b"",
     b"already has more than --max-memory": b"already has more than max_memory",
     b"; a longer --grace gives them more time": b"",
     b"; --plain-output cuts nothing]": b"]",
@@ -68,7 +72,7 @@ class Service:
         old_greeting = b" INFO ready on " + os.fsencode(self.address)  # Only the program of 0.4.0 logs this for a keeper.
         with pipe:
             for text in read_lines(pipe.fileno()):
-                for old, new in _REWORDED.items() if b" --" in text else ():
+                for old, new in _REWORDED.items():
                     text = text.replace(old, new)
                 if lines := [line for line in text.splitlines(keepends=True) if old_greeting not in line]:
                     self._last_lines.extend(lines)
