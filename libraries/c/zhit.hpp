@@ -476,9 +476,13 @@ inline void read_record(zhit_call *call, int index, const registration &entry, v
     }
 }
 
+/** A destructor of the record may still need its fields. A class that has one copies them instead of moving. */
+template <class T>
+constexpr bool gives_up_fields = std::conjunction_v<std::is_aggregate<T>, std::is_nothrow_move_constructible<T>>;
+
 template <class T, bool Moves> void give_field(zhit_call *call, const void *record, int index) {
     const field &chosen = registered<T>().fields[static_cast<size_t>(index)];
-    chosen.write(call, record, chosen.member.get(), Moves && !chosen.is_repeated);
+    chosen.write(call, record, chosen.member.get(), Moves && gives_up_fields<T> && !chosen.is_repeated);
 }
 
 /** If the record is temporary, its large fields move. */
@@ -536,7 +540,7 @@ template <class T> struct own_class : traits {
     }
     template <class How, class V> static void write(zhit_call *call, V &&value) {
         if (registered<T>().kind == registration::record) {
-            write_record(call, registered<T>(), std::addressof(value), std::is_same_v<V, T>);
+            write_record(call, registered<T>(), std::addressof(value), std::is_same_v<V, T> && gives_up_fields<T>);
         } else if constexpr (std::is_reference_v<V> && std::is_same_v<typename How::owner, borrowed_t>) {
             detail::write_pointer<borrowed_t>(call, std::addressof(value));
         } else if constexpr (std::is_constructible_v<T, V> && !std::is_same_v<V, T &>) {
@@ -2154,7 +2158,7 @@ template <class T, class How, class M, class Base> void add_field(const std::str
             }
         } else if constexpr (converter<M>::is_own) {
             if (registered<M>().kind == registration::record) {
-                return write_record(call, registered<M>(), std::addressof(value), moves);
+                return write_record(call, registered<M>(), std::addressof(value), moves && gives_up_fields<M>);
             }
         }
         converter<M>::template write<How>(call, value);

@@ -458,7 +458,7 @@ typedef struct zhitm_large_ {
 } zhitm_large_;
 
 typedef struct zhitm_spares_ {
-    long lock;                          /* a call never waits for it, so a forked child cannot hang */
+    long lock;                          /* a call never waits for it, and uses other memory instead */
     zhitm_large_ blocks[ZHITM_SPARES_]; /* the oldest first */
     size_t count;
     size_t bytes;
@@ -3352,6 +3352,9 @@ static inline int zhitm_wrong_type_(const zhitm_place_ *place, const char *wante
  * not fit, the column becomes JSON, so the page always gets the values that the method has returned.
  */
 
+/** The bytes of a column of text. It keeps the memory that it has outgrown, so JSON needs less for more. */
+#define ZHITM_TEXT_CELLS_MAX_ ((size_t)4 << 20)
+
 static inline void zhitm_add_cell_as_json_(zhitm_buffer_ *line, const zhitm_column_ *column, const char *cell) {
     if (column->kind == ZHITM_TEXT_) {
         zhitm_add_string_(line, "", cell);
@@ -3427,7 +3430,8 @@ static inline int zhitm_put_cell_(zhit_call *call, zhitm_kind_ kind, const void 
 }
 
 static inline int zhitm_put_text_(zhit_call *call, const char *text, size_t length) {
-    int fits = call->column.is_open && zhitm_valid_length_(text, length) == length;
+    int fits = call->column.is_open && call->column.length + length < ZHITM_TEXT_CELLS_MAX_ &&
+               zhitm_valid_length_(text, length) == length;
     char *cell = fits ? zhitm_next_cell_(call, ZHITM_TEXT_, length + 1) : NULL;
     if (cell) {
         cell[length] = 0;
@@ -3485,7 +3489,9 @@ static inline void zhit_return_int64(zhit_call *call, int64_t value) {
 }
 
 static inline void zhit_return_double(zhit_call *call, double value) {
-    if (!zhitm_put_cell_(call, ZHITM_DOUBLE_, &value)) {
+    int is_nan = (zhitm_bits_of_(value) & ~ZHITM_SIGN_) > ZHITM_INFINITY_; /* JSON has only one */
+    uint64_t bits = is_nan ? ZHITM_NAN_ : zhitm_bits_of_(value);
+    if (!zhitm_put_cell_(call, ZHITM_DOUBLE_, &bits)) {
         zhitm_add_double_(zhitm_begin_result_(call), value);
     }
 }

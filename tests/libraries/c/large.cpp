@@ -5,9 +5,21 @@ struct Picture {
     std::vector<char> pixels;
 };
 
+static size_t released;
+
+struct Lease {
+    std::vector<int> ids;
+    ~Lease() {
+        released += ids.size();
+    }
+};
+
 int main() {
     zhit::server server;
     server.record<Picture>("Picture").field("pixels", &Picture::pixels).field("again", &Picture::pixels);
+    server.record<Lease>("Lease").field("ids", &Lease::ids);
+    server.function("lease(count)", [](size_t count) { return Lease{std::vector<int>(count)}; });
+    server.function("released()", [] { return released; });
     server.function("pid()", getpid);
     server.function("view(body)", [](zhit::view<const char> body) { return body; });
     server.function("copy(body)", [](std::vector<char> body) { return body; });

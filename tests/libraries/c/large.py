@@ -46,6 +46,8 @@ def check_memory():
     eventually("a call reuses the block of the last one", reuses)
     assert call("zeros", MB)[1] == bytes(MB)
     assert call("picture", BYTES, data=body[:MB])[1] == body[:MB] * 2
+    call("lease", 50_000)
+    equal(call("released")[0], b'{"value":50000}')  # The destructor of a record still finds its fields.
 
 
 def check_digits():

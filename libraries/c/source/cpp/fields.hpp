@@ -18,7 +18,7 @@ template <class T, class How, class M, class Base> void add_field(const std::str
             }
         } else if constexpr (converter<M>::is_own) {
             if (registered<M>().kind == registration::record) {
-                return write_record(call, registered<M>(), std::addressof(value), moves);
+                return write_record(call, registered<M>(), std::addressof(value), moves && gives_up_fields<M>);
             }
         }
         converter<M>::template write<How>(call, value);

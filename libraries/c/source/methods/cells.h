@@ -3,6 +3,9 @@
  * not fit, the column becomes JSON, so the page always gets the values that the method has returned.
  */
 
+/** The bytes of a column of text. It keeps the memory that it has outgrown, so JSON needs less for more. */
+#define ZHITM_TEXT_CELLS_MAX_ ((size_t)4 << 20)
+
 static inline void zhitm_add_cell_as_json_(zhitm_buffer_ *line, const zhitm_column_ *column, const char *cell) {
     if (column->kind == ZHITM_TEXT_) {
         zhitm_add_string_(line, "", cell);
@@ -78,7 +81,8 @@ static inline int zhitm_put_cell_(zhit_call *call, zhitm_kind_ kind, const void 
 }
 
 static inline int zhitm_put_text_(zhit_call *call, const char *text, size_t length) {
-    int fits = call->column.is_open && zhitm_valid_length_(text, length) == length;
+    int fits = call->column.is_open && call->column.length + length < ZHITM_TEXT_CELLS_MAX_ &&
+               zhitm_valid_length_(text, length) == length;
     char *cell = fits ? zhitm_next_cell_(call, ZHITM_TEXT_, length + 1) : NULL;
     if (cell) {
         cell[length] = 0;

@@ -34,7 +34,9 @@ static inline void zhit_return_int64(zhit_call *call, int64_t value) {
 }
 
 static inline void zhit_return_double(zhit_call *call, double value) {
-    if (!zhitm_put_cell_(call, ZHITM_DOUBLE_, &value)) {
+    int is_nan = (zhitm_bits_of_(value) & ~ZHITM_SIGN_) > ZHITM_INFINITY_; /* JSON has only one */
+    uint64_t bits = is_nan ? ZHITM_NAN_ : zhitm_bits_of_(value);
+    if (!zhitm_put_cell_(call, ZHITM_DOUBLE_, &bits)) {
         zhitm_add_double_(zhitm_begin_result_(call), value);
     }
 }

@@ -14,7 +14,7 @@ typedef struct zhitm_large_ {
 } zhitm_large_;
 
 typedef struct zhitm_spares_ {
-    long lock;                          /* a call never waits for it, so a forked child cannot hang */
+    long lock;                          /* a call never waits for it, and uses other memory instead */
     zhitm_large_ blocks[ZHITM_SPARES_]; /* the oldest first */
     size_t count;
     size_t bytes;
