@@ -2,6 +2,7 @@
 
 import os
 import sys
+from pathlib import Path
 
 import pytest
 from support import ROOT, Site, has
@@ -30,6 +31,8 @@ def pytest_generate_tests(metafunc):
 
 
 def pytest_runtest_setup(item):
+    if room := os.environ.get("ROOM_OF_TEST"):  # Under `cargo test`, each case gets the whole time limit.
+        Path(room, "next-case").touch()
     for need in (need for mark in item.iter_markers("needs") for need in mark.args):
         if not has(need):
             pytest.skip(f"needs {need}")

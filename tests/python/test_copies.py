@@ -7,6 +7,8 @@ import textwrap
 import pytest
 from support import ROOT, equal
 
+pytestmark = pytest.mark.slow
+
 DEFINITIONS = """
 import dataclasses, enum, functools, os, typing, zhit
 

@@ -5,6 +5,8 @@ import sys
 
 from support import equal
 
+pytestmark = pytest.mark.slow
+
 SETTINGS = """
 import os
 DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": os.environ["DATABASE"]}}

@@ -10,6 +10,8 @@ from common import Page, stop
 from elsewhere import PATCHES
 from support import PATIENCE, eventually
 
+pytestmark = pytest.mark.slow
+
 REFUSAL = "cannot give each Hit its own thread"
 SERVER = "import os, zhit; zhit.serve(list, lambda state, code: exec(code) or str(os.getpid()))"
 SOCKETS_ONLY = """

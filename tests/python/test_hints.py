@@ -6,6 +6,8 @@ import sys
 import pytest
 from support import ROOT, cache, equal
 
+pytestmark = pytest.mark.slow
+
 # Exactly the lines with a comment must fail.
 PAGE = """
 from collections.abc import AsyncIterator, Iterator
@@ -65,7 +67,6 @@ async def page() -> None:
 """
 
 
-@pytest.mark.slow
 def test_mypy_refuses_exactly_the_wrong_lines(site):
     del site.env["PYTHONPATH"]
     options = ("--strict", "--follow-imports=silent", "--cache-dir", cache("python-types/cache"))

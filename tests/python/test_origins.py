@@ -7,6 +7,8 @@ import zipapp
 import pytest
 from support import equal
 
+pytestmark = pytest.mark.slow
+
 APP = """
 import dataclasses, threading, zhit
 

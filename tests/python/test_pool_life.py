@@ -9,6 +9,8 @@ import pytest
 from pools import User, status, wait_for_end
 from support import equal, eventually
 
+pytestmark = pytest.mark.slow
+
 FORKS = """
 import ctypes, os, signal
 
@@ -98,7 +100,6 @@ def test_only_a_forked_child_that_uses_the_pool_keeps_it(site):
     wait_for_removal(folder)
 
 
-@pytest.mark.slow
 def test_a_user_that_arrives_while_the_last_one_closes_gets_a_pool(site):
     racers = [User(site), User(site)]
     folder = folder_of(racers[0]())

@@ -7,6 +7,8 @@ import pytest
 from pools import User, wait_for_end
 from support import PATIENCE, equal, eventually
 
+pytestmark = pytest.mark.slow
+
 WORK = """
 import os, subprocess, sys
 from multiprocessing.shared_memory import SharedMemory
@@ -80,7 +82,6 @@ def test_the_proxy_of_a_manager_works_except_behind_an_address(site, user):
     user("manager.shutdown()")
 
 
-@pytest.mark.slow
 def test_the_first_process_of_a_container_collects_the_keepers_and_the_broker(site):
     if subprocess.run(["sh", "-c", '"$@" true', "sh", *BOX], capture_output=True, check=False).returncode:
         pytest.skip("needs user namespaces")

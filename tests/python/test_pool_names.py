@@ -7,6 +7,8 @@ import pytest
 from pools import User
 from support import equal
 
+pytestmark = pytest.mark.slow
+
 # As in the README, the Pool stands beside its class.
 BESIDE = """
 import zhit
@@ -78,7 +80,6 @@ def test_only_the_process_that_differs_is_warned_once_and_without_the_values(sit
     assert pool_of(site, "'beside:Beside'", PYTHONPATH=site.env["PYTHONPATH"] + ":more") != first
 
 
-@pytest.mark.slow
 def test_however_the_second_pool_fails_the_error_has_the_reason(site):
     pool_of(site, "'locked:Locked'")
     for at_lock, more, kind in ("raise", "", "BlockingIOError"), ("exit", "", "RuntimeError"), ("wait", ", start_wait=2", "Busy"):
@@ -101,7 +102,6 @@ def test_with_a_name_variables_arguments_and_the_directory_do_not_count(site):
     assert serves["pool"].startswith("my-models.sock-"), serves["pool"]  # `--pool my-models` does not reach it.
 
 
-@pytest.mark.slow
 def test_with_a_name_settings_tests_and_edits_still_count(site):
     first = pool_of(site, NAMED)
     others = ["'locked:Free'", "'locked:Free', pool='more'", NAMED + ", timeout=5", NAMED + ", isolated=True"]

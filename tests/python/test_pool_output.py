@@ -12,6 +12,8 @@ import pytest
 from pools import User
 from support import PATIENCE, equal, eventually
 
+pytestmark = pytest.mark.slow
+
 BURST = "[print(f'{n:099}') for n in range(50000)] and 0"
 BURST_TEXT = "".join(f"{n:099}\n" for n in range(50000))
 FLOOD_LINES = 7000  # More than the queues of `zhit serve` and of the keeper hold together: 32 MiB each.
@@ -67,7 +69,6 @@ def test_a_burst_waits_for_its_reader(site):
     assert close_and_read(user, reader) == BURST_TEXT
 
 
-@pytest.mark.slow
 def test_a_flood_blocks_no_server_and_is_counted(site):
     user, reader = user_with_pipe(site)
     equal(run(user, FLOOD), 0)

@@ -9,6 +9,8 @@ import pytest
 from pools import User, wait_for_end
 from support import ROOT, equal, eventually
 
+pytestmark = pytest.mark.slow
+
 READER = """
 import importlib.util, os, subprocess, sys, tempfile, urllib.request
 from probe import Probe
@@ -79,7 +81,6 @@ def test_a_server_that_copies_the_environment_depends_on_all_of_it(site):
     assert pool_of(site, "'settings:All'") == pool_of(site, "'settings:All'", SHLVL="9") != pool_of(site, "'settings:All'", ANY="1")
 
 
-@pytest.mark.slow
 def test_isolated_pools_and_tests_get_their_own_servers(site):
     first = pool_of(site, ISOLATED)
     equal(pool_of(site, ISOLATED, SUPERVISOR_PROCESS_NAME="web2"), first)
@@ -106,7 +107,6 @@ def test_a_directory_that_was_created_again_gives_a_new_pool(site):
         equal(user(TEMPLATE), text)
 
 
-@pytest.mark.slow
 def test_a_new_archive_with_the_class_and_zhit_gives_a_new_pool(site):
     shutil.copytree(ROOT / "python/zhit", site.folder / "archive/zhit")
     site.write("archive/__main__.py", "import zhit\nwith zhit.Pool('lib:Lib').open() as it: print(it.version, flush=True)\ninput()")

@@ -13,6 +13,8 @@ from pathlib import Path
 import pytest
 from support import equal, eventually
 
+pytestmark = pytest.mark.slow
+
 SEED = int(os.environ.get("ZHIT_STORM_SEED", "1"))
 FAULTS = 200 if os.environ.get("ZHIT_STORM") == "full" else 30
 
@@ -82,7 +84,6 @@ def pages(site):
     return [line.split(" ", 1) for line in (site.folder / "pages").read_text().splitlines()]
 
 
-@pytest.mark.slow
 def test_pages_survive_a_storm_of_kills(site):
     site.write("counter.py", LIBRARY)
     site.write("web.py", WEB)

@@ -5,6 +5,8 @@ import sys
 import pytest
 from support import ROOT, eventually
 
+pytestmark = pytest.mark.slow
+
 LIB = """
 import contextvars, os, time
 from opentelemetry import context, trace
@@ -102,7 +104,6 @@ for job in pool.call, lambda name: pool.submit(name).result(), lambda name: asyn
 
 
 @pytest.mark.parametrize("route", ["own", "address"])
-@pytest.mark.slow
 def test_the_wait_for_a_slot_is_a_span(site, route):
     code = """
 with pool.open():

@@ -8,6 +8,8 @@ import pytest
 from pools import User, status, wait_for_end
 from support import equal, eventually
 
+pytestmark = pytest.mark.slow
+
 # The file `plan` has the code that each server runs in `setup`.
 SLOW = """
 import fcntl, os, pathlib, signal, time
@@ -125,7 +127,6 @@ def test_all_waiting_pages_get_the_exception_of_one_attempt(site):
     end(site, user)
 
 
-@pytest.mark.slow
 def test_pages_wait_for_the_lock_of_an_outdated_pool_but_a_mistake_fails_at_once(site):
     old = begin(site, "cls.lock = open('lock', 'w'); fcntl.flock(cls.lock, fcntl.LOCK_EX | fcntl.LOCK_NB)")
     pool = old()
@@ -149,7 +150,6 @@ def test_pages_without_time_limits_are_busy_when_descriptors_run_out(site):
     end(site, user)
 
 
-@pytest.mark.slow
 def test_pages_give_up_if_zhit_is_stopped_and_the_pool_still_ends(site):
     user = begin(site, "pass", "wait=30")
     os.kill(user(), signal.SIGSTOP)
@@ -194,7 +194,6 @@ def test_an_open_page_goes_on_after_sigterm_to_all_and_close_inside_does_not_wai
     end(site, user)
 
 
-@pytest.mark.slow
 def test_on_a_host_of_a_cluster_a_pool_is_silent_and_needs_neither_key_nor_port(site):
     site.run("zhit", "keygen", "--out", "key")
     key = site.run("zhit", "keygen", "-y", "--key", "key").strip()

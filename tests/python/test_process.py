@@ -9,6 +9,8 @@ import pytest
 import zhit
 from support import LIBRARIES, PATIENCE, equal, eventually, free_port
 
+pytestmark = pytest.mark.slow
+
 SERVER = """
 import atexit, ctypes, multiprocessing, os, resource, signal, subprocess, sys, tempfile, threading, time
 libc = ctypes.CDLL(None)
@@ -161,7 +163,6 @@ def test_children_get_the_default_sigterm(site):
         equal(hit.ask("subprocess.call('kill $$; exit 1', shell=True), signal.pthread_sigmask(signal.SIG_BLOCK, [])"), b"(-15, set())")
 
 
-@pytest.mark.slow
 def test_a_server_works_below_a_wrapper_and_its_children_do_not(site):
     for redirection in ("</dev/null", "3>&-", "3>/dev/null"):  # xvfb-run closes descriptor 3.
         worker = site.worker("--server", "--", "sh", "-c", f'"$@" {redirection}; exit', "sh", *command(site))

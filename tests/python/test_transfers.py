@@ -63,13 +63,6 @@ def pool(shared_here, mode):
         yield pool
 
 
-@pytest.fixture
-def servers(pool, mode):
-    if mode in IN_PROCESS:
-        pytest.skip("needs servers")
-    return pool
-
-
 def into(write):
     return zhit.Into(types.SimpleNamespace(write=write))
 
@@ -151,11 +144,12 @@ def test_jobs_stream(pool):
     equal(list(pool.map("read", map(zhit.Stream, [b"a", b"b", b"c"]), chunksize=2)), [b"a", b"b", b"c"])
 
 
-def test_a_job_without_a_slot_leaves_its_stream_unread(servers):
+@pytest.mark.modes("program", "children")
+def test_a_job_without_a_slot_leaves_its_stream_unread(pool):
     stream = zhit.Stream(io.BytesIO(b"abc"))
-    with servers.open(), raises(zhit.Busy):
-        servers.options(wait=0.01).call("read", stream)
-    equal(servers.submit("read", stream).result(), b"abc")
+    with pool.open(), raises(zhit.Busy):
+        pool.options(wait=0.01).call("read", stream)
+    equal(pool.submit("read", stream).result(), b"abc")
 
 
 def test_records_and_errors_arrive_beside_pieces(pool, caplog):
@@ -195,12 +189,13 @@ def test_a_page_goes_on_after_a_cancelled_download(pool):
         equal(page.read(zhit.Stream(b"a")), b"a")
 
 
-def test_a_deadline_or_a_crash_ends_an_endless_upload(servers):
+@pytest.mark.modes("program", "children")
+def test_a_deadline_or_a_crash_ends_an_endless_upload(pool):
     with raises(zhit.Lost):
-        servers.call("crash", zhit.Stream(itertools.repeat(DATA)))
+        pool.call("crash", zhit.Stream(itertools.repeat(DATA)))
     with pytest.raises((zhit.Lost, zhit.Timeout), match=r"deadline of 300ms|0\.3 s"):  # zhit ends the Hit of an incomplete request.
-        servers.options(timeout=0.3).call("read", zhit.Stream(itertools.repeat(b"x")))
-    equal(servers.call("read", zhit.Stream(b"a")), b"a")
+        pool.options(timeout=0.3).call("read", zhit.Stream(itertools.repeat(b"x")))
+    equal(pool.call("read", zhit.Stream(b"a")), b"a")
 
 
 def test_wrong_uses_are_refused(pool):

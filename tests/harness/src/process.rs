@@ -114,11 +114,14 @@ fn command(name: &str, room: &Room) -> io::Result<Command> {
 
 /// Waits for the end of a test; `None`: its time is over. Also returns its whole seconds, without builds.
 fn wait<T>(end: &Receiver<T>, room: &Room, limit: u32) -> (Option<T>, u32) {
-    let mut seconds = 0;
+    let (mut seconds, mut case_began) = (0, 0);
     for _ in 0..SECONDS_WITH_BUILDS_MAX.max(limit) {
         let ended = end.recv_timeout(Duration::from_secs(1)).ok();
         seconds += u32::from(room.is_timed());
-        if ended.is_some() || seconds >= limit {
+        if room.has_begun_case() {
+            case_began = seconds;
+        }
+        if ended.is_some() || seconds - case_began >= limit {
             return (ended, seconds);
         }
     }

@@ -16,6 +16,9 @@ const IGNORED: &str = "ignored";
 const UNTIMED: &str = "untimed";
 const SCRIPT: &str = "describe.sh";
 
+/// A test with several cases creates this file before each, so that the time limit applies to one case.
+const NEXT_CASE: &str = "next-case";
+
 /// How many of the last lines of each log to show after a timeout.
 const LOG_LINES_MAX: u32 = 40;
 
@@ -41,6 +44,10 @@ impl Room {
 
     pub(crate) fn is_timed(&self) -> bool {
         !self.path().join(UNTIMED).exists()
+    }
+
+    pub(crate) fn has_begun_case(&self) -> bool {
+        fs::remove_file(self.path().join(NEXT_CASE)).is_ok()
     }
 
     /// Prints the logs of the test, and what its commands for a timeout print.

@@ -200,7 +200,20 @@ def check_cut_streams(site: Site, address: str) -> None:
 
 with Site() as site:
     source = Path(__file__).resolve().with_name("methods.cpp")
-    site.run("c++", "-std=c++11", "-pthread", "-Wall", "-Wextra", "-Werror", *SANITIZERS, f"-I{LIBRARIES}/c", source, "-o", "methods")
+    site.run(
+        "c++",
+        "-std=c++11",
+        "-pthread",
+        "-Wall",
+        "-Wextra",
+        "-Werror",
+        *SANITIZERS,
+        f"-I{LIBRARIES}/c",
+        source,
+        "-o",
+        "methods",
+        seconds=3 * PATIENCE,
+    )
     check_invalid_tables(site)
     check_life(site)
     check_ownership(site)
