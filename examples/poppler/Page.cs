@@ -1,18 +1,57 @@
 // Answers an uploaded PDF with the words of one of its pages.
+using Poppler;
+
+if (args is ["--test"])
+{
+    await PageTest.RunAsync();
+    return;
+}
+
 await using (var start = new Zhit("pdf.sock")) await start.CheckAsync<IPdf>();
 
-var app = WebApplication.Create(args);
-app.MapPost("/words/{index}", async (int index, HttpContext context) =>
+// Each request gets its own Hit, which takes a slot at its first call. The end of the request disposes of it.
+var builder = WebApplication.CreateBuilder(args);
+builder.Services.AddHttpContextAccessor();
+builder.Services.AddScoped(services =>
+    new Zhit("pdf.sock", label: services.GetRequiredService<IHttpContextAccessor>().HttpContext?.Request.Path, wait: "2s"));
+builder.Services.AddScoped(services => services.GetRequiredService<Zhit>().As<IPdf>());
+builder.Services.AddHealthChecks().AddCheck("pdf", new PoolHealth(builder.Configuration["metrics"] ?? "http://127.0.0.1:9420/metrics", pool: "pdf"));
+
+var app = builder.Build();
+app.Use(async (context, next) =>
 {
-    await using var hit = new Zhit("pdf.sock", label: context.Request.Path);
-    var doc = await hit.As<IPdf>().Load(context.Request.Body);
-    var page = await doc.Page(index);
-    return page == null ? Results.NotFound() : Results.Ok(await page.Words(context.RequestAborted));
+    try
+    {
+        await next(context);
+    }
+    catch (Exception error) when (Page.StatusOf(error) is int status && !context.Response.HasStarted)
+    {
+        app.Logger.LogWarning(error, "{Path} gets the status {Status}", context.Request.Path, status);
+        context.Response.StatusCode = status;
+    }
 });
+app.MapPost("/words/{index}", Page.WordsAsync);
+app.MapHealthChecks("/health");
 app.Run();
 
-public record Word(string Text, double[] Box);
-public record Picture(int Width, int Height, byte[] Bgra);
-public interface IPdf { Task<IDoc> Load(Stream pdf); }
-public interface IDoc { Task<int> Pages(); Task<IPage> Page(int index); }
-public interface IPage { Task<Word[]> Words(CancellationToken token = default); Task<Picture> Render(double dpi); }
+static class Page
+{
+    public static async Task<IResult> WordsAsync(int index, Stream body, IPdf pdf, CancellationToken aborted)
+    {
+        using var doc = await pdf.LoadAsync(body, aborted);
+        using var page = await doc.PageAsync(index, aborted);
+        return page == null ? Results.NotFound() : Results.Ok(await page.WordsAsync(aborted));
+    }
+
+    public static int? StatusOf(Exception error) => error switch
+    {
+        Zhit.Raised { Name: "InvalidPdf" } => 422,
+        Zhit.Failed { Code: 124 } => 504,
+        Zhit.Failed => 500,
+        Zhit.Busy => 503, // Nothing ran, so the visitor may try again.
+        Zhit.Lost => 502,
+        BadHttpRequestException => null, // This IOException has its own status.
+        IOException => 503, // No listener answers.
+        _ => null,
+    };
+}
