@@ -51,9 +51,9 @@ using System.Threading.Tasks;
 /// }
 /// </code>
 /// </example>
-public sealed class Zhit : IDisposable
+public sealed class Zhit : System.IDisposable
 #if NET
-    , IAsyncDisposable
+    , System.IAsyncDisposable
 #endif
 {
     /// <summary>A longer label is cut to this number of bytes, because the listener keeps no more.</summary>
@@ -102,19 +102,19 @@ public sealed class Zhit : IDisposable
     private readonly bool _keepsSession;
     private readonly bool _endsSession;
     private readonly Credentials _credentials;
-    private readonly TimeSpan? _deadline;
-    private readonly SemaphoreSlim _turn = new SemaphoreSlim(1);
-    private readonly TaskCompletionSource<bool> _aborted = new TaskCompletionSource<bool>(TaskCreationOptions.RunContinuationsAsynchronously);
-    private readonly TaskCompletionSource<bool> _abortedAtOnce = new TaskCompletionSource<bool>(); // For blocking waits: it needs no pool.
+    private readonly System.TimeSpan? _deadline;
+    private readonly System.Threading.SemaphoreSlim _turn = new System.Threading.SemaphoreSlim(1);
+    private readonly System.Threading.Tasks.TaskCompletionSource<bool> _aborted = new System.Threading.Tasks.TaskCompletionSource<bool>(System.Threading.Tasks.TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly System.Threading.Tasks.TaskCompletionSource<bool> _abortedAtOnce = new System.Threading.Tasks.TaskCompletionSource<bool>(); // For blocking waits: it needs no pool.
     private readonly Releases _released = new Releases();
     private readonly Tracing _tracing; // Null if nobody traces this page.
-    private Queue<Address> _addresses;
+    private System.Collections.Generic.Queue<Address> _addresses;
     private volatile bool _mustClose;
     private volatile bool _hasNativeObjects;
     private volatile Connection _connection;
     private volatile string _abortReason;
     private long _asked;
-    private Exception _over;
+    private System.Exception _over;
 
     /// <summary>Prepares a Hit. It connects and takes a slot at its first request.</summary>
     /// <param name="addresses">
@@ -135,12 +135,12 @@ public sealed class Zhit : IDisposable
     /// Ends the Hit if a request takes longer, including its wait for a slot. The client itself measures this time, so it also works if the
     /// listener's host has died.
     /// </param>
-    /// <exception cref="ArgumentException">An option is invalid.</exception>
+    /// <exception cref="System.ArgumentException">An option is invalid.</exception>
     public Zhit(
         string addresses,
         string options = "",
-        X509Certificate2 certificate = null,
-        X509Certificate2 ca = null,
+        System.Security.Cryptography.X509Certificates.X509Certificate2 certificate = null,
+        System.Security.Cryptography.X509Certificates.X509Certificate2 ca = null,
         string label = null,
         string pool = null,
         Duration ttl = default(Duration),
@@ -148,37 +148,37 @@ public sealed class Zhit : IDisposable
         Duration wait = default(Duration),
         Duration timeout = default(Duration),
         Credentials credentials = null,
-        TimeSpan? deadline = null)
+        System.TimeSpan? deadline = null)
     {
         if (credentials != null && (certificate != null || ca != null))
         {
-            throw new ArgumentException("cannot use the option credentials together with certificate or ca: remove one of them");
+            throw new System.ArgumentException("cannot use the option credentials together with certificate or ca: remove one of them");
         }
 
         deadline = ((Duration)deadline).IsLongest ? null : deadline;
-        if (deadline < TimeSpan.Zero || deadline > TimeSpan.FromMilliseconds(int.MaxValue))
+        if (deadline < System.TimeSpan.Zero || deadline > System.TimeSpan.FromMilliseconds(int.MaxValue))
         {
-            throw new ArgumentException("cannot use the option deadline: it must be 0 to 2147483647 ms; use null for no limit", "deadline");
+            throw new System.ArgumentException("cannot use the option deadline: it must be 0 to 2147483647 ms; use null for no limit", "deadline");
         }
 
         label = Clean(label);
         var text = options + Option("label", label) + Option("pool", pool) + Option("ttl", ttl, LongestTtl) + Option("hit", hit)
             + Option("wait", wait) + Option("timeout", timeout);
         _addressList = NotNull(addresses, "addresses");
-        _options = Encoding.UTF8.GetBytes(text.TrimStart('\n'));
+        _options = System.Text.Encoding.UTF8.GetBytes(text.TrimStart('\n'));
         _keepsSession = ("\n" + text).Contains("\nttl=");
         _endsSession = ("\n" + text).Contains("\nhit=") && !_keepsSession;
-        _credentials = credentials ?? new Credentials(certificate, null, ca == null ? null : new X509Certificate2Collection(ca));
+        _credentials = credentials ?? new Credentials(certificate, null, ca == null ? null : new System.Security.Cryptography.X509Certificates.X509Certificate2Collection(ca));
         _deadline = deadline;
         if (_options.Length > MaxControlBytes)
         {
-            throw new ArgumentException("cannot use the options: they have " + _options.Length + " bytes, and the limit is " + MaxControlBytes);
+            throw new System.ArgumentException("cannot use the options: they have " + _options.Length + " bytes, and the limit is " + MaxControlBytes);
         }
 
         _tracing = Tracing.Begin(label, pool);
         if (_tracing != null)
         {
-            var traced = Encoding.UTF8.GetBytes(_tracing.Options + text.TrimStart('\n'));
+            var traced = System.Text.Encoding.UTF8.GetBytes(_tracing.Options + text.TrimStart('\n'));
             _options = traced.Length > MaxControlBytes ? _options : traced;
         }
     }
@@ -192,18 +192,18 @@ public sealed class Zhit : IDisposable
     /// <exception cref="Failed">This request has failed. The Hit goes on.</exception>
     /// <exception cref="Busy">No slot was free in time.</exception>
     /// <exception cref="Lost">The Hit has ended.</exception>
-    /// <exception cref="IOException">An address is invalid, or none answers.</exception>
+    /// <exception cref="System.IO.IOException">An address is invalid, or none answers.</exception>
     public byte[] Ask(byte[] request)
     {
         // Ask must have no overloads, or `var ask = hit.Ask` would not compile.
-        return AskWith(request, null, CancellationToken.None);
+        return AskWith(request, null, System.Threading.CancellationToken.None);
     }
 
-    /// <summary>Like <see cref="AskWith(byte[], IProgress{Progress}, CancellationToken)"/>, without progress.</summary>
+    /// <summary>Like <see cref="AskWith(byte[], System.IProgress{Progress}, System.Threading.CancellationToken)"/>, without progress.</summary>
     /// <param name="request">The bytes of the request.</param>
     /// <param name="cancellationToken">Asks the server to stop.</param>
     /// <returns>The whole reply.</returns>
-    public byte[] AskWith(byte[] request, CancellationToken cancellationToken)
+    public byte[] AskWith(byte[] request, System.Threading.CancellationToken cancellationToken)
     {
         return AskWith(request, null, cancellationToken);
     }
@@ -213,10 +213,10 @@ public sealed class Zhit : IDisposable
     /// <param name="progress">Gets the server's reports of progress, or is null.</param>
     /// <param name="cancellationToken">Asks the server to stop. If the server replies nevertheless, the call returns this reply.</param>
     /// <returns>The whole reply.</returns>
-    /// <exception cref="OperationCanceledException">
+    /// <exception cref="System.OperationCanceledException">
     /// The request was cancelled. The Hit goes on, unless this took longer than <see cref="CancelMilliseconds"/>.
     /// </exception>
-    public byte[] AskWith(byte[] request, IProgress<Progress> progress, CancellationToken cancellationToken = default(CancellationToken))
+    public byte[] AskWith(byte[] request, System.IProgress<Progress> progress, System.Threading.CancellationToken cancellationToken = default(System.Threading.CancellationToken))
     {
         return RunRawAsync(new Transfer(NotNull(request, "request"), progress, false, cancellationToken)).GetAwaiter().GetResult();
     }
@@ -225,40 +225,40 @@ public sealed class Zhit : IDisposable
     /// <param name="request">Is read to its end on another thread, and stays open.</param>
     /// <param name="reply">Gets the reply, and stays open. After an exception, its bytes are invalid.</param>
     /// <param name="progress">Gets the server's reports of progress, or is null.</param>
-    /// <param name="cancellationToken">As for <see cref="AskWith(byte[], IProgress{Progress}, CancellationToken)"/>.</param>
+    /// <param name="cancellationToken">As for <see cref="AskWith(byte[], System.IProgress{Progress}, System.Threading.CancellationToken)"/>.</param>
     public void AskStream(
-        Stream request, Stream reply, IProgress<Progress> progress = null, CancellationToken cancellationToken = default(CancellationToken))
+        System.IO.Stream request, System.IO.Stream reply, System.IProgress<Progress> progress = null, System.Threading.CancellationToken cancellationToken = default(System.Threading.CancellationToken))
     {
         RunRawAsync(new Transfer(NotNull(request, "request"), NotNull(reply, "reply"), progress, false, cancellationToken)).GetAwaiter().GetResult();
     }
 
     /// <summary>Like <see cref="Ask(byte[])"/>, but blocks no thread.</summary>
     /// <param name="request">The bytes of the request.</param>
-    /// <param name="cancellationToken">As for <see cref="AskWith(byte[], IProgress{Progress}, CancellationToken)"/>.</param>
+    /// <param name="cancellationToken">As for <see cref="AskWith(byte[], System.IProgress{Progress}, System.Threading.CancellationToken)"/>.</param>
     /// <returns>The whole reply.</returns>
-    public Task<byte[]> AskAsync(byte[] request, CancellationToken cancellationToken = default(CancellationToken))
+    public System.Threading.Tasks.Task<byte[]> AskAsync(byte[] request, System.Threading.CancellationToken cancellationToken = default(System.Threading.CancellationToken))
     {
         return AskAsync(request, null, cancellationToken);
     }
 
-    /// <summary>Like <see cref="AskWith(byte[], IProgress{Progress}, CancellationToken)"/>, but blocks no thread.</summary>
+    /// <summary>Like <see cref="AskWith(byte[], System.IProgress{Progress}, System.Threading.CancellationToken)"/>, but blocks no thread.</summary>
     /// <param name="request">The bytes of the request.</param>
     /// <param name="progress">Gets the server's reports of progress, or is null.</param>
     /// <param name="cancellationToken">Asks the server to stop.</param>
     /// <returns>The whole reply.</returns>
-    public Task<byte[]> AskAsync(byte[] request, IProgress<Progress> progress, CancellationToken cancellationToken = default(CancellationToken))
+    public System.Threading.Tasks.Task<byte[]> AskAsync(byte[] request, System.IProgress<Progress> progress, System.Threading.CancellationToken cancellationToken = default(System.Threading.CancellationToken))
     {
         return RunRawAsync(new Transfer(NotNull(request, "request"), progress, true, cancellationToken));
     }
 
-    /// <summary>Like <see cref="AskStream(Stream, Stream, IProgress{Progress}, CancellationToken)"/>, but blocks no thread.</summary>
+    /// <summary>Like <see cref="AskStream(System.IO.Stream, System.IO.Stream, System.IProgress{Progress}, System.Threading.CancellationToken)"/>, but blocks no thread.</summary>
     /// <param name="request">Is read to its end, and stays open.</param>
     /// <param name="reply">Gets the reply, and stays open. After an exception, its bytes are invalid.</param>
     /// <param name="progress">Gets the server's reports of progress, or is null.</param>
     /// <param name="cancellationToken">Asks the server to stop.</param>
     /// <returns>A task that ends with the reply.</returns>
-    public Task AskAsync(
-        Stream request, Stream reply, IProgress<Progress> progress = null, CancellationToken cancellationToken = default(CancellationToken))
+    public System.Threading.Tasks.Task AskAsync(
+        System.IO.Stream request, System.IO.Stream reply, System.IProgress<Progress> progress = null, System.Threading.CancellationToken cancellationToken = default(System.Threading.CancellationToken))
     {
         return RunRawAsync(new Transfer(NotNull(request, "request"), NotNull(reply, "reply"), progress, true, cancellationToken));
     }
@@ -266,14 +266,14 @@ public sealed class Zhit : IDisposable
     /// <summary>Calls a method of a C server, or of a Python class.</summary>
     /// <param name="method">The name of the method.</param>
     /// <param name="arguments">
-    /// Its arguments. These may include <see cref="Named"/> arguments and one <see cref="Stream"/>, which is sent in pieces. A
-    /// <see cref="CancellationToken"/>, an <see cref="IProgress{Progress}"/> and an <see cref="Into"/> may stand anywhere, and are not sent.
+    /// Its arguments. These may include <see cref="Named"/> arguments and one <see cref="System.IO.Stream"/>, which is sent in pieces. A
+    /// <see cref="System.Threading.CancellationToken"/>, an <see cref="System.IProgress{Progress}"/> and an <see cref="Into"/> may stand anywhere, and are not sent.
     /// </param>
     /// <returns>The result. Integers are <see cref="long"/>, and several results make a list.</returns>
     /// <exception cref="Raised">The method has failed, or has refused its arguments. The Hit goes on.</exception>
-    /// <exception cref="ArgumentException">An argument cannot be sent. Nothing ran.</exception>
-    /// <exception cref="InvalidDataException">The reply does not have the format of calls.</exception>
-    /// <remarks>It also has the errors of <see cref="AskWith(byte[], IProgress{Progress}, CancellationToken)"/>.</remarks>
+    /// <exception cref="System.ArgumentException">An argument cannot be sent. Nothing ran.</exception>
+    /// <exception cref="System.IO.InvalidDataException">The reply does not have the format of calls.</exception>
+    /// <remarks>It also has the errors of <see cref="AskWith(byte[], System.IProgress{Progress}, System.Threading.CancellationToken)"/>.</remarks>
     public object Call(string method, params object[] arguments)
     {
         return Call<object>(method, arguments);
@@ -284,7 +284,7 @@ public sealed class Zhit : IDisposable
     /// <param name="method">The name of the method.</param>
     /// <param name="arguments">As for <see cref="Call(string, object[])"/>.</param>
     /// <returns>The result.</returns>
-    /// <exception cref="InvalidCastException">The method ran, but its result does not fit into this type.</exception>
+    /// <exception cref="System.InvalidCastException">The method ran, but its result does not fit into this type.</exception>
     public T Call<T>(string method, params object[] arguments)
     {
         return CallMethodAsync<T>(null, method, arguments, false).GetAwaiter().GetResult();
@@ -294,7 +294,7 @@ public sealed class Zhit : IDisposable
     /// <param name="method">The name of the method.</param>
     /// <param name="arguments">As for <see cref="Call(string, object[])"/>.</param>
     /// <returns>The result.</returns>
-    public Task<object> CallAsync(string method, params object[] arguments)
+    public System.Threading.Tasks.Task<object> CallAsync(string method, params object[] arguments)
     {
         return CallAsync<object>(method, arguments);
     }
@@ -304,7 +304,7 @@ public sealed class Zhit : IDisposable
     /// <param name="method">The name of the method.</param>
     /// <param name="arguments">As for <see cref="Call(string, object[])"/>.</param>
     /// <returns>The result.</returns>
-    public Task<T> CallAsync<T>(string method, params object[] arguments)
+    public System.Threading.Tasks.Task<T> CallAsync<T>(string method, params object[] arguments)
     {
         return CallMethodAsync<T>(null, method, arguments, true);
     }
@@ -323,7 +323,7 @@ public sealed class Zhit : IDisposable
     /// <summary>Like <see cref="Open"/>, but blocks no thread.</summary>
     /// <param name="arguments">As for <see cref="Open"/>.</param>
     /// <returns>A task that ends when the instance exists.</returns>
-    public Task OpenAsync(params object[] arguments)
+    public System.Threading.Tasks.Task OpenAsync(params object[] arguments)
     {
         return OpenInstanceAsync(arguments, true);
     }
@@ -332,7 +332,7 @@ public sealed class Zhit : IDisposable
     /// <typeparam name="T">A number, text, handle, array, list, dictionary, tuple, record or interface, among others.</typeparam>
     /// <param name="value">A value from a server. The interface of a handle can become that of a derived class.</param>
     /// <returns>The same value in this type.</returns>
-    /// <exception cref="InvalidCastException">The value does not fit into this type.</exception>
+    /// <exception cref="System.InvalidCastException">The value does not fit into this type.</exception>
     public static T As<T>(object value)
     {
         var remote = value is T ? null : Proxy.RemoteOf(value);
@@ -344,7 +344,7 @@ public sealed class Zhit : IDisposable
     /// Your interface. Its methods take the arguments of <see cref="Call(string, object[])"/>, and block unless they return a task.
     /// Further interfaces stand for handles.
     /// </typeparam>
-    /// <returns>An object for this Hit. If the server lacks a method, its call throws <see cref="MissingMethodException"/>.</returns>
+    /// <returns>An object for this Hit. If the server lacks a method, its call throws <see cref="System.MissingMethodException"/>.</returns>
     public T As<T>()
         where T : class
     {
@@ -355,7 +355,7 @@ public sealed class Zhit : IDisposable
     /// <typeparam name="T">The interface for <see cref="As{T}()"/>.</typeparam>
     /// <param name="cancellationToken">Ends the wait for the server.</param>
     /// <exception cref="Mismatch">They differ. The exception lists all differences.</exception>
-    public void Check<T>(CancellationToken cancellationToken = default(CancellationToken))
+    public void Check<T>(System.Threading.CancellationToken cancellationToken = default(System.Threading.CancellationToken))
         where T : class
     {
         CompareAsync(typeof(T), false, cancellationToken).GetAwaiter().GetResult();
@@ -365,7 +365,7 @@ public sealed class Zhit : IDisposable
     /// <typeparam name="T">The interface for <see cref="As{T}()"/>.</typeparam>
     /// <param name="cancellationToken">Ends the wait for the server.</param>
     /// <returns>A task that fails with <see cref="Mismatch"/> if they differ.</returns>
-    public Task CheckAsync<T>(CancellationToken cancellationToken = default(CancellationToken))
+    public System.Threading.Tasks.Task CheckAsync<T>(System.Threading.CancellationToken cancellationToken = default(System.Threading.CancellationToken))
         where T : class
     {
         return CompareAsync(typeof(T), true, cancellationToken);
@@ -377,23 +377,23 @@ public sealed class Zhit : IDisposable
     /// <returns>The text of a source file.</returns>
     public string WriteInterfaces(string name, bool forFramework = false)
     {
-        if (!Regex.IsMatch(NotNull(name, "name"), @"\A((?!\d)\w+\.)+(?!\d)\w+\z") || name.Split('.').Any(part => part == "Zhit" || Identifiers.Escape(part) != part))
+        if (!System.Text.RegularExpressions.Regex.IsMatch(NotNull(name, "name"), @"\A((?!\d)\w+\.)+(?!\d)\w+\z") || name.Split('.').Any(part => part == "Zhit" || Identifiers.Escape(part) != part))
         {
-            throw new ArgumentException("cannot name the interface " + name + ": write a namespace and a name, such as Shop.IPdf, without Zhit or keywords");
+            throw new System.ArgumentException("cannot name the interface " + name + ": write a namespace and a name, such as Shop.IPdf, without Zhit or keywords");
         }
 
-        return SourceWriter.Run(AskCatalogAsync(true, false, CancellationToken.None).GetAwaiter().GetResult(), name, forFramework);
+        return SourceWriter.Run(AskCatalogAsync(true, false, System.Threading.CancellationToken.None).GetAwaiter().GetResult(), name, forFramework);
     }
 
     /// <summary>Lets <see cref="Check{T}"/> also compare this interface with the annotations of a Python class.</summary>
-    [AttributeUsage(AttributeTargets.Interface)]
-    public sealed class AnnotatedAttribute : Attribute
+    [System.AttributeUsage(System.AttributeTargets.Interface)]
+    public sealed class AnnotatedAttribute : System.Attribute
     {
     }
 
     /// <summary>Sends a record or enum as this dataclass or enum of Python, instead of a dict or a number.</summary>
-    [AttributeUsage(AttributeTargets.Class | AttributeTargets.Struct | AttributeTargets.Enum, Inherited = false)]
-    public sealed class PythonClassAttribute : Attribute
+    [System.AttributeUsage(System.AttributeTargets.Class | System.AttributeTargets.Struct | System.AttributeTargets.Enum, Inherited = false)]
+    public sealed class PythonClassAttribute : System.Attribute
     {
         /// <summary>Creates the attribute.</summary>
         /// <param name="name">The module and the class, such as "shop:Order".</param>
@@ -408,16 +408,16 @@ public sealed class Zhit : IDisposable
         /// <summary>Gets or sets a value indicating whether the class is a named tuple.</summary>
         public bool IsNamedTuple { get; set; }
 
-        internal static PythonClassAttribute Of(Type type)
+        internal static PythonClassAttribute Of(System.Type type)
         {
             return (PythonClassAttribute)GetCustomAttribute(type, typeof(PythonClassAttribute));
         }
     }
 
     /// <summary>Gives the exact name that a method, parameter, field, member of an enum or type of handles has in the server.</summary>
-    [AttributeUsage(AttributeTargets.Method | AttributeTargets.Parameter | AttributeTargets.Property | AttributeTargets.Field
-        | AttributeTargets.Interface)]
-    public sealed class ServerNameAttribute : Attribute
+    [System.AttributeUsage(System.AttributeTargets.Method | System.AttributeTargets.Parameter | System.AttributeTargets.Property | System.AttributeTargets.Field
+        | System.AttributeTargets.Interface)]
+    public sealed class ServerNameAttribute : System.Attribute
     {
         /// <summary>Creates the attribute.</summary>
         /// <param name="name">The name in the server.</param>
@@ -431,16 +431,16 @@ public sealed class Zhit : IDisposable
     }
 
     /// <summary>An interface differs from the server's signatures.</summary>
-    public sealed class Mismatch : Exception
+    public sealed class Mismatch : System.Exception
     {
-        internal Mismatch(Type type, List<string> differences)
-            : base("cannot use " + type.Name + " with this server:" + string.Concat(differences.Select(one => Environment.NewLine + "  " + one)))
+        internal Mismatch(System.Type type, System.Collections.Generic.List<string> differences)
+            : base("cannot use " + type.Name + " with this server:" + string.Concat(differences.Select(one => System.Environment.NewLine + "  " + one)))
         {
             Differences = differences.AsReadOnly();
         }
 
         /// <summary>Gets one line for each difference.</summary>
-        public IReadOnlyList<string> Differences { get; private set; }
+        public System.Collections.Generic.IReadOnlyList<string> Differences { get; private set; }
     }
 
     /// <summary>
@@ -454,7 +454,7 @@ public sealed class Zhit : IDisposable
 
     /// <summary>Like <see cref="Close"/>, but blocks no thread.</summary>
     /// <returns>A task that ends when the connection is closed.</returns>
-    public Task CloseAsync()
+    public System.Threading.Tasks.Task CloseAsync()
     {
         return EndAsync(true, true);
     }
@@ -474,9 +474,9 @@ public sealed class Zhit : IDisposable
 #if NET
     /// <summary>Like <see cref="Dispose"/>, but blocks no thread.</summary>
     /// <returns>A task that ends when the connection is closed.</returns>
-    public ValueTask DisposeAsync()
+    public System.Threading.Tasks.ValueTask DisposeAsync()
     {
-        return new ValueTask(EndAsync(false, true));
+        return new System.Threading.Tasks.ValueTask(EndAsync(false, true));
     }
 #endif
 
@@ -488,7 +488,7 @@ public sealed class Zhit : IDisposable
     {
         if (words.FirstOrDefault() == "--interfaces")
         {
-            Environment.ExitCode = PrintInterfaces(words.Skip(1).ToList());
+            System.Environment.ExitCode = PrintInterfaces(words.Skip(1).ToList());
             return;
         }
 
@@ -496,22 +496,22 @@ public sealed class Zhit : IDisposable
         {
             foreach (var word in words.Skip(1))
             {
-                Console.WriteLine(Encoding.UTF8.GetString(hit.Ask(Encoding.UTF8.GetBytes(word))));
+                System.Console.WriteLine(System.Text.Encoding.UTF8.GetString(hit.Ask(System.Text.Encoding.UTF8.GetBytes(word))));
             }
         }
     }
 
     private static Credentials CredentialsOfCommand()
     {
-        return Credentials.FromFiles(Environment.GetEnvironmentVariable("ZHIT_CERTIFICATE"), Environment.GetEnvironmentVariable("ZHIT_CA"));
+        return Credentials.FromFiles(System.Environment.GetEnvironmentVariable("ZHIT_CERTIFICATE"), System.Environment.GetEnvironmentVariable("ZHIT_CA"));
     }
 
-    private static int PrintInterfaces(List<string> words)
+    private static int PrintInterfaces(System.Collections.Generic.List<string> words)
     {
         var forFramework = words.Remove("--net-framework");
         if (words.Count != 2 && (words.Count != 4 || words[2] != "--pool"))
         {
-            Console.Error.WriteLine("usage: --interfaces ADDRESSES NAMESPACE.INTERFACE [--pool NAME] [--net-framework]");
+            System.Console.Error.WriteLine("usage: --interfaces ADDRESSES NAMESPACE.INTERFACE [--pool NAME] [--net-framework]");
             return 2;
         }
 
@@ -519,13 +519,13 @@ public sealed class Zhit : IDisposable
         {
             using (var hit = new Zhit(words[0], pool: words.ElementAtOrDefault(3), credentials: CredentialsOfCommand()))
             {
-                Console.Write(hit.WriteInterfaces(words[1], forFramework));
+                System.Console.Write(hit.WriteInterfaces(words[1], forFramework));
                 return 0;
             }
         }
-        catch (Exception error)
+        catch (System.Exception error)
         {
-            Console.Error.WriteLine(error.Message);
+            System.Console.Error.WriteLine(error.Message);
             return 1;
         }
     }
@@ -536,7 +536,7 @@ public sealed class Zhit : IDisposable
     {
         if (value == null)
         {
-            throw new ArgumentNullException(name);
+            throw new System.ArgumentNullException(name);
         }
 
         return value;
@@ -544,9 +544,9 @@ public sealed class Zhit : IDisposable
 
     private static string Option(string name, Duration time, string longest = LongestTime)
     {
-        if (time.Text != null && time.Text.StartsWith("-", StringComparison.Ordinal))
+        if (time.Text != null && time.Text.StartsWith("-", System.StringComparison.Ordinal))
         {
-            throw new ArgumentException("cannot use the option " + name + ": " + time.Text + " is negative; use null for no limit", name);
+            throw new System.ArgumentException("cannot use the option " + name + ": " + time.Text + " is negative; use null for no limit", name);
         }
 
         return Option(name, time.IsLongest ? longest : time.Text);
@@ -556,7 +556,7 @@ public sealed class Zhit : IDisposable
     {
         if (value != null && value.Any(letter => letter == '\r' || letter == '\n'))
         {
-            throw new ArgumentException("cannot use the option " + name + ": it contains a line break", name);
+            throw new System.ArgumentException("cannot use the option " + name + ": it contains a line break", name);
         }
 
         return value == null ? "" : "\n" + name + "=" + value;
@@ -570,21 +570,21 @@ public sealed class Zhit : IDisposable
             return null;
         }
 
-        var bytes = Encoding.UTF8.GetBytes(label);
-        var end = Math.Min(bytes.Length, MaxLabelBytes);
+        var bytes = System.Text.Encoding.UTF8.GetBytes(label);
+        var end = System.Math.Min(bytes.Length, MaxLabelBytes);
         while (end < bytes.Length && (bytes[end] & 0xC0) == 0x80)
         {
             end--; // Cut before the first byte of a character.
         }
 
-        return Regex.Replace(Encoding.UTF8.GetString(bytes, 0, end), @"[\p{Cc}\p{Zl}\p{Zp}]", " ");
+        return System.Text.RegularExpressions.Regex.Replace(System.Text.Encoding.UTF8.GetString(bytes, 0, end), @"[\p{Cc}\p{Zl}\p{Zp}]", " ");
     }
 
     private static Block Frame(char type, byte[] payload)
     {
         var frame = new byte[HeadBytes + payload.Length];
         WriteHead(frame, type, payload.Length);
-        Buffer.BlockCopy(payload, 0, frame, HeadBytes, payload.Length);
+        System.Buffer.BlockCopy(payload, 0, frame, HeadBytes, payload.Length);
         return new Block(frame, 0, frame.Length);
     }
 
@@ -601,7 +601,7 @@ public sealed class Zhit : IDisposable
     private static T[] Uncleared<T>(int count)
     {
 #if NET
-        return GC.AllocateUninitializedArray<T>(count);
+        return System.GC.AllocateUninitializedArray<T>(count);
 #else
         return new T[count];
 #endif
@@ -610,11 +610,11 @@ public sealed class Zhit : IDisposable
     private static byte[] Slice(byte[] bytes, int offset, int count)
     {
         var slice = Uncleared<byte>(count);
-        Buffer.BlockCopy(bytes, offset, slice, 0, count);
+        System.Buffer.BlockCopy(bytes, offset, slice, 0, count);
         return slice;
     }
 
-    private static byte[] Join(List<byte[]> pieces, int count)
+    private static byte[] Join(System.Collections.Generic.List<byte[]> pieces, int count)
     {
         if (pieces.Count == 1)
         {
@@ -625,7 +625,7 @@ public sealed class Zhit : IDisposable
         var at = 0;
         foreach (var piece in pieces)
         {
-            Buffer.BlockCopy(piece, 0, whole, at, piece.Length);
+            System.Buffer.BlockCopy(piece, 0, whole, at, piece.Length);
             at += piece.Length;
         }
 
@@ -633,10 +633,10 @@ public sealed class Zhit : IDisposable
     }
 
     // Returns a long if the number fits, or else a ulong, or else null.
-    private static object ParseInteger(bool isNegative, string digits, NumberStyles style)
+    private static object ParseInteger(bool isNegative, string digits, System.Globalization.NumberStyles style)
     {
         ulong size;
-        if (!ulong.TryParse(digits, style, CultureInfo.InvariantCulture, out size) || (isNegative && size > 1UL << 63))
+        if (!ulong.TryParse(digits, style, System.Globalization.CultureInfo.InvariantCulture, out size) || (isNegative && size > 1UL << 63))
         {
             return null;
         }
@@ -644,7 +644,7 @@ public sealed class Zhit : IDisposable
         return isNegative ? unchecked(-(long)size) : size <= long.MaxValue ? (long)size : (object)size;
     }
 
-    private static object Member(IReadOnlyDictionary<string, object> members, string key)
+    private static object Member(System.Collections.Generic.IReadOnlyDictionary<string, object> members, string key)
     {
         object value;
         return members.TryGetValue(key, out value) ? value : null;
@@ -660,9 +660,9 @@ public sealed class Zhit : IDisposable
         return (T)json;
     }
 
-    private static InvalidDataException InvalidReply(string cause)
+    private static System.IO.InvalidDataException InvalidReply(string cause)
     {
-        return new InvalidDataException("cannot read the reply: " + cause + "; check that the server has methods, or is a Python class");
+        return new System.IO.InvalidDataException("cannot read the reply: " + cause + "; check that the server has methods, or is a Python class");
     }
 
     private static long Number(byte[] bytes, int offset, int length)
@@ -676,24 +676,24 @@ public sealed class Zhit : IDisposable
         return number;
     }
 
-    private static bool IsConnectionError(Exception error)
+    private static bool IsConnectionError(System.Exception error)
     {
-        return error is IOException || error is SocketException || error is ObjectDisposedException || error is AuthenticationException;
+        return error is System.IO.IOException || error is System.Net.Sockets.SocketException || error is System.ObjectDisposedException || error is System.Security.Authentication.AuthenticationException;
     }
 
-    private Task<byte[]> RunRawAsync(Transfer transfer)
+    private System.Threading.Tasks.Task<byte[]> RunRawAsync(Transfer transfer)
     {
         return _tracing == null ? RunAsync(transfer) : RunInSpanAsync(transfer);
     }
 
     // A method with a lambda allocates at its start, so pages without tracing must not enter it.
-    private Task<byte[]> RunInSpanAsync(Transfer transfer)
+    private System.Threading.Tasks.Task<byte[]> RunInSpanAsync(Transfer transfer)
     {
         return _tracing.RunAsync(null, () => RunAsync(transfer));
     }
 
     // All methods with a parameter or field `isAsync` serve both kinds of calls. If it is false, they block, and return a finished task.
-    private async Task<byte[]> RunAsync(Transfer transfer)
+    private async System.Threading.Tasks.Task<byte[]> RunAsync(Transfer transfer)
     {
         if (transfer.IsAsync)
         {
@@ -715,7 +715,7 @@ public sealed class Zhit : IDisposable
             isOver = false;
             if (failure != null && failure.Code == Cancelled && transfer.Token.IsCancellationRequested)
             {
-                throw new OperationCanceledException(failure.Reason, failure, transfer.Token);
+                throw new System.OperationCanceledException(failure.Reason, failure, transfer.Token);
             }
 
             if (failure != null)
@@ -757,13 +757,13 @@ public sealed class Zhit : IDisposable
     }
 
     // Returns null after a complete reply.
-    private Task<Failed> AskAnyListenerAsync(Transfer transfer)
+    private System.Threading.Tasks.Task<Failed> AskAnyListenerAsync(Transfer transfer)
     {
         return _asked == 1 ? AskFirstAsync(transfer) : new Exchange(this, transfer).RunAsync();
     }
 
     // After Busy, nothing ran. So another listener gets the request.
-    private async Task<Failed> AskFirstAsync(Transfer transfer)
+    private async System.Threading.Tasks.Task<Failed> AskFirstAsync(Transfer transfer)
     {
         while (true)
         {
@@ -792,7 +792,7 @@ public sealed class Zhit : IDisposable
     }
 
     // If no address answers, this throws the last Busy, or else the first error.
-    private async Task ConnectNextAsync(bool isAsync, CancellationToken token)
+    private async System.Threading.Tasks.Task ConnectNextAsync(bool isAsync, System.Threading.CancellationToken token)
     {
         var first = _over;
         _over = null;
@@ -801,7 +801,7 @@ public sealed class Zhit : IDisposable
         {
             _addresses = _addresses ?? Address.ParseAll(_addressList);
         }
-        catch (IOException error)
+        catch (System.IO.IOException error)
         {
             throw _over = error;
         }
@@ -815,17 +815,17 @@ public sealed class Zhit : IDisposable
                 _connection = await address.ConnectAsync(_credentials, isAsync, token).ConfigureAwait(false);
                 return;
             }
-            catch (Exception error)
+            catch (System.Exception error)
             {
                 token.ThrowIfCancellationRequested();
-                first = first ?? new IOException("cannot connect to " + address + ": " + error.Message, error);
+                first = first ?? new System.IO.IOException("cannot connect to " + address + ": " + error.Message, error);
             }
         }
 
         throw _over = first;
     }
 
-    private async Task<T> CallMethodAsync<T>(Lease target, string method, object[] arguments, bool isAsync)
+    private async System.Threading.Tasks.Task<T> CallMethodAsync<T>(Lease target, string method, object[] arguments, bool isAsync)
     {
         var request = new RequestWriter(this, "method", NotNull(method, "method"), target) { IsTyped = Target<T>.IsTyped };
         request.AddArguments(arguments);
@@ -836,12 +836,12 @@ public sealed class Zhit : IDisposable
         {
             if (request.Into != null && value is Generator)
             {
-                throw new NotSupportedException("cannot use Into for " + method + ": the server sends no pieces; upgrade its zhit");
+                throw new System.NotSupportedException("cannot use Into for " + method + ": the server sends no pieces; upgrade its zhit");
             }
 
             if (request.Into != null && value is byte[] && typeof(T) == typeof(object))
             {
-                throw new InvalidCastException("cannot use Into for the result of " + method + ": it is bytes, not pieces; use Call<byte[]>");
+                throw new System.InvalidCastException("cannot use Into for the result of " + method + ": it is bytes, not pieces; use Call<byte[]>");
             }
 
             return Conversion.To<T>(value, "the result of ", method);
@@ -853,14 +853,14 @@ public sealed class Zhit : IDisposable
         }
     }
 
-    private async Task OpenInstanceAsync(object[] arguments, bool isAsync)
+    private async System.Threading.Tasks.Task OpenInstanceAsync(object[] arguments, bool isAsync)
     {
         var request = new RequestWriter(this, "do", "open", null);
         request.AddArguments(arguments);
         request.FillGaps(Catalog.None); // Only a class takes arguments here.
         if (request.Source != null || request.Into != null)
         {
-            throw new ArgumentException("cannot open a class with a Stream or an Into: pass it to a method");
+            throw new System.ArgumentException("cannot open a class with a Stream or an Into: pass it to a method");
         }
 
         try
@@ -875,17 +875,17 @@ public sealed class Zhit : IDisposable
         }
     }
 
-    private Task<ReplyReader> ExchangeAsync(RequestWriter request, bool isAsync)
+    private System.Threading.Tasks.Task<ReplyReader> ExchangeAsync(RequestWriter request, bool isAsync)
     {
         return _tracing == null ? RunCallAsync(request, isAsync) : RunCallInSpanAsync(request, isAsync);
     }
 
-    private Task<ReplyReader> RunCallInSpanAsync(RequestWriter request, bool isAsync)
+    private System.Threading.Tasks.Task<ReplyReader> RunCallInSpanAsync(RequestWriter request, bool isAsync)
     {
         return _tracing.RunAsync(request, () => RunCallAsync(request, isAsync));
     }
 
-    private async Task<ReplyReader> RunCallAsync(RequestWriter request, bool isAsync)
+    private async System.Threading.Tasks.Task<ReplyReader> RunCallAsync(RequestWriter request, bool isAsync)
     {
         var released = _released.TakeAll();
         var reply = new ReplyReader(this, request.Into, request.IsTyped);
@@ -912,7 +912,7 @@ public sealed class Zhit : IDisposable
     private const int MaxKnownServers = 1000; // Beyond this, the client forgets all signatures, and asks for them again.
 
     // By addresses and pool, so that only the first page asks for the signatures.
-    private static readonly ConcurrentDictionary<string, Catalog> Catalogs = new ConcurrentDictionary<string, Catalog>();
+    private static readonly System.Collections.Concurrent.ConcurrentDictionary<string, Catalog> Catalogs = new System.Collections.Concurrent.ConcurrentDictionary<string, Catalog>();
 
     private volatile Catalog _catalog;
 
@@ -931,9 +931,9 @@ public sealed class Zhit : IDisposable
     // A session without the option `pool` may belong to any pool, so it has a key of its own.
     private string ServerKey()
     {
-        var options = "\n" + Encoding.UTF8.GetString(_options) + "\n";
-        var start = options.LastIndexOf("\npool=", StringComparison.Ordinal);
-        start = start >= 0 ? start : options.LastIndexOf("\nhit=", StringComparison.Ordinal);
+        var options = "\n" + System.Text.Encoding.UTF8.GetString(_options) + "\n";
+        var start = options.LastIndexOf("\npool=", System.StringComparison.Ordinal);
+        start = start >= 0 ? start : options.LastIndexOf("\nhit=", System.StringComparison.Ordinal);
         return start < 0 ? _addressList : _addressList + options.Substring(start, options.IndexOf('\n', start + 1) - start);
     }
 
@@ -948,7 +948,7 @@ public sealed class Zhit : IDisposable
         }
     }
 
-    private async Task<Catalog> ListAsync(bool isAsync, CancellationToken token)
+    private async System.Threading.Tasks.Task<Catalog> ListAsync(bool isAsync, System.Threading.CancellationToken token)
     {
         try
         {
@@ -961,7 +961,7 @@ public sealed class Zhit : IDisposable
     }
 
     // To evaluate annotations runs code of a Python class, so a page must ask for this.
-    private async Task<Catalog> AskCatalogAsync(bool withAnnotations, bool isAsync, CancellationToken token)
+    private async System.Threading.Tasks.Task<Catalog> AskCatalogAsync(bool withAnnotations, bool isAsync, System.Threading.CancellationToken token)
     {
         var request = new RequestWriter(this, "do", "list", null) { Token = token };
         request.AcceptTypes(withAnnotations);
@@ -975,7 +975,7 @@ public sealed class Zhit : IDisposable
         return _catalog = Catalogs[ServerKey()] = catalog;
     }
 
-    private async Task CompareAsync(Type type, bool isAsync, CancellationToken token)
+    private async System.Threading.Tasks.Task CompareAsync(System.Type type, bool isAsync, System.Threading.CancellationToken token)
     {
         Remote.RequireInterface(type);
         var isAnnotated = type.IsDefined(typeof(AnnotatedAttribute), false);
@@ -986,7 +986,7 @@ public sealed class Zhit : IDisposable
         }
     }
 
-    private async Task EndAsync(bool isSuccess, bool isAsync)
+    private async System.Threading.Tasks.Task EndAsync(bool isSuccess, bool isAsync)
     {
         var mustClose = _mustClose && (isSuccess || _turn.CurrentCount > 0); // Dispose does not wait for a call that still runs.
         _mustClose = false;
@@ -1001,10 +1001,10 @@ public sealed class Zhit : IDisposable
                 await DropObjectsAsync(isSuccess, isAsync).ConfigureAwait(false);
             }
         }
-        catch (Exception error)
+        catch (System.Exception error)
         {
             Abort("the Hit is closed");
-            if (isSuccess || !(error is ZhitException || error is InvalidDataException))
+            if (isSuccess || !(error is ZhitException || error is System.IO.InvalidDataException))
             {
                 throw;
             }
@@ -1021,13 +1021,13 @@ public sealed class Zhit : IDisposable
     }
 
     // A session gets the last releases of its page. Otherwise, Close waits until a C server has destroyed all objects.
-    private async Task DropObjectsAsync(bool isSuccess, bool isAsync)
+    private async System.Threading.Tasks.Task DropObjectsAsync(bool isSuccess, bool isAsync)
     {
         try
         {
             if (_keepsSession && !_released.IsEmpty)
             {
-                await ListAsync(isAsync, CancellationToken.None).ConfigureAwait(false); // This request has no other effect.
+                await ListAsync(isAsync, System.Threading.CancellationToken.None).ConfigureAwait(false); // This request has no other effect.
             }
             else if (!_keepsSession && isSuccess && _hasNativeObjects)
             {
@@ -1043,7 +1043,7 @@ public sealed class Zhit : IDisposable
         }
     }
 
-    private async Task CloseInstanceAsync(bool isSuccess, bool isAsync)
+    private async System.Threading.Tasks.Task CloseInstanceAsync(bool isSuccess, bool isAsync)
     {
         var request = new RequestWriter(this, "do", "close", null);
         if (!isSuccess)
@@ -1061,7 +1061,7 @@ public sealed class Zhit : IDisposable
         }
     }
 
-    private async Task DisconnectAsync(bool isAsync)
+    private async System.Threading.Tasks.Task DisconnectAsync(bool isAsync)
     {
         var isIdle = _turn.Wait(0);
         try
@@ -1069,11 +1069,11 @@ public sealed class Zhit : IDisposable
             if (isIdle && _asked == 0 && _endsSession && _abortReason == null)
             {
                 // The listener knows the session only from the options, which usually precede the first request.
-                await ConnectNextAsync(isAsync, CancellationToken.None).ConfigureAwait(false);
+                await ConnectNextAsync(isAsync, System.Threading.CancellationToken.None).ConfigureAwait(false);
                 await _connection.SendLastAsync(Frame('H', _options), isAsync).ConfigureAwait(false);
             }
         }
-        catch (IOException)
+        catch (System.IO.IOException)
         {
             // Dispose must not throw. The session ends after its ttl.
         }
@@ -1096,7 +1096,7 @@ public sealed class Zhit : IDisposable
     private void Abort(string reason)
     {
         _abortReason = _abortReason ?? reason;
-        Thread.MemoryBarrier(); // A request that connects right now sees the reason, or this thread sees its connection.
+        System.Threading.Thread.MemoryBarrier(); // A request that connects right now sees the reason, or this thread sees its connection.
         var connection = _connection;
         if (connection != null)
         {
@@ -1111,12 +1111,12 @@ public sealed class Zhit : IDisposable
     // The spans of a page: one for the page, and below it one for each request and for the wait for a slot.
     private sealed class Tracing
     {
-        private static readonly ActivitySource Source = new ActivitySource("Zhit");
+        private static readonly System.Diagnostics.ActivitySource Source = new System.Diagnostics.ActivitySource("Zhit");
 
-        private readonly Activity _outer = Activity.Current;
-        private readonly Activity _page;
+        private readonly System.Diagnostics.Activity _outer = System.Diagnostics.Activity.Current;
+        private readonly System.Diagnostics.Activity _page;
 
-        private Tracing(Activity page)
+        private Tracing(System.Diagnostics.Activity page)
         {
             _page = page;
         }
@@ -1124,7 +1124,7 @@ public sealed class Zhit : IDisposable
         // The option `trace`, as a label that the next line replaces. Listeners up to 0.4.0 refuse options that they do not know.
         public string Options
         {
-            get { return _page.IdFormat == ActivityIdFormat.W3C ? "label=\ttrace=" + _page.TraceId.ToHexString() + "\nlabel=\n" : ""; }
+            get { return _page.IdFormat == System.Diagnostics.ActivityIdFormat.W3C ? "label=\ttrace=" + _page.TraceId.ToHexString() + "\nlabel=\n" : ""; }
         }
 
         // Returns null unless a listener wants the spans of this page.
@@ -1135,19 +1135,19 @@ public sealed class Zhit : IDisposable
                 return null;
             }
 
-            var page = Start("zhit.page", ActivityKind.Internal, default(ActivityContext), default(DateTimeOffset));
+            var page = Start("zhit.page", System.Diagnostics.ActivityKind.Internal, default(System.Diagnostics.ActivityContext), default(System.DateTimeOffset));
             return page == null ? null : new Tracing(page.SetTag("zhit.label", label).SetTag("zhit.pool", pool));
         }
 
         // Runs a request within its span. Its parent is the page, unless the application has begun an activity since. `call` is null for raw bytes.
-        public async Task<T> RunAsync<T>(RequestWriter call, Func<Task<T>> request)
+        public async System.Threading.Tasks.Task<T> RunAsync<T>(RequestWriter call, System.Func<System.Threading.Tasks.Task<T>> request)
         {
-            var began = DateTimeOffset.UtcNow;
-            var parent = Activity.Current == null || Activity.Current == _outer ? _page : Activity.Current;
-            var span = Start(call == null ? "zhit.ask" : "zhit.call " + call.Name, ActivityKind.Client, parent.Context, default(DateTimeOffset));
+            var began = System.DateTimeOffset.UtcNow;
+            var parent = System.Diagnostics.Activity.Current == null || System.Diagnostics.Activity.Current == _outer ? _page : System.Diagnostics.Activity.Current;
+            var span = Start(call == null ? "zhit.ask" : "zhit.call " + call.Name, System.Diagnostics.ActivityKind.Client, parent.Context, default(System.DateTimeOffset));
             try
             {
-                if (call != null && span != null && span.IdFormat == ActivityIdFormat.W3C)
+                if (call != null && span != null && span.IdFormat == System.Diagnostics.ActivityIdFormat.W3C)
                 {
                     span.SetTag("zhit.method", call.Name);
                     call.AddTrace(span.Id, span.TraceStateString);
@@ -1155,15 +1155,15 @@ public sealed class Zhit : IDisposable
 
                 return await request().ConfigureAwait(false);
             }
-            catch (Exception error)
+            catch (System.Exception error)
             {
-                if (error is Busy && _page.Status != ActivityStatusCode.Error)
+                if (error is Busy && _page.Status != System.Diagnostics.ActivityStatusCode.Error)
                 {
                     AddWait(began, error);
                 }
 
                 Fail(span, error);
-                Fail(error is Busy || error is Lost || error is IOException ? _page : null, error);
+                Fail(error is Busy || error is Lost || error is System.IO.IOException ? _page : null, error);
                 throw;
             }
             finally
@@ -1173,9 +1173,9 @@ public sealed class Zhit : IDisposable
         }
 
         // Adds a wait for a slot that has just ended.
-        public void AddWait(TimeSpan waited)
+        public void AddWait(System.TimeSpan waited)
         {
-            AddWait(DateTimeOffset.UtcNow - waited, null);
+            AddWait(System.DateTimeOffset.UtcNow - waited, null);
         }
 
         public void End()
@@ -1183,37 +1183,37 @@ public sealed class Zhit : IDisposable
             Stop(_page);
         }
 
-        private static void Fail(Activity span, Exception error)
+        private static void Fail(System.Diagnostics.Activity span, System.Exception error)
         {
             if (span != null && error != null)
             {
                 var raised = error as Raised;
-                span.SetStatus(ActivityStatusCode.Error, error.Message).SetTag("error.type", raised == null ? error.GetType().Name : raised.Name);
+                span.SetStatus(System.Diagnostics.ActivityStatusCode.Error, error.Message).SetTag("error.type", raised == null ? error.GetType().Name : raised.Name);
             }
         }
 
         // A page may end in another task than it began. So its spans never become the application's current activity.
-        private static Activity Start(string name, ActivityKind kind, ActivityContext parent, DateTimeOffset time)
+        private static System.Diagnostics.Activity Start(string name, System.Diagnostics.ActivityKind kind, System.Diagnostics.ActivityContext parent, System.DateTimeOffset time)
         {
-            var current = Activity.Current;
+            var current = System.Diagnostics.Activity.Current;
             var span = Source.StartActivity(name, kind, parent, null, null, time);
-            Activity.Current = current;
+            System.Diagnostics.Activity.Current = current;
             return span;
         }
 
-        private static void Stop(Activity span)
+        private static void Stop(System.Diagnostics.Activity span)
         {
             if (span != null)
             {
-                var current = Activity.Current;
+                var current = System.Diagnostics.Activity.Current;
                 span.Stop();
-                Activity.Current = current;
+                System.Diagnostics.Activity.Current = current;
             }
         }
 
-        private void AddWait(DateTimeOffset since, Exception error)
+        private void AddWait(System.DateTimeOffset since, System.Exception error)
         {
-            var span = Start("zhit.wait", ActivityKind.Internal, _page.Context, since);
+            var span = Start("zhit.wait", System.Diagnostics.ActivityKind.Internal, _page.Context, since);
             Fail(span, error);
             Stop(span);
         }
@@ -1229,15 +1229,15 @@ public sealed class Zhit : IDisposable
             return null;
         }
 
-        public abstract Task<T> RunAsync<T>(RequestWriter call, Func<Task<T>> request);
+        public abstract System.Threading.Tasks.Task<T> RunAsync<T>(RequestWriter call, System.Func<System.Threading.Tasks.Task<T>> request);
 
-        public abstract void AddWait(TimeSpan waited);
+        public abstract void AddWait(System.TimeSpan waited);
 
         public abstract void End();
     }
 #endif
 
-    /// <summary>A <see cref="TimeSpan"/>, or text with a unit, such as "2s".</summary>
+    /// <summary>A <see cref="System.TimeSpan"/>, or text with a unit, such as "2s".</summary>
     public struct Duration
     {
         internal string Text { get; private set; }
@@ -1253,19 +1253,19 @@ public sealed class Zhit : IDisposable
 
         /// <summary>Converts a time span, and rounds it up to milliseconds.</summary>
         /// <param name="time">The time span, or null. <c>MaxValue</c> and <c>InfiniteTimeSpan</c> mean the longest time that listeners accept.</param>
-        public static implicit operator Duration(TimeSpan? time)
+        public static implicit operator Duration(System.TimeSpan? time)
         {
             if (time == null)
             {
                 return default(Duration);
             }
 
-            if (time == TimeSpan.MaxValue || time == Timeout.InfiniteTimeSpan)
+            if (time == System.TimeSpan.MaxValue || time == System.Threading.Timeout.InfiniteTimeSpan)
             {
                 return new Duration { IsLongest = true };
             }
 
-            return Math.Ceiling((decimal)time.Value.Ticks / TimeSpan.TicksPerMillisecond).ToString(CultureInfo.InvariantCulture) + "ms";
+            return System.Math.Ceiling((decimal)time.Value.Ticks / System.TimeSpan.TicksPerMillisecond).ToString(System.Globalization.CultureInfo.InvariantCulture) + "ms";
         }
     }
 
@@ -1294,10 +1294,10 @@ public sealed class Zhit : IDisposable
     {
         private const string ServerAuthentication = "1.3.6.1.5.5.7.3.1";
 
-        private readonly X509Certificate2 _certificate;
-        private readonly X509Certificate2Collection _authorities;
+        private readonly System.Security.Cryptography.X509Certificates.X509Certificate2 _certificate;
+        private readonly System.Security.Cryptography.X509Certificates.X509Certificate2Collection _authorities;
 #if ZHIT_SENDS_CHAINS
-        private readonly SslStreamCertificateContext _chain;
+        private readonly System.Net.Security.SslStreamCertificateContext _chain;
 #endif
 
         /// <summary>Uses certificates that are already loaded.</summary>
@@ -1306,14 +1306,14 @@ public sealed class Zhit : IDisposable
         /// The rest of its chain, or null. Before .NET 8, install these in the system's store of intermediate CAs instead.
         /// </param>
         /// <param name="authorities">The only CAs that the client trusts, or null for the system's list.</param>
-        public Credentials(X509Certificate2 certificate, X509Certificate2Collection intermediates, X509Certificate2Collection authorities)
+        public Credentials(System.Security.Cryptography.X509Certificates.X509Certificate2 certificate, System.Security.Cryptography.X509Certificates.X509Certificate2Collection intermediates, System.Security.Cryptography.X509Certificates.X509Certificate2Collection authorities)
         {
             _certificate = certificate;
             _authorities = authorities;
 #if ZHIT_SENDS_CHAINS
             if (certificate != null && intermediates != null && intermediates.Count > 0)
             {
-                _chain = SslStreamCertificateContext.Create(certificate, intermediates, true);
+                _chain = System.Net.Security.SslStreamCertificateContext.Create(certificate, intermediates, true);
             }
 #endif
         }
@@ -1322,17 +1322,17 @@ public sealed class Zhit : IDisposable
         /// <param name="certificate">A .pfx file with the client's chain and key, or null. .NET, but not .NET Framework, also reads PEM.</param>
         /// <param name="ca">A PEM file with one or more CAs, or null for the system's list.</param>
         /// <param name="password">The password of the .pfx file.</param>
-        /// <param name="flags">Where Windows stores the key. Behind IIS, use <see cref="X509KeyStorageFlags.MachineKeySet"/>.</param>
+        /// <param name="flags">Where Windows stores the key. Behind IIS, use <see cref="System.Security.Cryptography.X509Certificates.X509KeyStorageFlags.MachineKeySet"/>.</param>
         /// <returns>The credentials.</returns>
-        /// <exception cref="IOException">A file cannot be read.</exception>
-        /// <exception cref="CryptographicException">A file or the password is invalid.</exception>
+        /// <exception cref="System.IO.IOException">A file cannot be read.</exception>
+        /// <exception cref="System.Security.Cryptography.CryptographicException">A file or the password is invalid.</exception>
         public static Credentials FromFiles(
-            string certificate, string ca, string password = "", X509KeyStorageFlags flags = X509KeyStorageFlags.DefaultKeySet)
+            string certificate, string ca, string password = "", System.Security.Cryptography.X509Certificates.X509KeyStorageFlags flags = System.Security.Cryptography.X509Certificates.X509KeyStorageFlags.DefaultKeySet)
         {
             var authorities = ca == null ? null : ReadPem(ca);
             if (authorities != null && authorities.Count == 0)
             {
-                authorities.Add(new X509Certificate2(ca)); // It may be DER.
+                authorities.Add(new System.Security.Cryptography.X509Certificates.X509Certificate2(ca)); // It may be DER.
             }
 
             if (certificate == null)
@@ -1341,21 +1341,21 @@ public sealed class Zhit : IDisposable
             }
 
             var chain = ReadChain(certificate, password, flags);
-            var own = chain.Cast<X509Certificate2>().FirstOrDefault(one => one.HasPrivateKey);
+            var own = chain.Cast<System.Security.Cryptography.X509Certificates.X509Certificate2>().FirstOrDefault(one => one.HasPrivateKey);
             if (own == null)
             {
-                throw new CryptographicException("cannot use " + certificate + ": it has no certificate with a private key");
+                throw new System.Security.Cryptography.CryptographicException("cannot use " + certificate + ": it has no certificate with a private key");
             }
 
             chain.Remove(own);
             return new Credentials(own, chain, authorities);
         }
 
-        internal async Task AuthenticateAsync(SslStream stream, string host, bool isAsync)
+        internal async System.Threading.Tasks.Task AuthenticateAsync(System.Net.Security.SslStream stream, string host, bool isAsync)
         {
-            var own = _certificate == null ? null : new X509CertificateCollection { _certificate };
+            var own = _certificate == null ? null : new System.Security.Cryptography.X509Certificates.X509CertificateCollection { _certificate };
 #if NET
-            var options = new SslClientAuthenticationOptions { TargetHost = host, ClientCertificates = own };
+            var options = new System.Net.Security.SslClientAuthenticationOptions { TargetHost = host, ClientCertificates = own };
 #if ZHIT_SENDS_CHAINS
             if (_chain != null)
             {
@@ -1374,42 +1374,42 @@ public sealed class Zhit : IDisposable
 #else
             if (isAsync)
             {
-                await stream.AuthenticateAsClientAsync(host, own, SslProtocols.Tls12, false).ConfigureAwait(false);
+                await stream.AuthenticateAsClientAsync(host, own, System.Security.Authentication.SslProtocols.Tls12, false).ConfigureAwait(false);
             }
             else
             {
-                stream.AuthenticateAsClient(host, own, SslProtocols.Tls12, false);
+                stream.AuthenticateAsClient(host, own, System.Security.Authentication.SslProtocols.Tls12, false);
             }
 #endif
         }
 
-        internal bool Trusts(object sender, X509Certificate other, X509Chain given, SslPolicyErrors errors)
+        internal bool Trusts(object sender, System.Security.Cryptography.X509Certificates.X509Certificate other, System.Security.Cryptography.X509Certificates.X509Chain given, System.Net.Security.SslPolicyErrors errors)
         {
-            if (_authorities == null || (errors & ~SslPolicyErrors.RemoteCertificateChainErrors) != 0)
+            if (_authorities == null || (errors & ~System.Net.Security.SslPolicyErrors.RemoteCertificateChainErrors) != 0)
             {
-                return errors == SslPolicyErrors.None;
+                return errors == System.Net.Security.SslPolicyErrors.None;
             }
 
-            using (var chain = new X509Chain())
-            using (var listener = new X509Certificate2(other))
+            using (var chain = new System.Security.Cryptography.X509Certificates.X509Chain())
+            using (var listener = new System.Security.Cryptography.X509Certificates.X509Certificate2(other))
             {
                 var policy = chain.ChainPolicy;
                 policy.ExtraStore.AddRange(given.ChainPolicy.ExtraStore);
                 policy.ExtraStore.AddRange(_authorities);
-                policy.ApplicationPolicy.Add(new Oid(ServerAuthentication));
-                policy.RevocationMode = X509RevocationMode.NoCheck;
-                policy.VerificationFlags = X509VerificationFlags.AllowUnknownCertificateAuthority;
+                policy.ApplicationPolicy.Add(new System.Security.Cryptography.Oid(ServerAuthentication));
+                policy.RevocationMode = System.Security.Cryptography.X509Certificates.X509RevocationMode.NoCheck;
+                policy.VerificationFlags = System.Security.Cryptography.X509Certificates.X509VerificationFlags.AllowUnknownCertificateAuthority;
                 if (!chain.Build(listener))
                 {
                     return false;
                 }
 
                 var root = chain.ChainElements[chain.ChainElements.Count - 1].Certificate.RawData;
-                return _authorities.Cast<X509Certificate2>().Any(authority => authority.RawData.SequenceEqual(root));
+                return _authorities.Cast<System.Security.Cryptography.X509Certificates.X509Certificate2>().Any(authority => authority.RawData.SequenceEqual(root));
             }
         }
 
-        private static X509Certificate2Collection ReadChain(string path, string password, X509KeyStorageFlags flags)
+        private static System.Security.Cryptography.X509Certificates.X509Certificate2Collection ReadChain(string path, string password, System.Security.Cryptography.X509Certificates.X509KeyStorageFlags flags)
         {
             var chain = ReadPem(path);
             if (chain.Count == 0)
@@ -1418,23 +1418,23 @@ public sealed class Zhit : IDisposable
                 return chain;
             }
 #if NET
-            using (var own = X509Certificate2.CreateFromPemFile(path))
+            using (var own = System.Security.Cryptography.X509Certificates.X509Certificate2.CreateFromPemFile(path))
             {
-                chain[0] = new X509Certificate2(own.Export(X509ContentType.Pkcs12), (string)null, flags); // Windows needs a stored key.
+                chain[0] = new System.Security.Cryptography.X509Certificates.X509Certificate2(own.Export(System.Security.Cryptography.X509Certificates.X509ContentType.Pkcs12), (string)null, flags); // Windows needs a stored key.
             }
 
             return chain;
 #else
-            throw new CryptographicException("cannot use " + path + ": .NET Framework cannot read keys in PEM; convert it to a .pfx file");
+            throw new System.Security.Cryptography.CryptographicException("cannot use " + path + ": .NET Framework cannot read keys in PEM; convert it to a .pfx file");
 #endif
         }
 
-        private static X509Certificate2Collection ReadPem(string path)
+        private static System.Security.Cryptography.X509Certificates.X509Certificate2Collection ReadPem(string path)
         {
-            var certificates = new X509Certificate2Collection();
-            foreach (Match block in Regex.Matches(File.ReadAllText(path), "-----BEGIN CERTIFICATE-----([^-]+)-----END"))
+            var certificates = new System.Security.Cryptography.X509Certificates.X509Certificate2Collection();
+            foreach (System.Text.RegularExpressions.Match block in System.Text.RegularExpressions.Regex.Matches(System.IO.File.ReadAllText(path), "-----BEGIN CERTIFICATE-----([^-]+)-----END"))
             {
-                certificates.Add(new X509Certificate2(Convert.FromBase64String(block.Groups[1].Value)));
+                certificates.Add(new System.Security.Cryptography.X509Certificates.X509Certificate2(System.Convert.FromBase64String(block.Groups[1].Value)));
             }
 
             return certificates;
@@ -1442,7 +1442,7 @@ public sealed class Zhit : IDisposable
     }
 
     /// <summary>The base class of <see cref="Failed"/>, <see cref="Busy"/> and <see cref="Lost"/>.</summary>
-    public abstract class ZhitException : Exception
+    public abstract class ZhitException : System.Exception
     {
         internal ZhitException(int code, string reason)
             : base(reason)
@@ -1526,7 +1526,7 @@ public sealed class Zhit : IDisposable
         internal Raised(string[] names, string text, string traceback)
             : base(MethodFailed, text.Length == 0 ? names[0] : names[0] + ": " + text + AdviceFor(text))
         {
-            Names = Array.AsReadOnly(names);
+            Names = System.Array.AsReadOnly(names);
             Text = text;
             Traceback = traceback;
         }
@@ -1538,9 +1538,9 @@ public sealed class Zhit : IDisposable
         }
 
         /// <summary>Gets this name and the names of its base classes, nearest first.</summary>
-        public IReadOnlyList<string> Names { get; private set; }
+        public System.Collections.Generic.IReadOnlyList<string> Names { get; private set; }
 
-        /// <summary>Gets the server's message. <see cref="Exception.Message"/> has the name and this text.</summary>
+        /// <summary>Gets the server's message. <see cref="System.Exception.Message"/> has the name and this text.</summary>
         public string Text { get; private set; }
 
         /// <summary>Gets Python's traceback. It is empty for a C server.</summary>
@@ -1550,7 +1550,7 @@ public sealed class Zhit : IDisposable
         /// <returns>The message, the page's stack, and the server's traceback.</returns>
         public override string ToString()
         {
-            return Traceback.Length == 0 ? base.ToString() : base.ToString() + Environment.NewLine + "In the server: " + Traceback;
+            return Traceback.Length == 0 ? base.ToString() : base.ToString() + System.Environment.NewLine + "In the server: " + Traceback;
         }
 
         // Servers report their limit of handles as a plain ValueError, and do not know the page's language.
@@ -1580,22 +1580,22 @@ public sealed class Zhit : IDisposable
     /// <summary>Among the arguments of a call, this names the stream for the pieces that the method sends.</summary>
     public sealed class Into
     {
-        internal readonly Stream Sink;
+        internal readonly System.IO.Stream Sink;
 
         /// <summary>Names the stream.</summary>
         /// <param name="stream">Gets the pieces as they arrive, and stays open. After an exception, its bytes are invalid.</param>
-        public Into(Stream stream)
+        public Into(System.IO.Stream stream)
         {
             Sink = NotNull(stream, "stream");
             if (!stream.CanWrite)
             {
-                throw new ArgumentException("cannot use this stream for Into: it is closed or read-only", "stream");
+                throw new System.ArgumentException("cannot use this stream for Into: it is closed or read-only", "stream");
             }
         }
     }
 
     /// <summary>An object that stays in the server, until you dispose of it or the page ends. It can be an argument in the same Hit.</summary>
-    public sealed class Handle : IDisposable
+    public sealed class Handle : System.IDisposable
     {
         internal readonly Lease Lease;
 
@@ -1634,7 +1634,7 @@ public sealed class Zhit : IDisposable
         /// <param name="method">The name of the method.</param>
         /// <param name="arguments">Its arguments.</param>
         /// <returns>The result.</returns>
-        public Task<object> CallAsync(string method, params object[] arguments)
+        public System.Threading.Tasks.Task<object> CallAsync(string method, params object[] arguments)
         {
             return CallAsync<object>(method, arguments);
         }
@@ -1644,7 +1644,7 @@ public sealed class Zhit : IDisposable
         /// <param name="method">The name of the method.</param>
         /// <param name="arguments">Its arguments.</param>
         /// <returns>The result.</returns>
-        public Task<T> CallAsync<T>(string method, params object[] arguments)
+        public System.Threading.Tasks.Task<T> CallAsync<T>(string method, params object[] arguments)
         {
             return Lease.Hit.CallMethodAsync<T>(Lease, method, arguments, true);
         }
@@ -1657,12 +1657,12 @@ public sealed class Zhit : IDisposable
     }
 
     /// <summary>A generator in the server, which you can read once. Python sends single items, and a C server sends batches.</summary>
-    public sealed class Generator : IDisposable
+    public sealed class Generator : System.IDisposable
     {
         private readonly Lease _lease;
         private readonly Batches _batches; // Null if each item takes one request.
         private bool _isDone;
-        private Exception _interruption; // Of a request whose items are lost.
+        private System.Exception _interruption; // Of a request whose items are lost.
 
         internal Generator(Lease lease, bool hasBatches)
         {
@@ -1677,7 +1677,7 @@ public sealed class Zhit : IDisposable
         /// <typeparam name="T">The type of the items.</typeparam>
         /// <param name="cancellationToken">Asks the server to stop.</param>
         /// <returns>The items.</returns>
-        public IEnumerable<T> Items<T>(CancellationToken cancellationToken = default(CancellationToken))
+        public System.Collections.Generic.IEnumerable<T> Items<T>(System.Threading.CancellationToken cancellationToken = default(System.Threading.CancellationToken))
         {
             using (this)
             {
@@ -1692,16 +1692,16 @@ public sealed class Zhit : IDisposable
         /// <summary>Like <see cref="Items{T}"/>, for <c>await foreach</c>. Pass a token with <c>WithCancellation</c>.</summary>
         /// <typeparam name="T">The type of the items.</typeparam>
         /// <returns>The items.</returns>
-        public IAsyncEnumerable<T> ItemsAsync<T>()
+        public System.Collections.Generic.IAsyncEnumerable<T> ItemsAsync<T>()
         {
-            return new AsyncItems<T>(token => Task.FromResult(this), CancellationToken.None);
+            return new AsyncItems<T>(token => System.Threading.Tasks.Task.FromResult(this), System.Threading.CancellationToken.None);
         }
 #endif
 
         /// <summary>Reads the next item into <see cref="Current"/>, and blocks no thread.</summary>
         /// <param name="cancellationToken">Asks the server to stop.</param>
         /// <returns>False at the end.</returns>
-        public Task<bool> MoveNextAsync(CancellationToken cancellationToken = default(CancellationToken))
+        public System.Threading.Tasks.Task<bool> MoveNextAsync(System.Threading.CancellationToken cancellationToken = default(System.Threading.CancellationToken))
         {
             return StepAsync(true, cancellationToken);
         }
@@ -1717,31 +1717,31 @@ public sealed class Zhit : IDisposable
         }
 
         // Returns null unless a generator can become this type.
-        internal static Type ItemTypeOf(Type type)
+        internal static System.Type ItemTypeOf(System.Type type)
         {
             var definition = type.IsGenericType ? type.GetGenericTypeDefinition() : null;
-            var isLoop = definition == typeof(IEnumerable<>);
+            var isLoop = definition == typeof(System.Collections.Generic.IEnumerable<>);
 #if NET
-            isLoop |= definition == typeof(IAsyncEnumerable<>);
+            isLoop |= definition == typeof(System.Collections.Generic.IAsyncEnumerable<>);
 #endif
             return isLoop ? type.GetGenericArguments()[0] : null;
         }
 
-        internal object ItemsAs(Type type)
+        internal object ItemsAs(System.Type type)
         {
             var item = ItemTypeOf(type);
-            var blocks = typeof(IEnumerable).IsAssignableFrom(type);
+            var blocks = typeof(System.Collections.IEnumerable).IsAssignableFrom(type);
             return item == null ? null : typeof(Generator).GetMethod(blocks ? "Items" : "ItemsAsync").MakeGenericMethod(item)
-                .Invoke(this, blocks ? new object[] { CancellationToken.None } : null);
+                .Invoke(this, blocks ? new object[] { System.Threading.CancellationToken.None } : null);
         }
 
         // A batch of 0 asks for a single item.
-        private async Task<ReplyReader> NextAsync(int batch, bool isAsync, CancellationToken token)
+        private async System.Threading.Tasks.Task<ReplyReader> NextAsync(int batch, bool isAsync, System.Threading.CancellationToken token)
         {
             var request = new RequestWriter(_lease.Hit, "do", "next", _lease) { Token = token };
             if (_interruption != null)
             {
-                throw new InvalidOperationException(
+                throw new System.InvalidOperationException(
                     "cannot read on in this generator: a request was interrupted, so items may be missing; call its method again", _interruption);
             }
 
@@ -1754,7 +1754,7 @@ public sealed class Zhit : IDisposable
             {
                 return await _lease.Hit.ExchangeAsync(request, isAsync).ConfigureAwait(false);
             }
-            catch (Exception error)
+            catch (System.Exception error)
             {
                 _interruption = (error is Failed && !(error is Raised)) || error.InnerException is Failed ? error : null;
                 throw;
@@ -1766,7 +1766,7 @@ public sealed class Zhit : IDisposable
             return Conversion.To<T>(Current, "the item of a generator", "");
         }
 
-        private async Task<bool> StepAsync(bool isAsync, CancellationToken token)
+        private async System.Threading.Tasks.Task<bool> StepAsync(bool isAsync, System.Threading.CancellationToken token)
         {
             if (_isDone)
             {
@@ -1797,7 +1797,7 @@ public sealed class Zhit : IDisposable
     /// <summary>A value of Python that has no exact type in .NET, such as a tuple or a dataclass. As an argument, it goes back unchanged.</summary>
     public sealed class Marker
     {
-        internal Marker(string kind, object value, Dictionary<string, object> details)
+        internal Marker(string kind, object value, System.Collections.Generic.Dictionary<string, object> details)
         {
             Kind = kind;
             Value = value;
@@ -1811,7 +1811,7 @@ public sealed class Zhit : IDisposable
         public object Value { get; private set; }
 
         /// <summary>Gets its other keys, such as "class" or "shape".</summary>
-        public IReadOnlyDictionary<string, object> Details { get; private set; }
+        public System.Collections.Generic.IReadOnlyDictionary<string, object> Details { get; private set; }
     }
 
     // The number of a handle or generator in its Hit.
@@ -1835,12 +1835,12 @@ public sealed class Zhit : IDisposable
         {
             if (hit != Hit)
             {
-                throw new ArgumentException("cannot send this handle: it belongs to another Hit");
+                throw new System.ArgumentException("cannot send this handle: it belongs to another Hit");
             }
 
             if (_isReleased != 0)
             {
-                throw new ObjectDisposedException(null, "cannot use this handle or generator after its Dispose");
+                throw new System.ObjectDisposedException(null, "cannot use this handle or generator after its Dispose");
             }
 
             return _number;
@@ -1848,7 +1848,7 @@ public sealed class Zhit : IDisposable
 
         public void Release()
         {
-            if (Interlocked.Exchange(ref _isReleased, 1) == 0)
+            if (System.Threading.Interlocked.Exchange(ref _isReleased, 1) == 0)
             {
                 Hit._released.Add(new[] { _number });
             }
@@ -1858,7 +1858,7 @@ public sealed class Zhit : IDisposable
     // The numbers that the next call releases.
     private sealed class Releases
     {
-        private readonly List<long> _numbers = new List<long>();
+        private readonly System.Collections.Generic.List<long> _numbers = new System.Collections.Generic.List<long>();
 
         public bool IsEmpty
         {
@@ -1877,7 +1877,7 @@ public sealed class Zhit : IDisposable
         {
             lock (_numbers)
             {
-                var all = _numbers.Count == 0 ? Array.Empty<long>() : _numbers.ToArray();
+                var all = _numbers.Count == 0 ? System.Array.Empty<long>() : _numbers.ToArray();
                 _numbers.Clear();
                 return all;
             }
@@ -1891,26 +1891,26 @@ public sealed class Zhit : IDisposable
         private const int MaxItems = 512;
         private const int QuickMilliseconds = 50; // A quicker batch doubles the next one, and a slower one halves it.
 
-        private readonly Queue<object> _items = new Queue<object>();
-        private readonly Func<int, bool, CancellationToken, Task<ReplyReader>> _next;
+        private readonly System.Collections.Generic.Queue<object> _items = new System.Collections.Generic.Queue<object>();
+        private readonly System.Func<int, bool, System.Threading.CancellationToken, System.Threading.Tasks.Task<ReplyReader>> _next;
         private int _size = FirstItems;
         private bool _isComplete; // The server has no more items, and none has been dropped.
 
-        public Batches(Func<int, bool, CancellationToken, Task<ReplyReader>> next)
+        public Batches(System.Func<int, bool, System.Threading.CancellationToken, System.Threading.Tasks.Task<ReplyReader>> next)
         {
             _next = next;
         }
 
         // Returns whether there is an item to take.
-        public async Task<bool> FillAsync(bool isAsync, CancellationToken token)
+        public async System.Threading.Tasks.Task<bool> FillAsync(bool isAsync, System.Threading.CancellationToken token)
         {
             token.ThrowIfCancellationRequested();
             while (_items.Count == 0 && !_isComplete)
             {
-                var watch = Stopwatch.StartNew();
+                var watch = System.Diagnostics.Stopwatch.StartNew();
                 var reply = await _next(_size, isAsync, token).ConfigureAwait(false);
-                _size = watch.ElapsedMilliseconds < QuickMilliseconds ? Math.Min(2 * _size, MaxItems) : Math.Max(_size / 2, 1);
-                Expect<List<object>>(reply.Decode("value"), "the batch").ForEach(_items.Enqueue);
+                _size = watch.ElapsedMilliseconds < QuickMilliseconds ? System.Math.Min(2 * _size, MaxItems) : System.Math.Max(_size / 2, 1);
+                Expect<System.Collections.Generic.List<object>>(reply.Decode("value"), "the batch").ForEach(_items.Enqueue);
                 _isComplete = reply.IsSet("done");
             }
 
@@ -1942,9 +1942,9 @@ public sealed class Zhit : IDisposable
             {
                 ReleaseHandles(((Marker)item).Value);
             }
-            else if (item is IDictionary || item is List<object>)
+            else if (item is System.Collections.IDictionary || item is System.Collections.Generic.List<object>)
             {
-                foreach (var part in item is IDictionary ? ((IDictionary)item).Values : (ICollection)item)
+                foreach (var part in item is System.Collections.IDictionary ? ((System.Collections.IDictionary)item).Values : (System.Collections.ICollection)item)
                 {
                     ReleaseHandles(part);
                 }
@@ -1954,31 +1954,31 @@ public sealed class Zhit : IDisposable
 
 #if NET
     // The items of a generator for `await foreach`. Each loop calls `start` for its generator.
-    private sealed class AsyncItems<T> : IAsyncEnumerable<T>
+    private sealed class AsyncItems<T> : System.Collections.Generic.IAsyncEnumerable<T>
     {
-        private readonly Func<CancellationToken, Task<Generator>> _start;
-        private readonly CancellationToken _token;
+        private readonly System.Func<System.Threading.CancellationToken, System.Threading.Tasks.Task<Generator>> _start;
+        private readonly System.Threading.CancellationToken _token;
 
-        public AsyncItems(Func<CancellationToken, Task<Generator>> start, CancellationToken token)
+        public AsyncItems(System.Func<System.Threading.CancellationToken, System.Threading.Tasks.Task<Generator>> start, System.Threading.CancellationToken token)
         {
             _start = start;
             _token = token;
         }
 
-        public IAsyncEnumerator<T> GetAsyncEnumerator(CancellationToken cancellationToken)
+        public System.Collections.Generic.IAsyncEnumerator<T> GetAsyncEnumerator(System.Threading.CancellationToken cancellationToken)
         {
             return new Loop(this, cancellationToken);
         }
 
-        private sealed class Loop : IAsyncEnumerator<T>
+        private sealed class Loop : System.Collections.Generic.IAsyncEnumerator<T>
         {
-            private readonly CancellationTokenSource _both; // Null unless both the call and the loop have a token.
-            private readonly CancellationToken _token;
-            private readonly Task<Generator> _started;
+            private readonly System.Threading.CancellationTokenSource _both; // Null unless both the call and the loop have a token.
+            private readonly System.Threading.CancellationToken _token;
+            private readonly System.Threading.Tasks.Task<Generator> _started;
 
-            public Loop(AsyncItems<T> items, CancellationToken token)
+            public Loop(AsyncItems<T> items, System.Threading.CancellationToken token)
             {
-                _both = token.CanBeCanceled && items._token.CanBeCanceled ? CancellationTokenSource.CreateLinkedTokenSource(token, items._token) : null;
+                _both = token.CanBeCanceled && items._token.CanBeCanceled ? System.Threading.CancellationTokenSource.CreateLinkedTokenSource(token, items._token) : null;
                 _token = _both != null ? _both.Token : token.CanBeCanceled ? token : items._token;
                 _started = items._start(_token);
             }
@@ -1988,16 +1988,16 @@ public sealed class Zhit : IDisposable
                 get { return _started.Result.CurrentAs<T>(); }
             }
 
-            public async ValueTask<bool> MoveNextAsync()
+            public async System.Threading.Tasks.ValueTask<bool> MoveNextAsync()
             {
                 return await (await _started.ConfigureAwait(false)).MoveNextAsync(_token).ConfigureAwait(false);
             }
 
-            public async ValueTask DisposeAsync()
+            public async System.Threading.Tasks.ValueTask DisposeAsync()
             {
                 using (_both)
                 {
-                    if ((await Task.WhenAny(_started).ConfigureAwait(false)).IsCompletedSuccessfully)
+                    if ((await System.Threading.Tasks.Task.WhenAny(_started).ConfigureAwait(false)).IsCompletedSuccessfully)
                     {
                         _started.Result.Dispose();
                     }
@@ -2015,9 +2015,9 @@ public sealed class Zhit : IDisposable
         private byte[] _bytes = new byte[FirstBytes];
         private int _count;
 
-        public ArraySegment<byte> Bytes
+        public System.ArraySegment<byte> Bytes
         {
-            get { return new ArraySegment<byte>(_bytes, 0, _count); }
+            get { return new System.ArraySegment<byte>(_bytes, 0, _count); }
         }
 
         public JsonWriter Raw(string ascii)
@@ -2034,7 +2034,7 @@ public sealed class Zhit : IDisposable
         public void Copy(byte[] json, int offset, int count)
         {
             Reserve(count);
-            Buffer.BlockCopy(json, offset, _bytes, _count, count);
+            System.Buffer.BlockCopy(json, offset, _bytes, _count, count);
             _count += count;
         }
 
@@ -2046,19 +2046,19 @@ public sealed class Zhit : IDisposable
 
         public JsonWriter Integer(long number)
         {
-            return Raw(number.ToString(CultureInfo.InvariantCulture));
+            return Raw(number.ToString(System.Globalization.CultureInfo.InvariantCulture));
         }
 
         public JsonWriter Finite(double number)
         {
             if (number == 0)
             {
-                return Raw(BitConverter.DoubleToInt64Bits(number) < 0 ? "-0.0" : "0.0"); // .NET Framework omits this sign.
+                return Raw(System.BitConverter.DoubleToInt64Bits(number) < 0 ? "-0.0" : "0.0"); // .NET Framework omits this sign.
             }
 #if NET
-            var text = number.ToString("R", CultureInfo.InvariantCulture);
+            var text = number.ToString("R", System.Globalization.CultureInfo.InvariantCulture);
 #else
-            var text = number.ToString("G17", CultureInfo.InvariantCulture); // Here, "R" can lose the last bit.
+            var text = number.ToString("G17", System.Globalization.CultureInfo.InvariantCulture); // Here, "R" can lose the last bit.
 #endif
             return Raw(text).Raw(text.IndexOf('.') < 0 && text.IndexOf('E') < 0 ? ".0" : "");
         }
@@ -2077,7 +2077,7 @@ public sealed class Zhit : IDisposable
                 else if (letter < ' ' || letter == '"' || letter == '\\' || char.IsSurrogate(letter))
                 {
                     Utf8(text, start, i - start);
-                    Raw("\\u").Raw(((int)letter).ToString("x4", CultureInfo.InvariantCulture));
+                    Raw("\\u").Raw(((int)letter).ToString("x4", System.Globalization.CultureInfo.InvariantCulture));
                     start = i + 1;
                 }
             }
@@ -2089,20 +2089,20 @@ public sealed class Zhit : IDisposable
         private void Utf8(string text, int start, int count)
         {
             Reserve(3L * count);
-            _count += Encoding.UTF8.GetBytes(text, start, count, _bytes, _count);
+            _count += System.Text.Encoding.UTF8.GetBytes(text, start, count, _bytes, _count);
         }
 
         private void Reserve(long count)
         {
             if (_count + count > MaxLineBytes)
             {
-                throw new ArgumentException(
+                throw new System.ArgumentException(
                     "cannot send the arguments: their JSON exceeds " + MaxLineBytes + " bytes (MaxLineBytes); use byte[], double[] or a Stream");
             }
 
             if (_count + count > _bytes.Length)
             {
-                Array.Resize(ref _bytes, (int)Math.Min(2 * (_count + count), MaxLineBytes));
+                System.Array.Resize(ref _bytes, (int)System.Math.Min(2 * (_count + count), MaxLineBytes));
             }
         }
     }
@@ -2119,7 +2119,7 @@ public sealed class Zhit : IDisposable
         private readonly string _name;
         private readonly string _owner;
         private JsonWriter _json = new JsonWriter();
-        private List<Array> _buffers;
+        private System.Collections.Generic.List<System.Array> _buffers;
         private long _bufferBytes;
         private bool _hasToken;
         private int _position; // Of the argument that is being written, from 1.
@@ -2144,13 +2144,13 @@ public sealed class Zhit : IDisposable
             get { return _name; }
         }
 
-        public Stream Source { get; private set; }
+        public System.IO.Stream Source { get; private set; }
 
         public Into Into { get; private set; }
 
-        public IProgress<Progress> Progress { get; private set; }
+        public System.IProgress<Progress> Progress { get; private set; }
 
-        public CancellationToken Token { get; set; }
+        public System.Threading.CancellationToken Token { get; set; }
 
         // Whether each part of the result gets converted, so that it may wait in a form that the page must not see.
         public bool IsTyped { get; set; }
@@ -2221,13 +2221,13 @@ public sealed class Zhit : IDisposable
 
             if (_buffers != null)
             {
-                AddNumbers("buffers", _buffers.Select(buffer => (long)Buffer.ByteLength(buffer)));
+                AddNumbers("buffers", _buffers.Select(buffer => (long)System.Buffer.ByteLength(buffer)));
             }
 
             return new Outgoing(_json.Raw("}\n").Bytes, _buffers, Source, Source != null);
         }
 
-        private void AddNumbers(string key, IEnumerable<long> numbers)
+        private void AddNumbers(string key, System.Collections.Generic.IEnumerable<long> numbers)
         {
             _json.Next().Text(key).Raw(":[");
             foreach (var number in numbers)
@@ -2240,7 +2240,7 @@ public sealed class Zhit : IDisposable
 
         private void AddNamed(object[] arguments)
         {
-            var names = new HashSet<string>();
+            var names = new System.Collections.Generic.HashSet<string>();
             _json.Raw(",\"kwargs\":{");
             for (_position = 1; _position <= arguments.Length; _position++)
             {
@@ -2266,21 +2266,21 @@ public sealed class Zhit : IDisposable
         // Returns whether the argument is meant for this client, and not for the method.
         private bool TakeOption(object argument)
         {
-            if (argument is CancellationToken)
+            if (argument is System.Threading.CancellationToken)
             {
                 RefuseSecond(_hasToken, "CancellationToken");
                 _hasToken = true;
-                Token = (CancellationToken)argument;
+                Token = (System.Threading.CancellationToken)argument;
             }
             else if (argument is Into)
             {
                 RefuseSecond(Into != null, "Into");
                 Into = (Into)argument;
             }
-            else if (!(argument is ValueType || argument is string) && argument is IProgress<Progress>)
+            else if (!(argument is System.ValueType || argument is string) && argument is System.IProgress<Progress>)
             {
                 RefuseSecond(Progress != null, "IProgress");
-                Progress = (IProgress<Progress>)argument;
+                Progress = (System.IProgress<Progress>)argument;
             }
             else
             {
@@ -2300,7 +2300,7 @@ public sealed class Zhit : IDisposable
 
         private void WriteArgument(object argument)
         {
-            var stream = argument as Stream;
+            var stream = argument as System.IO.Stream;
             if (stream == null)
             {
                 Write(argument, 0);
@@ -2319,43 +2319,43 @@ public sealed class Zhit : IDisposable
 
         private void Write(object value, int depth)
         {
-            if (value is Enum)
+            if (value is System.Enum)
             {
                 WriteEnum(value);
                 return;
             }
 
-            var culture = CultureInfo.InvariantCulture;
-            switch (value is DBNull ? TypeCode.Empty : Convert.GetTypeCode(value))
+            var culture = System.Globalization.CultureInfo.InvariantCulture;
+            switch (value is System.DBNull ? System.TypeCode.Empty : System.Convert.GetTypeCode(value))
             {
-                case TypeCode.Empty:
+                case System.TypeCode.Empty:
                     _json.Raw("null");
                     break;
-                case TypeCode.Boolean:
-                    _json.Raw(Convert.ToBoolean(value, culture) ? "true" : "false");
+                case System.TypeCode.Boolean:
+                    _json.Raw(System.Convert.ToBoolean(value, culture) ? "true" : "false");
                     break;
-                case TypeCode.Char:
-                case TypeCode.String:
-                    WriteText(Convert.ToString(value, culture));
+                case System.TypeCode.Char:
+                case System.TypeCode.String:
+                    WriteText(System.Convert.ToString(value, culture));
                     break;
-                case TypeCode.Single:
-                case TypeCode.Double:
-                    WriteDouble(Convert.ToDouble(value, culture));
+                case System.TypeCode.Single:
+                case System.TypeCode.Double:
+                    WriteDouble(System.Convert.ToDouble(value, culture));
                     break;
-                case TypeCode.UInt64:
-                    WriteInteger(false, Convert.ToUInt64(value, culture));
+                case System.TypeCode.UInt64:
+                    WriteInteger(false, System.Convert.ToUInt64(value, culture));
                     break;
-                case TypeCode.Decimal:
-                    Begin("decimal").Text(Convert.ToString(value, culture)).Raw("}");
+                case System.TypeCode.Decimal:
+                    Begin("decimal").Text(System.Convert.ToString(value, culture)).Raw("}");
                     break;
-                case TypeCode.DateTime:
-                    Begin("datetime").Text(Times.Format(Convert.ToDateTime(value, culture))).Raw("}");
+                case System.TypeCode.DateTime:
+                    Begin("datetime").Text(Times.Format(System.Convert.ToDateTime(value, culture))).Raw("}");
                     break;
-                case TypeCode.Object:
+                case System.TypeCode.Object:
                     WriteObject(Unwrap(value), depth);
                     break;
                 default:
-                    var number = Convert.ToInt64(value, culture);
+                    var number = System.Convert.ToInt64(value, culture);
                     WriteInteger(number < 0, unchecked((ulong)(number < 0 ? -number : number)));
                     break;
             }
@@ -2370,7 +2370,7 @@ public sealed class Zhit : IDisposable
                 throw Refusal("it stands for the server, not for a handle");
             }
 
-            var isMemory = value is ValueType && Conversion.IsMemory(value.GetType());
+            var isMemory = value is System.ValueType && Conversion.IsMemory(value.GetType());
             return remote != null ? remote.Handle : isMemory ? value.GetType().GetMethod("ToArray").Invoke(value, null) : value;
         }
 
@@ -2379,7 +2379,7 @@ public sealed class Zhit : IDisposable
             var type = value.GetType(); // For `is`, a uint[] would count as an int[].
             if (type == typeof(byte[]))
             {
-                Begin("bytes").Integer(AddBuffer((Array)value, 1)).Raw("}");
+                Begin("bytes").Integer(AddBuffer((System.Array)value, 1)).Raw("}");
             }
             else if (type == typeof(Handle))
             {
@@ -2387,33 +2387,33 @@ public sealed class Zhit : IDisposable
             }
             else if (Dtype.OfArray(type) != null)
             {
-                WriteNumbers((Array)value, Dtype.OfArray(type));
+                WriteNumbers((System.Array)value, Dtype.OfArray(type));
             }
             else if (Dtype.OfNumbers(type) != null)
             {
-                WriteFurtherNumbers((Array)value, depth);
+                WriteFurtherNumbers((System.Array)value, depth);
             }
             else if (type == typeof(Marker))
             {
                 WriteMarker((Marker)value, depth);
             }
-            else if (type == typeof(Guid))
+            else if (type == typeof(System.Guid))
             {
                 Begin("uuid").Text(value.ToString()).Raw("}");
             }
-            else if (type == typeof(DateTimeOffset))
+            else if (type == typeof(System.DateTimeOffset))
             {
-                Begin("datetime").Text(Times.Format((DateTimeOffset)value)).Raw("}");
+                Begin("datetime").Text(Times.Format((System.DateTimeOffset)value)).Raw("}");
             }
-            else if (type == typeof(TimeSpan))
+            else if (type == typeof(System.TimeSpan))
             {
-                WriteMarker(Times.ToMarker((TimeSpan)value), depth);
+                WriteMarker(Times.ToMarker((System.TimeSpan)value), depth);
             }
 #if NET
-            else if (type == typeof(DateOnly) || type == typeof(TimeOnly))
+            else if (type == typeof(System.DateOnly) || type == typeof(System.TimeOnly))
             {
-                var format = type == typeof(DateOnly) ? "yyyy-MM-dd" : "HH:mm:ss.ffffff";
-                Begin(Times.KindOf(type)).Text(((IFormattable)value).ToString(format, CultureInfo.InvariantCulture)).Raw("}");
+                var format = type == typeof(System.DateOnly) ? "yyyy-MM-dd" : "HH:mm:ss.ffffff";
+                Begin(Times.KindOf(type)).Text(((System.IFormattable)value).ToString(format, System.Globalization.CultureInfo.InvariantCulture)).Raw("}");
             }
 #endif
             else
@@ -2424,21 +2424,21 @@ public sealed class Zhit : IDisposable
 
         private void WriteCollection(object value, int depth)
         {
-            if (value is IDictionary)
+            if (value is System.Collections.IDictionary)
             {
                 WriteDictionary(Conversion.PairsOf(value), depth);
             }
-            else if (value is ArraySegment<byte>)
+            else if (value is System.ArraySegment<byte>)
             {
-                Write(((ArraySegment<byte>)value).ToArray(), depth);
+                Write(((System.ArraySegment<byte>)value).ToArray(), depth);
             }
-            else if (value is Array && ((Array)value).Rank > 1)
+            else if (value is System.Array && ((System.Array)value).Rank > 1)
             {
                 throw Refusal("the array has several dimensions; use an array of arrays");
             }
-            else if (value is IEnumerable)
+            else if (value is System.Collections.IEnumerable)
             {
-                WriteList((IEnumerable)value, depth);
+                WriteList((System.Collections.IEnumerable)value, depth);
             }
             else if (TupleType.Of(value.GetType()) != null)
             {
@@ -2446,7 +2446,7 @@ public sealed class Zhit : IDisposable
                 WriteList(TupleType.Of(value.GetType()).ItemsOf(value), depth);
                 _json.Raw("}");
             }
-            else if (value is Stream || value is Into || value is Named || value is CancellationToken)
+            else if (value is System.IO.Stream || value is Into || value is Named || value is System.Threading.CancellationToken)
             {
                 throw Refusal("a " + value.GetType().Name + " cannot be a part of another value; pass it as an argument of its own");
             }
@@ -2468,7 +2468,7 @@ public sealed class Zhit : IDisposable
             }
             else
             {
-                Begin("int").Text((isNegative ? "-" : "") + size.ToString("x", CultureInfo.InvariantCulture)).Raw("}");
+                Begin("int").Text((isNegative ? "-" : "") + size.ToString("x", System.Globalization.CultureInfo.InvariantCulture)).Raw("}");
             }
         }
 
@@ -2496,13 +2496,13 @@ public sealed class Zhit : IDisposable
             }
         }
 
-        private void WriteNumbers(Array numbers, Dtype dtype)
+        private void WriteNumbers(System.Array numbers, Dtype dtype)
         {
             Begin("ndarray").Integer(AddBuffer(numbers, dtype.Size));
             _json.Raw(",\"dtype\":").Text(dtype.Name).Raw(",\"shape\":[").Integer(numbers.Length).Raw("]}");
         }
 
-        private void WriteList(IEnumerable items, int depth)
+        private void WriteList(System.Collections.IEnumerable items, int depth)
         {
             CheckDepth(depth);
             _json.Raw("[");
@@ -2515,7 +2515,7 @@ public sealed class Zhit : IDisposable
             _json.Raw("]");
         }
 
-        private void WriteDictionary(List<KeyValuePair<object, object>> pairs, int depth)
+        private void WriteDictionary(System.Collections.Generic.List<System.Collections.Generic.KeyValuePair<object, object>> pairs, int depth)
         {
             CheckDepth(depth);
             if (pairs.TrueForAll(pair => pair.Key is string && (string)pair.Key != "$"))
@@ -2544,10 +2544,10 @@ public sealed class Zhit : IDisposable
         // A C server ignores case and underscores in these names.
         private void WriteRecord(object value, RecordType record, int depth)
         {
-            var pairs = new List<KeyValuePair<object, object>>(record.Fields.Length);
+            var pairs = new System.Collections.Generic.List<System.Collections.Generic.KeyValuePair<object, object>>(record.Fields.Length);
             foreach (var field in record.Fields)
             {
-                pairs.Add(new KeyValuePair<object, object>(field.Name.Usual, field.Get(value)));
+                pairs.Add(new System.Collections.Generic.KeyValuePair<object, object>(field.Name.Usual, field.Get(value)));
             }
 
             if (record.PythonClass == null)
@@ -2602,7 +2602,7 @@ public sealed class Zhit : IDisposable
         // until the client knows the server. Writing the arguments twice would run their enumerators twice.
         private const int FewItems = 4096; // So many numbers take less time as JSON than a request for the signatures.
 
-        private List<Gap> _gaps;
+        private System.Collections.Generic.List<Gap> _gaps;
         private long _itemsInGaps;
 
         public bool NeedsCatalog { get; private set; }
@@ -2620,7 +2620,7 @@ public sealed class Zhit : IDisposable
             {
                 Rewrite(draft, length, catalog, catalog.IsNative);
             }
-            catch (ArgumentException)
+            catch (System.ArgumentException)
             {
                 if (catalog.IsNative)
                 {
@@ -2640,24 +2640,24 @@ public sealed class Zhit : IDisposable
                 _json.Copy(draft, start, gap.Offset - start);
                 _position = gap.Argument;
                 start = gap.Offset + 1;
-                if (gap.Value is Enum)
+                if (gap.Value is System.Enum)
                 {
                     FillEnum(gap, catalog);
                 }
                 else if (isRaw)
                 {
-                    WriteNumbers((Array)gap.Value, Dtype.OfNumbers(gap.Value.GetType()));
+                    WriteNumbers((System.Array)gap.Value, Dtype.OfNumbers(gap.Value.GetType()));
                 }
                 else
                 {
-                    WriteList((Array)gap.Value, 0);
+                    WriteList((System.Array)gap.Value, 0);
                 }
             }
 
             _json.Copy(draft, start, length - start);
         }
 
-        private void WriteFurtherNumbers(Array numbers, int depth)
+        private void WriteFurtherNumbers(System.Array numbers, int depth)
         {
             CheckDepth(depth);
             _itemsInGaps += numbers.Length;
@@ -2667,7 +2667,7 @@ public sealed class Zhit : IDisposable
         private void AddGap(object value, bool needsCatalog)
         {
             NeedsCatalog = NeedsCatalog || (needsCatalog && _hit.KnownCatalog() == null);
-            _gaps = _gaps ?? new List<Gap>();
+            _gaps = _gaps ?? new System.Collections.Generic.List<Gap>();
             _gaps.Add(new Gap { Offset = _json.Bytes.Count, Argument = _position, Place = _place, Keyword = _keyword, Value = value });
             _json.Raw("?");
         }
@@ -2691,7 +2691,7 @@ public sealed class Zhit : IDisposable
                 return;
             }
 
-            var member = own.IsFlags ? null : Array.Find(own.Members, one => one.Value.Equals(value));
+            var member = own.IsFlags ? null : System.Array.Find(own.Members, one => one.Value.Equals(value));
             if (member == null && !own.IsFlags)
             {
                 throw Refusal(value.GetType().Name + " has no member " + value);
@@ -2704,11 +2704,11 @@ public sealed class Zhit : IDisposable
 
         private static object NumberOf(object member)
         {
-            return Convert.ChangeType(member, Convert.GetTypeCode(member), CultureInfo.InvariantCulture);
+            return System.Convert.ChangeType(member, System.Convert.GetTypeCode(member), System.Globalization.CultureInfo.InvariantCulture);
         }
 
         // Returns the kinds of types within the parameter of this gap, or null if it can have no enum.
-        private HashSet<string> KindsAt(Gap gap, Catalog catalog)
+        private System.Collections.Generic.HashSet<string> KindsAt(Gap gap, Catalog catalog)
         {
             var method = catalog.IsNative && catalog.Enums.Count > 0 ? catalog.Methods[_owner].FirstOrDefault(one => one.Name == _name) : null;
             var parameter = method == null ? null
@@ -2749,9 +2749,9 @@ public sealed class Zhit : IDisposable
         }
 
         // Returns the index of the buffer.
-        private int AddBuffer(Array items, int itemBytes)
+        private int AddBuffer(System.Array items, int itemBytes)
         {
-            _buffers = _buffers ?? new List<Array>();
+            _buffers = _buffers ?? new System.Collections.Generic.List<System.Array>();
             _buffers.Add(items);
             _bufferBytes += items.LongLength * itemBytes;
             if (_bufferBytes > MaxBufferBytes || _buffers.Count > MaxBuffers)
@@ -2771,9 +2771,9 @@ public sealed class Zhit : IDisposable
             }
         }
 
-        private ArgumentException Refusal(string cause)
+        private System.ArgumentException Refusal(string cause)
         {
-            return new ArgumentException("cannot send argument " + _position + " of " + _name + ": " + cause);
+            return new System.ArgumentException("cannot send argument " + _position + " of " + _name + ": " + cause);
         }
     }
 
@@ -2804,7 +2804,7 @@ public sealed class Zhit : IDisposable
             get { return _at < _end ? _bytes[_at] : -1; }
         }
 
-        public static Dictionary<string, object> ReadLine(byte[] bytes, int start, int count)
+        public static System.Collections.Generic.Dictionary<string, object> ReadLine(byte[] bytes, int start, int count)
         {
             var reader = new JsonReader(bytes, start, count);
             reader.Expect('{');
@@ -2847,9 +2847,9 @@ public sealed class Zhit : IDisposable
             }
         }
 
-        private Dictionary<string, object> ReadObject(int depth)
+        private System.Collections.Generic.Dictionary<string, object> ReadObject(int depth)
         {
-            var members = new Dictionary<string, object>();
+            var members = new System.Collections.Generic.Dictionary<string, object>();
             for (var isFirst = true; HasItem('}', isFirst); isFirst = false)
             {
                 var key = _keys == null ? ReadText() : ReadKey();
@@ -2860,9 +2860,9 @@ public sealed class Zhit : IDisposable
             return members;
         }
 
-        private List<object> ReadArray(int depth)
+        private System.Collections.Generic.List<object> ReadArray(int depth)
         {
-            var items = new List<object>();
+            var items = new System.Collections.Generic.List<object>();
             while (HasItem(']', items.Count == 0))
             {
                 items.Add(Read(depth));
@@ -2938,7 +2938,7 @@ public sealed class Zhit : IDisposable
                 return run;
             }
 
-            var text = new StringBuilder(run);
+            var text = new System.Text.StringBuilder(run);
             while (Skip('\\'))
             {
                 text.Append(ReadEscape()).Append(ReadUnescaped());
@@ -3020,7 +3020,7 @@ public sealed class Zhit : IDisposable
             double real;
             if (_at == endOfInteger)
             {
-                number = ParseInteger(isNegative, Encoding.ASCII.GetString(_bytes, start, _at - start), NumberStyles.None);
+                number = ParseInteger(isNegative, System.Text.Encoding.ASCII.GetString(_bytes, start, _at - start), System.Globalization.NumberStyles.None);
             }
             else if (TryParseReal(start, out real) && !double.IsInfinity(real))
             {
@@ -3039,9 +3039,9 @@ public sealed class Zhit : IDisposable
         {
 #if NET
             int length;
-            return System.Buffers.Text.Utf8Parser.TryParse(new ReadOnlySpan<byte>(_bytes, start, _at - start), out real, out length);
+            return System.Buffers.Text.Utf8Parser.TryParse(new System.ReadOnlySpan<byte>(_bytes, start, _at - start), out real, out length);
 #else
-            return double.TryParse(Encoding.ASCII.GetString(_bytes, start, _at - start), NumberStyles.Float, CultureInfo.InvariantCulture, out real);
+            return double.TryParse(System.Text.Encoding.ASCII.GetString(_bytes, start, _at - start), System.Globalization.NumberStyles.Float, System.Globalization.CultureInfo.InvariantCulture, out real);
 #endif
         }
 
@@ -3087,7 +3087,7 @@ public sealed class Zhit : IDisposable
             }
         }
 
-        private InvalidDataException Unexpected()
+        private System.IO.InvalidDataException Unexpected()
         {
             return InvalidReply("its line is not a JSON object, at byte " + (_at - _start));
         }
@@ -3098,11 +3098,11 @@ public sealed class Zhit : IDisposable
     {
         private const byte Lead = 0xED; // The first byte of each surrogate.
 
-        private static readonly UTF8Encoding Strict = new UTF8Encoding(false, true);
+        private static readonly System.Text.UTF8Encoding Strict = new System.Text.UTF8Encoding(false, true);
 
         public static byte[] Encode(string text)
         {
-            var bytes = Encoding.UTF8.GetBytes(text); // The replacement of a lone surrogate also has three bytes.
+            var bytes = System.Text.Encoding.UTF8.GetBytes(text); // The replacement of a lone surrogate also has three bytes.
             for (int i = 0, at = 0; i < text.Length && bytes.Length > text.Length; i++)
             {
                 var letter = text[i];
@@ -3128,13 +3128,13 @@ public sealed class Zhit : IDisposable
 
         public static string Decode(byte[] bytes, int start, int count)
         {
-            StringBuilder text = null;
+            System.Text.StringBuilder text = null;
             var end = start + count;
-            for (var at = Array.IndexOf(bytes, Lead, start, count); at >= 0 && at + 2 < end; at = Array.IndexOf(bytes, Lead, at + 1, end - at - 1))
+            for (var at = System.Array.IndexOf(bytes, Lead, start, count); at >= 0 && at + 2 < end; at = System.Array.IndexOf(bytes, Lead, at + 1, end - at - 1))
             {
                 if ((bytes[at + 1] & 0xE0) == 0xA0 && (bytes[at + 2] & 0xC0) == 0x80)
                 {
-                    text = (text ?? new StringBuilder()).Append(DecodeStrictly(bytes, start, at - start));
+                    text = (text ?? new System.Text.StringBuilder()).Append(DecodeStrictly(bytes, start, at - start));
                     text.Append((char)(0xD000 | ((bytes[at + 1] & 0x3F) << 6) | (bytes[at + 2] & 0x3F)));
                     start = at + 3;
                 }
@@ -3150,7 +3150,7 @@ public sealed class Zhit : IDisposable
             {
                 return Strict.GetString(bytes, start, count);
             }
-            catch (DecoderFallbackException)
+            catch (System.Text.DecoderFallbackException)
             {
                 throw InvalidReply("its text is not UTF-8");
             }
@@ -3162,14 +3162,14 @@ public sealed class Zhit : IDisposable
     {
         private readonly Zhit _hit;
         private readonly bool _isTyped;
-        private List<byte[]> _lineParts; // The start of a line that is incomplete.
+        private System.Collections.Generic.List<byte[]> _lineParts; // The start of a line that is incomplete.
         private int _lineBytes;
         private long _pieceBytes; // The rest of the current piece.
-        private Dictionary<string, object> _line;
-        private Array[] _buffers = Array.Empty<Array>();
+        private System.Collections.Generic.Dictionary<string, object> _line;
+        private System.Array[] _buffers = System.Array.Empty<System.Array>();
         private int _fullBuffers;
         private int _filledBytes; // In the first buffer that is not full.
-        private InvalidDataException _error; // The rest of an invalid reply is skipped, so that the Hit can go on.
+        private System.IO.InvalidDataException _error; // The rest of an invalid reply is skipped, so that the Hit can go on.
         private ValueReader _values;
 
         public ReplyReader(Zhit hit, Into into, bool isTyped)
@@ -3179,7 +3179,7 @@ public sealed class Zhit : IDisposable
             Sink = into == null ? null : into.Sink;
         }
 
-        public override async Task AddAsync(byte[] bytes, int offset, int count, Transfer transfer)
+        public override async System.Threading.Tasks.Task AddAsync(byte[] bytes, int offset, int count, Transfer transfer)
         {
             for (int taken; count > 0 && _error == null; offset += taken, count -= taken)
             {
@@ -3189,7 +3189,7 @@ public sealed class Zhit : IDisposable
                     continue;
                 }
 
-                taken = (int)Math.Min(_pieceBytes, count);
+                taken = (int)System.Math.Min(_pieceBytes, count);
                 _pieceBytes -= taken;
                 await transfer.WriteAsync(Sink, bytes, offset, taken).ConfigureAwait(false);
             }
@@ -3198,14 +3198,14 @@ public sealed class Zhit : IDisposable
         public override void Advance(int count)
         {
             _filledBytes += count;
-            while (_fullBuffers < _buffers.Length && _filledBytes == Buffer.ByteLength(_buffers[_fullBuffers]))
+            while (_fullBuffers < _buffers.Length && _filledBytes == System.Buffer.ByteLength(_buffers[_fullBuffers]))
             {
                 _fullBuffers++;
                 _filledBytes = 0;
             }
 
             var next = _fullBuffers < _buffers.Length ? _buffers[_fullBuffers] : null;
-            Room = next != null && Block.Suits(next) ? new Block(next, _filledBytes, Buffer.ByteLength(next) - _filledBytes) : default(Block);
+            Room = next != null && Block.Suits(next) ? new Block(next, _filledBytes, System.Buffer.ByteLength(next) - _filledBytes) : default(Block);
         }
 
         // Throws if the reply is invalid, or has an error.
@@ -3254,7 +3254,7 @@ public sealed class Zhit : IDisposable
 
                 return _values.Read(json, 0);
             }
-            catch (InvalidDataException)
+            catch (System.IO.InvalidDataException)
             {
                 ReleaseHandles();
                 throw;
@@ -3273,7 +3273,7 @@ public sealed class Zhit : IDisposable
             {
                 return _line == null ? AddToLine(bytes, offset, count) : AddToBuffer(bytes, offset, count);
             }
-            catch (InvalidDataException error)
+            catch (System.IO.InvalidDataException error)
             {
                 _error = error;
                 return count;
@@ -3282,7 +3282,7 @@ public sealed class Zhit : IDisposable
 
         private int AddToLine(byte[] bytes, int offset, int count)
         {
-            var feed = Array.IndexOf(bytes, (byte)'\n', offset, count);
+            var feed = System.Array.IndexOf(bytes, (byte)'\n', offset, count);
             var length = feed < 0 ? count : feed - offset;
             if (feed >= 0 && _lineParts == null)
             {
@@ -3296,7 +3296,7 @@ public sealed class Zhit : IDisposable
                 throw InvalidReply("its line has more than " + MaxLineBytes + " bytes (MaxLineBytes)");
             }
 
-            _lineParts = _lineParts ?? new List<byte[]>();
+            _lineParts = _lineParts ?? new System.Collections.Generic.List<byte[]>();
             _lineParts.Add(Slice(bytes, offset, length));
             if (feed < 0)
             {
@@ -3310,7 +3310,7 @@ public sealed class Zhit : IDisposable
         }
 
         // Prepares for the bytes that follow a line.
-        private void Begin(Dictionary<string, object> line)
+        private void Begin(System.Collections.Generic.Dictionary<string, object> line)
         {
             object json;
             if (Sink != null && line.TryGetValue("piece", out json))
@@ -3325,13 +3325,13 @@ public sealed class Zhit : IDisposable
                 return;
             }
 
-            var sizes = Expect<List<object>>(json, "the list of buffers").ConvertAll(Size);
+            var sizes = Expect<System.Collections.Generic.List<object>>(json, "the list of buffers").ConvertAll(Size);
             if (sizes.Count > MaxBuffers || sizes.Sum(size => (decimal)size) > MaxBufferBytes)
             {
                 throw InvalidReply("it exceeds " + MaxBuffers + " buffers (MaxBuffers) or " + MaxBufferBytes + " bytes (MaxBufferBytes); use Into");
             }
 
-            _buffers = new Array[sizes.Count];
+            _buffers = new System.Array[sizes.Count];
             ReserveNumbers(Member(line, "value"), sizes);
             for (var i = 0; i < _buffers.Length; i++)
             {
@@ -3342,9 +3342,9 @@ public sealed class Zhit : IDisposable
         }
 
         // Lets numbers arrive in the array that the page will get. ValueReader refuses the markers that are invalid.
-        private void ReserveNumbers(object json, List<long> sizes)
+        private void ReserveNumbers(object json, System.Collections.Generic.List<long> sizes)
         {
-            var members = json as Dictionary<string, object>;
+            var members = json as System.Collections.Generic.Dictionary<string, object>;
             if (members != null && Member(members, "$") as string == "ndarray")
             {
                 var index = Member(members, "v") as long? ?? -1;
@@ -3353,9 +3353,9 @@ public sealed class Zhit : IDisposable
                     _buffers[index] = Dtype.Reserve(members, sizes[(int)index], _isTyped);
                 }
             }
-            else if (members != null || json is List<object>)
+            else if (members != null || json is System.Collections.Generic.List<object>)
             {
-                foreach (var part in members != null ? members.Values : (IEnumerable<object>)json)
+                foreach (var part in members != null ? members.Values : (System.Collections.Generic.IEnumerable<object>)json)
                 {
                     ReserveNumbers(part, sizes);
                 }
@@ -3379,8 +3379,8 @@ public sealed class Zhit : IDisposable
                 throw InvalidReply("it has more bytes than its line announces");
             }
 
-            var taken = Math.Min(count, Buffer.ByteLength(_buffers[_fullBuffers]) - _filledBytes);
-            Buffer.BlockCopy(bytes, offset, _buffers[_fullBuffers], _filledBytes, taken);
+            var taken = System.Math.Min(count, System.Buffer.ByteLength(_buffers[_fullBuffers]) - _filledBytes);
+            System.Buffer.BlockCopy(bytes, offset, _buffers[_fullBuffers], _filledBytes, taken);
             Advance(taken);
             return taken;
         }
@@ -3389,15 +3389,15 @@ public sealed class Zhit : IDisposable
     // Replaces the markers in the JSON of one reply with their values.
     private sealed class ValueReader
     {
-        private static readonly HashSet<string> OtherKinds = new HashSet<string>(
+        private static readonly System.Collections.Generic.HashSet<string> OtherKinds = new System.Collections.Generic.HashSet<string>(
             "complex fraction decimal uuid date time datetime timedelta path enum dataclass namedtuple".Split(' '));
 
         private readonly Zhit _hit;
-        private readonly Array[] _buffers;
+        private readonly System.Array[] _buffers;
         private readonly bool _isTyped;
-        private List<Lease> _leases;
+        private System.Collections.Generic.List<Lease> _leases;
 
-        public ValueReader(Zhit hit, Array[] buffers, bool isTyped)
+        public ValueReader(Zhit hit, System.Array[] buffers, bool isTyped)
         {
             _hit = hit;
             _buffers = buffers;
@@ -3406,8 +3406,8 @@ public sealed class Zhit : IDisposable
 
         public object Read(object json, int depth)
         {
-            var items = json as List<object>;
-            var members = json as Dictionary<string, object>;
+            var items = json as System.Collections.Generic.List<object>;
+            var members = json as System.Collections.Generic.Dictionary<string, object>;
             if (members != null && members.ContainsKey("$"))
             {
                 return ReadMarker(members, depth);
@@ -3428,8 +3428,8 @@ public sealed class Zhit : IDisposable
 
         public Raised ReadError(object json)
         {
-            var error = Expect<Dictionary<string, object>>(json, "the error");
-            var classes = Expect<List<object>>(Member(error, "classes"), "the list of the error's classes");
+            var error = Expect<System.Collections.Generic.Dictionary<string, object>>(json, "the error");
+            var classes = Expect<System.Collections.Generic.List<object>>(Member(error, "classes"), "the list of the error's classes");
             if (classes.Count == 0)
             {
                 throw InvalidReply("the error has no class");
@@ -3466,14 +3466,14 @@ public sealed class Zhit : IDisposable
 
         private static object ReadInteger(string text)
         {
-            var digits = text.StartsWith("-", StringComparison.Ordinal) ? text.Substring(1) : text;
-            if (digits.Length == 0 || !digits.All(Uri.IsHexDigit))
+            var digits = text.StartsWith("-", System.StringComparison.Ordinal) ? text.Substring(1) : text;
+            if (digits.Length == 0 || !digits.All(System.Uri.IsHexDigit))
             {
                 throw InvalidReply("the marker int is not hexadecimal");
             }
 
-            return ParseInteger(text[0] == '-', digits, NumberStyles.AllowHexSpecifier)
-                ?? new Marker("int", text, new Dictionary<string, object>());
+            return ParseInteger(text[0] == '-', digits, System.Globalization.NumberStyles.AllowHexSpecifier)
+                ?? new Marker("int", text, new System.Collections.Generic.Dictionary<string, object>());
         }
 
         private static double ReadFloat(string text)
@@ -3486,7 +3486,7 @@ public sealed class Zhit : IDisposable
             return text == "nan" ? double.NaN : text == "inf" ? double.PositiveInfinity : double.NegativeInfinity;
         }
 
-        private Dictionary<string, object> ReadMembers(Dictionary<string, object> members, int depth)
+        private System.Collections.Generic.Dictionary<string, object> ReadMembers(System.Collections.Generic.Dictionary<string, object> members, int depth)
         {
             var read = members; // Only a member that changes needs a copy.
             foreach (var member in members)
@@ -3494,7 +3494,7 @@ public sealed class Zhit : IDisposable
                 var value = Read(member.Value, depth);
                 if (value != member.Value)
                 {
-                    read = read == members ? new Dictionary<string, object>(members) : read;
+                    read = read == members ? new System.Collections.Generic.Dictionary<string, object>(members) : read;
                     read[member.Key] = value;
                 }
             }
@@ -3502,7 +3502,7 @@ public sealed class Zhit : IDisposable
             return read;
         }
 
-        private object ReadMarker(Dictionary<string, object> marker, int depth)
+        private object ReadMarker(System.Collections.Generic.Dictionary<string, object> marker, int depth)
         {
             var kind = Expect<string>(marker["$"], "the name of a marker");
             var content = Member(marker, "v");
@@ -3535,14 +3535,14 @@ public sealed class Zhit : IDisposable
                     var table = ReadTable(Expect<long>(Member(marker, "rows"), "the number of rows"), content, depth);
                     return _isTyped ? (object)table : table.ToList();
                 case "dict":
-                    return ReadPairs(Expect<List<object>>(content, "the marker dict"), depth);
+                    return ReadPairs(Expect<System.Collections.Generic.List<object>>(content, "the marker dict"), depth);
                 case "ndarray":
                 case "npscalar":
                     return Dtype.Read(new Marker(kind, TakeBuffer(content, kind == "ndarray"), ReadMembers(marker, depth)));
                 case "tuple":
                 case "set":
                 case "frozenset":
-                    return new Marker(kind, Read(Expect<List<object>>(content, "a tuple or set"), depth), ReadMembers(marker, depth));
+                    return new Marker(kind, Read(Expect<System.Collections.Generic.List<object>>(content, "a tuple or set"), depth), ReadMembers(marker, depth));
                 default:
                     if (!OtherKinds.Contains(kind))
                     {
@@ -3556,9 +3556,9 @@ public sealed class Zhit : IDisposable
         private Table ReadTable(long rows, object json, int depth)
         {
             CheckDepth(depth + 1);
-            var columns = Expect<List<object>>(json, "the marker columns").ConvertAll(one => Expect<Dictionary<string, object>>(one, "a column"));
+            var columns = Expect<System.Collections.Generic.List<object>>(json, "the marker columns").ConvertAll(one => Expect<System.Collections.Generic.Dictionary<string, object>>(one, "a column"));
             var names = columns.ConvertAll(column => Expect<string>(Member(column, "name"), "the name of a column")).ToArray();
-            if (rows < 0 || rows > int.MaxValue || names.Length == 0 || new HashSet<string>(names).Count < names.Length)
+            if (rows < 0 || rows > int.MaxValue || names.Length == 0 || new System.Collections.Generic.HashSet<string>(names).Count < names.Length)
             {
                 throw InvalidReply("the marker columns has an invalid number of rows, no column, or one name twice");
             }
@@ -3566,12 +3566,12 @@ public sealed class Zhit : IDisposable
             return new Table((int)rows, names, columns.ConvertAll(column => ReadColumn((int)rows, column, depth + 1)).ToArray());
         }
 
-        private Column ReadColumn(int rows, Dictionary<string, object> column, int depth)
+        private Column ReadColumn(int rows, System.Collections.Generic.Dictionary<string, object> column, int depth)
         {
             object json;
             if (column.TryGetValue("values", out json))
             {
-                return new Column(rows, (List<object>)Read(Expect<List<object>>(json, "the list of a column's values"), depth));
+                return new Column(rows, (System.Collections.Generic.List<object>)Read(Expect<System.Collections.Generic.List<object>>(json, "the list of a column's values"), depth));
             }
 
             var nulls = column.TryGetValue("nulls", out json) ? TakeBuffer(json) : null;
@@ -3580,32 +3580,32 @@ public sealed class Zhit : IDisposable
 
         private Handle ReadHandle(Lease lease, string type)
         {
-            _hit._hasNativeObjects = type.StartsWith("native:", StringComparison.Ordinal);
+            _hit._hasNativeObjects = type.StartsWith("native:", System.StringComparison.Ordinal);
             return new Handle(lease, WithoutModule(type));
         }
 
-        private object ReadPairs(List<object> json, int depth)
+        private object ReadPairs(System.Collections.Generic.List<object> json, int depth)
         {
             var pairs = json.ConvertAll(item => ReadPair(item, depth));
             if (pairs.Exists(pair => pair.Key == null))
             {
-                return new Marker("dict", pairs, new Dictionary<string, object>()); // A Dictionary cannot have the key null.
+                return new Marker("dict", pairs, new System.Collections.Generic.Dictionary<string, object>()); // A Dictionary cannot have the key null.
             }
 
-            var dictionary = new Dictionary<object, object>();
+            var dictionary = new System.Collections.Generic.Dictionary<object, object>();
             pairs.ForEach(pair => dictionary[pair.Key] = pair.Value);
             return dictionary;
         }
 
-        private KeyValuePair<object, object> ReadPair(object json, int depth)
+        private System.Collections.Generic.KeyValuePair<object, object> ReadPair(object json, int depth)
         {
-            var pair = Read(json, depth) as List<object>;
+            var pair = Read(json, depth) as System.Collections.Generic.List<object>;
             if (pair == null || pair.Count != 2)
             {
                 throw InvalidReply("an item of the marker dict is not a pair");
             }
 
-            return new KeyValuePair<object, object>(pair[0], pair[1]);
+            return new System.Collections.Generic.KeyValuePair<object, object>(pair[0], pair[1]);
         }
 
         private byte[] TakeBuffer(object json)
@@ -3613,7 +3613,7 @@ public sealed class Zhit : IDisposable
             return (byte[])TakeBuffer(json, false);
         }
 
-        private Array TakeBuffer(object json, bool takesNumbers)
+        private System.Array TakeBuffer(object json, bool takesNumbers)
         {
             var index = Expect<long>(json, "the index of a buffer");
             if (index < 0 || index >= _buffers.Length || _buffers[index] == null || (!takesNumbers && _buffers[index].GetType() != typeof(byte[])))
@@ -3629,7 +3629,7 @@ public sealed class Zhit : IDisposable
         private Lease TakeLease(object json)
         {
             var lease = new Lease(_hit, Expect<long>(json, "the number of a handle"));
-            _leases = _leases ?? new List<Lease>();
+            _leases = _leases ?? new System.Collections.Generic.List<Lease>();
             _leases.Add(lease);
             return lease;
         }
@@ -3647,10 +3647,10 @@ public sealed class Zhit : IDisposable
             For<byte>("|u1"), For<ushort>("<u2"), For<uint>("<u4"), For<ulong>("<u8"), For<bool>("|b1"),
         };
 
-        private readonly Type _array;
-        private readonly Func<int, Array> _reserve;
+        private readonly System.Type _array;
+        private readonly System.Func<int, System.Array> _reserve;
 
-        private Dtype(string name, Type array, Func<int, Array> reserve)
+        private Dtype(string name, System.Type array, System.Func<int, System.Array> reserve)
         {
             Name = name;
             Size = name[2] - '0';
@@ -3659,35 +3659,35 @@ public sealed class Zhit : IDisposable
         }
 
 #if NET
-        public Func<Array, Memory<byte>> View { get; private set; }
+        public System.Func<System.Array, System.Memory<byte>> View { get; private set; }
 #endif
 
         // Returns null for other names.
         public static Dtype Named(string name)
         {
-            return Array.Find(All, one => one.Name == name);
+            return System.Array.Find(All, one => one.Name == name);
         }
 
         // Returns the array that the buffer of this marker can arrive in, or null if the page may ask for its bytes.
-        public static Array Reserve(Dictionary<string, object> ndarray, long bytes, bool isTyped)
+        public static System.Array Reserve(System.Collections.Generic.Dictionary<string, object> ndarray, long bytes, bool isTyped)
         {
             var dtype = Named(Member(ndarray, "dtype") as string);
-            var shape = Member(ndarray, "shape") as List<object>;
+            var shape = Member(ndarray, "shape") as System.Collections.Generic.List<object>;
             var fits = dtype != null && shape != null && shape.Count == 1 && bytes % dtype.Size == 0;
             return fits && (isTyped ? OfNumbers(dtype._array) : OfArray(dtype._array)) != null ? dtype._reserve((int)(bytes / dtype.Size)) : null;
         }
 
         // Returns null unless arrays of this type travel as raw buffers.
-        public static Dtype OfArray(Type type)
+        public static Dtype OfArray(System.Type type)
         {
-            var isRaw = BitConverter.IsLittleEndian && (type == typeof(int[]) || type == typeof(long[]) || type == typeof(double[]));
-            return isRaw ? Array.Find(All, dtype => dtype._array == type) : null;
+            var isRaw = System.BitConverter.IsLittleEndian && (type == typeof(int[]) || type == typeof(long[]) || type == typeof(double[]));
+            return isRaw ? System.Array.Find(All, dtype => dtype._array == type) : null;
         }
 
         // Also knows the arrays that travel raw only to a C server.
-        public static Dtype OfNumbers(Type type)
+        public static Dtype OfNumbers(System.Type type)
         {
-            return BitConverter.IsLittleEndian && type.IsArray && type != typeof(bool[]) ? Array.Find(All, dtype => dtype._array == type) : null;
+            return System.BitConverter.IsLittleEndian && type.IsArray && type != typeof(bool[]) ? System.Array.Find(All, dtype => dtype._array == type) : null;
         }
 
         // Returns an array if this would go back as the same marker. Otherwise it returns the marker.
@@ -3708,14 +3708,14 @@ public sealed class Zhit : IDisposable
         private static Dtype Of(Marker marker)
         {
             var dtype = Named(Member(marker.Details, "dtype") as string);
-            var shape = marker.Kind == "ndarray" ? Expect<List<object>>(Member(marker.Details, "shape"), "the shape of an array") : null;
+            var shape = marker.Kind == "ndarray" ? Expect<System.Collections.Generic.List<object>>(Member(marker.Details, "shape"), "the shape of an array") : null;
             if (dtype == null || (shape != null && shape.Count != 1))
             {
                 return null;
             }
 
             var count = shape == null ? 1 : Expect<long>(shape[0], "the length of an array");
-            if (Buffer.ByteLength((Array)marker.Value) != (decimal)count * dtype.Size)
+            if (System.Buffer.ByteLength((System.Array)marker.Value) != (decimal)count * dtype.Size)
             {
                 throw InvalidReply("the buffer of an array does not match its shape");
             }
@@ -3733,20 +3733,20 @@ public sealed class Zhit : IDisposable
             return dtype;
         }
 
-        private Array ItemsOf(Marker marker)
+        private System.Array ItemsOf(Marker marker)
         {
-            return marker.Value.GetType() == typeof(byte[]) ? Copy((byte[])marker.Value) : (Array)marker.Value;
+            return marker.Value.GetType() == typeof(byte[]) ? Copy((byte[])marker.Value) : (System.Array)marker.Value;
         }
 
-        public Array Copy(byte[] bytes)
+        public System.Array Copy(byte[] bytes)
         {
-            if (!BitConverter.IsLittleEndian)
+            if (!System.BitConverter.IsLittleEndian)
             {
                 bytes = bytes.Select((unused, at) => bytes[at ^ (Size - 1)]).ToArray();
             }
 
             var items = _reserve(bytes.Length / Size);
-            Buffer.BlockCopy(bytes, 0, items, 0, bytes.Length);
+            System.Buffer.BlockCopy(bytes, 0, items, 0, bytes.Length);
             return items;
         }
     }
@@ -3754,30 +3754,30 @@ public sealed class Zhit : IDisposable
     // A Tuple or ValueTuple. .NET Framework 4.6.2 has ValueTuple only in a package, so this class knows both by their names.
     private sealed class TupleType
     {
-        public readonly Type[] ItemTypes;
+        public readonly System.Type[] ItemTypes;
 
         public const int DirectItems = 7; // Further items are in the tuple Rest.
 
-        private static readonly ConcurrentDictionary<Type, TupleType> Known = new ConcurrentDictionary<Type, TupleType>();
+        private static readonly System.Collections.Concurrent.ConcurrentDictionary<System.Type, TupleType> Known = new System.Collections.Concurrent.ConcurrentDictionary<System.Type, TupleType>();
 
-        private readonly Func<object[], object> _create;
-        private readonly Lazy<Func<object, object>>[] _getters; // Only arguments need them.
+        private readonly System.Func<object[], object> _create;
+        private readonly System.Lazy<System.Func<object, object>>[] _getters; // Only arguments need them.
         private readonly TupleType _rest;
 
-        private TupleType(Type type)
+        private TupleType(System.Type type)
         {
             var parts = type.GetGenericArguments();
             _create = Compiled.Constructor(type.GetConstructor(parts));
             _getters = parts.Select((part, i) => i < DirectItems ? "Item" + (i + 1) : "Rest")
-                .Select(name => new Lazy<Func<object, object>>(() => Compiled.Getter(type.GetMember(name)[0]))).ToArray();
+                .Select(name => new System.Lazy<System.Func<object, object>>(() => Compiled.Getter(type.GetMember(name)[0]))).ToArray();
             _rest = parts.Length > DirectItems ? Of(parts[DirectItems]) : null;
             ItemTypes = _rest == null ? parts : parts.Take(DirectItems).Concat(_rest.ItemTypes).ToArray();
         }
 
         // Returns null for other types.
-        public static TupleType Of(Type type)
+        public static TupleType Of(System.Type type)
         {
-            return Known.GetOrAdd(type, one => Regex.IsMatch(one.FullName, @"\ASystem\.(Value)?Tuple`\d\[.*\]\]\z") ? new TupleType(one) : null);
+            return Known.GetOrAdd(type, one => System.Text.RegularExpressions.Regex.IsMatch(one.FullName, @"\ASystem\.(Value)?Tuple`\d\[.*\]\]\z") ? new TupleType(one) : null);
         }
 
         public object Create(object[] items)
@@ -3790,7 +3790,7 @@ public sealed class Zhit : IDisposable
             return _create(items);
         }
 
-        public IEnumerable<object> ItemsOf(object tuple)
+        public System.Collections.Generic.IEnumerable<object> ItemsOf(object tuple)
         {
             var items = _getters.Take(DirectItems).Select(getter => getter.Value(tuple));
             return _rest == null ? items : items.Concat(_rest.ItemsOf(_getters[DirectItems].Value(tuple)));
@@ -3804,37 +3804,37 @@ public sealed class Zhit : IDisposable
         public readonly PythonClassAttribute PythonClass;
         public readonly bool IsFlags;
 
-        private static readonly ConcurrentDictionary<Type, EnumType> Known = new ConcurrentDictionary<Type, EnumType>();
+        private static readonly System.Collections.Concurrent.ConcurrentDictionary<System.Type, EnumType> Known = new System.Collections.Concurrent.ConcurrentDictionary<System.Type, EnumType>();
 
-        private EnumType(Type type)
+        private EnumType(System.Type type)
         {
-            Members = Array.ConvertAll(type.GetFields(BindingFlags.Public | BindingFlags.Static), field => new Constant(field));
+            Members = System.Array.ConvertAll(type.GetFields(System.Reflection.BindingFlags.Public | System.Reflection.BindingFlags.Static), field => new Constant(field));
             PythonClass = PythonClassAttribute.Of(type);
-            IsFlags = type.IsDefined(typeof(FlagsAttribute), false);
+            IsFlags = type.IsDefined(typeof(System.FlagsAttribute), false);
         }
 
-        public static EnumType Of(Type type)
+        public static EnumType Of(System.Type type)
         {
             return Known.GetOrAdd(type, one => new EnumType(one));
         }
 
         public static long BitsOf(object value)
         {
-            var culture = CultureInfo.InvariantCulture;
-            return Convert.GetTypeCode(value) == TypeCode.UInt64 ? unchecked((long)Convert.ToUInt64(value, culture)) : Convert.ToInt64(value, culture);
+            var culture = System.Globalization.CultureInfo.InvariantCulture;
+            return System.Convert.GetTypeCode(value) == System.TypeCode.UInt64 ? unchecked((long)System.Convert.ToUInt64(value, culture)) : System.Convert.ToInt64(value, culture);
         }
 
         // Returns the members that fit a name of the server best.
         public Constant[] Like(string name)
         {
-            var exact = Array.FindAll(Members, one => (one.Name.IsExact ? one.Name.Usual : one.Name.Own) == name);
-            return exact.Length > 0 ? exact : Array.FindAll(Members, one => !one.Name.IsExact && Spelling.AreAlike(one.Name.Own, name));
+            var exact = System.Array.FindAll(Members, one => (one.Name.IsExact ? one.Name.Usual : one.Name.Own) == name);
+            return exact.Length > 0 ? exact : System.Array.FindAll(Members, one => !one.Name.IsExact && Spelling.AreAlike(one.Name.Own, name));
         }
 
         // Returns the server's names for a value, or null if it lacks one. Only flags can need none, or several.
-        public List<string> NamesIn(Enumeration theirs, long bits)
+        public System.Collections.Generic.List<string> NamesIn(Enumeration theirs, long bits)
         {
-            var names = new List<string>();
+            var names = new System.Collections.Generic.List<string>();
             var rest = bits;
             foreach (var member in Members.Where(one => one.Bits == bits || (theirs.IsFlags && IsFlags && (one.Bits & ~bits) == 0 && one.Bits != 0)))
             {
@@ -3855,7 +3855,7 @@ public sealed class Zhit : IDisposable
             public readonly object Value;
             public readonly long Bits;
 
-            public Constant(FieldInfo field)
+            public Constant(System.Reflection.FieldInfo field)
             {
                 Name = new Spelling(field.Name, field.Name, field);
                 Value = field.GetValue(null);
@@ -3874,72 +3874,72 @@ public sealed class Zhit : IDisposable
         private static readonly string[] WithoutOffset = { Seconds + ".FFFFFF", "yyyy-MM-dd" };
 
         // Returns the marker for a type, or null.
-        public static string KindOf(Type type)
+        public static string KindOf(System.Type type)
         {
 #if NET
-            if (type == typeof(DateOnly) || type == typeof(TimeOnly))
+            if (type == typeof(System.DateOnly) || type == typeof(System.TimeOnly))
             {
-                return type == typeof(DateOnly) ? "date" : "time";
+                return type == typeof(System.DateOnly) ? "date" : "time";
             }
 #endif
-            return type == typeof(TimeSpan) ? "timedelta" : type == typeof(DateTime) || type == typeof(DateTimeOffset) ? "datetime" : null;
+            return type == typeof(System.TimeSpan) ? "timedelta" : type == typeof(System.DateTime) || type == typeof(System.DateTimeOffset) ? "datetime" : null;
         }
 
-        public static string Format(DateTime time)
+        public static string Format(System.DateTime time)
         {
-            if (time.Kind != DateTimeKind.Unspecified)
+            if (time.Kind != System.DateTimeKind.Unspecified)
             {
-                return Format(new DateTimeOffset(time));
+                return Format(new System.DateTimeOffset(time));
             }
 
-            var hasFraction = time.Ticks % TimeSpan.TicksPerSecond >= TicksPerMicrosecond;
-            return time.ToString(hasFraction ? Seconds + ".ffffff" : Seconds, CultureInfo.InvariantCulture);
+            var hasFraction = time.Ticks % System.TimeSpan.TicksPerSecond >= TicksPerMicrosecond;
+            return time.ToString(hasFraction ? Seconds + ".ffffff" : Seconds, System.Globalization.CultureInfo.InvariantCulture);
         }
 
-        public static string Format(DateTimeOffset time)
+        public static string Format(System.DateTimeOffset time)
         {
-            return Format(time.DateTime) + time.ToString("zzz", CultureInfo.InvariantCulture);
+            return Format(time.DateTime) + time.ToString("zzz", System.Globalization.CultureInfo.InvariantCulture);
         }
 
-        public static Marker ToMarker(TimeSpan time)
+        public static Marker ToMarker(System.TimeSpan time)
         {
-            var rest = time.Ticks % TimeSpan.TicksPerDay;
-            var days = (time.Ticks / TimeSpan.TicksPerDay) - (rest < 0 ? 1 : 0);
-            rest += rest < 0 ? TimeSpan.TicksPerDay : 0;
-            var parts = new List<long> { days, rest / TimeSpan.TicksPerSecond, rest % TimeSpan.TicksPerSecond / TicksPerMicrosecond };
-            return new Marker("timedelta", parts, new Dictionary<string, object>());
+            var rest = time.Ticks % System.TimeSpan.TicksPerDay;
+            var days = (time.Ticks / System.TimeSpan.TicksPerDay) - (rest < 0 ? 1 : 0);
+            rest += rest < 0 ? System.TimeSpan.TicksPerDay : 0;
+            var parts = new System.Collections.Generic.List<long> { days, rest / System.TimeSpan.TicksPerSecond, rest % System.TimeSpan.TicksPerSecond / TicksPerMicrosecond };
+            return new Marker("timedelta", parts, new System.Collections.Generic.Dictionary<string, object>());
         }
 
-        public static TimeSpan ToTimeSpan(long[] parts)
+        public static System.TimeSpan ToTimeSpan(long[] parts)
         {
-            return new TimeSpan(checked((parts[0] * TimeSpan.TicksPerDay) + (parts[1] * TimeSpan.TicksPerSecond) + (parts[2] * TicksPerMicrosecond)));
+            return new System.TimeSpan(checked((parts[0] * System.TimeSpan.TicksPerDay) + (parts[1] * System.TimeSpan.TicksPerSecond) + (parts[2] * TicksPerMicrosecond)));
         }
 
         // Returns null if the text does not fit. A time with an offset becomes a DateTime in UTC.
-        public static object Parse(string text, Type type)
+        public static object Parse(string text, System.Type type)
         {
-            var culture = CultureInfo.InvariantCulture;
+            var culture = System.Globalization.CultureInfo.InvariantCulture;
 #if NET
-            if (type == typeof(DateOnly))
+            if (type == typeof(System.DateOnly))
             {
-                DateOnly day;
-                return DateOnly.TryParseExact(text, "yyyy-MM-dd", culture, DateTimeStyles.None, out day) ? (object)day : null;
+                System.DateOnly day;
+                return System.DateOnly.TryParseExact(text, "yyyy-MM-dd", culture, System.Globalization.DateTimeStyles.None, out day) ? (object)day : null;
             }
 
-            if (type == typeof(TimeOnly))
+            if (type == typeof(System.TimeOnly))
             {
-                TimeOnly clock;
-                return TimeOnly.TryParseExact(text, "HH:mm:ss.FFFFFF", culture, DateTimeStyles.None, out clock) ? (object)clock : null;
+                System.TimeOnly clock;
+                return System.TimeOnly.TryParseExact(text, "HH:mm:ss.FFFFFF", culture, System.Globalization.DateTimeStyles.None, out clock) ? (object)clock : null;
             }
 #endif
-            DateTimeOffset moment;
-            if (DateTimeOffset.TryParseExact(text, WithOffset, culture, DateTimeStyles.None, out moment))
+            System.DateTimeOffset moment;
+            if (System.DateTimeOffset.TryParseExact(text, WithOffset, culture, System.Globalization.DateTimeStyles.None, out moment))
             {
-                return type == typeof(DateTime) ? moment.UtcDateTime : (object)moment;
+                return type == typeof(System.DateTime) ? moment.UtcDateTime : (object)moment;
             }
 
-            DateTime time;
-            return type == typeof(DateTime) && DateTime.TryParseExact(text, WithoutOffset, culture, DateTimeStyles.None, out time) ? (object)time : null;
+            System.DateTime time;
+            return type == typeof(System.DateTime) && System.DateTime.TryParseExact(text, WithoutOffset, culture, System.Globalization.DateTimeStyles.None, out time) ? (object)time : null;
         }
     }
 
@@ -3950,39 +3950,39 @@ public sealed class Zhit : IDisposable
         {
             try
             {
-                return value is T && !(value is Array) ? (T)value : (T)To(value, typeof(T));
+                return value is T && !(value is System.Array) ? (T)value : (T)To(value, typeof(T));
             }
-            catch (InvalidCastException error)
+            catch (System.InvalidCastException error)
             {
-                throw new InvalidCastException("cannot convert " + what + name + ": " + error.Message);
+                throw new System.InvalidCastException("cannot convert " + what + name + ": " + error.Message);
             }
         }
 
         // Returns null unless the value is a dictionary, or has fields.
-        public static List<KeyValuePair<object, object>> PairsOf(object value)
+        public static System.Collections.Generic.List<System.Collections.Generic.KeyValuePair<object, object>> PairsOf(object value)
         {
             var content = value is Marker ? ((Marker)value).Value : value;
-            var dictionary = content as IDictionary;
+            var dictionary = content as System.Collections.IDictionary;
             if (dictionary == null)
             {
-                return content as List<KeyValuePair<object, object>>;
+                return content as System.Collections.Generic.List<System.Collections.Generic.KeyValuePair<object, object>>;
             }
 
-            var pairs = new List<KeyValuePair<object, object>>(dictionary.Count);
-            foreach (DictionaryEntry entry in dictionary)
+            var pairs = new System.Collections.Generic.List<System.Collections.Generic.KeyValuePair<object, object>>(dictionary.Count);
+            foreach (System.Collections.DictionaryEntry entry in dictionary)
             {
-                pairs.Add(new KeyValuePair<object, object>(entry.Key, entry.Value));
+                pairs.Add(new System.Collections.Generic.KeyValuePair<object, object>(entry.Key, entry.Value));
             }
 
             return pairs;
         }
 
-        public static bool IsMemory(Type type)
+        public static bool IsMemory(System.Type type)
         {
             return type.Namespace == "System" && (type.Name == "Memory`1" || type.Name == "ReadOnlyMemory`1");
         }
 
-        private static object To(object value, Type type)
+        private static object To(object value, System.Type type)
         {
             if (value == null ? !type.IsValueType : value.GetType() == type)
             {
@@ -4011,27 +4011,27 @@ public sealed class Zhit : IDisposable
             {
                 converted = value == null ? null : TryTo(value, plain);
             }
-            catch (OverflowException)
+            catch (System.OverflowException)
             {
                 converted = null;
             }
 
             if (converted == null)
             {
-                throw new InvalidCastException(Describe(value) + " does not fit into " + type);
+                throw new System.InvalidCastException(Describe(value) + " does not fit into " + type);
             }
 
             return converted;
         }
 
         // This and the following methods return null if the value does not fit.
-        private static object TryTo(object value, Type type)
+        private static object TryTo(object value, System.Type type)
         {
             var from = value.GetType();
-            var record = from == typeof(Dictionary<string, object>) ? RecordType.Of(type) : null;
+            var record = from == typeof(System.Collections.Generic.Dictionary<string, object>) ? RecordType.Of(type) : null;
             if (record != null)
             {
-                return record.FromMembers((Dictionary<string, object>)value);
+                return record.FromMembers((System.Collections.Generic.Dictionary<string, object>)value);
             }
 
             var mayChangeSigns = from.IsArray && (type.IsArray || type.IsGenericType); // .NET would cast an int[] to a uint[].
@@ -4065,45 +4065,45 @@ public sealed class Zhit : IDisposable
                 return null; // The bytes may hold numbers of any type, in any order.
             }
 
-            if (value is IList)
+            if (value is System.Collections.IList)
             {
-                return FromList((IList)value, type);
+                return FromList((System.Collections.IList)value, type);
             }
 
-            return value is IDictionary ? FromPairs(PairsOf(value), type) : from.IsPrimitive && !(value is bool) ? FromNumber(value, type) : null;
+            return value is System.Collections.IDictionary ? FromPairs(PairsOf(value), type) : from.IsPrimitive && !(value is bool) ? FromNumber(value, type) : null;
         }
 
-        private static object ToMember(string name, Type type)
+        private static object ToMember(string name, System.Type type)
         {
             var found = EnumType.Of(type).Like(name);
             if (found.Length != 1)
             {
-                throw new InvalidCastException(type + (found.Length == 0 ? " has no member " : " has several members like ") + name);
+                throw new System.InvalidCastException(type + (found.Length == 0 ? " has no member " : " has several members like ") + name);
             }
 
             return found[0].Value;
         }
 
-        private static object FromNumber(object number, Type type)
+        private static object FromNumber(object number, System.Type type)
         {
-            var culture = CultureInfo.InvariantCulture;
-            var code = Type.GetTypeCode(type);
+            var culture = System.Globalization.CultureInfo.InvariantCulture;
+            var code = System.Type.GetTypeCode(type);
             var isInteger = !(number is double || number is float);
-            if (code == TypeCode.Double || code == TypeCode.Single)
+            if (code == System.TypeCode.Double || code == System.TypeCode.Single)
             {
-                var real = Convert.ToDouble(number, culture);
-                var isExact = (!isInteger || IsExact(real, Convert.ToDecimal(number, culture)))
-                    && (code == TypeCode.Double || real.Equals((double)(float)real));
-                return isExact ? Convert.ChangeType(real, code, culture) : null;
+                var real = System.Convert.ToDouble(number, culture);
+                var isExact = (!isInteger || IsExact(real, System.Convert.ToDecimal(number, culture)))
+                    && (code == System.TypeCode.Double || real.Equals((double)(float)real));
+                return isExact ? System.Convert.ChangeType(real, code, culture) : null;
             }
 
-            if (!isInteger || !((code >= TypeCode.SByte && code <= TypeCode.UInt64) || code == TypeCode.Decimal))
+            if (!isInteger || !((code >= System.TypeCode.SByte && code <= System.TypeCode.UInt64) || code == System.TypeCode.Decimal))
             {
                 return null;
             }
 
-            var integer = Convert.ChangeType(number, code, culture);
-            return type.IsEnum ? Enum.ToObject(type, integer) : integer;
+            var integer = System.Convert.ChangeType(number, code, culture);
+            return type.IsEnum ? System.Enum.ToObject(type, integer) : integer;
         }
 
         private static bool IsExact(double real, decimal integer)
@@ -4111,10 +4111,10 @@ public sealed class Zhit : IDisposable
             return real < 0 ? checked((long)real) == integer : checked((ulong)real) == integer;
         }
 
-        private static object FromMarker(Marker marker, Type type)
+        private static object FromMarker(Marker marker, System.Type type)
         {
             var text = marker.Value as string;
-            var items = marker.Value as List<object>;
+            var items = marker.Value as System.Collections.Generic.List<object>;
             switch (marker.Kind)
             {
                 case "tuple":
@@ -4128,18 +4128,18 @@ public sealed class Zhit : IDisposable
                 case "ndarray":
                 case "npscalar":
                     var numbers = Dtype.Unpack(marker);
-                    return numbers == marker ? null : TryTo(numbers, type) ?? (numbers is Array ? FromList((Array)numbers, type) : null);
+                    return numbers == marker ? null : TryTo(numbers, type) ?? (numbers is System.Array ? FromList((System.Array)numbers, type) : null);
                 case "decimal":
                     return type == typeof(decimal) && text != null ? ParseDecimal(text) : null;
                 case "uuid":
-                    Guid guid;
-                    return type == typeof(Guid) && Guid.TryParse(text, out guid) ? (object)guid : null;
+                    System.Guid guid;
+                    return type == typeof(System.Guid) && System.Guid.TryParse(text, out guid) ? (object)guid : null;
                 case "date":
                 case "time":
                 case "datetime":
-                    return Times.KindOf(type) == marker.Kind || type == typeof(DateTime) ? Times.Parse(text, type) : null;
+                    return Times.KindOf(type) == marker.Kind || type == typeof(System.DateTime) ? Times.Parse(text, type) : null;
                 case "timedelta":
-                    var isSpan = type == typeof(TimeSpan) && items != null && items.Count == 3;
+                    var isSpan = type == typeof(System.TimeSpan) && items != null && items.Count == 3;
                     return isSpan ? (object)Times.ToTimeSpan((long[])To(items, typeof(long[]))) : null;
                 case "enum":
                     return type.IsEnum ? TryTo(marker.Value, type) : null;
@@ -4152,15 +4152,15 @@ public sealed class Zhit : IDisposable
 
         private static object ParseDecimal(string text)
         {
-            Func<string, string> digits = written =>
+            System.Func<string, string> digits = written =>
                 new string(written.TakeWhile(letter => letter != 'e' && letter != 'E').Where(char.IsDigit).ToArray()).Trim('0');
             decimal number;
-            var isExact = decimal.TryParse(text, NumberStyles.Float, CultureInfo.InvariantCulture, out number)
-                && digits(number.ToString(CultureInfo.InvariantCulture)) == digits(text);
+            var isExact = decimal.TryParse(text, System.Globalization.NumberStyles.Float, System.Globalization.CultureInfo.InvariantCulture, out number)
+                && digits(number.ToString(System.Globalization.CultureInfo.InvariantCulture)) == digits(text);
             return isExact ? (object)number : null;
         }
 
-        private static object FromFields(Marker marker, Type type)
+        private static object FromFields(Marker marker, System.Type type)
         {
             var pairs = PairsOf(marker);
             if (pairs == null)
@@ -4171,7 +4171,7 @@ public sealed class Zhit : IDisposable
             return FromPairs(pairs, type) ?? (marker.Kind == "dict" ? null : FromList(pairs.ConvertAll(pair => pair.Value), type));
         }
 
-        private static object FromList(IList items, Type type)
+        private static object FromList(System.Collections.IList items, System.Type type)
         {
             var list = Target.Of(type);
             if (list.ItemType != null)
@@ -4189,14 +4189,14 @@ public sealed class Zhit : IDisposable
             return record == null ? null : record.FromItems(items);
         }
 
-        private static Array ToArray(IList items, Type itemType)
+        private static System.Array ToArray(System.Collections.IList items, System.Type itemType)
         {
             if (items.GetType().GetElementType() == itemType)
             {
-                return (Array)((Array)items).Clone();
+                return (System.Array)((System.Array)items).Clone();
             }
 
-            var array = Array.CreateInstance(itemType, items.Count);
+            var array = System.Array.CreateInstance(itemType, items.Count);
             for (var i = 0; i < items.Count; i++)
             {
                 array.SetValue(ToItem(items[i], itemType, i), i);
@@ -4205,7 +4205,7 @@ public sealed class Zhit : IDisposable
             return array;
         }
 
-        private static object ToTuple(IList items, TupleType tuple)
+        private static object ToTuple(System.Collections.IList items, TupleType tuple)
         {
             var converted = new object[items.Count];
             for (var i = 0; i < items.Count; i++)
@@ -4216,7 +4216,7 @@ public sealed class Zhit : IDisposable
             return tuple.Create(converted);
         }
 
-        private static object FromPairs(List<KeyValuePair<object, object>> pairs, Type type)
+        private static object FromPairs(System.Collections.Generic.List<System.Collections.Generic.KeyValuePair<object, object>> pairs, System.Type type)
         {
             var concrete = Target.Of(type).Concrete;
             if (concrete == null)
@@ -4225,7 +4225,7 @@ public sealed class Zhit : IDisposable
             }
 
             var types = Target.Of(type).Arguments;
-            var dictionary = (IDictionary)Activator.CreateInstance(concrete);
+            var dictionary = (System.Collections.IDictionary)System.Activator.CreateInstance(concrete);
             foreach (var pair in pairs)
             {
                 var key = To(pair.Key, types[0]);
@@ -4240,15 +4240,15 @@ public sealed class Zhit : IDisposable
             return dictionary;
         }
 
-        public static object ToItem<TKey>(object item, Type type, TKey key)
+        public static object ToItem<TKey>(object item, System.Type type, TKey key)
         {
             try
             {
                 return To(item, type);
             }
-            catch (InvalidCastException error)
+            catch (System.InvalidCastException error)
             {
-                throw new InvalidCastException("in item " + key + ", " + error.Message);
+                throw new System.InvalidCastException("in item " + key + ", " + error.Message);
             }
         }
 
@@ -4264,12 +4264,12 @@ public sealed class Zhit : IDisposable
                 return "a buffer of " + ((byte[])value).Length + " bytes";
             }
 
-            if (value is ICollection)
+            if (value is System.Collections.ICollection)
             {
-                return (value is IDictionary ? "a dictionary of " : "a list of ") + ((ICollection)value).Count + " items";
+                return (value is System.Collections.IDictionary ? "a dictionary of " : "a list of ") + ((System.Collections.ICollection)value).Count + " items";
             }
 
-            var number = value is ValueType ? " " + Convert.ToString(value, CultureInfo.InvariantCulture) : "";
+            var number = value is System.ValueType ? " " + System.Convert.ToString(value, System.Globalization.CultureInfo.InvariantCulture) : "";
             return value == null ? "null" : "the " + value.GetType().Name + number;
         }
     }
@@ -4277,32 +4277,32 @@ public sealed class Zhit : IDisposable
     // What a conversion must know about a type. Reflection finds it once.
     private sealed class Target
     {
-        public readonly Type Plain; // Without Nullable.
-        public readonly Type ItemType; // Null unless a list can become this type.
-        public readonly Type Concrete; // The Dictionary that implements this type, or null.
-        public readonly Type[] Arguments;
+        public readonly System.Type Plain; // Without Nullable.
+        public readonly System.Type ItemType; // Null unless a list can become this type.
+        public readonly System.Type Concrete; // The Dictionary that implements this type, or null.
+        public readonly System.Type[] Arguments;
 
         private const int MaxTypes = 256; // A generic record can contain ever new types.
 
-        private static readonly ConcurrentDictionary<Type, Target> Known = new ConcurrentDictionary<Type, Target>();
-        private static readonly Type[] Containers =
+        private static readonly System.Collections.Concurrent.ConcurrentDictionary<System.Type, Target> Known = new System.Collections.Concurrent.ConcurrentDictionary<System.Type, Target>();
+        private static readonly System.Type[] Containers =
         {
-            typeof(List<object>), typeof(Dictionary<string, object>), typeof(Dictionary<object, object>), typeof(Marker),
+            typeof(System.Collections.Generic.List<object>), typeof(System.Collections.Generic.Dictionary<string, object>), typeof(System.Collections.Generic.Dictionary<object, object>), typeof(Marker),
         };
 
-        private readonly Lazy<Func<object[], object>> _collect; // Null for an array.
+        private readonly System.Lazy<System.Func<object[], object>> _collect; // Null for an array.
 
-        private Target(Type type)
+        private Target(System.Type type)
         {
-            Plain = Nullable.GetUnderlyingType(type) ?? type;
-            Arguments = type.IsGenericType ? type.GetGenericArguments() : Type.EmptyTypes;
-            Concrete = Implement(type, typeof(Dictionary<,>));
-            var wrapsArray = type.IsGenericType && (Conversion.IsMemory(type) || type.GetGenericTypeDefinition() == typeof(ArraySegment<>));
-            var collection = wrapsArray ? type : Implement(type, typeof(List<>)) ?? Implement(type, typeof(HashSet<>));
+            Plain = System.Nullable.GetUnderlyingType(type) ?? type;
+            Arguments = type.IsGenericType ? type.GetGenericArguments() : System.Type.EmptyTypes;
+            Concrete = Implement(type, typeof(System.Collections.Generic.Dictionary<,>));
+            var wrapsArray = type.IsGenericType && (Conversion.IsMemory(type) || type.GetGenericTypeDefinition() == typeof(System.ArraySegment<>));
+            var collection = wrapsArray ? type : Implement(type, typeof(System.Collections.Generic.List<>)) ?? Implement(type, typeof(System.Collections.Generic.HashSet<>));
             if (collection != null)
             {
                 ItemType = Arguments[0];
-                _collect = new Lazy<Func<object[], object>>(() => Compiled.Constructor(collection.GetConstructor(new[] { ItemType.MakeArrayType() })));
+                _collect = new System.Lazy<System.Func<object[], object>>(() => Compiled.Constructor(collection.GetConstructor(new[] { ItemType.MakeArrayType() })));
             }
             else if (type.IsArray && type.GetArrayRank() == 1)
             {
@@ -4310,38 +4310,38 @@ public sealed class Zhit : IDisposable
             }
         }
 
-        public static Target Of(Type type)
+        public static Target Of(System.Type type)
         {
             return Known.GetOrAdd(type, one => new Target(one));
         }
 
         // Returns false if a part of the type, such as `object`, takes a container as it is. The page would then see a Table.
-        public static bool IsTyped(Type type, HashSet<Type> seen)
+        public static bool IsTyped(System.Type type, System.Collections.Generic.HashSet<System.Type> seen)
         {
             if (type.IsPrimitive || type == typeof(string) || !seen.Add(type))
             {
                 return true;
             }
 
-            if (seen.Count > MaxTypes || Array.Exists(Containers, type.IsAssignableFrom))
+            if (seen.Count > MaxTypes || System.Array.Exists(Containers, type.IsAssignableFrom))
             {
                 return false;
             }
 
             var record = RecordType.Of(type);
             var parts = type.HasElementType ? new[] { type.GetElementType() }
-                : record == null ? type.GetGenericArguments() : Array.ConvertAll(record.Fields, field => field.Declared);
-            return Array.TrueForAll(parts, part => IsTyped(part, seen));
+                : record == null ? type.GetGenericArguments() : System.Array.ConvertAll(record.Fields, field => field.Declared);
+            return System.Array.TrueForAll(parts, part => IsTyped(part, seen));
         }
 
         // Takes an array of ItemType.
-        public object Collect(Array items)
+        public object Collect(System.Array items)
         {
             return _collect == null ? items : _collect.Value(new object[] { items });
         }
 
         // Returns the collection with the type arguments of `wanted`, if it is a `wanted`.
-        private Type Implement(Type wanted, Type collection)
+        private System.Type Implement(System.Type wanted, System.Type collection)
         {
             var concrete = Arguments.Length == collection.GetGenericArguments().Length ? collection.MakeGenericType(Arguments) : null;
             return wanted.IsAssignableFrom(concrete) ? concrete : null;
@@ -4350,7 +4350,7 @@ public sealed class Zhit : IDisposable
 
     private static class Target<T>
     {
-        public static readonly bool IsTyped = Target.IsTyped(typeof(T), new HashSet<Type>());
+        public static readonly bool IsTyped = Target.IsTyped(typeof(T), new System.Collections.Generic.HashSet<System.Type>());
     }
 
     // A record, class or struct of the application. Its fields are the public members that its constructor takes, or that can be set.
@@ -4359,33 +4359,33 @@ public sealed class Zhit : IDisposable
         public readonly string Name;
         public readonly PythonClassAttribute PythonClass;
         public readonly Field[] Fields; // Those of the constructor come first.
-        public readonly Compiled<Array[]> FromColumns; // Takes an array for each field, or null for its default, and then the array to fill.
+        public readonly Compiled<System.Array[]> FromColumns; // Takes an array for each field, or null for its default, and then the array to fill.
 
-        private static readonly ConcurrentDictionary<Type, RecordType> Known = new ConcurrentDictionary<Type, RecordType>();
+        private static readonly System.Collections.Concurrent.ConcurrentDictionary<System.Type, RecordType> Known = new System.Collections.Concurrent.ConcurrentDictionary<System.Type, RecordType>();
 
-        private readonly Type _type;
-        private readonly ConstructorInfo _constructor; // A struct may have none.
+        private readonly System.Type _type;
+        private readonly System.Reflection.ConstructorInfo _constructor; // A struct may have none.
         private readonly Compiled<object[]> _fromValues;
-        private volatile Tuple<string[], int[]> _lastPlaces; // The records of a list have the same keys.
+        private volatile System.Tuple<string[], int[]> _lastPlaces; // The records of a list have the same keys.
 
-        private RecordType(Type type)
+        private RecordType(System.Type type)
         {
-            const BindingFlags Public = BindingFlags.Public | BindingFlags.Instance;
+            const System.Reflection.BindingFlags Public = System.Reflection.BindingFlags.Public | System.Reflection.BindingFlags.Instance;
             var members = type.GetProperties(Public).Where(one => one.GetGetMethod() != null && one.GetIndexParameters().Length == 0)
-                .Concat<MemberInfo>(type.GetFields(Public)).ToList();
-            Func<ParameterInfo, MemberInfo> memberOf = parameter => members.Find(member => member.Name == parameter.Name)
-                ?? members.Find(member => string.Equals(member.Name, parameter.Name, StringComparison.OrdinalIgnoreCase));
+                .Concat<System.Reflection.MemberInfo>(type.GetFields(Public)).ToList();
+            System.Func<System.Reflection.ParameterInfo, System.Reflection.MemberInfo> memberOf = parameter => members.Find(member => member.Name == parameter.Name)
+                ?? members.Find(member => string.Equals(member.Name, parameter.Name, System.StringComparison.OrdinalIgnoreCase));
             _type = type;
             _constructor = type.GetConstructors().Where(one => one.GetParameters().All(parameter => memberOf(parameter) != null))
                 .OrderBy(one => one.GetParameters().Length).LastOrDefault();
-            var parameters = _constructor == null ? Array.Empty<ParameterInfo>() : _constructor.GetParameters();
+            var parameters = _constructor == null ? System.Array.Empty<System.Reflection.ParameterInfo>() : _constructor.GetParameters();
             var others = members.Except(parameters.Select(memberOf)).Where(CanSet).Select(member => new Field(member, null));
             Fields = parameters.Select(parameter => new Field(memberOf(parameter), parameter)).Concat(others).ToArray();
             Name = type.Name;
             PythonClass = PythonClassAttribute.Of(type);
-            FromColumns = new Compiled<Array[]>(CodeForColumns);
+            FromColumns = new Compiled<System.Array[]>(CodeForColumns);
             _fromValues = new Compiled<object[]>(values => CodeForRecord(
-                i => Compiled.Item(values, i, Fields[i].Declared), i => Expression.TypeIs(Compiled.Item(values, i, typeof(object)), Type.Missing.GetType())));
+                i => Compiled.Item(values, i, Fields[i].Declared), i => System.Linq.Expressions.Expression.TypeIs(Compiled.Item(values, i, typeof(object)), System.Type.Missing.GetType())));
         }
 
         // Only a constructor gives the fields an order.
@@ -4395,30 +4395,30 @@ public sealed class Zhit : IDisposable
         }
 
         // Returns null for other types.
-        public static RecordType Of(Type type)
+        public static RecordType Of(System.Type type)
         {
             return Known.GetOrAdd(type, one => Inspect(one));
         }
 
-        public static bool IsOfApplication(Type type)
+        public static bool IsOfApplication(System.Type type)
         {
             var root = (type.Namespace ?? "").Split('.')[0];
             return root != "System" && root != "Microsoft" && type != typeof(Zhit) && type.DeclaringType != typeof(Zhit);
         }
 
         // Returns null if the items do not fit.
-        public object FromItems(IList items)
+        public object FromItems(System.Collections.IList items)
         {
             var fits = IsPositional && items.Count == Fields.Length;
             return fits ? Create(Fields.Select((field, i) => Conversion.ToItem(items[i], field.Declared, field.Name.Own)).ToArray()) : null;
         }
 
-        public object FromPairs(List<KeyValuePair<object, object>> pairs)
+        public object FromPairs(System.Collections.Generic.List<System.Collections.Generic.KeyValuePair<object, object>> pairs)
         {
             return FromNamed(pairs.Select(pair => pair.Key as string).ToArray(), pairs.Select(pair => pair.Value).ToArray());
         }
 
-        public object FromMembers(Dictionary<string, object> members)
+        public object FromMembers(System.Collections.Generic.Dictionary<string, object> members)
         {
             var keys = new string[members.Count];
             var values = new object[members.Count];
@@ -4438,15 +4438,15 @@ public sealed class Zhit : IDisposable
             var last = _lastPlaces;
             if (last == null || !last.Item1.SequenceEqual(keys))
             {
-                _lastPlaces = last = Tuple.Create(keys, Array.ConvertAll(Fields, field => field.Name.IndexIn(keys)));
+                _lastPlaces = last = System.Tuple.Create(keys, System.Array.ConvertAll(Fields, field => field.Name.IndexIn(keys)));
             }
 
             return last.Item2;
         }
 
-        private static RecordType Inspect(Type type)
+        private static RecordType Inspect(System.Type type)
         {
-            if (!IsOfApplication(type) || type.IsAbstract || type.IsEnum || typeof(IEnumerable).IsAssignableFrom(type))
+            if (!IsOfApplication(type) || type.IsAbstract || type.IsEnum || typeof(System.Collections.IEnumerable).IsAssignableFrom(type))
             {
                 return null;
             }
@@ -4455,9 +4455,9 @@ public sealed class Zhit : IDisposable
             return record.Fields.Length > 0 && (record._constructor != null || type.IsValueType) ? record : null;
         }
 
-        private static bool CanSet(MemberInfo member)
+        private static bool CanSet(System.Reflection.MemberInfo member)
         {
-            return member is FieldInfo || ((PropertyInfo)member).CanWrite;
+            return member is System.Reflection.FieldInfo || ((System.Reflection.PropertyInfo)member).CanWrite;
         }
 
         private object FromNamed(string[] keys, object[] values)
@@ -4468,45 +4468,45 @@ public sealed class Zhit : IDisposable
             {
                 if (places[i] < 0 && !Fields[i].HasDefault)
                 {
-                    throw new InvalidCastException("it has no single field for " + Name + "." + Fields[i].Name.Own);
+                    throw new System.InvalidCastException("it has no single field for " + Name + "." + Fields[i].Name.Own);
                 }
 
-                converted[i] = places[i] < 0 ? Type.Missing : Conversion.ToItem(values[places[i]], Fields[i].Declared, keys[places[i]]);
+                converted[i] = places[i] < 0 ? System.Type.Missing : Conversion.ToItem(values[places[i]], Fields[i].Declared, keys[places[i]]);
             }
 
             return Create(converted);
         }
 
         // Both functions take the index of a field.
-        private Expression CodeForRecord(Func<int, Expression> valueOf, Func<int, Expression> isMissing)
+        private System.Linq.Expressions.Expression CodeForRecord(System.Func<int, System.Linq.Expressions.Expression> valueOf, System.Func<int, System.Linq.Expressions.Expression> isMissing)
         {
-            var record = Expression.Variable(_type);
+            var record = System.Linq.Expressions.Expression.Variable(_type);
             var arguments = Fields.TakeWhile(field => field.Parameter != null)
-                .Select((field, i) => field.HasDefault ? Expression.Condition(isMissing(i), field.CodeForDefault(), valueOf(i)) : valueOf(i)).ToList();
-            var steps = new List<Expression> { Expression.Assign(record, _constructor == null ? Expression.New(_type) : Expression.New(_constructor, arguments)) };
+                .Select((field, i) => field.HasDefault ? System.Linq.Expressions.Expression.Condition(isMissing(i), field.CodeForDefault(), valueOf(i)) : valueOf(i)).ToList();
+            var steps = new System.Collections.Generic.List<System.Linq.Expressions.Expression> { System.Linq.Expressions.Expression.Assign(record, _constructor == null ? System.Linq.Expressions.Expression.New(_type) : System.Linq.Expressions.Expression.New(_constructor, arguments)) };
             for (var i = arguments.Count; i < Fields.Length; i++)
             {
-                steps.Add(Expression.Assign(Expression.MakeMemberAccess(record, Fields[i].Member), valueOf(i)));
+                steps.Add(System.Linq.Expressions.Expression.Assign(System.Linq.Expressions.Expression.MakeMemberAccess(record, Fields[i].Member), valueOf(i)));
             }
 
             steps.Add(record);
-            return Expression.Block(new[] { record }, steps);
+            return System.Linq.Expressions.Expression.Block(new[] { record }, steps);
         }
 
         // for (row = 0; row < records.Length; row++) records[row] = new Record(arrays[0][row], arrays[1][row], ...);
-        private Expression CodeForColumns(Expression input)
+        private System.Linq.Expressions.Expression CodeForColumns(System.Linq.Expressions.Expression input)
         {
-            var arrays = Fields.Select(field => field.Declared).Concat(new[] { _type }).Select(type => Expression.Variable(type.MakeArrayType())).ToList();
+            var arrays = Fields.Select(field => field.Declared).Concat(new[] { _type }).Select(type => System.Linq.Expressions.Expression.Variable(type.MakeArrayType())).ToList();
             var records = arrays[Fields.Length];
-            var row = Expression.Variable(typeof(int));
-            var end = Expression.Label();
-            var record = CodeForRecord(i => Expression.ArrayIndex(arrays[i], row), i => Expression.ReferenceEqual(arrays[i], Expression.Constant(null)));
-            var step = Expression.Block(Expression.Assign(Expression.ArrayAccess(records, row), record), Expression.PreIncrementAssign(row));
-            return Expression.Block(
+            var row = System.Linq.Expressions.Expression.Variable(typeof(int));
+            var end = System.Linq.Expressions.Expression.Label();
+            var record = CodeForRecord(i => System.Linq.Expressions.Expression.ArrayIndex(arrays[i], row), i => System.Linq.Expressions.Expression.ReferenceEqual(arrays[i], System.Linq.Expressions.Expression.Constant(null)));
+            var step = System.Linq.Expressions.Expression.Block(System.Linq.Expressions.Expression.Assign(System.Linq.Expressions.Expression.ArrayAccess(records, row), record), System.Linq.Expressions.Expression.PreIncrementAssign(row));
+            return System.Linq.Expressions.Expression.Block(
                 arrays.Concat(new[] { row }),
-                Expression.Block(arrays.Select((array, i) => Expression.Assign(array, Compiled.Item(input, i, array.Type)))),
-                Expression.Assign(row, Expression.Constant(0)),
-                Expression.Loop(Expression.IfThenElse(Expression.LessThan(row, Expression.ArrayLength(records)), step, Expression.Break(end)), end),
+                System.Linq.Expressions.Expression.Block(arrays.Select((array, i) => System.Linq.Expressions.Expression.Assign(array, Compiled.Item(input, i, array.Type)))),
+                System.Linq.Expressions.Expression.Assign(row, System.Linq.Expressions.Expression.Constant(0)),
+                System.Linq.Expressions.Expression.Loop(System.Linq.Expressions.Expression.IfThenElse(System.Linq.Expressions.Expression.LessThan(row, System.Linq.Expressions.Expression.ArrayLength(records)), step, System.Linq.Expressions.Expression.Break(end)), end),
                 records);
         }
 
@@ -4520,7 +4520,7 @@ public sealed class Zhit : IDisposable
                 }
 
                 var count = Fields.Count(field => field.Parameter != null);
-                var record = _constructor == null ? Activator.CreateInstance(_type) : _constructor.Invoke(values.Take(count).ToArray());
+                var record = _constructor == null ? System.Activator.CreateInstance(_type) : _constructor.Invoke(values.Take(count).ToArray());
                 for (var i = count; i < values.Length; i++)
                 {
                     Fields[i].Set(record, values[i]);
@@ -4528,39 +4528,39 @@ public sealed class Zhit : IDisposable
 
                 return record;
             }
-            catch (TargetInvocationException error)
+            catch (System.Reflection.TargetInvocationException error)
             {
-                throw new InvalidCastException(Name + " refuses it: " + error.InnerException.Message);
+                throw new System.InvalidCastException(Name + " refuses it: " + error.InnerException.Message);
             }
         }
 
         public sealed class Field
         {
             public readonly Spelling Name;
-            public readonly Type Declared;
-            public readonly MemberInfo Member;
-            public readonly ParameterInfo Parameter; // Null unless the constructor takes it.
+            public readonly System.Type Declared;
+            public readonly System.Reflection.MemberInfo Member;
+            public readonly System.Reflection.ParameterInfo Parameter; // Null unless the constructor takes it.
             public readonly bool HasDefault;
-            public readonly Func<object, object> Get;
-            public readonly Action<object, object> Set;
+            public readonly System.Func<object, object> Get;
+            public readonly System.Action<object, object> Set;
 
-            public Field(MemberInfo member, ParameterInfo parameter)
+            public Field(System.Reflection.MemberInfo member, System.Reflection.ParameterInfo parameter)
             {
-                var field = member as FieldInfo;
-                var property = member as PropertyInfo;
+                var field = member as System.Reflection.FieldInfo;
+                var property = member as System.Reflection.PropertyInfo;
                 Name = new Spelling(member.Name, member.Name, member, parameter);
                 Declared = parameter != null ? parameter.ParameterType : field != null ? field.FieldType : property.PropertyType;
                 Parameter = parameter;
                 HasDefault = parameter != null && parameter.IsOptional;
                 Member = member;
                 Get = Compiled.Getter(member);
-                Set = field != null ? (Action<object, object>)field.SetValue : property.SetValue;
+                Set = field != null ? (System.Action<object, object>)field.SetValue : property.SetValue;
             }
 
-            public Expression CodeForDefault()
+            public System.Linq.Expressions.Expression CodeForDefault()
             {
                 var value = Parameter.DefaultValue;
-                return value == null ? (Expression)Expression.Default(Declared) : Expression.Convert(Expression.Constant(value), Declared);
+                return value == null ? (System.Linq.Expressions.Expression)System.Linq.Expressions.Expression.Default(Declared) : System.Linq.Expressions.Expression.Convert(System.Linq.Expressions.Expression.Constant(value), Declared);
             }
         }
     }
@@ -4570,12 +4570,12 @@ public sealed class Zhit : IDisposable
     {
         private const int UsesBeforeCompiling = 1000;
 
-        private readonly Lazy<Func<TInput, object>> _code;
+        private readonly System.Lazy<System.Func<TInput, object>> _code;
         private int _usesLeft = UsesBeforeCompiling; // Threads may lose a count, which only delays the code.
 
-        public Compiled(Func<Expression, Expression> body)
+        public Compiled(System.Func<System.Linq.Expressions.Expression, System.Linq.Expressions.Expression> body)
         {
-            _code = new Lazy<Func<TInput, object>>(() => Compile(body));
+            _code = new System.Lazy<System.Func<TInput, object>>(() => Compile(body));
         }
 
         // Counts further uses, and returns false if they need reflection.
@@ -4597,13 +4597,13 @@ public sealed class Zhit : IDisposable
             {
                 return _code.Value(input);
             }
-            catch (Exception error)
+            catch (System.Exception error)
             {
-                throw new TargetInvocationException(error);
+                throw new System.Reflection.TargetInvocationException(error);
             }
         }
 
-        private static Func<TInput, object> Compile(Func<Expression, Expression> body)
+        private static System.Func<TInput, object> Compile(System.Func<System.Linq.Expressions.Expression, System.Linq.Expressions.Expression> body)
         {
 #if NET
             if (!System.Runtime.CompilerServices.RuntimeFeature.IsDynamicCodeCompiled)
@@ -4613,10 +4613,10 @@ public sealed class Zhit : IDisposable
 #endif
             try
             {
-                var input = Expression.Parameter(typeof(TInput));
-                return Expression.Lambda<Func<TInput, object>>(Expression.Convert(body(input), typeof(object)), input).Compile();
+                var input = System.Linq.Expressions.Expression.Parameter(typeof(TInput));
+                return System.Linq.Expressions.Expression.Lambda<System.Func<TInput, object>>(System.Linq.Expressions.Expression.Convert(body(input), typeof(object)), input).Compile();
             }
-            catch (SystemException)
+            catch (System.SystemException)
             {
                 return null; // For example, only reflection can set a readonly field.
             }
@@ -4625,22 +4625,22 @@ public sealed class Zhit : IDisposable
 
     private static class Compiled
     {
-        public static Expression Item(Expression array, int index, Type type)
+        public static System.Linq.Expressions.Expression Item(System.Linq.Expressions.Expression array, int index, System.Type type)
         {
-            return Expression.Convert(Expression.ArrayIndex(array, Expression.Constant(index)), type);
+            return System.Linq.Expressions.Expression.Convert(System.Linq.Expressions.Expression.ArrayIndex(array, System.Linq.Expressions.Expression.Constant(index)), type);
         }
 
-        public static Func<object, object> Getter(MemberInfo member)
+        public static System.Func<object, object> Getter(System.Reflection.MemberInfo member)
         {
-            var reflect = member is FieldInfo ? (Func<object, object>)((FieldInfo)member).GetValue : ((PropertyInfo)member).GetValue;
-            var code = new Compiled<object>(owner => Expression.MakeMemberAccess(Expression.Convert(owner, member.DeclaringType), member));
+            var reflect = member is System.Reflection.FieldInfo ? (System.Func<object, object>)((System.Reflection.FieldInfo)member).GetValue : ((System.Reflection.PropertyInfo)member).GetValue;
+            var code = new Compiled<object>(owner => System.Linq.Expressions.Expression.MakeMemberAccess(System.Linq.Expressions.Expression.Convert(owner, member.DeclaringType), member));
             return owner => code.IsReadyFor(1) ? code.Run(owner) : reflect(owner);
         }
 
-        public static Func<object[], object> Constructor(ConstructorInfo constructor)
+        public static System.Func<object[], object> Constructor(System.Reflection.ConstructorInfo constructor)
         {
             var code = new Compiled<object[]>(
-                values => Expression.New(constructor, constructor.GetParameters().Select((one, i) => Item(values, i, one.ParameterType))));
+                values => System.Linq.Expressions.Expression.New(constructor, constructor.GetParameters().Select((one, i) => Item(values, i, one.ParameterType))));
             return values => code.IsReadyFor(1) ? code.Run(values) : constructor.Invoke(values);
         }
     }
@@ -4659,12 +4659,12 @@ public sealed class Zhit : IDisposable
             _columns = columns;
         }
 
-        public List<object> ToList()
+        public System.Collections.Generic.List<object> ToList()
         {
-            var rows = new List<object>(_rows);
+            var rows = new System.Collections.Generic.List<object>(_rows);
             for (var row = 0; row < _rows; row++)
             {
-                var members = new Dictionary<string, object>(_names.Length);
+                var members = new System.Collections.Generic.Dictionary<string, object>(_names.Length);
                 for (var i = 0; i < _names.Length; i++)
                 {
                     members.Add(_names[i], _columns[i][row]);
@@ -4686,8 +4686,8 @@ public sealed class Zhit : IDisposable
             }
 
             var places = record.PlacesIn(_names);
-            var arrays = new Array[places.Length + 1];
-            var records = arrays[places.Length] = Array.CreateInstance(list.ItemType, _rows);
+            var arrays = new System.Array[places.Length + 1];
+            var records = arrays[places.Length] = System.Array.CreateInstance(list.ItemType, _rows);
             try
             {
                 for (var i = 0; i < places.Length; i++)
@@ -4702,11 +4702,11 @@ public sealed class Zhit : IDisposable
 
                 record.FromColumns.Run(arrays);
             }
-            catch (InvalidCastException)
+            catch (System.InvalidCastException)
             {
                 return null;
             }
-            catch (TargetInvocationException)
+            catch (System.Reflection.TargetInvocationException)
             {
                 return null;
             }
@@ -4718,10 +4718,10 @@ public sealed class Zhit : IDisposable
     // One field of all rows of a Table.
     private sealed class Column
     {
-        private readonly IList _cells; // A long[], double[], bool[], string[] or List<object>.
+        private readonly System.Collections.IList _cells; // A long[], double[], bool[], string[] or List<object>.
         private readonly byte[] _nulls; // It may be null.
 
-        public Column(int rows, List<object> values)
+        public Column(int rows, System.Collections.Generic.List<object> values)
         {
             CheckSize(values.Count == rows);
             _cells = values;
@@ -4740,7 +4740,7 @@ public sealed class Zhit : IDisposable
                     break;
                 case "bool":
                     CheckSize(cells.Length == rows);
-                    _cells = Array.ConvertAll(cells, cell => cell != 0);
+                    _cells = System.Array.ConvertAll(cells, cell => cell != 0);
                     break;
                 case "text":
                     CheckSize(cells.Length >= rows);
@@ -4766,16 +4766,16 @@ public sealed class Zhit : IDisposable
         }
 
         // Throws InvalidCastException if a cell does not fit. The usual types need no object for each cell.
-        public Array ToArray(Type type)
+        public System.Array ToArray(System.Type type)
         {
             var plain = Target.Of(type).Plain;
-            var array = _cells is string[] ? (type == typeof(string) ? (Array)_cells : null)
+            var array = _cells is string[] ? (type == typeof(string) ? (System.Array)_cells : null)
                 : _cells is long[] ? (plain == typeof(int) ? Offer(Narrow((long[])_cells), type) : Offer((long[])_cells, type))
                 : _cells is double[] ? (plain == typeof(float) ? Offer(Narrow((double[])_cells), type) : Offer((double[])_cells, type))
                 : Offer(_cells as bool[], type);
             if (array == null)
             {
-                array = Array.CreateInstance(type, _cells.Count);
+                array = System.Array.CreateInstance(type, _cells.Count);
                 for (var row = 0; row < array.Length; row++)
                 {
                     array.SetValue(Conversion.ToItem(this[row], type, row), row);
@@ -4809,11 +4809,11 @@ public sealed class Zhit : IDisposable
 
         private static float[] Narrow(double[] wide)
         {
-            return Array.TrueForAll(wide, real => real.Equals((float)real)) ? Array.ConvertAll(wide, real => (float)real) : null;
+            return System.Array.TrueForAll(wide, real => real.Equals((float)real)) ? System.Array.ConvertAll(wide, real => (float)real) : null;
         }
 
         // Returns null unless these cells, with their nulls, have the type.
-        private Array Offer<T>(T[] cells, Type type)
+        private System.Array Offer<T>(T[] cells, System.Type type)
             where T : struct
         {
             if (cells == null || type != typeof(T?))
@@ -4858,7 +4858,7 @@ public sealed class Zhit : IDisposable
         public readonly Zhit Hit;
         public readonly Handle Handle; // Null for the server.
 
-        private static readonly ConcurrentDictionary<Type, Func<Remote, object>> Factories = new ConcurrentDictionary<Type, Func<Remote, object>>();
+        private static readonly System.Collections.Concurrent.ConcurrentDictionary<System.Type, System.Func<Remote, object>> Factories = new System.Collections.Concurrent.ConcurrentDictionary<System.Type, System.Func<Remote, object>>();
 
         public Remote(Zhit hit, Handle handle)
         {
@@ -4872,36 +4872,36 @@ public sealed class Zhit : IDisposable
             get { return Handle == null ? "" : Handle.Name; }
         }
 
-        public static bool IsInterface(Type type)
+        public static bool IsInterface(System.Type type)
         {
             return type.IsInterface && RecordType.IsOfApplication(type);
         }
 
-        public static void RequireInterface(Type type)
+        public static void RequireInterface(System.Type type)
         {
             if (!type.IsInterface)
             {
-                throw new ArgumentException("cannot call a server through " + type.Name + ": it is not an interface");
+                throw new System.ArgumentException("cannot call a server through " + type.Name + ": it is not an interface");
             }
         }
 
-        public static void RequireProxy(Type type)
+        public static void RequireProxy(System.Type type)
         {
             RequireInterface(type);
             if (Bodies.DefectOf(type) != null)
             {
-                throw new NotSupportedException("cannot call a server through " + Bodies.DefectOf(type));
+                throw new System.NotSupportedException("cannot call a server through " + Bodies.DefectOf(type));
             }
         }
 
-        public static object Wrap(Handle handle, Type type)
+        public static object Wrap(Handle handle, System.Type type)
         {
-            var create = Factories.GetOrAdd(type, one => (Func<Remote, object>)Delegate.CreateDelegate(
-                typeof(Func<Remote, object>), typeof(Proxy).GetMethod("Create").MakeGenericMethod(one)));
+            var create = Factories.GetOrAdd(type, one => (System.Func<Remote, object>)System.Delegate.CreateDelegate(
+                typeof(System.Func<Remote, object>), typeof(Proxy).GetMethod("Create").MakeGenericMethod(one)));
             return create(new Remote(handle.Lease.Hit, handle));
         }
 
-        public Task EndAsync(bool isAsync)
+        public System.Threading.Tasks.Task EndAsync(bool isAsync)
         {
             if (Handle == null)
             {
@@ -4909,13 +4909,13 @@ public sealed class Zhit : IDisposable
             }
 
             Handle.Dispose();
-            return Task.CompletedTask;
+            return System.Threading.Tasks.Task.CompletedTask;
         }
     }
 
 #if NET
 #pragma warning disable CA1852 // .NET derives a class from it for each interface.
-    internal class Proxy : DispatchProxy
+    internal class Proxy : System.Reflection.DispatchProxy
 #pragma warning restore CA1852
     {
         private Remote _remote;
@@ -4935,7 +4935,7 @@ public sealed class Zhit : IDisposable
             return value is Proxy ? ((Proxy)value)._remote : null;
         }
 
-        protected override object Invoke(MethodInfo targetMethod, object[] args)
+        protected override object Invoke(System.Reflection.MethodInfo targetMethod, object[] args)
         {
             var operation = Operation.Of(targetMethod);
             return operation.Body == null ? operation.Run(_remote, args) : operation.Body.Value(this, args);
@@ -4943,11 +4943,11 @@ public sealed class Zhit : IDisposable
     }
 #else
     // .NET Framework has DispatchProxy only in a package.
-    private sealed class Proxy : RealProxy
+    private sealed class Proxy : System.Runtime.Remoting.Proxies.RealProxy
     {
         private readonly Remote _remote;
 
-        private Proxy(Type type, Remote remote)
+        private Proxy(System.Type type, Remote remote)
             : base(type)
         {
             _remote = remote;
@@ -4963,19 +4963,19 @@ public sealed class Zhit : IDisposable
         // Returns null for other objects.
         public static Remote RemoteOf(object value)
         {
-            var proxy = RemotingServices.IsTransparentProxy(value) ? RemotingServices.GetRealProxy(value) as Proxy : null;
+            var proxy = System.Runtime.Remoting.RemotingServices.IsTransparentProxy(value) ? System.Runtime.Remoting.RemotingServices.GetRealProxy(value) as Proxy : null;
             return proxy == null ? null : proxy._remote;
         }
 
-        public override IMessage Invoke(IMessage message)
+        public override System.Runtime.Remoting.Messaging.IMessage Invoke(System.Runtime.Remoting.Messaging.IMessage message)
         {
-            var call = (IMethodCallMessage)message;
-            var method = (MethodInfo)call.MethodBase;
+            var call = (System.Runtime.Remoting.Messaging.IMethodCallMessage)message;
+            var method = (System.Reflection.MethodInfo)call.MethodBase;
             var result = method.DeclaringType == typeof(object) ? RunHere(method, call.Args) : Operation.Of(method).Run(_remote, call.Args);
-            return new ReturnMessage(result, null, 0, call.LogicalCallContext, call);
+            return new System.Runtime.Remoting.Messaging.ReturnMessage(result, null, 0, call.LogicalCallContext, call);
         }
 
-        private object RunHere(MethodInfo method, object[] arguments)
+        private object RunHere(System.Reflection.MethodInfo method, object[] arguments)
         {
             if (method.Name == "Equals")
             {
@@ -4992,71 +4992,71 @@ public sealed class Zhit : IDisposable
     {
         public readonly Spelling Name;
         public readonly string Title;
-        public readonly ParameterInfo[] Parameters;
-        public readonly Type Result; // Without its task. Null if there is none.
+        public readonly System.Reflection.ParameterInfo[] Parameters;
+        public readonly System.Type Result; // Without its task. Null if there is none.
         public readonly string Defect; // Null unless no server can have such a method.
         public readonly bool IsDispose;
-        public readonly MethodInfo Method;
-        public readonly Func<Remote, object[], object> Run;
+        public readonly System.Reflection.MethodInfo Method;
+        public readonly System.Func<Remote, object[], object> Run;
 #if NET
-        public readonly Lazy<Func<object, object[], object>> Body; // Null unless the interface has the code.
+        public readonly System.Lazy<System.Func<object, object[], object>> Body; // Null unless the interface has the code.
 #endif
 
-        private static readonly ConcurrentDictionary<MethodInfo, Operation> Known = new ConcurrentDictionary<MethodInfo, Operation>();
+        private static readonly System.Collections.Concurrent.ConcurrentDictionary<System.Reflection.MethodInfo, Operation> Known = new System.Collections.Concurrent.ConcurrentDictionary<System.Reflection.MethodInfo, Operation>();
 
         private readonly bool _isAsync;
         private readonly bool _isValueTask;
         private volatile Binding _last; // Most methods only ever meet one type of one server.
 
-        private Operation(MethodInfo method)
+        private Operation(System.Reflection.MethodInfo method)
         {
             var type = method.ReturnType;
             Name = new Spelling(method.Name, Spelling.OfMethod(method.Name), method);
             Method = method;
             Title = method.DeclaringType.Name + "." + method.Name;
             Parameters = method.GetParameters();
-            IsDispose = method.DeclaringType == typeof(IDisposable) || method.DeclaringType.FullName == "System.IAsyncDisposable";
-            _isValueTask = type.Namespace == typeof(Task).Namespace && type.Name.StartsWith("ValueTask", StringComparison.Ordinal);
-            _isAsync = _isValueTask || typeof(Task).IsAssignableFrom(type);
+            IsDispose = method.DeclaringType == typeof(System.IDisposable) || method.DeclaringType.FullName == "System.IAsyncDisposable";
+            _isValueTask = type.Namespace == typeof(System.Threading.Tasks.Task).Namespace && type.Name.StartsWith("ValueTask", System.StringComparison.Ordinal);
+            _isAsync = _isValueTask || typeof(System.Threading.Tasks.Task).IsAssignableFrom(type);
             Result = _isAsync ? type.GetGenericArguments().FirstOrDefault() : type == typeof(void) ? null : type;
             Defect = DefectOf(method);
             var isCall = Defect == null && method.IsAbstract;
             var run = typeof(Operation).GetMethod("RunFor").MakeGenericMethod(isCall && Result != null ? Result : typeof(object));
 #if NET
-            Body = Defect == null && !isCall ? new Lazy<Func<object, object[], object>>(() => Bodies.Compile(method)) : null;
-            if (isCall && type.IsGenericType && type.GetGenericTypeDefinition() == typeof(IAsyncEnumerable<>))
+            Body = Defect == null && !isCall ? new System.Lazy<System.Func<object, object[], object>>(() => Bodies.Compile(method)) : null;
+            if (isCall && type.IsGenericType && type.GetGenericTypeDefinition() == typeof(System.Collections.Generic.IAsyncEnumerable<>))
             {
                 _isAsync = true;
                 run = typeof(Operation).GetMethod("LoopFor").MakeGenericMethod(type.GetGenericArguments());
             }
 #endif
-            Run = (Func<Remote, object[], object>)Delegate.CreateDelegate(typeof(Func<Remote, object[], object>), this, run);
+            Run = (System.Func<Remote, object[], object>)System.Delegate.CreateDelegate(typeof(System.Func<Remote, object[], object>), this, run);
         }
 
-        public static Operation Of(MethodInfo method)
+        public static Operation Of(System.Reflection.MethodInfo method)
         {
             return Known.GetOrAdd(method, one => new Operation(one));
         }
 
         // Returns whether the argument is meant for this client, and not for the method.
-        public static bool IsOption(ParameterInfo parameter)
+        public static bool IsOption(System.Reflection.ParameterInfo parameter)
         {
-            var type = Nullable.GetUnderlyingType(parameter.ParameterType) ?? parameter.ParameterType;
-            return type == typeof(CancellationToken) || type == typeof(Into) || typeof(IProgress<Progress>).IsAssignableFrom(type);
+            var type = System.Nullable.GetUnderlyingType(parameter.ParameterType) ?? parameter.ParameterType;
+            return type == typeof(System.Threading.CancellationToken) || type == typeof(Into) || typeof(System.IProgress<Progress>).IsAssignableFrom(type);
         }
 
         public object RunFor<T>(Remote remote, object[] arguments)
         {
             if (Defect != null)
             {
-                throw new NotSupportedException("cannot call " + Title + ": " + Defect);
+                throw new System.NotSupportedException("cannot call " + Title + ": " + Defect);
             }
 
             var task = IsDispose ? remote.EndAsync(_isAsync) : CallAsync<T>(remote, arguments);
 #if NET
             if (_isValueTask)
             {
-                return Result == null ? (object)new ValueTask(task) : new ValueTask<T>((Task<T>)task);
+                return Result == null ? (object)new System.Threading.Tasks.ValueTask(task) : new System.Threading.Tasks.ValueTask<T>((System.Threading.Tasks.Task<T>)task);
             }
 #endif
             if (_isAsync)
@@ -5065,20 +5065,20 @@ public sealed class Zhit : IDisposable
             }
 
             task.GetAwaiter().GetResult();
-            return Result == null ? null : (object)((Task<T>)task).Result;
+            return Result == null ? null : (object)((System.Threading.Tasks.Task<T>)task).Result;
         }
 
 #if NET
         public object LoopFor<T>(Remote remote, object[] arguments)
         {
-            var place = Array.FindIndex(arguments, argument => argument is CancellationToken);
-            Func<CancellationToken, Task<Generator>> start = token => CallAsync<Generator>(
+            var place = System.Array.FindIndex(arguments, argument => argument is System.Threading.CancellationToken);
+            System.Func<System.Threading.CancellationToken, System.Threading.Tasks.Task<Generator>> start = token => CallAsync<Generator>(
                 remote, (place < 0 ? arguments.Append(token) : arguments.Select((argument, i) => i == place ? token : argument)).ToArray());
-            return new AsyncItems<T>(start, place < 0 ? CancellationToken.None : (CancellationToken)arguments[place]);
+            return new AsyncItems<T>(start, place < 0 ? System.Threading.CancellationToken.None : (System.Threading.CancellationToken)arguments[place]);
         }
 #endif
 
-        private string DefectOf(MethodInfo method)
+        private string DefectOf(System.Reflection.MethodInfo method)
         {
 #if !NET
             if (_isValueTask)
@@ -5105,7 +5105,7 @@ public sealed class Zhit : IDisposable
             return hasReference ? "it uses ref, in or out; return a tuple or a record" : null;
         }
 
-        private Task<T> CallAsync<T>(Remote remote, object[] arguments)
+        private System.Threading.Tasks.Task<T> CallAsync<T>(Remote remote, object[] arguments)
         {
             var catalog = remote.Hit.KnownCatalog();
             var binding = _last;
@@ -5117,19 +5117,19 @@ public sealed class Zhit : IDisposable
             return catalog == null || binding.Defect != null ? ListAndCallAsync<T>(remote, arguments) : CallAsync<T>(remote, binding, arguments);
         }
 
-        private async Task<T> ListAndCallAsync<T>(Remote remote, object[] arguments)
+        private async System.Threading.Tasks.Task<T> ListAndCallAsync<T>(Remote remote, object[] arguments)
         {
-            var catalog = await remote.Hit.ListAsync(_isAsync, arguments.OfType<CancellationToken>().FirstOrDefault()).ConfigureAwait(false);
+            var catalog = await remote.Hit.ListAsync(_isAsync, arguments.OfType<System.Threading.CancellationToken>().FirstOrDefault()).ConfigureAwait(false);
             var binding = catalog.Bind(this, remote.Owner);
             if (binding.Defect != null)
             {
-                throw new MissingMethodException("cannot call " + Title + ": " + binding.Defect);
+                throw new System.MissingMethodException("cannot call " + Title + ": " + binding.Defect);
             }
 
             return await CallAsync<T>(remote, binding, arguments).ConfigureAwait(false);
         }
 
-        private Task<T> CallAsync<T>(Remote remote, Binding binding, object[] arguments)
+        private System.Threading.Tasks.Task<T> CallAsync<T>(Remote remote, Binding binding, object[] arguments)
         {
             return remote.Hit.CallMethodAsync<T>(remote.Handle == null ? null : remote.Handle.Lease, binding.Name, binding.Arrange(arguments), _isAsync);
         }
@@ -5138,44 +5138,44 @@ public sealed class Zhit : IDisposable
     // Methods of interfaces that have a body. A proxy overrides them like all others.
     private static class Bodies
     {
-        private static readonly ConcurrentDictionary<Type, string> Defects = new ConcurrentDictionary<Type, string>();
+        private static readonly System.Collections.Concurrent.ConcurrentDictionary<System.Type, string> Defects = new System.Collections.Concurrent.ConcurrentDictionary<System.Type, string>();
 
         // Returns null unless an interface implements a method of its base. A proxy does not learn of such a body.
-        public static string DefectOf(Type type)
+        public static string DefectOf(System.Type type)
         {
             return Defects.GetOrAdd(type, own => new[] { own }.Concat(own.GetInterfaces())
-                .SelectMany(one => one.GetMethods(BindingFlags.NonPublic | BindingFlags.Instance)).Where(method => method.IsFinal && !method.IsAbstract)
+                .SelectMany(one => one.GetMethods(System.Reflection.BindingFlags.NonPublic | System.Reflection.BindingFlags.Instance)).Where(method => method.IsFinal && !method.IsAbstract)
                 .Select(method => method.DeclaringType.Name + ": it has a body for " + method.Name + "; move the body to that interface").FirstOrDefault());
         }
 
 #if NET
         // Returns a function of the proxy and the arguments. Only IL can call a virtual method without its override.
-        public static Func<object, object[], object> Compile(MethodInfo method)
+        public static System.Func<object, object[], object> Compile(System.Reflection.MethodInfo method)
         {
-            var caller = new DynamicMethod(method.Name, typeof(object), new[] { typeof(object), typeof(object[]) }, method.Module, true);
+            var caller = new System.Reflection.Emit.DynamicMethod(method.Name, typeof(object), new[] { typeof(object), typeof(object[]) }, method.Module, true);
             var code = caller.GetILGenerator();
-            code.Emit(OpCodes.Ldarg_0);
-            code.Emit(OpCodes.Castclass, method.DeclaringType);
+            code.Emit(System.Reflection.Emit.OpCodes.Ldarg_0);
+            code.Emit(System.Reflection.Emit.OpCodes.Castclass, method.DeclaringType);
             foreach (var parameter in method.GetParameters())
             {
-                code.Emit(OpCodes.Ldarg_1);
-                code.Emit(OpCodes.Ldc_I4, parameter.Position);
-                code.Emit(OpCodes.Ldelem_Ref);
-                code.Emit(OpCodes.Unbox_Any, parameter.ParameterType);
+                code.Emit(System.Reflection.Emit.OpCodes.Ldarg_1);
+                code.Emit(System.Reflection.Emit.OpCodes.Ldc_I4, parameter.Position);
+                code.Emit(System.Reflection.Emit.OpCodes.Ldelem_Ref);
+                code.Emit(System.Reflection.Emit.OpCodes.Unbox_Any, parameter.ParameterType);
             }
 
-            code.Emit(OpCodes.Call, method);
+            code.Emit(System.Reflection.Emit.OpCodes.Call, method);
             if (method.ReturnType == typeof(void))
             {
-                code.Emit(OpCodes.Ldnull);
+                code.Emit(System.Reflection.Emit.OpCodes.Ldnull);
             }
             else
             {
-                code.Emit(OpCodes.Box, method.ReturnType);
+                code.Emit(System.Reflection.Emit.OpCodes.Box, method.ReturnType);
             }
 
-            code.Emit(OpCodes.Ret);
-            return caller.CreateDelegate<Func<object, object[], object>>();
+            code.Emit(System.Reflection.Emit.OpCodes.Ret);
+            return caller.CreateDelegate<System.Func<object, object[], object>>();
         }
 #endif
     }
@@ -5189,12 +5189,12 @@ public sealed class Zhit : IDisposable
         private readonly string _stem; // Null if an attribute gives the exact name.
 
         // `stem` is the name without a prefix or suffix of .NET, such as Async.
-        public Spelling(string own, string stem, params ICustomAttributeProvider[] places)
+        public Spelling(string own, string stem, params System.Reflection.ICustomAttributeProvider[] places)
         {
             var exact = places.Where(place => place != null).SelectMany(place => place.GetCustomAttributes(typeof(ServerNameAttribute), false))
                 .Cast<ServerNameAttribute>().FirstOrDefault();
             Own = own;
-            Usual = exact != null ? exact.Name : Regex.Replace(stem, "(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])", "_").ToLowerInvariant();
+            Usual = exact != null ? exact.Name : System.Text.RegularExpressions.Regex.Replace(stem, "(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])", "_").ToLowerInvariant();
             _stem = exact != null ? null : stem;
         }
 
@@ -5212,30 +5212,30 @@ public sealed class Zhit : IDisposable
         // This and the next method return a stem.
         public static string OfInterface(string name)
         {
-            return Regex.Replace(name, "^I(?=[A-Z])", "");
+            return System.Text.RegularExpressions.Regex.Replace(name, "^I(?=[A-Z])", "");
         }
 
         public static string OfMethod(string name)
         {
-            return Regex.Replace(name, "(?<=.)Async$", "");
+            return System.Text.RegularExpressions.Regex.Replace(name, "(?<=.)Async$", "");
         }
 
         // Returns the names that fit best. Several names are a tie.
-        public string[] AllIn(IEnumerable<string> names)
+        public string[] AllIn(System.Collections.Generic.IEnumerable<string> names)
         {
             var best = names.Distinct().ToLookup(Fit).Where(group => group.Key > 0).OrderBy(group => group.Key).LastOrDefault();
-            return best == null ? Array.Empty<string>() : best.ToArray();
+            return best == null ? System.Array.Empty<string>() : best.ToArray();
         }
 
         // Returns -1 unless one name fits best.
-        public int IndexIn(IList<string> names)
+        public int IndexIn(System.Collections.Generic.IList<string> names)
         {
             int found = -1, best = 0;
             for (var i = 0; i < names.Count; i++)
             {
                 var fit = Fit(names[i]);
                 found = fit > best ? i : fit == best ? -1 : found;
-                best = Math.Max(best, fit);
+                best = System.Math.Max(best, fit);
             }
 
             return found;
@@ -5243,7 +5243,7 @@ public sealed class Zhit : IDisposable
 
         public static bool AreAlike(string one, string other)
         {
-            return string.Equals(one.Replace("_", ""), other.Replace("_", ""), StringComparison.OrdinalIgnoreCase);
+            return string.Equals(one.Replace("_", ""), other.Replace("_", ""), System.StringComparison.OrdinalIgnoreCase);
         }
 
         // Returns 0 for another name, and more for a closer one.
@@ -5264,7 +5264,7 @@ public sealed class Zhit : IDisposable
         public readonly string Text;
         public readonly string Owner; // Empty for a method of the server itself.
         public readonly string Name;
-        public readonly List<Parameter> Parameters = new List<Parameter>();
+        public readonly System.Collections.Generic.List<Parameter> Parameters = new System.Collections.Generic.List<Parameter>();
         public readonly bool TakesMore;
         public readonly Shape Result; // Null if the server does not say.
         public readonly bool SendsPieces;
@@ -5287,7 +5287,7 @@ public sealed class Zhit : IDisposable
 
         public Signature(string text)
         {
-            var parts = Regex.Match(text, @"\A\s*(?:(\w+)\s*\.\s*)?([^\s(]+)\s*\(([^)]*)\)\s*(?:->(.*))?", RegexOptions.Singleline).Groups;
+            var parts = System.Text.RegularExpressions.Regex.Match(text, @"\A\s*(?:(\w+)\s*\.\s*)?([^\s(]+)\s*\(([^)]*)\)\s*(?:->(.*))?", System.Text.RegularExpressions.RegexOptions.Singleline).Groups;
             var needsName = false;
             Text = text;
             Owner = parts[1].Value;
@@ -5296,7 +5296,7 @@ public sealed class Zhit : IDisposable
             foreach (var word in parts[3].Value.Split(',').Select(one => one.Trim()).Where(one => one.Length > 0 && one != "/"))
             {
                 needsName |= word[0] == '*';
-                TakesMore |= word == "..." || Regex.IsMatch(word, @"\A\*\w");
+                TakesMore |= word == "..." || System.Text.RegularExpressions.Regex.IsMatch(word, @"\A\*\w");
                 if (word[0] != '*' && word != "...")
                 {
                     Parameters.Add(new Parameter(word, needsName));
@@ -5319,7 +5319,7 @@ public sealed class Zhit : IDisposable
         public readonly bool IsOptional;
         public readonly bool NeedsName;
 
-        private volatile HashSet<string> _kinds;
+        private volatile System.Collections.Generic.HashSet<string> _kinds;
 
         public Parameter(Listed exact, bool isNative)
         {
@@ -5331,18 +5331,18 @@ public sealed class Zhit : IDisposable
 
         public Parameter(string text, bool needsName)
         {
-            var parts = Regex.Match(text, @"\A(.*?)(\w+)\s*((?:\[[^\]]*\]\s*)*)(=.*)?\z", RegexOptions.Singleline).Groups;
+            var parts = System.Text.RegularExpressions.Regex.Match(text, @"\A(.*?)(\w+)\s*((?:\[[^\]]*\]\s*)*)(=.*)?\z", System.Text.RegularExpressions.RegexOptions.Singleline).Groups;
             Name = parts[2].Value;
             Shape = parts[1].Length == 0 ? null : new Shape(parts[1].Value + parts[3].Value);
             IsOptional = parts[4].Success || (Shape != null && Shape.Kind == "?");
             NeedsName = needsName;
         }
 
-        public HashSet<string> KindsIn(Catalog catalog)
+        public System.Collections.Generic.HashSet<string> KindsIn(Catalog catalog)
         {
             if (_kinds == null)
             {
-                var kinds = new HashSet<string>();
+                var kinds = new System.Collections.Generic.HashSet<string>();
                 catalog.CollectKinds(Shape, kinds);
                 _kinds = kinds;
             }
@@ -5356,7 +5356,7 @@ public sealed class Zhit : IDisposable
     {
         public readonly string Text;
         public readonly string Kind; // The name of a type, "[]" for a list, "?" for an optional value, or a name with "<>", such as "map<>".
-        public readonly Shape[] Items = Array.Empty<Shape>();
+        public readonly Shape[] Items = System.Array.Empty<Shape>();
 
         public Shape(string text, int depth = 0)
         {
@@ -5365,8 +5365,8 @@ public sealed class Zhit : IDisposable
                 throw InvalidReply("a type is nested more than " + MaxDepth + " deep (MaxDepth)");
             }
 
-            Text = Kind = Regex.Replace(text, @"\s", "");
-            var outer = Regex.Match(Text, @"\A(?:(?<items>.+)(?:\[\w*\]|\?)|(?<name>\w+)<(?<items>.+)>)\z");
+            Text = Kind = System.Text.RegularExpressions.Regex.Replace(text, @"\s", "");
+            var outer = System.Text.RegularExpressions.Regex.Match(Text, @"\A(?:(?<items>.+)(?:\[\w*\]|\?)|(?<name>\w+)<(?<items>.+)>)\z");
             if (outer.Success)
             {
                 var last = Text[Text.Length - 1];
@@ -5380,7 +5380,7 @@ public sealed class Zhit : IDisposable
             get { return Items[Items.Length - 1]; }
         }
 
-        private static IEnumerable<string> Split(string list)
+        private static System.Collections.Generic.IEnumerable<string> Split(string list)
         {
             int start = 0, depth = 0;
             for (var i = 0; i < list.Length; i++)
@@ -5400,11 +5400,11 @@ public sealed class Zhit : IDisposable
     // An object within `types` of the reply to `list`.
     private sealed class Listed
     {
-        private readonly Dictionary<string, object> _members;
+        private readonly System.Collections.Generic.Dictionary<string, object> _members;
 
         public Listed(object json)
         {
-            _members = Expect<Dictionary<string, object>>(json, "an item of the types");
+            _members = Expect<System.Collections.Generic.Dictionary<string, object>>(json, "an item of the types");
         }
 
         public string Name
@@ -5422,12 +5422,12 @@ public sealed class Zhit : IDisposable
             return _members.ContainsKey(key);
         }
 
-        public List<object> Values(string key)
+        public System.Collections.Generic.List<object> Values(string key)
         {
-            return Has(key) ? Expect<List<object>>(this[key], "the list of " + key) : new List<object>();
+            return Has(key) ? Expect<System.Collections.Generic.List<object>>(this[key], "the list of " + key) : new System.Collections.Generic.List<object>();
         }
 
-        public List<Listed> All(string key)
+        public System.Collections.Generic.List<Listed> All(string key)
         {
             return Values(key).ConvertAll(json => new Listed(json));
         }
@@ -5444,12 +5444,12 @@ public sealed class Zhit : IDisposable
         public readonly string Name;
         public readonly string PythonClass;
         public readonly bool IsFlags;
-        public readonly List<string> Names;
-        public readonly List<long?> Numbers; // A member of Python may have another value.
+        public readonly System.Collections.Generic.List<string> Names;
+        public readonly System.Collections.Generic.List<long?> Numbers; // A member of Python may have another value.
 
         public Enumeration(Listed listed)
         {
-            var values = new ValueReader(null, Array.Empty<Array>(), false);
+            var values = new ValueReader(null, System.Array.Empty<System.Array>(), false);
             Name = listed.Name;
             PythonClass = listed["class"] as string;
             IsFlags = listed.Has("flags");
@@ -5461,26 +5461,26 @@ public sealed class Zhit : IDisposable
     // The reply to `list`. Many Hits share it.
     private sealed class Catalog
     {
-        public static readonly Catalog None = new Catalog(new List<object>(), null, null);
+        public static readonly Catalog None = new Catalog(new System.Collections.Generic.List<object>(), null, null);
 
-        public readonly ILookup<string, Signature> Methods; // By their owner, with the inherited ones.
-        public readonly List<Signature> Records;
-        public readonly List<Enumeration> Enums;
-        public readonly List<string> Classes;
-        public readonly ILookup<string, string> Bases;
-        public readonly List<string> Errors;
+        public readonly System.Linq.ILookup<string, Signature> Methods; // By their owner, with the inherited ones.
+        public readonly System.Collections.Generic.List<Signature> Records;
+        public readonly System.Collections.Generic.List<Enumeration> Enums;
+        public readonly System.Collections.Generic.List<string> Classes;
+        public readonly System.Linq.ILookup<string, string> Bases;
+        public readonly System.Collections.Generic.List<string> Errors;
         public readonly bool IsNative;
         public readonly bool HasAnnotations;
 
-        private readonly ILookup<string, Listed> _declared; // By "Owner.method".
-        private readonly ConcurrentDictionary<Tuple<Operation, string>, Binding> _bindings = new ConcurrentDictionary<Tuple<Operation, string>, Binding>();
+        private readonly System.Linq.ILookup<string, Listed> _declared; // By "Owner.method".
+        private readonly System.Collections.Concurrent.ConcurrentDictionary<System.Tuple<Operation, string>, Binding> _bindings = new System.Collections.Concurrent.ConcurrentDictionary<System.Tuple<Operation, string>, Binding>();
 
         // Takes the keys of the reply. Servers up to 0.5.0 have no types.
         public Catalog(object value, object records, object exactTypes)
         {
-            var types = new Listed(exactTypes ?? new Dictionary<string, object>());
+            var types = new Listed(exactTypes ?? new System.Collections.Generic.Dictionary<string, object>());
             var methods = Parse(value);
-            var plainRecords = Parse(records ?? new List<object>());
+            var plainRecords = Parse(records ?? new System.Collections.Generic.List<object>());
             HasAnnotations = "python".Equals(types["language"]);
             IsNative = exactTypes != null ? !HasAnnotations
                 : methods.Exists(method => method.Result != null || method.Parameters.Exists(parameter => parameter.Shape != null));
@@ -5497,20 +5497,20 @@ public sealed class Zhit : IDisposable
         }
 
         // The types of handles that have methods.
-        public IEnumerable<string> Owners
+        public System.Collections.Generic.IEnumerable<string> Owners
         {
             get { return Methods.Select(group => group.Key).Where(owner => owner.Length > 0); }
         }
 
         public Binding Bind(Operation operation, string owner)
         {
-            return _bindings.GetOrAdd(Tuple.Create(operation, owner), key => new Binding(this, key.Item1, key.Item2));
+            return _bindings.GetOrAdd(System.Tuple.Create(operation, owner), key => new Binding(this, key.Item1, key.Item2));
         }
 
         // Returns the class, and then all its ancestors.
-        public List<string> Lineage(string owner)
+        public System.Collections.Generic.List<string> Lineage(string owner)
         {
-            var all = new List<string> { owner };
+            var all = new System.Collections.Generic.List<string> { owner };
             for (var i = 0; i < all.Count; i++)
             {
                 all.InsertRange(i + 1, Bases[all[i]].Except(all).ToList());
@@ -5520,13 +5520,13 @@ public sealed class Zhit : IDisposable
         }
 
         // Returns the classes in the lineage that have a method of this name themselves.
-        public List<string> Declarers(string owner, string method)
+        public System.Collections.Generic.List<string> Declarers(string owner, string method)
         {
             return Lineage(owner).FindAll(one => _declared.Contains(one + "." + method));
         }
 
         // Adds the kinds of a type and of all its parts.
-        public void CollectKinds(Shape shape, HashSet<string> kinds)
+        public void CollectKinds(Shape shape, System.Collections.Generic.HashSet<string> kinds)
         {
             var record = kinds.Add(shape.Kind) ? Records.Find(one => one.Name == shape.Kind) : null;
             foreach (var part in record == null ? shape.Items : record.Parameters.Select(field => field.Shape))
@@ -5535,13 +5535,13 @@ public sealed class Zhit : IDisposable
             }
         }
 
-        private static List<Signature> Parse(object list)
+        private static System.Collections.Generic.List<Signature> Parse(object list)
         {
-            return Expect<List<object>>(list, "the list of signatures").ConvertAll(text => new Signature(Expect<string>(text, "a signature")));
+            return Expect<System.Collections.Generic.List<object>>(list, "the list of signatures").ConvertAll(text => new Signature(Expect<string>(text, "a signature")));
         }
 
         // If several ancestors have the method, its text shows which one the server has chosen.
-        private Signature WithTypes(Signature plain, ILookup<string, Signature> all)
+        private Signature WithTypes(Signature plain, System.Linq.ILookup<string, Signature> all)
         {
             var declarers = Declarers(plain.Owner, plain.Name).FindAll(owner => all[owner + "." + plain.Name].Any(plain.IsLike));
             var nearest = declarers.Except(declarers.SelectMany(owner => Lineage(owner).Skip(1))).FirstOrDefault();
@@ -5559,7 +5559,7 @@ public sealed class Zhit : IDisposable
         public readonly string Defect; // Null unless the server lacks the method.
         public readonly Parameter[] Targets; // For each parameter of the operation. Null for an option, and if the server has none.
 
-        private readonly ParameterInfo[] _parameters;
+        private readonly System.Reflection.ParameterInfo[] _parameters;
         private readonly bool _hasNames;
 
         public Binding(Catalog catalog, Operation operation, string owner)
@@ -5580,19 +5580,19 @@ public sealed class Zhit : IDisposable
             }
 
             _parameters = operation.Parameters;
-            Targets = FindTargets(Signature == null ? new List<Parameter>() : Signature.Parameters);
+            Targets = FindTargets(Signature == null ? new System.Collections.Generic.List<Parameter>() : Signature.Parameters);
             _hasNames = Targets.Any(target => target != null && target.NeedsName);
         }
 
         // Leaves out null for options, and for parameters that are optional on both sides. The arguments after such a gap get their names.
         public object[] Arrange(object[] arguments)
         {
-            if (!_hasNames && Array.IndexOf(arguments, null) < 0)
+            if (!_hasNames && System.Array.IndexOf(arguments, null) < 0)
             {
                 return arguments;
             }
 
-            var arranged = new List<object>(arguments.Length);
+            var arranged = new System.Collections.Generic.List<object>(arguments.Length);
             var hasGap = false;
             for (var i = 0; i < arguments.Length; i++)
             {
@@ -5610,17 +5610,17 @@ public sealed class Zhit : IDisposable
             return arranged.ToArray();
         }
 
-        private static bool IsNullByDefault(ParameterInfo parameter)
+        private static bool IsNullByDefault(System.Reflection.ParameterInfo parameter)
         {
             return parameter.IsOptional && parameter.DefaultValue == null;
         }
 
         // Parameters match by position, except for Python's keyword-only ones.
-        private Parameter[] FindTargets(List<Parameter> theirs)
+        private Parameter[] FindTargets(System.Collections.Generic.List<Parameter> theirs)
         {
-            var positional = new Queue<Parameter>(theirs.Where(one => !one.NeedsName));
+            var positional = new System.Collections.Generic.Queue<Parameter>(theirs.Where(one => !one.NeedsName));
             var named = theirs.FindAll(one => one.NeedsName);
-            return Array.ConvertAll(_parameters, own =>
+            return System.Array.ConvertAll(_parameters, own =>
             {
                 var index = new Spelling(own.Name, own.Name, own).IndexIn(named.ConvertAll(one => one.Name));
                 return Operation.IsOption(own) ? null : index >= 0 ? named[index] : positional.Count > 0 ? positional.Dequeue() : null;
@@ -5632,30 +5632,30 @@ public sealed class Zhit : IDisposable
     private sealed class Comparison
     {
         private readonly Catalog _catalog;
-        private readonly List<string> _differences = new List<string>();
-        private readonly HashSet<object> _seen = new HashSet<object>(); // Types may refer to themselves.
+        private readonly System.Collections.Generic.List<string> _differences = new System.Collections.Generic.List<string>();
+        private readonly System.Collections.Generic.HashSet<object> _seen = new System.Collections.Generic.HashSet<object>(); // Types may refer to themselves.
 
         private Comparison(Catalog catalog)
         {
             _catalog = catalog;
         }
 
-        public static List<string> Run(Type type, Catalog catalog)
+        public static System.Collections.Generic.List<string> Run(System.Type type, Catalog catalog)
         {
             var comparison = new Comparison(catalog);
             comparison.CompareMethods(type, "");
             return comparison._differences.Distinct().ToList();
         }
 
-        private static IEnumerable<Operation> OperationsOf(Type type)
+        private static System.Collections.Generic.IEnumerable<Operation> OperationsOf(System.Type type)
         {
-            return new[] { type }.Concat(type.GetInterfaces()).SelectMany(one => one.GetMethods(BindingFlags.Public | BindingFlags.Instance))
+            return new[] { type }.Concat(type.GetInterfaces()).SelectMany(one => one.GetMethods(System.Reflection.BindingFlags.Public | System.Reflection.BindingFlags.Instance))
                 .Where(method => method.IsVirtual).Select(Operation.Of).Where(one => !one.IsDispose && (one.Method.IsAbstract || one.Defect != null));
         }
 
-        private void CompareMethods(Type type, string owner)
+        private void CompareMethods(System.Type type, string owner)
         {
-            if (!_seen.Add(Tuple.Create(type, owner)))
+            if (!_seen.Add(System.Tuple.Create(type, owner)))
             {
                 return;
             }
@@ -5694,7 +5694,7 @@ public sealed class Zhit : IDisposable
         }
 
         // Returns whether both sides replace this method of a base. Its signature may then differ.
-        private bool IsHidden(Operation operation, Type type, string owner)
+        private bool IsHidden(Operation operation, System.Type type, string owner)
         {
             var method = operation.Method;
             return _catalog.Declarers(owner, _catalog.Bind(operation, owner).Name).Count > 1
@@ -5702,7 +5702,7 @@ public sealed class Zhit : IDisposable
         }
 
         // Returns the class with the name of the interface, or else the first one that has most of its methods.
-        private string ClassFor(Type type, List<string> classes)
+        private string ClassFor(System.Type type, System.Collections.Generic.List<string> classes)
         {
             var name = new Spelling(type.Name, Spelling.OfInterface(type.Name), type);
             var nearest = classes.OrderBy(owner => OperationsOf(type).Count(one => _catalog.Bind(one, owner).Defect != null));
@@ -5738,7 +5738,7 @@ public sealed class Zhit : IDisposable
         }
 
         // Finds the interfaces in a type about which the server says nothing.
-        private void Explore(Type type)
+        private void Explore(System.Type type)
         {
             if (!_seen.Add(type))
             {
@@ -5753,51 +5753,51 @@ public sealed class Zhit : IDisposable
 
             var record = RecordType.Of(type);
             var parts = type.IsArray ? new[] { type.GetElementType() } : type.GetGenericArguments();
-            Array.ForEach(record == null ? parts : Array.ConvertAll(record.Fields, field => field.Declared), Explore);
+            System.Array.ForEach(record == null ? parts : System.Array.ConvertAll(record.Fields, field => field.Declared), Explore);
         }
 
         // Finds the methods whose calls fail with any server.
-        private static readonly Type[] OncePerCall = { typeof(CancellationToken), typeof(Stream), typeof(Into), typeof(IProgress<Progress>) };
+        private static readonly System.Type[] OncePerCall = { typeof(System.Threading.CancellationToken), typeof(System.IO.Stream), typeof(Into), typeof(System.IProgress<Progress>) };
 
-        private static readonly Type[] Received =
+        private static readonly System.Type[] Received =
         {
-            typeof(string), typeof(bool), typeof(long), typeof(double), typeof(byte[]), typeof(Guid), typeof(Handle), typeof(Generator), typeof(Marker),
-            typeof(List<object>), typeof(Dictionary<string, object>), typeof(Dictionary<object, object>),
+            typeof(string), typeof(bool), typeof(long), typeof(double), typeof(byte[]), typeof(System.Guid), typeof(Handle), typeof(Generator), typeof(Marker),
+            typeof(System.Collections.Generic.List<object>), typeof(System.Collections.Generic.Dictionary<string, object>), typeof(System.Collections.Generic.Dictionary<object, object>),
         };
 
-        private static bool CanTravel(Type declared, bool isSent)
+        private static bool CanTravel(System.Type declared, bool isSent)
         {
             var target = Target.Of(Target.Of(declared).Plain);
             var type = target.Plain;
-            var code = Type.GetTypeCode(type);
+            var code = System.Type.GetTypeCode(type);
             var item = target.ItemType ?? (isSent ? null : Generator.ItemTypeOf(type));
             if (item != null || type.IsArray)
             {
                 return item != null && CanTravel(item, isSent);
             }
 
-            if (isSent && (type.IsInterface || code != TypeCode.Object || typeof(IEnumerable).IsAssignableFrom(type) || typeof(IConvertible).IsAssignableFrom(type)))
+            if (isSent && (type.IsInterface || code != System.TypeCode.Object || typeof(System.Collections.IEnumerable).IsAssignableFrom(type) || typeof(System.IConvertible).IsAssignableFrom(type)))
             {
                 return Generator.ItemTypeOf(type) == null;
             }
 
-            var mayBeDerived = isSent && !type.IsSealed && (RecordType.IsOfApplication(type) || type == typeof(Enum) || type == typeof(EventArgs));
-            return mayBeDerived || (code >= TypeCode.SByte && code <= TypeCode.Decimal) || Times.KindOf(type) != null || target.Concrete != null
+            var mayBeDerived = isSent && !type.IsSealed && (RecordType.IsOfApplication(type) || type == typeof(System.Enum) || type == typeof(System.EventArgs));
+            return mayBeDerived || (code >= System.TypeCode.SByte && code <= System.TypeCode.Decimal) || Times.KindOf(type) != null || target.Concrete != null
                 || Remote.IsInterface(type) || TupleType.Of(type) != null || RecordType.Of(type) != null
-                || (Array.Exists(Received, type.IsAssignableFrom) && !(isSent && type == typeof(Generator)));
+                || (System.Array.Exists(Received, type.IsAssignableFrom) && !(isSent && type == typeof(Generator)));
         }
 
-        private static IEnumerable<string> ObstaclesOf(Operation operation)
+        private static System.Collections.Generic.IEnumerable<string> ObstaclesOf(Operation operation)
         {
-            var needed = operation.Parameters.Where(one => !one.IsOptional || one.ParameterType == typeof(CancellationToken)).ToList();
+            var needed = operation.Parameters.Where(one => !one.IsOptional || one.ParameterType == typeof(System.Threading.CancellationToken)).ToList();
             foreach (var type in OncePerCall.Where(once => needed.Count(one => once.IsAssignableFrom(one.ParameterType)) > 1))
             {
-                yield return operation.Title + ": a call takes only one " + Describe(type) + (type == typeof(Stream) ? "; to receive, declare Zhit.Into" : "");
+                yield return operation.Title + ": a call takes only one " + Describe(type) + (type == typeof(System.IO.Stream) ? "; to receive, declare Zhit.Into" : "");
             }
 
             foreach (var own in needed.Where(one => !Operation.IsOption(one) && one.ParameterType != typeof(Named)))
             {
-                if (!typeof(Stream).IsAssignableFrom(own.ParameterType) && !CanTravel(own.ParameterType, true))
+                if (!typeof(System.IO.Stream).IsAssignableFrom(own.ParameterType) && !CanTravel(own.ParameterType, true))
                 {
                     yield return operation.Title + ", parameter " + own.Name + ": the client cannot send " + Describe(own.ParameterType);
                 }
@@ -5809,14 +5809,14 @@ public sealed class Zhit : IDisposable
             }
         }
 
-        private static string Describe(Type type)
+        private static string Describe(System.Type type)
         {
             var arguments = type.IsGenericType ? "<" + string.Join(", ", type.GetGenericArguments().Select(Describe)) + ">" : "";
             return type.IsArray ? Describe(type.GetElementType()) + "[]" : type.Name.Split('`')[0] + arguments;
         }
 
         // A page can send more kinds of collections than it can receive. Returns null for other types.
-        private static Type ItemTypeOf(Type type, bool isSent)
+        private static System.Type ItemTypeOf(System.Type type, bool isSent)
         {
             var item = Target.Of(type).ItemType;
             if (item != null || !isSent || type == typeof(string))
@@ -5824,16 +5824,16 @@ public sealed class Zhit : IDisposable
                 return item;
             }
 
-            return type.GetInterfaces().Where(one => one.IsGenericType && one.GetGenericTypeDefinition() == typeof(IEnumerable<>))
+            return type.GetInterfaces().Where(one => one.IsGenericType && one.GetGenericTypeDefinition() == typeof(System.Collections.Generic.IEnumerable<>))
                 .Select(one => one.GetGenericArguments()[0]).FirstOrDefault();
         }
 
-        private static bool IsBytes(Type type)
+        private static bool IsBytes(System.Type type)
         {
             return Target.Of(type).ItemType == typeof(byte) && (type.IsArray || type.IsValueType);
         }
 
-        private void Compare(string place, Type type, Shape shape, bool isSent)
+        private void Compare(string place, System.Type type, Shape shape, bool isSent)
         {
             if (shape == null)
             {
@@ -5846,12 +5846,12 @@ public sealed class Zhit : IDisposable
         }
 
         // The size of an integer is no difference, because each call checks its value.
-        private bool Fits(Type declared, Shape shape, bool isSent)
+        private bool Fits(System.Type declared, Shape shape, bool isSent)
         {
-            var type = Nullable.GetUnderlyingType(declared) ?? declared;
-            var code = Type.GetTypeCode(type);
-            var isInteger = code >= TypeCode.SByte && code <= TypeCode.UInt64;
-            var isReal = code == TypeCode.Double || code == TypeCode.Single;
+            var type = System.Nullable.GetUnderlyingType(declared) ?? declared;
+            var code = System.Type.GetTypeCode(type);
+            var isInteger = code >= System.TypeCode.SByte && code <= System.TypeCode.UInt64;
+            var isReal = code == System.TypeCode.Double || code == System.TypeCode.Single;
             if (type == typeof(object) || type == typeof(Marker))
             {
                 return true;
@@ -5872,21 +5872,21 @@ public sealed class Zhit : IDisposable
                 case "int64":
                 case "int16":
                 case "uint8":
-                    return isInteger || (!isSent && (isReal || code == TypeCode.Decimal));
+                    return isInteger || (!isSent && (isReal || code == System.TypeCode.Decimal));
                 case "float":
                 case "double":
-                    return isSent ? isInteger || isReal : code == TypeCode.Double || (isReal && shape.Kind == "float");
+                    return isSent ? isInteger || isReal : code == System.TypeCode.Double || (isReal && shape.Kind == "float");
                 case "void":
                     return false;
                 case "bool":
-                    return code == TypeCode.Boolean;
+                    return code == System.TypeCode.Boolean;
                 case "text":
                 case "text|bytes":
-                    return code == TypeCode.String || (isSent ? code == TypeCode.Char || (shape.Kind != "text" && IsBytes(type)) : type.IsEnum);
+                    return code == System.TypeCode.String || (isSent ? code == System.TypeCode.Char || (shape.Kind != "text" && IsBytes(type)) : type.IsEnum);
                 case "bytes":
                     return isSent ? IsBytes(type) : Target.Of(type).ItemType == typeof(byte);
                 case "stream":
-                    return IsBytes(type) || typeof(Stream).IsAssignableFrom(type);
+                    return IsBytes(type) || typeof(System.IO.Stream).IsAssignableFrom(type);
                 case "?":
                     return (isSent || !type.IsValueType || type != declared) && Fits(type, shape.Item, isSent);
                 case "[]":
@@ -5901,25 +5901,25 @@ public sealed class Zhit : IDisposable
                     var item = isSent ? ItemTypeOf(type, true) : Generator.ItemTypeOf(type);
                     return item != null ? Fits(item, shape.Item, isSent) : !isSent && type.IsAssignableFrom(typeof(Generator));
                 case "timedelta":
-                    return type == typeof(TimeSpan) || (isSent && _catalog.IsNative && (isInteger || isReal));
+                    return type == typeof(System.TimeSpan) || (isSent && _catalog.IsNative && (isInteger || isReal));
                 case "datetime":
-                    return Times.KindOf(type) == shape.Kind || (isSent && _catalog.IsNative && code == TypeCode.String);
+                    return Times.KindOf(type) == shape.Kind || (isSent && _catalog.IsNative && code == System.TypeCode.String);
                 default:
                     return _catalog.IsNative ? FitsHandle(type, shape.Kind, isSent) : FitsPython(type, shape.Kind);
             }
         }
 
-        private bool FitsPython(Type type, string kind)
+        private bool FitsPython(System.Type type, string kind)
         {
             switch (kind)
             {
                 case "date":
                 case "time":
-                    return Times.KindOf(type) == kind || (kind == "date" && type == typeof(DateTime));
+                    return Times.KindOf(type) == kind || (kind == "date" && type == typeof(System.DateTime));
                 case "decimal":
                     return type == typeof(decimal);
                 case "uuid":
-                    return type == typeof(Guid);
+                    return type == typeof(System.Guid);
                 case "path":
                     return type == typeof(string);
                 default:
@@ -5928,10 +5928,10 @@ public sealed class Zhit : IDisposable
             }
         }
 
-        private bool FitsMap(Type type, Shape shape, bool isSent)
+        private bool FitsMap(System.Type type, Shape shape, bool isSent)
         {
             var pair = type.GetGenericArguments();
-            var isMap = Target.Of(type).Concrete != null || (isSent && typeof(IDictionary).IsAssignableFrom(type));
+            var isMap = Target.Of(type).Concrete != null || (isSent && typeof(System.Collections.IDictionary).IsAssignableFrom(type));
             if (!isMap || pair.Length != 2)
             {
                 return isMap;
@@ -5941,15 +5941,15 @@ public sealed class Zhit : IDisposable
         }
 
         // Servers of 0.5.0 list no tuples, so their pages may rely on an optional item that is never null.
-        private bool FitsTuple(Type type, Shape[] items, bool isSent)
+        private bool FitsTuple(System.Type type, Shape[] items, bool isSent)
         {
             var itemType = ItemTypeOf(type, isSent);
-            var parts = itemType != null ? Array.ConvertAll(items, item => itemType) : PartsOf(type, isSent);
-            return parts == null ? type.IsAssignableFrom(typeof(List<object>))
+            var parts = itemType != null ? System.Array.ConvertAll(items, item => itemType) : PartsOf(type, isSent);
+            return parts == null ? type.IsAssignableFrom(typeof(System.Collections.Generic.List<object>))
                 : parts.Length == items.Length && parts.Zip(items, (part, item) => Fits(part, item.Kind == "?" ? item.Item : item, isSent)).All(fits => fits);
         }
 
-        private bool FitsEnum(Type type, Enumeration theirs, bool isInteger, bool isSent)
+        private bool FitsEnum(System.Type type, Enumeration theirs, bool isInteger, bool isSent)
         {
             if (type.IsEnum)
             {
@@ -5963,7 +5963,7 @@ public sealed class Zhit : IDisposable
         }
 
         // The receiver must know each member of the sender. Flags travel as numbers, except to a C server.
-        private void CompareMembers(Type type, Enumeration theirs, bool isSent)
+        private void CompareMembers(System.Type type, Enumeration theirs, bool isSent)
         {
             var own = EnumType.Of(type);
             CompareClass(type.Name, own.PythonClass, isSent ? theirs.PythonClass : null);
@@ -5993,7 +5993,7 @@ public sealed class Zhit : IDisposable
             }
         }
 
-        private bool FitsList(Type type, Shape item, bool isSent)
+        private bool FitsList(System.Type type, Shape item, bool isSent)
         {
             if (isSent && IsBytes(type))
             {
@@ -6006,15 +6006,15 @@ public sealed class Zhit : IDisposable
         }
 
         // Returns null unless the type has a fixed number of items.
-        private static Type[] PartsOf(Type type, bool isSent)
+        private static System.Type[] PartsOf(System.Type type, bool isSent)
         {
             var tuple = TupleType.Of(type);
             var record = isSent ? null : RecordType.Of(type);
-            return tuple != null ? tuple.ItemTypes : record != null && record.IsPositional ? Array.ConvertAll(record.Fields, field => field.Declared) : null;
+            return tuple != null ? tuple.ItemTypes : record != null && record.IsPositional ? System.Array.ConvertAll(record.Fields, field => field.Declared) : null;
         }
 
         // An argument may have a derived class.
-        private bool FitsHandle(Type type, string owner, bool isSent)
+        private bool FitsHandle(System.Type type, string owner, bool isSent)
         {
             if (Remote.IsInterface(type))
             {
@@ -6025,10 +6025,10 @@ public sealed class Zhit : IDisposable
             return Remote.IsInterface(type) || type.IsAssignableFrom(typeof(Handle));
         }
 
-        private bool FitsRecord(Type type, Signature theirs, bool isSent)
+        private bool FitsRecord(System.Type type, Signature theirs, bool isSent)
         {
             var record = RecordType.Of(type);
-            if (record != null && _seen.Add(Tuple.Create(record, theirs, isSent)))
+            if (record != null && _seen.Add(System.Tuple.Create(record, theirs, isSent)))
             {
                 CompareFields(record, theirs, isSent);
             }
@@ -6068,8 +6068,8 @@ public sealed class Zhit : IDisposable
         private readonly Catalog _catalog;
         private readonly bool _isFramework;
         private readonly TypeNames _types;
-        private readonly Dictionary<string, string> _methods;
-        private readonly List<string> _lines = new List<string>();
+        private readonly System.Collections.Generic.Dictionary<string, string> _methods;
+        private readonly System.Collections.Generic.List<string> _lines = new System.Collections.Generic.List<string>();
 
         private SourceWriter(Catalog catalog, string root, bool isFramework)
         {
@@ -6101,7 +6101,7 @@ public sealed class Zhit : IDisposable
 
         private static string Escape(string text, string letters)
         {
-            return Regex.Replace(text, letters, found => "\\u" + ((int)found.Value[0]).ToString("x4", CultureInfo.InvariantCulture));
+            return System.Text.RegularExpressions.Regex.Replace(text, letters, found => "\\u" + ((int)found.Value[0]).ToString("x4", System.Globalization.CultureInfo.InvariantCulture));
         }
 
         private static string Quote(string text)
@@ -6114,7 +6114,7 @@ public sealed class Zhit : IDisposable
             return isFound ? "" : "[Zhit.ServerName(" + Quote(name) + ")] ";
         }
 
-        private static bool Finds(string identifier, string stem, string name, IEnumerable<string> names)
+        private static bool Finds(string identifier, string stem, string name, System.Collections.Generic.IEnumerable<string> names)
         {
             return new Spelling(identifier, stem).AllIn(names).SequenceEqual(new[] { name });
         }
@@ -6124,7 +6124,7 @@ public sealed class Zhit : IDisposable
             return name == null ? "" : "[Zhit.PythonClass(" + Quote(name) + (isNamedTuple ? ", IsNamedTuple = true" : "") + ")]";
         }
 
-        private void AddType(string attributes, string head, IEnumerable<string> members)
+        private void AddType(string attributes, string head, System.Collections.Generic.IEnumerable<string> members)
         {
             _lines.Add("");
             _lines.AddRange(new[] { attributes.Trim(), "public " + head }.Where(line => line.Length > 0));
@@ -6142,7 +6142,7 @@ public sealed class Zhit : IDisposable
         }
 
         // A method that needs `text|bytes` has a second form, which takes bytes.
-        private static IEnumerable<bool> FormsOf(Signature method)
+        private static System.Collections.Generic.IEnumerable<bool> FormsOf(Signature method)
         {
             yield return false;
             if (method.Parameters.Exists(TakesBytes))
@@ -6193,7 +6193,7 @@ public sealed class Zhit : IDisposable
             var lastNeeded = all.FindLastIndex(one => !one.IsOptional && !one.NeedsName);
             var optional = all.Where((one, i) => one.IsOptional && i > lastNeeded).ToList();
             var names = new Identifiers("cancellationToken", method.SendsPieces ? "output" : "");
-            Func<Parameter, string> declare = one =>
+            System.Func<Parameter, string> declare = one =>
             {
                 var type = asBytes && TakesBytes(one) ? "byte[]" : _types.Of(one.Shape, true, optional.Contains(one), !hasOnlyTypes);
                 var own = names.Take(Identifiers.Camel(Identifiers.Pascal(one.Name)));
@@ -6241,8 +6241,8 @@ public sealed class Zhit : IDisposable
             var members = listed.Names.Select((name, i) =>
             {
                 var own = names.Take(Identifiers.Pascal(name));
-                var isFound = Finds(own, own, name, listed.Names) && (_catalog.IsNative || name.Equals(new Spelling(own, own).InCapitals, StringComparison.Ordinal));
-                return NameUnless(isFound, name) + own + (hasNumbers ? " = " + listed.Numbers[i].Value.ToString(CultureInfo.InvariantCulture) : "") + ",";
+                var isFound = Finds(own, own, name, listed.Names) && (_catalog.IsNative || name.Equals(new Spelling(own, own).InCapitals, System.StringComparison.Ordinal));
+                return NameUnless(isFound, name) + own + (hasNumbers ? " = " + listed.Numbers[i].Value.ToString(System.Globalization.CultureInfo.InvariantCulture) : "") + ",";
             });
             var flags = listed.IsFlags ? "[" + _types.Import("System.Flags") + "] " : "";
             AddType(flags + PythonClass(listed.PythonClass, false), "enum " + _types.Own[listed.Name] + (isLong ? " : long" : ""), members);
@@ -6262,11 +6262,11 @@ public sealed class Zhit : IDisposable
     // Spells the types of a server in C#.
     private sealed class TypeNames
     {
-        public readonly SortedSet<string> Usings = new SortedSet<string>(StringComparer.Ordinal);
-        public readonly Dictionary<string, string> Own = new Dictionary<string, string>(); // The interfaces, records and enums.
+        public readonly System.Collections.Generic.SortedSet<string> Usings = new System.Collections.Generic.SortedSet<string>(System.StringComparer.Ordinal);
+        public readonly System.Collections.Generic.Dictionary<string, string> Own = new System.Collections.Generic.Dictionary<string, string>(); // The interfaces, records and enums.
         public readonly string Errors;
 
-        private static readonly Dictionary<string, string> Primitives = new Dictionary<string, string>
+        private static readonly System.Collections.Generic.Dictionary<string, string> Primitives = new System.Collections.Generic.Dictionary<string, string>
         {
             { "bool", "bool" }, { "uint8", "byte" }, { "int16", "short" }, { "int", "int" }, { "int64", "long" },
             { "float", "float" }, { "double", "double" }, { "decimal", "decimal" },
@@ -6306,7 +6306,7 @@ public sealed class Zhit : IDisposable
                 return Of(shape.Item, isSent, true, marksNull);
             }
 
-            var items = Array.ConvertAll(shape.Items, item => Of(item, isSent, false, marksNull));
+            var items = System.Array.ConvertAll(shape.Items, item => Of(item, isSent, false, marksNull));
             string own;
             var value = !Own.TryGetValue(shape.Kind, out own) ? OfValue(shape.Kind, items) : _catalog.Enums.Exists(one => one.Name == shape.Kind) ? own : null;
             var isMarked = value != null ? isOptional : marksNull && !_isFramework && (isOptional || shape.Kind == "any");
@@ -6356,7 +6356,7 @@ public sealed class Zhit : IDisposable
                 case "map<>":
                     return Import(Generic + "Dictionary", "string", items[0]);
                 case "dict<>":
-                    return Import(Generic + "Dictionary", items[0].EndsWith("?", StringComparison.Ordinal) ? "object" : items[0], items[items.Length - 1]);
+                    return Import(Generic + "Dictionary", items[0].EndsWith("?", System.StringComparison.Ordinal) ? "object" : items[0], items[items.Length - 1]);
                 case "tuple<>":
                     return items.Length <= TupleType.DirectItems ? Import("System.Tuple", items) : "object[]";
                 case "generator<>":
@@ -6370,17 +6370,17 @@ public sealed class Zhit : IDisposable
     // Gives the names of a server their form in .NET. No two names of one scope get the same identifier.
     private sealed class Identifiers
     {
-        private static readonly HashSet<string> Keywords = new HashSet<string>((
+        private static readonly System.Collections.Generic.HashSet<string> Keywords = new System.Collections.Generic.HashSet<string>((
             "abstract as base bool break byte case catch char checked class const continue decimal default delegate do double else enum event "
             + "explicit extern false finally fixed float for foreach goto if implicit in int interface internal is lock long namespace new null "
             + "object operator out override params private protected public readonly ref return sbyte sealed short sizeof stackalloc static "
             + "string struct switch this throw true try typeof uint ulong unchecked unsafe ushort using virtual void volatile while").Split(' '));
 
-        private readonly HashSet<string> _taken;
+        private readonly System.Collections.Generic.HashSet<string> _taken;
 
         public Identifiers(params string[] reserved)
         {
-            _taken = new HashSet<string>(reserved);
+            _taken = new System.Collections.Generic.HashSet<string>(reserved);
         }
 
         public static Identifiers ForMembersOf(string type)
@@ -6391,7 +6391,7 @@ public sealed class Zhit : IDisposable
 
         public static string Pascal(string name)
         {
-            var words = Regex.Split(name, @"[^\p{L}\p{Nd}]+").Where(word => word.Length > 0);
+            var words = System.Text.RegularExpressions.Regex.Split(name, @"[^\p{L}\p{Nd}]+").Where(word => word.Length > 0);
             var text = string.Concat(words.Select(word => char.ToUpperInvariant(word[0]) + (word.Any(char.IsLower) ? word : word.ToLowerInvariant()).Substring(1)));
             return text.Length > 0 && char.IsLetter(text[0]) ? text : "N" + text;
         }
@@ -6424,21 +6424,21 @@ public sealed class Zhit : IDisposable
     }
 
     // Aborts a Hit after a time. A Timer would need a thread of the pool, and blocking pages may hold all of them.
-    private sealed class Alarm : IDisposable, IComparable<Alarm>
+    private sealed class Alarm : System.IDisposable, System.IComparable<Alarm>
     {
         private const int IdleMilliseconds = 5000; // Without alarms, their thread exits after this time.
 
-        private static readonly Stopwatch Clock = Stopwatch.StartNew();
-        private static readonly SortedSet<Alarm> Pending = new SortedSet<Alarm>(); // Its lock guards all fields.
+        private static readonly System.Diagnostics.Stopwatch Clock = System.Diagnostics.Stopwatch.StartNew();
+        private static readonly System.Collections.Generic.SortedSet<Alarm> Pending = new System.Collections.Generic.SortedSet<Alarm>(); // Its lock guards all fields.
         private static long s_count;
         private static long? s_wakesAt; // Null without a thread.
 
-        private readonly Action _ring;
+        private readonly System.Action _ring;
         private long _due;
         private long _number;
 
         // `ring` must neither block nor throw.
-        public Alarm(Action ring)
+        public Alarm(System.Action ring)
         {
             _ring = ring;
         }
@@ -6451,12 +6451,12 @@ public sealed class Zhit : IDisposable
                 _number = ++s_count;
                 if (s_wakesAt == null)
                 {
-                    new Thread(RingAll) { IsBackground = true, Name = "zhit alarms" }.Start();
+                    new System.Threading.Thread(RingAll) { IsBackground = true, Name = "zhit alarms" }.Start();
                     s_wakesAt = 0;
                 }
                 else if (_due < s_wakesAt)
                 {
-                    Monitor.Pulse(Pending);
+                    System.Threading.Monitor.Pulse(Pending);
                 }
 
                 Pending.Add(this);
@@ -6500,10 +6500,10 @@ public sealed class Zhit : IDisposable
                         return first;
                     }
 
-                    var pause = first == null ? IdleMilliseconds : Math.Min(first._due - now, IdleMilliseconds);
+                    var pause = first == null ? IdleMilliseconds : System.Math.Min(first._due - now, IdleMilliseconds);
                     seen = s_count;
                     s_wakesAt = now + pause;
-                    Monitor.Wait(Pending, (int)pause);
+                    System.Threading.Monitor.Wait(Pending, (int)pause);
                 }
 
                 s_wakesAt = null;
@@ -6515,11 +6515,11 @@ public sealed class Zhit : IDisposable
     // Some bytes of an array of bytes or numbers, which a socket reads or writes in place.
     private struct Block
     {
-        public readonly Array Items;
+        public readonly System.Array Items;
         public readonly int Offset;
         public readonly int Count;
 
-        public Block(Array items, int offset, int count)
+        public Block(System.Array items, int offset, int count)
         {
             Items = items;
             Offset = offset;
@@ -6533,17 +6533,17 @@ public sealed class Zhit : IDisposable
         }
 
 #if NET
-        public Memory<byte> Memory
+        public System.Memory<byte> Memory
         {
             get { return (Items.GetType() == typeof(byte[]) ? (byte[])Items : Dtype.OfNumbers(Items.GetType()).View(Items)).Slice(Offset, Count); }
         }
 #endif
 
         // For a small array, a copy costs less than a further call of the system. The streams of .NET Framework take only byte[].
-        public static bool Suits(Array items)
+        public static bool Suits(System.Array items)
         {
 #if NET
-            return Buffer.ByteLength(items) > PieceBytes;
+            return System.Buffer.ByteLength(items) > PieceBytes;
 #else
             return items.GetType() == typeof(byte[]) && items.Length > PieceBytes;
 #endif
@@ -6566,17 +6566,17 @@ public sealed class Zhit : IDisposable
             _items = items;
         }
 
-        public override Span<byte> GetSpan()
+        public override System.Span<byte> GetSpan()
         {
             return System.Runtime.InteropServices.MemoryMarshal.AsBytes(_items.AsSpan());
         }
 
         public override System.Buffers.MemoryHandle Pin(int elementIndex)
         {
-            var size = Buffer.ByteLength(_items) / _items.Length;
+            var size = System.Buffer.ByteLength(_items) / _items.Length;
             if (elementIndex % size != 0)
             {
-                throw new NotSupportedException("cannot pin an array within a number");
+                throw new System.NotSupportedException("cannot pin an array within a number");
             }
 
             return _items.AsMemory(elementIndex / size).Pin();
@@ -6598,13 +6598,13 @@ public sealed class Zhit : IDisposable
     {
         public readonly Outgoing Request;
         public readonly Incoming Reply;
-        public readonly IProgress<Progress> Progress;
-        public readonly CancellationToken Token;
+        public readonly System.IProgress<Progress> Progress;
+        public readonly System.Threading.CancellationToken Token;
         public readonly bool IsAsync;
 
         private volatile bool _isAbandoned;
 
-        public Transfer(Outgoing request, Incoming reply, IProgress<Progress> progress, bool isAsync, CancellationToken token)
+        public Transfer(Outgoing request, Incoming reply, System.IProgress<Progress> progress, bool isAsync, System.Threading.CancellationToken token)
         {
             Request = request;
             Reply = reply;
@@ -6613,13 +6613,13 @@ public sealed class Zhit : IDisposable
             Token = token;
         }
 
-        public Transfer(byte[] request, IProgress<Progress> progress, bool isAsync, CancellationToken token)
-            : this(new Outgoing(new ArraySegment<byte>(request), null, null, false), new ArrayReply(), progress, isAsync, token)
+        public Transfer(byte[] request, System.IProgress<Progress> progress, bool isAsync, System.Threading.CancellationToken token)
+            : this(new Outgoing(new System.ArraySegment<byte>(request), null, null, false), new ArrayReply(), progress, isAsync, token)
         {
         }
 
-        public Transfer(Stream request, Stream reply, IProgress<Progress> progress, bool isAsync, CancellationToken token)
-            : this(new Outgoing(default(ArraySegment<byte>), null, request, false), new StreamReply(reply), progress, isAsync, token)
+        public Transfer(System.IO.Stream request, System.IO.Stream reply, System.IProgress<Progress> progress, bool isAsync, System.Threading.CancellationToken token)
+            : this(new Outgoing(default(System.ArraySegment<byte>), null, request, false), new StreamReply(reply), progress, isAsync, token)
         {
         }
 
@@ -6631,11 +6631,11 @@ public sealed class Zhit : IDisposable
             _isAbandoned = true;
         }
 
-        public Task WriteAsync(Stream sink, byte[] bytes, int offset, int count)
+        public System.Threading.Tasks.Task WriteAsync(System.IO.Stream sink, byte[] bytes, int offset, int count)
         {
             if (_isAbandoned)
             {
-                throw new OperationCanceledException();
+                throw new System.OperationCanceledException();
             }
 
             if (IsAsync)
@@ -6644,7 +6644,7 @@ public sealed class Zhit : IDisposable
             }
 
             sink.Write(bytes, offset, count);
-            return Task.CompletedTask;
+            return System.Threading.Tasks.Task.CompletedTask;
         }
     }
 
@@ -6656,11 +6656,11 @@ public sealed class Zhit : IDisposable
         private const int LongFrameBytes = 256 << 10; // It fits into the processor's cache.
 #endif
 
-        private readonly ArraySegment<byte> _first;
-        private readonly List<Array> _buffers;
-        private readonly Stream _source;
+        private readonly System.ArraySegment<byte> _first;
+        private readonly System.Collections.Generic.List<System.Array> _buffers;
+        private readonly System.IO.Stream _source;
         private readonly long _arrayBytes;
-        private readonly List<byte[]> _kept; // The frames of a stream, for the next listener.
+        private readonly System.Collections.Generic.List<byte[]> _kept; // The frames of a stream, for the next listener.
         private byte[] _frame;
         private Block _rest; // The end of the current frame, in the caller's array.
         private bool _isLastFrame;
@@ -6671,14 +6671,14 @@ public sealed class Zhit : IDisposable
         private int _position; // In this part.
         private volatile bool _isCutByCancel;
 
-        public Outgoing(ArraySegment<byte> first, List<Array> buffers, Stream source, bool isCutByCancel)
+        public Outgoing(System.ArraySegment<byte> first, System.Collections.Generic.List<System.Array> buffers, System.IO.Stream source, bool isCutByCancel)
         {
             _first = first;
             _buffers = buffers;
             _source = source;
             _isCutByCancel = isCutByCancel;
-            _arrayBytes = first.Count + (buffers == null ? 0 : buffers.Sum(buffer => (long)Buffer.ByteLength(buffer)));
-            _kept = source == null ? null : new List<byte[]>();
+            _arrayBytes = first.Count + (buffers == null ? 0 : buffers.Sum(buffer => (long)System.Buffer.ByteLength(buffer)));
+            _kept = source == null ? null : new System.Collections.Generic.List<byte[]>();
         }
 
         public bool KeepsPieces { get; set; }
@@ -6728,7 +6728,7 @@ public sealed class Zhit : IDisposable
             }
 
             ReserveMemory();
-            var most = (int)Math.Min(_arrayBytes - _sentArrayBytes, PieceBytes);
+            var most = (int)System.Math.Min(_arrayBytes - _sentArrayBytes, PieceBytes);
             var filled = 0;
             while (filled < most && _rest.Count == 0)
             {
@@ -6739,7 +6739,7 @@ public sealed class Zhit : IDisposable
             return Seal(_source == null && _sentArrayBytes == _arrayBytes, filled);
         }
 
-        public async Task<Block> NextFrameOfStreamAsync(bool isAsync, CancellationToken token)
+        public async System.Threading.Tasks.Task<Block> NextFrameOfStreamAsync(bool isAsync, System.Threading.CancellationToken token)
         {
             if (_keptPosition < _kept.Count)
             {
@@ -6798,16 +6798,16 @@ public sealed class Zhit : IDisposable
         private int TakeFromPart(int offset, int room)
         {
             var part = _part == 0 ? _first.Array : _buffers[_part - 1];
-            var left = (_part == 0 ? _first.Count : Buffer.ByteLength(part)) - _position;
+            var left = (_part == 0 ? _first.Count : System.Buffer.ByteLength(part)) - _position;
             var isInPlace = !IsShort && Block.Suits(part);
-            var count = Math.Min(left, isInPlace ? InPlaceBytes : room);
+            var count = System.Math.Min(left, isInPlace ? InPlaceBytes : room);
             if (isInPlace)
             {
                 _rest = new Block(part, _position, count);
             }
             else
             {
-                Buffer.BlockCopy(part, _position, _frame, offset, count);
+                System.Buffer.BlockCopy(part, _position, _frame, offset, count);
             }
 
             _position = count == left ? 0 : _position + count;
@@ -6827,12 +6827,12 @@ public sealed class Zhit : IDisposable
     private abstract class Incoming
     {
         // The caller's stream, or null.
-        public Stream Sink { get; protected set; }
+        public System.IO.Stream Sink { get; protected set; }
 
         // The place of the next bytes, if the socket can put them there. Otherwise it is empty.
         public Block Room { get; protected set; }
 
-        public abstract Task AddAsync(byte[] bytes, int offset, int count, Transfer transfer);
+        public abstract System.Threading.Tasks.Task AddAsync(byte[] bytes, int offset, int count, Transfer transfer);
 
         // Counts the bytes that have arrived in Room.
         public virtual void Advance(int count)
@@ -6853,14 +6853,14 @@ public sealed class Zhit : IDisposable
 
     private sealed class ArrayReply : Incoming
     {
-        private readonly List<byte[]> _pieces = new List<byte[]>(1);
+        private readonly System.Collections.Generic.List<byte[]> _pieces = new System.Collections.Generic.List<byte[]>(1);
         private int _count;
 
-        public override Task AddAsync(byte[] bytes, int offset, int count, Transfer transfer)
+        public override System.Threading.Tasks.Task AddAsync(byte[] bytes, int offset, int count, Transfer transfer)
         {
             _pieces.Add(Slice(bytes, offset, count));
             _count += count;
-            return Task.CompletedTask;
+            return System.Threading.Tasks.Task.CompletedTask;
         }
 
         public override bool HasRoomFor(long count)
@@ -6876,12 +6876,12 @@ public sealed class Zhit : IDisposable
 
     private sealed class StreamReply : Incoming
     {
-        public StreamReply(Stream sink)
+        public StreamReply(System.IO.Stream sink)
         {
             Sink = sink;
         }
 
-        public override Task AddAsync(byte[] bytes, int offset, int count, Transfer transfer)
+        public override System.Threading.Tasks.Task AddAsync(byte[] bytes, int offset, int count, Transfer transfer)
         {
             return transfer.WriteAsync(Sink, bytes, offset, count);
         }
@@ -6896,8 +6896,8 @@ public sealed class Zhit : IDisposable
         private readonly Transfer _transfer;
         private readonly Connection _link;
         private readonly long _number;
-        private Task _sender = Task.CompletedTask; // Writes the request, and then the frame C if there is one.
-        private volatile ExceptionDispatchInfo _requestError;
+        private System.Threading.Tasks.Task _sender = System.Threading.Tasks.Task.CompletedTask; // Writes the request, and then the frame C if there is one.
+        private volatile System.Runtime.ExceptionServices.ExceptionDispatchInfo _requestError;
         private bool _hasSent;
 
         public Exchange(Zhit hit, Transfer transfer)
@@ -6910,7 +6910,7 @@ public sealed class Zhit : IDisposable
 
         public bool HasReplyBegun { get; private set; }
 
-        public async Task<Failed> RunAsync()
+        public async System.Threading.Tasks.Task<Failed> RunAsync()
         {
             if (_hit._abortReason != null)
             {
@@ -6926,7 +6926,7 @@ public sealed class Zhit : IDisposable
             using (var limit = _transfer.Token.CanBeCanceled ? new Alarm(GiveUp) : null)
             {
                 Failed failure;
-                using (limit == null ? default(CancellationTokenRegistration) : _transfer.Token.Register(Cancel, limit))
+                using (limit == null ? default(System.Threading.CancellationTokenRegistration) : _transfer.Token.Register(Cancel, limit))
                 {
                     failure = await (MustWatchSink() ? ReceiveUntilAbortAsync() : ReceiveAsync()).ConfigureAwait(false);
                     await AwaitSenderAsync().ConfigureAwait(false);
@@ -6938,7 +6938,7 @@ public sealed class Zhit : IDisposable
         }
 
         // The sender may be stuck in the caller's stream. So the end of the Hit also ends this wait.
-        public async Task AwaitSenderAsync()
+        public async System.Threading.Tasks.Task AwaitSenderAsync()
         {
             var sender = _sender;
             await AwaitOrAbortAsync(sender).ConfigureAwait(false);
@@ -6946,34 +6946,34 @@ public sealed class Zhit : IDisposable
             ThrowRequestError();
         }
 
-        private Task AwaitOrAbortAsync(Task task)
+        private System.Threading.Tasks.Task AwaitOrAbortAsync(System.Threading.Tasks.Task task)
         {
             if (!task.IsCompleted && _transfer.IsAsync)
             {
-                return Task.WhenAny(task, _hit._aborted.Task);
+                return System.Threading.Tasks.Task.WhenAny(task, _hit._aborted.Task);
             }
 
             if (!task.IsCompleted)
             {
-                Task.WaitAny(task, _hit._abortedAtOnce.Task);
+                System.Threading.Tasks.Task.WaitAny(task, _hit._abortedAtOnce.Task);
             }
 
-            return Task.CompletedTask;
+            return System.Threading.Tasks.Task.CompletedTask;
         }
 
         // For a blocking call, this costs a thread. So it needs a deadline or a token.
         private bool MustWatchSink()
         {
             var sink = _transfer.Reply.Sink;
-            var canStall = sink != null && sink.GetType() != typeof(MemoryStream);
+            var canStall = sink != null && sink.GetType() != typeof(System.IO.MemoryStream);
             return canStall && (_transfer.IsAsync || _hit._deadline != null || _transfer.Token.CanBeCanceled);
         }
 
         // The receiver may be stuck in the caller's stream, too.
-        private async Task<Failed> ReceiveUntilAbortAsync()
+        private async System.Threading.Tasks.Task<Failed> ReceiveUntilAbortAsync()
         {
-            var receiver = _transfer.IsAsync ? ReceiveAsync() : Task.Factory.StartNew(
-                () => ReceiveAsync().GetAwaiter().GetResult(), CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default);
+            var receiver = _transfer.IsAsync ? ReceiveAsync() : System.Threading.Tasks.Task.Factory.StartNew(
+                () => ReceiveAsync().GetAwaiter().GetResult(), System.Threading.CancellationToken.None, System.Threading.Tasks.TaskCreationOptions.LongRunning, System.Threading.Tasks.TaskScheduler.Default);
             await AwaitOrAbortAsync(receiver).ConfigureAwait(false);
             if (receiver.IsCompleted)
             {
@@ -6981,11 +6981,11 @@ public sealed class Zhit : IDisposable
             }
 
             _transfer.Abandon();
-            Task ended = receiver.ContinueWith( // Reading the exception keeps it from the event UnobservedTaskException.
-                task => task.Exception, CancellationToken.None, TaskContinuationOptions.ExecuteSynchronously, TaskScheduler.Default);
+            System.Threading.Tasks.Task ended = receiver.ContinueWith( // Reading the exception keeps it from the event UnobservedTaskException.
+                task => task.Exception, System.Threading.CancellationToken.None, System.Threading.Tasks.TaskContinuationOptions.ExecuteSynchronously, System.Threading.Tasks.TaskScheduler.Default);
             if (_transfer.IsAsync)
             {
-                await Task.WhenAny(ended, Task.Delay(LastWriteMilliseconds)).ConfigureAwait(false);
+                await System.Threading.Tasks.Task.WhenAny(ended, System.Threading.Tasks.Task.Delay(LastWriteMilliseconds)).ConfigureAwait(false);
             }
             else
             {
@@ -6996,7 +6996,7 @@ public sealed class Zhit : IDisposable
         }
 
         // The server may answer before it has read the whole request. So a long request is written while the reply is read.
-        private Task StartSender()
+        private System.Threading.Tasks.Task StartSender()
         {
             if (!_transfer.Request.IsShort)
             {
@@ -7008,11 +7008,11 @@ public sealed class Zhit : IDisposable
                 return SendAsync();
             }
 
-            var options = _transfer.IsAsync ? TaskCreationOptions.None : TaskCreationOptions.LongRunning;
-            return Task.Factory.StartNew<Task>(SendAsync, CancellationToken.None, options, TaskScheduler.Default).Unwrap();
+            var options = _transfer.IsAsync ? System.Threading.Tasks.TaskCreationOptions.None : System.Threading.Tasks.TaskCreationOptions.LongRunning;
+            return System.Threading.Tasks.Task.Factory.StartNew<System.Threading.Tasks.Task>(SendAsync, System.Threading.CancellationToken.None, options, System.Threading.Tasks.TaskScheduler.Default).Unwrap();
         }
 
-        private async Task SendAsync()
+        private async System.Threading.Tasks.Task SendAsync()
         {
             try
             {
@@ -7029,9 +7029,9 @@ public sealed class Zhit : IDisposable
 
                 _transfer.Request.ReleaseMemory(); // After an exception, the caller's stream might still write there.
             }
-            catch (Exception error)
+            catch (System.Exception error)
             {
-                _requestError = ExceptionDispatchInfo.Capture(error);
+                _requestError = System.Runtime.ExceptionServices.ExceptionDispatchInfo.Capture(error);
                 _link.Dispose(); // Without the frame E, the server does not run the request.
             }
         }
@@ -7045,10 +7045,10 @@ public sealed class Zhit : IDisposable
             }
 
             ((Alarm)limit).Start(CancelMilliseconds);
-            var frame = Frame('C', BitConverter.GetBytes(IPAddress.HostToNetworkOrder(_number)));
-            var options = _transfer.IsAsync ? TaskContinuationOptions.None : TaskContinuationOptions.LongRunning;
+            var frame = Frame('C', System.BitConverter.GetBytes(System.Net.IPAddress.HostToNetworkOrder(_number)));
+            var options = _transfer.IsAsync ? System.Threading.Tasks.TaskContinuationOptions.None : System.Threading.Tasks.TaskContinuationOptions.LongRunning;
             _sender = _sender.ContinueWith(
-                sent => _link.TryWriteAsync(frame, _transfer.IsAsync), CancellationToken.None, options, TaskScheduler.Default).Unwrap();
+                sent => _link.TryWriteAsync(frame, _transfer.IsAsync), System.Threading.CancellationToken.None, options, System.Threading.Tasks.TaskScheduler.Default).Unwrap();
         }
 
         private void GiveUp()
@@ -7056,7 +7056,7 @@ public sealed class Zhit : IDisposable
             _hit.Abort("a cancelled request did not end within " + CancelMilliseconds + " ms (CancelMilliseconds)");
         }
 
-        private async Task<Failed> ReceiveAsync()
+        private async System.Threading.Tasks.Task<Failed> ReceiveAsync()
         {
             while (true)
             {
@@ -7094,7 +7094,7 @@ public sealed class Zhit : IDisposable
 
                     _link.Expect((int)length);
                     Check(await _link.FillAsync(1, _transfer.IsAsync, room.Count > 0 ? room.OddBytes : int.MaxValue).ConfigureAwait(false));
-                    var count = (int)Math.Min(length, _link.Count);
+                    var count = (int)System.Math.Min(length, _link.Count);
                     await _transfer.Reply.AddAsync(_link.Inbox, _link.Take(count), count, _transfer).ConfigureAwait(false);
                     length -= count;
                 }
@@ -7126,16 +7126,16 @@ public sealed class Zhit : IDisposable
         private Failed HandleControl(char type, int start, int length)
         {
             var bytes = _link.Inbox;
-            Func<int, string> text = at => Encoding.UTF8.GetString(bytes, start + at, length - at);
-            Func<int> code = () => unchecked((int)Number(bytes, start, sizeof(int)));
-            Func<int, long> number = at => Number(bytes, start + at, sizeof(long));
+            System.Func<int, string> text = at => System.Text.Encoding.UTF8.GetString(bytes, start + at, length - at);
+            System.Func<int> code = () => unchecked((int)Number(bytes, start, sizeof(int)));
+            System.Func<int, long> number = at => Number(bytes, start + at, sizeof(long));
             if (type == 'K')
             {
                 _hit.Key = text(0);
             }
             else if (type == 'W' && length == sizeof(long) && _hit._tracing != null)
             {
-                _hit._tracing.AddWait(TimeSpan.FromMilliseconds(Math.Max(0, Math.Min(number(0), int.MaxValue))));
+                _hit._tracing.AddWait(System.TimeSpan.FromMilliseconds(System.Math.Max(0, System.Math.Min(number(0), int.MaxValue))));
             }
             else if (type == 'P' && _transfer.Progress != null)
             {
@@ -7161,11 +7161,11 @@ public sealed class Zhit : IDisposable
             }
         }
 
-        private Exception Disconnected()
+        private System.Exception Disconnected()
         {
             ThrowRequestError();
             var lost = Lose(_hit._abortReason ?? "the connection ended");
-            return _transfer.Token.IsCancellationRequested ? new OperationCanceledException(lost.Reason, lost, _transfer.Token) : (Exception)lost;
+            return _transfer.Token.IsCancellationRequested ? new System.OperationCanceledException(lost.Reason, lost, _transfer.Token) : (System.Exception)lost;
         }
 
         private void ThrowRequestError()
@@ -7186,19 +7186,19 @@ public sealed class Zhit : IDisposable
     }
 
     // A socket with a buffer for reading. One thread can read while another one writes.
-    private sealed class Connection : IDisposable
+    private sealed class Connection : System.IDisposable
     {
         private const int FirstBufferBytes = 1024;
         private const int SendBufferBytes = 1 << 20; // The system may grant less.
 
-        private static readonly Task<bool> Yes = Task.FromResult(true);
+        private static readonly System.Threading.Tasks.Task<bool> Yes = System.Threading.Tasks.Task.FromResult(true);
 
-        private readonly Socket _socket;
-        private readonly Stream _stream;
+        private readonly System.Net.Sockets.Socket _socket;
+        private readonly System.IO.Stream _stream;
         private int _start;
         private bool _isWide;
 
-        public Connection(Socket socket, Stream stream)
+        public Connection(System.Net.Sockets.Socket socket, System.IO.Stream stream)
         {
             _socket = socket;
             _stream = stream;
@@ -7232,39 +7232,39 @@ public sealed class Zhit : IDisposable
         {
             try
             {
-                if (!_isWide && _socket.AddressFamily == AddressFamily.Unix)
+                if (!_isWide && _socket.AddressFamily == System.Net.Sockets.AddressFamily.Unix)
                 {
                     _isWide = true;
                     _socket.SendBufferSize = SendBufferBytes;
                 }
             }
-            catch (SocketException)
+            catch (System.Net.Sockets.SocketException)
             {
                 // The small buffer works, too.
             }
-            catch (ObjectDisposedException)
+            catch (System.ObjectDisposedException)
             {
                 // The next write fails.
             }
         }
 
         // Reads until the buffer has `count` bytes, and not beyond `most`. Returns false if the connection ends before.
-        public Task<bool> FillAsync(int count, bool isAsync, int most = int.MaxValue)
+        public System.Threading.Tasks.Task<bool> FillAsync(int count, bool isAsync, int most = int.MaxValue)
         {
             return Count >= count ? Yes : ReadAsync(count, isAsync, most);
         }
 
         // Reads up to the end of a frame into `room`, while the buffer is empty. Returns the number of bytes, or 0 if the connection ends.
         // The same call of the system reads the next head, which then moves to the buffer.
-        public async Task<int> ReadInPlaceAsync(Block room, int frameBytes, bool isAsync)
+        public async System.Threading.Tasks.Task<int> ReadInPlaceAsync(Block room, int frameBytes, bool isAsync)
         {
-            var most = frameBytes >= room.Count ? room.Count : Math.Min(room.Count, frameBytes + HeadBytes + room.Skip(frameBytes).OddBytes);
+            var most = frameBytes >= room.Count ? room.Count : System.Math.Min(room.Count, frameBytes + HeadBytes + room.Skip(frameBytes).OddBytes);
             var got = 0;
             try
             {
                 got = await ReceiveAsync(new Block(room.Items, room.Offset, most), isAsync).ConfigureAwait(false);
             }
-            catch (Exception error)
+            catch (System.Exception error)
             {
                 if (!IsConnectionError(error))
                 {
@@ -7272,15 +7272,15 @@ public sealed class Zhit : IDisposable
                 }
             }
 
-            var taken = Math.Min(got, frameBytes);
+            var taken = System.Math.Min(got, frameBytes);
             _start = 0;
             Count = got - taken;
-            Buffer.BlockCopy(room.Items, room.Offset + taken, Inbox, 0, Count);
+            System.Buffer.BlockCopy(room.Items, room.Offset + taken, Inbox, 0, Count);
             return taken;
         }
 
         // If this fails, the socket holds the reason.
-        public async Task<bool> TryWriteAsync(Block bytes, bool isAsync)
+        public async System.Threading.Tasks.Task<bool> TryWriteAsync(Block bytes, bool isAsync)
         {
             try
             {
@@ -7303,7 +7303,7 @@ public sealed class Zhit : IDisposable
 
                 return true;
             }
-            catch (Exception error)
+            catch (System.Exception error)
             {
                 if (!IsConnectionError(error))
                 {
@@ -7315,16 +7315,16 @@ public sealed class Zhit : IDisposable
         }
 
         // Writes the last bytes, so that closing the connection cannot lose them.
-        public async Task SendLastAsync(Block bytes, bool isAsync)
+        public async System.Threading.Tasks.Task SendLastAsync(Block bytes, bool isAsync)
         {
             await TryWriteAsync(bytes, isAsync).ConfigureAwait(false);
-            if (!(_stream is SslStream))
+            if (!(_stream is System.Net.Security.SslStream))
             {
                 return;
             }
 
             // Closing with unread session tickets would reset the connection. So wait until the listener closes it.
-            ShutDown(SocketShutdown.Send);
+            ShutDown(System.Net.Sockets.SocketShutdown.Send);
             using (new Alarm(Dispose).Start(ConnectMilliseconds))
             {
                 await FillAsync(MaxControlBytes, isAsync).ConfigureAwait(false);
@@ -7336,13 +7336,13 @@ public sealed class Zhit : IDisposable
         {
             try
             {
-                return _socket.Poll(0, SelectMode.SelectRead) && _socket.Available == 0;
+                return _socket.Poll(0, System.Net.Sockets.SelectMode.SelectRead) && _socket.Available == 0;
             }
-            catch (SocketException)
+            catch (System.Net.Sockets.SocketException)
             {
                 return true;
             }
-            catch (ObjectDisposedException)
+            catch (System.ObjectDisposedException)
             {
                 return true;
             }
@@ -7350,28 +7350,28 @@ public sealed class Zhit : IDisposable
 
         public void Dispose()
         {
-            ShutDown(SocketShutdown.Both);
+            ShutDown(System.Net.Sockets.SocketShutdown.Both);
             _socket.Dispose();
             _stream.Dispose();
         }
 
-        private void ShutDown(SocketShutdown sides)
+        private void ShutDown(System.Net.Sockets.SocketShutdown sides)
         {
             try
             {
                 _socket.Shutdown(sides);
             }
-            catch (SocketException)
+            catch (System.Net.Sockets.SocketException)
             {
                 // The other side has reset the connection.
             }
-            catch (ObjectDisposedException)
+            catch (System.ObjectDisposedException)
             {
                 // Another thread has closed it.
             }
         }
 
-        private async Task<bool> ReadAsync(int count, bool isAsync, int most)
+        private async System.Threading.Tasks.Task<bool> ReadAsync(int count, bool isAsync, int most)
         {
             Expect(count);
             MoveTo(Inbox);
@@ -7379,10 +7379,10 @@ public sealed class Zhit : IDisposable
             {
                 for (var got = 1; got > 0 && Count < count; Count += got)
                 {
-                    got = await ReceiveAsync(new Block(Inbox, Count, Math.Min(Inbox.Length, most) - Count), isAsync).ConfigureAwait(false);
+                    got = await ReceiveAsync(new Block(Inbox, Count, System.Math.Min(Inbox.Length, most) - Count), isAsync).ConfigureAwait(false);
                 }
             }
-            catch (Exception error)
+            catch (System.Exception error)
             {
                 if (!IsConnectionError(error))
                 {
@@ -7394,21 +7394,21 @@ public sealed class Zhit : IDisposable
         }
 
 #if NET
-        private ValueTask<int> ReceiveAsync(Block room, bool isAsync)
+        private System.Threading.Tasks.ValueTask<int> ReceiveAsync(Block room, bool isAsync)
         {
-            return isAsync ? _stream.ReadAsync(room.Memory) : new ValueTask<int>(_stream.Read(room.Memory.Span));
+            return isAsync ? _stream.ReadAsync(room.Memory) : new System.Threading.Tasks.ValueTask<int>(_stream.Read(room.Memory.Span));
         }
 #else
-        private Task<int> ReceiveAsync(Block room, bool isAsync)
+        private System.Threading.Tasks.Task<int> ReceiveAsync(Block room, bool isAsync)
         {
             var bytes = (byte[])room.Items;
-            return isAsync ? _stream.ReadAsync(bytes, room.Offset, room.Count) : Task.FromResult(_stream.Read(bytes, room.Offset, room.Count));
+            return isAsync ? _stream.ReadAsync(bytes, room.Offset, room.Count) : System.Threading.Tasks.Task.FromResult(_stream.Read(bytes, room.Offset, room.Count));
         }
 #endif
 
         private void MoveTo(byte[] buffer)
         {
-            Buffer.BlockCopy(Inbox, _start, buffer, 0, Count);
+            System.Buffer.BlockCopy(Inbox, _start, buffer, 0, Count);
             Inbox = buffer;
             _start = 0;
         }
@@ -7434,18 +7434,18 @@ public sealed class Zhit : IDisposable
                 return;
             }
 #endif
-            var parts = Regex.Match(text, @"^(?:tcp|tls)://\[?(.+?)\]?:([0-9]{1,5})$").Groups;
+            var parts = System.Text.RegularExpressions.Regex.Match(text, @"^(?:tcp|tls)://\[?(.+?)\]?:([0-9]{1,5})$").Groups;
             _host = parts[1].Value;
-            if (!int.TryParse(parts[2].Value, out _port) || _port > IPEndPoint.MaxPort)
+            if (!int.TryParse(parts[2].Value, out _port) || _port > System.Net.IPEndPoint.MaxPort)
             {
-                throw new IOException("cannot connect to \"" + text + "\": write tcp://HOST:PORT or tls://HOST:PORT");
+                throw new System.IO.IOException("cannot connect to \"" + text + "\": write tcp://HOST:PORT or tls://HOST:PORT");
             }
         }
 
         // Returns the addresses in random order, which spreads the Hits over the listeners.
-        public static Queue<Address> ParseAll(string texts)
+        public static System.Collections.Generic.Queue<Address> ParseAll(string texts)
         {
-            return new Queue<Address>(texts.Split(',').Select(text => new Address(text.Trim())).OrderBy(address => Guid.NewGuid()));
+            return new System.Collections.Generic.Queue<Address>(texts.Split(',').Select(text => new Address(text.Trim())).OrderBy(address => System.Guid.NewGuid()));
         }
 
         public override string ToString()
@@ -7453,35 +7453,35 @@ public sealed class Zhit : IDisposable
             return _text;
         }
 
-        public async Task<Connection> ConnectAsync(Credentials credentials, bool isAsync, CancellationToken token)
+        public async System.Threading.Tasks.Task<Connection> ConnectAsync(Credentials credentials, bool isAsync, System.Threading.CancellationToken token)
         {
             var socket = await OpenAsync(isAsync, token).ConfigureAwait(false);
             try
             {
-                Stream stream = new NetworkStream(socket);
-                if (_text.StartsWith("tls://", StringComparison.Ordinal))
+                System.IO.Stream stream = new System.Net.Sockets.NetworkStream(socket);
+                if (_text.StartsWith("tls://", System.StringComparison.Ordinal))
                 {
-                    var tls = new SslStream(stream, false, credentials.Trusts) { ReadTimeout = ConnectMilliseconds };
-                    Func<Task> handshake = () => credentials.AuthenticateAsync(tls, _host, isAsync);
-                    await LimitAsync(handshake, socket, isAsync ? HandshakeMilliseconds : Timeout.Infinite, token).ConfigureAwait(false);
-                    tls.ReadTimeout = Timeout.Infinite;
+                    var tls = new System.Net.Security.SslStream(stream, false, credentials.Trusts) { ReadTimeout = ConnectMilliseconds };
+                    System.Func<System.Threading.Tasks.Task> handshake = () => credentials.AuthenticateAsync(tls, _host, isAsync);
+                    await LimitAsync(handshake, socket, isAsync ? HandshakeMilliseconds : System.Threading.Timeout.Infinite, token).ConfigureAwait(false);
+                    tls.ReadTimeout = System.Threading.Timeout.Infinite;
                     stream = tls;
                 }
 
                 return new Connection(socket, stream);
             }
-            catch (Exception error)
+            catch (System.Exception error)
             {
                 socket.Dispose();
-                var cause = error.InnerException as SocketException;
-                if (cause != null && (cause.SocketErrorCode == SocketError.TimedOut || cause.SocketErrorCode == SocketError.WouldBlock))
+                var cause = error.InnerException as System.Net.Sockets.SocketException;
+                if (cause != null && (cause.SocketErrorCode == System.Net.Sockets.SocketError.TimedOut || cause.SocketErrorCode == System.Net.Sockets.SocketError.WouldBlock))
                 {
-                    throw new TimeoutException("no answer within " + ConnectMilliseconds + " ms", error);
+                    throw new System.TimeoutException("no answer within " + ConnectMilliseconds + " ms", error);
                 }
 
-                if (error is AuthenticationException)
+                if (error is System.Security.Authentication.AuthenticationException)
                 {
-                    throw new AuthenticationException(
+                    throw new System.Security.Authentication.AuthenticationException(
                         "TLS has failed; check that the listener's certificate is valid, names " + _host + ", and has a CA that you trust", error);
                 }
 
@@ -7490,9 +7490,9 @@ public sealed class Zhit : IDisposable
         }
 
         // Closes the socket if the work takes too long, or is cancelled.
-        private static async Task LimitAsync(Func<Task> work, Socket socket, int milliseconds, CancellationToken token)
+        private static async System.Threading.Tasks.Task LimitAsync(System.Func<System.Threading.Tasks.Task> work, System.Net.Sockets.Socket socket, int milliseconds, System.Threading.CancellationToken token)
         {
-            using (var limit = CancellationTokenSource.CreateLinkedTokenSource(token))
+            using (var limit = System.Threading.CancellationTokenSource.CreateLinkedTokenSource(token))
             using (limit.Token.Register(socket.Dispose))
             {
                 limit.CancelAfter(milliseconds);
@@ -7500,11 +7500,11 @@ public sealed class Zhit : IDisposable
                 {
                     await work().ConfigureAwait(false);
                 }
-                catch (Exception error)
+                catch (System.Exception error)
                 {
                     if (limit.IsCancellationRequested)
                     {
-                        throw new TimeoutException("no answer within " + milliseconds + " ms", error);
+                        throw new System.TimeoutException("no answer within " + milliseconds + " ms", error);
                     }
 
                     throw;
@@ -7512,15 +7512,15 @@ public sealed class Zhit : IDisposable
             }
         }
 
-        private static Task ConnectAsync(Socket socket, EndPoint target, bool isAsync, CancellationToken token)
+        private static System.Threading.Tasks.Task ConnectAsync(System.Net.Sockets.Socket socket, System.Net.EndPoint target, bool isAsync, System.Threading.CancellationToken token)
         {
             if (isAsync)
             {
                 return LimitAsync(
-                    () => Task.Factory.FromAsync(socket.BeginConnect, socket.EndConnect, target, null), socket, ConnectMilliseconds, token);
+                    () => System.Threading.Tasks.Task.Factory.FromAsync(socket.BeginConnect, socket.EndConnect, target, null), socket, ConnectMilliseconds, token);
             }
 
-            if (target is IPEndPoint)
+            if (target is System.Net.IPEndPoint)
             {
                 ConnectInTime(socket, target);
             }
@@ -7529,56 +7529,56 @@ public sealed class Zhit : IDisposable
                 socket.Connect(target);
             }
 
-            return Task.CompletedTask;
+            return System.Threading.Tasks.Task.CompletedTask;
         }
 
         // This needs no thread of the pool, which may be exhausted by pages that wait for replies.
-        private static void ConnectInTime(Socket socket, EndPoint target)
+        private static void ConnectInTime(System.Net.Sockets.Socket socket, System.Net.EndPoint target)
         {
             socket.Blocking = false;
             try
             {
                 socket.Connect(target);
             }
-            catch (SocketException error)
+            catch (System.Net.Sockets.SocketException error)
             {
-                if (error.SocketErrorCode != SocketError.WouldBlock && error.SocketErrorCode != SocketError.InProgress)
+                if (error.SocketErrorCode != System.Net.Sockets.SocketError.WouldBlock && error.SocketErrorCode != System.Net.Sockets.SocketError.InProgress)
                 {
                     throw;
                 }
             }
 
-            List<Socket> ready = new List<Socket> { socket }, failed = new List<Socket> { socket };
-            Socket.Select(null, ready, failed, ConnectMilliseconds * 1000);
-            var code = (int)socket.GetSocketOption(SocketOptionLevel.Socket, SocketOptionName.Error);
+            System.Collections.Generic.List<System.Net.Sockets.Socket> ready = new System.Collections.Generic.List<System.Net.Sockets.Socket> { socket }, failed = new System.Collections.Generic.List<System.Net.Sockets.Socket> { socket };
+            System.Net.Sockets.Socket.Select(null, ready, failed, ConnectMilliseconds * 1000);
+            var code = (int)socket.GetSocketOption(System.Net.Sockets.SocketOptionLevel.Socket, System.Net.Sockets.SocketOptionName.Error);
             if (code != 0)
             {
-                throw new SocketException(code);
+                throw new System.Net.Sockets.SocketException(code);
             }
 
-            if (!socket.Poll(0, SelectMode.SelectWrite)) // On mono, this also updates Socket.Connected.
+            if (!socket.Poll(0, System.Net.Sockets.SelectMode.SelectWrite)) // On mono, this also updates Socket.Connected.
             {
-                throw new TimeoutException("no answer within " + ConnectMilliseconds + " ms");
+                throw new System.TimeoutException("no answer within " + ConnectMilliseconds + " ms");
             }
 
             socket.Blocking = true;
         }
 
         // Makes the system notice within about a minute that the other host has died.
-        private static void Watch(Socket socket)
+        private static void Watch(System.Net.Sockets.Socket socket)
         {
             socket.NoDelay = true;
-            socket.SetSocketOption(SocketOptionLevel.Socket, SocketOptionName.KeepAlive, true);
+            socket.SetSocketOption(System.Net.Sockets.SocketOptionLevel.Socket, System.Net.Sockets.SocketOptionName.KeepAlive, true);
 #if NET
-            if (!OperatingSystem.IsWindows())
+            if (!System.OperatingSystem.IsWindows())
             {
-                socket.SetSocketOption(SocketOptionLevel.Tcp, SocketOptionName.TcpKeepAliveTime, KeepAliveSeconds);
-                socket.SetSocketOption(SocketOptionLevel.Tcp, SocketOptionName.TcpKeepAliveInterval, KeepAliveSeconds);
-                socket.SetSocketOption(SocketOptionLevel.Tcp, SocketOptionName.TcpKeepAliveRetryCount, KeepAliveProbes);
-                if (OperatingSystem.IsLinux()) // Linux sends no probes while a request is unacknowledged.
+                socket.SetSocketOption(System.Net.Sockets.SocketOptionLevel.Tcp, System.Net.Sockets.SocketOptionName.TcpKeepAliveTime, KeepAliveSeconds);
+                socket.SetSocketOption(System.Net.Sockets.SocketOptionLevel.Tcp, System.Net.Sockets.SocketOptionName.TcpKeepAliveInterval, KeepAliveSeconds);
+                socket.SetSocketOption(System.Net.Sockets.SocketOptionLevel.Tcp, System.Net.Sockets.SocketOptionName.TcpKeepAliveRetryCount, KeepAliveProbes);
+                if (System.OperatingSystem.IsLinux()) // Linux sends no probes while a request is unacknowledged.
                 {
                     const int TcpUserTimeout = 18;
-                    socket.SetRawSocketOption((int)ProtocolType.Tcp, TcpUserTimeout, BitConverter.GetBytes(DeadHostMilliseconds));
+                    socket.SetRawSocketOption((int)System.Net.Sockets.ProtocolType.Tcp, TcpUserTimeout, System.BitConverter.GetBytes(DeadHostMilliseconds));
                 }
 
                 return;
@@ -7587,19 +7587,19 @@ public sealed class Zhit : IDisposable
             const int WindowsProbes = 10;
             const int IdleMilliseconds = KeepAliveSeconds * 1000;
             var values = new[] { 1, IdleMilliseconds, (DeadHostMilliseconds - IdleMilliseconds) / WindowsProbes };
-            socket.IOControl(IOControlCode.KeepAliveValues, values.SelectMany(value => BitConverter.GetBytes(value)).ToArray(), null);
+            socket.IOControl(System.Net.Sockets.IOControlCode.KeepAliveValues, values.SelectMany(value => System.BitConverter.GetBytes(value)).ToArray(), null);
         }
 
         // Each IP address gets its own socket, because .NET 8 and 9 on Linux cannot try several of them with one socket.
-        private async Task<Socket> OpenAsync(bool isAsync, CancellationToken token)
+        private async System.Threading.Tasks.Task<System.Net.Sockets.Socket> OpenAsync(bool isAsync, System.Threading.CancellationToken token)
         {
-            Exception first = null;
+            System.Exception first = null;
             foreach (var target in await ResolveAsync(isAsync).ConfigureAwait(false))
             {
-                Socket socket = null;
+                System.Net.Sockets.Socket socket = null;
                 try
                 {
-                    socket = new Socket(target.AddressFamily, SocketType.Stream, _host == null ? ProtocolType.Unspecified : ProtocolType.Tcp);
+                    socket = new System.Net.Sockets.Socket(target.AddressFamily, System.Net.Sockets.SocketType.Stream, _host == null ? System.Net.Sockets.ProtocolType.Unspecified : System.Net.Sockets.ProtocolType.Tcp);
                     await ConnectAsync(socket, target, isAsync, token).ConfigureAwait(false);
                     if (_host != null)
                     {
@@ -7608,7 +7608,7 @@ public sealed class Zhit : IDisposable
 
                     return socket;
                 }
-                catch (Exception error)
+                catch (System.Exception error)
                 {
                     first = first ?? error;
                     if (socket != null)
@@ -7619,20 +7619,20 @@ public sealed class Zhit : IDisposable
             }
 
             // .NET reports a missing Unix socket as "Cannot assign requested address".
-            throw _host == null && !File.Exists(_text) ? new FileNotFoundException("no such socket", first)
-                : first ?? new SocketException((int)SocketError.HostNotFound);
+            throw _host == null && !System.IO.File.Exists(_text) ? new System.IO.FileNotFoundException("no such socket", first)
+                : first ?? new System.Net.Sockets.SocketException((int)System.Net.Sockets.SocketError.HostNotFound);
         }
 
-        private async Task<IEnumerable<EndPoint>> ResolveAsync(bool isAsync)
+        private async System.Threading.Tasks.Task<System.Collections.Generic.IEnumerable<System.Net.EndPoint>> ResolveAsync(bool isAsync)
         {
 #if NET
             if (_host == null)
             {
-                return new[] { new UnixDomainSocketEndPoint(_text) };
+                return new[] { new System.Net.Sockets.UnixDomainSocketEndPoint(_text) };
             }
 #endif
-            var ips = isAsync ? await Dns.GetHostAddressesAsync(_host).ConfigureAwait(false) : Dns.GetHostAddresses(_host);
-            return ips.Select(ip => new IPEndPoint(ip, _port));
+            var ips = isAsync ? await System.Net.Dns.GetHostAddressesAsync(_host).ConfigureAwait(false) : System.Net.Dns.GetHostAddresses(_host);
+            return ips.Select(ip => new System.Net.IPEndPoint(ip, _port));
         }
     }
 }
