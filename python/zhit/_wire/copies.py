@@ -5,9 +5,9 @@ second copy would overwrite the methods of that class, and freeze their globals.
 
 from __future__ import annotations
 
+import abc
 import base64
 import contextlib
-import enum
 import functools
 import io
 import os
@@ -172,7 +172,7 @@ def pickler_class() -> Any:
 
 
 def _has_slots(item: Any) -> bool:
-    is_class = isinstance(item, type) and not issubclass(item, enum.Enum)
+    is_class = type(item) in (type, abc.ABCMeta) and not issubclass(item, tuple)  # `NamedTuple` and other metaclasses may refuse slots.
     return is_class and "__slots__" in vars(item) and ("__dict__" not in vars(item) or "__dict__" in vars(item)["__slots__"])
 
 
