@@ -124,8 +124,10 @@ class Jobs(PerProcess):
     def _work(self, idle_seconds: float) -> None:
         runner, thread, pid = Runner(self), threading.current_thread(), self._pid
         may_wait = True
-        while pid == self._pid:  # Unlike a thread, a greenlet goes on in a forked child.
+        while True:
             with self._lock:
+                if pid != self._pid:  # Unlike a thread, a greenlet goes on in a forked child.
+                    return
                 job = self.waiting.popleft() if self.waiting else None
                 self._threads[thread] = job.future if job else None
                 if not job and not runner.caller:
