@@ -440,6 +440,21 @@ impl Session {
         }
     }
 
+    /// These hosts answer the client's listener, and serve the pool. If the client waits at a host that has dropped out, it leaves, as far
+    /// as rule O6 allows.
+    pub fn on_serving<'a>(&mut self, now: Moment, hosts: impl IntoIterator<Item = &'a String>) {
+        let hosts = hosts.into_iter().filter(|_| !is_off(Rule::UnwatchedHosts));
+        if self.selector.set_serving(hosts.cloned().collect()) && self.wait_reason().is_some() {
+            self.leave_host(now);
+        }
+    }
+
+    /// The other host that has not answered the client's OPEN yet.
+    pub fn asked_host(&self) -> Option<&str> {
+        self.host()
+            .filter(|_| self.phase.step() == Some(Step::Opening) && self.sent().is_some())
+    }
+
     /// Restarts the clocks if this process was stopped, before it judges others (rule A3). A running client calls this
     /// at least every interval, so a gap of two intervals shows a stop. The user's `--wait` and `--timeout` go on.
     fn check_clock(&mut self, now: Moment) {
