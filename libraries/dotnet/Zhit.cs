@@ -825,9 +825,10 @@ public sealed class Zhit : System.IDisposable
         throw _over = first;
     }
 
-    private async System.Threading.Tasks.Task<T> CallMethodAsync<T>(Lease target, string method, object[] arguments, bool isAsync)
+    // Only a call through an interface has a binding.
+    private async System.Threading.Tasks.Task<T> CallMethodAsync<T>(Lease target, string method, object[] arguments, bool isAsync, Binding binding = null)
     {
-        var request = new RequestWriter(this, "method", NotNull(method, "method"), target) { IsTyped = Target<T>.IsTyped };
+        var request = new RequestWriter(this, "method", NotNull(method, "method"), target) { IsTyped = Target<T>.IsTyped, Binding = binding };
         request.AddArguments(arguments);
         request.FillGaps(request.NeedsCatalog ? await ListAsync(isAsync, request.Token).ConfigureAwait(false) : _catalog ?? Catalog.None);
         var reply = await ExchangeAsync(request, isAsync).ConfigureAwait(false);
@@ -937,15 +938,20 @@ public sealed class Zhit : System.IDisposable
         return start < 0 ? _addressList : _addressList + options.Substring(start, options.IndexOf('\n', start + 1) - start);
     }
 
-    // The server may have restarted with other methods. No call is repeated, but the next one asks for the signatures.
     private void DoubtCatalog(Raised error)
     {
-        Catalog forgotten;
         if (_catalog != null && (error.Name == "AttributeError" || error.Name == "TypeError"))
         {
-            Catalogs.TryRemove(ServerKey(), out forgotten);
-            _catalog = null;
+            ForgetCatalog();
         }
+    }
+
+    // The server may have restarted with other methods or enums. No call is repeated, but the next one asks for the signatures.
+    private void ForgetCatalog()
+    {
+        Catalog forgotten;
+        Catalogs.TryRemove(ServerKey(), out forgotten);
+        _catalog = null;
     }
 
     private async System.Threading.Tasks.Task<Catalog> ListAsync(bool isAsync, System.Threading.CancellationToken token)
@@ -1602,14 +1608,11 @@ public sealed class Zhit : System.IDisposable
         internal Handle(Lease lease, string name)
         {
             Lease = lease;
-            lease.Owner = name;
+            Name = name;
         }
 
         /// <summary>Gets the name of the object's type without its module.</summary>
-        public string Name
-        {
-            get { return Lease.Owner; }
-        }
+        public string Name { get; private set; }
 
         /// <summary>Like <see cref="Zhit.Call(string, object[])"/>, for a method of this object.</summary>
         /// <param name="method">The name of the method.</param>
@@ -1827,9 +1830,6 @@ public sealed class Zhit : System.IDisposable
             Hit = hit;
             _number = number;
         }
-
-        // The name of a handle's type.
-        public string Owner { get; set; }
 
         public long NumberIn(Zhit hit)
         {
@@ -2117,7 +2117,6 @@ public sealed class Zhit : System.IDisposable
 
         private readonly Zhit _hit;
         private readonly string _name;
-        private readonly string _owner;
         private JsonWriter _json = new JsonWriter();
         private System.Collections.Generic.List<System.Array> _buffers;
         private long _bufferBytes;
@@ -2131,7 +2130,6 @@ public sealed class Zhit : System.IDisposable
         {
             _hit = hit;
             _name = name;
-            _owner = target == null ? "" : target.Owner;
             _json.Raw("{\"").Raw(key).Raw("\":").Text(name);
             if (target != null)
             {
@@ -2154,6 +2152,9 @@ public sealed class Zhit : System.IDisposable
 
         // Whether each part of the result gets converted, so that it may wait in a form that the page must not see.
         public bool IsTyped { get; set; }
+
+        // Null unless the call comes from an interface.
+        public Binding Binding { get; set; }
 
         public void AddArguments(object[] arguments)
         {
@@ -2598,8 +2599,8 @@ public sealed class Zhit : System.IDisposable
             return _json.Raw("{\"$\":\"").Raw(kind).Raw("\",\"v\":");
         }
 
-        // Arrays such as float[] travel raw to a C server, and as lists to a class. The line has gaps for them and for enums
-        // until the client knows the server. Writing the arguments twice would run their enumerators twice.
+        // Arrays such as float[] travel raw to a C server, and as lists to a class. The line has gaps for them until the client knows the server.
+        // Writing the arguments twice would run their enumerators twice.
         private const int FewItems = 4096; // So many numbers take less time as JSON than a request for the signatures.
 
         private System.Collections.Generic.List<Gap> _gaps;
@@ -2618,7 +2619,7 @@ public sealed class Zhit : System.IDisposable
             var length = _json.Bytes.Count;
             try
             {
-                Rewrite(draft, length, catalog, catalog.IsNative);
+                Rewrite(draft, length, catalog.IsNative);
             }
             catch (System.ArgumentException)
             {
@@ -2627,11 +2628,11 @@ public sealed class Zhit : System.IDisposable
                     throw;
                 }
 
-                Rewrite(draft, length, catalog, true); // A class gets lists, unless they exceed MaxLineBytes.
+                Rewrite(draft, length, true); // A class gets lists, unless they exceed MaxLineBytes.
             }
         }
 
-        private void Rewrite(byte[] draft, int length, Catalog catalog, bool isRaw)
+        private void Rewrite(byte[] draft, int length, bool isRaw)
         {
             var start = 0;
             _json = new JsonWriter();
@@ -2640,17 +2641,13 @@ public sealed class Zhit : System.IDisposable
                 _json.Copy(draft, start, gap.Offset - start);
                 _position = gap.Argument;
                 start = gap.Offset + 1;
-                if (gap.Value is System.Enum)
+                if (isRaw)
                 {
-                    FillEnum(gap, catalog);
-                }
-                else if (isRaw)
-                {
-                    WriteNumbers((System.Array)gap.Value, Dtype.OfNumbers(gap.Value.GetType()));
+                    WriteNumbers(gap.Numbers, Dtype.OfNumbers(gap.Numbers.GetType()));
                 }
                 else
                 {
-                    WriteList((System.Array)gap.Value, 0);
+                    WriteList(gap.Numbers, 0);
                 }
             }
 
@@ -2661,14 +2658,9 @@ public sealed class Zhit : System.IDisposable
         {
             CheckDepth(depth);
             _itemsInGaps += numbers.Length;
-            AddGap(numbers, _itemsInGaps > FewItems);
-        }
-
-        private void AddGap(object value, bool needsCatalog)
-        {
-            NeedsCatalog = NeedsCatalog || (needsCatalog && _hit.KnownCatalog() == null);
+            NeedsCatalog = NeedsCatalog || (_itemsInGaps > FewItems && _hit.KnownCatalog() == null);
             _gaps = _gaps ?? new System.Collections.Generic.List<Gap>();
-            _gaps.Add(new Gap { Offset = _json.Bytes.Count, Argument = _position, Place = _place, Keyword = _keyword, Value = value });
+            _gaps.Add(new Gap { Offset = _json.Bytes.Count, Argument = _position, Numbers = numbers });
             _json.Raw("?");
         }
 
@@ -2676,18 +2668,17 @@ public sealed class Zhit : System.IDisposable
         {
             public int Offset;
             public int Argument;
-            public int Place;
-            public string Keyword;
-            public object Value;
+            public System.Array Numbers;
         }
 
-        // An enum travels by name if the server has an enum there, because their numbers may differ. Otherwise it travels as its number.
+        // Through an interface, an enum travels by name if the server has an enum there, because their numbers may differ.
+        // `Call` sends its number: a request for the signatures would count in Lost.Answered, and would let later calls overtake this one.
         private void WriteEnum(object value)
         {
             var own = EnumType.Of(value.GetType());
             if (own.PythonClass == null)
             {
-                AddGap(value, true);
+                WritePlainEnum(value, own);
                 return;
             }
 
@@ -2707,33 +2698,32 @@ public sealed class Zhit : System.IDisposable
             return System.Convert.ChangeType(member, System.Convert.GetTypeCode(member), System.Globalization.CultureInfo.InvariantCulture);
         }
 
-        // Returns the kinds of types within the parameter of this gap, or null if it can have no enum.
-        private System.Collections.Generic.HashSet<string> KindsAt(Gap gap, Catalog catalog)
+        // Returns the kinds of types within the current parameter, or null if it can have no enum.
+        private System.Collections.Generic.HashSet<string> KindsOfParameter()
         {
-            var method = catalog.IsNative && catalog.Enums.Count > 0 ? catalog.Methods[_owner].FirstOrDefault(one => one.Name == _name) : null;
+            var method = Binding != null && Binding.Catalog.IsNative && Binding.Catalog.Enums.Count > 0 ? Binding.Signature : null;
             var parameter = method == null ? null
-                : gap.Keyword == null ? method.Parameters.ElementAtOrDefault(gap.Place) : method.Parameters.Find(one => one.Name == gap.Keyword);
-            return parameter == null || parameter.Shape == null ? null : parameter.KindsIn(catalog);
+                : _keyword == null ? method.Parameters.ElementAtOrDefault(_place) : method.Parameters.Find(one => one.Name == _keyword);
+            return parameter == null || parameter.Shape == null ? null : parameter.KindsIn(Binding.Catalog);
         }
 
-        private void FillEnum(Gap gap, Catalog catalog)
+        private void WritePlainEnum(object value, EnumType own)
         {
-            var kinds = KindsAt(gap, catalog);
-            var candidates = kinds == null ? null : catalog.Enums.FindAll(one => kinds.Contains(one.Name));
+            var kinds = KindsOfParameter();
+            var candidates = kinds == null ? null : Binding.Catalog.Enums.FindAll(one => kinds.Contains(one.Name));
             if (candidates == null || candidates.Count == 0)
             {
-                Write(NumberOf(gap.Value), 0);
+                Write(NumberOf(value), 0);
                 return;
             }
 
-            var type = gap.Value.GetType();
-            var own = EnumType.Of(type);
-            var bits = EnumType.BitsOf(gap.Value);
+            var bits = EnumType.BitsOf(value);
             var theirs = candidates.OrderBy(one => one.IsFlags != own.IsFlags).FirstOrDefault(one => own.NamesIn(one, bits) != null);
             var names = theirs == null ? null : own.NamesIn(theirs, bits);
             if (names == null && !kinds.Overlaps(IntegerKinds))
             {
-                throw Refusal("the server's " + candidates[0].Name + " has no member like " + gap.Value + "; name it with [Zhit.ServerName]");
+                _hit.ForgetCatalog();
+                throw Refusal("the server's " + candidates[0].Name + " has no member like " + value + "; name it with [Zhit.ServerName]");
             }
 
             if (names != null && names.Count > 1 && theirs.IsFlags)
@@ -2743,8 +2733,8 @@ public sealed class Zhit : System.IDisposable
             }
 
             // A record may have both enums and integers. Each takes its part of this marker.
-            Begin("enum").Text(names == null || names.Count == 0 ? gap.Value.ToString() : names[0]).Raw(",\"number\":");
-            Write(NumberOf(gap.Value), 0);
+            Begin("enum").Text(names == null || names.Count == 0 ? value.ToString() : names[0]).Raw(",\"number\":");
+            Write(NumberOf(value), 0);
             _json.Raw("}");
         }
 
@@ -5131,7 +5121,8 @@ public sealed class Zhit : System.IDisposable
 
         private System.Threading.Tasks.Task<T> CallAsync<T>(Remote remote, Binding binding, object[] arguments)
         {
-            return remote.Hit.CallMethodAsync<T>(remote.Handle == null ? null : remote.Handle.Lease, binding.Name, binding.Arrange(arguments), _isAsync);
+            var target = remote.Handle == null ? null : remote.Handle.Lease;
+            return remote.Hit.CallMethodAsync<T>(target, binding.Name, binding.Arrange(arguments), _isAsync, binding);
         }
     }
 
@@ -6193,9 +6184,11 @@ public sealed class Zhit : System.IDisposable
             var lastNeeded = all.FindLastIndex(one => !one.IsOptional && !one.NeedsName);
             var optional = all.Where((one, i) => one.IsOptional && i > lastNeeded).ToList();
             var names = new Identifiers("cancellationToken", method.SendsPieces ? "output" : "");
+            var upload = all.Find(one => one.Shape != null && one.Shape.Text.TrimEnd('?') == "stream"); // A call takes only one Stream.
             System.Func<Parameter, string> declare = one =>
             {
                 var type = asBytes && TakesBytes(one) ? "byte[]" : _types.Of(one.Shape, true, optional.Contains(one), !hasOnlyTypes);
+                type = one == upload ? type.Replace("byte[]", _types.Import("System.IO.Stream")) : type;
                 var own = names.Take(Identifiers.Camel(Identifiers.Pascal(one.Name)));
                 var mark = NameUnless(Finds(own, own, one.Name, all.Select(other => other.Name)), one.Name);
                 return hasOnlyTypes ? type : mark + type + " " + Identifiers.Escape(own) + (optional.Contains(one) ? " = null" : "");
@@ -6216,14 +6209,17 @@ public sealed class Zhit : System.IDisposable
         {
             var name = _types.Own[record.Name];
             var names = Identifiers.ForMembersOf(name);
+
+            // C# reserves the constructor of a record that takes only its own type.
+            var isLink = record.Parameters.Count == 1 && _types.Of(record.Parameters[0].Shape, false).TrimEnd('?') == name;
             var fields = record.Parameters.ConvertAll(field =>
             {
                 var own = names.Take(Identifiers.Pascal(field.Name));
                 var isFound = new Spelling(own, own).Usual == field.Name && Finds(own, own, field.Name, record.Parameters.Select(one => one.Name));
-                return new { Own = own, Mark = NameUnless(isFound, field.Name), Kind = _types.Of(field.Shape, false) };
+                return new { Own = own, Mark = NameUnless(isFound, field.Name), Kind = _types.Of(field.Shape, false, isLink) };
             });
             var attribute = PythonClass(record.PythonClass, record.IsNamedTuple);
-            if (_isFramework)
+            if (_isFramework || isLink)
             {
                 AddType(attribute, "sealed partial class " + name, fields.Select(one => one.Mark + "public " + one.Kind + " " + one.Own + " { get; set; }"));
             }
@@ -6280,7 +6276,7 @@ public sealed class Zhit : System.IDisposable
         {
             _catalog = catalog;
             _isFramework = isFramework;
-            _names = new Identifiers(root, "Zhit", "System");
+            _names = new Identifiers(root, "Zhit", "System", "FlagsAttribute");
             Own[""] = root;
             catalog.Classes.ForEach(name => Own[name] = _names.Take("I" + Identifiers.Pascal(name)));
             catalog.Records.FindAll(one => one.Parameters.Count > 0).ForEach(one => Own[one.Name] = _names.Take(Identifiers.Pascal(one.Name)));
@@ -6348,7 +6344,7 @@ public sealed class Zhit : System.IDisposable
                 case "bytes":
                     return "byte[]";
                 case "stream":
-                    return isSent ? Import("System.IO.Stream") : "object";
+                    return isSent ? "byte[]" : "object";
                 case "[]":
                     return _catalog.IsNative ? items[0] + "[]" : Import(Generic + "List", items); // Python would get a long[] as an array of numpy.
                 case "set<>":

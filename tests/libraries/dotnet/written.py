@@ -11,7 +11,7 @@ CLIENT = LIBRARIES / "dotnet/Zhit.cs"
 BUILD_SECONDS = 300
 
 SHOP = """
-import dataclasses, datetime, decimal, enum, time, uuid, zhit
+import dataclasses, datetime, decimal, enum, os, time, uuid, zhit
 from typing import BinaryIO, Iterator, NamedTuple, Optional
 
 Color = enum.Enum("Color", {"DARK_RED": "r", "green": "g"})
@@ -27,6 +27,13 @@ class Task:
     spans: list[Span]
     größe: Optional[int] = None
 
+@dataclasses.dataclass
+class Link:
+    next: Optional["Link"]
+
+class FlagsAttribute(NamedTuple):
+    value: int
+
 class Shape:
     def size(self, unit: str = "m") -> str: return unit
 
@@ -41,6 +48,9 @@ class Shop:
     def join(self, string: str = "secret", *, end: str, last: list[int] = ()) -> str: return f"{string}{end}{last}"
     def when(self, day: datetime.date, at: datetime.time) -> tuple[datetime.date, datetime.time]: return day.replace(day=2), at
     def odd(self, a: "Unknown", b: dict[int, decimal.Decimal], c: set[uuid.UUID], d: BinaryIO, e: dict, *more): pass
+    def clashes(self, a: FlagsAttribute, b: BinaryIO, c: BinaryIO, d: list[BinaryIO]): pass
+    def extend(self, link: Link) -> Link: return Link(link)
+    def crash(self, code: int): os._exit(code)
     def show(self, value: str) -> str: return repr(value)
     def show_async(self) -> str: return "other"
     def circle(self) -> Circle: return Circle()

@@ -6,14 +6,11 @@ public sealed class Handle : IDisposable
     internal Handle(Lease lease, string name)
     {
         Lease = lease;
-        lease.Owner = name;
+        Name = name;
     }
 
     /// <summary>Gets the name of the object's type without its module.</summary>
-    public string Name
-    {
-        get { return Lease.Owner; }
-    }
+    public string Name { get; private set; }
 
     /// <summary>Like <see cref="Zhit.Call(string, object[])"/>, for a method of this object.</summary>
     /// <param name="method">The name of the method.</param>

@@ -12,9 +12,6 @@ internal sealed class Lease
         _number = number;
     }
 
-    // The name of a handle's type.
-    public string Owner { get; set; }
-
     public long NumberIn(Zhit hit)
     {
         if (hit != Hit)

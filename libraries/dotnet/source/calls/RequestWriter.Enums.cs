@@ -1,10 +1,11 @@
-// An enum travels by name if the server has an enum there, because their numbers may differ. Otherwise it travels as its number.
+// Through an interface, an enum travels by name if the server has an enum there, because their numbers may differ.
+// `Call` sends its number: a request for the signatures would count in Lost.Answered, and would let later calls overtake this one.
 private void WriteEnum(object value)
 {
     var own = EnumType.Of(value.GetType());
     if (own.PythonClass == null)
     {
-        AddGap(value, true);
+        WritePlainEnum(value, own);
         return;
     }
 
@@ -24,33 +25,32 @@ private static object NumberOf(object member)
     return Convert.ChangeType(member, Convert.GetTypeCode(member), CultureInfo.InvariantCulture);
 }
 
-// Returns the kinds of types within the parameter of this gap, or null if it can have no enum.
-private HashSet<string> KindsAt(Gap gap, Catalog catalog)
+// Returns the kinds of types within the current parameter, or null if it can have no enum.
+private HashSet<string> KindsOfParameter()
 {
-    var method = catalog.IsNative && catalog.Enums.Count > 0 ? catalog.Methods[_owner].FirstOrDefault(one => one.Name == _name) : null;
+    var method = Binding != null && Binding.Catalog.IsNative && Binding.Catalog.Enums.Count > 0 ? Binding.Signature : null;
     var parameter = method == null ? null
-        : gap.Keyword == null ? method.Parameters.ElementAtOrDefault(gap.Place) : method.Parameters.Find(one => one.Name == gap.Keyword);
-    return parameter == null || parameter.Shape == null ? null : parameter.KindsIn(catalog);
+        : _keyword == null ? method.Parameters.ElementAtOrDefault(_place) : method.Parameters.Find(one => one.Name == _keyword);
+    return parameter == null || parameter.Shape == null ? null : parameter.KindsIn(Binding.Catalog);
 }
 
-private void FillEnum(Gap gap, Catalog catalog)
+private void WritePlainEnum(object value, EnumType own)
 {
-    var kinds = KindsAt(gap, catalog);
-    var candidates = kinds == null ? null : catalog.Enums.FindAll(one => kinds.Contains(one.Name));
+    var kinds = KindsOfParameter();
+    var candidates = kinds == null ? null : Binding.Catalog.Enums.FindAll(one => kinds.Contains(one.Name));
     if (candidates == null || candidates.Count == 0)
     {
-        Write(NumberOf(gap.Value), 0);
+        Write(NumberOf(value), 0);
         return;
     }
 
-    var type = gap.Value.GetType();
-    var own = EnumType.Of(type);
-    var bits = EnumType.BitsOf(gap.Value);
+    var bits = EnumType.BitsOf(value);
     var theirs = candidates.OrderBy(one => one.IsFlags != own.IsFlags).FirstOrDefault(one => own.NamesIn(one, bits) != null);
     var names = theirs == null ? null : own.NamesIn(theirs, bits);
     if (names == null && !kinds.Overlaps(IntegerKinds))
     {
-        throw Refusal("the server's " + candidates[0].Name + " has no member like " + gap.Value + "; name it with [Zhit.ServerName]");
+        _hit.ForgetCatalog();
+        throw Refusal("the server's " + candidates[0].Name + " has no member like " + value + "; name it with [Zhit.ServerName]");
     }
 
     if (names != null && names.Count > 1 && theirs.IsFlags)
@@ -60,7 +60,7 @@ private void FillEnum(Gap gap, Catalog catalog)
     }
 
     // A record may have both enums and integers. Each takes its part of this marker.
-    Begin("enum").Text(names == null || names.Count == 0 ? gap.Value.ToString() : names[0]).Raw(",\"number\":");
-    Write(NumberOf(gap.Value), 0);
+    Begin("enum").Text(names == null || names.Count == 0 ? value.ToString() : names[0]).Raw(",\"number\":");
+    Write(NumberOf(value), 0);
     _json.Raw("}");
 }

@@ -1,5 +1,5 @@
-// Arrays such as float[] travel raw to a C server, and as lists to a class. The line has gaps for them and for enums
-// until the client knows the server. Writing the arguments twice would run their enumerators twice.
+// Arrays such as float[] travel raw to a C server, and as lists to a class. The line has gaps for them until the client knows the server.
+// Writing the arguments twice would run their enumerators twice.
 private const int FewItems = 4096; // So many numbers take less time as JSON than a request for the signatures.
 
 private List<Gap> _gaps;
@@ -18,7 +18,7 @@ public void FillGaps(Catalog catalog)
     var length = _json.Bytes.Count;
     try
     {
-        Rewrite(draft, length, catalog, catalog.IsNative);
+        Rewrite(draft, length, catalog.IsNative);
     }
     catch (ArgumentException)
     {
@@ -27,11 +27,11 @@ public void FillGaps(Catalog catalog)
             throw;
         }
 
-        Rewrite(draft, length, catalog, true); // A class gets lists, unless they exceed MaxLineBytes.
+        Rewrite(draft, length, true); // A class gets lists, unless they exceed MaxLineBytes.
     }
 }
 
-private void Rewrite(byte[] draft, int length, Catalog catalog, bool isRaw)
+private void Rewrite(byte[] draft, int length, bool isRaw)
 {
     var start = 0;
     _json = new JsonWriter();
@@ -40,17 +40,13 @@ private void Rewrite(byte[] draft, int length, Catalog catalog, bool isRaw)
         _json.Copy(draft, start, gap.Offset - start);
         _position = gap.Argument;
         start = gap.Offset + 1;
-        if (gap.Value is Enum)
+        if (isRaw)
         {
-            FillEnum(gap, catalog);
-        }
-        else if (isRaw)
-        {
-            WriteNumbers((Array)gap.Value, Dtype.OfNumbers(gap.Value.GetType()));
+            WriteNumbers(gap.Numbers, Dtype.OfNumbers(gap.Numbers.GetType()));
         }
         else
         {
-            WriteList((Array)gap.Value, 0);
+            WriteList(gap.Numbers, 0);
         }
     }
 
@@ -61,14 +57,9 @@ private void WriteFurtherNumbers(Array numbers, int depth)
 {
     CheckDepth(depth);
     _itemsInGaps += numbers.Length;
-    AddGap(numbers, _itemsInGaps > FewItems);
-}
-
-private void AddGap(object value, bool needsCatalog)
-{
-    NeedsCatalog = NeedsCatalog || (needsCatalog && _hit.KnownCatalog() == null);
+    NeedsCatalog = NeedsCatalog || (_itemsInGaps > FewItems && _hit.KnownCatalog() == null);
     _gaps = _gaps ?? new List<Gap>();
-    _gaps.Add(new Gap { Offset = _json.Bytes.Count, Argument = _position, Place = _place, Keyword = _keyword, Value = value });
+    _gaps.Add(new Gap { Offset = _json.Bytes.Count, Argument = _position, Numbers = numbers });
     _json.Raw("?");
 }
 
@@ -76,7 +67,5 @@ private struct Gap
 {
     public int Offset;
     public int Argument;
-    public int Place;
-    public string Keyword;
-    public object Value;
+    public Array Numbers;
 }

@@ -8,7 +8,6 @@ private sealed class RequestWriter
 
     private readonly Zhit _hit;
     private readonly string _name;
-    private readonly string _owner;
     private JsonWriter _json = new JsonWriter();
     private List<Array> _buffers;
     private long _bufferBytes;
@@ -22,7 +21,6 @@ private sealed class RequestWriter
     {
         _hit = hit;
         _name = name;
-        _owner = target == null ? "" : target.Owner;
         _json.Raw("{\"").Raw(key).Raw("\":").Text(name);
         if (target != null)
         {
@@ -45,6 +43,9 @@ private sealed class RequestWriter
 
     // Whether each part of the result gets converted, so that it may wait in a form that the page must not see.
     public bool IsTyped { get; set; }
+
+    // Null unless the call comes from an interface.
+    public Binding Binding { get; set; }
 
     public void AddArguments(object[] arguments)
     {

@@ -1,6 +1,7 @@
-private async Task<T> CallMethodAsync<T>(Lease target, string method, object[] arguments, bool isAsync)
+// Only a call through an interface has a binding.
+private async Task<T> CallMethodAsync<T>(Lease target, string method, object[] arguments, bool isAsync, Binding binding = null)
 {
-    var request = new RequestWriter(this, "method", NotNull(method, "method"), target) { IsTyped = Target<T>.IsTyped };
+    var request = new RequestWriter(this, "method", NotNull(method, "method"), target) { IsTyped = Target<T>.IsTyped, Binding = binding };
     request.AddArguments(arguments);
     request.FillGaps(request.NeedsCatalog ? await ListAsync(isAsync, request.Token).ConfigureAwait(false) : _catalog ?? Catalog.None);
     var reply = await ExchangeAsync(request, isAsync).ConfigureAwait(false);

@@ -26,15 +26,20 @@ private string ServerKey()
     return start < 0 ? _addressList : _addressList + options.Substring(start, options.IndexOf('\n', start + 1) - start);
 }
 
-// The server may have restarted with other methods. No call is repeated, but the next one asks for the signatures.
 private void DoubtCatalog(Raised error)
 {
-    Catalog forgotten;
     if (_catalog != null && (error.Name == "AttributeError" || error.Name == "TypeError"))
     {
-        Catalogs.TryRemove(ServerKey(), out forgotten);
-        _catalog = null;
+        ForgetCatalog();
     }
+}
+
+// The server may have restarted with other methods or enums. No call is repeated, but the next one asks for the signatures.
+private void ForgetCatalog()
+{
+    Catalog forgotten;
+    Catalogs.TryRemove(ServerKey(), out forgotten);
+    _catalog = null;
 }
 
 private async Task<Catalog> ListAsync(bool isAsync, CancellationToken token)

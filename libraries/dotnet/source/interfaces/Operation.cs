@@ -142,6 +142,7 @@ private sealed class Operation
 
     private Task<T> CallAsync<T>(Remote remote, Binding binding, object[] arguments)
     {
-        return remote.Hit.CallMethodAsync<T>(remote.Handle == null ? null : remote.Handle.Lease, binding.Name, binding.Arrange(arguments), _isAsync);
+        var target = remote.Handle == null ? null : remote.Handle.Lease;
+        return remote.Hit.CallMethodAsync<T>(target, binding.Name, binding.Arrange(arguments), _isAsync, binding);
     }
 }

@@ -55,9 +55,11 @@ private string ParametersOf(Signature method, bool asBytes, bool hasOnlyTypes)
     var lastNeeded = all.FindLastIndex(one => !one.IsOptional && !one.NeedsName);
     var optional = all.Where((one, i) => one.IsOptional && i > lastNeeded).ToList();
     var names = new Identifiers("cancellationToken", method.SendsPieces ? "output" : "");
+    var upload = all.Find(one => one.Shape != null && one.Shape.Text.TrimEnd('?') == "stream"); // A call takes only one Stream.
     Func<Parameter, string> declare = one =>
     {
         var type = asBytes && TakesBytes(one) ? "byte[]" : _types.Of(one.Shape, true, optional.Contains(one), !hasOnlyTypes);
+        type = one == upload ? type.Replace("byte[]", _types.Import("System.IO.Stream")) : type;
         var own = names.Take(Identifiers.Camel(Identifiers.Pascal(one.Name)));
         var mark = NameUnless(Finds(own, own, one.Name, all.Select(other => other.Name)), one.Name);
         return hasOnlyTypes ? type : mark + type + " " + Identifiers.Escape(own) + (optional.Contains(one) ? " = null" : "");

@@ -80,14 +80,17 @@ private sealed class SourceWriter
     {
         var name = _types.Own[record.Name];
         var names = Identifiers.ForMembersOf(name);
+
+        // C# reserves the constructor of a record that takes only its own type.
+        var isLink = record.Parameters.Count == 1 && _types.Of(record.Parameters[0].Shape, false).TrimEnd('?') == name;
         var fields = record.Parameters.ConvertAll(field =>
         {
             var own = names.Take(Identifiers.Pascal(field.Name));
             var isFound = new Spelling(own, own).Usual == field.Name && Finds(own, own, field.Name, record.Parameters.Select(one => one.Name));
-            return new { Own = own, Mark = NameUnless(isFound, field.Name), Kind = _types.Of(field.Shape, false) };
+            return new { Own = own, Mark = NameUnless(isFound, field.Name), Kind = _types.Of(field.Shape, false, isLink) };
         });
         var attribute = PythonClass(record.PythonClass, record.IsNamedTuple);
-        if (_isFramework)
+        if (_isFramework || isLink)
         {
             AddType(attribute, "sealed partial class " + name, fields.Select(one => one.Mark + "public " + one.Kind + " " + one.Own + " { get; set; }"));
         }

@@ -19,7 +19,7 @@ private sealed class TypeNames
     {
         _catalog = catalog;
         _isFramework = isFramework;
-        _names = new Identifiers(root, "Zhit", "System");
+        _names = new Identifiers(root, "Zhit", "System", "FlagsAttribute");
         Own[""] = root;
         catalog.Classes.ForEach(name => Own[name] = _names.Take("I" + Identifiers.Pascal(name)));
         catalog.Records.FindAll(one => one.Parameters.Count > 0).ForEach(one => Own[one.Name] = _names.Take(Identifiers.Pascal(one.Name)));
@@ -87,7 +87,7 @@ private sealed class TypeNames
             case "bytes":
                 return "byte[]";
             case "stream":
-                return isSent ? Import("System.IO.Stream") : "object";
+                return isSent ? "byte[]" : "object";
             case "[]":
                 return _catalog.IsNative ? items[0] + "[]" : Import(Generic + "List", items); // Python would get a long[] as an array of numpy.
             case "set<>":

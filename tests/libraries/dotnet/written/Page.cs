@@ -12,6 +12,7 @@ await using var python = new Zhit(args[0], pool: "python", ttl: TimeSpan.MaxValu
 var classes = native.As<IClasses>();
 var shop = python.As<Py.IShop>();
 
+await CallWithEnumIsOneRequest();
 await EnumsTravelByName();
 await WrittenInterfacesCallCpp();
 await WrittenInterfacesCallPython();
@@ -24,14 +25,26 @@ Console.WriteLine("done");
 
 async Task EnumsTravelByName()
 {
-    Equal(native.Call("op", Swapped.Or), "or");
-    Equal(native.Call<Swapped>("op", new Zhit.Named("op", Swapped.Both)), Swapped.Both);
-    Equal((native.Call<int>("mode", Access.Write), native.Call<int>("mode", Access.All), native.Call<int>("mode", Access.None)), (4, 5, 0));
-    Equal(native.Call<Zhit.Handle>("both", Swapped.Xor).Call<int>("get"), 2);
-    var entry = native.Call<Entry>("entry", new { Op = Swapped.Or, Code = "", Sizes = new[] { Swapped.Both, Swapped.Xor }, Key = new byte[1] });
+    var enums = native.As<IEnums>();
+    Equal((enums.Op(Swapped.Or), native.Call<Swapped>("op", "and")), ("or", Swapped.Both));
+    Equal((enums.Mode(Access.Write), enums.Mode(Access.All), enums.Mode(Access.None)), (4, 5, 0));
+    Equal(enums.Both(Swapped.Xor).Call<int>("get"), 2);
+    var entry = enums.Entry(new { Op = Swapped.Or, Code = "", Sizes = new[] { Swapped.Both, Swapped.Xor }, Key = new byte[1] });
     Equal((entry.Op, entry.Sizes[0], entry.Sizes[1]), (Op.Or, (short)1, (short)2));
-    Equal(python.Call("show", Swapped.Xor), "2");
-    await Fails<ArgumentException>("no member like Sunday", () => native.CallAsync("op", DayOfWeek.Sunday));
+    Equal(enums.Op(new Zhit.Named("op", Swapped.Both)), "and");
+    Equal((python.Call("show", Swapped.Xor), native.Call<int>("mode", Access.Write)), ("2", 1));
+    await Fails<ArgumentException>("no member like Sunday", () => Task.FromResult(enums.Op(DayOfWeek.Sunday)));
+
+    // A newer server may have this member, so the next call begins with the signatures. The pool's only slot is taken.
+    await using var next = new Zhit(args[0], pool: "c", wait: "1ms");
+    await Fails<Zhit.Busy>("", () => Task.FromResult(next.As<IEnums>().Op(DayOfWeek.Sunday)));
+}
+
+async Task CallWithEnumIsOneRequest()
+{
+    await using var first = new Zhit(args[0], pool: "python");
+    var lost = await Fails<Zhit.Lost>("", () => first.CallAsync("crash", Swapped.Xor));
+    Equal((lost.Answered, lost.MayHaveRun), (0, 1));
 }
 
 async Task WrittenInterfacesCallCpp()
@@ -58,6 +71,7 @@ async Task WrittenInterfacesCallPython()
     await python.CheckAsync<Py.IShop>();
     var task = await shop.EchoAsync(new Py.Task(Py.Color.DarkRed, [new(0.5, 3)], null));
     Equal((task.Color, task.Spans[0], task.Größe), (Py.Color.DarkRed, new Py.Span(0.5, 3), 11));
+    Equal(await shop.ExtendAsync(new()) is { Next.Next: null }, true);
     Equal(await shop.InvertAsync(Py.Right.Read), Py.Right.Write);
     Equal(await shop.JoinAsync("!", last: [1]), "secret![1]");
     Equal(await shop.WhenAsync(new(2020, 1, 1), new(3, 4)), (new DateOnly(2020, 1, 2), new TimeOnly(3, 4)));
@@ -152,6 +166,14 @@ internal enum Short { And }
 
 [Flags]
 internal enum Access { None, Write, Read, All }
+
+internal interface IEnums
+{
+    string Op(object op);
+    int Mode(Access mode);
+    Zhit.Handle Both(Swapped number);
+    Entry Entry(object entry);
+}
 
 internal interface IFitting
 {
