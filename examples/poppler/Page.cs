@@ -7,8 +7,6 @@ if (args is ["--test"])
     return;
 }
 
-await using (var start = new Zhit("pdf.sock")) await start.CheckAsync<IPdf>();
-
 // Each request gets its own Hit, which takes a slot at its first call. The end of the request disposes of it.
 var builder = WebApplication.CreateBuilder(args);
 builder.Services.AddHttpContextAccessor();
@@ -18,6 +16,16 @@ builder.Services.AddScoped(services => services.GetRequiredService<Zhit>().As<IP
 builder.Services.AddHealthChecks().AddCheck("pdf", new PoolHealth(builder.Configuration["metrics"] ?? "http://127.0.0.1:9420/metrics", pool: "pdf"));
 
 var app = builder.Build();
+try
+{
+    await using var start = new Zhit("pdf.sock", wait: "2s");
+    await start.CheckAsync<IPdf>();
+}
+catch (Exception error) when (error is Zhit.Busy or IOException) // A busy or absent pool must not stop the application.
+{
+    app.Logger.LogWarning(error, "IPdf is not checked");
+}
+
 app.Use(async (context, next) =>
 {
     try
@@ -28,6 +36,7 @@ app.Use(async (context, next) =>
     {
         app.Logger.LogWarning(error, "{Path} gets the status {Status}", context.Request.Path, status);
         context.Response.StatusCode = status;
+        if (status == 503) context.Response.Headers.RetryAfter = "1";
     }
 });
 app.MapPost("/words/{index}", Page.WordsAsync);
