@@ -8,6 +8,7 @@
 //! | `failure` | explains why no broker has answered |
 //! | `report`, `hosts`, `slots` | print this host, the other hosts, and the slots of a worker |
 //! | `troubles` | describes what is wrong with workers and pools |
+//! | `failed_starts` | finds the Python pools that cannot start |
 //! | `health` | asks this host's broker for programs that watch the host |
 //! | `metrics` | describes its answer for Prometheus (`--format prometheus`) |
 //! | `serve`, `http` | give both to other programs (`zhit metrics`) |
@@ -28,6 +29,7 @@ use crate::term::exit::Failure;
 
 mod cluster;
 mod end;
+mod failed_starts;
 mod failure;
 mod health;
 mod hits;

@@ -14,6 +14,7 @@ use crate::layout::Place;
 use crate::listener;
 use crate::net::Context;
 use crate::os::RoleThread;
+use crate::os::notify::notify;
 use crate::os::signals::{self, Stop};
 use crate::os::watched::WatchedFiles;
 use crate::runtime::{RuntimeDir, RuntimeError};
@@ -34,6 +35,10 @@ pub fn run(
     stop: &Arc<Stop>,
 ) -> Result<(), Failure> {
     let dir = open(&options.listen.place)?;
+    if options.is_kept {
+        worker::kept::announce(options.replay_with.take());
+        notify(&[b"X_ZHIT_HOME=", dir.path().as_os_str().as_encoded_bytes(), b"\n"].concat());
+    }
     let files = watch(&options, &dir)?;
     // This comes before the worker: if the socket is in use, no server must start. Early pages wait in it.
     let socket = listener::open(&options.listen)?;

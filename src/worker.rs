@@ -8,6 +8,7 @@ mod control;
 mod foreground;
 pub mod handler;
 mod journal;
+pub mod kept;
 mod options;
 pub mod scratch;
 mod serve;

@@ -63,6 +63,9 @@ pub(super) struct ServeArgs {
     /// For the keeper of a `zhit.Pool`: finish when stdin ends, and stay apart from a cluster
     #[arg(long, hide = true, conflicts_with = "pool")]
     pub(super) kept: bool,
+    /// For the same keeper: the command that crash reports name before the path of a record
+    #[arg(long, hide = true, requires = "kept", value_name = "COMMAND")]
+    replay_with: Option<String>,
     #[command(flatten)]
     listener: ListenerArgs,
     #[command(flatten)]
@@ -135,6 +138,7 @@ pub(super) fn options(
         listen,
         is_private,
         is_kept: args.kept,
+        replay_with: args.replay_with,
         watched,
     })
 }

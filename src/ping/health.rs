@@ -9,7 +9,7 @@ use super::hosts::problem;
 use super::inquiry::Answer;
 use super::prober::Prober;
 use super::series::has_slot;
-use super::{PingOptions, metrics};
+use super::{PingOptions, failed_starts, metrics};
 use crate::runtime::state::BrokerState;
 use crate::runtime::{RuntimeDir, RuntimePath, advice_without_broker, broker_of};
 use crate::term::exit::{Ended, Failure};
@@ -90,7 +90,13 @@ fn reason(home: &RuntimePath) -> Result<(Exit, String), Failure> {
 
 /// The text if no broker of this host was reached, for this reason.
 pub(super) fn no_broker(home: &RuntimePath, reason: &str) -> String {
-    let (socket, advice) = (home.broker_socket(), advice_without_broker(home));
+    let failed: Vec<String> = failed_starts::read(home).into_values().collect();
+    let advice = if failed.is_empty() {
+        advice_without_broker(home)
+    } else {
+        failed.join("; ")
+    };
+    let socket = home.broker_socket();
     format!("no broker reached at {}: {reason}; {advice}", socket.display())
 }
 

@@ -9,8 +9,8 @@ use zhit_core::protocol::limits::{BROKER_ABSENCE_MAX, CONNECT_TIMEOUT};
 use zhit_core::protocol::message::State;
 use zhit_core::protocol::{Message, Moment};
 
-use super::PingOptions;
 use super::inquiry::{Answer, Inquiry};
+use super::{PingOptions, failed_starts};
 use crate::net::broker_client::BrokerClient;
 use crate::net::{Context, Dealer, Interest, NetError, Poll, Sent};
 use crate::os::signals::Stop;
@@ -135,10 +135,10 @@ impl<'a> Prober<'a> {
             }
             while let Some((host, mut message)) = self.brokers.hear()? {
                 let now = clock::now();
-                if let Ok(Message::State(state)) = &mut message
-                    && host == self.own_host
-                {
-                    name_user(state);
+                match &mut message {
+                    Ok(Message::State(state)) if host == self.own_host => name_user(state),
+                    Ok(Message::Pong(pong)) if host == self.own_host => failed_starts::add_to(pong, self.home()),
+                    _ => {}
                 }
                 inquiry.record(host, message, |nonce| Some(now.since(*sent_at.get(&nonce)?)));
             }

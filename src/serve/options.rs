@@ -16,6 +16,8 @@ pub struct ServeOptions {
     pub is_private: bool,
     /// Whether the keeper of a `zhit.Pool` has started this command, and decides when it ends (`python/zhit/keeper.py`).
     pub is_kept: bool,
+    /// With a keeper: the command that replays a record.
+    pub replay_with: Option<String>,
     /// With `--reload`: the files of the server's command and the paths of `--watch`, absolute.
     pub watched: Option<Vec<PathBuf>>,
 }

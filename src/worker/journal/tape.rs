@@ -13,6 +13,7 @@ use super::records::{Job, Recorder, name_of};
 use crate::layout::Kept;
 use crate::runtime::state::SlotFile;
 use crate::sockets::record::Body;
+use crate::worker::kept;
 
 /// A long request goes to the disk in parts of this size. By then, its Hit can no longer move to another slot.
 const PART_BYTES: usize = 1024 * 1024;
@@ -76,6 +77,9 @@ impl Tape {
             return self.set_gap(Some(Gap::TooLarge));
         }
         body.bytes.extend_from_slice(bytes);
+        if kept::is_kept() && *length == body.bytes.len() as u64 {
+            kept::hide_key(&mut body.bytes);
+        }
         if body.bytes.len() >= PART_BYTES {
             let part = [&frame::head_of_body(body.bytes.len(), false)[..], &body.bytes].concat();
             body.bytes.clear();

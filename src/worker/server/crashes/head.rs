@@ -15,6 +15,7 @@ use crate::runtime::state::{HitStage, ServedHit};
 use crate::sockets::record::REST_WITHIN;
 use crate::term::shell;
 use crate::worker::journal::records::{self, Recorder};
+use crate::worker::kept;
 
 /// Signals by which the kernel or the library itself ends a program after an error (signal(7), "Core").
 const CRASHES: [u8; 10] = [3, 4, 5, 6, 7, 8, 11, 24, 25, 31];
@@ -93,7 +94,11 @@ pub(super) fn describe(
         }
     }
     if records.is_none() && running > 0 {
-        text += "\nTo replay such a Hit, start zhit serve with --record-failed DIR.\n";
+        text += if kept::is_kept() {
+            "\nTo replay such a Hit, pass record_failed=\"DIR\" to zhit.Pool or zhit.Executor.\n"
+        } else {
+            "\nTo replay such a Hit, start zhit serve with --record-failed DIR.\n"
+        };
     }
     text.push('\n');
     text
@@ -105,6 +110,9 @@ fn replay(recorder: &Recorder, name: &str, longest: Duration) -> String {
         return format!("its record is incomplete: {}", gap.advice());
     }
     let path = shell::quote(recorder.archive.path_of(name));
+    if let Some(command) = kept::replay_command() {
+        return format!("{command} {path}");
+    }
     format!("{} client --pool debug --replay {path}", shell::zhit())
 }
 
