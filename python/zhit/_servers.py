@@ -20,6 +20,7 @@ if TYPE_CHECKING or sys.platform == "linux":  # A fork during a later import wou
 def own(
     origin: Origin,
     setup_args: tuple[Any, ...],
+    journals: dict[str, str],
     processes: int | None,
     max_hits: int | None,
     max_memory: int | str | None,
@@ -38,7 +39,7 @@ def own(
     if children.is_chosen():
         given = {"slots": (slots or 1) > processes, "max_memory": max_memory, "watch": paths, "pool": pool, "isolated": isolated is False}
         limits = Limits(processes, max_hits, start_seconds, **seconds)
-        return children.Children(origin, setup_args, limits, [key for key, value in given.items() if value]), processes
-    planner = Planner(origin, flags, paths, isolated, setup_args, pool)
+        return children.Children(origin, setup_args, limits, [key for key, value in {**given, **journals}.items() if value]), processes
+    planner = Planner(origin, [*flags, *journals.values()], paths, isolated, setup_args, pool)
     planner.grace_seconds = seconds.get("grace", GRACE_SECONDS)
     return Launcher(planner, start_seconds), slots or processes

@@ -52,6 +52,7 @@ class Executor(concurrent.futures.Executor):
     - `timeout` is the deadline of each job, from its start (none). Then its future has `zhit.Timeout`; after a crash, `zhit.Lost`.
     - `pool="name"` shares the servers with all your processes whose executors have this name and the same arguments.
     - `import_script=True` runs the top level of your script in each server, as spawn does. `False` silences the warning about it.
+    - `access_log`, `record_failed` and `record_raised` log and record jobs, as for `zhit.Pool`.
     - `mp_context` is ignored, because each server is a new interpreter."""
 
     def __init__(
@@ -66,6 +67,9 @@ class Executor(concurrent.futures.Executor):
         max_memory: int | str | None = None,
         pool: str | None = None,
         import_script: bool | None = None,
+        access_log: str | os.PathLike[str] | None = None,
+        record_failed: str | os.PathLike[str] | None = None,
+        record_raised: bool = False,
     ) -> None:
         if max_workers is None:
             max_workers = getattr(os, "process_cpu_count", os.cpu_count)() or 1
@@ -81,11 +85,14 @@ class Executor(concurrent.futures.Executor):
         origin, owner = Origin(functions.Executor, main), (main and main.path) if pool else os.urandom(16).hex()
         origin.sender.has_handles, setup_args = False, (owner, initializer, tuple(initargs))
         timeout, grace = (math.inf, None) if timeout is None else (timeout, GRACE_SECONDS)
-        self._place, slots = _servers.own(origin, setup_args, max_workers, max_hits, max_memory, pool, timeout=timeout, grace=grace)
+        journals, may_share = serve_flags.journals(access_log, record_failed, record_raised), max_hits is None and not record_failed
+        self._place, slots = _servers.own(
+            origin, setup_args, journals, max_workers, max_hits, max_memory, pool, timeout=timeout, grace=grace
+        )
         self._place.lends_stdout = not pool
         served = Served(origin.name, uses_pickle=True, handles=[], sender=origin.sender)
         served.load = pickles.load  # A result may import its module.
-        self._jobs, self._options = jobs.Jobs(served, self._place, slots, START_SECONDS, may_share=max_hits is None), Options()
+        self._jobs, self._options = jobs.Jobs(served, self._place, slots, START_SECONDS, may_share), Options()
         self._jobs.is_private = not pool and max_memory is None  # zhit checks the memory between Hits.
         self._is_shut_down = False
         self._finalizer = weakref.finalize(self, _close_later, self._jobs)

@@ -18,6 +18,7 @@ from zhit._page.methods import job_method_name
 from zhit._page.pages import Page
 from zhit._page.places import Elsewhere, Here, Options, Place
 from zhit._serve.session import to_base64
+from zhit._warning import warn_once
 from zhit._wire import classes, pickles
 from zhit._wire.keys import Request
 from zhit._wire.messages import NATIVE_FORMS, unpack
@@ -62,6 +63,9 @@ class _Arguments(TypedDict, total=False):
     pickle: bool | None
     in_process: bool
     logging: bool
+    access_log: str | os.PathLike[str] | None
+    record_failed: str | os.PathLike[str] | None
+    record_raised: bool
 
 
 class Pool(Generic[P, T]):
@@ -91,6 +95,9 @@ class Pool(Generic[P, T]):
     - `address` uses the servers of `zhit serve` instead. It, `pool`, `certificate` and `ca` are then those of `Hit`.
     - `pickle` chooses between pickle and JSON. With `address`, the default is JSON, and pickle needs `--pickle` in `zhit.host`.
     - `logging=True` hands the log records and warnings of each call to the page's `logging` and `warnings`.
+    - `access_log` is a file that gets a line of JSON for each call.
+    - `record_failed` is a directory that keeps each page with a crash or a timeout, for `python -m zhit.replay`.
+      `record_raised=True` also keeps pages in which a method has raised an exception.
     - `in_process=True` runs the class in the caller, for tests and debuggers, and ignores the other arguments."""
 
     @overload
@@ -124,6 +131,9 @@ class Pool(Generic[P, T]):
         pickle: bool | None = None,
         in_process: bool = False,
         logging: bool = False,
+        access_log: str | os.PathLike[str] | None = None,
+        record_failed: str | os.PathLike[str] | None = None,
+        record_raised: bool = False,
     ) -> None:
         name = _checked_name(target, is_elsewhere=address is not None and not in_process)
         uses_pickle = in_process or address is None if pickle is None else pickle
@@ -136,12 +146,15 @@ class Pool(Generic[P, T]):
         self._options = Options()  # A pool that runs by itself has its own defaults.
         self._place: Place
         start_seconds: float = START_SECONDS
+        journals = serve_flags.journals(access_log, record_failed, record_raised)
         if in_process:
             self._place, at_a_time = Here(target, setup_arguments.checked(setup_args)), 1
             self._served.sender.is_in_script = lambda _: True
         elif address is not None:
             # `processes` and the like are ignored, so that a setting alone can switch an application to production.
             self._place = Elsewhere(os.fspath(address), pool, certificate, ca)
+            if journals:
+                warn_once(f"the pool of {name} ignores {', '.join(journals)}, because it has an address; pass these flags to zhit serve")
             self._options = Options(pool=pool, wait=wait, timeout=timeout)
             at_a_time = slots or processes or jobs.JOBS_AT_ADDRESS
         elif certificate or ca:
@@ -152,10 +165,22 @@ class Pool(Generic[P, T]):
             origin, arguments = origins.Origin(target), setup_arguments.checked(setup_args)
             times = {"wait": wait, "timeout": timeout, "idle": idle, "grace": grace}
             self._place, at_a_time = _servers.own(
-                origin, arguments, processes, max_hits, max_memory, pool, slots, stop_first, watch, isolated, start_seconds, **times
+                origin,
+                arguments,
+                journals,
+                processes,
+                max_hits,
+                max_memory,
+                pool,
+                slots,
+                stop_first,
+                watch,
+                isolated,
+                start_seconds,
+                **times,
             )
             self._served.sender = origin.sender
-        self._jobs = jobs.Jobs(self._served, self._place, at_a_time, start_seconds, may_share=max_hits is None)
+        self._jobs = jobs.Jobs(self._served, self._place, at_a_time, start_seconds, may_share=max_hits is None and not record_failed)
         self._jobs.has_logging = logging
         self._target, self._class = target, target if isinstance(target, type) else None
 

@@ -185,3 +185,30 @@ equal(texts(), [])
 def test_logging_takes_no_level():
     with raises(TypeError, "write True or False"):
         zhit.Pool("lib:Lib", logging="DEBUG")
+
+
+def test_each_filter_runs_once_and_a_class_collects_its_records(site):
+    shared = """
+import contextvars, logging
+user, log = contextvars.ContextVar("user"), logging.getLogger("shared")
+def add_user(record):
+    record.msg += " for " + user.get()
+    return True
+class Collect(logging.Handler):
+    def emit(self, record):
+        self.texts = [*getattr(self, "texts", ()), record.msg]
+log.addFilter(add_user)
+log.addHandler(reporter := Collect())
+"""
+    site.write("shared.py", shared)
+    code = r"""
+import shared
+shared.user.set("ann")
+with pool.open() as lib:
+    lib.run("import shared; shared.log.addFilter(lambda record: record.msg != 'noise')")
+    lib.run("logging.root.addHandler(mine := shared.Collect()); logging.root.setLevel('INFO')")
+    lib.run("shared.log.warning('noise'); shared.log.info('detail'); shared.log.warning('done')")
+    equal([texts(), shared.reporter.texts], [["done for ann"]] * 2)
+    equal(lib.value("mine.texts, hasattr(shared.reporter, 'texts')"), (["detail", "done"], False))
+"""
+    run_page(site, "own", code)

@@ -131,3 +131,31 @@ with zhit.Executor(1) as executor:
         equal(taken(page(None, "run"))["zhit.call run"].attributes["zhit.function"], name)
 """
     run_page(site, "here", code)
+
+
+def test_only_real_errors_count(site):
+    book = """
+class Book:
+    __slots__ = ("unset",)
+    def __getitem__(self, number):
+        return "ab"[number]
+    def __next__(self):
+        raise StopIteration
+    @property
+    def title(self):
+        return None.missing
+"""
+    site.write("book.py", book)
+    code = """
+import json
+exporter.clear()
+with zhit.Pool("book:Book", access_log="books") as books, books.open() as book:
+    equal([a + b for a in book for b in book], ["aa", "ab", "ba", "bb"])
+    equal([next(book, None), hasattr(book, "missing"), hasattr(book, "unset"), hasattr(book, "title")], [None, False, False, False])
+    with raises(IndexError):
+        book[7]
+failed = [span.name for span in exporter.get_finished_spans() if span.events or not span.status.is_ok]
+equal(failed, ["zhit.call get title", "zhit.call __getitem__"])
+equal([line["method"] for line in map(json.loads, open("books")) if line.get("raised")], ["title", "__getitem__"])
+"""
+    site.run(sys.executable, site.write("page.py", PAGE + code), "here")

@@ -18,7 +18,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from zhit._keeper import folders
+from zhit._keeper import failed_starts, folders
 from zhit._keeper.life import END_SECONDS, GRACE_SECONDS, INTERRUPT_SECONDS, Action, Event, Life, State
 from zhit._keeper.output import Output
 from zhit._keeper.peers import DOOR, DOOR_OF_SERVERS, PIECE_BYTES, Peer, is_listening, pid_of
@@ -73,6 +73,7 @@ class Keeper:
         self._servers: list[Server] = []
         self._basis: Basis | None = None  # From the first user on.
         self._service: Service | None = None
+        self._home: str | None = None  # The runtime directory of the host.
         self._had_predecessor = False  # At the last start.
         self._key = os.urandom(SECRET_BYTES).hex()
         self._serves: Serves | None = None  # From the first server that works on.
@@ -161,8 +162,12 @@ class Keeper:
     def _read_notices(self) -> None:
         with contextlib.suppress(BlockingIOError):
             while service := self._service:
-                name, _, value = service.notices.recv(PIECE_BYTES).decode().strip().partition("=")
-                if name == "X_ZHIT_SERVES":
+                name, _, value = os.fsdecode(service.notices.recv(PIECE_BYTES)).strip().partition("=")
+                if name == "X_ZHIT_HOME":
+                    self._home = value
+                elif name == "X_ZHIT_SERVES":
+                    if self._home:
+                        failed_starts.sweep(self._home, self._family)
                     cluster, pool, wait, timeout = value.split()
                     self._serves = Serves(
                         address=service.address,
@@ -183,6 +188,8 @@ class Keeper:
             self._events.unregister(service.notices)
             service.notices.close()
             service.stop()
+            if self._home:
+                service.remove_sockets(self._home)
             self._service, self._failure = None, {"output": service.last_output()}
             if self._had_predecessor:
                 self._on(Event.BLOCKED)
@@ -241,7 +248,7 @@ class Keeper:
             self._basis.add_source(line["source"], line["stamp"])
             self._skipped = self._skipped or line.get("skipped")
         elif "failure" in line:
-            self._failure = {"failure": line["failure"], "skipped": self._skipped}
+            self._failure = {"failure": line["failure"], "reason": line["text"], "skipped": self._skipped}
             is_blocked = not line["is_bug"] and self._life.state is State.STARTING and (self._had_predecessor or self._has_predecessor())
             if is_blocked:
                 for user in self._users:
@@ -330,6 +337,7 @@ class Keeper:
             self._forget(user).close()
             self._count_users(may_return=True)
         elif failure:
+            failure["home"] = self._home
             user.tell(failure)
         elif serves := self._serving():
             user.has_joined = True

@@ -49,11 +49,12 @@ class _Named(TypedDict, total=False):
     databases: str | None  # With that name: a digest of Django's databases, if they are known.
 
 
-class _Grace(TypedDict, total=False):
+class _Later(TypedDict, total=False):
     grace_seconds: float
+    replay: str  # The command that takes the path of a record.
 
 
-class Plan(_Grace, Settings, _Named):
+class Plan(_Later, Settings, _Named):
     recipe: Recipe
     origin: str | None  # The identity of the recipe.
     django: dict[str, dict[str, str]] | None  # In Django's tests: the databases, by their aliases.
@@ -179,12 +180,17 @@ class Blocked(TypedDict):
     blocked: str
 
 
+class _Noted(_Skipped, total=False):
+    home: str | None  # The runtime directory of the host. The program of 0.5.0 does not name it.
+    reason: str  # For `zhit ping`.
+
+
 @final
-class StartRaised(_Skipped):
+class StartRaised(_Noted):
     failure: str  # The exception, as a message in base64.
 
 
-class _Late(TypedDict, total=False):
+class _Late(_Noted, total=False):
     is_late: Literal[True]  # The start took too long.
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import errno
 import json
 import os
 import re
@@ -36,6 +37,7 @@ _REWORDED = {
     b"; --plain-output cuts nothing]": b"]",
     b"; choose another directory with --crashes.": b".",
     b"lower --slots or raise the limit": b"raise the limit",
+    b"choose another --access-log": b"choose another access_log",
 }
 
 
@@ -56,7 +58,7 @@ class Service:
             os.unlink(os.path.join(folder, "notices"))
         self.notices.bind(os.path.join(folder, "notices"))
         self.notices.setblocking(False)
-        flags = ["--kept", "--broadcast-to-server", *plan["flags"], "--listen", self.address]
+        flags = ["--kept", "--broadcast-to-server", *self._flags_of(plan, output), "--listen", self.address]
         self.process = subprocess.Popen(
             [self._program, "serve", *flags, "--", *plan["server"], os.path.join(folder, DOOR_OF_SERVERS)],
             cwd=plan["directory"],
@@ -67,6 +69,25 @@ class Service:
         )
         self._copier = threading.Thread(target=self._copy, args=(self.process.stdout, output), daemon=True)
         self._copier.start()
+
+    def _flags_of(self, plan: Plan, output: Output) -> list[str]:
+        others = [flag for flag in plan["flags"] if not flag.startswith("--record-")]
+        if others == plan["flags"]:
+            return others
+        replay = f"--replay-with={plan['replay']}"
+        with contextlib.suppress(subprocess.TimeoutExpired):  # Then the start shows whether the program knows this flag.
+            if not self._run("serve", replay, "--help"):
+                output.warn(f"cannot use record_failed: {self._program} is too old, and would record the key of the pool; upgrade it")
+                return others
+        return [*plan["flags"], replay]
+
+    def remove_sockets(self, home: str) -> None:
+        """Call this after the exit. A killed listener leaves its own; the broker removes those of the worker."""
+        for suffix in "", ".back":
+            path = os.path.join(home, "members", f"c.{self.process.pid}{suffix}")
+            with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as probe:
+                if probe.connect_ex(path) == errno.ECONNREFUSED:  # A listener in another container may have the same pid.
+                    os.unlink(path)
 
     def _copy(self, pipe: IO[bytes], output: Output) -> None:
         old_greeting = b" INFO ready on " + os.fsencode(self.address)  # Only the program of 0.4.0 logs this for a keeper.

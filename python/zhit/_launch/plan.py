@@ -6,13 +6,14 @@ import hashlib
 import json
 import os
 import re
+import shlex
 import subprocess
 import sys
 import sysconfig
 from typing import Any
 
 from zhit._keeper.life import GRACE_SECONDS
-from zhit._keeper.protocol import Plan
+from zhit._keeper.protocol import Plan, Recipe
 from zhit._keeper.sharing import identity_of
 from zhit._load import fingerprints, greenlets, origins, recording, setup_arguments
 from zhit.server import program
@@ -50,6 +51,7 @@ class Planner:
         self.origin = origin
         self._flags, self._watch, self._isolated, self._name = flags, watch, isolated, name
         self._setup_args, self._fingerprint = setup_arguments.pack(setup_args, self.origin.sender), fingerprints.of(setup_args)
+        self._replay_words = _replay_words(origin, setup_args)
         self._at_first = recording.settings()
         self._directory: str | None = None
         self.grace_seconds: float = GRACE_SECONDS
@@ -80,6 +82,7 @@ class Planner:
             "socket": shown[:NAME_CHARS] + ".sock",
             "program": os.path.abspath(program()),
             "server": _server_command(python, options, recipe["name"]),
+            "replay": _replay_command(python, recipe, self._replay_words),
             "start_seconds": start_seconds,
             "grace_seconds": self.grace_seconds,
         }
@@ -99,6 +102,26 @@ class Planner:
 def _server_command(python: str, options: list[str], name: str) -> list[str]:
     """Python ignores this option -X. It shows the class in `ps`."""
     return [python, "-X", f"zhit={name}", *options, "-c", f"{_SERVER}; from zhit import boot; boot.main()", os.path.join(_TOP, "boot.py")]
+
+
+def _replay_words(origin: origins.Origin, setup_args: tuple[Any, ...]) -> list[str]:
+    """The user fills in ARGS. They may be secret, or have no text."""
+    if not origin.is_executor:
+        return [origin.name, "--setup-args", "ARGS"] if setup_args else [origin.name]
+    _, initializer, initargs = setup_args
+    if initializer is None:
+        return []
+    function = f"{getattr(initializer, '__module__', None)}:{getattr(initializer, '__qualname__', '<>')}"
+    return ["--initializer", "MODULE:FUNCTION" if "<" in function else function, *(["--initargs", "ARGS"] if initargs else [])]
+
+
+def _replay_command(python: str, recipe: Recipe, words: list[str]) -> str:
+    """Crash reports add the path of a record."""
+    if "script" in recipe:
+        words = ["--script", recipe["script"]["path"], *words]
+    elif any(word.startswith("__main__:") for word in words):
+        words = ["--script", str(getattr(sys.modules.get("__main__"), "__file__", "FILE")), *words]
+    return shlex.join([python, "-m", "zhit.replay", *words]).encode(errors="replace").decode()
 
 
 def keeper_command(base: str, family: str, tried: list[str]) -> list[str]:

@@ -20,7 +20,7 @@ from concurrent.futures import Future
 from functools import partial
 from typing import Union
 
-from zhit._keeper import folders, life
+from zhit._keeper import failed_starts, folders, life
 from zhit._keeper.peers import DOOR, PIECE_BYTES, Peer
 from zhit._keeper.protocol import FailedStart, FromUser, Mismatch, Plan, Serves, ToUser
 from zhit._launch import orphans, plan
@@ -72,7 +72,7 @@ class Seat:
 
     def __init__(self, family: str, details: Plan, on_outdated: Callable[[str], None], lends_stdout: bool = False) -> None:
         self._lends_stdout = lends_stdout
-        self._family, self._plan, self._on_outdated = family, details, on_outdated
+        self.family, self._plan, self._on_outdated = family, details, on_outdated
         self.name = details["recipe"]["name"]
         self.django = details["django"]
         self.end_seconds = END_SECONDS + details.get("grace_seconds", life.GRACE_SECONDS)
@@ -100,7 +100,7 @@ class Seat:
         why = None
         while not self.is_over and self.pid == os.getpid():  # A greenlet survives a fork.
             if not (
-                untried := [folder for folder in folders.of_family(base, self._family) if folder not in tried and folders.has_door(folder)]
+                untried := [folder for folder in folders.of_family(base, self.family) if folder not in tried and folders.has_door(folder)]
             ):
                 if time.monotonic() > end:
                     raise Busy(f"cannot join the pool of {self.name}: no keeper answers in {base} within {JOIN_SECONDS} s (JOIN_SECONDS)")
@@ -154,6 +154,7 @@ class Seat:
             if (warning := line.get("warning")) and warning not in _warnings:
                 _warnings.add(warning)
                 warn(warning)
+            failed_starts.withdraw_class(self.name)
             _settle(self.served, line["serves"])
             if not line["ready"]:
                 return False
@@ -163,6 +164,9 @@ class Seat:
             _settle(failed, partial(self._error_of, line))
             return False
         else:
+            if (home := line.get("home")) and not self._has_left:
+                reason = line["output"].rpartition("\n")[2] if "output" in line else line["reason"]
+                failed_starts.note(home, self.family, self.name, self._plan["socket"], reason)
             self._fail(partial(self._error_of, line))
         return True
 
@@ -188,7 +192,7 @@ class Seat:
         with forks.lock:
             reader, writer = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
             try:
-                command = plan.keeper_command(base, self._family, tried)
+                command = plan.keeper_command(base, self.family, tried)
                 # Ctrl-C is for the caller, which may catch it.
                 first = greenlets.popen(command, stdin=subprocess.DEVNULL, stdout=writer, stderr=writer, cwd="/", start_new_session=True)
             except BaseException:
@@ -201,7 +205,7 @@ class Seat:
                 text = (output.read(PIECE_BYTES) or b"").decode(errors="replace") or f"{command[0]} has exited with {first.returncode}"
                 raise RuntimeError(f"cannot start the pool of {self.name}:\n{text}")
         orphans.reap_later()
-        if all(folder in tried or not folders.has_door(folder) for folder in folders.of_family(base, self._family)):
+        if all(folder in tried or not folders.has_door(folder) for folder in folders.of_family(base, self.family)):
             time.sleep(RETRY_SECONDS)
 
     def announce_fork(self) -> None:
@@ -281,6 +285,7 @@ def close_and_wait(seats: list[Seat], is_interrupted: bool) -> None:
         raise
     finally:
         for seat in seats:
+            failed_starts.withdraw(seat.family)
             seat.close()
 
 

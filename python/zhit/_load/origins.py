@@ -24,6 +24,7 @@ class Origin:
     def __init__(self, target: Target | str, main: script.Script | None = None) -> None:
         """The servers run `main` although the class is in a module."""
         self.name = target if isinstance(target, str) else classes.name_of_target(target)
+        self.is_executor = self.name == functions.NAME
         self.is_copied = False  # Whether the servers get a copy of the class. Then the pool belongs to one `Pool`, and ends with it.
         self._module, _, self._qualname = self.name.rpartition(":")
         self._cls = None if isinstance(target, str) else target

@@ -134,7 +134,9 @@ class _Caller:
             del self.released[:count]
         return request
 
-    def _reply(self, source: bytes | Reader, files: list[Any] | None = None, request: Request | None = None) -> Reply:
+    def _reply(
+        self, source: bytes | Reader, files: list[Any] | None = None, request: Request | None = None, notes: Notes | None = None
+    ) -> Reply:
         message, buffers = read(source)
         reply: Reply = message
         if request:
@@ -155,6 +157,8 @@ class _Caller:
             announce_late(reply["late"], self.served.name)
         if received or "strays" in reply:
             strays.announce(reply, received)
+        if notes:
+            notes.is_ordinary = "ordinary" in reply
         return self.served.checked(reply)
 
     def _closing(self, failure: BaseException | None) -> tuple[Request, Encoder | None] | None:
@@ -297,7 +301,10 @@ class Caller(_Caller):
             self._waiting.remove(thread)
         self.is_stuck = False
         del request  # It may have a copy of a long text.
-        return self._reply(source, files, message)
+        reply = self._reply(source, files, message, notes)
+        if transfer:
+            transfer.check_result(reply["value"])
+        return reply
 
     def call(self, remote: Remote, method: str, /, *args: Any, **kwargs: Any) -> Any:
         return self.ask(remote._message({"method": method}), args, kwargs)["value"]
@@ -367,7 +374,10 @@ class AsyncCaller(_Caller):
             raise
         self.is_stuck = False
         del request  # It may have a copy of a long text.
-        return self._reply(source, files, message)
+        reply = self._reply(source, files, message, notes)
+        if transfer:
+            transfer.check_result(reply["value"])
+        return reply
 
     async def call(self, remote: Remote, method: str, /, *args: Any, **kwargs: Any) -> Any:
         return (await self.ask(remote._message({"method": method}), args, kwargs))["value"]

@@ -79,8 +79,8 @@ class LocalLink:
 
     pool_key = ANY_KEY
 
-    def __init__(self, cls: Target, label: str) -> None:
-        self._session, self.label = Session(cls, ANY_KEY), label
+    def __init__(self, cls: Target, label: str, session: Session | None = None) -> None:
+        self._session, self.label = session or Session(cls, ANY_KEY), label
         self._progress: Progress | None = None
         self._is_cancelled = self._has_noticed = False
 

@@ -27,6 +27,18 @@ def levels() -> list[tuple[str, int]]:
     return box[0]
 
 
+def attached() -> list[tuple[str, list[str]]]:
+    """Returns the kinds of the filters and handlers of each logger that has some. No cache notices their changes."""
+    loggers = (logging.root, *logging.root.manager.loggerDict.copy().values())
+    return [
+        (each.name, kinds)
+        for each in loggers
+        if isinstance(each, logging.Logger)
+        and (each.filters or each.handlers)
+        and (kinds := [records.kind_of(item) for item in (*each.filters, *each.handlers) if type(item) is not logging.NullHandler])
+    ]
+
+
 def hand_over(notes: Notes, has_failed: bool) -> None:
     """A filter may turn warnings into exceptions. The first one is raised at the end, unless the call has failed anyway."""
     raised: list[Warning] = []

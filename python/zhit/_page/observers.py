@@ -30,7 +30,7 @@ class Observed:
     def __init__(self, observer: Observer, message: Request, link: object) -> None:
         self._notes, self._spans, self._link = Notes(), observer.spans, link
         if observer.wants_records:
-            message["levels"] = logs.levels()
+            message["levels"], message["attached"] = logs.levels(), logs.attached()
         if self._spans:
             self._sent_at, self._span = time.time_ns(), self._spans.begin_call(message)
 
@@ -39,6 +39,7 @@ class Observed:
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         if self._spans:
-            self._spans.end_call(self._span, self._sent_at, getattr(self._link, "__dict__", {}).pop("_waited", None), error)
+            failure = None if self._notes.is_ordinary else error
+            self._spans.end_call(self._span, self._sent_at, getattr(self._link, "__dict__", {}).pop("_waited", None), failure)
         if self._notes.lines:
             logs.hand_over(self._notes, has_failed=error is not None)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from typing import Any, NoReturn
 
-from zhit._page.remotes import Remote
+from zhit._page.remotes import Remote, set_slot
 from zhit._warning import warn_once
 from zhit._wire.classes import name_of
 from zhit._wire.operations import EQUALITY, IN_PLACE, OPERATIONS, ORDER, REFLECTED, TEXT
@@ -25,6 +25,8 @@ def for_blocking(defined: Collection[str]) -> Members:
     members.update({name: _in_place(name) for name in IN_PLACE if name in defined})
     members.update({name: _implied(name) for name in REFLECTED if name in members and name not in defined})
     members.update({name: _equality(name) for name in EQUALITY if name in members})
+    if "__getitem__" in members and "__iter__" not in members:
+        members.update(__getitem__=_item_of_sequence, __slots__=("_items_read",))
     if any(name in defined for name in TEXT):
         members.update(__str__=lambda self: _text(self, "__str__"), __format__=_format)
     return members
@@ -86,6 +88,16 @@ def _refused(name: str, reason: str) -> Method:
 
 def _forwarded(name: str) -> Method:
     return lambda self, /, *args, **kwargs: self._caller.call(self, name, *args, **kwargs)
+
+
+def _item_of_sequence(self: Remote, index: object) -> Any:
+    """Without `__iter__`, a loop counts from 0 until it gets `IndexError`. Adding that method would make the proxy an `Iterable`."""
+    read = getattr(self, "_items_read", 0)
+    if type(index) is not int or not 0 <= index <= read:
+        return self._caller.call(self, "__getitem__", index)
+    item = self._caller.ask(self._message({"method": "__getitem__", "probe": True}), (index,))["value"]
+    set_slot(self, "_items_read", max(read, index + 1))
+    return item
 
 
 def _in_place(name: str) -> Method:

@@ -52,6 +52,25 @@ def flags(
     return found
 
 
+def journals(access_log: object, record_failed: object, record_raised: object) -> dict[str, str]:
+    """Returns the flags for these arguments, by their names."""
+    found = {}
+    for name, path in ("access_log", access_log), ("record_failed", record_failed):
+        if path is None:
+            continue
+        if not isinstance(path, (str, os.PathLike)) or not path:
+            raise (ValueError if path == "" else TypeError)(f"cannot use {name}={path!r:.100}: write a path, or None")
+        is_output = (name, path) == ("access_log", "-")
+        found[name] = f"--{name.replace('_', '-')}={path if is_output else os.path.abspath(os.path.expanduser(path))}"
+    if type(record_raised) is not bool:
+        raise TypeError(f"cannot use record_raised={record_raised!r:.100}: write True or False; record_failed names the directory")
+    if record_raised:
+        if record_failed is None:
+            raise ValueError('cannot use record_raised without a directory for the records: add record_failed="records"')
+        found["record_raised"] = "--record-raised"
+    return found
+
+
 def pool_name(pool: object) -> str | None:
     """Accepts the same names as `zhit serve --pool`, so that `address` alone can switch an application to production."""
     problem = f"cannot use pool={pool!r:.100}: write up to 64 letters, digits, '.', '_' and '-', and do not begin with '.' or '-'"

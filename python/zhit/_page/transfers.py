@@ -10,6 +10,7 @@ from collections.abc import AsyncIterable, AsyncIterator, Iterable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Any, NoReturn, final
 
+from zhit._warning import warn_once
 from zhit._wire.keys import Request
 from zhit._wire.messages import Packed, Reader
 from zhit._wire.notes import NOTES_BYTES, START, Notes
@@ -85,6 +86,7 @@ class Transfer:
         read = getattr(self._source, "read", None)
         self._is_async = inspect.iscoroutinefunction(read) if read else isinstance(self._source, AsyncIterable)
         self._line = bytearray()  # The start of a line of the reply.
+        self._method, self._has_pieces = message.get("method"), False
         self._missing = 0  # Bytes of the current piece.
         self._takes_pieces = self._sink is not None
         if self._takes_pieces:
@@ -117,6 +119,13 @@ class Transfer:
                         await written
         return notes.reply(notes)
 
+    def check_result(self, value: object) -> None:
+        if self._sink is not None and not self._has_pieces and isinstance(value, (bytes, bytearray, io.BytesIO)) and value:
+            warn_once(
+                f"the file of zhit.Into stays empty, because {self._method} has returned its bytes instead of pieces; "
+                "let the method yield them, or write its result to the file"
+            )
+
     def _parts(self, request: list[bytes]) -> Iterator[bytes]:
         yield from request
         if (source := self._source) is not None:
@@ -144,7 +153,7 @@ class Transfer:
             at = end
             if line.endswith(b"\n") or len(line) > NOTES_BYTES:
                 if found := _piece_line(line):
-                    self._missing = int(found[1])
+                    self._missing, self._has_pieces = int(found[1]), True
                 else:
                     self._takes_pieces = line.startswith(START)
                     rest.feed(bytes(line))

@@ -11,6 +11,7 @@ import threading
 import warnings
 from typing import Any
 
+from zhit._serve.page_loggers import OF_CALL, PageLoggers, filtered
 from zhit._wire import notes, records
 from zhit.server import _Connection, frame
 
@@ -33,7 +34,8 @@ _is_installed = False
 class Forwarder:
     """The block of one call. `levels` has the name and the level of each logger for which the page has set one."""
 
-    def __init__(self, connection: _Connection, levels: Any) -> None:
+    def __init__(self, connection: _Connection, levels: Any, attached: Any) -> None:
+        self.page = PageLoggers(attached)
         try:
             self._levels: dict[str, int] = {name: int(level) for name, level in levels}
         except (TypeError, ValueError):
@@ -61,6 +63,18 @@ class Forwarder:
                 return level
             name = name.rpartition(".")[0]
         return self._levels.get("", logging.WARNING)
+
+    def handle(self, logger: logging.Logger, original: logging.LogRecord, own_level: int) -> None:
+        own, of_page = self.page.filters(logger)
+        if not (record := filtered(original, own if of_page else [logger])):  # A subclass may have its own method `filter`.
+            return
+        collectors = list(self.page.collectors(logger)) if record.levelno >= own_level else []
+        if (collectors and record.levelno < self.level_of(logger)) or self.send_record(record):
+            for handler in collectors:
+                if record.levelno >= handler.level:
+                    handler.handle(record)
+        elif record.levelno >= own_level and (record := filtered(record, of_page, Exception)):  # They may remove secrets.
+            logger.callHandlers(record)
 
     def send_record(self, record: logging.LogRecord) -> bool:
         """Returns false if the server must handle the record."""
@@ -99,21 +113,30 @@ def _replace_methods() -> None:
         is_enabled_for, own_level, handle = logging.Logger.isEnabledFor, logging.Logger.getEffectiveLevel, logging.Logger.handle
 
         def level_for_page(self: logging.Logger) -> int:
-            return forwarder.level_of(self) if (forwarder := _thread.forwarder) else own_level(self)
+            if not (forwarder := _thread.forwarder):
+                return own_level(self)
+            level, own = forwarder.level_of(self), own_level(self)
+            return own if own < level and list(forwarder.page.collectors(self)) else level
 
         def is_enabled_for_page(self: logging.Logger, level: int) -> bool:
-            if forwarder := _thread.forwarder:
-                return not self.disabled and level > self.manager.disable and level >= forwarder.level_of(self)
+            if _thread.forwarder:
+                return not self.disabled and level > self.manager.disable and level >= level_for_page(self)
             return is_enabled_for(self, level)
 
         def handle_in_page(self: logging.Logger, record: logging.LogRecord) -> None:
             if not (forwarder := _thread.forwarder):
                 handle(self, record)
-            elif not self.disabled and (passed := self.filter(record)):
-                record = passed if isinstance(passed, logging.LogRecord) else record  # Since Python 3.12.
-                if not forwarder.send_record(record) and record.levelno >= own_level(self):
-                    self.callHandlers(record)
+            elif not self.disabled:
+                forwarder.handle(self, record, own_level(self))
 
+        add_handler = logging.Logger.addHandler
+
+        def add_for_call(self: logging.Logger, hdlr: logging.Handler) -> None:
+            if _thread.forwarder:
+                setattr(hdlr, OF_CALL, True)
+            add_handler(self, hdlr)
+
+        logging.Logger.addHandler = add_for_call  # type: ignore[method-assign]
         logging.Logger.isEnabledFor = is_enabled_for_page  # type: ignore[method-assign]
         logging.Logger.getEffectiveLevel = level_for_page  # type: ignore[method-assign]
         logging.Logger.handle = handle_in_page  # type: ignore[method-assign]

@@ -10,7 +10,7 @@ import hmac
 import time
 from collections.abc import Callable, Generator, Iterator, Sequence
 from operator import length_hint
-from types import GeneratorType
+from types import GeneratorType, MemberDescriptorType
 from typing import Any, Literal, Union
 
 from zhit._serve import forwarding, functions, naming, traces
@@ -61,10 +61,17 @@ class Session:
         "_watched",
     )
 
-    def __init__(self, target: Target, key: str | None = None, is_server: bool = False, next_job: Callable[[], bool] | None = None) -> None:
+    def __init__(
+        self,
+        target: Target,
+        key: str | None = None,
+        is_server: bool = False,
+        next_job: Callable[[], bool] | None = None,
+        namer: naming.Namer | None = None,
+    ) -> None:
         """`next_job` runs between two jobs of one Hit, and returns whether the server takes the second one."""
         self._next_job = next_job
-        self._namer = naming.of_this_hit() if is_server else naming.Namer()
+        self._namer = naming.of_this_hit() if is_server else namer or naming.Namer()
         self._factory, self._key, self._is_server = target, key, is_server
         self._cls = target if isinstance(target, type) else object  # The class of a function's result is unknown until it has run.
         self._hooks = classes.hooks_of(target)
@@ -79,7 +86,7 @@ class Session:
     def answer(self, source: bytes | Reader, stream: Stream | None = None) -> Packed | Parts:
         """Returns the reply, which may be an exception."""
         wants_more = False
-        request: Any
+        request: Any = None
         try:
             if self._last_job and type(source) is bytes and (request := self._last_job.repeated(source)):
                 wants_more = True
@@ -94,7 +101,7 @@ class Session:
         except KeyboardInterrupt:
             raise
         except BaseException as error:  # noqa: BLE001 - the page gets it
-            reply = self._error_reply(error)
+            reply = self._error_reply(error, request)
         if not isinstance(reply, (bytes, list)):
             return _parts(reply)
         if wants_more and self._is_closed and self._next_job and self._next_job():
@@ -139,13 +146,14 @@ class Session:
         except KeyboardInterrupt:
             raise
         except BaseException as error:  # noqa: BLE001 - the page gets it
-            reply = self._error_reply(error)
+            reply = self._error_reply(error, request)
         return files.added_to(reply) if isinstance(reply, (bytes, list)) else reply
 
     def _answer_observed(self, request: Request, buffers: Buffers, stream: Stream | None) -> Packed | Steps:
         """Answers a page that has a trace, or asks for log records."""
         connection, parent = thread.connection if self._is_server else None, (request.get("traceparent"), request.get("tracestate"))
-        records = forwarding.Forwarder(connection, request.pop("levels")) if connection and "levels" in request else _NOTHING
+        attached = request.pop("attached", ())
+        records = forwarding.Forwarder(connection, request.pop("levels"), attached) if connection and "levels" in request else _NOTHING
         with records, traces.child_of(*parent) if parent[0] else _NOTHING:
             reply = self._answer(request, buffers, stream)
         return _observed(reply, records, parent) if isinstance(reply, GeneratorType) else reply
@@ -158,10 +166,22 @@ class Session:
         request = RequestReader(first, pieces)
         return self.answer(request, request.stream)
 
-    def _error_reply(self, error: BaseException) -> Packed:
+    def _error_reply(self, error: BaseException, request: Request | None = None) -> Packed:
         _exit_if_child(error)
-        self._namer.raised(error)
-        return pack_error(error, Encoder(self._handles.refuse), self._pickles)
+        if not (is_ordinary := request and self._is_ordinary(error, request)):
+            self._namer.raised(error)
+        reply = pack_error(error, Encoder(self._handles.refuse), self._pickles)
+        return marked(reply, b"ordinary") if is_ordinary and request and "traceparent" in request else reply
+
+    def _is_ordinary(self, error: BaseException, request: Request) -> bool:
+        """Returns whether Python uses this exception as an answer: a loop has ended, or an attribute is missing."""
+        if request.get("do") == "get" and isinstance(error, AttributeError) and self._handles.instance is not None:
+            with contextlib.suppress(Exception):  # The request may be invalid.
+                member = getattr(type(self._target(request)), request["name"], None)
+                return member is None or type(member) is MemberDescriptorType  # A property may have a bug.
+        if "probe" in request:
+            return isinstance(error, (IndexError, StopIteration))
+        return request.get("method") == "__next__" and isinstance(error, StopIteration)
 
     def close(self) -> None:
         """Call this when the page has disconnected."""

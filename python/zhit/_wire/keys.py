@@ -29,6 +29,8 @@ class Request(TypedDict, total=False):
     release: list[int]
     raised: Fields
     levels: list[tuple[str, int]]
+    attached: list[tuple[str, list[str]]]
+    probe: bool
     traceparent: str
     tracestate: str
 
@@ -41,6 +43,7 @@ class Reply(TypedDict, total=False):
     ran: bool
     done: bool
     callable: Literal["method", "attribute"]
+    ordinary: bool
     hides: bool
     files: list[Fields]
     late: list[str]

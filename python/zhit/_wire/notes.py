@@ -22,10 +22,11 @@ def pack(kind: str, content: Fields) -> bytes:
 class Notes:
     """Takes the notes from the pieces of one reply, and collects the rest."""
 
-    __slots__ = ("_pending", "_reader", "_room", "lines")
+    __slots__ = ("_pending", "_reader", "_room", "is_ordinary", "lines")
 
     def __init__(self) -> None:
         self.lines: list[bytes] = []
+        self.is_ordinary = False  # Whether the exception of the reply is an answer, such as the end of a loop.
         self._pending = bytearray()
         self._reader: Reader | None = None  # Of a long reply.
         self._room = NOTES_BYTES + RESERVE_BYTES

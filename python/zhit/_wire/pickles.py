@@ -125,6 +125,8 @@ def dump(value: object, encoder: Encoder, sends_keys: bool = True, sender: Sende
         is_part = type(value).__module__ != "builtins" and pickler.last not in (None, type(value))
         whole = f"the type {full_name(type(value))}, which contains it," if is_part else "its type"
         advice = f"send its data; or, to keep a result in the server, add {whole} to `handles`" if pickler.has_handles else "send its data"
+        if sender and pickler.has_handles and issubclass(pickler.last or object, io.IOBase):
+            advice = values.FILE_ADVICE
         if sender and _package_of(pickler.last or object) in ("multiprocessing", "_thread"):
             advice = "servers inherit nothing, so use the locks, queues and values of a multiprocessing.Manager()"
         raise TypeError(f"cannot send a value of the type {full_name(pickler.last or type(value))}: {error}; {advice}") from error
@@ -254,6 +256,8 @@ class _Pickler(pickle.Pickler):
         raise _Refused(f"cannot send a value of the type {full_name(type(value))}: convert it to a list")
 
     def _refuse(self, value: object) -> NoReturn:
+        if self.sender and self.has_handles and isinstance(value, io.IOBase):
+            raise _Refused(f"cannot send a value of the type {full_name(type(value))}: {values.FILE_ADVICE}")
         raise _Refused(
             f"cannot send a value of the type {full_name(type(value))}: it has __del__, so its copy could free what is in use; "
             f"send its data{', or add its type to `handles`' if self.has_handles else ''}"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import logging
 import sys
 from typing import Any
@@ -45,6 +46,16 @@ class _Plain:
             text = f"<{type(value).__name__} that cannot be printed>"
         room, self.room = max(self.room, 100), self.room - len(text)  # A short key stays whole.
         return text if len(text) <= room else text[:room] + CUT
+
+
+def kind_of(item: Any) -> str:
+    """Names a filter or a handler in the same way in each process."""
+    item = item.func if isinstance(item, functools.partial) else item
+    named = item if hasattr(item, "__qualname__") else type(item)
+    detail = getattr(item, "name", "") if isinstance(item, logging.Filter) else ""
+    if named.__qualname__.endswith("<lambda>") and hasattr(item, "__code__"):
+        detail = item.__code__.co_firstlineno
+    return f"{getattr(named, '__module__', '')}:{named.__qualname__}:{detail}".replace("__mp_main__", "__main__")
 
 
 def describe(record: logging.LogRecord) -> Fields:

@@ -202,6 +202,11 @@ _fixed: dict[object, Globals] = {}  # By the files of modules.
 _lock = threading.RLock()
 
 
+def adopt_globals(names: Globals) -> None:
+    """`fix_globals` also applies to this script, which the process has loaded by itself."""
+    _modules[names["__file__"]] = names
+
+
 def fix_globals() -> None:
     """From now on, all pages use this server's current globals. Call this after code that has prepared them."""
     for names in _modules.values():

@@ -38,6 +38,8 @@ PURE_PATHS = {"posix": pathlib.PurePosixPath, "windows": pathlib.PureWindowsPath
 _NAMES = {kind: name for table in (COLLECTIONS, TIMES, PURE_PATHS) for name, kind in table.items()}
 _quoted: Callable[[str], str] = json.encoder.encode_basestring
 
+FILE_ADVICE = "send its content as bytes; a page of a Pool can also upload it with zhit.Stream(file), or fill it with zhit.Into(file)"
+
 
 class LimitError(ValueError):
     """A message is too large."""
@@ -306,7 +308,9 @@ def _advice(value: object) -> str:
             return f"convert it to a plain {base.__name__}"
     if dataclasses.is_dataclass(type(value)):
         return "a dataclass must not have __del__ or be an exception; send its fields, or add its type to `handles` of your class"
-    if isinstance(value, (memoryview, io.IOBase)):
+    if isinstance(value, io.IOBase):
+        return FILE_ADVICE
+    if isinstance(value, memoryview):
         return "send its content as bytes"
     if isinstance(value, (Iterator, range, type({}.keys()), type({}.values()), type({}.items()))):
         return "convert it to a list; a method of the server can also yield its items"

@@ -1,0 +1,71 @@
+"""Decides which filters and handlers run in the server while a page takes the log records. Both may have imported the same ones."""
+
+from __future__ import annotations
+
+import contextlib
+import io
+import logging
+import sys
+from collections.abc import Iterator
+from typing import Any
+
+from zhit._wire.records import kind_of
+
+OF_CALL = "_zhit_of_call"  # This attribute marks a handler that a call has added.
+
+
+class PageLoggers:
+    """`attached` has the name of each logger of the page, with the kinds of its filters and handlers."""
+
+    def __init__(self, attached: Any) -> None:
+        try:
+            self._kinds: dict[str, list[str]] = {name: list(kinds) for name, kinds in attached}
+        except (TypeError, ValueError):
+            raise ValueError("cannot read the request: attached must be an array of pairs, each with a name and an array") from None
+
+    def filters(self, logger: logging.Logger) -> tuple[list[Any], list[Any]]:
+        """Returns the filters that only the server has, and those of the page."""
+        return self._split(logger, logger.filters)
+
+    def collectors(self, logger: logging.Logger | None) -> Iterator[logging.Handler]:
+        """Yields the handlers with which the class collects this logger's records. The others would report them a second time."""
+        while logger:
+            if logger.handlers:
+                own = self._split(logger, logger.handlers)[0]
+                yield from [each for each in logger.handlers if _is_in_memory(each) or (each in own and _may_collect(each))]
+            logger = logger.parent if logger.propagate else None
+
+    def _split(self, logger: logging.Logger, items: list[Any]) -> tuple[list[Any], list[Any]]:
+        """Of several items of one kind, the first ones stem from the imports that the page has, too."""
+        kinds, own, shared = list(self._kinds.get(logger.name, ())), [], []
+        for item in items:
+            if (kind := kind_of(item)) in kinds:
+                kinds.remove(kind)
+                shared.append(item)
+            else:
+                own.append(item)
+        return own, shared
+
+
+def filtered(record: logging.LogRecord, filters: list[Any], *ignored: type[Exception]) -> logging.LogRecord | None:
+    """Applies them as a logger does."""
+    for each in filters:
+        with contextlib.suppress(*ignored):
+            if not (passed := getattr(each, "filter", each)(record)):
+                return None
+            if isinstance(passed, logging.LogRecord) and sys.version_info >= (3, 12):
+                record = passed
+    return record
+
+
+def _is_in_memory(handler: logging.Handler) -> bool:
+    if kind_of(handler) in ("logging.handlers:BufferingHandler:", "logging.handlers:MemoryHandler:"):
+        return getattr(handler, "target", None) is None
+    return isinstance(getattr(handler, "stream", None), io.StringIO)
+
+
+def _may_collect(handler: logging.Handler) -> bool:
+    """Python's handlers for files and sockets are the server's log, unless a call has added them."""
+    if getattr(handler, "stream", False) in (sys.stdout, sys.stderr, sys.__stdout__, sys.__stderr__):
+        return False
+    return hasattr(handler, OF_CALL) or type(handler) is logging.Handler or type(handler).__module__.partition(".")[0] != "logging"

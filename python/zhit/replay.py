@@ -1,0 +1,140 @@
+"""Runs a recorded page or job again, on the main thread of this process, so that each debugger works:
+
+python -m zhit.replay pdf:Pdf records/w1.1-acf881a8c543b5e6.zhit"""
+
+from __future__ import annotations
+
+import argparse
+import faulthandler
+import os
+import sys
+import traceback
+from collections.abc import Sequence
+from typing import Any
+
+from zhit._load import nesting, script
+from zhit._page.links import LocalLink
+from zhit._serve import functions, hosting, naming
+from zhit._serve.session import ANY_KEY, Session
+from zhit._wire import classes, recorded, senders
+from zhit._wire.factories import Target
+
+_PACKAGE = os.path.dirname(__file__) + os.sep
+
+
+class _Narrator(naming.Namer):
+    """Prints each method before it runs, because it may crash."""
+
+    def __init__(self, debugs: bool) -> None:
+        self.request = self.errors = 0
+        self._debugs = debugs
+
+    def begin(self, method: str) -> None:
+        _say(f"request {self.request}, {method}")
+
+    def raised(self, error: BaseException) -> None:
+        if type(error).__module__ == "bdb":  # The user has left the debugger.
+            raise error
+        self.errors += 1
+        frames = error.__traceback__
+        while frames and frames.tb_next and frames.tb_frame.f_code.co_filename.startswith(_PACKAGE):
+            frames = frames.tb_next
+        traceback.print_exception(type(error), error, frames)
+        if self._debugs:
+            import pdb  # noqa: T100
+
+            pdb.post_mortem(frames)
+
+
+def main(arguments: Sequence[str] | None = None) -> int:
+    """Returns the exit code."""
+    parser = _parser()
+    options = parser.parse_intermixed_args(arguments)
+    try:
+        with open(options.record, "rb") as file:
+            record = recorded.read(file)
+    except (OSError, ValueError) as error:
+        parser.error(f"cannot replay {options.record}: {getattr(error, 'strerror', None) or error}")
+    if options.target and options.initializer:
+        parser.error("cannot use --initializer with a class: it belongs to an Executor; use --setup-args")
+    if not options.target and record.requests and not b"".join(record.requests[0][:1]).startswith(b'{"method":"run"'):
+        parser.error(f"cannot replay {options.record} without its class: write MODULE:CLASS before it")
+    if options.setup_args and not (options.target or options.initializer):
+        parser.error("cannot use --initargs alone: add --initializer MODULE:FUNCTION")
+    faulthandler.enable()
+    narrator = _Narrator(options.pdb)
+    try:
+        _replay(*_load(options, parser), record, narrator)
+    except Exception as error:  # noqa: BLE001 - of the import, `setup`, `close` or `teardown`
+        narrator.raised(error)
+    if record.is_cut:
+        _say("the record lacks the rest of the page: a request was too large, or had not arrived")
+    _say(f"ran {narrator.request} of {len(record.requests)} requests; exceptions: {narrator.errors}")
+    return int(bool(narrator.errors or record.is_cut))
+
+
+def _parser() -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(
+        prog="python -m zhit.replay",
+        description="Run a recorded page or job again. A record can run any code, like any pickle, so replay only your own.",
+        epilog="The exit code is 1 if a call raises an exception, or if the record is incomplete.",
+    )
+    parser.add_argument("target", nargs="?", metavar="MODULE:CLASS", help="the class of the Pool; leave it out for an Executor")
+    parser.add_argument("record", metavar="RECORD", help="a file from the directory of record_failed")
+    parser.add_argument("--initializer", metavar="MODULE:FUNCTION", help="the initializer of the Executor")
+    parser.add_argument(
+        "--setup-args",
+        "--initargs",
+        metavar="ARGS",
+        help="the arguments of setup or the initializer in Python, such as \"['model.onnx', 4]\". They can use the names of its module",
+    )
+    parser.add_argument("--script", metavar="FILE", help="load this script as the module __main__, without its main block")
+    parser.add_argument("--pdb", action="store_true", help="start pdb at the line of each exception")
+    return parser
+
+
+def _load(options: argparse.Namespace, parser: argparse.ArgumentParser) -> tuple[Target, Sequence[Any]]:
+    """Returns the class, and the arguments of its `setup`."""
+    nesting.note_server(options.target or functions.NAME)  # The module may start its pool.
+    if options.script:
+        sys.argv[:] = [path := os.path.abspath(options.script)]
+        sys.path.insert(0, os.path.dirname(path))
+        script.load(None, path, None, 0, "", False, lambda line: script.warn_of_skip(path, line))
+        senders.adopt_globals(vars(sys.modules["__main__"]))
+    if not (name := options.target or options.initializer):
+        return functions.Executor, (None, None, ())
+    try:
+        found = hosting.import_class(name)
+    except ModuleNotFoundError as error:
+        parser.error(f"cannot import {name}: {error}; run this in the directory of your application, or set PYTHONPATH")
+    names = vars(sys.modules[classes.split_target(classes.add_to_path(name))[0]])
+    try:
+        values = eval(options.setup_args or "()", dict(names))
+    except (SyntaxError, NameError) as error:
+        parser.error(f"cannot use the arguments {options.setup_args}: {error}; write a list in Python, such as \"['model.onnx', 4]\"")
+    if not isinstance(values, (list, tuple)):
+        parser.error(f"cannot use the arguments {options.setup_args}: they are not a list; write [ and ] around them")
+    return (found, values) if options.target else (functions.Executor, (None, found, values))
+
+
+def _replay(cls: Target, setup_args: Sequence[Any], record: recorded.Record, narrator: _Narrator) -> None:
+    classes.check(cls)
+    classes.set_up(cls, setup_args)
+    link = LocalLink(cls, record.label, Session(cls, ANY_KEY, next_job=lambda: True, namer=narrator))
+    try:
+        for pieces in record.requests:
+            narrator.request += 1
+            for _ in link.transfer(iter(pieces), None):
+                pass
+        link.close()
+    finally:
+        if teardown := classes.teardown_of(cls):
+            teardown()
+
+
+def _say(text: str) -> None:
+    print(f"zhit: replay: {text}", file=sys.stderr, flush=True)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
