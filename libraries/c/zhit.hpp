@@ -106,7 +106,7 @@ struct error : std::runtime_error {
 
 /* ======== types.hpp ======== */
 
-/* What the server knows about the user's types. The compiler cannot know which ones are registered. */
+/* The registrations of the user's types. The compiler cannot know which ones are registered. */
 
 namespace zhit::detail {
 
@@ -2305,7 +2305,7 @@ namespace zhit::detail {
 
 template <class T, class Base> base base_of() {
     static_assert(std::is_convertible_v<T *, Base *> && !std::is_same_v<T, Base>,
-                  "zhit: this is no public base of the class, or the class has it twice; write type<Class, Base>");
+                  "zhit: this is not a public base of the class, or the class has it twice; write type<Class, Base>");
     base row = {&registered<Base>(),
                 [](void *object) -> void * { return static_cast<Base *>(static_cast<T *>(object)); }, nullptr};
 #if defined(__cpp_rtti) || defined(_CPPRTTI)
@@ -2421,7 +2421,7 @@ class tables {
 
 /* ======== builders.hpp ======== */
 
-/* What follows server.type, server.record and server.enumeration. */
+/* The results of server.type, server.record and server.enumeration. */
 
 namespace zhit {
 

@@ -1702,7 +1702,7 @@ static inline zhitm_typed_ zhitm_most_derived_(const zhitm_base_ *bases, const z
     return found;
 }
 
-/** A type's method hides those of its bases. Of two unrelated bases, the first one counts. */
+/** A type's method hides an inherited one. Of two unrelated bases, the first one counts. */
 static inline const zhitm_signature_ *zhitm_resolve_method_(const zhitm_base_ *bases, const zhitm_table_ *table,
                                                             const zhit_type *type, const char *name) {
     const zhitm_signature_ *own = zhitm_find_method_(table, type, name);
@@ -4822,7 +4822,7 @@ static inline zhitm_object_ *zhitm_object_of_(zhit_call *call, const zhit_type *
     if (object || !(object = zhitm_add_object_(all, type, pointer)) || call->parent_count == 0) {
         return object;
     }
-    /* An owner of another type is no sibling: a document inherits the methods of its nodes. */
+    /* An owner of another type is not a sibling: a document inherits the methods of its nodes. */
     const zhitm_object_ *first = call->parents[0];
     int is_sibling = call->is_sibling && first->parents && (first->owner != first || first->type == type);
     object->owner = call->parents[0]->owner;

@@ -1,4 +1,4 @@
-/* What follows server.type, server.record and server.enumeration. */
+/* The results of server.type, server.record and server.enumeration. */
 
 namespace zhit {
 

@@ -4,7 +4,7 @@ namespace zhit::detail {
 
 template <class T, class Base> base base_of() {
     static_assert(std::is_convertible_v<T *, Base *> && !std::is_same_v<T, Base>,
-                  "zhit: this is no public base of the class, or the class has it twice; write type<Class, Base>");
+                  "zhit: this is not a public base of the class, or the class has it twice; write type<Class, Base>");
     base row = {&registered<Base>(),
                 [](void *object) -> void * { return static_cast<Base *>(static_cast<T *>(object)); }, nullptr};
 #if defined(__cpp_rtti) || defined(_CPPRTTI)

@@ -1,4 +1,4 @@
-/* What the server knows about the user's types. The compiler cannot know which ones are registered. */
+/* The registrations of the user's types. The compiler cannot know which ones are registered. */
 
 namespace zhit::detail {
 

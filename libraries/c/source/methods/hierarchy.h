@@ -64,7 +64,7 @@ static inline zhitm_typed_ zhitm_most_derived_(const zhitm_base_ *bases, const z
     return found;
 }
 
-/** A type's method hides those of its bases. Of two unrelated bases, the first one counts. */
+/** A type's method hides an inherited one. Of two unrelated bases, the first one counts. */
 static inline const zhitm_signature_ *zhitm_resolve_method_(const zhitm_base_ *bases, const zhitm_table_ *table,
                                                             const zhit_type *type, const char *name) {
     const zhitm_signature_ *own = zhitm_find_method_(table, type, name);

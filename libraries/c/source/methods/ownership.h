@@ -39,7 +39,7 @@ static inline zhitm_object_ *zhitm_object_of_(zhit_call *call, const zhit_type *
     if (object || !(object = zhitm_add_object_(all, type, pointer)) || call->parent_count == 0) {
         return object;
     }
-    /* An owner of another type is no sibling: a document inherits the methods of its nodes. */
+    /* An owner of another type is not a sibling: a document inherits the methods of its nodes. */
     const zhitm_object_ *first = call->parents[0];
     int is_sibling = call->is_sibling && first->parents && (first->owner != first || first->type == type);
     object->owner = call->parents[0]->owner;
