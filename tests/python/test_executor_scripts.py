@@ -165,6 +165,33 @@ def test_single_jobs_share_a_thread_and_survive_the_death_of_an_idle_server(here
         assert executor.submit(os.getpid).result() != pid
 
 
+def test_a_job_wakes_an_idle_thread_while_another_one_is_waking(here, monkeypatch):
+    monkeypatch.setattr(jobs, "IDLE_SECONDS", 100 * PATIENCE)
+    with zhit.Executor(2) as executor:
+        engine, lock, paused, go_on = executor._jobs, executor._jobs._lock, threading.Event(), threading.Event()
+
+        class PausingLock:
+            def __enter__(self):
+                if engine.waiting and not paused.is_set():
+                    paused.set()
+                    go_on.wait()
+                lock.acquire()
+
+            def __exit__(self, *_):
+                lock.release()
+
+        with lock:
+            executor.map(abs, [1, 2])
+        eventually("both threads are idle", lambda: engine._idle == 2)
+        engine._lock = PausingLock()
+        try:
+            executor.submit(abs, -3)
+            assert paused.wait(PATIENCE)
+            equal(executor.submit(abs, -4).result(PATIENCE), 4)
+        finally:
+            go_on.set()
+
+
 def test_idle_threads_end(here):
     with zhit.Executor(1) as executor:
         executor.submit(abs, 1).result()

@@ -104,9 +104,9 @@ class Jobs(PerProcess):
         with self._lock:
             if self._refusal:
                 raise self._refusal()
-            if self._idle > len(self.waiting):
+            if self._idle:
                 self._arrived.notify()
-            elif len(self._threads) < self.slots:
+            if self._idle <= len(self.waiting) and len(self._threads) < self.slots:
                 thread = daemon("zhit job", self._work, IDLE_SECONDS)
                 try:
                     thread.start()
