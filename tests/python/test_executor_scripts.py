@@ -20,7 +20,7 @@ from zhit._page import jobs
 both = pytest.mark.modes("program", "children")
 
 COPIES = """
-import dataclasses, random, numpy, zhit
+import dataclasses, random, typing, numpy, zhit
 from random import randint, random as draw
 from numpy.random import rand
 OWN, DATA = random.Random(1), {"a": 1}
@@ -31,7 +31,10 @@ class Box:
     __slots__ = ("width",)
     width: int
 
-class Point:
+class Shape(typing.Protocol):
+    __slots__ = ()
+
+class Point(Shape):
     __slots__ = ("x", "__y")
     def __init__(self): self.x, self.__y = 1, 2
     def sum(self): return self.x + self.__y

@@ -15,7 +15,7 @@ import pickle
 import pkgutil
 import sys
 from types import BuiltinMethodType, FunctionType, MethodType, ModuleType
-from typing import Any
+from typing import Any, Protocol
 
 from zhit._warning import warn_once
 from zhit._wire import classes
@@ -172,7 +172,8 @@ def pickler_class() -> Any:
 
 
 def _has_slots(item: Any) -> bool:
-    is_class = type(item) in (type, abc.ABCMeta) and not issubclass(item, tuple)  # `NamedTuple` and other metaclasses may refuse slots.
+    """`NamedTuple`, and a metaclass with its own `__new__`, may refuse slots."""
+    is_class = type(item).__new__ in (type.__new__, abc.ABCMeta.__new__, type(Protocol).__new__) and not issubclass(item, tuple)
     return is_class and "__slots__" in vars(item) and ("__dict__" not in vars(item) or "__dict__" in vars(item)["__slots__"])
 
 
