@@ -66,6 +66,25 @@ if __name__ == "__main__":
         assert not executor.submit(is_main).result()
 """
 
+INITIALIZED = """import zhit
+MODEL, CACHE, OTHER = None, {}, 0
+
+def load(n):
+    global MODEL
+    MODEL = CACHE["n"] = n
+
+def read(): return MODEL, CACHE
+
+if __name__ == "__main__":
+    def guarded(n):
+        global MODEL
+        MODEL = CACHE["n"] = n
+    OTHER = 1
+    for initializer in load, guarded:
+        with zhit.Executor(1, initializer=initializer, initargs=(7,), import_script=True) as executor:
+            print(*(executor.submit(job).result() for job in (read, lambda: (MODEL, CACHE, OTHER))))
+"""
+
 UNGUARDED = """import zhit
 executor = zhit.Executor(1, import_script=True)
 future = executor.submit(abs, -1)
@@ -93,6 +112,11 @@ def test_copies_keep_their_slots_and_draw_their_own_numbers(site):
 def test_servers_import_the_script(site):
     site.write("lib.py", "SCALE = 1")
     equal((run(site, SETTINGS, "True"), site.log("run")), ("10 11 12\n", ""))
+
+
+@both
+def test_an_imported_script_and_its_copies_get_the_globals_of_the_initializer(site):
+    equal(run(site, INITIALIZED), "(7, {'n': 7}) (7, {'n': 7}, 1)\n" * 2)
 
 
 def test_an_imported_script_without_a_guard_stops_at_its_first_job(site):

@@ -19,12 +19,11 @@ class Executor:
         if initializer is None:
             return
         try:
-            initializer(*initargs)
+            senders.initialize(initializer, initargs)
         except Exception as error:
             from concurrent.futures.process import BrokenProcessPool
 
             raise BrokenProcessPool(f"cannot start the executor: its initializer has raised {failures.summary(error)}") from error
-        senders.fix_globals()
 
 
 NAME = f"{__name__}:Executor"

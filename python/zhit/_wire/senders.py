@@ -203,15 +203,29 @@ _lock = threading.RLock()
 
 
 def adopt_globals(names: Globals) -> None:
-    """`fix_globals` also applies to this script, which the process has loaded by itself."""
+    """`initialize` also applies to this script, which the process has loaded by itself."""
     _modules[names["__file__"]] = names
 
 
-def fix_globals() -> None:
-    """From now on, all pages use this server's current globals. Call this after code that has prepared them."""
-    for names in _modules.values():
+def initialize(initializer: Callable[..., object], args: tuple[Any, ...]) -> None:
+    """Runs the initializer. From then on, all pages use the globals that it has prepared.
+
+    An imported script has other globals than the copies from it, so both get these."""
+    script = vars(sys.modules["__main__"])
+    before = dict(script)
+    initializer(*args)
+    _fixed.update({_file_of(names): names for names in _modules.values()})
+    if file := _file_of(script):
+        used = _global_names(initializer.__code__) if getattr(initializer, "__globals__", None) is script else ()
+        names = _fixed.setdefault(file, {})
+        names.update({name: value for name, value in script.items() if name in used or before.get(name, _MISSING) is not value})
+        script.update({name: value for name, value in names.items() if not name.startswith("__")})
+    for names in (*_modules.values(), *_fixed.values()):
         names[_STAMPS] = dict.fromkeys(names, _FIXED)
-        _fixed[names.get("__file__")] = names
+
+
+def _file_of(names: Globals) -> str | None:
+    return os.path.normpath(file) if (file := names.get("__file__")) else None
 
 
 def _keep(table: dict[str, Any], key: str, value: object, limit: int) -> None:
@@ -262,7 +276,7 @@ def _imported(module: str) -> Globals:
 @travels_in("zhit.senders")
 def _shared(token: str, about: Globals) -> Globals:
     if (names := _modules.get(token)) is None:
-        fixed = _fixed.get(about.get("__file__"), {_STAMPS: {}})
+        fixed = _fixed.get(_file_of(about), {_STAMPS: {}})
         stamps = {name: stamp for name, stamp in fixed[_STAMPS].items() if stamp == _FIXED}
         names = {**{name: fixed[name] for name in stamps if name in fixed}, **about, _STAMPS: stamps}
     _keep(_modules, token, names, KEPT_MODULES)
