@@ -91,6 +91,17 @@ future = executor.submit(abs, -1)
 print(future.result())
 """
 
+KEPT_FILE = """import io, zhit._page.jobs
+zhit._page.jobs.PRIVATE_SECONDS = 1000
+FILES = []
+def keep(file): FILES.append(file)
+def write(): FILES[0].write(b"new")
+with zhit.Executor(1) as executor, executor._jobs._lock:
+    executor.submit(keep, io.BytesIO(b"old"))
+    executor.submit(write).add_done_callback(id)  # The Hit ends after this job.
+    executor.submit(abs, 1)
+"""
+
 BACKPORT = """import os, sys
 sys.path.append(os.path.abspath("packages"))
 import zhit
@@ -129,6 +140,11 @@ def test_a_missed_statement_gets_one_warning(site, choice, warnings):
     site.write("lib.py", "SCALE = 1")
     equal(run(site, SETTINGS, choice), "1 2 3\n")
     equal(["line 2; pass import_script=True" in line for line in site.log("run").splitlines()], [True] * warnings)
+
+
+def test_a_repeated_job_that_changes_a_kept_file_gets_the_warning(site):
+    run(site, KEPT_FILE)
+    assert "has changed its copy of the BytesIO" in site.log("run")
 
 
 def test_only_statements_with_other_effects_count():

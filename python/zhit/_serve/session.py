@@ -88,7 +88,7 @@ class Session:
         wants_more = False
         request: Any = None
         try:
-            if self._last_job and type(source) is bytes and (request := self._last_job.repeated(source)):
+            if self._last_job and not self._watched and type(source) is bytes and (request := self._last_job.repeated(source)):
                 wants_more = True
                 reply = self._run_with_files(request, None) if request.get("files") else self._run(request, None)
             else:
