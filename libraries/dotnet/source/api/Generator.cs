@@ -84,7 +84,7 @@ public sealed class Generator : IDisposable
         if (_interruption != null)
         {
             throw new InvalidOperationException(
-                "cannot read on in this generator: a request was interrupted, so items may be missing; call its method again", _interruption);
+                "cannot read on in this generator: a batch has not arrived, so items may be missing; call its method again", _interruption);
         }
 
         if (batch > 0)
@@ -98,7 +98,7 @@ public sealed class Generator : IDisposable
         }
         catch (Exception error)
         {
-            _interruption = (error is Failed && !(error is Raised)) || error.InnerException is Failed ? error : null;
+            _interruption = batch > 0 && (error is Failed || error.InnerException is Failed) ? error : null;
             throw;
         }
     }

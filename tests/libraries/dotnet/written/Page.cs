@@ -18,7 +18,7 @@ await WrittenInterfacesCallCpp();
 await WrittenInterfacesCallPython();
 await BodiesRun();
 await CheckComparesHandWrittenInterfaces();
-await InterruptedGeneratorThrows();
+await OnlyALostBatchEndsAGenerator();
 await Fails<Zhit.Raised>("Dispose", () => shop.ShapesAsync(10001));
 await Fails<Zhit.Raised>("Dispose", async () => await Join((await classes.NumbersAsync(10001)).CursorsAsync()));
 Console.WriteLine("done");
@@ -108,7 +108,7 @@ async Task CheckComparesHandWrittenInterfaces()
         "IHopeless.Count: it uses a Span or another ref struct; use an array or Memory");
 }
 
-async Task InterruptedGeneratorThrows()
+async Task OnlyALostBatchEndsAGenerator()
 {
     using var cancel = new CancellationTokenSource();
     var generator = python.Call<Zhit.Generator>("stall");
@@ -117,6 +117,10 @@ async Task InterruptedGeneratorThrows()
     SpinWait.SpinUntil(() => File.Exists("stalls") || step.IsCompleted);
     cancel.Cancel();
     await Fails<OperationCanceledException>("", () => step);
+    await generator.MoveNextAsync();
+
+    generator = native.Call<Zhit.Handle>("numbers", 1).Call<Zhit.Generator>("cursors", "0");
+    await Fails<Zhit.Raised>("Missing", () => generator.MoveNextAsync());
     await Fails<InvalidOperationException>("items may be missing", () => generator.MoveNextAsync());
 }
 
