@@ -212,3 +212,48 @@ with pool.open() as lib:
     equal(lib.value("mine.texts, hasattr(shared.reporter, 'texts')"), (["detail", "done"], False))
 """
     run_page(site, "own", code)
+
+
+def test_the_log_of_the_server_gets_no_second_copy(site):
+    own_log = """
+import logging
+class File(logging.FileHandler):
+    pass
+class Console(logging.Handler):
+    __module__ = "rich.logging"
+    def emit(self, record):
+        raise AssertionError("printed twice")
+class Collect(logging.StreamHandler):
+    def emit(self, record):
+        self.stream.append(record.msg)
+class Lib:
+    texts = []
+    @classmethod
+    def setup(cls):
+        for handler in File("own.txt"), Console(), Collect(cls.texts):
+            logging.root.addHandler(handler)
+    def work(self):
+        logging.warning("once")
+        return self.texts
+"""
+    site.write("own_log.py", own_log)
+    code = """
+equal([zhit.Pool("own_log:Lib", logging=True).call("work"), texts(), os.path.getsize("own.txt")], [["once"], ["once"], 0])
+"""
+    run_page(site, "own", code)
+
+
+def test_filters_are_described_again_only_after_a_change(site):
+    site.write("marks.py", "def mark(record):\n    record.msg += '!'\n    return True")
+    code = """
+import marks
+from zhit._page.logs import attached
+with pool.open() as lib:
+    lib.run("import marks; log.addFilter(marks.mark)")
+    for filters in [], [marks.mark], []:
+        logging.getLogger("lib").filters[:] = filters
+        lib.run("log.warning('once')")
+        equal(texts(), ["once!"])
+        assert attached() is attached()
+"""
+    run_page(site, "own", code)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import logging
 import sys
 import warnings
@@ -14,6 +15,7 @@ from zhit._wire.notes import Notes
 REMEMBERED_WARNINGS = 10_000  # For each module. Beyond this, a warning that Python shows only once may appear again.
 
 _LEVELS = object()  # A key in the cache of the root logger, which `logging` clears when any level changes.
+_attached: tuple[list[Any], str] = ([], "{}")  # What the last call has found, and its text.
 _registries: dict[str, dict[Any, Any]] = {}  # By module. They stand for its `__warningregistry__`.
 
 
@@ -27,16 +29,22 @@ def levels() -> list[tuple[str, int]]:
     return box[0]
 
 
-def attached() -> list[tuple[str, list[str]]]:
-    """Returns the kinds of the filters and handlers of each logger that has some. No cache notices their changes."""
-    loggers = (logging.root, *logging.root.manager.loggerDict.copy().values())
-    return [
-        (each.name, kinds)
-        for each in loggers
-        if isinstance(each, logging.Logger)
-        and (each.filters or each.handlers)
-        and (kinds := [records.kind_of(item) for item in (*each.filters, *each.handlers) if type(item) is not logging.NullHandler])
-    ]
+def attached() -> str:
+    """Returns JSON with the loggers of each kind of filter and handler. `logging` announces no changes of these, so each call looks."""
+    global _attached
+    loggers: tuple[Any, ...] = (logging.root, *logging.root.manager.loggerDict.copy().values())
+    cls = logging.Logger
+    found = [(each.name, *each.filters, *each.handlers) for each in loggers if isinstance(each, cls) and (each.filters or each.handlers)]
+    known, text = _attached
+    if found != known:
+        names: dict[str, list[str]] = {}
+        for name, *items in found:
+            for item in items:
+                if type(item) is not logging.NullHandler:
+                    names.setdefault(records.kind_of(item), []).append(str(name))
+        text = json.dumps(names, separators=(",", ":"))
+        _attached = found, text
+    return text
 
 
 def hand_over(notes: Notes, has_failed: bool) -> None:

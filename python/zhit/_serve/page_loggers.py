@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import io
+import json
 import logging
 import sys
 from collections.abc import Iterator
@@ -12,16 +14,21 @@ from typing import Any
 from zhit._wire.records import kind_of
 
 OF_CALL = "_zhit_of_call"  # This attribute marks a handler that a call has added.
+REMEMBERED_PAGES = 8  # So many different values of `attached` stay parsed.
+
+# The handlers of these packages print or send records, and so do their subclasses. Those in `_BASES` may do anything.
+_REPORTERS = {"absl", "django", "google", "logfire", "logging", "opentelemetry", "rich", "sentry_sdk", "systemd", "watchtower"}
+_BASES = {"Filterer", "Handler", "NullHandler", "StreamHandler", "BufferingHandler", "MemoryHandler"}
 
 
 class PageLoggers:
-    """`attached` has the name of each logger of the page, with the kinds of its filters and handlers."""
+    """`attached` is JSON. For each kind of filter and handler, it names the loggers of the page that have one."""
 
     def __init__(self, attached: Any) -> None:
         try:
-            self._kinds: dict[str, list[str]] = {name: list(kinds) for name, kinds in attached}
-        except (TypeError, ValueError):
-            raise ValueError("cannot read the request: attached must be an array of pairs, each with a name and an array") from None
+            self._kinds = _kinds_by_logger(attached)
+        except (AttributeError, TypeError, ValueError):
+            raise ValueError("cannot read the request: attached must be a string of JSON, with an array of names for each key") from None
 
     def filters(self, logger: logging.Logger) -> tuple[list[Any], list[Any]]:
         """Returns the filters that only the server has, and those of the page."""
@@ -47,6 +54,15 @@ class PageLoggers:
         return own, shared
 
 
+@functools.lru_cache(REMEMBERED_PAGES)
+def _kinds_by_logger(attached: str) -> dict[str, list[str]]:
+    kinds: dict[str, list[str]] = {}
+    for kind, names in json.loads(attached).items():
+        for name in names:
+            kinds.setdefault(name, []).append(kind)
+    return kinds
+
+
 def filtered(record: logging.LogRecord, filters: list[Any], *ignored: type[Exception]) -> logging.LogRecord | None:
     """Applies them as a logger does."""
     for each in filters:
@@ -65,7 +81,10 @@ def _is_in_memory(handler: logging.Handler) -> bool:
 
 
 def _may_collect(handler: logging.Handler) -> bool:
-    """Python's handlers for files and sockets are the server's log, unless a call has added them."""
+    """Handlers for files, sockets and services are the server's log, unless a call has added them."""
     if getattr(handler, "stream", False) in (sys.stdout, sys.stderr, sys.__stdout__, sys.__stderr__):
         return False
-    return hasattr(handler, OF_CALL) or type(handler) is logging.Handler or type(handler).__module__.partition(".")[0] != "logging"
+    if hasattr(handler, OF_CALL) or type(handler) is logging.Handler:
+        return True
+    classes = [cls for cls in type(handler).__mro__ if cls is type(handler) or cls.__name__ not in _BASES]
+    return _REPORTERS.isdisjoint(cls.__module__.partition(".")[0] for cls in classes)

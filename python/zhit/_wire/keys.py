@@ -29,7 +29,7 @@ class Request(TypedDict, total=False):
     release: list[int]
     raised: Fields
     levels: list[tuple[str, int]]
-    attached: list[tuple[str, list[str]]]
+    attached: str
     probe: bool
     traceparent: str
     tracestate: str
