@@ -5,7 +5,9 @@ python -m zhit.replay pdf:Pdf records/w1.1-acf881a8c543b5e6.zhit"""
 from __future__ import annotations
 
 import argparse
+import contextlib
 import faulthandler
+import importlib.util
 import os
 import sys
 import traceback
@@ -64,7 +66,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     faulthandler.enable()
     narrator = _Narrator(options.pdb)
     try:
-        _replay(*_load(options, parser), record, narrator)
+        _replay(*_load(options, parser), record, narrator, has_script=bool(options.script))
     except Exception as error:  # noqa: BLE001 - of the import, `setup`, `close` or `teardown`
         narrator.raised(error)
     if record.is_cut:
@@ -88,7 +90,7 @@ def _parser() -> argparse.ArgumentParser:
         metavar="ARGS",
         help="the arguments of setup or the initializer in Python, such as \"['model.onnx', 4]\". They can use the names of its module",
     )
-    parser.add_argument("--script", metavar="FILE", help="load this script as the module __main__, without its main block")
+    parser.add_argument("--script", metavar="FILE", help="load this script, or module of python -m, as __main__ without its main block")
     parser.add_argument("--pdb", action="store_true", help="start pdb at the line of each exception")
     return parser
 
@@ -97,10 +99,7 @@ def _load(options: argparse.Namespace, parser: argparse.ArgumentParser) -> tuple
     """Returns the class, and the arguments of its `setup`."""
     nesting.note_server(options.target or functions.NAME)  # The module may start its pool.
     if options.script:
-        sys.argv[:] = [path := os.path.abspath(options.script)]
-        sys.path.insert(0, os.path.dirname(path))
-        script.load(None, path, None, 0, "", False, lambda line: script.warn_of_skip(path, line))
-        senders.adopt_globals(vars(sys.modules["__main__"]))
+        _load_script(options.script, parser)
     if not (name := options.target or options.initializer):
         return functions.Executor, (None, None, ())
     try:
@@ -117,9 +116,24 @@ def _load(options: argparse.Namespace, parser: argparse.ArgumentParser) -> tuple
     return (found, values) if options.target else (functions.Executor, (None, found, values))
 
 
-def _replay(cls: Target, setup_args: Sequence[Any], record: recorded.Record, narrator: _Narrator) -> None:
+def _load_script(name: str, parser: argparse.ArgumentParser) -> None:
+    path, module = "", None
+    if name.endswith(".py") or os.path.isfile(name):
+        sys.path.insert(0, os.path.dirname(path := os.path.abspath(name)))
+    else:
+        with contextlib.suppress(ImportError):
+            path, module = getattr(importlib.util.find_spec(name), "origin", None) or "", name
+    if not (os.path.isfile(path) or os.path.isfile(os.path.dirname(path))):  # It may be in a zip file.
+        parser.error(f"cannot load {name}: there is no such script or module; run this in the directory of your application")
+    sys.argv[:] = [path]
+    script.load(None, path, module, 0, "", False, lambda line: script.warn_of_skip(path, line))
+
+
+def _replay(cls: Target, setup_args: Sequence[Any], record: recorded.Record, narrator: _Narrator, has_script: bool) -> None:
     classes.check(cls)
     classes.set_up(cls, setup_args)
+    if has_script:
+        senders.prefer_script()
     link = LocalLink(cls, record.label, Session(cls, ANY_KEY, next_job=lambda: True, namer=narrator))
     try:
         for pieces in record.requests:

@@ -110,6 +110,36 @@ def test_a_job_is_replayed_alone_after_its_initializer(site):
     assert "ran 1 of 1 requests" in replay(site, *words, "[8]")
 
 
+def test_a_replay_has_the_code_of_the_script_and_the_globals_of_the_job(site):
+    source = """
+import enum, os, zhit
+from . import CODE
+class Mode(enum.Enum):
+    FAST = 1
+limit = 0
+def prepare(given):
+    global mode
+    mode = given
+def job(given):
+    if given is mode is Mode.FAST and limit == 5:
+        os._exit(CODE)
+if __name__ == "__main__":
+    limit = 5
+    with zhit.Executor(1, None, prepare, [Mode.FAST], record_failed="records") as executor:
+        print(executor.submit(job, Mode.FAST).exception())
+"""
+    (site.folder / "shop").mkdir()
+    site.write("shop/__init__.py", "CODE = 7")
+    site.write("shop/app.py", source)
+    report = Path(re.search(r"report (\S+\.txt)", site.run(sys.executable, "-m", "shop.app"))[1])
+    eventually("the report is written", lambda: report.exists() and "zhit.replay" in report.read_text())
+    words = shlex.split(re.search(r"-m zhit.replay (.*)", report.read_text())[1].replace("ARGS", "[Mode.FAST]"))
+    replay(site, *words, code=7)
+    site.write("shop/app.py", source.replace("os._exit(CODE)", "print('repaired')"))
+    assert "repaired" in replay(site, *words)
+    assert "no such script" in replay(site, "--script", "missing.py", words[-1], code=2)
+
+
 @pytest.mark.modes("children")
 def test_the_options_warn_without_the_program(site):
     assert User(site, "'lib:Lib', access_log='a', record_failed='r', record_raised=True")("call(pool, 'divide', 1) == 1") is True

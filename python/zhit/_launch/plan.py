@@ -117,10 +117,12 @@ def _replay_words(origin: origins.Origin, setup_args: tuple[Any, ...]) -> list[s
 
 def _replay_command(python: str, recipe: Recipe, words: list[str]) -> str:
     """Crash reports add the path of a record."""
+    main = sys.modules.get("__main__")
+    path, module = getattr(main, "__file__", "FILE"), getattr(getattr(main, "__spec__", None), "name", None)
     if "script" in recipe:
-        words = ["--script", recipe["script"]["path"], *words]
-    elif any(word.startswith("__main__:") for word in words):
-        words = ["--script", str(getattr(sys.modules.get("__main__"), "__file__", "FILE")), *words]
+        path, module = recipe["script"]["path"], recipe["script"]["module"]
+    if "script" in recipe or any(word.startswith("__main__:") for word in words):
+        words = ["--script", str(module if module and "." in module else path), *words]  # Relative imports need the package.
     return shlex.join([python, "-m", "zhit.replay", *words]).encode(errors="replace").decode()
 
 

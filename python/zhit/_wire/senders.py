@@ -199,12 +199,29 @@ _kept: dict[str, _Received] = {}  # By their versions.
 _in_script: dict[str, Any] = {}  # The copies from the top level of a page's script, by their names.
 _modules: dict[str, Globals] = {}
 _fixed: dict[object, Globals] = {}  # By the files of modules.
+_replayed: Globals | None = None  # The globals of the script, in a replay.
 _lock = threading.RLock()
 
 
-def adopt_globals(names: Globals) -> None:
-    """`initialize` also applies to this script, which the process has loaded by itself."""
-    _modules[names["__file__"]] = names
+def prefer_script() -> None:
+    """From now on, the definitions of `__main__` replace their recorded copies, which lack a repair. Call this after `initialize`."""
+    global _replayed
+    _replayed = vars(sys.modules["__main__"])
+    _replayed[_STAMPS] = dict.fromkeys(_fixed.get(_file_of(_replayed), ()), _FIXED)
+
+
+def _original_of(copy: Any, script: Globals) -> Any:
+    own: Any = script.get(copy.__qualname__)
+    if type(own) is not type(copy) or own.__module__ != copy.__module__ or own.__module__ != "__main__":
+        return copy
+    if type(own) is FunctionType:  # The name may belong to the result of a decorator.
+        from inspect import unwrap
+
+        own = unwrap(own)
+        if type(own) is not FunctionType or own.__code__.co_name != copy.__code__.co_name or copy.__closure__:
+            return copy
+    KEYS.setdefault(own, os.urandom(8).hex())  # So `_fill` leaves it alone.
+    return own
 
 
 def initialize(initializer: Callable[..., object], args: tuple[Any, ...]) -> None:
@@ -275,6 +292,8 @@ def _imported(module: str) -> Globals:
 
 @travels_in("zhit.senders")
 def _shared(token: str, about: Globals) -> Globals:
+    if _replayed and about.get("__name__") == "__main__":
+        return _replayed
     if (names := _modules.get(token)) is None:
         fixed = _fixed.get(_file_of(about), {_STAMPS: {}})
         stamps = {name: stamp for name, stamp in fixed[_STAMPS].items() if stamp == _FIXED}
@@ -285,7 +304,9 @@ def _shared(token: str, about: Globals) -> Globals:
 
 @travels_in("zhit.senders")
 def _find_or_make(key: str | None, make: Callable[..., Any], arguments: tuple[Any, ...]) -> Any:
-    return item if key and (item := BY_KEY.get(key)) is not None else make(*arguments)
+    if key and (item := BY_KEY.get(key)) is not None:
+        return item
+    return _original_of(make(*arguments), _replayed) if _replayed else make(*arguments)
 
 
 @travels_in("zhit.senders")
