@@ -6,11 +6,12 @@ import json
 import random
 import sys
 import threading
+import time
 
 import zhit
 
 kind, count = sys.argv[1], int(sys.argv[2])
-is_over, output, all_started = threading.Event(), threading.Lock(), threading.Barrier(count)
+is_over, output = threading.Event(), threading.Lock()
 
 
 def report(**page: object) -> None:
@@ -39,7 +40,6 @@ def browse(seed: int) -> None:
 
 def hold(_: int) -> None:
     """Waits for a slot, and keeps it."""
-    all_started.wait()
     with zhit.Hit("/run/pages/pages.sock", wait=600) as hit:
         report(pod=hit.ask("UTC").decode().split()[-1])
         while not is_over.wait(10):
@@ -48,5 +48,8 @@ def hold(_: int) -> None:
 
 for number in range(count):
     threading.Thread(target={"browse": browse, "hold": hold}[kind], args=[number]).start()
+    time.sleep(0.3)  # A burst would overload a small node.
+if kind == "hold":
+    report(started=count)
 sys.stdin.read()
 is_over.set()
