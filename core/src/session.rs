@@ -183,6 +183,8 @@ pub struct Session {
     selector: HostSelector,
     /// The last messages to a host that the client has left.
     farewell: Option<Farewell>,
+    /// The attach number and attempt of the last farewell. If the client returns to that host, late answers to them can still arrive.
+    given_up: Option<(Attach, Attempt)>,
     /// When this machine last ran (rule A3).
     checked_at: Moment,
     phase: Phase,
@@ -212,6 +214,7 @@ impl Session {
             exchange,
             selector: HostSelector::new(config.hosts.clone()),
             farewell: None,
+            given_up: None,
             checked_at: now,
             phase: Phase::Asking(Asking::new(now, Duration::ZERO)),
             send_at: now,
@@ -550,6 +553,7 @@ impl Session {
         let next = if self.is_open() || self.sent().is_some() {
             let messages = [self.withdrawal().1, self.close(CloseReason::Abandoned).1];
             self.farewell = Some((self.host().map(str::to_owned), messages));
+            self.given_up = Some((self.attach, self.attempt));
             self.selector.on_lost(self.key)
         } else {
             self.selector.on_unreachable(self.key)
