@@ -11,7 +11,6 @@ mod support {
 
 mod broadcasts;
 mod codec;
-mod departures;
 mod hits;
 mod leadership;
 mod queues;

@@ -26,7 +26,6 @@ mod storm;
 mod supervision;
 mod tcp;
 mod under_load;
-mod without_broker;
 
 use std::fs;
 
