@@ -5,14 +5,18 @@
 use std::collections::BTreeMap;
 use std::fs::{self, DirEntry, File, TryLockError};
 use std::io::Read as _;
+use std::time::UNIX_EPOCH;
 
 use zhit_core::protocol::message::{Pong, PoolTotals};
 use zhit_core::text::one_line;
 
+use crate::os::clock;
 use crate::runtime::{RuntimeDir, RuntimePath};
 
 const FILES_MAX: usize = 1024;
 const FILE_BYTES_MAX: u64 = 4096;
+/// Each failed start writes a new file. An older one does not count, because its application may never try again.
+const AGE_SECONDS_MAX: u64 = 300;
 
 /// A sentence about each such pool, by its name.
 pub(super) fn read(home: &RuntimePath) -> BTreeMap<String, String> {
@@ -28,6 +32,10 @@ fn read_one(entry: &DirEntry) -> Option<(String, String)> {
     let Err(TryLockError::WouldBlock) = file.try_lock_shared() else {
         return None;
     };
+    let written = file.metadata().ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok()?;
+    if clock::unix_seconds().abs_diff(written.as_secs()) > AGE_SECONDS_MAX {
+        return None;
+    }
     let mut text = String::new();
     file.take(FILE_BYTES_MAX).read_to_string(&mut text).ok()?;
     let (pool, reason) = text.split_once('\n')?;

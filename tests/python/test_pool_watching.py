@@ -2,6 +2,7 @@
 
 import io
 import json
+import os
 import re
 import shlex
 import signal
@@ -152,7 +153,7 @@ def test_wrong_options_are_refused(wrong):
         zhit.Executor(**wrong)
 
 
-@pytest.mark.parametrize("end", ["start", "close", "kill"])
+@pytest.mark.parametrize("end", ["start", "close", "age", "kill"])
 def test_ping_and_top_show_a_pool_that_cannot_start(site, end):
     site.worker("--slots", "1")
     site.write("broken", "")
@@ -164,6 +165,9 @@ def test_ping_and_top_show_a_pool_that_cannot_start(site, end):
     if end == "start":
         (site.folder / "broken").unlink()
         assert User(site, "'lib:Lib'")("pool.start()") is None
+    elif end == "age":
+        (note,) = Path(site.env["ZHIT_RUNTIME_DIR"]).rglob("failed-starts/*")
+        os.utime(note, (0, 0))
     elif end == "close":
         user("pool.close()")
     else:

@@ -4,6 +4,8 @@ use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
+use crate::worker::kept::is_kept;
+
 /// A report names only recent Hits, so older gaps are forgotten.
 const GAPS_MAX: usize = 4096;
 
@@ -20,9 +22,11 @@ pub(in crate::worker) enum Gap {
 
 impl Gap {
     /// The cause and the fix, for people.
-    pub(in crate::worker) const fn advice(self) -> &'static str {
+    pub(in crate::worker) fn advice(self) -> &'static str {
         match self {
             Self::Arriving | Self::Unsent => "the page had not sent all of its request",
+            Self::TooLarge if is_kept() => "the page has sent too much; call the class yourself with the page's data",
+            Self::Disk if is_kept() => "the disk was full or too slow; choose another directory for record_failed",
             Self::TooLarge => "the page has sent too much; raise --record-max",
             Self::Disk => "the disk was full or too slow; choose another directory for --record-failed",
         }
