@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Runs what was written for earlier releases with this checkout's libraries: their examples, the scripts of their manuals, and their tests
-of Python. It needs the history of git, root, and the programs that .ci/run installs."""
+of Python, C++, .NET and Java. It needs the history of git, root, and the programs that .ci/run installs."""
 
 from __future__ import annotations
 
@@ -22,13 +22,14 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, str(Path(__file__).resolve().parent / "libraries"))
 from support import LIBRARIES, ROOT, Site, cache, equal
 
-RELEASES = {"0.4.0": "f3f2e052", "0.3.0": "94a00897"}
+RELEASES = {"0.5.0": "884339da", "0.4.0": "f3f2e052", "0.3.0": "94a00897"}
 DOCUMENTS = ("README.md", "docs/*.md", "libraries/python/README.md", "tests/surroundings/recipes.md")
-TESTS = ("example/*.py", "old/*.py", "c/tcl.py", "python/*.py")  # In tests/libraries. The first three run the examples.
+# In tests/libraries. The first three run the examples.
+TESTS = ("example/*.py", "old/*.py", "c/tcl.py", "c/bindings.py", "dotnet/calls.py", "dotnet/native.py", "java/native.py", "python/*.py")
 CASE_SECONDS = 600
 
 EXCLUDED = {
-    "*/python/values": "it tests the private modules values, messages and session",
+    "0.[34].0/python/values": "it tests the private modules values, messages and session",
     "0.4.0/example/values": "it tests the private module messages",
     "0.4.0/python/frames": "it tests the private parser of frames",
     "0.4.0/python/life": "it tests the private module life",
@@ -36,9 +37,10 @@ EXCLUDED = {
 
 # These tests run with a change: their name, the old text, the new text, and the reason.
 CHANGED = [
-    ("*/python/classes", "zhit.errors import read_failure", "zhit._wire.failures import read_failure", "a private name has moved"),
+    ("0.5.0/c/bindings", ": the record Word", ": parameter word: the record Word", "the refusal of a wrong binding names its parameter"),
+    ("0.[34].0/python/classes", "zhit.errors import read_failure", "zhit._wire.failures import read_failure", "a private name has moved"),
     ("0.4.0/python/trust", "_place._launcher.", "_place.", "a private name has moved"),
-    ("*/python/classes", '"setup": lambda self:', '"setup": lambda cls:', "an ordinary method `setup` is no longer refused"),
+    ("0.[34].0/python/classes", '"setup": lambda self:', '"setup": lambda cls:', "an ordinary method `setup` is no longer refused"),
     ("0.3.0/python/package", '"--no-index",', '"--no-index", "--no-deps",', "the wheel depends on cloudpickle since 0.4.0"),
     ("0.3.0/python/pool_start", "assert advice in site.run(", "continue  # ", "classes that servers cannot import work since 0.4.0"),
 ]
