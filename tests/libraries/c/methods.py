@@ -130,7 +130,7 @@ def check_ownership(site: Site) -> None:
 def check_exceptions(site: Site) -> None:
     process, page = serve(site, "exceptions")
     equal(error_of(call(page, "throw_it", "standard")), "native:CppException: 100% wrong")
-    equal(error_of(call(page, "throw_it", "number")), "native:CppException: an exception that is no std::exception")
+    equal(error_of(call(page, "throw_it", "number")), "native:CppException: an exception that is no std::exception: int")
     equal(error_of(call(page, "throw_it", "library")), "native:LibraryError: caught in around")
     equal(events(site, "exceptions")[-3:], ["destroy standard", "destroy number", "destroy library"])
     call(page, "skip_next")
