@@ -1,5 +1,6 @@
 """The command line writes the interfaces of a C++ server and of a Python class. Pages on .NET and mono use them."""
 # needs: dotnet mono mcs c++
+# alone
 
 import sys
 from pathlib import Path

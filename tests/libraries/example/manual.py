@@ -1,5 +1,6 @@
 """The server in C++ of the README, and each of docs/c.md, answers the page in .NET that follows it."""
 # needs: bash cc c++ dotnet
+# alone
 
 import re
 import shutil
