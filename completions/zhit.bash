@@ -794,7 +794,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__serve)
-            opts="-h -V --cluster --host --key --layout --listen --pool --reload --watch --connect --framing --kept --wait --timeout --ttl --label --mode --group --idle --limit --server-speaks-first --tls-cert --tls-key --tls-clients --insecure --slots --grace --on-broadcast --broadcast-to-server --no-deadlines --processes --max-memory --max-hits --kill-after --stop-first --plain-output --access-log --record --record-failed --record-raised --record-max --crashes --interval --liveness --patience --help --version"
+            opts="-h -V --cluster --host --key --layout --listen --pool --reload --watch --connect --framing --kept --replay-with --wait --timeout --ttl --label --mode --group --idle --limit --server-speaks-first --tls-cert --tls-key --tls-clients --insecure --slots --grace --on-broadcast --broadcast-to-server --no-deadlines --processes --max-memory --max-hits --kill-after --stop-first --plain-output --access-log --record --record-failed --record-raised --record-max --crashes --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -834,6 +834,10 @@ _zhit() {
                     ;;
                 --framing)
                     COMPREPLY=($(compgen -W "zhit raw" -- "${cur}"))
+                    return 0
+                    ;;
+                --replay-with)
+                    COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
                 --wait)

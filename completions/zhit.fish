@@ -55,6 +55,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l watch -d 'Like --rel
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l connect -d 'Use a server that already runs, instead of CMD: its Unix socket, or HOST:PORT' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l framing -d 'What the sockets of the server and the pages carry [default: zhit]' -r -f -a "zhit\t'for sockets: the frames of docs/sockets.md'
 raw\t'for sockets: unchanged bytes'"
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l replay-with -d 'For the same keeper: the command that crash reports name before the path of a record' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l wait -d 'How long a page waits for a slot [default: the layout\'s, or 10s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l timeout -d 'Deadline for each request [default: the layout\'s, or 30s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l ttl -d 'Free the slot if the client is silent for this long [default: the layout\'s, or 15s]' -r
