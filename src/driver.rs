@@ -156,6 +156,7 @@ impl Driver {
             if self.outbox.is_empty() {
                 return Ok(());
             }
+            let mut lacks_broker = false;
             for (route, message) in std::mem::take(&mut self.outbox) {
                 let sent = match (route, &mut self.slot) {
                     (Route::Broker, _) => broker.say(&message)?,
@@ -167,9 +168,11 @@ impl Driver {
                 }
                 let now = clock::now();
                 self.session.on_no_route(now, route, &message, &mut self.outbox);
-                if route == Route::Broker && broker.is_unreachable() {
-                    self.session.on_unreachable(now, &mut self.outbox);
-                }
+                lacks_broker |= route == Route::Broker;
+            }
+            // Once for all these messages. A second call would blame the next host, and the session would change hosts for ever.
+            if lacks_broker && broker.is_unreachable() {
+                self.session.on_unreachable(clock::now(), &mut self.outbox);
             }
         }
     }
@@ -248,6 +251,38 @@ mod tests {
     use super::*;
     use crate::net::{Context, Dealer, Others};
     use crate::runtime::RuntimePath;
+
+    /// An overloaded listener can repeat OPEN before it has sent the first one.
+    #[test]
+    fn two_messages_without_a_broker_change_the_host_once() {
+        struct Counted(BrokerClient, u32);
+        impl Brokers for Counted {
+            fn of(&mut self, host: Option<&str>) -> Result<&mut BrokerClient, NetError> {
+                self.1 += 1;
+                assert!(self.1 < 20, "the session changes hosts for ever");
+                self.0.of(host)
+            }
+
+            fn listed(&mut self) -> impl Iterator<Item = &String> {
+                self.0.listed()
+            }
+        }
+        let base = tempfile::tempdir().unwrap();
+        let place = RuntimePath::new(Some(&base.path().join("rt")), "c", "web").unwrap();
+        let dealer = Dealer::new(&Context::new().unwrap()).unwrap();
+        let broker = BrokerClient::new(dealer, &place, "web", &Others::default(), Duration::MAX).unwrap();
+        let (now, mut config) = (clock::now(), Config::default());
+        config.pool = "pages".to_owned();
+        config.hosts.others = vec!["alpha".to_owned(), "beta".to_owned()];
+        let mut driver = Driver::new(Session::open(now, HitKey::from_bytes([1; 16]), config));
+        for _ in 0..3 {
+            driver.session.on_route(now);
+            driver.session.flush(now, &mut driver.outbox);
+        }
+        driver.outbox.remove(0);
+        driver.send(&mut Counted(broker, 0)).unwrap();
+        assert!(driver.session.host().is_some());
+    }
 
     /// The Hit has moved, and its new slot has the same endpoint as the old one on another host.
     #[test]

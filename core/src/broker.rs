@@ -52,7 +52,8 @@ use crate::permissions::{Access, AccessRole, Principal};
 use crate::protocol::frame::Head;
 use crate::protocol::ids::Side;
 use crate::protocol::limits::{
-    BUSY_LISTED_MAX, PONG_METHODS_MAX, PONG_WORKERS_MAX, POOLS_LISTED_MAX, UNUSED_BROKER_LIFETIME, WAITING_LISTED_MAX,
+    BUSY_LISTED_MAX, PONG_METHODS_MAX, PONG_WORKERS_MAX, POOLS_COUNTED_MAX, POOLS_LISTED_MAX, UNUSED_BROKER_LIFETIME,
+    WAITING_LISTED_MAX,
 };
 use crate::protocol::mesh::{LayoutDigest, Relay};
 use crate::protocol::message::{
@@ -122,8 +123,24 @@ impl Machine {
         }
         std::mem::swap(&mut self.shared.actions, out);
         let result = event(self);
+        while let Some(pool) = self.shared.registry.take_turned() {
+            self.on_pool_turned(&pool);
+        }
         std::mem::swap(&mut self.shared.actions, out);
         result
+    }
+
+    /// A pool has got its first worker, or its last one is about to exit (rule Q3).
+    fn on_pool_turned(&mut self, pool: &str) {
+        if is_off(Rule::UntoldEnd) {
+            return;
+        }
+        let shared = &mut self.shared;
+        if shared.leaves_to_others(pool) {
+            shared.other_hosts.cancel_wants(pool, &mut shared.actions);
+            self.leasing.send_away(shared, pool);
+        }
+        self.mesh.announce(shared);
     }
 
     /// Returns the receiver of a message of an open Hit; `None`: drop the message.
@@ -216,13 +233,19 @@ impl Machine {
         self.leasing.on_open(&mut self.shared, from, open);
     }
 
-    fn on_backlog(&mut self, from: Peer, report: BacklogReport) {
+    fn on_backlog(&mut self, from: Peer, mut report: BacklogReport) {
         if from.side() == Side::Local {
             report
                 .waits
                 .iter()
                 .for_each(|waits| self.shared.totals.add_waits(waits));
             self.shared.backlogs.set(self.shared.now, report);
+        } else {
+            report
+                .usage
+                .queues
+                .retain(|queue| !self.shared.registry.is_private(&queue.pool));
+            self.shared.backlogs.set_remote(self.shared.now, report);
         }
     }
 
@@ -261,8 +284,27 @@ impl Machine {
             workers_total: workers_total as u32,
             workers,
             pools: pools.cloned().collect(),
+            queues: self.queues(from, POOLS_COUNTED_MAX),
         };
         self.shared.send(from, Message::Pong(pong));
+    }
+
+    /// How many clients wait here or in listeners, for up to `max` pools that this peer may see. Clients can invent names, so pools with
+    /// workers are first.
+    fn queues(&self, from: Peer, max: usize) -> Vec<PoolQueue> {
+        let Shared { registry, backlogs, .. } = &self.shared;
+        let mut lengths = BTreeMap::<(bool, String), u32>::new();
+        for queue in self.leasing.queue().lengths().chain(backlogs.lengths().cloned()) {
+            let length = lengths.entry((!registry.stays(&queue.pool), queue.pool)).or_default();
+            *length = length.saturating_add(queue.waiting);
+        }
+        let queues = lengths
+            .into_iter()
+            .map(|((_, pool), waiting)| PoolQueue { pool, waiting });
+        queues
+            .filter(|queue| !registry.hides(&queue.pool, from))
+            .take(max)
+            .collect()
     }
 
     /// Answers who uses the slots of this host.
@@ -281,18 +323,11 @@ impl Machine {
         waiting.retain(|client| !registry.hides(&client.pool, from));
         waiting.sort_by_key(|client| Reverse(client.waited_ms));
         waiting.truncate(WAITING_LISTED_MAX);
-        let mut lengths = BTreeMap::<String, u32>::new();
-        for queue in self.leasing.queue().lengths().chain(backlogs.lengths().cloned()) {
-            let length = lengths.entry(queue.pool).or_default();
-            *length = length.saturating_add(queue.waiting);
-        }
-        lengths.retain(|pool, _| !registry.hides(pool, from));
-        let queues = lengths.into_iter().map(|(pool, waiting)| PoolQueue { pool, waiting });
         let usage = Usage {
             nonce,
             busy: busy.into_iter().take(BUSY_LISTED_MAX).collect(),
             waiting,
-            queues: queues.take(POOLS_LISTED_MAX).collect(),
+            queues: self.queues(from, POOLS_LISTED_MAX),
         };
         self.shared.send(from, Message::Usage(usage));
     }
@@ -367,6 +402,12 @@ impl Machine {
             if matches!(&message, Message::Withdraw(Withdraw { turned_away: Some(pool), .. }) if !guest.may_use(pool)) {
                 return;
             }
+            if let Message::Withdraw(Withdraw {
+                backlog: Some(report), ..
+            }) = &mut message
+            {
+                report.usage.queues.retain(|queue| guest.may_use(&queue.pool));
+            }
             if guest.role < AccessRole::Host {
                 guests::sign(guest, &mut message);
             }
@@ -398,7 +439,9 @@ impl Machine {
             Message::Greet(greeting) => self.mesh.on_greet(shared, from, &greeting),
             Message::Want(want) => self.leasing.on_want(shared, from, &want),
             Message::Relay(relay) if relay.host == shared.config.host => {
-                if let Some(sender) = self.mesh.sender_behind(shared.now, from, &relay.path) {
+                if relay.path.0.is_empty() && matches!(relay.message(), Some(Ok(Message::Ping(Ping::WATCH)))) {
+                    self.mesh.on_watch(shared, from);
+                } else if let Some(sender) = self.mesh.sender_behind(shared.now, from, &relay.path) {
                     self.dispatch_relayed(from, sender, &relay);
                 }
             }

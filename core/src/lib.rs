@@ -3,6 +3,8 @@
 //! A machine gets the time and an event, and returns actions. Nothing here reads a clock, a file or a socket, so tests and simulators run
 //! the same code as the program. Each module uses only modules below it in this list (`tests/repository/modules.rs`).
 
+pub mod host_watch;
+
 pub mod backlog;
 pub mod broadcast;
 pub mod broker;

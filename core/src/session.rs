@@ -183,6 +183,8 @@ pub struct Session {
     selector: HostSelector,
     /// The last messages to a host that the client has left.
     farewell: Option<Farewell>,
+    /// The attach number and attempt of the last farewell. If the client returns to that host, late answers to them can still arrive.
+    given_up: Option<(Attach, Attempt)>,
     /// When this machine last ran (rule A3).
     checked_at: Moment,
     phase: Phase,
@@ -212,6 +214,7 @@ impl Session {
             exchange,
             selector: HostSelector::new(config.hosts.clone()),
             farewell: None,
+            given_up: None,
             checked_at: now,
             phase: Phase::Asking(Asking::new(now, Duration::ZERO)),
             send_at: now,
@@ -440,6 +443,21 @@ impl Session {
         }
     }
 
+    /// These hosts answer the client's listener, and serve the pool. If the client waits at a host that has dropped out, it leaves, as far
+    /// as rule O6 allows.
+    pub fn on_serving<'a>(&mut self, now: Moment, hosts: impl IntoIterator<Item = &'a String>) {
+        let hosts = hosts.into_iter().filter(|_| !is_off(Rule::UnwatchedHosts));
+        if self.selector.set_serving(hosts.cloned().collect()) && self.wait_reason().is_some() {
+            self.leave_host(now);
+        }
+    }
+
+    /// The other host that has not answered the client's OPEN yet.
+    pub fn asked_host(&self) -> Option<&str> {
+        self.host()
+            .filter(|_| self.phase.step() == Some(Step::Opening) && self.sent().is_some())
+    }
+
     /// Restarts the clocks if this process was stopped, before it judges others (rule A3). A running client calls this
     /// at least every interval, so a gap of two intervals shows a stop. The user's `--wait` and `--timeout` go on.
     fn check_clock(&mut self, now: Moment) {
@@ -535,6 +553,7 @@ impl Session {
         let next = if self.is_open() || self.sent().is_some() {
             let messages = [self.withdrawal().1, self.close(CloseReason::Abandoned).1];
             self.farewell = Some((self.host().map(str::to_owned), messages));
+            self.given_up = Some((self.attach, self.attempt));
             self.selector.on_lost(self.key)
         } else {
             self.selector.on_unreachable(self.key)

@@ -5,7 +5,7 @@ metadata:
   name: web
   labels: {app: web}
 spec:
-  replicas: 2
+  # For more than one pod: kubectl scale deployment web --replicas 2
   selector:
     matchLabels: {app: web}
   template:
@@ -17,6 +17,7 @@ spec:
         runAsUser: 10001
         runAsGroup: 10001
         fsGroup: 10001
+        seccompProfile: {type: RuntimeDefault}
       # Kubernetes starts this container first, and stops it last: the pages find the socket, and can finish.
       initContainers:
         - name: zhit
@@ -44,6 +45,15 @@ spec:
           image: web                 # your application, with a client from libraries/; kustomization.yaml says where it is
           ports:
             - {name: http, containerPort: 8080}
+          readinessProbe:
+            tcpSocket: {port: http}
+          lifecycle:
+            preStop:                 # the service needs a moment until it sends no more visitors
+              exec: {command: [sleep, '5']}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: pages, mountPath: /run/pages}   # pages connect to /run/pages/pages.sock
       volumes:
@@ -53,3 +63,13 @@ spec:
           configMap: {name: zhit-layout}
         - name: key
           secret: {secretName: zhit-web-key, defaultMode: 0440}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: web
+  labels: {app: web}
+spec:
+  selector: {app: web}
+  ports:
+    - {name: http, port: 8080}

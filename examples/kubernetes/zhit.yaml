@@ -18,7 +18,7 @@ metadata:
   labels: {app: zhit}
 spec:
   serviceName: zhit
-  replicas: 3                        # change this at any time: kubectl scale statefulset zhit --replicas 5
+  # autoscaler.yaml sets the number of pods. With replicas here, each kubectl apply would undo it.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {app: zhit}
@@ -27,6 +27,7 @@ spec:
   template:
     metadata:
       labels: {app: zhit}
+      annotations: {prometheus.io/scrape: 'true', prometheus.io/port: '9420'}
     spec:
       terminationGracePeriodSeconds: 75   # longer than grace in layout.yaml
       securityContext:
@@ -34,10 +35,12 @@ spec:
         runAsUser: 10001
         runAsGroup: 10001
         fsGroup: 10001               # may read the key
+        seccompProfile: {type: RuntimeDefault}
       containers:
         - name: worker
           image: zhit                # kustomization.yaml says where it is
           command: [zhit, worker, --pool, pages]
+          workingDir: /var/lib/zhit  # a server that crashes writes its core file here
           env:
             - {name: ZHIT_LAYOUT, value: /etc/zhit/layout.yaml}
             - {name: ZHIT_KEY, value: /etc/zhit-key/key}
@@ -56,6 +59,7 @@ spec:
             - {name: key, mountPath: /etc/zhit-key, readOnly: true}
             - {name: run, mountPath: /run/zhit}
             - {name: tmp, mountPath: /tmp}
+            - {name: state, mountPath: /var/lib/zhit}
         # Tells Kubernetes whether the slots of the pod can serve, and has metrics for Prometheus at /metrics. The worker has no
         # liveness probe on purpose: zhit itself replaces a broker or a server that hangs, and a restart would end all Hits.
         - name: health
@@ -89,6 +93,8 @@ spec:
           secret: {secretName: zhit-key, defaultMode: 0440}   # zhit refuses a key that all users can read
         - name: run
           emptyDir: {medium: Memory}
+        - name: state                # crash reports, which end with the pod
+          emptyDir: {}
         - name: tmp
           emptyDir: {}
 ---

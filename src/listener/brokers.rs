@@ -4,8 +4,9 @@ use std::fmt::Display;
 use std::path::PathBuf;
 
 use tracing::warn;
+use zhit_core::host_watch::HostWatch;
 use zhit_core::protocol::message::{AckPoint, BacklogReport, KeepAlive, Withdraw};
-use zhit_core::protocol::{Attach, HitKey, Message};
+use zhit_core::protocol::{Attach, HitKey, Message, Moment};
 use zhit_core::session::{Hosts, Outbox, Session};
 
 use super::options::ListenOptions;
@@ -13,7 +14,7 @@ use crate::driver::{Brokers, Driver};
 use crate::net::broker_client::{BrokerClient, hosts_in_turn};
 use crate::net::{Context, Dealer, NetError, Others, Sent};
 use crate::os::random_key;
-use crate::runtime::{RuntimeDir, other_brokers};
+use crate::runtime::{RuntimeDir, expects_broker, other_brokers};
 
 pub(super) struct SharedBrokers<'a> {
     options: &'a ListenOptions,
@@ -21,6 +22,10 @@ pub(super) struct SharedBrokers<'a> {
     context: &'a Context,
     others: Others,
     pub(super) clients: Vec<BrokerClient>,
+    /// Has hosts only while this machine has no broker. Otherwise that broker knows them.
+    pub(super) watch: HostWatch,
+    /// The other host that counts the pages that wait in this process.
+    counting_host: Option<String>,
     has_logged_others: bool,
     /// The random number by which brokers and slots know this listener; 0: none was available, so it holds no pages.
     pub(super) number: u64,
@@ -56,6 +61,8 @@ impl<'a> SharedBrokers<'a> {
             context,
             others: options.others.clone(),
             clients: Vec::new(),
+            watch: HostWatch::new(options.timing.interval),
+            counting_host: None,
             has_logged_others: false,
             number: getrandom::u64().unwrap_or(0),
             knows_backlog: false,
@@ -69,6 +76,27 @@ impl<'a> SharedBrokers<'a> {
         if self.others.may_change() {
             self.others.update(self.dir.place());
             hosts.others = hosts_in_turn(&hosts.here, &self.others).cloned().collect();
+        }
+    }
+
+    /// Chooses the hosts to watch. Call this each interval.
+    pub(super) fn choose_watched(&mut self) {
+        self.others.update(self.dir.place());
+        let is_at_home = |broker: &BrokerClient| broker.other_host().is_none() && broker.dealer().has_route();
+        let watches = !self.others.is_empty()
+            && !self.clients.iter().any(is_at_home)
+            && !expects_broker(self.dir.place()).unwrap_or(true);
+        self.watch.set_hosts(self.others.keys().filter(|_| watches).cloned());
+    }
+
+    /// Asks the watched hosts whose turn has come, and finds those without a connection.
+    pub(super) fn ask_watched(&mut self, now: Moment) {
+        for (host, question) in self.watch.on_tick(now) {
+            self.tell_host(Some(&host), &question);
+        }
+        let unconnected = self.clients.iter().filter(|broker| !broker.has_route());
+        for host in unconnected.filter_map(BrokerClient::other_host) {
+            self.watch.on_no_route(now, host);
         }
     }
 
@@ -143,23 +171,44 @@ impl<'a> SharedBrokers<'a> {
         }
     }
 
-    /// Lets the broker of this host count the pages that wait in this process.
+    /// Lets one broker count the pages that wait in this process: that of this host, or else one that serves them.
     pub(super) fn report_backlog(&mut self, report: BacklogReport) {
+        let host = report
+            .usage
+            .queues
+            .iter()
+            .find_map(|queue| self.watch.serving(&queue.pool).next())
+            .cloned();
+        let before = std::mem::replace(&mut self.counting_host, host.clone());
+        if before.is_some() && before != host {
+            self.send_backlog(before.as_deref(), BacklogReport::default());
+        }
+        self.send_backlog(host.as_deref(), report);
+    }
+
+    fn send_backlog(&mut self, host: Option<&str>, report: BacklogReport) {
         let listener = self.number;
-        self.tell(&if self.knows_backlog {
-            Message::Backlog(BacklogReport { listener, ..report })
-        } else {
-            Message::Withdraw(Withdraw {
-                hit: HitKey::from_bytes((u128::from(listener) << 64 | u128::from(listener)).to_be_bytes()),
-                backlog: Some(Box::new(BacklogReport { listener, ..report })),
-                ..Withdraw::default()
-            })
-        });
+        self.tell_host(
+            host,
+            &if self.knows_backlog && host.is_none() {
+                Message::Backlog(BacklogReport { listener, ..report })
+            } else {
+                Message::Withdraw(Withdraw {
+                    hit: HitKey::from_bytes((u128::from(listener) << 64 | u128::from(listener)).to_be_bytes()),
+                    backlog: Some(Box::new(BacklogReport { listener, ..report })),
+                    ..Withdraw::default()
+                })
+            },
+        );
     }
 
     /// Sends a message to the broker of this host, which goes on without it if it is lost.
     pub(super) fn tell(&mut self, message: &Message) {
-        let _ = self.of(None).and_then(|broker| broker.say(message));
+        self.tell_host(None, message);
+    }
+
+    fn tell_host(&mut self, host: Option<&str>, message: &Message) {
+        let _ = self.of(host).and_then(|broker| broker.say(message));
     }
 
     /// Ends a Hit because of an error of this process.

@@ -147,6 +147,23 @@ impl<'a> Clients<'a> {
         }
     }
 
+    /// Tells the sessions if a host has begun or ceased to serve.
+    pub(super) fn watch_hosts(&mut self, now: Moment) {
+        self.shared.brokers.ask_watched(now);
+        if !self.shared.brokers.watch.take_change() {
+            return;
+        }
+        for id in self.ids() {
+            if let Some(driver) = self.table.get_mut(id).and_then(Connection::driver) {
+                let pool = driver.session.config.pool.clone();
+                driver
+                    .session
+                    .on_serving(clock::now(), self.shared.brokers.watch.serving(&pool));
+                self.drive([id]);
+            }
+        }
+    }
+
     /// Tells the broker which pages wait here, if that is due.
     pub(super) fn report_backlogs(&mut self, now: Moment) {
         if let Some(mut report) = self.shared.backlogs.take_report(now) {
@@ -174,6 +191,9 @@ impl<'a> Clients<'a> {
 
     /// Handles a message from the broker of a host; `None`: from this host. Returns the client that needs a turn.
     pub(super) fn on_message(&mut self, host: Option<&str>, message: Message) -> Option<Id> {
+        if let Some(host) = host {
+            self.shared.brokers.watch.on_message(host, &message);
+        }
         let key = message.head().hit;
         if matches!(&message, Message::Closed(closed) if closed.reason != ClosedReason::Superseded) {
             self.shared.hits.has_ended |= self.shared.sessions.end(key, host);
@@ -244,7 +264,9 @@ impl<'a> Clients<'a> {
 
     /// The broker of this host has connected, so the sessions that need it can send now.
     pub(super) fn on_broker_connected(&mut self, now: Moment, host: Option<&str>) {
-        if host.is_none() {
+        if let Some(host) = host {
+            self.shared.brokers.watch.on_connected(now, host);
+        } else {
             // A new broker does not know what the last one has permitted.
             self.shared.backlogs.on_recall(None);
             self.shared.brokers.knows_backlog = false;
@@ -269,6 +291,7 @@ impl<'a> Clients<'a> {
             ..
         } = &mut self.shared;
         hits.has_ended |= sessions.ask_about_all(now, brokers);
+        brokers.choose_watched();
         offers.forget_routes();
         self.shared.backlogs.on_tick(now, !self.postponed.is_empty());
         let needs_records = self.passed().any(|(_, one)| one.page.needs_records(now));

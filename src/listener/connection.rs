@@ -162,6 +162,8 @@ impl Connection {
                 return Self::refuse(now, fd, Some(&Over::new(Exit::NoSlot, why)), shared);
             }
         };
+        let pool = session.config.pool.clone();
+        session.on_serving(now, shared.brokers.watch.serving(&pool));
         let (mut since, mut held_until) = (now, None);
         match start {
             Start::Asks(_) => {}
@@ -410,6 +412,9 @@ impl Waiting {
             shared.brokers.turn(&mut self.driver, |_, _| {});
         }
         let (options, session) = (shared.options, &self.driver.session);
+        if let Some(host) = session.asked_host() {
+            shared.brokers.watch.on_asked(now, host);
+        }
         if let Some(outcome) = session.outcome() {
             let over = ending(session, &shared.brokers.home_socket());
             if *outcome == Outcome::NoBroker {

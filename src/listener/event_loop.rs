@@ -162,6 +162,7 @@ impl<'a> Listener<'a> {
         self.clients.drive(self.clients.table.due(now));
         self.clients.admit_postponed();
         self.clients.serve_backlogs();
+        self.clients.watch_hosts(now);
         self.clients.report_backlogs(now);
         flood::log_omitted(now);
         Ok(())
@@ -334,6 +335,7 @@ impl<'a> Listener<'a> {
         let deadlines = [
             table.next_deadline(),
             shared.backlogs.next_deadline(),
+            shared.brokers.watch.next_deadline(),
             until,
             answers_at,
         ];

@@ -111,6 +111,7 @@ pub(super) fn describe(pong: Option<&Pong>, is_healthy: bool) -> String {
         methods(&mut page, &pong.workers);
         servers(&mut page, &pong.workers);
         pools(&mut page, pong);
+        load(&mut page, pong);
     }
     page.0
 }
@@ -199,6 +200,21 @@ fn servers(page: &mut Page, workers: &[PongWorker]) {
             &labels(worker).each_ref().map(as_str),
             sizes.fold(0, u64::saturating_add),
         );
+    }
+}
+
+/// The slots that each pool would need now. One host counts each client, so the sum over all hosts is the load of the cluster.
+fn load(page: &mut Page, pong: &Pong) {
+    let name = "zhit_load";
+    page.family(name, "gauge", "Busy slots, and clients that wait for a slot.");
+    let busy = pong.workers.iter().map(|worker| (&worker.pool, worker.busy));
+    let waiting = pong.queues.iter().map(|queue| (&queue.pool, queue.waiting));
+    let mut pools = BTreeMap::<&str, u64>::new();
+    for (pool, count) in busy.chain(waiting) {
+        *pools.entry(pool).or_default() += u64::from(count);
+    }
+    for (pool, load) in pools {
+        page.sample(name, &[("pool", pool)], load);
     }
 }
 

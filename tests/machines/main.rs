@@ -11,6 +11,7 @@ mod support {
 
 mod broadcasts;
 mod codec;
+mod departures;
 mod hits;
 mod leadership;
 mod queues;

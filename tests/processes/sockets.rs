@@ -26,6 +26,7 @@ mod storm;
 mod supervision;
 mod tcp;
 mod under_load;
+mod without_broker;
 
 use std::fs;
 

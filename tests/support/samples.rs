@@ -597,6 +597,10 @@ fn pong() -> Pong {
         version: "0.1.0".into(),
         trouble: String::new(),
         queued: 2,
+        queues: vec![PoolQueue {
+            pool: "cad".into(),
+            waiting: 2,
+        }],
         workers_total: 2,
         workers: vec![],
         pools: vec![PoolTotals {

@@ -1,4 +1,4 @@
-//! What the listeners of this host report about the pages that wait in them. No lease depends on it.
+//! What listeners report about the pages that wait in them. No lease depends on it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,6 +22,18 @@ impl Backlogs {
         self.reports.remove(&listener);
         if !report.usage.queues.is_empty() && self.reports.len() < BACKLOGS_MAX {
             self.reports.insert(listener, (now, report));
+        }
+    }
+
+    /// Takes only the numbers of pages from a listener of another machine. Such listeners get half of the places.
+    pub(super) fn set_remote(&mut self, now: Moment, report: BacklogReport) {
+        if self.reports.len() < BACKLOGS_MAX / 2 || self.reports.contains_key(&report.listener) {
+            let mut numbers = BacklogReport {
+                listener: report.listener,
+                ..BacklogReport::default()
+            };
+            numbers.usage.queues = report.usage.queues;
+            self.set(now, numbers);
         }
     }
 

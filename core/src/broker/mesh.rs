@@ -296,6 +296,22 @@ impl Mesh {
         }
     }
 
+    /// A listener of another machine wants to know the pools of this host, from now on.
+    pub(super) fn on_watch(&mut self, shared: &mut Shared, from: Peer) {
+        self.callers.record_message(shared.now, from).watches = true;
+        shared.send(from, Message::News(news_for_listeners(shared)));
+    }
+
+    /// A pool has begun or ended here. Brokers and listeners hear of it at once, because the host may be gone in a moment (rule Q3).
+    pub(super) fn announce(&mut self, shared: &mut Shared) {
+        self.news_at = self.news_at.map(|_| shared.now);
+        let mut news = None;
+        for listener in self.callers.watchers() {
+            let news = news.get_or_insert_with(|| news_for_listeners(shared)).clone();
+            shared.send(listener, Message::News(news));
+        }
+    }
+
     /// Returns the address of a process that has sent a message through the broker `caller`. `None`: the return path is
     /// invalid.
     pub(super) fn sender_behind(&mut self, now: Moment, caller: Peer, path: &ReturnPath) -> Option<Peer> {
@@ -472,7 +488,7 @@ fn own_news(shared: &Shared) -> News {
     }
     let pools = pools
         .into_iter()
-        .filter(|(pool, _)| !shared.registry.is_private(pool))
+        .filter(|(pool, _)| !shared.registry.is_private(pool) && !shared.leaves_to_others(pool))
         .map(|(pool, (slots, idle))| PoolNews { pool, slots, idle });
     News {
         term: shared.config.term,
@@ -480,6 +496,13 @@ fn own_news(shared: &Shared) -> News {
         pools: pools.take(POOLS_LISTED_MAX).collect(),
         knows_want: true,
     }
+}
+
+/// NEWS with only the pools that take new Hits.
+fn news_for_listeners(shared: &Shared) -> News {
+    let mut news = own_news(shared);
+    news.pools.retain(|one| shared.registry.stays(&one.pool));
+    news
 }
 
 /// Whether a broker answers this message if another host has relayed it.

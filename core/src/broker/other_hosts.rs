@@ -110,6 +110,13 @@ impl OtherHosts {
         pools.filter(|one| one.pool == pool).for_each(|one| one.idle = idle);
     }
 
+    /// Tells all hosts that no client waits here. Otherwise they would promise slots to a broker that may be gone.
+    pub(super) fn cancel_wants(&mut self, pool: &str, out: &mut Vec<Action>) {
+        self.wanted.remove(pool);
+        let hosts = self.serving(pool).filter(|(_, news, _)| news.knows_want);
+        out.extend(hosts.map(|(host, ..)| want_message(host, pool, None)));
+    }
+
     /// An interval has passed, so each WANT is due again.
     pub(super) fn forget_wants(&mut self) {
         self.wanted.clear();

@@ -32,6 +32,8 @@ type Load = (u32, Moment);
 /// A pool on this host.
 #[derive(Clone, Debug, Default)]
 struct Pool {
+    /// Number of workers that [stay](Worker::stays).
+    staying: u32,
     slots: u32,
     /// Number of slots that serve a Hit.
     busy: u32,
@@ -91,6 +93,8 @@ pub(super) struct Registry {
     private: BTreeMap<Member, String>,
     /// Counts the changes of [`pools`](Self::pools).
     changes: u64,
+    /// The pools for which [`stays`](Self::stays) has changed.
+    turned: BTreeSet<String>,
 }
 
 impl Worker {
@@ -116,6 +120,11 @@ impl Worker {
     pub(super) fn loop_stopped_for(&self, now: Moment, number: u32) -> Duration {
         let turned_at = |number: u32| self.loops.get(number as usize).map_or(now, |(at, _)| *at);
         now.since(turned_at(0).min(turned_at(number)).max(self.watched_since))
+    }
+
+    /// Whether it has slots, and is not about to exit.
+    fn stays(&self) -> bool {
+        !self.is_draining && self.slots_count() > 0
     }
 
     /// Whether its server has failed, so that it serves no Hits.
@@ -203,6 +212,16 @@ impl Registry {
         self.changes
     }
 
+    /// Whether this pool has a worker that is not about to exit.
+    pub(super) fn stays(&self, pool: &str) -> bool {
+        self.pools.get(pool).is_some_and(|pool| pool.staying > 0)
+    }
+
+    /// A pool that has begun or ended. Each is returned once.
+    pub(super) fn take_turned(&mut self) -> Option<String> {
+        self.turned.pop_first()
+    }
+
     /// Number of connections.
     pub(super) fn len(&self) -> usize {
         self.peers.len()
@@ -266,12 +285,16 @@ impl Registry {
         #[cfg(test)]
         CHANGES.set(CHANGES.get() + 1);
         let worker = self.workers.get_mut(&id)?;
-        let (slots, busy) = worker.counts();
+        let ((slots, busy), stayed) = (worker.counts(), worker.stays());
         let result = change(worker);
         if !self.pools.contains_key(&worker.pool) {
             self.pools.insert(worker.pool.clone(), Pool::default());
         }
         let pool = self.pools.get_mut(&worker.pool)?;
+        let staying = pool.staying + u32::from(worker.stays()) - u32::from(stayed);
+        if (std::mem::replace(&mut pool.staying, staying) == 0) != (staying == 0) {
+            self.turned.insert(worker.pool.clone());
+        }
         let counts = worker.counts();
         (pool.slots, pool.busy) = (pool.slots + counts.0 - slots, pool.busy + counts.1 - busy);
         self.changes += u64::from(counts != (slots, busy));

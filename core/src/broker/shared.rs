@@ -123,6 +123,11 @@ impl Shared {
         others > 0 && open.hit.choose(SPREAD_TURN, here + others) >= here
     }
 
+    /// Whether this host leaves a pool to other hosts, because no worker stays here (rule Q3).
+    pub(super) fn leaves_to_others(&self, pool: &str) -> bool {
+        !self.registry.stays(pool) && self.other_hosts.serve(pool)
+    }
+
     /// Whether this worker would start a Hit at once, if it has an idle slot.
     pub(super) fn is_responsive(&self, worker: Member) -> bool {
         let worker = self.registry.worker(worker);

@@ -87,7 +87,7 @@ messages! {
     Condition(Condition) = 0x68;
     /// Broker to broker: introduces the sender. The broker that made the connection also asks for NEWS with it.
     Greet(Greeting) = 0x70;
-    /// Broker to broker: a heartbeat, with the pools and idle slots of the host.
+    /// Broker to broker: a heartbeat, with the pools and idle slots of the host. Broker to listener: answers [`Ping::WATCH`].
     News(News) = 0x72;
     /// Any process to a broker, and broker to broker: carries a message to the broker of another host, or that broker's
     /// answer.

@@ -40,6 +40,10 @@ pub enum Rule {
     HoldsBesideOthers,
     /// Q2: the client that has waited longest is next, even if its host has had the last turn.
     NoTurns,
+    /// Q3: a broker does not report at once that a pool begins or ends.
+    UntoldEnd,
+    /// Q3: a page ignores what its listener knows about the hosts.
+    UnwatchedHosts,
     /// Messages with an old attach number count.
     O8,
     /// A long computation counts as hung.

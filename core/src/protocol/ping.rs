@@ -22,6 +22,14 @@ pub struct Ping {
     pub nonce: u64,
 }
 
+impl Ping {
+    /// From a listener on another machine: asks for NEWS with the pools that take new Hits, now and whenever one begins or ends. Brokers up
+    /// to release 0.5.0 would log a new kind of message as unknown; they answer this one with PONG.
+    pub const WATCH: Self = Self {
+        nonce: u64::from_be_bytes(*b"watching"),
+    };
+}
+
 /// PONG: describes a broker and its workers.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Pong {
@@ -62,6 +70,13 @@ pub struct Pong {
         decode_with = "fields::list::<POOLS_COUNTED_MAX, _, _>"
     )]
     pub pools: Vec<PoolTotals>,
+    /// The clients of `queued` by pool; none up to release 0.5.0.
+    #[cbor(
+        n(11),
+        skip_if = "fields::is_default",
+        decode_with = "fields::list::<POOLS_COUNTED_MAX, _, _>"
+    )]
+    pub queues: Vec<PoolQueue>,
 }
 
 /// Totals of a pool since the broker's start.

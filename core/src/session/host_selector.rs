@@ -1,7 +1,7 @@
 //! Chooses the host that a client asks for a slot (rule O6): first its own host, then hosts with idle slots. If all are
 //! full, the client joins the queue of one of them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::protocol::HitKey;
 use crate::protocol::message::{Hint, RefusalReason};
@@ -38,6 +38,10 @@ pub(super) struct HostSelector {
     tried: BTreeMap<String, Option<RefusalReason>>,
     /// Hosts that serve the pool, according to the last refusal, and their idle slots.
     hints: BTreeMap<String, u32>,
+    /// The hosts that answer the client's listener and serve the pool. The client asks others last (rule Q3). Empty: unknown.
+    serving: BTreeSet<String>,
+    /// The hosts whose queue the client has left, because they no longer serve the pool.
+    sent_away_by: BTreeSet<String>,
     /// The last host where the client's key may not use the pool.
     pub(super) forbidden_by: Option<String>,
     /// Whether a broker has just taken the client out of its queue, because the chosen host has an idle slot.
@@ -78,6 +82,17 @@ impl HostSelector {
         }
     }
 
+    /// Sets the hosts that are known to serve the pool. Returns whether the chosen one has dropped out, and another one is left.
+    pub(super) fn set_serving(&mut self, serving: BTreeSet<String>) -> bool {
+        let was_preferred = self.is_preferred(&self.chosen);
+        self.serving = serving;
+        was_preferred && !self.is_preferred(&self.chosen)
+    }
+
+    fn is_preferred(&self, host: &String) -> bool {
+        self.serving.is_empty() || self.serving.contains(host) || *host == self.hosts.here
+    }
+
     /// Whether the client has chosen another host, and there is a third one.
     pub(super) fn has_alternative(&self) -> bool {
         self.other_host().is_some() && self.hosts.others.len() > 1
@@ -92,6 +107,7 @@ impl HostSelector {
     pub(super) fn restart(&mut self) {
         *self = Self {
             forbidden_by: self.forbidden_by.take(),
+            serving: std::mem::take(&mut self.serving),
             is_misled: self.is_misled || self.is_moved,
             ..Self::new(std::mem::take(&mut self.hosts))
         };
@@ -145,18 +161,24 @@ impl HostSelector {
         self.is_misled |= self.is_moved && !is_busy;
         self.is_moved = queued && is_busy;
         self.tried.insert(self.chosen.clone(), answer);
+        let has_ended =
+            (answer == Some(RefusalReason::NoWorker) && !self.hints.is_empty()) || !self.is_preferred(&self.chosen);
+        // Only once for each host, because two hosts with old news could name each other.
+        let changes_queue = queued && has_ended && self.sent_away_by.insert(self.chosen.clone());
         let is_untried = |host: &String| !self.tried.contains_key(host);
         let has_answer = self.tried.values().any(Option::is_some);
-        let idle = |host: &String| self.hints.get(host).copied().filter(|_| is_untried(host));
+        // The host to which a broker moves the client has just reported its slot, so it lives.
+        let is_promising = |host: &String| is_untried(host) && (self.is_moved || self.is_preferred(host));
+        let idle = |host: &String| self.hints.get(host).copied().filter(|_| is_promising(host));
         let mut next = self.choose(key, |host| idle(host).unwrap_or(0));
         if next.is_none() && self.is_moved {
             // The client does not know the host with the idle slot, so it returns to the queue.
             (self.is_moved, self.is_misled, self.joins_queue) = (false, true, true);
             return Next::Ask;
         }
-        if next.is_none() && !queued {
+        if next.is_none() && (!queued || changes_queue) {
             // As long as no broker has answered, the client does not know where slots are idle.
-            next = self.choose(key, |host| u32::from(!has_answer && is_untried(host)));
+            next = self.choose_among(key, |host| !has_answer && is_untried(host));
             if next.is_none() {
                 // All hosts have refused the client, so it joins a queue.
                 self.joins_queue = true;
@@ -189,12 +211,18 @@ impl HostSelector {
         None
     }
 
+    /// One of the hosts that fit; if possible, a preferred one.
+    fn choose_among(&self, key: HitKey, fits: impl Fn(&String) -> bool) -> Option<String> {
+        self.choose(key, |host| u32::from(fits(host) && self.is_preferred(host)))
+            .or_else(|| self.choose(key, |host| u32::from(fits(host))))
+    }
+
     /// The host whose queue the client joins: its own host or another one that serves the pool; otherwise any host
     /// with a broker.
     fn queue_host(&self, key: HitKey) -> Option<String> {
         let own_or_any = |fits: &dyn Fn(&String) -> bool| {
             let own = Some(&self.hosts.here).filter(|here| fits(here)).cloned();
-            own.or_else(|| self.choose(key, |host| u32::from(fits(host))))
+            own.or_else(|| self.choose_among(key, fits))
         };
         let answers = |host: &String| matches!(self.tried.get(host), Some(Some(_)));
         own_or_any(&|host| self.serves(host)).or_else(|| own_or_any(&answers))
@@ -208,7 +236,7 @@ impl HostSelector {
                 RefusalReason::NoWorker | RefusalReason::Leaving | RefusalReason::Forbidden
             ),
             Some(None) => false,
-            None => self.hints.contains_key(host),
+            None => self.hints.contains_key(host) || self.serving.contains(host),
         }
     }
 }

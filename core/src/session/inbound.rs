@@ -80,7 +80,8 @@ impl Session {
         let is_mine = (opened.attach, opened.client) == (self.attach, self.client) && opened.attempt <= self.attempt;
         // The slot may have answered a newer attempt already.
         let is_old = self.opened.as_ref().is_some_and(|last| opened.attempt <= last.attempt);
-        if !is_mine || is_old || self.is_held() {
+        let is_given_up = self.given_up.is_some_and(|(_, attempt)| opened.attempt <= attempt);
+        if !is_mine || is_old || is_given_up || self.is_held() {
             return;
         }
         if self.config.server_speaks_first && !opened.server_speaks_first && !self.is_open() {
@@ -201,6 +202,10 @@ impl Session {
             // The server has ended before it has got the request. A handler that ends the Hit without a request would do the
             // same in each slot.
             ClosedReason::HandlerEnded => closed.started == 0 && has_sent_request,
+            // This client has closed the Hit when it left the host, and has returned since.
+            ClosedReason::Done if self.given_up.is_some_and(|(attach, _)| attach == self.attach) => {
+                closed.note.is_empty()
+            }
             // Without a slot, this client cannot have closed the Hit. So its broker no longer knows what happened to it, unless a
             // note says who has ended it.
             ClosedReason::Done => !self.is_open() && closed.note.is_empty(),

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use zhit_core::protocol::limits::REQUEST_TIMES;
+use zhit_core::protocol::message::PoolQueue;
 use zhit_core::protocol::{Term, WorkerId};
 
 use super::*;
@@ -42,6 +43,12 @@ fn each_metric_has_its_help_before_all_its_samples() {
         term: Term(3),
         version: "1\"\\\n".to_owned(),
         queued: 7,
+        queues: [("pages", 4), ("unserved", 3)]
+            .map(|(pool, waiting)| PoolQueue {
+                pool: pool.to_owned(),
+                waiting,
+            })
+            .into(),
         workers: vec![counting, older],
         pools: vec![PoolTotals {
             turned_away: 8,
@@ -62,6 +69,8 @@ fn each_metric_has_its_help_before_all_its_samples() {
         "zhit_healthy 0",
         "zhit_broker_term 3",
         "zhit_clients_waiting 7",
+        r#"zhit_load{pool="pages"} 6"#,
+        r#"zhit_load{pool="unserved"} 3"#,
         r#"zhit_broker_info{version="1\"\\\n"} 1"#,
         r#"zhit_slots{pool="pages",worker="w1",state="idle"} 3"#,
         r#"zhit_slots{pool="pages",worker="w2",state="silent"} 1"#,

@@ -217,7 +217,8 @@ impl Checker {
             };
         }
         let reported_by = why.split_once("has not answered ");
-        let reported_by = reported_by.and_then(|(_, text)| text.split(' ').next());
+        let reported_by = reported_by.or_else(|| why.split_once("has never answered "));
+        let reported_by = reported_by.and_then(|(_, text)| text.split([' ', ',']).next());
         let reported_by = reported_by.and_then(index_of);
         match reported_by {
             Some(by) => self.links[&(by, host)].was_long(now, within),

@@ -36,6 +36,8 @@ impl Leasing {
         }
         let reason = if self.queue.len() >= WAITING_PER_BROKER_MAX {
             RefusalReason::QueueFull
+        } else if open.moves && shared.registry.count(&open.pool).0 > 0 && shared.leaves_to_others(&open.pool) {
+            RefusalReason::NoWorker
         } else if open.queue || (open.was_queued && self.lags(shared, &open.pool, open.waited_ms)) {
             let open = Open { queue: true, ..open };
             self.queue.enqueue(PendingOpen::new(shared.now, from, &open), false);
@@ -72,6 +74,7 @@ impl Leasing {
         self.permits.recall(shared, &pool, pending.open.listener);
         self.queue.enqueue(pending, true);
         self.serve_queue(shared, &pool);
+        self.send_away(shared, &pool);
         if queue {
             self.on_queued(shared, hit);
         } else if let Some(pending) = self.queue.remove(hit) {
@@ -192,15 +195,20 @@ impl Leasing {
     pub(in crate::broker) fn on_news(&mut self, shared: &mut Shared, host: &str, news: &PoolNews) {
         let pool = &news.pool;
         self.permits.recall(shared, pool, 0);
-        if shared.registry.count(pool).0 == 0 && !self.recovery.may_miss_workers(shared.now) {
-            // No worker of this host serves the pool, so all clients must ask other hosts.
-            while let Some(pending) = self.queue.dequeue_mover(pool) {
-                self.refuse(shared, &pending, RefusalReason::NoWorker);
-            }
-        }
+        self.send_away(shared, pool);
         self.want(shared, pool);
         if !shared.other_hosts.is_wanted(host, pool) {
             self.send_to(shared, host, pool, news.idle);
+        }
+    }
+
+    /// If only other hosts can serve this pool, lets the clients in the queue ask there.
+    pub(in crate::broker) fn send_away(&mut self, shared: &mut Shared, pool: &str) {
+        let is_served = shared.registry.stays(pool) && shared.registry.count(pool).0 > 0;
+        if !is_served && shared.other_hosts.serve(pool) && !self.recovery.may_miss_workers(shared.now) {
+            while let Some(pending) = self.queue.dequeue_mover(pool) {
+                self.refuse(shared, &pending, RefusalReason::NoWorker);
+            }
         }
     }
 

@@ -14,6 +14,8 @@ pub(super) struct CallerState {
     last_message_at: Moment,
     /// The caller has sent GREET, and gets NEWS until then.
     pub(super) news_until: Option<Moment>,
+    /// The caller is a listener, and gets NEWS when a pool begins or ends.
+    pub(super) watches: bool,
 }
 
 /// All callers. Return paths contain the number of a caller, which stands for its connection.
@@ -47,6 +49,7 @@ impl Callers {
             number,
             last_message_at: now,
             news_until: None,
+            watches: false,
         });
         caller.last_message_at = now;
         caller
@@ -61,6 +64,14 @@ impl Callers {
         let readers = self.all.iter();
         let readers = readers.filter(move |(_, caller)| caller.news_until.is_some_and(|until| until > now));
         readers.map(|(peer, _)| *peer)
+    }
+
+    /// The connections of the listeners that watch this host.
+    pub(super) fn watchers(&self) -> impl Iterator<Item = Peer> {
+        self.all
+            .iter()
+            .filter(|(_, caller)| caller.watches)
+            .map(|(peer, _)| *peer)
     }
 
     /// Forgets callers that have sent nothing since then.

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use crate::protocol::message::{Hint, Message, Open, Placement, RefusalReason};
+use crate::protocol::message::{AckPoint, Closed, ClosedReason, Hint, Message, Open, Opened, Placement, RefusalReason};
 use crate::protocol::route::Route;
-use crate::protocol::{Attempt, DirId, Moment};
+use crate::protocol::{Attach, Attempt, DirId, Moment};
 use crate::session::tests::{Bench, INTERVAL, config, key};
 use crate::session::{Config, Hosts, NoSlot, Outcome, Session};
 
@@ -321,4 +321,47 @@ fn a_waiting_client_asks_a_host_that_is_listed_later() {
     assert_eq!(bench.hit.host(), Some("beta"));
     let asked = open(&mut bench);
     assert_eq!((asked.wanted_host.as_str(), asked.queue), ("beta", false));
+}
+
+/// All hosts are overloaded. The page leaves one, and returns before that host has read the farewell.
+#[test]
+fn a_page_that_returns_to_a_slow_host_survives_its_own_farewell() {
+    for is_answer_late in [true, false] {
+        let (mut now, mut out) = (Moment::from_micros(1), Vec::new());
+        let mut page = Session::open(now, key(), bench().hit.config);
+        for is_away in [false, true, false] {
+            page.on_tick(now, &mut out);
+            assert_eq!(page.host().is_some(), is_away);
+            now = now + INTERVAL;
+        }
+        let (hit, attach) = (key(), Attach(1));
+        let attempt = if is_answer_late { Attempt(1) } else { page.attempt };
+        let now = now.before(INTERVAL);
+        let opened = Opened {
+            hit,
+            attach,
+            attempt,
+            ..bench().opened()
+        };
+        let opened = Opened {
+            ack: AckPoint {
+                seq: 1,
+                offset: 0,
+                ..opened.ack
+            },
+            ..opened
+        };
+        page.on_message(now, Route::Broker, Message::Opened(opened), &mut out);
+        assert_eq!(page.is_open(), !is_answer_late);
+        let closed = Closed {
+            hit,
+            attach,
+            reason: ClosedReason::Done,
+            started: 0,
+            answered: 0,
+            note: String::new(),
+        };
+        page.on_message(now, Route::Broker, Message::Closed(closed), &mut out);
+        assert_eq!((page.outcome(), page.attach), (None, Attach(2)));
+    }
 }

@@ -1,0 +1,184 @@
+//! Which hosts serve which pools, for a listener on a machine without a broker (rule Q3). Pure.
+//!
+//! The listener asks each host itself, so that no page has to find out that a host has gone. A host counts from its first answer until
+//! it reports the end of the pool, loses its connection, or owes an answer for an interval.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::broker::period_factor;
+use crate::protocol::mesh::Relay;
+use crate::protocol::message::Ping;
+use crate::protocol::{Message, Moment};
+
+/// How often in an interval the listener tries to ask a host to which it has no connection.
+const ATTEMPTS_PER_INTERVAL: u32 = 4;
+
+#[derive(Debug, Default)]
+struct Host {
+    /// The pools in its last answer.
+    pools: BTreeSet<String>,
+    ask_at: Moment,
+    owes_since: Option<Moment>,
+    is_silent: bool,
+}
+
+/// The state machine.
+#[derive(Debug)]
+pub struct HostWatch {
+    interval: Duration,
+    hosts: BTreeMap<String, Host>,
+    is_changed: bool,
+}
+
+impl HostWatch {
+    /// Watches no host yet.
+    pub const fn new(interval: Duration) -> Self {
+        Self {
+            interval,
+            hosts: BTreeMap::new(),
+            is_changed: false,
+        }
+    }
+
+    /// Sets the hosts to watch. Hosts that were there before keep their state.
+    pub fn set_hosts(&mut self, names: impl IntoIterator<Item = String>) {
+        let mut before = std::mem::take(&mut self.hosts);
+        for name in names {
+            let host = before.remove(&name).unwrap_or_default();
+            self.hosts.insert(name, host);
+        }
+        self.is_changed |= !before.is_empty();
+    }
+
+    /// The hosts that answer and serve this pool.
+    pub fn serving(&self, pool: &str) -> impl Iterator<Item = &String> {
+        let hosts = self.hosts.iter();
+        hosts
+            .filter(move |(_, host)| !host.is_silent && host.pools.contains(pool))
+            .map(|(name, _)| name)
+    }
+
+    /// Whether the result of [`serving`](Self::serving) may have changed since the last call.
+    pub fn take_change(&mut self) -> bool {
+        std::mem::take(&mut self.is_changed)
+    }
+
+    /// A page waits for an answer of this host.
+    pub fn on_asked(&mut self, now: Moment, name: &str) {
+        if let Some(host) = self.hosts.get_mut(name) {
+            host.owes_since.get_or_insert(now);
+        }
+    }
+
+    /// This host has a new connection, on which its broker does not know the listener yet.
+    pub fn on_connected(&mut self, now: Moment, name: &str) {
+        if let Some(host) = self.hosts.get_mut(name) {
+            host.ask_at = now;
+        }
+    }
+
+    /// This host has no connection.
+    pub fn on_no_route(&mut self, now: Moment, name: &str) {
+        if let Some(host) = self.hosts.get_mut(name) {
+            self.is_changed |= !std::mem::take(&mut host.pools).is_empty();
+            host.ask_at = host.ask_at.min(now + self.interval / ATTEMPTS_PER_INTERVAL);
+        }
+    }
+
+    /// Call this for each message of a host's broker.
+    pub fn on_message(&mut self, name: &str, message: &Message) {
+        let Some(host) = self.hosts.get_mut(name) else { return };
+        host.owes_since = None;
+        self.is_changed |= std::mem::take(&mut host.is_silent);
+        if let Some(pools) = pools_in(message) {
+            self.is_changed |= pools != host.pools;
+            host.pools = pools;
+        }
+    }
+
+    /// Finds silent hosts, and returns the questions that are due, each with its host.
+    pub fn on_tick(&mut self, now: Moment) -> Vec<(String, Message)> {
+        let (period, mut questions) = (self.interval * period_factor(self.hosts.len()), Vec::new());
+        for (name, host) in &mut self.hosts {
+            if host.owes_since.is_some_and(|since| now.since(since) >= self.interval) {
+                self.is_changed |= !std::mem::replace(&mut host.is_silent, true);
+            }
+            if host.ask_at <= now {
+                host.ask_at = now + period;
+                host.owes_since.get_or_insert(now);
+                questions.push((
+                    name.clone(),
+                    Message::Relay(Relay::to(name, &Message::Ping(Ping::WATCH))),
+                ));
+            }
+        }
+        questions
+    }
+
+    /// When to call [`on_tick`](Self::on_tick) next.
+    pub fn next_deadline(&self) -> Option<Moment> {
+        let owing = self.hosts.values().filter(|host| !host.is_silent);
+        let silent_at = owing.filter_map(|host| Some(host.owes_since? + self.interval));
+        silent_at.chain(self.hosts.values().map(|host| host.ask_at)).min()
+    }
+}
+
+/// The pools that a host serves, if this message answers [`Ping::WATCH`].
+fn pools_in(message: &Message) -> Option<BTreeSet<String>> {
+    Some(match message {
+        Message::News(news) => news.pools.iter().map(|one| one.pool.clone()).collect(),
+        Message::Relay(relay) => match relay.message() {
+            Some(Ok(Message::Pong(pong))) => {
+                let staying = pong.workers.into_iter().filter(|worker| !worker.draining);
+                staying.map(|worker| worker.pool).collect()
+            }
+            // Another host has got the address, and cannot deliver the question.
+            _ => BTreeSet::new(),
+        },
+        _ => return None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::limits::INTERVAL;
+    use crate::protocol::message::{Pong, PongWorker};
+
+    #[test]
+    fn a_host_of_an_older_release_counts_while_it_answers_and_has_a_worker_that_stays() {
+        let answer = |watch: &mut HostWatch, draining| {
+            let workers = vec![PongWorker {
+                pool: "pages".to_owned(),
+                draining,
+                ..PongWorker::default()
+            }];
+            let pong = Pong {
+                host: "alpha".to_owned(),
+                workers,
+                ..Pong::default()
+            };
+            watch.on_message("alpha", &Message::Relay(Relay::to("alpha", &Message::Pong(pong))));
+        };
+        let state = |watch: &mut HostWatch| (watch.take_change(), watch.serving("pages").count());
+        let (now, watch) = (Moment::from_micros(1), &mut HostWatch::new(INTERVAL));
+        watch.set_hosts(["alpha".to_owned()]);
+        assert_eq!((watch.on_tick(now).len(), state(watch)), (1, (false, 0)));
+        let endings: [&dyn Fn(&mut HostWatch); 4] = [
+            &|watch| answer(watch, true),
+            &|watch| watch.on_no_route(now, "alpha"),
+            &|watch| {
+                watch.on_asked(now, "alpha");
+                watch.on_tick(now + INTERVAL);
+            },
+            &|watch| watch.set_hosts([]),
+        ];
+        for end in endings {
+            answer(watch, false);
+            assert_eq!((state(watch), watch.serving("other").count()), ((true, 1), 0));
+            end(watch);
+            assert_eq!(state(watch), (true, 0));
+        }
+    }
+}

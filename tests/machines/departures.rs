@@ -1,0 +1,39 @@
+//! The simulator of hosts that go (rule Q3). Pages keep four hosts under load. One or two of them end in order, or vanish. They stay in the
+//! layout, and messages to them get lost without an error.
+//!
+//! Brokers, slots, sessions and the listener's watch are the program's own state machines.
+
+mod hosts;
+mod pages;
+mod world;
+
+use crate::support::seeds::Simulator;
+
+const SIMULATOR: Simulator = Simulator {
+    name: "departures",
+    run: world::run,
+};
+
+#[test]
+fn no_seed_delays_a_page_for_a_host_that_has_gone() {
+    SIMULATOR.run_seeds(48);
+}
+
+#[test]
+fn a_seed_replays_identically() {
+    SIMULATOR.check_determinism(2);
+}
+
+#[cfg(debug_assertions)]
+#[test]
+fn each_missing_rule_is_noticed() {
+    use zhit_core::protocol::mutation::{Rule, switch_off};
+
+    for rule in [Rule::UntoldEnd, Rule::UnwatchedHosts] {
+        switch_off(Some(rule));
+        let breaks = |seed| world::run(seed, false).is_err_and(|broken| broken.invariant == world::NO_DELAY);
+        let is_noticed = (0..48).any(breaks);
+        switch_off(None);
+        assert!(is_noticed, "no seed notices {rule:?}");
+    }
+}

@@ -1,0 +1,195 @@
+//! A host with a broker and one worker. As in a container, the broker ends with the worker.
+
+use std::time::Duration;
+
+use zhit_core::broker::{Action, Config, EarlierState, Machine};
+use zhit_core::protocol::limits::{INTERVAL, LIVENESS, PATIENCE};
+use zhit_core::protocol::message::Register;
+use zhit_core::protocol::{DirId, Incarnation, Message, Moment, SlotId, Status, Term, WorkerId};
+use zhit_core::slot::{self, End, Slot};
+
+use super::world::{HOSTS, POOL, Party, START, World, number_of};
+
+/// The time that a worker without Hits needs to exit: a few messages.
+const EXIT_TAKES: Duration = Duration::from_millis(12);
+
+struct Thread {
+    slot: Slot,
+    out: Vec<slot::Action>,
+    works_until: Option<Moment>,
+    idle_since: Option<Moment>,
+}
+
+pub(super) struct Host {
+    number: usize,
+    /// `None`: the host is gone.
+    broker: Option<Machine>,
+    threads: Vec<Thread>,
+    heartbeat: Register,
+    heartbeat_at: Moment,
+    needed_at: Moment,
+}
+
+impl Host {
+    pub(super) fn new(number: usize, slots: u32) -> Self {
+        let config = Config {
+            host: HOSTS[number].to_owned(),
+            pid: 1,
+            term: Term(1),
+            dir: DirId([7; 16]),
+            interval: INTERVAL,
+            liveness: LIVENESS,
+            patience: PATIENCE,
+            started_by_worker: true,
+        };
+        let nothing = EarlierState {
+            leases: &[],
+            known_since: Moment::ZERO,
+            workers: &[],
+            complete: true,
+        };
+        let mut broker = Machine::new(START, config);
+        broker.recover(START, &nothing, &mut Vec::new());
+        let others = HOSTS.into_iter().filter(|host| *host != HOSTS[number]);
+        broker.set_other_hosts(START, [1; 16], others.map(str::to_owned));
+        let registration = |number| Register {
+            slot: SlotId::new(WorkerId(1), number),
+            incarnation: Incarnation(1),
+            pid: 2,
+            pool: POOL.to_owned(),
+            slots,
+            ..Register::default()
+        };
+        let thread = |number| Thread {
+            slot: Slot::new(registration(number), INTERVAL, LIVENESS),
+            out: Vec::new(),
+            works_until: None,
+            idle_since: None,
+        };
+        Self {
+            number,
+            broker: Some(broker),
+            threads: (1..=slots).map(thread).collect(),
+            heartbeat: registration(0),
+            heartbeat_at: START,
+            needed_at: START,
+        }
+    }
+
+    pub(super) const fn is_gone(&self) -> bool {
+        self.broker.is_none()
+    }
+
+    /// Since when a slot could serve a page.
+    pub(super) fn idle_since(&self) -> Option<Moment> {
+        let since = self.threads.iter().filter_map(|thread| thread.idle_since).min();
+        since.filter(|_| !self.heartbeat.draining)
+    }
+
+    pub(super) fn end(&mut self, world: &mut World, vanishes: bool) {
+        if std::mem::replace(&mut self.heartbeat.draining, true) {
+            return;
+        }
+        if vanishes {
+            self.broker = None;
+            world.vanished.insert(self.number);
+        }
+        self.heartbeat_at = world.now;
+        for thread in &mut self.threads {
+            thread.slot.drain(world.now, &mut thread.out);
+        }
+    }
+
+    fn with_broker(&mut self, world: &mut World, event: impl FnOnce(&mut Machine, Moment, &mut Vec<Action>)) {
+        let Some(broker) = &mut self.broker else { return };
+        let mut out = Vec::new();
+        event(broker, world.now, &mut out);
+        for action in out {
+            match action {
+                Action::Send(to, message) => world.from_brokers.push((self.number, Party::of(to), message)),
+                Action::SendToHost(host, message) => {
+                    world
+                        .to_brokers
+                        .push((number_of(&host), Party::Broker(self.number), message));
+                }
+                _ => {}
+            }
+        }
+    }
+
+    pub(super) fn on_message(&mut self, world: &mut World, from: Party, message: Message) {
+        let is_local = matches!((from, self.number), (Party::Thread(_), _) | (Party::Listener(1), 0));
+        let peer = if is_local { from.peer() } else { from.peer().public() };
+        self.with_broker(world, |broker, now, out| {
+            if message.head().command.is_routed() {
+                let to = broker.route(now, peer, message.head(), out);
+                out.extend(to.map(|to| Action::Send(to, message)));
+            } else if is_local {
+                broker.on_message(now, peer, message, out);
+            } else {
+                broker.on_public_message(now, (peer, None), message, out);
+            }
+        });
+    }
+
+    /// Handles a message of another broker, on the connection that this one has made.
+    pub(super) fn on_answer(&mut self, world: &mut World, from: usize, message: Message) {
+        self.with_broker(world, |broker, now, out| {
+            broker.on_host_message(now, HOSTS[from], message, out);
+        });
+    }
+
+    pub(super) fn on_slot_message(&mut self, now: Moment, number: usize, message: Message) {
+        if let Some(index) = number.checked_sub(1) {
+            let thread = &mut self.threads[index];
+            thread.slot.on_message(now, message, &mut thread.out);
+        }
+    }
+
+    pub(super) fn turn(&mut self, world: &mut World) {
+        if self.is_gone() {
+            return;
+        }
+        let now = world.now;
+        self.with_broker(world, Machine::on_tick);
+        if self.heartbeat_at <= now {
+            self.heartbeat_at = now + INTERVAL;
+            world
+                .to_brokers
+                .push((self.number, Party::Thread(0), Message::Register(self.heartbeat.clone())));
+        }
+        for (number, thread) in (1..).zip(&mut self.threads) {
+            thread.turn(world, self.number, number);
+        }
+        if !self.heartbeat.draining || self.threads.iter().any(|thread| thread.idle_since.is_none()) {
+            self.needed_at = now;
+        } else if now.since(self.needed_at) > EXIT_TAKES {
+            self.broker = None;
+        }
+    }
+}
+
+impl Thread {
+    fn turn(&mut self, world: &mut World, host: usize, number: usize) {
+        let now = world.now;
+        if self.works_until.take_if(|until| *until <= now).is_some() {
+            let hit = self.slot.hit().expect("a handler has a Hit");
+            hit.next_input();
+            hit.on_end(now, End::replied((Status::Ok, String::new())), &mut self.out);
+            self.slot.flush(now, &mut self.out);
+        }
+        self.slot.on_tick(now, &mut self.out);
+        for action in self.out.drain(..) {
+            match action {
+                slot::Action::Send(message) => world.to_brokers.push((host, Party::Thread(number), message)),
+                slot::Action::Start { .. } => {
+                    let (key, _) = self.slot.serving().expect("a request has a Hit");
+                    *world.runs.entry(key).or_default() += 1;
+                    self.works_until = Some(now + world.rng.millis(50..400));
+                }
+                _ => {}
+            }
+        }
+        self.idle_since = self.slot.serving().is_none().then(|| self.idle_since.unwrap_or(now));
+    }
+}

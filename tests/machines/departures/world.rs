@@ -1,0 +1,144 @@
+//! The plan of a seed, the clock, the network and the judge. Time passes in steps, and each message takes one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
+use zhit_core::protocol::{HitKey, Message, Moment, Peer};
+
+use super::hosts::Host;
+use super::pages::Listener;
+use crate::support::rng::{Rng, mix};
+use crate::support::seeds::{BrokenPromise, Summary, require};
+
+pub(super) const NO_DELAY: &str = "Q3: a host that has gone delays no page";
+pub(super) const HOSTS: [&str; 4] = ["alpha", "beta", "gamma", "delta"];
+pub(super) const POOL: &str = "default";
+pub(super) const START: Moment = Moment::from_micros(100_000_000);
+const STEP: Duration = Duration::from_millis(2);
+
+/// How long a page may wait beside an idle slot: enough to ask each host twice, and less than any timer of the protocol.
+const DELAY_MAX: Duration = STEP.saturating_mul(40);
+
+/// The other end of a broker's connection.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Party {
+    Broker(usize),
+    /// A slot of the broker's host, or the control thread, which has number 0.
+    Thread(usize),
+    /// Listener 0 has no broker, and listener 1 is on the first host.
+    Listener(usize),
+}
+
+impl Party {
+    pub(super) fn peer(self) -> Peer {
+        let id = match self {
+            Self::Broker(number) => [0, number as u8],
+            Self::Thread(number) => [1, number as u8],
+            Self::Listener(number) => [2, number as u8],
+        };
+        Peer::from_routing_id(&id).expect("a short id")
+    }
+
+    pub(super) fn of(peer: Peer) -> Self {
+        let id = peer.routing_id();
+        [Self::Broker, Self::Thread, Self::Listener][usize::from(id[0])](id[1].into())
+    }
+}
+
+/// What all processes share.
+#[derive(Default)]
+pub(super) struct World {
+    pub(super) now: Moment,
+    pub(super) rng: Rng,
+    /// Messages on their way, each with the host of its broker.
+    pub(super) to_brokers: Vec<(usize, Party, Message)>,
+    pub(super) from_brokers: Vec<(usize, Party, Message)>,
+    /// How often each request has started.
+    pub(super) runs: BTreeMap<HitKey, u32>,
+    pub(super) vanished: BTreeSet<usize>,
+}
+
+pub(super) fn number_of(host: &str) -> usize {
+    HOSTS
+        .iter()
+        .position(|name| *name == host)
+        .expect("a host of the layout")
+}
+
+pub(super) fn run(seed: u64, is_traced: bool) -> Result<Summary, BrokenPromise> {
+    let mut rng = Rng::of([seed, 8, 9]);
+    let (slots, vanishes, has_local_pages) = (rng.within(1..5), seed.is_multiple_of(3), seed.is_multiple_of(2));
+    let first_at = START + rng.millis(4000..5000);
+    let second_at = first_at + rng.millis(0..600) * u32::from(rng.chance(50.0));
+    let ends = [None, None, rng.chance(50.0).then_some(second_at), Some(first_at)];
+    // The listener asks four hosts every second interval, and waits for one more. A broker waits for the silence limit, and its last page
+    // for one more interval.
+    let noticed_within = INTERVAL * if has_local_pages { LIVENESS + 1 } else { 3 };
+    let judged_from = if vanishes { second_at + noticed_within } else { first_at };
+    let users = rng.within(2..slots * 6);
+    let mut hosts: Vec<Host> = (0..HOSTS.len()).map(|host| Host::new(host, slots as u32)).collect();
+    let mut listeners = [
+        Listener::new(0, users),
+        Listener::new(1, u64::from(has_local_pages) * (slots + 1)),
+    ];
+    let (mut world, mut hash) = (
+        World {
+            now: START,
+            rng,
+            ..World::default()
+        },
+        0,
+    );
+    while world.now < judged_from + INTERVAL * 3 {
+        let now = world.now + STEP;
+        world.now = now;
+        let (inbound, outbound) = (
+            std::mem::take(&mut world.to_brokers),
+            std::mem::take(&mut world.from_brokers),
+        );
+        hash = mix(hash ^ inbound.len() as u64);
+        for (host, from, message) in inbound {
+            if is_traced {
+                println!("{now:?} {from:?} to {}: {message:?}", HOSTS[host]);
+            }
+            hosts[host].on_message(&mut world, from, message);
+        }
+        for (host, to, message) in outbound {
+            if is_traced {
+                println!("{now:?} {} to {to:?}: {message:?}", HOSTS[host]);
+            }
+            match to {
+                Party::Broker(other) => hosts[other].on_answer(&mut world, host, message),
+                Party::Thread(number) => hosts[host].on_slot_message(now, number, message),
+                Party::Listener(listener) => listeners[listener].on_message(&mut world, host, message),
+            }
+        }
+        for (host, ends_at) in hosts.iter_mut().zip(ends) {
+            if ends_at.is_some_and(|at| at <= now) {
+                host.end(&mut world, vanishes);
+            }
+            host.turn(&mut world);
+        }
+        for listener in &mut listeners {
+            listener.turn(&mut world)?;
+        }
+        let waiting = listeners.iter().flat_map(Listener::waiting).min();
+        if let Some(((came_at, page), idle_since)) = waiting.zip(hosts.iter().filter_map(Host::idle_since).min()) {
+            require(
+                now.since(came_at.max(idle_since).max(judged_from)) <= DELAY_MAX,
+                NO_DELAY,
+                || {
+                    format!(
+                        "{page:?} waits from {came_at:?} to {now:?}; a slot is idle since {idle_since:?}; hosts end at {ends:?}"
+                    )
+                },
+            )?;
+        }
+    }
+    let twice = world.runs.iter().find(|(_, runs)| **runs > 1);
+    require(twice.is_none(), "O6: no request runs twice", || format!("{twice:?}"))?;
+    require(hosts[3].is_gone(), "a host that ends is gone soon", String::new)?;
+    let tally = [("pages".to_owned(), world.runs.len() as u64)].into_iter().collect();
+    Ok(Summary { tally, hash })
+}

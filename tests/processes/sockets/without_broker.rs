@@ -1,0 +1,83 @@
+//! A listener on a machine without a broker, whose pages use other hosts.
+
+use rustix::process::Signal;
+
+use crate::support::cluster::Cluster;
+use crate::support::host::{Host, eventually, signal};
+use crate::support::site::{Client, Site, text};
+
+/// Two hosts with one slot each, and the listener.
+fn start(listener: &[&str]) -> (Cluster, Site) {
+    let mut cluster = Cluster::new(&["alpha", "beta", "web"]);
+    let web = cluster.hosts.pop().expect("a host");
+    for host in &mut cluster.hosts {
+        host.start_worker(&["--slots", "1", "--builtin", "whoami"]);
+        host.wait_for_slots(1);
+    }
+    cluster.wait_until_connected();
+    let site = Site::of(web, &[&["--wait", "1h"], listener].concat());
+    (cluster, site)
+}
+
+fn served_page(site: &Site) -> Client {
+    let mut page = site.connect();
+    text(page.ask(b"x"));
+    page
+}
+
+/// Rule Q3. The listener's interval is so long that a page at the stopped broker would stay there.
+#[test]
+fn no_page_asks_a_host_whose_worker_has_ended() {
+    let (mut cluster, site) = start(&["--interval", "1h", "--patience", "1h"]);
+    drop([served_page(&site), served_page(&site)]);
+    let beta = &mut cluster.hosts[1];
+    let broker = beta.elected_broker().expect("a broker");
+    // This worker keeps the broker from exiting.
+    beta.start_worker(&["--pool", "other", "--slots", "1", "--builtin", "whoami"]);
+    beta.wait_for("both workers", |pong| pong.workers.len() == 2);
+    beta.take_first_worker().end_by(Signal::TERM);
+    beta.wait_for("one worker", |pong| pong.workers.len() == 1);
+    beta.worker().signal(Signal::STOP);
+    signal(broker, Signal::STOP);
+    for _ in 0..20 {
+        assert!(text(site.connect().ask(b"x")).starts_with("alpha/"));
+    }
+    signal(broker, Signal::CONT);
+    beta.worker().signal(Signal::CONT);
+    site.stop();
+    cluster.stop();
+}
+
+/// Two pages have slots, three wait at brokers, and four in the listener.
+#[test]
+fn the_load_counts_each_page_once_wherever_it_waits() {
+    let (cluster, site) = start(&["--limit", "5"]);
+    let load_of = |host: &Host| {
+        let metrics = host.zhit(&["ping", "--format", "prometheus"]).run().text();
+        let value = metrics
+            .lines()
+            .find_map(|line| line.strip_prefix("zhit_load{pool=\"default\"} "));
+        value?.parse::<usize>().ok()
+    };
+    let wait_for_load = |pages| {
+        eventually("the load", || {
+            cluster
+                .hosts
+                .iter()
+                .map(load_of)
+                .sum::<Option<usize>>()
+                .filter(|load| *load == pages)
+        });
+    };
+    let mut pages = Vec::new();
+    for _ in 0..9 {
+        let mut page = site.connect();
+        page.send(b"x");
+        pages.push(page);
+        wait_for_load(pages.len());
+    }
+    drop(pages);
+    wait_for_load(0);
+    site.stop();
+    cluster.stop();
+}
