@@ -14,6 +14,9 @@ use crate::protocol::{Message, Moment};
 /// How often in an interval the listener tries to ask a host to which it has no connection.
 const ATTEMPTS_PER_INTERVAL: u32 = 4;
 
+/// Longest pause between two questions to a host that refuses the listener's key. Its broker logs each attempt.
+const REFUSED_PAUSE_MAX: Duration = Duration::from_secs(300);
+
 #[derive(Debug, Default)]
 struct Host {
     /// The pools in its last answer.
@@ -21,6 +24,10 @@ struct Host {
     ask_at: Moment,
     owes_since: Option<Moment>,
     is_silent: bool,
+    /// Whether its broker counts the pages of other machines. One up to release 0.5.0 does not.
+    counts_pages: bool,
+    /// The current pause, while the host refuses the key.
+    refused_pause: Option<Duration>,
 }
 
 /// The state machine.
@@ -59,6 +66,16 @@ impl HostWatch {
             .map(|(name, _)| name)
     }
 
+    /// The host that should count the pages that wait in the listener; if possible, one that serves this pool.
+    pub fn counting(&self, pool: &str) -> Option<&String> {
+        let able = self
+            .hosts
+            .iter()
+            .filter(|(_, host)| host.counts_pages && !host.is_silent);
+        able.min_by_key(|(_, host)| !host.pools.contains(pool))
+            .map(|(name, _)| name)
+    }
+
     /// Whether the result of [`serving`](Self::serving) may have changed since the last call.
     pub fn take_change(&mut self) -> bool {
         std::mem::take(&mut self.is_changed)
@@ -82,18 +99,31 @@ impl HostWatch {
     pub fn on_no_route(&mut self, now: Moment, name: &str) {
         if let Some(host) = self.hosts.get_mut(name) {
             self.is_changed |= !std::mem::take(&mut host.pools).is_empty();
-            host.ask_at = host.ask_at.min(now + self.interval / ATTEMPTS_PER_INTERVAL);
+            host.counts_pages = false;
+            if host.refused_pause.is_none() {
+                host.ask_at = host.ask_at.min(now + self.interval / ATTEMPTS_PER_INTERVAL);
+            }
         }
+    }
+
+    /// A question was not sent, because this host refuses the key. Returns whether that is new.
+    pub fn on_refused(&mut self, now: Moment, name: &str) -> bool {
+        let Some(host) = self.hosts.get_mut(name) else {
+            return false;
+        };
+        let pause = (host.refused_pause.unwrap_or(self.interval) * 2).min(REFUSED_PAUSE_MAX);
+        host.ask_at = now + pause;
+        host.refused_pause.replace(pause).is_none()
     }
 
     /// Call this for each message of a host's broker.
     pub fn on_message(&mut self, name: &str, message: &Message) {
         let Some(host) = self.hosts.get_mut(name) else { return };
-        host.owes_since = None;
+        (host.owes_since, host.refused_pause) = (None, None);
         self.is_changed |= std::mem::take(&mut host.is_silent);
         if let Some(pools) = pools_in(message) {
             self.is_changed |= pools != host.pools;
-            host.pools = pools;
+            (host.pools, host.counts_pages) = (pools, matches!(message, Message::News(_)));
         }
     }
 
@@ -144,7 +174,58 @@ fn pools_in(message: &Message) -> Option<BTreeSet<String>> {
 mod tests {
     use super::*;
     use crate::protocol::limits::INTERVAL;
+    use crate::protocol::mesh::{News, PoolNews};
     use crate::protocol::message::{Pong, PongWorker};
+
+    fn news(pools: &[&str]) -> Message {
+        let pools = pools.iter().map(|pool| PoolNews {
+            pool: (*pool).to_owned(),
+            slots: 1,
+            idle: 0,
+        });
+        Message::News(News {
+            pools: pools.collect(),
+            ..News::default()
+        })
+    }
+
+    #[test]
+    fn a_host_that_refuses_the_key_is_asked_more_and_more_rarely() {
+        let (mut now, mut watch) = (Moment::ZERO, HostWatch::new(INTERVAL));
+        watch.set_hosts(["alpha".to_owned()]);
+        let mut asked = Vec::new();
+        while asked.len() < 11 {
+            now = watch.next_deadline().unwrap();
+            for (host, _) in watch.on_tick(now) {
+                assert_eq!(watch.on_refused(now, &host), asked.is_empty());
+                asked.push(now.since(Moment::ZERO).as_secs());
+            }
+            watch.on_no_route(now, "alpha");
+        }
+        assert_eq!(asked, [0, 2, 6, 14, 30, 62, 126, 254, 510, 810, 1110]);
+        watch.on_connected(now, "alpha");
+        assert_eq!(watch.on_tick(now).len(), 1);
+        watch.on_message("alpha", &news(&[]));
+        assert!(watch.on_refused(now, "alpha"));
+    }
+
+    #[test]
+    fn a_host_of_this_release_counts_the_pages_even_without_their_pool() {
+        let mut watch = HostWatch::new(INTERVAL);
+        watch.set_hosts(["alpha", "beta", "gamma"].map(str::to_owned));
+        let pong = Pong {
+            host: "alpha".to_owned(),
+            ..Pong::default()
+        };
+        watch.on_message("alpha", &Message::Relay(Relay::to("alpha", &Message::Pong(pong))));
+        watch.on_message("beta", &news(&[]));
+        watch.on_message("gamma", &news(&["pages"]));
+        for host in ["gamma", "beta"] {
+            assert_eq!(watch.counting("pages").unwrap(), host);
+            watch.on_no_route(Moment::ZERO, host);
+        }
+        assert_eq!(watch.counting("pages"), None);
+    }
 
     #[test]
     fn a_host_of_an_older_release_counts_while_it_answers_and_has_a_worker_that_stays() {

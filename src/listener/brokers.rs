@@ -92,12 +92,26 @@ impl<'a> SharedBrokers<'a> {
     /// Asks the watched hosts whose turn has come, and finds those without a connection.
     pub(super) fn ask_watched(&mut self, now: Moment) {
         for (host, question) in self.watch.on_tick(now) {
-            self.tell_host(Some(&host), &question);
+            if let Ok(broker) = self.of(Some(&host))
+                && broker.say(&question).is_ok_and(|sent| sent == Sent::NoRoute)
+                && let Some(advice) = broker.explain_unknown_key()
+                && self.watch.on_refused(now, &host)
+            {
+                warn!("{advice}");
+            }
         }
         let unconnected = self.clients.iter().filter(|broker| !broker.has_route());
         for host in unconnected.filter_map(BrokerClient::other_host) {
             self.watch.on_no_route(now, host);
         }
+    }
+
+    /// Closes the sockets for hosts that are neither listed nor connected, unless a Hit is still there.
+    pub(super) fn forget_gone(&mut self, mut has_hit: impl FnMut(&str) -> bool) {
+        self.clients.retain(|broker| {
+            let host = broker.other_host();
+            host.is_none_or(|host| self.others.contains_key(host) || broker.dealer().has_route() || has_hit(host))
+        });
     }
 
     /// Whether this is the name of another host.
@@ -171,13 +185,13 @@ impl<'a> SharedBrokers<'a> {
         }
     }
 
-    /// Lets one broker count the pages that wait in this process: that of this host, or else one that serves them.
+    /// Lets one broker count the pages that wait in this process: that of this host, or else a watched one.
     pub(super) fn report_backlog(&mut self, report: BacklogReport) {
         let host = report
             .usage
             .queues
             .iter()
-            .find_map(|queue| self.watch.serving(&queue.pool).next())
+            .find_map(|queue| self.watch.counting(&queue.pool))
             .cloned();
         let before = std::mem::replace(&mut self.counting_host, host.clone());
         if before.is_some() && before != host {

@@ -283,6 +283,7 @@ impl<'a> Clients<'a> {
 
     /// Does the work of each interval. `was_stopped`: this process has not run for some time.
     pub(super) fn on_tick(&mut self, now: Moment, was_stopped: bool) {
+        let ids = self.ids();
         let Shared {
             hits,
             sessions,
@@ -292,6 +293,13 @@ impl<'a> Clients<'a> {
         } = &mut self.shared;
         hits.has_ended |= sessions.ask_about_all(now, brokers);
         brokers.choose_watched();
+        brokers.forget_gone(|host| {
+            let is_there = |id: &Id| {
+                let driver = self.table.get_mut(*id).and_then(Connection::driver);
+                driver.is_some_and(|driver| driver.session.host() == Some(host))
+            };
+            sessions.has_any_on(host) || ids.iter().any(is_there)
+        });
         offers.forget_routes();
         self.shared.backlogs.on_tick(now, !self.postponed.is_empty());
         let needs_records = self.passed().any(|(_, one)| one.page.needs_records(now));

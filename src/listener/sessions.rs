@@ -59,6 +59,10 @@ impl Sessions {
         });
         self.0.len() < before
     }
+
+    pub(super) fn has_any_on(&self, host: &str) -> bool {
+        self.0.values().any(|kept| kept.host.as_deref() == Some(host))
+    }
 }
 
 #[cfg(test)]

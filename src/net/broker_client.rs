@@ -11,7 +11,8 @@ use zhit_core::protocol::{Message, Moment};
 
 use crate::net::link::Link;
 use crate::net::{
-    Dealer, Interest, Key, NetError, Others, Poll, Ready, Remote, Sent, dial, endpoint_address, endpoint_path, loss,
+    Dealer, Interest, Key, NetError, Others, Poll, Ready, Refusal, Remote, Sent, dial, endpoint_address, endpoint_path,
+    loss,
 };
 use crate::os::clock;
 use crate::runtime::{Identity, RuntimeDir, RuntimePath, expects_broker, has_workers};
@@ -162,6 +163,16 @@ impl BrokerClient {
     pub fn refusals(&mut self) -> &BTreeSet<String> {
         self.note_refusal();
         &self.refusals
+    }
+
+    /// What to do, if the other host does not know the key of this process.
+    pub fn explain_unknown_key(&mut self) -> Option<String> {
+        let refusal = self
+            .link
+            .dealer
+            .refusal()
+            .filter(|refusal| *refusal == Refusal::UnknownKey)?;
+        Some(refusal.explain(self.other_host()?, self.link.dealer.context().public_key()))
     }
 
     fn note_refusal(&mut self) {

@@ -1,5 +1,7 @@
 //! A listener on a machine without a broker, whose pages use other hosts.
 
+use std::fs;
+
 use rustix::process::Signal;
 
 use crate::support::cluster::Cluster;
@@ -78,6 +80,20 @@ fn the_load_counts_each_page_once_wherever_it_waits() {
     }
     drop(pages);
     wait_for_load(0);
+    site.stop();
+    cluster.stop();
+}
+
+#[test]
+fn an_idle_listener_says_that_a_host_refuses_its_key() {
+    let mut cluster = Cluster::with_keys(&["alpha", "web"]);
+    let web = cluster.hosts.pop().expect("a host");
+    let layout = fs::read_to_string(&cluster.layout).unwrap();
+    fs::write(&cluster.layout, layout.replace("  web: {", "# web: {")).unwrap();
+    cluster.hosts[0].start_broker(&[]);
+    fs::write(&cluster.layout, layout).unwrap();
+    let mut site = Site::of(web, &[]);
+    site.listener.wait_for_stderr("alpha does not know your key");
     site.stop();
     cluster.stop();
 }
