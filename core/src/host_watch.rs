@@ -173,6 +173,7 @@ fn pools_in(message: &Message) -> Option<BTreeSet<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::protocol::Term;
     use crate::protocol::limits::INTERVAL;
     use crate::protocol::mesh::{News, PoolNews};
     use crate::protocol::message::{Pong, PongWorker};
@@ -185,7 +186,9 @@ mod tests {
         });
         Message::News(News {
             pools: pools.collect(),
-            ..News::default()
+            term: Term(1),
+            workers: 1,
+            knows_want: true,
         })
     }
 
