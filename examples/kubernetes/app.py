@@ -18,6 +18,8 @@ class Page(BaseHTTPRequestHandler):
         url = urlsplit(self.path)
         zone, began, waited = url.path[1:] or "UTC", time.monotonic(), 0.0
         try:
+            if not zone[0].isupper():  # So visitors cannot send the request "crash".
+                raise ValueError("cannot find this time zone; open a page such as /Europe/Berlin")
             seconds = min(float(parse_qs(url.query).get("seconds", ["0"])[0]), SECONDS_MAX)
             with zhit.Hit("/run/pages/pages.sock", label=self.path) as hit:
                 status, text = 200, hit.ask(zone).decode()
