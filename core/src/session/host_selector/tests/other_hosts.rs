@@ -332,7 +332,7 @@ fn a_page_that_returns_to_a_slow_host_survives_its_own_farewell() {
         for is_away in [false, true, false] {
             page.on_tick(now, &mut out);
             assert_eq!(page.host().is_some(), is_away);
-            now = now + INTERVAL;
+            now += INTERVAL;
         }
         let (hit, attach) = (key(), Attach(1));
         let attempt = if is_answer_late { Attempt(1) } else { page.attempt };
