@@ -168,6 +168,8 @@ def test_errors_fail_only_their_job_and_fit_an_executor(here):
         for job in (id, memoryview(b"")), (memoryview, b""), (eval, "(n for n in [1])"), (eval, "type('A', (), {'__del__': int})()"):
             error = executor.submit(*job).exception()
             assert isinstance(error, TypeError) and "handles" not in str(error) and "open()" not in str(error), error
+        with raises(TypeError, "The job has run"):
+            executor.submit(eval, "type('A', (), {'__reduce__': lambda _: (int, ('x',))})()").result()
         equal(executor.submit(os.getpid).result(), pid)
 
 
@@ -233,6 +235,34 @@ def test_a_job_wakes_an_idle_thread_while_another_one_is_waking(here, monkeypatc
             equal(executor.submit(abs, -4).result(PATIENCE), 4)
         finally:
             go_on.set()
+
+
+FORKS = """
+import os, threading, zhit
+from zhit._page import jobs
+
+jobs.IDLE_SECONDS = jobs.FORK_SECONDS = 6000
+
+def threads_at_fork():
+    os.waitpid(os.fork() or os._exit(0), 0)
+    return threading.active_count()
+
+os.mkfifo("gate")
+with zhit.Executor(1) as executor:
+    executor.submit(abs, 1).result()
+    for thread in threading.enumerate():
+        if thread.name == "zhit start":
+            thread.join()
+    print(threading.active_count(), threads_at_fork())
+    executor.submit(os.open, "gate", os.O_RDONLY)
+    print(threads_at_fork())
+    os.open("gate", os.O_WRONLY)
+"""
+
+
+def test_a_fork_ends_idle_threads_and_waits_for_no_job(site):
+    """Since 3.12, Python warns of a fork beside threads."""
+    equal(run(site, FORKS), "2 1\n2\n")
 
 
 def test_idle_threads_end(here):

@@ -46,6 +46,10 @@ class Mirror:
             yield bytes(10_000)
     def count_cuts(self):
         return Mirror.cuts
+    def interrupt(self, stream):
+        raise KeyboardInterrupt
+    def pid(self):
+        return os.getpid()
     def crash(self, stream):
         os._exit(1)
 """
@@ -187,6 +191,14 @@ def test_a_page_goes_on_after_a_cancelled_download(pool):
         with raises(zhit.Failed, "cancel"):
             page.endless(into(lambda _: block.cancel()))
         equal(page.read(zhit.Stream(b"a")), b"a")
+
+
+@pytest.mark.modes("program", "children")
+def test_a_keyboard_interrupt_fails_only_its_job(pool):
+    pid = pool.call("pid")
+    with raises(zhit.Failed, "KeyboardInterrupt"):
+        pool.submit("interrupt", zhit.Stream(b"a")).result()
+    equal(pool.call("pid"), pid)
 
 
 @pytest.mark.modes("program", "children")

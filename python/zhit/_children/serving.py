@@ -22,7 +22,7 @@ from zhit._load import nesting, origins, setup_arguments
 from zhit._serve import hosting
 from zhit._serve.ending import Sigint
 from zhit._serve.session import ANY_KEY
-from zhit._wire import failures
+from zhit._wire import failures, messages
 from zhit.client import _READ, _Poller
 
 Frames = Iterator[tuple[bytes, bytes]]
@@ -62,8 +62,7 @@ def main() -> None:
     server._retirement = threading.Event()
 
     def report(error: BaseException) -> None:
-        packed = failures.pack_error(error, may_pickle=True)
-        pages.send(b"E", packed if isinstance(packed, bytes) else b"".join(packed))
+        pages.send(b"E", messages.joined(failures.pack_error(error, may_pickle=True)))
         sys.exit(1)
 
     hosting.serve_class(

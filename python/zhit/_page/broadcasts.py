@@ -6,7 +6,7 @@ import json
 import re
 import subprocess
 from collections.abc import Callable
-from typing import Any, TypedDict, TypeVar
+from typing import TypedDict, TypeVar
 
 from zhit.client import Busy, Error, Lost
 from zhit.everywhere import Answers
@@ -27,6 +27,14 @@ class _FailedServer(TypedDict):
     pid: int
     verdict: str
     evidence: str
+
+
+class _Worker(TypedDict, total=False):
+    member: str
+    reply: str
+    verdict: str
+    evidence: str
+    failed_servers: list[_FailedServer]
 
 
 def ask_all(pool_name: str, request: bytes, decode: Callable[[bytes], T], cluster: str | None = None) -> Answers[T]:
@@ -56,7 +64,7 @@ def ask_all(pool_name: str, request: bytes, decode: Callable[[bytes], T], cluste
     return answers
 
 
-def _add_replies(answers: Answers[T], worker: dict[str, Any], decode: Callable[[bytes], T]) -> None:
+def _add_replies(answers: Answers[T], worker: _Worker, decode: Callable[[bytes], T]) -> None:
     for line in worker["reply"].splitlines():
         if not (parts := re.fullmatch(r"(\d+) ([\w+/=]+)", line)):
             answers.failed[worker["member"]] = Lost(
@@ -70,12 +78,11 @@ def _add_replies(answers: Answers[T], worker: dict[str, Any], decode: Callable[[
             answers.failed[name] = error
 
 
-def _add_problems(answers: Answers[T], worker: dict[str, Any]) -> None:
+def _add_problems(answers: Answers[T], worker: _Worker) -> None:
     verdict, evidence = worker["verdict"], worker["evidence"] or worker["verdict"]
     if verdict == "ok":
         return
-    servers: list[_FailedServer] | None = worker.get("failed_servers")
-    if servers is None:
+    if (servers := worker.get("failed_servers")) is None:
         servers = _old_failed_servers(verdict, evidence)
     for server in servers:
         _add_problem(answers, f"{worker['member']}/{server['pid']}", server["verdict"], server["evidence"])

@@ -16,6 +16,7 @@ from zhit._page.observers import Observed, Observer
 from zhit._page.places import Options, Place
 from zhit._page.remotes import Remote
 from zhit._page.transfers import Argument, Transfer, streams
+from zhit._serve import functions
 from zhit._serve.handles import INSTANCE
 from zhit._wire import failures, pickles
 from zhit._wire.keys import Reply, Request
@@ -149,7 +150,7 @@ class _Caller:
             is_native = self.served.is_classless
             decode(reply, buffers, functools.partial(self._receive, received), self.served.load, is_native, is_native)
         except TypeError as error:
-            raise TypeError(f"{error}. The method has run") from None
+            raise TypeError(f"{error}. The {'job' if self.served.name == functions.NAME else 'method'} has run") from None
         self.hides_method = "hides" in reply
         if files and request:
             copy_back(files, reply, f"{request.get('method') or request.get('name') or 'open'}() in the pool of {self.served.name}")

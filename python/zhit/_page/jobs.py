@@ -37,10 +37,12 @@ JOBS_AT_ADDRESS = 8  # So many jobs run at a time behind an address, unless `slo
 RETRY_SECONDS = 0.1  # A job asks for a slot at most this often.
 SHARE_SECONDS = 0.02  # A Hit that is older gets no further job, so pages and other processes get their turn.
 PRIVATE_SECONDS = 1  # The same if nobody else waits for the servers. An open Hit still delays their reload.
-IDLE_SECONDS = 0.05  # A thread waits so long for another job. It must end soon, because Python warns of a fork beside threads.
+IDLE_SECONDS = 0.05  # A thread waits so long for another job.
+FORK_SECONDS = 1  # A fork waits at most so long for the end of idle threads.
 LOST_HITS = 3  # So many Hits may end before the same job has begun.
 CHILD_EXIT_PRIORITY = 20  # multiprocessing ends its queues and managers later, and zhit its pools.
 
+_THREAD = "zhit job"
 _MAY_REPEAT = (6, 124)  # Codes of `Lost`: the server has ended, or the Hit was idle.
 # A listener of 0.4.0 sends no frame B, and has the cause only in its text.
 _OLD_CAUSES = {
@@ -107,7 +109,7 @@ class Jobs(PerProcess):
             if self._idle:
                 self._arrived.notify()
             if self._idle <= len(self.waiting) and len(self._threads) < self.slots:
-                thread = daemon("zhit job", self._work, IDLE_SECONDS)
+                thread = daemon(_THREAD, self._work, IDLE_SECONDS)
                 try:
                     thread.start()
                     self._threads[thread] = None
@@ -190,9 +192,9 @@ class Jobs(PerProcess):
         with self._own():
             self._refusal = error
 
-    def abort(self, error: BaseException | None = None) -> None:
-        """Like `cancel`, and no job is sent from now on. If it cannot be cancelled, it gets this error."""
-        self.aborted = error or Lost("cannot run the job: its servers were terminated")
+    def abort(self) -> None:
+        """Like `cancel`, and no job is sent from now on. If it cannot be cancelled, it gets `Lost`."""
+        self.aborted = Lost("cannot run the job: its servers were terminated")
         self.cancel()
 
     def wait(self) -> None:
@@ -212,6 +214,21 @@ class Jobs(PerProcess):
         except BaseException:
             self.cancel()
             raise
+
+    def end_idle_threads(self) -> None:
+        """Does nothing while a job or its callback runs."""
+        with self._own():
+            threads, end = self._threads.copy(), time.monotonic() + FORK_SECONDS
+            if self.waiting or not all(future is None or (future.done() and _is_quick_to_finish(future)) for future in threads.values()):
+                return
+            self._finishers += 1
+            self._arrived.notify_all()
+        try:
+            for thread in threads.keys() - {threading.current_thread()}:
+                thread.join(end - time.monotonic())
+        finally:
+            with self._lock:
+                self._finishers -= 1
 
     def is_in_callback(self) -> bool:
         """The callback of a future may close the pool, but cannot wait for itself."""
@@ -380,6 +397,17 @@ def is_interrupt(error: BaseException | None) -> bool:
 
 
 _busy: set[Jobs] = set()
+
+
+def _before_fork() -> None:
+    """Python warns of a fork beside threads, so idle ones end first. That is useless for greenlets, and beside other threads."""
+    if _busy and threading.get_ident.__module__ == "_thread" and sum(each.name != _THREAD for each in threading.enumerate()) == 1:
+        for jobs in list(_busy):
+            jobs.end_idle_threads()
+
+
+if hasattr(os, "register_at_fork"):  # Windows has no fork.
+    os.register_at_fork(before=_before_fork)
 
 
 class Exit:

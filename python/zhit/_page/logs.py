@@ -9,7 +9,7 @@ import warnings
 from typing import Any
 
 from zhit._wire import records
-from zhit._wire.keys import Fields
+from zhit._wire.keys import WarningNote
 from zhit._wire.notes import Notes
 
 REMEMBERED_WARNINGS = 10_000  # For each module. Beyond this, a warning that Python shows only once may appear again.
@@ -67,7 +67,7 @@ def hand_over(notes: Notes, has_failed: bool) -> None:
         raise raised[0]
 
 
-def _place_of(warning: Fields) -> tuple[str, int, str]:
+def _place_of(warning: WarningNote) -> tuple[str, int, str]:
     """With `stacklevel=2`, a method blames its caller. In the server, that is zhit, so this finds the line of the page."""
     place = warning["filename"], warning["lineno"], warning["module"]
     frame: Any = sys._getframe()

@@ -9,7 +9,7 @@ import weakref
 from collections.abc import Hashable
 from typing import Any, NamedTuple
 
-from zhit._wire.keys import Fields, Request
+from zhit._wire.keys import FileReport, Request
 from zhit._wire.messages import Packed, pack, read
 from zhit._wire.values import Encoder
 
@@ -87,14 +87,14 @@ def _content(file: Any) -> bytes | str | None:
     return base.getvalue(file) if (base := _base_of(file)) and not file.closed else None
 
 
-def _report(file: Any, before: bytes | str | None) -> Fields:
+def _report(file: Any, before: bytes | str | None) -> FileReport:
     content = _content(file)
     if content == before:
         return {}
     return {"closed": True} if content is None else {"content": content, "position": _base_of(file).tell(file)}
 
 
-def _with_reports(reply: Packed, reports: list[Fields], late: list[str]) -> Packed:
+def _with_reports(reply: Packed, reports: list[FileReport], late: list[str]) -> Packed:
     """The reply must be packed first, because its value may refer to a file, and `close` of a job may still write."""
     encoder = Encoder()
     if isinstance(reply, bytes):

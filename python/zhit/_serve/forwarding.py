@@ -79,7 +79,7 @@ class Forwarder:
     def send_record(self, record: logging.LogRecord) -> bool:
         """Returns false if the server must handle the record."""
         try:
-            line = self._is_open and notes.pack("record", records.describe(record))
+            line = self._is_open and notes.pack(records.describe(record))
         except Exception:  # noqa: BLE001 - as in a handler, a wrong format must not fail the call
             logging.Handler().handleError(record)
             return True
@@ -91,7 +91,7 @@ class Forwarder:
             return True
         if len(self._warned) <= notes.NOTES:
             self._warned.add(key)
-        return self._is_open and self._send(notes.pack("warning", records.describe_warning(warning, filename, lineno)))
+        return self._is_open and self._send(notes.pack(records.describe_warning(warning, filename, lineno)))
 
     def _send(self, line: bytes) -> bool:
         if self._pid != os.getpid() or self._connection.is_cancelled():  # After a deadline, no page reads it.
@@ -99,7 +99,7 @@ class Forwarder:
         self._count, self._size = self._count + 1, self._size + len(line)
         if self._count > notes.NOTES or self._size > notes.NOTES_BYTES:
             self._is_open = False
-            line = notes.pack("record", records.describe(logging.LogRecord("zhit", logging.WARNING, __file__, 0, _FULL, (), None)))
+            line = notes.pack(records.describe(logging.LogRecord("zhit", logging.WARNING, __file__, 0, _FULL, (), None)))
         self._connection.write(frame(b"D", line))
         self._connection.flush()
         return self._is_open

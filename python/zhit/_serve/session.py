@@ -25,7 +25,7 @@ from zhit._wire.failures import only_builtin, pack_error, rebuild
 from zhit._wire.keys import Fields, Reply, Request
 from zhit._wire.messages import Buffers, Packed, Reader, decode, joined, marked, pack, read
 from zhit._wire.operations import OPERATIONS
-from zhit._wire.values import Encoder, LimitError, Refer, are_plain
+from zhit._wire.values import SCALARS, Encoder, LimitError, Refer, are_plain
 from zhit.client import Lost
 from zhit.server import _exit_if_child, _free, thread
 
@@ -33,9 +33,9 @@ ANY_KEY = ""  # The key of a server that loads pickles for every page that asks.
 CHECK_SECONDS = 0.01  # Between its items, a chunk checks this often whether its deadline has passed or its page has disconnected.
 
 _REQUEST = {"do": str, "method": str, "name": str, "object": int, "args": list, "kwargs": dict, "key": str, "handles": list, "accept": list}
-_SCALARS = frozenset((type(None), bool, int, float, str, bytes))  # Later items of a chunk and `close` cannot change such a result.
 _NOTHING = contextlib.nullcontext()
 _NEEDS_PICKLE = "pass pickle=True to the Pool, and --pickle to zhit.host"
+_METHOD_HAS_RUN, _JOB_HAS_RUN = ". The method has run", ". The job has run"
 
 Parts = Iterator[Union[bytes, memoryview]]  # A reply whose method runs while the parts are sent.
 Steps = Generator[Packed, None, None]  # The same as whole pieces, and then the message. Notes may stand between them.
@@ -223,7 +223,7 @@ class Session:
             outcome = self._run_job(request, args, request.get("kwargs", {}))
             if type(outcome) is list:
                 return outcome if len(outcome) > 1 else joined(outcome)
-            return _pack_result({}, outcome, refuse_async, self._pickles)
+            return _pack_result({}, outcome, refuse_async, self._pickles, _JOB_HAS_RUN)
         if action == "call":
             return self._reply({}, self._call(request))
         if action == "each":
@@ -253,39 +253,38 @@ class Session:
         return self._reply(reply, classes.signatures(self._cls), note="")
 
     def _run_large(self, request: Request, stream: Stream | None, files: Files | None) -> Steps:
-        """Answers a call that has a stream, or accepts pieces. After a cut stream, it sends no reply."""
+        """Answers a call or job that has a stream, or accepts pieces. Unlike `_run_job`, it can pause. A cut stream gets no reply."""
+        is_job, failure = request.get("last"), None
         try:
-            reply = yield from self._call_large(request, stream)
-        except (KeyboardInterrupt, GeneratorExit):
-            raise
-        except BaseException as error:  # noqa: BLE001 - the page gets it
+            try:
+                value = self._call(request)
+                if type(value) is GeneratorType and "pieces" in request.get("accept", ()):
+                    value = yield from as_pieces(value)
+                _exit_if_child()
+                if stream:
+                    stream.raise_if_cut()
+                reply = self._last_reply(value) if is_job else self._reply({}, value)
+            except BaseException as error:
+                _exit_if_child(failure := error)
+                raise
+            finally:
+                if stream:
+                    stream.end_call()
+                if is_job:
+                    self._close(failure)
+        except BaseException as error:
+            if isinstance(error, GeneratorExit) or (isinstance(error, KeyboardInterrupt) and (not is_job or self._may_be_ctrl_c())):
+                raise
             reply = self._error_reply(error)
+        value = failure = None  # They may refer to one of the files, which would then count as kept.
         if stream:
             stream.raise_if_cut()
         if files:
             reply = files.added_to(reply)
         yield marked(reply, b"hides") if self._has_proxy and classes.hides_method(self._handles.instance) else reply
 
-    def _call_large(self, request: Request, stream: Stream | None) -> Generator[Packed, None, Packed]:
-        """Yields the pieces, and returns the rest of the reply."""
-        failure = None
-        try:
-            value = self._call(request)
-            if type(value) is GeneratorType and "pieces" in request.get("accept", ()):
-                value = yield from as_pieces(value)
-            _exit_if_child()
-            if stream:
-                stream.raise_if_cut()
-            return self._last_reply(value) if request.get("last") else self._reply({}, value)
-        except BaseException as error:
-            _exit_if_child(error)
-            failure = error
-            raise
-        finally:
-            if stream:
-                stream.end_call()
-            if request.get("last"):
-                self._close(failure)
+    def _may_be_ctrl_c(self) -> bool:
+        return not self._is_server or Sigint.may_have_come()
 
     def _run_job(self, request: Request, args: Sequence[Any], kwargs: dict[str, Any]) -> Any:
         """Runs a job or an item of a chunk, and closes its instance. Returns a scalar result, or else a list with the parts of a reply."""
@@ -304,7 +303,7 @@ class Session:
                     if self._cls is self._factory and name[:1] != "_" and "object" not in request and not self._has_end():
                         self._bare_method = name
                 _exit_if_child()
-                if type(value) in _SCALARS:
+                if type(value) in SCALARS:  # Later items of a chunk and `close` cannot change it.
                     return value
                 reply = self._last_reply(value)
             except BaseException as error:
@@ -316,7 +315,7 @@ class Session:
                 else:
                     self._close(failure)
         except BaseException as error:
-            if isinstance(error, KeyboardInterrupt) and (not self._is_server or Sigint.may_have_come()):
+            if isinstance(error, KeyboardInterrupt) and self._may_be_ctrl_c():
                 raise
             reply, failure = self._error_reply(error), None
         return [reply] if isinstance(reply, bytes) else reply
@@ -342,7 +341,7 @@ class Session:
                     check_at = now + CHECK_SECONDS
                     if connection.is_cancelled():
                         raise Lost("cannot finish the chunk: its page has stopped waiting")
-            reply = _pack_result({}, [values, replies], refuse_async, self._pickles)
+            reply = _pack_result({}, [values, replies], refuse_async, self._pickles, _JOB_HAS_RUN)
         except Exception as error:  # noqa: BLE001 - the page gets it
             reply = self._error_reply(error)
         self._is_closed = True
@@ -362,7 +361,7 @@ class Session:
     def _last_reply(self, value: object) -> Packed:
         """The result may lie in memory that `close` frees, so this copies it."""
         if self._cls is functions.Executor:
-            return _pack_result({}, value, None, self._pickles, ". The job has run")
+            return _pack_result({}, value, None, self._pickles, _JOB_HAS_RUN)
         reply = _pack_result({}, value, self._handles.refuse, self._pickles)
         return [bytes(part) for part in reply] if isinstance(reply, list) and self._has_end() else reply
 
@@ -469,7 +468,7 @@ class Session:
             return self._reply({"done": True}, end.value)
         return self._reply({}, item)
 
-    def _reply(self, reply: Reply, value: object, note: str = ". The method has run") -> Packed:
+    def _reply(self, reply: Reply, value: object, note: str = _METHOD_HAS_RUN) -> Packed:
         before = self._handles.last
         try:
             return _pack_result(reply, value, functools.partial(self._handles.refer_in, reply, value), self._pickles, note)
@@ -495,7 +494,7 @@ def _parts(steps: Steps) -> Parts:
             yield from [step] if isinstance(step, bytes) else step
 
 
-def _pack_result(reply: Reply, value: object, refer: Refer | None, may_pickle: bool, note: str = ". The method has run") -> Packed:
+def _pack_result(reply: Reply, value: object, refer: Refer | None, may_pickle: bool, note: str = _METHOD_HAS_RUN) -> Packed:
     if are_plain((value,)):
         reply["value"] = value
         return pack(reply)

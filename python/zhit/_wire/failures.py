@@ -9,9 +9,9 @@ from typing import Any
 
 from zhit._wire import exception_parts, pickles
 from zhit._wire.classes import NATIVE, exact_name_of, find_class
-from zhit._wire.keys import Fields
+from zhit._wire.keys import Description
 from zhit._wire.markers import Load
-from zhit._wire.messages import Packed, pack, unpack
+from zhit._wire.messages import Packed, joined, pack, unpack
 from zhit._wire.values import Encoder, LimitError
 from zhit.client import Busy, Failed, Lost
 from zhit.errors import BAD_SERVER, Raised, ServerTraceback
@@ -36,7 +36,7 @@ def summary(error: BaseException) -> str:
     return f"{type(error).__name__}: {_text_of(error)!s:.200}"
 
 
-def outline(error: BaseException) -> Fields:
+def outline(error: BaseException) -> Description:
     start = error.__traceback__
     while start and _is_machinery(start.tb_frame.f_globals.get("__package__")):  # The user's code begins below these frames.
         start = start.tb_next
@@ -52,7 +52,7 @@ def _is_machinery(package: object) -> bool:
     return package == "importlib" or str(package).partition(".")[0] == "zhit"
 
 
-def describe(error: BaseException, encoder: Encoder, may_pickle: bool, room: int = GROUP_DEPTH) -> Fields:
+def describe(error: BaseException, encoder: Encoder, may_pickle: bool, room: int = GROUP_DEPTH) -> Description:
     """The parts travel as JSON. Only refused parts are pickled, each by itself, so that one failure loses no other part."""
     description = outline(error)
     parts: dict[str, object] = dict(exception_parts.attributes(error))
@@ -72,7 +72,8 @@ def describe(error: BaseException, encoder: Encoder, may_pickle: bool, room: int
                 pickled[name] = pickles.dump(parts[name], encoder)
     if _ARGS in encoded:
         description["args"] = encoded.pop(_ARGS)
-    return {**description, "attributes": encoded, **({"pickles": pickled} if pickled else {})}
+    description["attributes"] = encoded
+    return {**description, "pickles": pickled} if pickled else description
 
 
 def _text_of(error: BaseException) -> str | None:
@@ -113,7 +114,7 @@ def rebuild(description: Any, load: Load | None = None) -> Exception:
     return error
 
 
-def only_builtin(description: Any) -> Fields | None:
+def only_builtin(description: Any) -> Description | None:
     """Returns the description without its parts, and without classes that could run code of the application."""
     if not _is_valid(description):
         return None
@@ -128,7 +129,7 @@ def _is_valid(description: Any) -> bool:
     return all(type(name) is str for name in description["classes"])
 
 
-def _unpickled(cls: type[Exception], description: Fields, load: Load) -> Exception | None:
+def _unpickled(cls: type[Exception], description: Description, load: Load) -> Exception | None:
     """Returns the copy that pickle makes, if it is right. Many classes get wrong arguments from it."""
     with contextlib.suppress(KeyError, TypeError):
         error = load(description["pickles"][_WHOLE])
@@ -137,7 +138,7 @@ def _unpickled(cls: type[Exception], description: Fields, load: Load) -> Excepti
     return None
 
 
-def _create(cls: type[Exception], description: Fields, load: Load | None, is_exact: bool) -> Exception:
+def _create(cls: type[Exception], description: Description, load: Load | None, is_exact: bool) -> Exception:
     message, parts = description["message"], dict(description.get("attributes", {}))
     for name, pickled in dict(description.get("pickles", {})).items():
         if load and name != _WHOLE:
@@ -174,9 +175,8 @@ def write_failure(path: str, error: BaseException) -> None:
     """Leaves the reason why a server cannot start. Several servers may do so at the same time."""
     import tempfile
 
-    packed = pack_error(error)
     with tempfile.NamedTemporaryFile(dir=os.path.dirname(path) or ".", delete=False) as file:
-        file.writelines([packed] if isinstance(packed, bytes) else packed)
+        file.write(joined(pack_error(error)))
     os.replace(file.name, path)
 
 

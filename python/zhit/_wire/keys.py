@@ -1,11 +1,28 @@
-"""The keys of requests and replies. docs/calls.md and python/README.md give their meanings."""
+"""The keys of requests, replies and notes. docs/calls.md and python/README.md give their meanings."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from typing import Any, Literal, TypedDict
 
-Fields = dict[str, Any]  # An object of JSON inside of a message, such as an exception.
+Fields = dict[str, Any]  # An object of JSON that is not checked yet, or whose keys depend on a value or a class.
+
+
+class Description(TypedDict, total=False):  # Of an exception.
+    classes: list[str]
+    message: str
+    traceback: str
+    args: list[Any]
+    attributes: Fields
+    errors: list[Description]
+    pickles: dict[str, list[Any]]
+
+
+class FileReport(TypedDict, total=False):
+    content: bytes | str
+    position: int
+    kept: bool
+    closed: bool
 
 
 class Request(TypedDict, total=False):
@@ -27,7 +44,7 @@ class Request(TypedDict, total=False):
     handles: list[str]
     methods: bool
     release: list[int]
-    raised: Fields
+    raised: Description
     levels: list[tuple[str, int]]
     attached: str
     probe: bool
@@ -38,14 +55,14 @@ class Request(TypedDict, total=False):
 # The reply to `open` also has the keys of a handle's marker.
 class Reply(TypedDict, total=False):
     value: Any
-    error: Fields
+    error: Description
     more: bool
     ran: bool
     done: bool
     callable: Literal["method", "attribute"]
     ordinary: bool
     hides: bool
-    files: list[Fields]
+    files: list[FileReport]
     late: list[str]
     strays: list[str]
     types: Fields
@@ -53,3 +70,28 @@ class Reply(TypedDict, total=False):
     exit: bool
     pickle: bool
     methods: list[str]
+
+
+class RecordNote(TypedDict, total=False):  # It also has the other attributes in `records._COPIED`.
+    note: Literal["record"]
+    name: str
+    levelno: int
+    pathname: str
+    lineno: int
+    funcName: str
+    created: float
+    msg: Any
+    args: Sequence[Any]
+    extra: Fields
+    loggers: dict[str, str]
+    stack_info: str
+    error: Description
+    msg_error: Description
+
+
+class WarningNote(TypedDict):
+    note: Literal["warning"]
+    warning: Description
+    filename: str
+    lineno: int
+    module: str

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import json
-from typing import Any
 
-from zhit._wire.keys import Fields
+from zhit._wire.keys import RecordNote, WarningNote
 from zhit._wire.messages import JOIN_BYTES, Reader
 
 NOTES = 10_000  # The log records and warnings of one call.
@@ -15,8 +14,9 @@ RESERVE_BYTES = 1 << 12  # For the note about these limits.
 START = b'{"note":'
 
 
-def pack(kind: str, content: Fields) -> bytes:
-    return json.dumps({"note": kind, **content}, separators=(",", ":")).encode() + b"\n"
+def pack(note: RecordNote | WarningNote) -> bytes:
+    """The key `note` must be the first one."""
+    return json.dumps(note, separators=(",", ":")).encode() + b"\n"
 
 
 class Notes:
@@ -56,5 +56,5 @@ class Notes:
             self.feed(last)
         return self._reader or bytes(self._pending)
 
-    def parsed(self) -> list[Any]:
+    def parsed(self) -> list[RecordNote | WarningNote]:
         return [json.loads(line) for line in self.lines]

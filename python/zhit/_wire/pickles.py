@@ -24,13 +24,12 @@ from zhit._wire.keys import Reply, Request
 from zhit._wire.markers import CannotReceive
 from zhit._wire.messages import ONE_PICKLE, Packed, pack
 from zhit._wire.senders import CannotCopy, Sender
-from zhit._wire.values import DEPTH, Encoder, LimitError, Refer, Upload, full_name, imported
+from zhit._wire.values import DEPTH, SCALARS, Encoder, LimitError, Refer, Upload, full_name, imported
 
 PROTOCOL = 5
 LARGE_BYTES = 1 << 16  # Larger arrays stay outside of the stream. pickle has the same limit for bytes and text.
 
-_SCALARS = {type(None), bool, int, float, str, bytes}
-PLAIN_ARGUMENTS = {*_SCALARS, Upload}
+PLAIN_ARGUMENTS = {*SCALARS, Upload}
 _HOOKS = ("__reduce__", "__reduce_ex__", "__getstate__", "__setstate__", "__getnewargs__", "__getnewargs_ex__")
 _IMMUTABLE = (tuple, int, float, complex, str, bytes)
 _FORGETFUL_PACKAGES = {"collections", "datetime", "decimal", "fractions", "pathlib", "numpy"}
@@ -70,7 +69,7 @@ def pack_call(
 
 
 def pack_result(reply: Reply, value: object, refer: Refer | None, may_pickle: bool, sender: Sender | None = None) -> Packed:
-    is_pickled = may_pickle and type(value) not in _SCALARS
+    is_pickled = may_pickle and type(value) not in SCALARS
     if is_pickled and (buffers := dump_plain(value)):
         reply["value"] = ONE_PICKLE
         return pack(reply, buffers)
@@ -309,7 +308,7 @@ class _Pickler(pickle.Pickler):
         if kind not in self._cached:
             self._cached[kind] = states.cached_names(kind)
         for name in self._cached[kind]:
-            if type(attributes.get(name)) not in _SCALARS and not self._keeps(value, attributes[name]):
+            if type(attributes.get(name)) not in SCALARS and not self._keeps(value, attributes[name]):
                 del attributes[name]
         return attributes
 

@@ -5,19 +5,19 @@ from __future__ import annotations
 import functools
 import logging
 import sys
-from typing import Any
+from typing import Any, cast
 
 from zhit._wire import failures
-from zhit._wire.keys import Fields
+from zhit._wire.keys import Description, Fields, RecordNote, WarningNote
+from zhit._wire.values import SCALARS
 
 RECORD_CHARACTERS = 1 << 16  # The message and its arguments have at most so many, and so do the extra fields together.
 RECORD_DEPTH = 10  # Values that are nested deeper become text.
 CUT = " [cut]"
 
-_PLACE = ("name", "levelno", "levelname", "pathname", "filename", "module", "lineno", "funcName")
-_ORIGIN = ("created", "msecs", "process")
+_COPIED = ("name", "levelno", "levelname", "pathname", "filename", "module", "lineno", "funcName", "created", "msecs", "process")
 _STANDARD = {*vars(logging.LogRecord("", 0, "", 0, "", (), None)), "message", "asctime"}
-_SCALARS = {str, int, float, bool, type(None)}
+_JSON_SCALARS = SCALARS - {bytes}
 _LONGEST_INTEGER = 1 << 1024  # Python refuses to print much longer ones.
 
 
@@ -58,9 +58,9 @@ def kind_of(item: Any) -> str:
     return f"{getattr(named, '__module__', '')}:{named.__qualname__}:{detail}".replace("__mp_main__", "__main__")
 
 
-def describe(record: logging.LogRecord) -> Fields:
+def describe(record: logging.LogRecord) -> RecordNote:
     """Raises what `record.getMessage` raises."""
-    note: Fields = {name: getattr(record, name) for name in (*_PLACE, *_ORIGIN)}
+    note = cast(RecordNote, {"note": "record"} | {name: getattr(record, name) for name in _COPIED})
     plain, args = _Plain(), record.args
     if isinstance(record.msg, dict) and not args:  # structlog and others format it later.
         note["msg"] = plain(record.msg)
@@ -68,7 +68,7 @@ def describe(record: logging.LogRecord) -> Fields:
             note["msg_error"] = _describe_error(error)
     else:
         text = record.getMessage()
-        if args and type(record.msg) is str and type(args) is tuple and _SCALARS.issuperset(map(type, args)):
+        if args and type(record.msg) is str and type(args) is tuple and _JSON_SCALARS.issuperset(map(type, args)):
             note["msg"], note["args"] = plain(record.msg), plain(args)  # Sentry groups events by the template.
         if "msg" not in note or plain.room <= 0 or note["args"] != list(args or ()):  # A huge integer has become text.
             note["msg"], note["args"] = _Plain()(text), ()
@@ -82,7 +82,7 @@ def describe(record: logging.LogRecord) -> Fields:
     return note
 
 
-def rebuild(note: Fields) -> logging.LogRecord:
+def rebuild(note: RecordNote) -> logging.LogRecord:
     """The page's factory of records runs, and its fields replace the server's fields."""
     error = failures.rebuild(note["error"]) if "error" in note else None
     message = note["msg"]
@@ -92,7 +92,7 @@ def rebuild(note: Fields) -> logging.LogRecord:
     raised = None if error is None else (type(error), error, None)
     record = logging.getLogRecordFactory()(*place, message, tuple(note.get("args", ())), raised, note["funcName"], note.get("stack_info"))
     record.relativeCreated += (note["created"] - record.created) * 1000
-    vars(record).update({name: note[name] for name in (*_PLACE, *_ORIGIN)})
+    vars(record).update({name: cast(Fields, note)[name] for name in _COPIED})
     if error is not None:
         record.exc_text = note["error"]["traceback"].rstrip()
     for name, value in (*note["extra"].items(), *((name, logging.getLogger(logger)) for name, logger in note["loggers"].items())):
@@ -100,17 +100,17 @@ def rebuild(note: Fields) -> logging.LogRecord:
     return record
 
 
-def describe_warning(warning: Warning, filename: str, lineno: int) -> Fields:
+def describe_warning(warning: Warning, filename: str, lineno: int) -> WarningNote:
     """Call this while the warning is issued, because only the stack knows its module."""
     frame: Any = sys._getframe()
     while frame and frame.f_code.co_filename != filename:
         frame = frame.f_back
-    module = frame and frame.f_globals.get("__name__")
-    description = {**_describe_error(warning), "traceback": ""}
-    return {"warning": description, "filename": filename, "lineno": lineno, "module": str(module or filename.removesuffix(".py"))}
+    module = str((frame and frame.f_globals.get("__name__")) or filename.removesuffix(".py"))
+    description: Description = {**_describe_error(warning), "traceback": ""}
+    return {"note": "warning", "warning": description, "filename": filename, "lineno": lineno, "module": module}
 
 
-def rebuild_warning(note: Fields) -> Warning:
+def rebuild_warning(note: WarningNote) -> Warning:
     """Returns the warning with the nearest class that this process has imported."""
     warning = failures.rebuild(note["warning"])
     return warning if isinstance(warning, Warning) else UserWarning(str(warning))
@@ -122,8 +122,8 @@ def _error_of(exc_info: object) -> BaseException | None:
     return error if isinstance(error, BaseException) else None
 
 
-def _describe_error(error: BaseException) -> Fields:
+def _describe_error(error: BaseException) -> Description:
     description, plain = failures.outline(error), _Plain()
-    if _SCALARS.issuperset(map(type, error.args)) and (args := plain(error.args)) and plain.room > 0:
+    if _JSON_SCALARS.issuperset(map(type, error.args)) and (args := plain(error.args)) and plain.room > 0:
         description["args"] = args
     return description

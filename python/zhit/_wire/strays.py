@@ -8,9 +8,9 @@ from collections.abc import Callable, Container, Iterator
 from types import FunctionType, ModuleType
 
 from zhit._wire.classes import name_of
+from zhit._wire.values import SCALARS
 
 _CONTAINERS = {list, tuple, dict, set, frozenset, collections.deque, collections.OrderedDict, collections.defaultdict}
-_SCALARS = {type(None), bool, int, float, str, bytes}
 _SHARED = (type, FunctionType, ModuleType)  # These are not parts of a copy.
 
 Stays = Callable[[object], bool]  # Returns whether this is an object of the server, and no copy.
@@ -33,7 +33,7 @@ def _outermost(result: object, stays: Stays) -> Iterator[object]:
     waiting, seen = [result], set()
     while waiting:
         kind = type(item := waiting.pop())
-        if kind in _SCALARS or issubclass(kind, _SHARED) or id(item) in seen or stays(item):
+        if kind in SCALARS or issubclass(kind, _SHARED) or id(item) in seen or stays(item):
             continue
         seen.add(id(item))
         if kind in _CONTAINERS or (issubclass(kind, tuple) and hasattr(kind, "_fields")):
@@ -49,7 +49,7 @@ def _reaches(start: object, targets: Container[int], stays: Stays, seen: set[int
         kind = type(item := waiting.pop())
         if id(item) in targets:
             return True
-        if kind not in _SCALARS and id(item) not in seen and not issubclass(kind, _SHARED) and not stays(item):
+        if kind not in SCALARS and id(item) not in seen and not issubclass(kind, _SHARED) and not stays(item):
             seen.add(id(item))
             waiting += gc.get_referents(item)
     return False

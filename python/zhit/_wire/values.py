@@ -32,6 +32,7 @@ PLAIN_VALUES = 100  # So many short texts never exceed LINE_BYTES.
 Marker = dict[str, Any]
 Refer = Callable[[Any], Optional[Marker]]  # Returns the marker of an object that stays in the server, or None for other objects.
 
+SCALARS = {type(None), bool, int, float, str, bytes}
 COLLECTIONS: dict[str, Any] = {"tuple": tuple, "set": set, "frozenset": frozenset}
 TIMES: dict[str, Any] = {"date": datetime.date, "time": datetime.time, "datetime": datetime.datetime}
 PURE_PATHS = {"posix": pathlib.PurePosixPath, "windows": pathlib.PureWindowsPath}
