@@ -86,23 +86,24 @@ class Executor(concurrent.futures.Executor):
         origin.sender.has_handles, setup_args = False, (owner, initializer, tuple(initargs))
         timeout, grace = (math.inf, None) if timeout is None else (timeout, GRACE_SECONDS)
         journals, may_share = serve_flags.journals(access_log, record_failed, record_raised), max_hits is None and not record_failed
-        self._place, slots = _servers.own(
+        # Subclasses may have attributes such as `_jobs`.
+        self.__place, slots = _servers.own(
             origin, setup_args, journals, max_workers, max_hits, max_memory, pool, timeout=timeout, grace=grace
         )
-        self._place.lends_stdout = not pool
+        self.__place.lends_stdout = not pool
         served = Served(origin.name, uses_pickle=True, handles=[], sender=origin.sender)
         served.load = pickles.load  # A result may import its module.
-        self._jobs, self._options = jobs.Jobs(served, self._place, slots, START_SECONDS, may_share), Options()
-        self._jobs.is_private = not pool and max_memory is None  # zhit checks the memory between Hits.
+        self.__jobs, self.__options = jobs.Jobs(served, self.__place, slots, START_SECONDS, may_share), Options()
+        self.__jobs.is_private = not pool and max_memory is None  # zhit checks the memory between Hits.
         self._is_shut_down = False
-        self._finalizer = weakref.finalize(self, _close_later, self._jobs)
+        self._finalizer = weakref.finalize(self, _close_later, self.__jobs)
         self._finalizer.atexit = False
-        _all_jobs.add(self._jobs)
+        _all_jobs.add(self.__jobs)
 
     def submit(self, fn: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> Future[R]:
         """Returns the future of `fn(*args, **kwargs)`. Do not change an argument until the job is done."""
         self._check_open()
-        return self._jobs.submit(self._options, "run", (fn, args, kwargs), NO_KEYWORDS)
+        return self.__jobs.submit(self.__options, "run", (fn, args, kwargs), NO_KEYWORDS)
 
     def map(
         self,
@@ -122,7 +123,7 @@ class Executor(concurrent.futures.Executor):
         items = zip(itertools.repeat(fn), zip(*iterables))
         has_length = any(isinstance(each, Sized) for each in iterables)
         results = maps.Results(
-            self._jobs, self._options, "run", items, ahead=buffersize, has_length=has_length, chunksize=chunksize, timeout=timeout
+            self.__jobs, self.__options, "run", items, ahead=buffersize, has_length=has_length, chunksize=chunksize, timeout=timeout
         )
         return _keeping(self, results) if buffersize else results
 
@@ -130,19 +131,19 @@ class Executor(concurrent.futures.Executor):
         """Takes no more jobs, and ends the servers after the last one. `cancel_futures` cancels the jobs that have not begun."""
         self._stop_accepting()
         if cancel_futures:
-            self._jobs.refuse(_after_shutdown)
-            self._jobs.cancel()
-        if wait and not self._jobs.is_in_callback():
-            _close(self._jobs)
+            self.__jobs.refuse(_after_shutdown)
+            self.__jobs.cancel()
+        if wait and not self.__jobs.is_in_callback():
+            _close(self.__jobs)
         else:
-            _close_later(self._jobs)
+            _close_later(self.__jobs)
 
     def terminate_workers(self) -> None:
         """Shuts down at once: waiting jobs are cancelled, and running jobs get `zhit.Lost`. Servers that others share go on."""
         self._stop_accepting()
-        self._jobs.refuse(_after_shutdown)
-        self._jobs.abort()
-        self._place.terminate()
+        self.__jobs.refuse(_after_shutdown)
+        self.__jobs.abort()
+        self.__place.terminate()
 
     kill_workers = terminate_workers
 
@@ -154,7 +155,7 @@ class Executor(concurrent.futures.Executor):
         script.stop_loading()  # A script without a guard begins its work here.
         if self._is_shut_down:
             raise _after_shutdown()
-        if failure := self._place.refusal:
+        if failure := self.__place.refusal:
             raise failure()
         if jobs.Exit.has_begun or not threading.main_thread().is_alive():
             raise RuntimeError("cannot schedule new futures after interpreter shutdown")

@@ -182,7 +182,7 @@ class Pool(Generic[P, T]):
             self._served.sender = origin.sender
         self._jobs = jobs.Jobs(self._served, self._place, at_a_time, start_seconds, may_share=max_hits is None and not record_failed)
         self._jobs.has_logging = logging
-        self._target, self._class = target, target if isinstance(target, type) else None
+        self.__target, self._class = target, target if isinstance(target, type) else None
 
     def __repr__(self) -> str:
         return f"<zhit.Pool of {self._served.name}>"
@@ -270,7 +270,7 @@ class Pool(Generic[P, T]):
     def _name_of(self, method: object) -> str:
         if isinstance(method, str):
             return method
-        return job_method_name(method, self._class or classes.find_class(self._served.name), self._target)
+        return job_method_name(method, self._class or classes.find_class(self._served.name), self.__target)
 
     def options(
         self, *, label: str | None = None, wait: Duration | None = None, timeout: Duration | None = None, progress: Progress | None = None

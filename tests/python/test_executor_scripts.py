@@ -14,6 +14,7 @@ import zhit
 from pools import wait_for_end
 from support import PATIENCE, ROOT, equal, eventually, raises
 from zhit._keeper import service
+from zhit._launch import plan
 from zhit._load import statements
 from zhit._page import jobs
 
@@ -96,7 +97,7 @@ zhit._page.jobs.PRIVATE_SECONDS = 1000
 FILES = []
 def keep(file): FILES.append(file)
 def write(): FILES[0].write(b"new")
-with zhit.Executor(1) as executor, executor._jobs._lock:
+with zhit.Executor(1) as executor, executor._Executor__jobs._lock:
     executor.submit(keep, io.BytesIO(b"old"))
     executor.submit(write).add_done_callback(id)  # The Hit ends after this job.
     executor.submit(abs, 1)
@@ -152,6 +153,21 @@ def test_only_statements_with_other_effects_count():
     equal(statements.effects(ast.parse(harmless + "f()\nif a: b[0] += 1\ndel a.b")), {8, 9, 10})
 
 
+@pytest.mark.parametrize("argument", ["f\"{a.strip('\xa0')}\"", "+".join("a" * 400)], ids=["f-string", "long"])
+def test_a_statement_may_have_any_arguments(argument):
+    equal(statements.effects(ast.parse(f"print({argument})\nshow({argument})")), {2})
+
+
+def test_a_subclass_may_have_its_own_attributes(here):
+    class Tracking(zhit.Executor):
+        def __init__(self):
+            super().__init__(1)
+            self._jobs, self._options, self._place = [], {}, "here"
+
+    with Tracking() as executor:
+        equal(executor.submit(abs, -1).result(), 1)
+
+
 @both
 def test_a_backport_does_not_hide_the_standard_library(site):
     shutil.copytree(ROOT / "python/zhit", site.folder / "packages/zhit")
@@ -188,6 +204,8 @@ def test_a_warning_of_the_program_names_the_argument(site):
 def test_a_frozen_program_gets_a_clear_error(here, monkeypatch):
     monkeypatch.setattr(sys, "frozen", True, raising=False)
     monkeypatch.setattr(sys, "executable", "/opt/shop/shop")
+    assert plan.interpreter().startswith(sys.exec_prefix)  # It may have a Python beside it.
+    monkeypatch.setattr(sys, "exec_prefix", "/opt/shop")
     with zhit.Executor(1) as executor:
         assert "in a frozen program" in str(executor.submit(abs, 1).exception())
 
@@ -213,7 +231,7 @@ def test_single_jobs_share_a_thread_and_survive_the_death_of_an_idle_server(here
 def test_a_job_wakes_an_idle_thread_while_another_one_is_waking(here, monkeypatch):
     monkeypatch.setattr(jobs, "IDLE_SECONDS", 100 * PATIENCE)
     with zhit.Executor(2) as executor:
-        engine, lock, paused, go_on = executor._jobs, executor._jobs._lock, threading.Event(), threading.Event()
+        engine, lock, paused, go_on = executor._Executor__jobs, executor._Executor__jobs._lock, threading.Event(), threading.Event()
 
         class PausingLock:
             def __enter__(self):

@@ -137,18 +137,18 @@ def interpreter() -> str:
     own = sys.executable or ""
     if any(os.path.basename(path).startswith(("python", "pypy")) for path in (own, os.path.realpath(own))):
         return own
+    path = os.path.join(sys.exec_prefix, "bin", "python{}.{}".format(*sys.version_info))
+    if os.access(path, os.X_OK):
+        return path
     if getattr(sys, "frozen", False):
         raise FileNotFoundError(
             "cannot start servers in a frozen program, as from PyInstaller: it has no Python to run them; "
             "ship the program with an interpreter, or use ProcessPoolExecutor there"
         )
-    path = os.path.join(sys.exec_prefix, "bin", "python{}.{}".format(*sys.version_info))
-    if not os.access(path, os.X_OK):
-        raise FileNotFoundError(
-            f"cannot find Python for the servers: sys.executable is {sys.executable!r}, and {path} does not exist; "
-            "set sys.executable to the path of Python (in uWSGI: --py-sys-executable)"
-        )
-    return path
+    raise FileNotFoundError(
+        f"cannot find Python for the servers: sys.executable is {sys.executable!r}, and {path} does not exist; "
+        "set sys.executable to the path of Python (in uWSGI: --py-sys-executable)"
+    )
 
 
 def _is_test() -> bool:

@@ -96,9 +96,19 @@ def effects(tree: ast.Module) -> set[int]:
     for node in _outside_of_scopes(tree):
         is_call = isinstance(node, ast.Expr) and not isinstance(node.value, ast.Constant)
         is_change = isinstance(node, (ast.Attribute, ast.Subscript)) and not isinstance(node.ctx, ast.Load)
-        if (is_call or is_change) and isinstance(node, (ast.stmt, ast.expr)) and not _HARMLESS(ast.unparse(node)):
+        if (is_call or is_change) and isinstance(node, (ast.stmt, ast.expr)) and not _HARMLESS(_first_names(node)):
             lines.add(node.lineno)
     return lines
+
+
+def _first_names(node: ast.AST) -> str:
+    """Returns "a.b" for `a.b(c)[d]`. `ast.unparse` fails for long expressions, and for some f-strings."""
+    names = []
+    while isinstance(node, (ast.Expr, ast.Call, ast.Subscript, ast.Attribute)):
+        if isinstance(node, ast.Attribute):
+            names.append(node.attr)
+        node = node.func if isinstance(node, ast.Call) else node.value
+    return ".".join([node.id, *reversed(names)]) if isinstance(node, ast.Name) else ""
 
 
 def bound_names(statement: ast.stmt) -> set[str]:
