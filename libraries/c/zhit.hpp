@@ -308,11 +308,11 @@ template <class... P> struct chooser {
     }
 };
 
-template <class R, class Parameters, size_t... I, class F, class... V>
-auto with_first(std::index_sequence<I...>, F function, V... values) {
-    static_assert(std::is_invocable_v<const F &, std::tuple_element_t<I, Parameters>..., const V &...>,
+template <class R, class Parameters, size_t... Index, class F, class... V>
+auto with_first(std::index_sequence<Index...>, F function, V... values) {
+    static_assert(std::is_invocable_v<const F &, std::tuple_element_t<Index, Parameters>..., const V &...>,
                   "zhit: the values of zhit::bind_back must fit the last parameters; write them as in a call");
-    return [=](std::tuple_element_t<I, Parameters>... first) -> R {
+    return [=](std::tuple_element_t<Index, Parameters>... first) -> R {
         return std::invoke(function, std::forward<decltype(first)>(first)..., values...);
     };
 }
@@ -1342,24 +1342,24 @@ template <class... Parts> struct shipped<std::map<Parts...>> : map_value<std::ma
 template <class... Parts> struct shipped<std::unordered_map<Parts...>> : map_value<std::unordered_map<Parts...>> {};
 
 template <class T, class Indexes, class... Items> struct tuple_value;
-template <class T, size_t... I, class... Items>
-struct tuple_value<T, std::index_sequence<I...>, Items...> : traits_of<Items...> {
+template <class T, size_t... Index, class... Items>
+struct tuple_value<T, std::index_sequence<Index...>, Items...> : traits_of<Items...> {
     static constexpr bool has_references = (std::is_reference_v<Items> || ...);
     static constexpr bool is_value = traits_of<Items...>::is_value && !has_references;
     static constexpr bool is_keepable = (converter<Items>::is_keepable || ...);
 
     static std::string name(usage use) {
         std::string text;
-        ((text += (I == 0 ? "tuple<" : ", ") + converter<Items>::name(use)), ...);
+        ((text += (Index == 0 ? "tuple<" : ", ") + converter<Items>::name(use)), ...);
         return text + ">";
     }
     static T read(zhit_call *call, int index) {
         static_assert(!has_references, "zhit: a tuple of references cannot be a parameter; write values or pointers");
-        return T{converter<Items>::read(call, zhit_item(call, index, I))...};
+        return T{converter<Items>::read(call, zhit_item(call, index, Index))...};
     }
     template <class How, class V> static void write(zhit_call *call, V &&tuple) {
         zhit_begin_tuple(call);
-        (converter<Items>::template write<How>(call, std::get<I>(std::forward<V>(tuple))), ...);
+        (converter<Items>::template write<How>(call, std::get<Index>(std::forward<V>(tuple))), ...);
         zhit_end_tuple(call);
     }
     template <class Item> static void keep_item([[maybe_unused]] zhit_call *call, [[maybe_unused]] int index) {
@@ -1368,7 +1368,7 @@ struct tuple_value<T, std::index_sequence<I...>, Items...> : traits_of<Items...>
         }
     }
     static void keep(zhit_call *call, int index) {
-        (keep_item<Items>(call, zhit_item(call, index, I)), ...);
+        (keep_item<Items>(call, zhit_item(call, index, Index)), ...);
     }
 };
 
@@ -1523,12 +1523,13 @@ template <class... P> constexpr int index_at(size_t position) {
 template <class Positions, class... P> struct argument_list;
 
 /** Reads the arguments from left to right. */
-template <size_t... I, class... P> struct argument_list<std::index_sequence<I...>, P...> : parameter<I, P>... {
+template <size_t... Index, class... P>
+struct argument_list<std::index_sequence<Index...>, P...> : parameter<Index, P>... {
     explicit argument_list([[maybe_unused]] zhit_call *call)
-        : parameter<I, P>{{call, std::integral_constant<int, index_at<P...>(I)>::value}}... {
+        : parameter<Index, P>{{call, std::integral_constant<int, index_at<P...>(Index)>::value}}... {
     }
     template <class F> decltype(auto) pass_to(F &&function) {
-        return function(this->parameter<I, P>::held.get()...);
+        return function(this->parameter<Index, P>::held.get()...);
     }
 };
 

@@ -31,7 +31,6 @@ extern "C++" {
 #if defined(__GNUC__) && defined(__has_include)
 #if __has_include(<cxxabi.h>)
 #define ZHITM_DEMANGLES_
-#include <cxxabi.h>
 #include <typeinfo>
 #endif
 #if __cplusplus >= 201703L && __has_include(<charconv>)
@@ -5538,11 +5537,20 @@ static inline void zhitm_run_around_(zhit_call *call) {
     }
 }
 
+#ifdef ZHITM_DEMANGLES_
+/* Two functions of <cxxabi.h>. That header would take the global name `abi` from the server. */
+#define ZHITM_QUOTE_(prefix) #prefix
+#define ZHITM_SYMBOL_(prefix, name) __asm__(ZHITM_QUOTE_(prefix) name) __attribute__((visibility("default")))
+extern "C" std::type_info *zhitm_thrown_type_() ZHITM_SYMBOL_(__USER_LABEL_PREFIX__, "__cxa_current_exception_type");
+extern "C" char *zhitm_demangle_(const char *, char *, size_t *, int *)
+    ZHITM_SYMBOL_(__USER_LABEL_PREFIX__, "__cxa_demangle");
+#endif
+
 #ifdef ZHITM_CATCHES_
 static inline void zhitm_raise_unknown_(zhit_call *call) {
 #ifdef ZHITM_DEMANGLES_
-    if (const std::type_info *type = abi::__cxa_current_exception_type()) {
-        char *name = abi::__cxa_demangle(type->name(), NULL, NULL, NULL);
+    if (const std::type_info *type = zhitm_thrown_type_()) {
+        char *name = zhitm_demangle_(type->name(), NULL, NULL, NULL);
         zhit_raise(call, "CppException", "an exception that is no std::exception: %s", name ? name : type->name());
         free(name);
     }

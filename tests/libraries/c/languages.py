@@ -1,6 +1,6 @@
 """zhit.h closes a Hit at the end of a block in C++, and finds a host in strict C99, where the C library hides getaddrinfo.
 
-A server that lists only the fields of an older version still compiles."""
+A server that lists only the fields of an older version still compiles, and so does one with the names `I` and `abi`."""
 # needs: cc c++
 
 from pathlib import Path
@@ -12,8 +12,14 @@ OLD_SERVER = """
 static void call(void *state, zhit_hit *hit) { zhit_write(hit, state, 0); }
 int main(void) { zhit_server server = {sizeof server, NULL, NULL, call, NULL, NULL}; return zhit_serve(&server, NULL); }
 """
+OWN_NAMES = """
+#include <complex.h>
+#include "zhit.hpp"
+int abi = sizeof I;
+"""
 
 with Site() as site:
+    site.run("c++", "-std=gnu++17", "-fsyntax-only", f"-I{LIBRARIES}/c", site.write("names.cpp", OWN_NAMES))
     for compiler, language in (("cc", "-xc"), ("c++", "-xc++")):
         site.run(compiler, "-Wall", "-Werror", "-fsyntax-only", f"-I{LIBRARIES}/c", language, site.write("old.c", OLD_SERVER))
     flags = ["-pthread", "-Wall", "-Wextra", "-Werror", f"-I{LIBRARIES}/c"]

@@ -117,12 +117,13 @@ template <class... P> constexpr int index_at(size_t position) {
 template <class Positions, class... P> struct argument_list;
 
 /** Reads the arguments from left to right. */
-template <size_t... I, class... P> struct argument_list<std::index_sequence<I...>, P...> : parameter<I, P>... {
+template <size_t... Index, class... P>
+struct argument_list<std::index_sequence<Index...>, P...> : parameter<Index, P>... {
     explicit argument_list([[maybe_unused]] zhit_call *call)
-        : parameter<I, P>{{call, std::integral_constant<int, index_at<P...>(I)>::value}}... {
+        : parameter<Index, P>{{call, std::integral_constant<int, index_at<P...>(Index)>::value}}... {
     }
     template <class F> decltype(auto) pass_to(F &&function) {
-        return function(this->parameter<I, P>::held.get()...);
+        return function(this->parameter<Index, P>::held.get()...);
     }
 };
 

@@ -45,11 +45,11 @@ template <class... P> struct chooser {
     }
 };
 
-template <class R, class Parameters, size_t... I, class F, class... V>
-auto with_first(std::index_sequence<I...>, F function, V... values) {
-    static_assert(std::is_invocable_v<const F &, std::tuple_element_t<I, Parameters>..., const V &...>,
+template <class R, class Parameters, size_t... Index, class F, class... V>
+auto with_first(std::index_sequence<Index...>, F function, V... values) {
+    static_assert(std::is_invocable_v<const F &, std::tuple_element_t<Index, Parameters>..., const V &...>,
                   "zhit: the values of zhit::bind_back must fit the last parameters; write them as in a call");
-    return [=](std::tuple_element_t<I, Parameters>... first) -> R {
+    return [=](std::tuple_element_t<Index, Parameters>... first) -> R {
         return std::invoke(function, std::forward<decltype(first)>(first)..., values...);
     };
 }

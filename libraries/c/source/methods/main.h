@@ -31,7 +31,6 @@ extern "C++" {
 #if defined(__GNUC__) && defined(__has_include)
 #if __has_include(<cxxabi.h>)
 #define ZHITM_DEMANGLES_
-#include <cxxabi.h>
 #include <typeinfo>
 #endif
 #if __cplusplus >= 201703L && __has_include(<charconv>)

@@ -216,24 +216,24 @@ template <class... Parts> struct shipped<std::map<Parts...>> : map_value<std::ma
 template <class... Parts> struct shipped<std::unordered_map<Parts...>> : map_value<std::unordered_map<Parts...>> {};
 
 template <class T, class Indexes, class... Items> struct tuple_value;
-template <class T, size_t... I, class... Items>
-struct tuple_value<T, std::index_sequence<I...>, Items...> : traits_of<Items...> {
+template <class T, size_t... Index, class... Items>
+struct tuple_value<T, std::index_sequence<Index...>, Items...> : traits_of<Items...> {
     static constexpr bool has_references = (std::is_reference_v<Items> || ...);
     static constexpr bool is_value = traits_of<Items...>::is_value && !has_references;
     static constexpr bool is_keepable = (converter<Items>::is_keepable || ...);
 
     static std::string name(usage use) {
         std::string text;
-        ((text += (I == 0 ? "tuple<" : ", ") + converter<Items>::name(use)), ...);
+        ((text += (Index == 0 ? "tuple<" : ", ") + converter<Items>::name(use)), ...);
         return text + ">";
     }
     static T read(zhit_call *call, int index) {
         static_assert(!has_references, "zhit: a tuple of references cannot be a parameter; write values or pointers");
-        return T{converter<Items>::read(call, zhit_item(call, index, I))...};
+        return T{converter<Items>::read(call, zhit_item(call, index, Index))...};
     }
     template <class How, class V> static void write(zhit_call *call, V &&tuple) {
         zhit_begin_tuple(call);
-        (converter<Items>::template write<How>(call, std::get<I>(std::forward<V>(tuple))), ...);
+        (converter<Items>::template write<How>(call, std::get<Index>(std::forward<V>(tuple))), ...);
         zhit_end_tuple(call);
     }
     template <class Item> static void keep_item([[maybe_unused]] zhit_call *call, [[maybe_unused]] int index) {
@@ -242,7 +242,7 @@ struct tuple_value<T, std::index_sequence<I...>, Items...> : traits_of<Items...>
         }
     }
     static void keep(zhit_call *call, int index) {
-        (keep_item<Items>(call, zhit_item(call, index, I)), ...);
+        (keep_item<Items>(call, zhit_item(call, index, Index)), ...);
     }
 };
 
