@@ -4333,7 +4333,9 @@ public sealed class Zhit : System.IDisposable
         // Returns the collection with the type arguments of `wanted`, if it is a `wanted`.
         private System.Type Implement(System.Type wanted, System.Type collection)
         {
-            var concrete = Arguments.Length == collection.GetGenericArguments().Length ? collection.MakeGenericType(Arguments) : null;
+            // Native AOT cannot make a type that the program does not use, such as the dictionary with the items of a tuple.
+            var mayFit = Arguments.Length == collection.GetGenericArguments().Length && (wanted.IsInterface || wanted.GetGenericTypeDefinition() == collection);
+            var concrete = mayFit ? collection.MakeGenericType(Arguments) : null;
             return wanted.IsAssignableFrom(concrete) ? concrete : null;
         }
     }
@@ -4875,15 +4877,6 @@ public sealed class Zhit : System.IDisposable
             }
         }
 
-        public static void RequireProxy(System.Type type)
-        {
-            RequireInterface(type);
-            if (Bodies.DefectOf(type) != null)
-            {
-                throw new System.NotSupportedException("cannot call a server through " + Bodies.DefectOf(type));
-            }
-        }
-
         public static object Wrap(Handle handle, System.Type type)
         {
             var create = Factories.GetOrAdd(type, one => (System.Func<Remote, object>)System.Delegate.CreateDelegate(
@@ -4909,13 +4902,15 @@ public sealed class Zhit : System.IDisposable
 #pragma warning restore CA1852
     {
         private Remote _remote;
+        private Bodies _bodies;
 
         public static T Create<T>(Remote remote)
             where T : class
         {
-            Remote.RequireProxy(typeof(T));
+            Remote.RequireInterface(typeof(T));
             var proxy = Create<T, Proxy>();
             ((Proxy)(object)proxy)._remote = remote;
+            ((Proxy)(object)proxy)._bodies = Bodies.Of(typeof(T));
             return proxy;
         }
 
@@ -4927,7 +4922,7 @@ public sealed class Zhit : System.IDisposable
 
         protected override object Invoke(System.Reflection.MethodInfo targetMethod, object[] args)
         {
-            var operation = Operation.Of(targetMethod);
+            var operation = _bodies.OperationFor(targetMethod);
             return operation.Body == null ? operation.Run(_remote, args) : operation.Body.Value(this, args);
         }
     }
@@ -4946,7 +4941,7 @@ public sealed class Zhit : System.IDisposable
         public static T Create<T>(Remote remote)
             where T : class
         {
-            Remote.RequireProxy(typeof(T));
+            Remote.RequireInterface(typeof(T));
             return (T)new Proxy(typeof(T), remote).GetTransparentProxy();
         }
 
@@ -4961,7 +4956,8 @@ public sealed class Zhit : System.IDisposable
         {
             var call = (System.Runtime.Remoting.Messaging.IMethodCallMessage)message;
             var method = (System.Reflection.MethodInfo)call.MethodBase;
-            var result = method.DeclaringType == typeof(object) ? RunHere(method, call.Args) : Operation.Of(method).Run(_remote, call.Args);
+            var result = method.DeclaringType == typeof(object) ? RunHere(method, call.Args)
+                : Bodies.Of(GetProxiedType()).OperationFor(method).Run(_remote, call.Args);
             return new System.Runtime.Remoting.Messaging.ReturnMessage(result, null, 0, call.LogicalCallContext, call);
         }
 
@@ -5126,17 +5122,57 @@ public sealed class Zhit : System.IDisposable
         }
     }
 
-    // Methods of interfaces that have a body. A proxy overrides them like all others.
-    private static class Bodies
+    // The methods of an interface that have a body. A proxy overrides them like all others.
+    private sealed class Bodies
     {
-        private static readonly System.Collections.Concurrent.ConcurrentDictionary<System.Type, string> Defects = new System.Collections.Concurrent.ConcurrentDictionary<System.Type, string>();
+        private static readonly System.Collections.Concurrent.ConcurrentDictionary<System.Type, Bodies> Known = new System.Collections.Concurrent.ConcurrentDictionary<System.Type, Bodies>();
 
-        // Returns null unless an interface implements a method of its base. A proxy does not learn of such a body.
-        public static string DefectOf(System.Type type)
+        private readonly System.Collections.Concurrent.ConcurrentDictionary<System.Reflection.MethodInfo, Operation> _operations = new System.Collections.Concurrent.ConcurrentDictionary<System.Reflection.MethodInfo, Operation>();
+        private readonly System.Reflection.MethodInfo[] _overrides; // Each implements a method of a base. The most derived ones come first.
+
+        private Bodies(System.Type type)
         {
-            return Defects.GetOrAdd(type, own => new[] { own }.Concat(own.GetInterfaces())
-                .SelectMany(one => one.GetMethods(System.Reflection.BindingFlags.NonPublic | System.Reflection.BindingFlags.Instance)).Where(method => method.IsFinal && !method.IsAbstract)
-                .Select(method => method.DeclaringType.Name + ": it has a body for " + method.Name + "; move the body to that interface").FirstOrDefault());
+            _overrides = new[] { type }.Concat(type.GetInterfaces()).OrderByDescending(one => one.GetInterfaces().Length)
+                .SelectMany(one => one.GetMethods(System.Reflection.BindingFlags.NonPublic | System.Reflection.BindingFlags.Instance)).Where(method => method.IsFinal).ToArray();
+        }
+
+        public static Bodies Of(System.Type type)
+        {
+            return Known.GetOrAdd(type, one => new Bodies(one));
+        }
+
+        // A proxy gets the method of the base, even if a derived interface implements it.
+        public Operation OperationFor(System.Reflection.MethodInfo method)
+        {
+            return _overrides.Length == 0 ? Operation.Of(method) : _operations.GetOrAdd(method, Resolve);
+        }
+
+        // Reflection has no map for interfaces, so this relies on the compiler's names, such as "Shop.IBase<T>.Show".
+        private static bool Implements(System.Reflection.MethodInfo body, System.Reflection.MethodInfo method)
+        {
+            var name = "." + method.DeclaringType.Name.Split('`')[0] + "." + method.Name;
+            return ("." + System.Text.RegularExpressions.Regex.Replace(body.Name, ".*::|<.*>", "")).EndsWith(name, System.StringComparison.Ordinal)
+                && body.DeclaringType.GetInterfaces().Contains(method.DeclaringType) && TypesOf(body).SequenceEqual(TypesOf(method));
+        }
+
+        // Each generic method has type parameters of its own, so they count as equal.
+        private static System.Collections.Generic.IEnumerable<System.Type> TypesOf(System.Reflection.MethodInfo method)
+        {
+            var open = method.IsGenericMethod ? method.GetGenericMethodDefinition() : method;
+            return open.GetGenericArguments().Concat(new[] { open.ReturnType }).Concat(open.GetParameters().Select(one => one.ParameterType))
+                .Select(type => type.ContainsGenericParameters ? null : type);
+        }
+
+        // Dispose ignores a body, because only the client can release the handle or the Hit.
+        private Operation Resolve(System.Reflection.MethodInfo method)
+        {
+            var body = System.Array.Find(_overrides, one => Implements(one, method));
+            if (body == null || body.IsAbstract || Operation.Of(method).IsDispose)
+            {
+                return Operation.Of(method);
+            }
+
+            return Operation.Of(method.IsGenericMethod && !method.IsGenericMethodDefinition ? body.MakeGenericMethod(method.GetGenericArguments()) : body);
         }
 
 #if NET
@@ -5462,6 +5498,7 @@ public sealed class Zhit : System.IDisposable
         public readonly System.Collections.Generic.List<string> Errors;
         public readonly bool IsNative;
         public readonly bool HasAnnotations;
+        public readonly bool HasExactTypes;
 
         private readonly System.Linq.ILookup<string, Listed> _declared; // By "Owner.method".
         private readonly System.Collections.Concurrent.ConcurrentDictionary<System.Tuple<Operation, string>, Binding> _bindings = new System.Collections.Concurrent.ConcurrentDictionary<System.Tuple<Operation, string>, Binding>();
@@ -5472,6 +5509,7 @@ public sealed class Zhit : System.IDisposable
             var types = new Listed(exactTypes ?? new System.Collections.Generic.Dictionary<string, object>());
             var methods = Parse(value);
             var plainRecords = Parse(records ?? new System.Collections.Generic.List<object>());
+            HasExactTypes = exactTypes != null;
             HasAnnotations = "python".Equals(types["language"]);
             IsNative = exactTypes != null ? !HasAnnotations
                 : methods.Exists(method => method.Result != null || method.Parameters.Exists(parameter => parameter.Shape != null));
@@ -5641,7 +5679,8 @@ public sealed class Zhit : System.IDisposable
         private static System.Collections.Generic.IEnumerable<Operation> OperationsOf(System.Type type)
         {
             return new[] { type }.Concat(type.GetInterfaces()).SelectMany(one => one.GetMethods(System.Reflection.BindingFlags.Public | System.Reflection.BindingFlags.Instance))
-                .Where(method => method.IsVirtual).Select(Operation.Of).Where(one => !one.IsDispose && (one.Method.IsAbstract || one.Defect != null));
+                .Where(method => method.IsVirtual).Select(Bodies.Of(type).OperationFor)
+                .Where(one => !one.IsDispose && (one.Method.IsAbstract || one.Defect != null));
         }
 
         private void CompareMethods(System.Type type, string owner)
@@ -5649,11 +5688,6 @@ public sealed class Zhit : System.IDisposable
             if (!_seen.Add(System.Tuple.Create(type, owner)))
             {
                 return;
-            }
-
-            if (Bodies.DefectOf(type) != null)
-            {
-                _differences.Add(Bodies.DefectOf(type));
             }
 
             foreach (var operation in OperationsOf(type).Where(one => !IsHidden(one, type, owner)))
@@ -5752,8 +5786,8 @@ public sealed class Zhit : System.IDisposable
 
         private static readonly System.Type[] Received =
         {
-            typeof(string), typeof(bool), typeof(long), typeof(double), typeof(byte[]), typeof(System.Guid), typeof(Handle), typeof(Generator), typeof(Marker),
-            typeof(System.Collections.Generic.List<object>), typeof(System.Collections.Generic.Dictionary<string, object>), typeof(System.Collections.Generic.Dictionary<object, object>),
+            typeof(string), typeof(bool), typeof(long), typeof(ulong), typeof(double), typeof(byte[]), typeof(System.Guid), typeof(Handle), typeof(Generator),
+            typeof(Marker), typeof(System.Collections.Generic.List<object>), typeof(System.Collections.Generic.Dictionary<string, object>), typeof(System.Collections.Generic.Dictionary<object, object>),
         };
 
         private static bool CanTravel(System.Type declared, bool isSent)
@@ -5764,7 +5798,8 @@ public sealed class Zhit : System.IDisposable
             var item = target.ItemType ?? (isSent ? null : Generator.ItemTypeOf(type));
             if (item != null || type.IsArray)
             {
-                return item != null && CanTravel(item, isSent);
+                var mayBeDictionary = isSent && type.IsInterface && item.IsGenericType && item.GetGenericTypeDefinition() == typeof(System.Collections.Generic.KeyValuePair<,>);
+                return item != null && (mayBeDictionary || System.Array.Exists(Received, type.IsAssignableFrom) || CanTravel(item, isSent));
             }
 
             if (isSent && (type.IsInterface || code != System.TypeCode.Object || typeof(System.Collections.IEnumerable).IsAssignableFrom(type) || typeof(System.IConvertible).IsAssignableFrom(type)))
@@ -5848,10 +5883,11 @@ public sealed class Zhit : System.IDisposable
                 return true;
             }
 
-            // A C server may give its own type a name such as `path`.
+            // A C server may give its own type a name such as `path`. Up to 0.5.0, it has no times, and lists no class without methods.
             var record = _catalog.Records.Find(one => one.Name == shape.Kind);
             var enumeration = _catalog.Enums.Find(one => one.Name == shape.Kind);
-            if (record != null || enumeration != null || _catalog.Classes.Contains(shape.Kind))
+            var isClass = _catalog.Classes.Contains(shape.Kind) || (!_catalog.HasExactTypes && (shape.Kind == "datetime" || shape.Kind == "timedelta"));
+            if (record != null || enumeration != null || isClass)
             {
                 return record != null ? FitsRecord(type, record, isSent)
                     : enumeration != null ? FitsEnum(type, enumeration, isInteger, isSent) : FitsHandle(type, shape.Kind, isSent);

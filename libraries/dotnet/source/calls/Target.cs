@@ -67,7 +67,9 @@ private sealed class Target
     // Returns the collection with the type arguments of `wanted`, if it is a `wanted`.
     private Type Implement(Type wanted, Type collection)
     {
-        var concrete = Arguments.Length == collection.GetGenericArguments().Length ? collection.MakeGenericType(Arguments) : null;
+        // Native AOT cannot make a type that the program does not use, such as the dictionary with the items of a tuple.
+        var mayFit = Arguments.Length == collection.GetGenericArguments().Length && (wanted.IsInterface || wanted.GetGenericTypeDefinition() == collection);
+        var concrete = mayFit ? collection.MakeGenericType(Arguments) : null;
         return wanted.IsAssignableFrom(concrete) ? concrete : null;
     }
 }

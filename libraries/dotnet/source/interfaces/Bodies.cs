@@ -1,14 +1,54 @@
-// Methods of interfaces that have a body. A proxy overrides them like all others.
-private static class Bodies
+// The methods of an interface that have a body. A proxy overrides them like all others.
+private sealed class Bodies
 {
-    private static readonly ConcurrentDictionary<Type, string> Defects = new ConcurrentDictionary<Type, string>();
+    private static readonly ConcurrentDictionary<Type, Bodies> Known = new ConcurrentDictionary<Type, Bodies>();
 
-    // Returns null unless an interface implements a method of its base. A proxy does not learn of such a body.
-    public static string DefectOf(Type type)
+    private readonly ConcurrentDictionary<MethodInfo, Operation> _operations = new ConcurrentDictionary<MethodInfo, Operation>();
+    private readonly MethodInfo[] _overrides; // Each implements a method of a base. The most derived ones come first.
+
+    private Bodies(Type type)
     {
-        return Defects.GetOrAdd(type, own => new[] { own }.Concat(own.GetInterfaces())
-            .SelectMany(one => one.GetMethods(BindingFlags.NonPublic | BindingFlags.Instance)).Where(method => method.IsFinal && !method.IsAbstract)
-            .Select(method => method.DeclaringType.Name + ": it has a body for " + method.Name + "; move the body to that interface").FirstOrDefault());
+        _overrides = new[] { type }.Concat(type.GetInterfaces()).OrderByDescending(one => one.GetInterfaces().Length)
+            .SelectMany(one => one.GetMethods(BindingFlags.NonPublic | BindingFlags.Instance)).Where(method => method.IsFinal).ToArray();
+    }
+
+    public static Bodies Of(Type type)
+    {
+        return Known.GetOrAdd(type, one => new Bodies(one));
+    }
+
+    // A proxy gets the method of the base, even if a derived interface implements it.
+    public Operation OperationFor(MethodInfo method)
+    {
+        return _overrides.Length == 0 ? Operation.Of(method) : _operations.GetOrAdd(method, Resolve);
+    }
+
+    // Reflection has no map for interfaces, so this relies on the compiler's names, such as "Shop.IBase<T>.Show".
+    private static bool Implements(MethodInfo body, MethodInfo method)
+    {
+        var name = "." + method.DeclaringType.Name.Split('`')[0] + "." + method.Name;
+        return ("." + Regex.Replace(body.Name, ".*::|<.*>", "")).EndsWith(name, StringComparison.Ordinal)
+            && body.DeclaringType.GetInterfaces().Contains(method.DeclaringType) && TypesOf(body).SequenceEqual(TypesOf(method));
+    }
+
+    // Each generic method has type parameters of its own, so they count as equal.
+    private static IEnumerable<Type> TypesOf(MethodInfo method)
+    {
+        var open = method.IsGenericMethod ? method.GetGenericMethodDefinition() : method;
+        return open.GetGenericArguments().Concat(new[] { open.ReturnType }).Concat(open.GetParameters().Select(one => one.ParameterType))
+            .Select(type => type.ContainsGenericParameters ? null : type);
+    }
+
+    // Dispose ignores a body, because only the client can release the handle or the Hit.
+    private Operation Resolve(MethodInfo method)
+    {
+        var body = Array.Find(_overrides, one => Implements(one, method));
+        if (body == null || body.IsAbstract || Operation.Of(method).IsDispose)
+        {
+            return Operation.Of(method);
+        }
+
+        return Operation.Of(method.IsGenericMethod && !method.IsGenericMethodDefinition ? body.MakeGenericMethod(method.GetGenericArguments()) : body);
     }
 
 #if NET

@@ -11,6 +11,7 @@ private sealed class Catalog
     public readonly List<string> Errors;
     public readonly bool IsNative;
     public readonly bool HasAnnotations;
+    public readonly bool HasExactTypes;
 
     private readonly ILookup<string, Listed> _declared; // By "Owner.method".
     private readonly ConcurrentDictionary<Tuple<Operation, string>, Binding> _bindings = new ConcurrentDictionary<Tuple<Operation, string>, Binding>();
@@ -21,6 +22,7 @@ private sealed class Catalog
         var types = new Listed(exactTypes ?? new Dictionary<string, object>());
         var methods = Parse(value);
         var plainRecords = Parse(records ?? new List<object>());
+        HasExactTypes = exactTypes != null;
         HasAnnotations = "python".Equals(types["language"]);
         IsNative = exactTypes != null ? !HasAnnotations
             : methods.Exists(method => method.Result != null || method.Parameters.Exists(parameter => parameter.Shape != null));

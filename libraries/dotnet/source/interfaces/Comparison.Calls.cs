@@ -3,8 +3,8 @@ private static readonly Type[] OncePerCall = { typeof(CancellationToken), typeof
 
 private static readonly Type[] Received =
 {
-    typeof(string), typeof(bool), typeof(long), typeof(double), typeof(byte[]), typeof(Guid), typeof(Handle), typeof(Generator), typeof(Marker),
-    typeof(List<object>), typeof(Dictionary<string, object>), typeof(Dictionary<object, object>),
+    typeof(string), typeof(bool), typeof(long), typeof(ulong), typeof(double), typeof(byte[]), typeof(Guid), typeof(Handle), typeof(Generator),
+    typeof(Marker), typeof(List<object>), typeof(Dictionary<string, object>), typeof(Dictionary<object, object>),
 };
 
 private static bool CanTravel(Type declared, bool isSent)
@@ -15,7 +15,8 @@ private static bool CanTravel(Type declared, bool isSent)
     var item = target.ItemType ?? (isSent ? null : Generator.ItemTypeOf(type));
     if (item != null || type.IsArray)
     {
-        return item != null && CanTravel(item, isSent);
+        var mayBeDictionary = isSent && type.IsInterface && item.IsGenericType && item.GetGenericTypeDefinition() == typeof(KeyValuePair<,>);
+        return item != null && (mayBeDictionary || Array.Exists(Received, type.IsAssignableFrom) || CanTravel(item, isSent));
     }
 
     if (isSent && (type.IsInterface || code != TypeCode.Object || typeof(IEnumerable).IsAssignableFrom(type) || typeof(IConvertible).IsAssignableFrom(type)))

@@ -46,10 +46,11 @@ private bool Fits(Type declared, Shape shape, bool isSent)
         return true;
     }
 
-    // A C server may give its own type a name such as `path`.
+    // A C server may give its own type a name such as `path`. Up to 0.5.0, it has no times, and lists no class without methods.
     var record = _catalog.Records.Find(one => one.Name == shape.Kind);
     var enumeration = _catalog.Enums.Find(one => one.Name == shape.Kind);
-    if (record != null || enumeration != null || _catalog.Classes.Contains(shape.Kind))
+    var isClass = _catalog.Classes.Contains(shape.Kind) || (!_catalog.HasExactTypes && (shape.Kind == "datetime" || shape.Kind == "timedelta"));
+    if (record != null || enumeration != null || isClass)
     {
         return record != null ? FitsRecord(type, record, isSent)
             : enumeration != null ? FitsEnum(type, enumeration, isInteger, isSent) : FitsHandle(type, shape.Kind, isSent);

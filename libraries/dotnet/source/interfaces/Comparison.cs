@@ -20,7 +20,8 @@ private sealed class Comparison
     private static IEnumerable<Operation> OperationsOf(Type type)
     {
         return new[] { type }.Concat(type.GetInterfaces()).SelectMany(one => one.GetMethods(BindingFlags.Public | BindingFlags.Instance))
-            .Where(method => method.IsVirtual).Select(Operation.Of).Where(one => !one.IsDispose && (one.Method.IsAbstract || one.Defect != null));
+            .Where(method => method.IsVirtual).Select(Bodies.Of(type).OperationFor)
+            .Where(one => !one.IsDispose && (one.Method.IsAbstract || one.Defect != null));
     }
 
     private void CompareMethods(Type type, string owner)
@@ -28,11 +29,6 @@ private sealed class Comparison
         if (!_seen.Add(Tuple.Create(type, owner)))
         {
             return;
-        }
-
-        if (Bodies.DefectOf(type) != null)
-        {
-            _differences.Add(Bodies.DefectOf(type));
         }
 
         foreach (var operation in OperationsOf(type).Where(one => !IsHidden(one, type, owner)))

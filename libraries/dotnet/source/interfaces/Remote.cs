@@ -31,15 +31,6 @@ internal sealed class Remote
         }
     }
 
-    public static void RequireProxy(Type type)
-    {
-        RequireInterface(type);
-        if (Bodies.DefectOf(type) != null)
-        {
-            throw new NotSupportedException("cannot call a server through " + Bodies.DefectOf(type));
-        }
-    }
-
     public static object Wrap(Handle handle, Type type)
     {
         var create = Factories.GetOrAdd(type, one => (Func<Remote, object>)Delegate.CreateDelegate(
@@ -65,13 +56,15 @@ internal class Proxy : DispatchProxy
 #pragma warning restore CA1852
 {
     private Remote _remote;
+    private Bodies _bodies;
 
     public static T Create<T>(Remote remote)
         where T : class
     {
-        Remote.RequireProxy(typeof(T));
+        Remote.RequireInterface(typeof(T));
         var proxy = Create<T, Proxy>();
         ((Proxy)(object)proxy)._remote = remote;
+        ((Proxy)(object)proxy)._bodies = Bodies.Of(typeof(T));
         return proxy;
     }
 
@@ -83,7 +76,7 @@ internal class Proxy : DispatchProxy
 
     protected override object Invoke(MethodInfo targetMethod, object[] args)
     {
-        var operation = Operation.Of(targetMethod);
+        var operation = _bodies.OperationFor(targetMethod);
         return operation.Body == null ? operation.Run(_remote, args) : operation.Body.Value(this, args);
     }
 }
@@ -102,7 +95,7 @@ private sealed class Proxy : RealProxy
     public static T Create<T>(Remote remote)
         where T : class
     {
-        Remote.RequireProxy(typeof(T));
+        Remote.RequireInterface(typeof(T));
         return (T)new Proxy(typeof(T), remote).GetTransparentProxy();
     }
 
@@ -117,7 +110,8 @@ private sealed class Proxy : RealProxy
     {
         var call = (IMethodCallMessage)message;
         var method = (MethodInfo)call.MethodBase;
-        var result = method.DeclaringType == typeof(object) ? RunHere(method, call.Args) : Operation.Of(method).Run(_remote, call.Args);
+        var result = method.DeclaringType == typeof(object) ? RunHere(method, call.Args)
+            : Bodies.Of(GetProxiedType()).OperationFor(method).Run(_remote, call.Args);
         return new ReturnMessage(result, null, 0, call.LogicalCallContext, call);
     }
 

@@ -85,13 +85,22 @@ async Task BodiesRun()
 {
     var loose = python.As<ILoose>();
     Equal(loose.Show() + loose.Twice(4) + await Join(loose.Count(2)), "300(4, 4)01");
-    await Fails<NotSupportedException>("ILoose.Show", () => Task.FromResult(python.As<IOverriding>()));
+    await python.CheckAsync<IOverriding>();
+    var derived = python.As<IOverriding>();
+    Equal(derived.Show(1) + derived.Show() + derived.Twice(4) + await Join(derived.Count(2)), "<1><300>(4, 0)01");
+    Equal(python.As<IOverridingAgain>().Show(), "[300]");
+    var circle = python.Call<IQuiet>("circle");
+    Equal(circle.Size(1), 2);
+    circle.Dispose();
+    await Fails<ObjectDisposedException>("", () => Task.FromResult(circle.Size(1)));
 }
 
 async Task CheckComparesHandWrittenInterfaces()
 {
     await native.CheckAsync<IFitting>();
     await python.CheckAsync<ILoose>();
+    await python.CheckAsync<IPairs>();
+    Equal(string.Concat(python.As<IPairs>().Show(new Dictionary<string, int> { ["a"] = 1 })), "{'a': 1}");
     await Differs<IStrict>(python, "ILoose.Show, parameter value: it is Int32, but the server has text");
     await Differs<IWrong>(
         native,
@@ -206,7 +215,24 @@ internal interface IStrict : ILoose;
 
 internal interface IOverriding : ILoose
 {
-    string ILoose.Show(int value) => "";
+    string ILoose.Show(int value) => $"<{value}>";
+    (TItem, TItem) ILoose.Twice<TItem>(TItem value) => (value, default);
+}
+
+internal interface IOverridingAgain : IOverriding
+{
+    string ILoose.Show(int value) => $"[{value}]";
+}
+
+internal interface IQuiet : IDisposable
+{
+    int Size(int factor);
+    void IDisposable.Dispose() { }
+}
+
+internal interface IPairs
+{
+    IEnumerable<char> Show(IEnumerable<KeyValuePair<string, int>> value);
 }
 
 internal interface IHopeless
