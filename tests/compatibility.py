@@ -35,9 +35,24 @@ EXCLUDED = {
     "0.4.0/python/life": "it tests the private module life",
 }
 
+COMPARES_IDENTITIES = "the refusal of == without a server broke programs of 0.4.0, and is a warning now"
+
 # These tests run with a change: their name, the old text, the new text, and the reason.
 CHANGED = [
     ("0.5.0/c/bindings", ": the record Word", ": parameter word: the record Word", "the refusal of a wrong binding names its parameter"),
+    (
+        "0.5.0/python/operations",
+        "        elif other is None and source.endswith(",
+        (
+            '        elif got != expected and source.endswith(("a == b", "a != b", "b == a", "b != a")) and kind != "pickle":\n'
+            '            assert other is None or "compare identities" in printed.getvalue(), where\n'
+            '            equal(got, state("!=" in source))\n'
+            "        elif other is None and source.endswith("
+        ),
+        COMPARES_IDENTITIES,
+    ),
+    ("0.5.0/python/attributes", 'with raises(zhit.Lost, "the page has ended"):\n    assert full !=', "assert full !=", COMPARES_IDENTITIES),
+    ("0.[345].0/python/hints", '(LIBRARIES / "python/check").read_text()', '"mypy==2.5.0"', "the pin of mypy has moved"),
     ("0.[34].0/python/classes", "zhit.errors import read_failure", "zhit._wire.failures import read_failure", "a private name has moved"),
     ("0.4.0/python/trust", "_place._launcher.", "_place.", "a private name has moved"),
     ("0.[34].0/python/classes", '"setup": lambda self:', '"setup": lambda cls:', "an ordinary method `setup` is no longer refused"),
@@ -63,7 +78,6 @@ class Case:
     def run(self) -> None:
         with Site() as site:
             if self.test:
-                self.test.write_text(self._changed_source(), encoding="utf-8")
                 del site.env["ZHIT_LOG"]
                 site.run(sys.executable, self.test, env={"PYTHONPATH": str(self.tree / "tests/libraries")}, seconds=CASE_SECONDS)
                 return
@@ -74,13 +88,14 @@ class Case:
             printed = site.run("bash", "-c", self.source, env={"PYTHONPATH": str(ROOT / "python")}, cwd=room, seconds=CASE_SECONDS)
             equal(printed, self.prints)
 
-    def _changed_source(self) -> str:
+    def apply_changes(self) -> None:
+        """Call this even if the case is not selected, because other tests may run its file."""
         source = self.source
         for pattern, old, new, _ in CHANGED:
-            if fnmatch(self.name, pattern):
-                assert old in source, f"cannot change the test: it lacks {old!r}; correct CHANGED"
+            if self.test and fnmatch(self.name, pattern):
+                assert old in source, f"cannot change {self.name}: it lacks {old!r}; correct CHANGED"
                 source = source.replace(old, new)
-        return source
+                self.test.write_text(source, encoding="utf-8")
 
 
 def unpack(commit: str, tree: Path) -> None:
@@ -89,6 +104,7 @@ def unpack(commit: str, tree: Path) -> None:
         sys.exit(f"cannot read the commit {commit}: git does not have it; run: git fetch --unshallow")
     tree.mkdir()
     subprocess.run(["tar", "-xC", tree], input=archive.stdout, check=True)
+    (tree / ".git").symlink_to(ROOT / ".git")  # A test reads the release before its own.
 
 
 def replace_libraries(tree: Path) -> None:
@@ -130,6 +146,7 @@ def select(folder: Path, names: list[str]) -> list[Case]:
         cases = [*scripts(tree), *tests(tree)]
         replace_libraries(tree)
         for case in cases:
+            case.apply_changes()
             if not names or any(name in case.name for name in names):
                 selected.setdefault(case.content(), case)
     return list(selected.values())
