@@ -377,7 +377,15 @@ namespace zhit::detail {
 template <class Owner, bool AsBytes> struct how {
     using owner = Owner;
     static constexpr bool as_bytes = AsBytes;
+    static constexpr bool takes_bulk = true; /* large vectors and strings of an rvalue move */
 };
+
+template <class How> struct leaving_bulk : How {
+    static constexpr bool takes_bulk = false;
+};
+
+/** A result T && is no temporary, so its owner may still use it. */
+template <class R, class How> using how_for = std::conditional_t<std::is_rvalue_reference_v<R>, leaving_bulk<How>, How>;
 
 template <class... Options>
 using how_with = how<std::conditional_t<is_any<borrowed_t, Options...>, borrowed_t,
@@ -540,7 +548,8 @@ template <class T> struct own_class : traits {
     }
     template <class How, class V> static void write(zhit_call *call, V &&value) {
         if (registered<T>().kind == registration::record) {
-            write_record(call, registered<T>(), std::addressof(value), std::is_same_v<V, T> && gives_up_fields<T>);
+            write_record(call, registered<T>(), std::addressof(value),
+                         How::takes_bulk && std::is_same_v<V, T> && gives_up_fields<T>);
         } else if constexpr (std::is_reference_v<V> && std::is_same_v<typename How::owner, borrowed_t>) {
             detail::write_pointer<borrowed_t>(call, std::addressof(value));
         } else if constexpr (std::is_constructible_v<T, V> && !std::is_same_v<V, T &>) {
@@ -851,9 +860,9 @@ template <class Item> struct raw<Item, false> {
 };
 
 /** Sends a temporary vector or string from its own memory. Another allocator may need the lock of `around`. */
-template <class V> void write_bulk(zhit_call *call, V &&items) {
+template <class How, class V> void write_bulk(zhit_call *call, V &&items) {
     using Item = plain<decltype(*std::data(items))>;
-    if constexpr (is_any<V, std::vector<Item>, std::string>) {
+    if constexpr (How::takes_bulk && is_any<V, std::vector<Item>, std::string>) {
         if (items.size() * sizeof(Item) >= bulk_bytes) {
             auto *kept = new V(std::forward<V>(items));
             zhit_return_view(call, raw<Item>::name, kept->data(), kept->size());
@@ -922,7 +931,7 @@ template <class T> struct shipped<T, std::enable_if_t<is_any<T, std::string, std
     }
     template <class How, class V> static void write(zhit_call *call, V &&text) {
         if constexpr (How::as_bytes) {
-            detail::write_bulk(call, std::forward<V>(text));
+            detail::write_bulk<How>(call, std::forward<V>(text));
         } else {
             zhit_return_chars(call, text.data(), text.size());
         }
@@ -1162,20 +1171,20 @@ template <class Item> struct items : traits_of<Item> {
         if constexpr (!is_number<Item> || is_custom<Item>) {
             if constexpr (converter<Item>::is_own) {
                 if (registered<plain<Item>>().kind == registration::record) {
-                    constexpr bool moves = std::is_same_v<V, plain<V>> && !std::is_const_v<Item>;
+                    constexpr bool moves = How::takes_bulk && std::is_same_v<V, plain<V>> && !std::is_const_v<Item>;
                     return zhit_return_records(call, registered<plain<Item>>().name.c_str(), std::data(list),
                                                std::size(list), sizeof(Item), give_field<plain<Item>, moves>);
                 }
             }
             write_each<How>(call, std::forward<V>(list));
         } else if constexpr (std::is_same_v<Item, decltype(widen(Item()))>) {
-            detail::write_bulk(call, std::forward<V>(list));
+            detail::write_bulk<How>(call, std::forward<V>(list));
         } else {
             std::vector<decltype(widen(Item()))> numbers;
             for (Item item : list) {
                 numbers.push_back(widen(item));
             }
-            detail::write_bulk(call, std::move(numbers));
+            detail::write_bulk<How>(call, std::move(numbers));
         }
     }
     static void keep(zhit_call *call, int index) {
@@ -1198,7 +1207,7 @@ template <class T> struct shipped<T, std::enable_if_t<is_bytes<T>>> : traits {
         return T(bytes, bytes + zhit_length(call, index));
     }
     template <class How, class V> static void write(zhit_call *call, V &&bytes) {
-        detail::write_bulk(call, std::forward<V>(bytes));
+        detail::write_bulk<How>(call, std::forward<V>(bytes));
     }
 };
 
@@ -1974,7 +1983,7 @@ binding bind(const std::string &text, shape<R, P...>, F function) {
             if constexpr (std::is_void_v<R>) {
                 detail::invoke<Self>(call, *static_cast<const F *>(stored), std::forward<decltype(values)>(values)...);
             } else {
-                converter<R>::template write<how_with<Options...>>(
+                converter<R>::template write<how_for<R, how_with<Options...>>>(
                     call, detail::invoke<Self>(call, *static_cast<const F *>(stored),
                                                std::forward<decltype(values)>(values)...));
             }

@@ -20,6 +20,9 @@ int main() {
     server.record<Lease>("Lease").field("ids", &Lease::ids);
     server.function("lease(count)", [](size_t count) { return Lease{std::vector<int>(count)}; });
     server.function("released()", [] { return released; });
+    static Picture lasting{std::vector<char>(100000)};
+    server.function("lasting_record()", []() -> Picture && { return std::move(lasting); });
+    server.function("lasting_vector()", []() -> std::vector<char> && { return std::move(lasting.pixels); });
     server.function("pid()", getpid);
     server.function("view(body)", [](zhit::view<const char> body) { return body; });
     server.function("copy(body)", [](std::vector<char> body) { return body; });

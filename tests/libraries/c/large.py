@@ -48,6 +48,8 @@ def check_memory():
     assert call("picture", BYTES, data=body[:MB])[1] == body[:MB] * 2
     call("lease", 50_000)
     equal(call("released")[0], b'{"value":50000}')  # The destructor of a record still finds its fields.
+    for name, size in [("lasting_record", 200_000), ("lasting_vector", 100_000)] * 2:
+        equal(len(call(name)[1]), size)
 
 
 def check_digits():

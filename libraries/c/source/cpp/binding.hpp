@@ -107,7 +107,7 @@ binding bind(const std::string &text, shape<R, P...>, F function) {
             if constexpr (std::is_void_v<R>) {
                 detail::invoke<Self>(call, *static_cast<const F *>(stored), std::forward<decltype(values)>(values)...);
             } else {
-                converter<R>::template write<how_with<Options...>>(
+                converter<R>::template write<how_for<R, how_with<Options...>>>(
                     call, detail::invoke<Self>(call, *static_cast<const F *>(stored),
                                                std::forward<decltype(values)>(values)...));
             }

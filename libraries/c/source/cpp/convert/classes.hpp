@@ -102,7 +102,8 @@ template <class T> struct own_class : traits {
     }
     template <class How, class V> static void write(zhit_call *call, V &&value) {
         if (registered<T>().kind == registration::record) {
-            write_record(call, registered<T>(), std::addressof(value), std::is_same_v<V, T> && gives_up_fields<T>);
+            write_record(call, registered<T>(), std::addressof(value),
+                         How::takes_bulk && std::is_same_v<V, T> && gives_up_fields<T>);
         } else if constexpr (std::is_reference_v<V> && std::is_same_v<typename How::owner, borrowed_t>) {
             detail::write_pointer<borrowed_t>(call, std::addressof(value));
         } else if constexpr (std::is_constructible_v<T, V> && !std::is_same_v<V, T &>) {

@@ -36,20 +36,20 @@ template <class Item> struct items : traits_of<Item> {
         if constexpr (!is_number<Item> || is_custom<Item>) {
             if constexpr (converter<Item>::is_own) {
                 if (registered<plain<Item>>().kind == registration::record) {
-                    constexpr bool moves = std::is_same_v<V, plain<V>> && !std::is_const_v<Item>;
+                    constexpr bool moves = How::takes_bulk && std::is_same_v<V, plain<V>> && !std::is_const_v<Item>;
                     return zhit_return_records(call, registered<plain<Item>>().name.c_str(), std::data(list),
                                                std::size(list), sizeof(Item), give_field<plain<Item>, moves>);
                 }
             }
             write_each<How>(call, std::forward<V>(list));
         } else if constexpr (std::is_same_v<Item, decltype(widen(Item()))>) {
-            detail::write_bulk(call, std::forward<V>(list));
+            detail::write_bulk<How>(call, std::forward<V>(list));
         } else {
             std::vector<decltype(widen(Item()))> numbers;
             for (Item item : list) {
                 numbers.push_back(widen(item));
             }
-            detail::write_bulk(call, std::move(numbers));
+            detail::write_bulk<How>(call, std::move(numbers));
         }
     }
     static void keep(zhit_call *call, int index) {
@@ -72,7 +72,7 @@ template <class T> struct shipped<T, std::enable_if_t<is_bytes<T>>> : traits {
         return T(bytes, bytes + zhit_length(call, index));
     }
     template <class How, class V> static void write(zhit_call *call, V &&bytes) {
-        detail::write_bulk(call, std::forward<V>(bytes));
+        detail::write_bulk<How>(call, std::forward<V>(bytes));
     }
 };
 

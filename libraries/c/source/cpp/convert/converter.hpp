@@ -32,7 +32,15 @@ namespace zhit::detail {
 template <class Owner, bool AsBytes> struct how {
     using owner = Owner;
     static constexpr bool as_bytes = AsBytes;
+    static constexpr bool takes_bulk = true; /* large vectors and strings of an rvalue move */
 };
+
+template <class How> struct leaving_bulk : How {
+    static constexpr bool takes_bulk = false;
+};
+
+/** A result T && is no temporary, so its owner may still use it. */
+template <class R, class How> using how_for = std::conditional_t<std::is_rvalue_reference_v<R>, leaving_bulk<How>, How>;
 
 template <class... Options>
 using how_with = how<std::conditional_t<is_any<borrowed_t, Options...>, borrowed_t,

@@ -25,7 +25,7 @@ template <class T> struct shipped<T, std::enable_if_t<is_any<T, std::string, std
     }
     template <class How, class V> static void write(zhit_call *call, V &&text) {
         if constexpr (How::as_bytes) {
-            detail::write_bulk(call, std::forward<V>(text));
+            detail::write_bulk<How>(call, std::forward<V>(text));
         } else {
             zhit_return_chars(call, text.data(), text.size());
         }

@@ -61,9 +61,9 @@ template <class Item> struct raw<Item, false> {
 };
 
 /** Sends a temporary vector or string from its own memory. Another allocator may need the lock of `around`. */
-template <class V> void write_bulk(zhit_call *call, V &&items) {
+template <class How, class V> void write_bulk(zhit_call *call, V &&items) {
     using Item = plain<decltype(*std::data(items))>;
-    if constexpr (is_any<V, std::vector<Item>, std::string>) {
+    if constexpr (How::takes_bulk && is_any<V, std::vector<Item>, std::string>) {
         if (items.size() * sizeof(Item) >= bulk_bytes) {
             auto *kept = new V(std::forward<V>(items));
             zhit_return_view(call, raw<Item>::name, kept->data(), kept->size());
