@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 from zhit.client import AsyncHit, Busy, Error, Failed, Hit, Lost, Timeout
 from zhit.server import ask_all_servers, cancelled, label, program, progress, retire, serve
 
+# Without Stream and Into: `import *` would replace such names in programs that were written for earlier releases.
 __all__ = [
     "Answers",
     "AsyncHit",
@@ -25,11 +26,9 @@ __all__ = [
     "Executor",
     "Failed",
     "Hit",
-    "Into",
     "Lost",
     "Pool",
     "Raised",
-    "Stream",
     "Timeout",
     "ask_all_servers",
     "cancelled",
@@ -42,7 +41,8 @@ __all__ = [
 
 if TYPE_CHECKING:
     from zhit._page.proxies import AsyncProxy
-    from zhit._page.transfers import Into, Stream
+    from zhit._page.transfers import Into as Into
+    from zhit._page.transfers import Stream as Stream
     from zhit.errors import Raised
     from zhit.everywhere import Answers
     from zhit.executor import Executor
