@@ -36,7 +36,7 @@ from zhit.client import Busy, Lost
 JOBS_AT_ADDRESS = 8  # So many jobs run at a time behind an address, unless `slots` or `processes` names another number.
 RETRY_SECONDS = 0.1  # A job asks for a slot at most this often.
 SHARE_SECONDS = 0.02  # A Hit that is older gets no further job, so pages and other processes get their turn.
-PRIVATE_SECONDS = 1  # The same if nobody else waits for the servers. An open Hit still delays their reload.
+PRIVATE_SECONDS = 1  # The same if no other caller waits for the servers. An open Hit still delays their reload.
 IDLE_SECONDS = 0.05  # A thread waits so long for another job.
 FORK_SECONDS = 1  # A fork waits at most so long for the end of idle threads.
 LOST_HITS = 3  # So many Hits may end before the same job has begun.
@@ -226,6 +226,9 @@ class Jobs(PerProcess):
         try:
             for thread in threads.keys() - {threading.current_thread()}:
                 thread.join(end - time.monotonic())
+                # Python 3.12 counts the threads of the kernel, but its `join` does not wait for them.
+                while sys.version_info[:2] == (3, 12) and os.path.exists(f"/proc/self/task/{thread.native_id}") and time.monotonic() < end:
+                    os.sched_yield()
         finally:
             with self._lock:
                 self._finishers -= 1
