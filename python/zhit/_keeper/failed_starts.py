@@ -55,7 +55,7 @@ def withdraw_class(name: str) -> None:
 
 
 def sweep(home: str, family: str | None = None) -> None:
-    """Removes the files of this family, and those of dead processes. An empty one is about to get its lock."""
+    """Removes the files of this family and of dead processes. An empty file is about to get its lock."""
     with contextlib.suppress(OSError):
         for name in os.listdir(folder := os.path.join(home, FOLDER)):
             with contextlib.suppress(OSError), open(path := os.path.join(folder, name), "rb") as file:

@@ -26,7 +26,7 @@ LAST_LINES = 20  # So many lines of output explain a failed start.
 # A child program of a server has inherited these. They do not describe its own pool.
 _OF_OUTER_SERVER = re.compile(r"ZHIT_(POOL|PROCESS|SLOTS|LEND|SERVER_SOCKET)")
 
-# The program's advice is for users of `zhit serve`. Those of a pool have no flags, and write no server.
+# The program's advice is for users of `zhit serve`. Users of a pool have no flags, and write no server.
 _REWORDED = {
     b"unless it is still starting, it must accept connections on file descriptor 3, and close each one that ends; "
     b"without zhit.h or zhit.serve, a script must start it with exec": b"it may still be starting",
@@ -82,7 +82,7 @@ class Service:
         return [*plan["flags"], replay]
 
     def remove_sockets(self, home: str) -> None:
-        """Call this after the exit. A killed listener leaves its own; the broker removes those of the worker."""
+        """Call this after the exit. A killed listener leaves its sockets; the broker removes the worker's sockets."""
         for suffix in "", ".back":
             path = os.path.join(home, "members", f"c.{self.process.pid}{suffix}")
             with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as probe:

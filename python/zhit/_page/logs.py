@@ -15,7 +15,7 @@ from zhit._wire.notes import Notes
 REMEMBERED_WARNINGS = 10_000  # For each module. Beyond this, a warning that Python shows only once may appear again.
 
 _LEVELS = object()  # A key in the cache of the root logger, which `logging` clears when any level changes.
-_attached: tuple[list[Any], str] = ([], "{}")  # What the last call has found, and its text.
+_attached: tuple[list[Any], str] = ([], "{}")  # The result of the last call, and its text.
 _registries: dict[str, dict[Any, Any]] = {}  # By module. They stand for its `__warningregistry__`.
 
 

@@ -46,7 +46,7 @@ class _Place(NamedTuple):
     names: dict[str, Any]
     owner: type
     is_generator: bool = False
-    aliases: tuple[object, ...] = ()  # Those that are being expanded. An alias may contain itself.
+    aliases: tuple[object, ...] = ()  # The aliases that are being expanded. An alias may contain itself.
 
 
 def describe(cls: type) -> Fields:

@@ -1,4 +1,4 @@
-"""What the servers of an `Executor` run."""
+"""The code that the servers of an `Executor` run."""
 
 from __future__ import annotations
 

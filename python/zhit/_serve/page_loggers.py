@@ -31,7 +31,7 @@ class PageLoggers:
             raise ValueError("cannot read the request: attached must be a string of JSON, with an array of names for each key") from None
 
     def filters(self, logger: logging.Logger) -> tuple[list[Any], list[Any]]:
-        """Returns the filters that only the server has, and those of the page."""
+        """Returns the filters that only the server has, and the page's filters."""
         return self._split(logger, logger.filters)
 
     def collectors(self, logger: logging.Logger | None) -> Iterator[logging.Handler]:

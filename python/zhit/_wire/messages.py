@@ -14,7 +14,7 @@ from zhit._wire.values import DEPTH, check_buffers, check_line
 
 LINE_DEPTH = 3 * DEPTH + 10  # A marker needs up to three levels of brackets.
 JOIN_BYTES = 1 << 15  # A message up to this size is sent as one piece.
-NATIVE_FORMS = ("ndarray", "columns")  # What the calls of a pool without a class accept.
+NATIVE_FORMS = ("ndarray", "columns")  # The forms that the calls of a pool without a class accept.
 
 ONE_PICKLE = {"$": "pickle", "v": [{"$": "bytes", "v": 0}]}  # The marker of a pickle that is the only buffer of its message.
 
