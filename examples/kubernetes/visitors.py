@@ -19,15 +19,27 @@ def report(**page: object) -> None:
         print(json.dumps(page), flush=True)
 
 
+def get(path: str) -> tuple[http.client.HTTPResponse, str]:
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", 8080, timeout=90)) as web:
+        web.request("GET", path)
+        reply = web.getresponse()
+        return reply, reply.read().decode()
+
+
+def compare() -> None:
+    """Gets a page that app.py refuses without zhit. If this page is slow, the node is slow."""
+    while not is_over.wait(0.3):
+        began = time.monotonic()
+        get("/nowhere")
+        report(without_zhit=time.monotonic() - began)
+
+
 def browse(seed: int) -> None:
     """Gets one page after the other. Both requests of a page must run in the same pod."""
     choose = random.Random(seed)
     while not is_over.wait(choose.random()):
         try:
-            with contextlib.closing(http.client.HTTPConnection("127.0.0.1", 8080, timeout=90)) as web:
-                web.request("GET", "/Asia/Tokyo?seconds=1")
-                reply = web.getresponse()
-                text = reply.read().decode()
+            reply, text = get("/Asia/Tokyo?seconds=1")
         except (OSError, http.client.HTTPException) as error:
             report(error=repr(error))
             continue
@@ -51,5 +63,7 @@ for number in range(count):
     time.sleep(0.3)  # A burst would overload a small node.
 if kind == "hold":
     report(started=count)
+else:
+    threading.Thread(target=compare).start()
 sys.stdin.read()
 is_over.set()
