@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 
 ROOT = Path(__file__).resolve().parents[2]
 LIBRARIES = ROOT / "libraries"
+JAVAC = ("javac", "-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC")  # These flags halve its time for a small program.
 PATIENCE = 60  # Seconds. Only a test that fails waits for so long.
 LOG_LINES = 40  # So many of the last lines of each log are shown if a test fails.
 

@@ -5,7 +5,7 @@ from contextlib import closing
 from pathlib import Path
 
 from common import Page, command_reports_each_outcome, passes_with_mock, stop
-from support import LIBRARIES, ROOT, Site, equal
+from support import JAVAC, LIBRARIES, ROOT, Site, equal
 
 CLIENT = LIBRARIES / "java/Zhit.java"
 ECHO = """
@@ -24,7 +24,7 @@ class Echo {
 
 with Site() as site:
     site.run(
-        "javac", "-encoding", "UTF-8", "-d", ".", CLIENT, Path(__file__).resolve().with_name("Basics.java"), site.write("Echo.java", ECHO)
+        *JAVAC, "-encoding", "UTF-8", "-d", ".", CLIENT, Path(__file__).resolve().with_name("Basics.java"), site.write("Echo.java", ECHO)
     )
     equal(site.log("run"), "")
     passes_with_mock(site, "java", "-ea", "-cp", ".", "Basics")

@@ -4,7 +4,7 @@
 import sys
 from pathlib import Path
 
-from support import LIBRARIES, ROOT, Site, equal
+from support import JAVAC, LIBRARIES, ROOT, Site, equal
 
 STORE = """
 import array, collections
@@ -73,7 +73,7 @@ with Site() as site:
     busy = site.listener("--pool", "none", "--wait", "1ms", address="busy.sock")
     here = Path(__file__).resolve().parent
     sources = [LIBRARIES / "java/Zhit.java", here / "Calls.java", here / "Methods.java", site.write("Records.java", RECORDS)]
-    site.run("javac", "-encoding", "UTF-8", "-d", ".", *sources)
+    site.run(*JAVAC, "-encoding", "UTF-8", "-d", ".", *sources)
     java = ["java", "-Xmx32m", "-Duser.language=de", "-Duser.country=DE", "-cp", "."]
     equal(site.run(*java, "Records", site.listener("--pool", "class", "--wait", "30s"), busy), "done\n")
     equal(site.run(*java, "Methods", site.listener("--pool", "c", "--wait", "30s", address="c.sock")), "done\n")

@@ -3,7 +3,7 @@
 
 from pathlib import Path
 
-from support import LIBRARIES, Site
+from support import JAVAC, LIBRARIES, Site
 
 PAGE = r"""
 import java.util.*;
@@ -117,5 +117,5 @@ with Site() as site:
         site.run("c++", "-std=c++17", f"-I{LIBRARIES / 'c'}", source, "-pthread", "-o", name)
         site.worker("--pool", name, "--slots", "1", "--server", "--", f"./{name}")
         addresses.append(site.listener("--pool", name, "--wait", "30s", address=f"{name}.sock"))
-    site.run("javac", "-encoding", "UTF-8", "-d", ".", LIBRARIES / "java/Zhit.java", here / "Calls.java", site.write("Tables.java", PAGE))
+    site.run(*JAVAC, "-encoding", "UTF-8", "-d", ".", LIBRARIES / "java/Zhit.java", here / "Calls.java", site.write("Tables.java", PAGE))
     site.run("java", "-cp", ".", "Tables", *addresses)

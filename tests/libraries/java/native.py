@@ -3,7 +3,7 @@
 
 from pathlib import Path
 
-from support import LIBRARIES, Site
+from support import JAVAC, LIBRARIES, Site
 
 PAGE = """
 import java.time.*;
@@ -61,5 +61,5 @@ with Site() as site:
     here = Path(__file__).resolve().parent
     site.run("c++", "-std=c++17", f"-I{LIBRARIES / 'c'}", here.parent / "dotnet/library.cpp", "-pthread", "-o", "library")
     site.worker("--slots", "1", "--server", "--", "./library")
-    site.run("javac", "-encoding", "UTF-8", "-d", ".", LIBRARIES / "java/Zhit.java", here / "Calls.java", site.write("Native.java", PAGE))
+    site.run(*JAVAC, "-encoding", "UTF-8", "-d", ".", LIBRARIES / "java/Zhit.java", here / "Calls.java", site.write("Native.java", PAGE))
     site.run("java", "-cp", ".", "Native", site.listener("--wait", "30s"))
