@@ -185,6 +185,8 @@ def test_errors_fail_only_their_job_and_fit_an_executor(here):
             error = executor.submit(*job).exception()
             assert isinstance(error, TypeError) and "handles" not in str(error) and "open()" not in str(error), error
         with raises(TypeError, "The job has run"):
+            executor.submit(memoryview, b"").result()
+        with raises(TypeError, "The job has run"):
             executor.submit(eval, "type('A', (), {'__reduce__': lambda _: (int, ('x',))})()").result()
         equal(executor.submit(os.getpid).result(), pid)
 

@@ -105,6 +105,7 @@ def restore_handlers():
         signal.signal(number, handler)
 
 
+@pytest.mark.slow
 def test_any_split_gives_the_same_frames():
     for seed in range(300):
         rng = random.Random(seed)
@@ -136,6 +137,7 @@ def test_any_split_gives_the_same_frames():
         assert pieces == [body[at : at + 65536] for body in bodies for at in range(0, len(body), 65536)], seed
 
 
+@pytest.mark.slow
 def test_any_parts_give_the_same_request():
     for seed in range(100):
         rng = random.Random(seed)

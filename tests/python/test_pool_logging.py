@@ -114,6 +114,7 @@ equal([texts(), pool.call("value", "zhit.label()")], [["closes /a"], ""])
 
 
 @pytest.mark.parametrize("route", ROUTES)
+@pytest.mark.slow
 def test_the_records_of_jobs_and_tasks_have_their_context(site, route):
     code = """
 def submitted(name):
@@ -162,6 +163,7 @@ with pool.open() as lib:
 
 
 @pytest.mark.parametrize("route", ["own", "address"])
+@pytest.mark.slow
 def test_records_arrive_before_a_timeout_or_a_crash(site, route):
     code = r"""
 with raises(zhit.Timeout):
@@ -187,6 +189,7 @@ def test_logging_takes_no_level():
         zhit.Pool("lib:Lib", logging="DEBUG")
 
 
+@pytest.mark.slow
 def test_each_filter_runs_once_and_a_class_collects_its_records(site):
     shared = """
 import contextvars, logging

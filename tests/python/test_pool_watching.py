@@ -89,6 +89,7 @@ def test_the_command_of_a_report_repeats_the_crash(here):
     assert [line["method"] for line in lines if line.get("raised")] == ["divide"]
 
 
+@pytest.mark.slow
 def test_pdb_stops_at_a_recorded_exception(here):
     with zhit.Pool("lib:Lib", record_failed="records", record_raised=True) as pool:
         key = pool._place.running()["key"].encode()
@@ -111,6 +112,7 @@ def test_a_job_is_replayed_alone_after_its_initializer(site):
     assert "ran 1 of 1 requests" in replay(site, *words, "[8]")
 
 
+@pytest.mark.slow
 def test_a_replay_has_the_code_of_the_script_and_the_globals_of_the_job(site):
     source = """
 import enum, os, zhit
@@ -154,6 +156,7 @@ def test_wrong_options_are_refused(wrong):
 
 
 @pytest.mark.parametrize("end", ["start", "close", "age", "kill"])
+@pytest.mark.slow
 def test_ping_and_top_show_a_pool_that_cannot_start(site, end):
     site.worker("--slots", "1")
     site.write("broken", "")
