@@ -18,7 +18,7 @@ def pytest_configure(config):
     os.environ["ZHIT"] = os.environ.get("ZHIT") or str(ROOT / "target/debug/zhit")
     if os.sep in os.environ["ZHIT"]:
         os.environ["ZHIT"] = os.path.abspath(os.environ["ZHIT"])
-    for mark in "modes(*names): run once in each mode", "needs(*programs): skip without them", "slow: not part of .ci/quick", *MODES:
+    for mark in "modes(*names): run once in each mode", "needs(*programs): skip without them", "slow", "wide", *MODES:
         config.addinivalue_line("markers", mark)
     config.pluginmanager.register(elsewhere.Reporter() if elsewhere.IS_CHILD else elsewhere.Runner())
 
