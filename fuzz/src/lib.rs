@@ -18,7 +18,7 @@ pub fn join(first: &[u8], second: &[u8]) -> Option<Vec<u8>> {
     Some([&length.to_be_bytes(), first, second].concat())
 }
 
-/// Writes the first inputs of a target to the folder where `fuzz/run` and cargo-fuzz look for them. Leaves out long
+/// Writes the first inputs of a target to the folder where `fuzz/run` looks for them. Leaves out long
 /// inputs, because they make fuzzing slow.
 pub fn seed(target: &str, inputs: impl IntoIterator<Item = Vec<u8>>) {
     const LONGEST: usize = 8 * 1024;

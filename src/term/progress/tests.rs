@@ -1,14 +1,75 @@
-use indicatif::InMemoryTerm;
+use std::io;
+use std::sync::{Arc, Mutex};
+
+use indicatif::TermLike;
 
 use super::*;
+
+const ROWS: u16 = 3;
+const COLUMNS: u16 = 100;
+
+/// A screen in memory. indicatif has one, too, but with its feature, `cargo test` would compile zhit again.
+#[derive(Clone, Debug, Default)]
+struct Screen(Arc<Mutex<String>>);
+
+impl Screen {
+    fn contents(&self) -> String {
+        let mut terminal = vt100::Parser::new(ROWS, COLUMNS, 0);
+        terminal.process(self.0.lock().expect("a lock").as_bytes());
+        terminal.screen().contents().trim_end().to_owned()
+    }
+
+    fn move_cursor(&self, steps: usize, direction: char) -> io::Result<()> {
+        self.write_str(&format!("\x1b[{direction}").repeat(steps))
+    }
+}
+
+impl TermLike for Screen {
+    fn width(&self) -> u16 {
+        COLUMNS
+    }
+
+    fn move_cursor_up(&self, steps: usize) -> io::Result<()> {
+        self.move_cursor(steps, 'A')
+    }
+
+    fn move_cursor_down(&self, steps: usize) -> io::Result<()> {
+        self.move_cursor(steps, 'B')
+    }
+
+    fn move_cursor_right(&self, steps: usize) -> io::Result<()> {
+        self.move_cursor(steps, 'C')
+    }
+
+    fn move_cursor_left(&self, steps: usize) -> io::Result<()> {
+        self.move_cursor(steps, 'D')
+    }
+
+    fn write_line(&self, text: &str) -> io::Result<()> {
+        self.write_str(&format!("{text}\r\n"))
+    }
+
+    fn write_str(&self, text: &str) -> io::Result<()> {
+        self.0.lock().expect("a lock").push_str(text);
+        Ok(())
+    }
+
+    fn clear_line(&self) -> io::Result<()> {
+        self.write_str("\r\x1b[2K")
+    }
+
+    fn flush(&self) -> io::Result<()> {
+        Ok(())
+    }
+}
 
 fn millis(millis: u64) -> Moment {
     Moment::from_micros(millis * 1000)
 }
 
 /// A bar, and a screen in memory.
-fn bar(progress: Progress, shares_stdout: bool) -> (Bar, InMemoryTerm) {
-    let line = InMemoryTerm::new(3, 100);
+fn bar(progress: Progress, shares_stdout: bool) -> (Bar, Screen) {
+    let line = Screen::default();
     let target = ProgressDrawTarget::term_like(Box::new(line.clone()));
     let place = Place::Screen(new_bar("client", target));
     (Bar::at(place, progress, millis(0), shares_stdout, || true), line)
