@@ -24,7 +24,7 @@ fn a_test_that_hangs_is_named_described_and_ended() {
         }
     }
     let output = examine("export ZHIT_TEST_SECONDS=3", NAME).run().code(101).text();
-    let limit = format!("the test isolation::{NAME} has not ended within 3 s");
+    let limit = format!("the test isolation::{NAME} has made no progress for 3 s");
     for expected in [&limit, "serves pool stuck", "1 worker, 3 slots: 3 idle"] {
         assert!(output.contains(expected), "{expected}: {output}");
     }

@@ -2,17 +2,13 @@
 
 use proc_macro::{TokenStream, TokenTree};
 
-/// Declares a test, which runs in a process of its own. With `#[test(alone)]`, no other test runs at the same time.
+/// Declares a test, which runs in a process of its own. Each argument is a method of `harness::Test`, as in
+/// `#[test(alone, wide("long storms"))]`.
 ///
 /// # Panics
-/// If the item is not a function, or the argument is not `alone`.
+/// If the item is not a function.
 #[proc_macro_attribute]
-pub fn test(argument: TokenStream, mut function: TokenStream) -> TokenStream {
-    let is_alone = match argument.to_string().as_str() {
-        "" => false,
-        "alone" => true,
-        other => panic!("unknown argument {other}: write #[test] or #[test(alone)]"),
-    };
+pub fn test(arguments: TokenStream, mut function: TokenStream) -> TokenStream {
     let is_keyword = |token: &TokenTree| matches!(token, TokenTree::Ident(word) if word.to_string() == "fn");
     let name = function
         .clone()
@@ -20,11 +16,18 @@ pub fn test(argument: TokenStream, mut function: TokenStream) -> TokenStream {
         .skip_while(|token| !is_keyword(token))
         .nth(1);
     let name = name.expect("#[test] must stand before a function");
+    let calls: String = arguments.to_string().split_terminator(',').map(call).collect();
     let entry = format!(
         "::harness::submit! {{
-            ::harness::Declared {{ path: concat!(module_path!(), \"::{name}\"), run: {name}, is_alone: {is_alone} }}
+            ::harness::Declared(|| ::harness::Test::of_function(concat!(module_path!(), \"::{name}\"), {name}){calls})
         }}"
     );
     function.extend(entry.parse::<TokenStream>().expect("valid tokens"));
     function
+}
+
+/// `alone` becomes `.alone()`, and `wide("wine")` becomes `.wide("wine")`.
+fn call(argument: &str) -> String {
+    let brackets = if argument.ends_with(')') { "" } else { "()" };
+    format!(".{argument}{brackets}")
 }

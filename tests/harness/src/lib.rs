@@ -6,10 +6,12 @@
 mod once;
 mod process;
 mod room;
+mod test;
 
-use std::env;
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::sync::{PoisonError, RwLock};
+use std::{env, thread};
 
 pub use harness_macros::test;
 #[doc(hidden)]
@@ -18,64 +20,33 @@ use libtest_mimic::{Arguments, Trial};
 
 pub use self::once::build_once;
 pub use self::process::processes_with;
-pub use self::room::{log_for_timeout, run_after_timeout, without_time_limit};
+pub use self::room::{log_for_timeout, note_progress, run_after_timeout, without_time_limit};
+pub use self::test::Test;
+use self::test::WIDE;
 
 /// Runs one test directly, for example in a debugger.
 const IN_THIS_PROCESS: &str = "--in-this-process";
 
-/// The names of tests that run alone begin with this. `.config/nextest.toml` knows it, too.
-const ALONE: &str = "alone::";
+/// Most tests wait for other processes, so more of them than cores can run at a time.
+const TESTS_PER_CORE: usize = 3;
 
 /// The options of test programs that have a value.
 const OPTIONS_WITH_VALUE: [&str; 6] = ["--color", "--format", "--logfile", "--skip", "--test-threads", "-Z"];
 
 /// A function with `#[test]`.
 #[doc(hidden)]
-pub struct Declared {
-    pub path: &'static str,
-    pub run: fn(),
-    pub is_alone: bool,
-}
+pub struct Declared(pub fn() -> Test);
 
 inventory::collect!(Declared);
 
-/// A test.
-pub struct Test {
-    name: String,
-    run: Box<dyn FnOnce() -> Result<(), String>>,
-}
-
-impl Test {
-    /// A test that fails if `run` panics. If `run` returns an error, the test counts as ignored for this reason.
-    pub fn new(name: impl Into<String>, run: impl FnOnce() -> Result<(), String> + 'static) -> Self {
-        let (name, run) = (name.into(), Box::new(run));
-        Self { name, run }
-    }
-
-    /// Lets no other test run at the same time, because this one loads all cores or needs one.
-    #[must_use]
-    pub fn alone(mut self) -> Self {
-        self.name.insert_str(0, ALONE);
-        self
-    }
-}
-
 /// Runs the functions with `#[test]`.
 pub fn main() -> ExitCode {
-    let mut declared: Vec<&Declared> = inventory::iter::<Declared>.into_iter().collect();
-    declared.sort_by_key(|test| test.path);
-    let test = |declared: &'static Declared| {
-        let (_program, name) = declared.path.split_once("::").unwrap_or_default();
-        let test = Test::new(name, || {
-            (declared.run)();
-            Ok(())
-        });
-        if declared.is_alone { test.alone() } else { test }
-    };
-    run(declared.into_iter().map(test).collect())
+    let mut tests: Vec<Test> = inventory::iter::<Declared>().map(|declared| declared.0()).collect();
+    tests.sort_by_cached_key(Test::name);
+    run(tests)
 }
 
-/// Runs these tests in their order. Tests that run alone come last.
+/// Runs these tests in their order. Tests that run alone come last. Without a filter, it omits the wide run, and says so.
 pub fn run(mut tests: Vec<Test>) -> ExitCode {
     let words: Vec<String> = env::args().collect();
     if let [_, option, name] = &words[..]
@@ -84,8 +55,7 @@ pub fn run(mut tests: Vec<Test>) -> ExitCode {
         return run_here(tests, name);
     }
     let (mut arguments, filters) = parse(words);
-    let threads = || env::var("RUST_TEST_THREADS").ok()?.parse().ok();
-    arguments.test_threads = arguments.test_threads.or_else(threads);
+    arguments.test_threads.get_or_insert_with(tests_at_a_time);
     let matches = |name: &str, filter: &String| {
         if arguments.exact {
             name == filter
@@ -93,14 +63,37 @@ pub fn run(mut tests: Vec<Test>) -> ExitCode {
             name.contains(filter)
         }
     };
-    tests.retain(|test| filters.is_empty() || filters.iter().any(|filter| matches(&test.name, filter)));
-    tests.sort_by_key(|test| test.name.starts_with(ALONE));
-    let trials = tests.into_iter().map(|test| trial(test.name, !arguments.nocapture));
-    libtest_mimic::run(&arguments, trials.collect()).exit_code()
+    tests.retain(|test| filters.is_empty() || filters.iter().any(|filter| matches(&test.name(), filter)));
+    let omits_wide = filters.is_empty() && !arguments.list;
+    let (omitted, mut tests): (Vec<Test>, Vec<Test>) =
+        tests.into_iter().partition(|test| omits_wide && test.wide.is_some());
+    tests.sort_by_key(|test| test.is_alone);
+    let trials = tests.iter().map(|test| trial(test, !arguments.nocapture));
+    let conclusion = libtest_mimic::run(&arguments, trials.collect());
+    if !omitted.is_empty() {
+        println!("{}\n", describe_wide_run(&omitted));
+    }
+    conclusion.exit_code()
+}
+
+fn tests_at_a_time() -> usize {
+    let chosen = env::var("RUST_TEST_THREADS").ok().and_then(|text| text.parse().ok());
+    chosen.unwrap_or_else(|| TESTS_PER_CORE * thread::available_parallelism().map_or(1, usize::from))
+}
+
+/// Says how to start these tests, and what they add.
+fn describe_wide_run(tests: &[Test]) -> String {
+    let mut counts = BTreeMap::<&str, usize>::new();
+    for what in tests.iter().filter_map(|test| test.wide.as_deref()) {
+        *counts.entry(what).or_default() += 1;
+    }
+    let lines = counts.iter().map(|(what, count)| format!("{count:>6}  {what}"));
+    let heading = format!("The wide run, `cargo test {WIDE}`, adds these tests:");
+    [heading].into_iter().chain(lines).collect::<Vec<_>>().join("\n")
 }
 
 fn run_here(tests: Vec<Test>, name: &str) -> ExitCode {
-    let Some(test) = tests.into_iter().find(|test| test.name == name) else {
+    let Some(test) = tests.into_iter().find(|test| test.name() == name) else {
         eprintln!("there is no test {name}; --list prints all names");
         return ExitCode::FAILURE;
     };
@@ -126,10 +119,10 @@ fn parse(words: Vec<String>) -> (Arguments, Vec<String>) {
     (Arguments::from_iter(options), filters)
 }
 
-fn trial(name: String, captures: bool) -> Trial {
+fn trial(test: &Test, captures: bool) -> Trial {
     static CORES: RwLock<()> = RwLock::new(());
+    let (name, is_alone) = (test.name(), test.is_alone);
     Trial::ignorable_test(name.clone(), move || {
-        let is_alone = name.starts_with(ALONE);
         let _all = is_alone.then(|| CORES.write().unwrap_or_else(PoisonError::into_inner));
         let _some = (!is_alone).then(|| CORES.read().unwrap_or_else(PoisonError::into_inner));
         process::run(&name, is_alone, captures)

@@ -15,11 +15,11 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::IN_THIS_PROCESS;
 use crate::room::{self, Room};
 
-/// How many seconds a test may take, on a machine that may be busy. `$ZHIT_TEST_SECONDS` replaces both limits.
+/// How many seconds a test may take without progress, on a machine that may be busy. `$ZHIT_TEST_SECONDS` replaces both limits.
 const SECONDS_MAX: u32 = 180;
 const SECONDS_ALONE_MAX: u32 = 900;
 
-/// The same, including the time of builds.
+/// How many seconds a test may take in all, including its builds.
 const SECONDS_WITH_BUILDS_MAX: u32 = 1800;
 
 /// If this variable names a file, each test appends its time and its name.
@@ -77,7 +77,7 @@ pub(crate) fn run(name: &str, is_alone: bool, captures: bool) -> Result<Completi
         Some(status) if status.success() => None,
         Some(status) => Some(format!("the process of the test has ended with {status}")),
         None => Some(format!(
-            "the test {name} has not ended within {limit} s\n{}",
+            "the test {name} has made no progress for {limit} s\n{}",
             describe(&room)?
         )),
     };
@@ -114,14 +114,14 @@ fn command(name: &str, room: &Room) -> io::Result<Command> {
 
 /// Waits for the end of a test; `None`: its time is over. Also returns its whole seconds, without builds.
 fn wait<T>(end: &Receiver<T>, room: &Room, limit: u32) -> (Option<T>, u32) {
-    let (mut seconds, mut case_began) = (0, 0);
+    let (mut seconds, mut progress_at) = (0, 0);
     for _ in 0..SECONDS_WITH_BUILDS_MAX.max(limit) {
         let ended = end.recv_timeout(Duration::from_secs(1)).ok();
         seconds += u32::from(room.is_timed());
-        if room.has_begun_case() {
-            case_began = seconds;
+        if room.has_made_progress() {
+            progress_at = seconds;
         }
-        if ended.is_some() || seconds - case_began >= limit {
+        if ended.is_some() || seconds - progress_at >= limit {
             return (ended, seconds);
         }
     }

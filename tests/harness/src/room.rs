@@ -16,7 +16,7 @@ const IGNORED: &str = "ignored";
 const UNTIMED: &str = "untimed";
 const SCRIPT: &str = "describe.sh";
 
-/// A test with several cases creates this file before each, so that the time limit applies to one case.
+/// A test creates this file when it begins a case or a step. Its time limit then counts anew.
 const NEXT_CASE: &str = "next-case";
 
 /// How many of the last lines of each log to show after a timeout.
@@ -46,7 +46,7 @@ impl Room {
         !self.path().join(UNTIMED).exists()
     }
 
-    pub(crate) fn has_begun_case(&self) -> bool {
+    pub(crate) fn has_made_progress(&self) -> bool {
         fs::remove_file(self.path().join(NEXT_CASE)).is_ok()
     }
 
@@ -84,6 +84,12 @@ pub fn without_time_limit<T>(run: impl FnOnce() -> T) -> T {
         fs::remove_file(path).expect("cannot remove a file in the room of the test");
     }
     result
+}
+
+/// Tells the harness that the test has made progress. Its time limit then counts anew.
+pub fn note_progress() {
+    // If this fails, the limit only counts from an earlier time.
+    let _ = own(NEXT_CASE).map(File::create);
 }
 
 /// A file whose end the harness prints if the test times out.
