@@ -276,7 +276,12 @@ fn a_slow_connection_carries_a_body_once() {
     let relay = start_relay(&host);
     relay.slow_down(2_000_000);
     let body = &body()[..4_000_000];
-    let ended = host.client(&["--route", "direct"]).stdin(body).run().code(0).quiet();
+    let ended = host
+        .client(&["--route", "direct"])
+        .stdin(body)
+        .run()
+        .code(0)
+        .strictly_quiet();
     assert!(ended.stdout == body, "{} bytes", ended.stdout.len());
     let (to_slot, to_client) = relay.forwarded_bytes();
     let most = body.len() as u64 * 103 / 100;

@@ -4,7 +4,7 @@ use std::fs;
 
 use rustix::process::Signal;
 
-use crate::support::host::{Host, eventually};
+use crate::support::host::{Host, eventually, while_changing};
 
 /// Whether the process whose number is in this file has ended.
 #[track_caller]
@@ -153,7 +153,14 @@ fn a_finished_request_ends_a_long_chain_of_processes() {
          until [ -s $ROOM/last ]; do sleep 0.01; done"
     );
     let host = Host::with_script(1, &[], &script);
-    host.patient_client(&["x"]).run().code(0);
+    let mut client = host.patient_client(&["x"]).start();
+    // The worker kills one process after the other. On a busy machine, each waits for a processor, and the worker pauses in between.
+    let is_over = || {
+        let has_chain = host.commands().iter().any(|command| command.starts_with("sleep 1000"));
+        (!client.is_running() && !has_chain).then_some(())
+    };
+    while_changing("the end of the chain", || host.commands().len(), is_over);
+    client.wait().code(0);
     wait_for_end(&host, "last");
     host.wait_for_slots(1);
     host.stop();

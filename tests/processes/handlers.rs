@@ -200,7 +200,7 @@ fn a_handler_that_ignores_sigterm_is_killed_after_the_grace() {
 fn a_clients_stderr_has_the_stderr_of_its_handlers() {
     let host = Host::with_script(1, &[], "echo one; echo two >&2; printf 'three' >&2; cat");
     let ended = host.client(&["x"]).run().code(0).wrote("one\nx\n");
-    assert_eq!(ended.stderr, "two\nthree");
+    assert_eq!(ended.stderr_without_slow_notes(), "two\nthree");
     let loud = Host::with_script(1, &[], "head -c 3000000 /dev/zero >&2; echo quiet");
     let ended = loud.client(&["x"]).run().code(0).wrote("quiet\n");
     assert_eq!(ended.stderr.len(), 3_000_000);

@@ -168,7 +168,7 @@ fn a_hit_with_its_holder_on_another_host_survives_a_hung_broker() {
     kill_process(pid, Signal::STOP).expect("the broker runs");
     beta.wait_for("the next broker", |pong| pong.pid != broker && !pong.workers.is_empty());
     alpha.make_file("go");
-    let replies = held.wait().code(0).quiet().text();
+    let replies = held.wait().code(0).strictly_quiet().text();
     assert!(replies.ends_with("request 2\n"), "one Hit: {replies}");
     beta.wait_for_slots(1);
     cluster.stop();

@@ -24,7 +24,7 @@ pub(crate) use ended::Ended;
 #[allow(unused_imports, reason = "each test program uses a part of it")]
 pub(crate) use process::{
     AMPLE, NEVER, Process, Start, assert_sleeping, eventually, peak_kib, signal, stop_process, try_signal,
-    wait_until_asleep,
+    wait_until_asleep, while_changing,
 };
 
 /// The name of the host, unless a test chooses another one.

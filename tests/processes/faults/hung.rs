@@ -81,7 +81,7 @@ fn a_held_hit_survives_a_hung_broker() {
     signal(broker, Signal::STOP);
     wait_for_next_broker(&host, broker, 2);
     host.make_file("go");
-    holder.wait().code(0).quiet().wrote("1\n2\n");
+    holder.wait().code(0).strictly_quiet().wrote("1\n2\n");
     host.stop();
 }
 

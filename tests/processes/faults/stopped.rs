@@ -115,7 +115,7 @@ fn a_slow_handler_is_not_hung() {
         zhit::os::clock::now().since(started_at) > 2 * SECOND
     });
     host.make_file("go");
-    client.wait().code(0).quiet().wrote("x\n");
+    client.wait().code(0).strictly_quiet().wrote("x\n");
     host.stop();
 }
 

@@ -1,7 +1,9 @@
-//! Reads the output of a process on a thread, so that the process never waits for the test.
+//! Writes the input and reads the output of a process on threads, so that the process never waits for the test.
 
 use std::fs::File;
 use std::io::{PipeReader, PipeWriter, Read, Write as _};
+use std::process::ChildStdin;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 
@@ -24,6 +26,31 @@ pub(super) fn closed_pipe() -> PipeWriter {
     writer
 }
 
+/// How much to read or write at a time.
+const PIECE_BYTES: usize = 64 * 1024;
+
+/// Counts the bytes that have passed some pipes.
+#[derive(Clone, Default)]
+pub(super) struct Moved(Arc<AtomicUsize>);
+
+impl Moved {
+    fn add(&self, bytes: usize) {
+        self.0.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+/// Writes these bytes, and then closes the pipe. If the process stops reading, it closes the pipe, and the thread ends.
+pub(super) fn feed(mut stdin: ChildStdin, bytes: Vec<u8>, moved: Moved) {
+    std::thread::spawn(move || {
+        let mut pieces = bytes.chunks(PIECE_BYTES);
+        pieces.try_for_each(|piece| stdin.write_all(piece).map(|()| moved.add(piece.len())))
+    });
+}
+
 /// The output so far.
 #[derive(Default)]
 pub(super) struct Output {
@@ -41,15 +68,16 @@ pub(super) struct Captured {
 }
 
 impl Captured {
-    pub(super) fn of(pipe: Option<impl Read + Send + 'static>, keep: bool) -> Self {
+    pub(super) fn of(pipe: Option<impl Read + Send + 'static>, keep: bool, moved: Moved) -> Self {
         let output = Arc::new(Mutex::new(Output::default()));
         let output_of_thread = Arc::clone(&output);
         let thread = pipe.map(|mut pipe| {
             std::thread::spawn(move || {
-                let mut buffer = vec![0; 64 * 1024];
+                let mut buffer = vec![0; PIECE_BYTES];
                 while let Ok(count @ 1..) = pipe.read(&mut buffer) {
                     let mut output = output_of_thread.lock().unwrap_or_else(PoisonError::into_inner);
                     output.count += count;
+                    moved.add(count);
                     output.log.take_if(|log| log.write_all(&buffer[..count]).is_err());
                     if keep {
                         output.bytes.extend_from_slice(&buffer[..count]);

@@ -73,9 +73,29 @@ impl Ended {
         self
     }
 
-    /// Fails if stderr is not empty.
+    /// Returns stderr without the client's notes on a slot that answers slowly. A busy machine can cause them in any test.
+    pub(crate) fn stderr_without_slow_notes(&self) -> String {
+        let is_note = |line: &str| {
+            line.starts_with("zhit: client: ")
+                && line.contains(" has been silent for ")
+                && line.ends_with("; still waiting (Ctrl-C gives up)\n")
+        };
+        self.stderr
+            .split_inclusive('\n')
+            .filter(|line| !is_note(line))
+            .collect()
+    }
+
+    /// Fails if stderr has anything but notes on slow answers.
     #[track_caller]
     pub(crate) fn quiet(self) -> Self {
+        assert_eq!(self.stderr_without_slow_notes(), "", "stderr of {}", self.what);
+        self
+    }
+
+    /// Fails if stderr is not empty. This is for tests about silence.
+    #[track_caller]
+    pub(crate) fn strictly_quiet(self) -> Self {
         assert_eq!(self.stderr, "", "stderr of {} is not empty", self.what);
         self
     }

@@ -1,7 +1,7 @@
 //! Starts processes for tests, captures their output, and waits for them with a time limit.
 
 use std::fs;
-use std::io::{self, PipeReader, Write as _};
+use std::io::{self, PipeReader};
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::{Child, ChildStdin, ChildStdout, Command, ExitStatus, Stdio};
 use std::time::Duration;
@@ -10,10 +10,10 @@ use rustix::process::{Pid, Signal, kill_process};
 use zhit::os::clock;
 use zhit_core::protocol::Moment;
 
-use super::capture::{Captured, closed_pipe, full_pipe};
+use super::capture::{Captured, Moved, closed_pipe, feed, full_pipe};
 use super::ended::Ended;
 
-/// Longest wait of a test. A process that takes longer hangs.
+/// Longest wait of a test without progress. A process that takes longer hangs.
 pub(crate) const LIMIT: Duration = Duration::from_secs(40);
 
 /// Tolerance of the tests that check whether something is quick, because the machine may be busy.
@@ -65,7 +65,17 @@ pub(crate) fn stop_process(process: Pid) {
 /// After [`LIMIT`].
 #[track_caller]
 pub(crate) fn eventually<T>(what: &str, check: impl FnMut() -> Option<T>) -> T {
-    poll(what, CHECK_PAUSE_MAX, check)
+    while_changing(what, || (), check)
+}
+
+/// Like [`eventually`], but [`LIMIT`] counts from the last change of what `progress` returns.
+#[track_caller]
+pub(crate) fn while_changing<T, P: PartialEq>(
+    what: &str,
+    progress: impl FnMut() -> P,
+    check: impl FnMut() -> Option<T>,
+) -> T {
+    poll(what, CHECK_PAUSE_MAX, progress, check)
 }
 
 #[track_caller]
@@ -73,15 +83,31 @@ pub(crate) fn eventually<T>(what: &str, check: impl FnMut() -> Option<T>) -> T {
     clippy::disallowed_methods,
     reason = "the only place where tests sleep: between two checks of a condition"
 )]
-fn poll<T>(what: &str, pause_max: Duration, mut check: impl FnMut() -> Option<T>) -> T {
+fn poll<T, P: PartialEq>(
+    what: &str,
+    pause_max: Duration,
+    mut progress: impl FnMut() -> P,
+    mut check: impl FnMut() -> Option<T>,
+) -> T {
     let began = clock::now();
+    let (mut state, mut changed_at) = (None, began);
     loop {
+        // Read the clock first. Then a test that waits for a processor never fails because of an old check.
+        let now = clock::now();
         if let Some(value) = check() {
+            harness::note_progress();
             return value;
         }
-        let waited = clock::now().since(began);
-        assert!(waited < LIMIT, "timeout after {LIMIT:?}: no sign of {what}");
-        std::thread::sleep((waited / CHECK_PAUSE_DIVISOR).clamp(CHECK_PAUSE_MIN, pause_max));
+        let new_state = Some(progress());
+        if new_state != state {
+            harness::note_progress();
+            (state, changed_at) = (new_state, now);
+        }
+        assert!(
+            now.since(changed_at) < LIMIT,
+            "timeout after {LIMIT:?}: no sign of {what}"
+        );
+        std::thread::sleep((now.since(began) / CHECK_PAUSE_DIVISOR).clamp(CHECK_PAUSE_MIN, pause_max));
     }
 }
 
@@ -213,21 +239,24 @@ impl Start {
         let began = clock::now();
         let mut child = self.command.spawn().expect("cannot start env");
         let stdin = child.stdin.take();
+        let moved = Moved::default();
         let stdin = match self.input {
             Input::Bytes(bytes) => {
-                // If the process stops reading, it closes the pipe, and the thread ends.
-                std::thread::spawn(move || stdin.map(|mut stdin| stdin.write_all(&bytes)));
+                feed(stdin.expect("a pipe"), bytes, moved.clone());
                 None
             }
             _ => stdin,
         };
-        let stderr = Captured::of(child.stderr.take(), true);
+        let stderr = Captured::of(child.stderr.take(), true, Moved::default());
         stderr.show_after_timeout(&format!("stderr-of-{}", child.id()));
         let (stdout, unread) = match self.output {
-            Output::Captured => (Captured::of(child.stdout.take(), true), None),
-            Output::Digested => (Captured::of(child.stdout.take(), false), None),
-            Output::NonBlocking => (Captured::of(nonblocking, false), None),
-            _ => (Captured::of(None::<io::Empty>, true), child.stdout.take()),
+            Output::Captured => (Captured::of(child.stdout.take(), true, moved.clone()), None),
+            Output::Digested => (Captured::of(child.stdout.take(), false, moved.clone()), None),
+            Output::NonBlocking => (Captured::of(nonblocking, false, moved.clone()), None),
+            _ => (
+                Captured::of(None::<io::Empty>, true, moved.clone()),
+                child.stdout.take(),
+            ),
         };
         Process {
             what: self.what,
@@ -235,6 +264,7 @@ impl Start {
             stdin,
             stdout,
             stderr,
+            moved,
             _unread: (unread, full),
             began,
             ended: None,
@@ -266,6 +296,8 @@ pub(crate) struct Process {
     pub(crate) stdin: Option<ChildStdin>,
     stdout: Captured,
     stderr: Captured,
+    /// The progress on stdin and stdout. Stderr does not count, because a process that hangs may go on logging.
+    moved: Moved,
     _unread: (Option<ChildStdout>, Option<PipeReader>),
     began: Moment,
     ended: Option<ExitStatus>,
@@ -328,24 +360,31 @@ impl Process {
 
     #[track_caller]
     fn wait_until(&mut self, what: &str, holds: impl Fn(&Self) -> bool) {
-        eventually(&format!("{}: {what}", self.what), || {
-            let running = self.is_running();
-            let is_reached = holds(self);
-            assert!(
-                is_reached || running || !self.stderr.is_complete(),
-                "{} ended without {what}; its stderr:\n{}",
-                self.what,
-                self.stderr.text()
-            );
-            is_reached.then_some(())
-        });
+        let moved = self.moved.clone();
+        while_changing(
+            &format!("{}: {what}", self.what),
+            || moved.bytes(),
+            || {
+                let running = self.is_running();
+                let is_reached = holds(self);
+                assert!(
+                    is_reached || running || !self.stderr.is_complete(),
+                    "{} ended without {what}; its stderr:\n{}",
+                    self.what,
+                    self.stderr.text()
+                );
+                is_reached.then_some(())
+            },
+        );
     }
 
     /// Waits until the process has ended, and returns its output.
     #[track_caller]
     pub(crate) fn wait(mut self) -> Ended {
         let what = format!("the end of {}", self.what);
-        let took = eventually(&what, || (!self.is_running()).then(|| clock::now().since(self.began)));
+        let moved = self.moved.clone();
+        let has_ended = || (!self.is_running()).then(|| clock::now().since(self.began));
+        let took = while_changing(&what, || moved.bytes(), has_ended);
         eventually("the end of its output", || {
             (self.stdout.is_complete() && self.stderr.is_complete()).then_some(())
         });
@@ -425,12 +464,17 @@ pub(crate) fn assert_sleeping(pids: &[u32]) {
 fn wait_for_quiet_pauses(pids: &[u32], count: u32) {
     let (mut before, mut quiet) = (None, 0);
     // Longer pauses would more often include a timer of the processes.
-    poll("sleeping processes", CHECK_PAUSE_MIN, || {
-        let switches = switches_if_asleep(pids);
-        quiet += u32::from(switches.is_some() && switches == before);
-        before = switches;
-        (quiet == count).then_some(())
-    });
+    poll(
+        "sleeping processes",
+        CHECK_PAUSE_MIN,
+        || (),
+        || {
+            let switches = switches_if_asleep(pids);
+            quiet += u32::from(switches.is_some() && switches == before);
+            before = switches;
+            (quiet == count).then_some(())
+        },
+    );
 }
 
 impl Drop for Process {
